@@ -29,7 +29,7 @@ static void read_response(struct bytes *rest, struct acme_response *response)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct acme_key *key;
-    static const struct acme_session no_session;
+    static const struct acme_account_urls no_session;
     if (key == NULL) {
         CHECK_OK(acme_key_new(&key));
     }
@@ -43,7 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint32_t requests = 0;
     buf_init(&body, 32 * 1024);
     acme_order_init(order, &cfg, &no_session);
-    for (const char *url; (url = acme_order_request(order, &body)) != NULL; buf_clear(&body)) {
+    for (const char *url; (url = acme_order_next_request(order, &body)) != NULL; buf_clear(&body)) {
         waited_ms += order->delay_ms;
         requests++;
         CHECK(requests <= ACME_REQUESTS_MAX && waited_ms <= ACME_WAITING_MAX_MS);
@@ -51,7 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (rest.len > 0) {
             read_response(&rest, &response);
         }
-        acme_order_respond(order, &response);
+        acme_order_on_response(order, &response);
     }
     CHECK(order->step == ACME_FAILED && order->reason != NULL && order->error.len > 0);
     for (size_t i = 0; i < order->error.len; i++) {

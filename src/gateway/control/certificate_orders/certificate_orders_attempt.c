@@ -255,7 +255,7 @@ static void send_request(struct orders_attempt *attempt)
     struct certificate_orders *orders = attempt->orders;
     struct buf body;
     buf_init(&body, REQUEST_BODY_MAX);
-    const char *url = acme_order_request(&attempt->order, &body);
+    const char *url = acme_order_next_request(&attempt->order, &body);
     if (url != NULL) {
         const struct url_fetch_request request = {.url = bytes_of_str(url),
                                                   .authorities = buf_bytes(&attempt->ca_pem),
@@ -306,16 +306,16 @@ static void on_response(struct url_fetch *fetch, enum err err, struct bytes answ
     (void)answer;
     attempt->is_fetching = false;
     if (http == NULL) {
-        acme_order_abort(order, err, note->text);
+        acme_order_on_fetch_error(order, err, note->text);
     } else {
-        acme_order_respond(order,
-                           &(struct acme_response){
-                               .status = http->status,
-                               .nonce = http_fetch_header(http, BYTES_LITERAL("Replay-Nonce")),
-                               .location = http_fetch_header(http, BYTES_LITERAL("Location")),
-                               .retry_after = http_fetch_header(http, BYTES_LITERAL("Retry-After")),
-                               .body = http->answer,
-                               .wall_ms = clk_wall_ms()});
+        acme_order_on_response(
+            order, &(struct acme_response){
+                       .status = http->status,
+                       .nonce = http_fetch_header(http, BYTES_LITERAL("Replay-Nonce")),
+                       .location = http_fetch_header(http, BYTES_LITERAL("Location")),
+                       .retry_after = http_fetch_header(http, BYTES_LITERAL("Retry-After")),
+                       .body = http->answer,
+                       .wall_ms = clk_wall_ms()});
     }
     if (!had_account && order->session.account[0] != '\0') {
         if (!attempt->is_outdated) {
@@ -388,7 +388,7 @@ static void on_try_committed(struct node_proposal *proposal, enum err err,
             .by_dns = attempt->by_dns,
             .binding = {buf_bytes(&attempt->eab_key_id), buf_bytes(&attempt->eab_mac_key)},
             .resume_url = attempt->resume_url[0] != '\0' ? attempt->resume_url : NULL};
-        static const struct acme_session no_session;
+        static const struct acme_account_urls no_session;
         acme_order_init(&attempt->order, &cfg,
                         attempt->is_outdated ? &no_session : &orders->session);
         send_request(attempt);

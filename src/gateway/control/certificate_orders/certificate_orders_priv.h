@@ -77,7 +77,7 @@ struct orders_attempt;
 struct certificate_orders {
     struct controller controller;
     struct url_fetcher *fetcher; /* NULL until the first attempt */
-    struct acme_session session;
+    struct acme_account_urls session;
     struct orders_attempt *attempts[ORDERS_AT_ONCE]; /* NULL for a free slot */
     struct list unfinished; /* the resumable orders of failed attempts, at most one per host */
     struct orders_dns dns;

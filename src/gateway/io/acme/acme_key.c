@@ -72,7 +72,7 @@ static bool get_coordinate(const EVP_PKEY *pair, const char *name, uint8_t dest[
     return ok;
 }
 
-static enum err describe_key(struct acme_key *key)
+static enum err compute_jwk_and_thumbprint(struct acme_key *key)
 {
     uint8_t x[NUMBER_BYTES];
     uint8_t y[NUMBER_BYTES];
@@ -96,13 +96,13 @@ static enum err describe_key(struct acme_key *key)
 }
 
 /* Takes ownership of `pair`, which may be NULL. */
-static enum err wrap_key(EVP_PKEY *pair, struct acme_key **ret_key)
+static enum err new_key_from_pair(EVP_PKEY *pair, struct acme_key **ret_key)
 {
     struct acme_key *key = mem_alloc(sizeof(*key));
     key->pair = pair;
     buf_init(&key->jwk, JWK_MAX);
     buf_init(&key->thumbprint, JWK_MAX);
-    enum err err = describe_key(key);
+    enum err err = compute_jwk_and_thumbprint(key);
     if (err != ERR_OK) {
         acme_key_free(key);
         return err;
@@ -113,7 +113,7 @@ static enum err wrap_key(EVP_PKEY *pair, struct acme_key **ret_key)
 
 enum err acme_key_new(struct acme_key **ret_key)
 {
-    return wrap_key(EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256"), ret_key);
+    return new_key_from_pair(EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256"), ret_key);
 }
 
 /* Without a password, OpenSSL would prompt on the terminal when PEM text claims to be encrypted. */
@@ -124,13 +124,13 @@ enum err acme_key_read(struct bytes pem, struct acme_key **ret_key)
     BIO *text = BIO_new_mem_buf(pem.data, (int)pem.len);
     EVP_PKEY *pair = text != NULL ? PEM_read_bio_PrivateKey(text, NULL, NULL, NO_PASSWORD) : NULL;
     (void)BIO_free(text);
-    return wrap_key(pair, ret_key) == ERR_OK ? ERR_OK : ERR_BAD_INPUT;
+    return new_key_from_pair(pair, ret_key) == ERR_OK ? ERR_OK : ERR_BAD_INPUT;
 }
 
 struct acme_key *acme_key_copy(const struct acme_key *key)
 {
     struct acme_key *copy = NULL;
-    return key != NULL && wrap_key(EVP_PKEY_dup(key->pair), &copy) == ERR_OK ? copy : NULL;
+    return key != NULL && new_key_from_pair(EVP_PKEY_dup(key->pair), &copy) == ERR_OK ? copy : NULL;
 }
 
 void acme_key_free(struct acme_key *key)
@@ -175,8 +175,8 @@ static enum err sign_es256(EVP_PKEY *pair, struct bytes text, uint8_t dest[2 * N
     return openssl_result(ok);
 }
 
-static enum err write_header(const struct acme_key *key, const struct acme_message *message,
-                             struct buf *to)
+static enum err write_jws_header(const struct acme_key *key, const struct acme_message *message,
+                                 struct buf *to)
 {
     struct json_out out;
     json_out_init(&out, to, false);
@@ -227,7 +227,7 @@ enum err acme_key_sign(const struct acme_key *key, const struct acme_message *me
 {
     struct buf header;
     buf_init(&header, SIGNED_MAX);
-    enum err err = write_header(key, message, &header);
+    enum err err = write_jws_header(key, message, &header);
     if (err == ERR_OK) {
         err = write_jws(key->pair, bytes_of(NULL, 0), buf_bytes(&header), message->payload, to);
     }
@@ -235,8 +235,9 @@ enum err acme_key_sign(const struct acme_key *key, const struct acme_message *me
     return err;
 }
 
-enum err acme_key_bind(const struct acme_key *key, const struct acme_binding *binding,
-                       const char *url, struct buf *to)
+enum err acme_key_write_binding(const struct acme_key *key,
+                                const struct acme_external_binding *binding, const char *url,
+                                struct buf *to)
 {
     struct buf header;
     struct json_out out;
@@ -280,7 +281,7 @@ enum err acme_key_dns_value(const struct acme_key *key, struct bytes token,
 
 /* The request has no subject, because a common name is limited to 64 bytes. The alternative name
  * must then be critical (RFC 5280 section 4.2.1.6). */
-static bool add_name(X509_REQ *request, const char *host)
+static bool add_subject_alt_name(X509_REQ *request, const char *host)
 {
     STACK_OF(X509_EXTENSION) *extensions = NULL;
     GENERAL_NAMES *names = GENERAL_NAMES_new();
@@ -293,12 +294,13 @@ static bool add_name(X509_REQ *request, const char *host)
     return ok;
 }
 
-enum err acme_key_request(const struct acme_key *key, const char *host, struct buf *to)
+enum err acme_key_write_csr(const struct acme_key *key, const char *host, struct buf *to)
 {
     uint8_t *der = NULL;
     X509_REQ *request = X509_REQ_new();
     bool ok = request != NULL && X509_REQ_set_pubkey(request, key->pair) == 1 &&
-              add_name(request, host) && X509_REQ_sign(request, key->pair, EVP_sha256()) > 0;
+              add_subject_alt_name(request, host) &&
+              X509_REQ_sign(request, key->pair, EVP_sha256()) > 0;
     int len = ok ? i2d_X509_REQ(request, &der) : 0;
     struct writer w = {to, openssl_result(len > 0)};
     write_base64url(&w, "", bytes_of(der, len > 0 ? (size_t)len : 0));
@@ -310,7 +312,7 @@ enum err acme_key_request(const struct acme_key *key, const char *host, struct b
 /* ---- checking a chain ------------------------------------------------------------------------ */
 
 /* Returns 0 if the time is malformed or before 1970. */
-static clk_ms unix_ms_of(const ASN1_TIME *date)
+static clk_ms asn1_time_to_unix_ms(const ASN1_TIME *date)
 {
     const struct tm epoch = {.tm_year = 70, .tm_mday = 1};
     struct tm parts;
@@ -323,8 +325,8 @@ static clk_ms unix_ms_of(const ASN1_TIME *date)
 }
 
 /* Returns why the certificates cannot be served for `host` with `key`, or NULL. */
-static const char *chain_fault(const struct acme_key *key, const char *host,
-                               X509 *const *certificates, size_t count)
+static const char *validate_chain(const struct acme_key *key, const char *host,
+                                  X509 *const *certificates, size_t count)
 {
     if (count == 0 || count > ACME_CHAIN_LENGTH_MAX) {
         return count == 0 ? "is not a PEM certificate chain" : "has a chain that is too long";
@@ -360,13 +362,14 @@ enum err acme_key_check_chain(const struct acme_key *key, const char *host, stru
     }
     bool is_whole = count == COUNT_OF(certificates) ||
                     ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
-    const char *fault = chain_fault(key, host, certificates, is_whole ? count : 0);
+    const char *fault = validate_chain(key, host, certificates, is_whole ? count : 0);
     if (append_bio(out, written && fault == NULL, to) != ERR_OK && fault == NULL) {
         fault = "is too large";
     }
     if (fault == NULL) {
-        *ret_validity = (struct acme_validity){unix_ms_of(X509_get0_notBefore(certificates[0])),
-                                               unix_ms_of(X509_get0_notAfter(certificates[0]))};
+        *ret_validity =
+            (struct acme_validity){asn1_time_to_unix_ms(X509_get0_notBefore(certificates[0])),
+                                   asn1_time_to_unix_ms(X509_get0_notAfter(certificates[0]))};
     }
     while (count > 0) {
         X509_free(certificates[--count]);

@@ -44,20 +44,22 @@ ERR_CHECKED enum err acme_key_sign(const struct acme_key *key, const struct acme
                                    struct buf *to);
 
 /* The credentials of an account that exists outside ACME. `key_id` is empty if there are none. */
-struct acme_binding {
+struct acme_external_binding {
     struct bytes key_id;
     struct bytes mac_key; /* decoded */
 };
 
 /* Appends the JWS that binds this key to the external account, for a newAccount request to
  * `url`. */
-ERR_CHECKED enum err acme_key_bind(const struct acme_key *key, const struct acme_binding *binding,
-                                   const char *url, struct buf *to);
+ERR_CHECKED enum err acme_key_write_binding(const struct acme_key *key,
+                                            const struct acme_external_binding *binding,
+                                            const char *url, struct buf *to);
 /* Writes the zero-terminated value of the TXT record for a DNS-01 challenge with this token. */
 ERR_CHECKED enum err acme_key_dns_value(const struct acme_key *key, struct bytes token,
                                         char dest[ACME_THUMBPRINT_LEN + 1]);
 /* Appends a certificate signing request for `host` and this key, in base64url. */
-ERR_CHECKED enum err acme_key_request(const struct acme_key *key, const char *host, struct buf *to);
+ERR_CHECKED enum err acme_key_write_csr(const struct acme_key *key, const char *host,
+                                        struct buf *to);
 
 /* A certificate's validity period, in wall time. */
 struct acme_validity {

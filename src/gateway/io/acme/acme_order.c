@@ -33,7 +33,7 @@ static const char *const STEP_NAMES[] = {
 /* ---- failing --------------------------------------------------------------------------------- */
 
 /* Adds to the message of a failed order. The buffer has room for any response. */
-static void add_error(struct acme_order *order, const char *before, struct bytes text)
+static void append_error_text(struct acme_order *order, const char *before, struct bytes text)
 {
     const size_t start = order->error.len;
     struct writer w = writer_of(&order->error);
@@ -46,14 +46,14 @@ static void add_error(struct acme_order *order, const char *before, struct bytes
 
 void acme_order_fail(struct acme_order *order, const char *reason, struct bytes error)
 {
-    add_error(order, "", error);
+    append_error_text(order, "", error);
     order->reason = reason;
     order->step = ACME_FAILED;
 }
 
-/* The formatted text must be short; add_error takes what the CA has sent. */
-__attribute__((format(printf, 3, 4))) static void fail(struct acme_order *order, const char *reason,
-                                                       const char *format, ...)
+/* The formatted text must be short; append_error_text takes what the CA has sent. */
+__attribute__((format(printf, 3, 4))) static void
+fail_order(struct acme_order *order, const char *reason, const char *format, ...)
 {
     char text[2 * ERR_NOTE_MAX];
     va_list args;
@@ -70,63 +70,69 @@ static bool may_resume_once(const struct acme_order *order)
     return order->may_be_issued && order->cfg.resume_url == NULL;
 }
 
-static void fail_response(struct acme_order *order, const char *fault)
+static void fail_bad_response(struct acme_order *order, const char *fault)
 {
     order->is_resumable = may_resume_once(order);
-    fail(order, "acme_bad_response",
-         "the CA's %s response %s; check that certificates.directory is an ACME directory",
-         STEP_NAMES[order->step], fault);
+    fail_order(order, "acme_bad_response",
+               "the CA's %s response %s; check that certificates.directory is an ACME directory",
+               STEP_NAMES[order->step], fault);
 }
 
 /* Returns a string member of a JSON object, or "". jansson rejects strings with zero bytes. */
-static const char *member(const json_t *object, const char *name)
+static const char *json_string_member(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));
     return text != NULL ? text : "";
 }
 
-static bool member_is(const json_t *object, const char *name, const char *value)
+static bool json_member_equals(const json_t *object, const char *name, const char *value)
 {
-    return strcmp(member(object, name), value) == 0;
+    return strcmp(json_string_member(object, name), value) == 0;
 }
 
-static void add_type_and_detail(struct acme_order *order, const json_t *problem)
+static void append_problem_detail(struct acme_order *order, const json_t *problem)
 {
     const struct bytes prefix = BYTES_LITERAL(PROBLEM_PREFIX);
-    const struct bytes type = bytes_of_str(member(problem, "type"));
-    const char *detail = member(problem, "detail");
-    add_error(order, " ", bytes_from(type, bytes_has_prefix(type, prefix) ? prefix.len : 0));
-    add_error(order, ": ", bytes_of_str(detail[0] != '\0' ? detail : member(problem, "title")));
-    add_error(order, "; see ", bytes_of_str(member(problem, "instance")));
+    const struct bytes type = bytes_of_str(json_string_member(problem, "type"));
+    const char *detail = json_string_member(problem, "detail");
+    append_error_text(order, " ",
+                      bytes_from(type, bytes_has_prefix(type, prefix) ? prefix.len : 0));
+    append_error_text(
+        order, ": ",
+        bytes_of_str(detail[0] != '\0' ? detail : json_string_member(problem, "title")));
+    append_error_text(order, "; see ", bytes_of_str(json_string_member(problem, "instance")));
 }
 
 /* Adds the CA's problem document (section 6.7), which may be NULL, to the message. */
-static void add_problem(struct acme_order *order, const json_t *problem)
+static void append_problem_document(struct acme_order *order, const json_t *problem)
 {
-    add_type_and_detail(order, problem);
+    append_problem_detail(order, problem);
     JSON_IN_FOREACH (part, json_object_get(problem, "subproblems")) {
-        add_error(order, "", BYTES_LITERAL(";"));
-        add_error(order, " ", bytes_of_str(member(json_object_get(part, "identifier"), "value")));
-        add_type_and_detail(order, part);
+        append_error_text(order, "", BYTES_LITERAL(";"));
+        append_error_text(
+            order, " ",
+            bytes_of_str(json_string_member(json_object_get(part, "identifier"), "value")));
+        append_problem_detail(order, part);
     }
 }
 
-static void fail_problem(struct acme_order *order, uint16_t status, const json_t *problem)
+static void fail_with_problem(struct acme_order *order, uint16_t status, const json_t *problem)
 {
     bool is_limited = status == STATUS_TOO_MANY_REQUESTS ||
-                      member_is(problem, "type", PROBLEM_PREFIX "rateLimited");
+                      json_member_equals(problem, "type", PROBLEM_PREFIX "rateLimited");
     order->is_resumable = is_limited || status / 100 == 5
                               ? order->may_be_issued
                               : order->step != ACME_FINALIZE && may_resume_once(order);
-    fail(order,
-         is_limited          ? "acme_rate_limited"
-         : status / 100 == 5 ? "acme_server_error"
-                             : "acme_rejected",
-         "the CA's %s response is %u", STEP_NAMES[order->step], status);
-    add_problem(order, problem);
-    if (member_is(problem, "type", PROBLEM_PREFIX "externalAccountRequired")) {
-        add_error(order, "; ",
-                  BYTES_LITERAL("set certificates.eab_key_id and certificates.eab_hmac_key"));
+    fail_order(order,
+               is_limited          ? "acme_rate_limited"
+               : status / 100 == 5 ? "acme_server_error"
+                                   : "acme_rejected",
+               "the CA's %s response is %u", STEP_NAMES[order->step], status);
+    append_problem_document(order, problem);
+    if (json_member_equals(problem, "type", PROBLEM_PREFIX "externalAccountRequired")) {
+        append_error_text(
+            order, "; ",
+            BYTES_LITERAL("set certificates.eab_key_id and certificates.eab_hmac_key"));
     }
 }
 
@@ -151,19 +157,21 @@ static bool retry_step(struct acme_order *order)
     return true;
 }
 
-void acme_order_abort(struct acme_order *order, enum err err, const char *cause)
+void acme_order_on_fetch_error(struct acme_order *order, enum err err, const char *cause)
 {
     order->delay_ms = 0;
     order->nonce[0] = '\0';
     if (err == ERR_TOO_LARGE) {
-        fail(order, "acme_bad_response", "the CA's %s response is too large: the limit is %d bytes",
-             STEP_NAMES[order->step], ACME_RESPONSE_MAX);
+        fail_order(order, "acme_bad_response",
+                   "the CA's %s response is too large: the limit is %d bytes",
+                   STEP_NAMES[order->step], ACME_RESPONSE_MAX);
     } else if (!retry_step(order)) {
         order->is_resumable = order->may_be_issued;
-        fail(order, "acme_unreachable",
-             "the %s request to the CA failed: %s; check the network, certificates.directory and "
-             "certificates.ca_pem",
-             STEP_NAMES[order->step], cause);
+        fail_order(
+            order, "acme_unreachable",
+            "the %s request to the CA failed: %s; check the network, certificates.directory and "
+            "certificates.ca_pem",
+            STEP_NAMES[order->step], cause);
     }
 }
 
@@ -198,7 +206,7 @@ static clk_ms retry_after_ms(const struct acme_response *response)
 }
 
 /* Copies a URL that the CA has sent. Fails the order and returns false if it is unusable. */
-static bool take_url(struct acme_order *order, struct bytes url, char dest[ACME_URL_MAX])
+static bool copy_checked_url(struct acme_order *order, struct bytes url, char dest[ACME_URL_MAX])
 {
     struct text_url directory = {.tls = true};
     struct text_url parts;
@@ -207,15 +215,15 @@ static bool take_url(struct acme_order *order, struct bytes url, char dest[ACME_
         bytes_to_cstr(url, dest, ACME_URL_MAX) == ERR_OK) {
         return true;
     }
-    fail_response(order, "lacks a valid https URL");
+    fail_bad_response(order, "lacks a valid https URL");
     return false;
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-static void go_to(struct acme_order *order, enum acme_step step, const char *url)
+static void go_to_step(struct acme_order *order, enum acme_step step, const char *url)
 {
-    if (take_url(order, bytes_of_str(url), order->url)) {
+    if (copy_checked_url(order, bytes_of_str(url), order->url)) {
         order->step = step;
         order->delay_ms = 0;
     }
@@ -223,7 +231,7 @@ static void go_to(struct acme_order *order, enum acme_step step, const char *url
 
 /* Goes to `step` after the CA's Retry-After, or after a growing delay. A CA on the local network
  * finishes within the first delays, and a public CA gets six requests in 3.6 s. */
-static void poll_at(struct acme_order *order, enum acme_step step, const char *url)
+static void schedule_poll(struct acme_order *order, enum acme_step step, const char *url)
 {
     static const clk_ms DELAYS_MS[] = {10, 30, 90, 270, 800, 2400, 6400};
     clk_ms delay_ms =
@@ -231,99 +239,103 @@ static void poll_at(struct acme_order *order, enum acme_step step, const char *u
     order->waited_ms += delay_ms;
     if (order->waited_ms > ACME_WAITING_MAX_MS) {
         order->is_resumable = order->may_be_issued;
-        fail(order, "acme_timeout", "the CA did not finish the %s within %d minutes",
-             STEP_NAMES[step], ACME_WAITING_MAX_MS / 60000);
+        fail_order(order, "acme_timeout", "the CA did not finish the %s within %d minutes",
+                   STEP_NAMES[step], ACME_WAITING_MAX_MS / 60000);
         return;
     }
-    go_to(order, step, url);
+    go_to_step(order, step, url);
     order->delay_ms = delay_ms;
 }
 
 static void begin_order(struct acme_order *order)
 {
     if (order->cfg.resume_url == NULL) {
-        go_to(order, ACME_NEW_ORDER, order->session.new_order);
+        go_to_step(order, ACME_NEW_ORDER, order->session.new_order);
     } else {
-        go_to(order, ACME_ORDER, order->order_url);
+        go_to_step(order, ACME_ORDER, order->order_url);
     }
 }
 
-static void on_directory(struct acme_order *order, const json_t *body)
+static void on_directory_response(struct acme_order *order, const json_t *body)
 {
-    if (take_url(order, bytes_of_str(member(body, "newNonce")), order->session.new_nonce) &&
-        take_url(order, bytes_of_str(member(body, "newOrder")), order->session.new_order)) {
-        go_to(order, ACME_ACCOUNT, member(body, "newAccount"));
+    if (copy_checked_url(order, bytes_of_str(json_string_member(body, "newNonce")),
+                         order->session.new_nonce) &&
+        copy_checked_url(order, bytes_of_str(json_string_member(body, "newOrder")),
+                         order->session.new_order)) {
+        go_to_step(order, ACME_ACCOUNT, json_string_member(body, "newAccount"));
     }
 }
 
 /* Handles an order object (section 7.1.6), which three of the steps return. */
-static void on_order(struct acme_order *order, uint16_t status, const json_t *body)
+static void on_order_response(struct acme_order *order, uint16_t status, const json_t *body)
 {
-    bool is_pending = member_is(body, "status", "pending");
-    bool is_ready = member_is(body, "status", "ready");
-    order->may_be_issued = !is_pending && !member_is(body, "status", "invalid");
+    bool is_pending = json_member_equals(body, "status", "pending");
+    bool is_ready = json_member_equals(body, "status", "ready");
+    order->may_be_issued = !is_pending && !json_member_equals(body, "status", "invalid");
     if (is_pending && order->step == ACME_NEW_ORDER) {
         const json_t *first = json_array_get(json_object_get(body, "authorizations"), 0);
-        if (take_url(order, json_in_text(first), order->authorization_url)) {
-            go_to(order, ACME_AUTHORIZATION, order->authorization_url);
+        if (copy_checked_url(order, json_in_text(first), order->authorization_url)) {
+            go_to_step(order, ACME_AUTHORIZATION, order->authorization_url);
         }
     } else if (is_ready && !order->finalized) {
         order->finalized = true;
         order->polls = 0;
-        go_to(order, ACME_FINALIZE, member(body, "finalize"));
-    } else if (is_pending || is_ready || member_is(body, "status", "processing")) {
-        poll_at(order, ACME_ORDER, order->order_url);
-    } else if (member_is(body, "status", "valid")) {
-        go_to(order, ACME_CERTIFICATE, member(body, "certificate"));
-    } else if (member_is(body, "status", "invalid")) {
-        fail_problem(order, status, json_object_get(body, "error"));
+        go_to_step(order, ACME_FINALIZE, json_string_member(body, "finalize"));
+    } else if (is_pending || is_ready || json_member_equals(body, "status", "processing")) {
+        schedule_poll(order, ACME_ORDER, order->order_url);
+    } else if (json_member_equals(body, "status", "valid")) {
+        go_to_step(order, ACME_CERTIFICATE, json_string_member(body, "certificate"));
+    } else if (json_member_equals(body, "status", "invalid")) {
+        fail_with_problem(order, status, json_object_get(body, "error"));
     } else {
-        fail_response(order, "has no known status");
+        fail_bad_response(order, "has no known status");
     }
 }
 
 static void begin_challenge(struct acme_order *order, const json_t *challenge)
 {
-    const struct bytes token = bytes_of_str(member(challenge, "token"));
+    const struct bytes token = bytes_of_str(json_string_member(challenge, "token"));
     order->challenged = true;
     if (order->cfg.by_dns && (token.len == 0 || acme_key_dns_value(order->cfg.account_key, token,
                                                                    order->dns_value) != ERR_OK)) {
-        fail_response(order, "has no usable token");
+        fail_bad_response(order, "has no usable token");
     } else {
-        go_to(order, ACME_CHALLENGE, member(challenge, "url"));
+        go_to_step(order, ACME_CHALLENGE, json_string_member(challenge, "url"));
     }
 }
 
 static void fail_validation(struct acme_order *order, const json_t *authorization)
 {
-    fail(order, "acme_challenge_failed", "validation failed; check that %s; the CA reports",
-         order->cfg.by_dns ? "acme-dns-command publishes the TXT record, at the target of a CNAME "
-                             "if there is one, within acme-dns-wait"
-                           : "the host's DNS records lead to port 80 of the gateway");
-    add_error(order, " ", bytes_of_str(member(authorization, "status")));
+    fail_order(order, "acme_challenge_failed", "validation failed; check that %s; the CA reports",
+               order->cfg.by_dns
+                   ? "acme-dns-command publishes the TXT record, at the target of a CNAME "
+                     "if there is one, within acme-dns-wait"
+                   : "the host's DNS records lead to port 80 of the gateway");
+    append_error_text(order, " ", bytes_of_str(json_string_member(authorization, "status")));
     JSON_IN_FOREACH (challenge, json_object_get(authorization, "challenges")) {
-        add_problem(order, json_object_get(challenge, "error"));
+        append_problem_document(order, json_object_get(challenge, "error"));
     }
 }
 
-static void on_authorization(struct acme_order *order, const json_t *body)
+static void on_authorization_response(struct acme_order *order, const json_t *body)
 {
     const char *type = order->cfg.by_dns ? "dns-01" : "http-01";
     const json_t *challenge = NULL;
     JSON_IN_FOREACH (offered, json_object_get(body, "challenges")) {
-        challenge = member_is(offered, "type", type) ? offered : challenge;
+        challenge = json_member_equals(offered, "type", type) ? offered : challenge;
     }
-    if (member_is(body, "status", "valid")) {
-        go_to(order, ACME_ORDER, order->order_url);
-    } else if (member_is(body, "status", "")) {
-        fail_response(order, "has no status");
-    } else if (!member_is(body, "status", "pending")) {
+    if (json_member_equals(body, "status", "valid")) {
+        go_to_step(order, ACME_ORDER, order->order_url);
+    } else if (json_member_equals(body, "status", "")) {
+        fail_bad_response(order, "has no status");
+    } else if (!json_member_equals(body, "status", "pending")) {
         fail_validation(order, body);
     } else if (challenge == NULL) {
-        fail(order, "acme_rejected",
-             "the CA offers no %s challenge for this host; use flotilla certificate set", type);
-    } else if (order->challenged || !member_is(challenge, "status", "pending")) {
-        poll_at(order, ACME_AUTHORIZATION, order->authorization_url);
+        fail_order(order, "acme_rejected",
+                   "the CA offers no %s challenge for this host; use flotilla certificate set",
+                   type);
+    } else if (order->challenged || !json_member_equals(challenge, "status", "pending")) {
+        schedule_poll(order, ACME_AUTHORIZATION, order->authorization_url);
     } else {
         begin_challenge(order, challenge);
     }
@@ -337,7 +349,7 @@ static bool ends_like_pem(struct bytes body)
     return body.len >= end.len && bytes_eq(bytes_from(body, body.len - end.len), end);
 }
 
-static void on_certificate(struct acme_order *order, const struct acme_response *response)
+static void on_certificate_response(struct acme_order *order, const struct acme_response *response)
 {
     struct err_note note = {{0}};
     const struct acme_validity *valid = &order->validity;
@@ -346,37 +358,38 @@ static void on_certificate(struct acme_order *order, const struct acme_response 
         const bool is_complete = ends_like_pem(response->body);
         if (is_complete || !retry_step(order)) {
             order->is_resumable = !is_complete && may_resume_once(order);
-            fail(order, "acme_bad_certificate", "%s", note.text);
+            fail_order(order, "acme_bad_certificate", "%s", note.text);
         }
     } else if (valid->not_after_ms <= max_u64(response->wall_ms, valid->not_before_ms) ||
                valid->not_before_ms > response->wall_ms + CLOCK_SKEW_MS) {
-        fail(order, "acme_bad_certificate",
-             "the issued certificate has expired or is not valid yet; check the nodes' clocks");
+        fail_order(
+            order, "acme_bad_certificate",
+            "the issued certificate has expired or is not valid yet; check the nodes' clocks");
     } else {
         order->step = ACME_ISSUED;
     }
 }
 
-static void on_success(struct acme_order *order, const struct acme_response *response,
-                       const json_t *body)
+static void on_success_response(struct acme_order *order, const struct acme_response *response,
+                                const json_t *body)
 {
     if (order->step == ACME_CERTIFICATE) {
-        on_certificate(order, response);
+        on_certificate_response(order, response);
     } else if (!json_is_object(body)) {
-        fail_response(order, "is not a JSON object");
+        fail_bad_response(order, "is not a JSON object");
     } else if (order->step == ACME_DIRECTORY) {
-        on_directory(order, body);
+        on_directory_response(order, body);
     } else if (order->step == ACME_ACCOUNT) {
-        if (take_url(order, response->location, order->session.account)) {
+        if (copy_checked_url(order, response->location, order->session.account)) {
             begin_order(order);
         }
     } else if (order->step == ACME_AUTHORIZATION) {
-        on_authorization(order, body);
+        on_authorization_response(order, body);
     } else if (order->step == ACME_CHALLENGE) {
-        poll_at(order, ACME_AUTHORIZATION, order->authorization_url);
+        schedule_poll(order, ACME_AUTHORIZATION, order->authorization_url);
     } else if (order->step != ACME_NEW_ORDER ||
-               take_url(order, response->location, order->order_url)) {
-        on_order(order, response->status, body);
+               copy_checked_url(order, response->location, order->order_url)) {
+        on_order_response(order, response->status, body);
     }
 }
 
@@ -385,7 +398,7 @@ static bool needs_nonce(const struct acme_order *order)
     return order->step != ACME_DIRECTORY && order->nonce[0] == '\0';
 }
 
-void acme_order_respond(struct acme_order *order, const struct acme_response *response)
+void acme_order_on_response(struct acme_order *order, const struct acme_response *response)
 {
     CHECK(order->step < ACME_ISSUED);
     struct err_note unused;
@@ -400,16 +413,18 @@ void acme_order_respond(struct acme_order *order, const struct acme_response *re
     }
     order->delay_ms = retry_after_ms(response);
     if (response->status / 100 == 2 && !was_for_nonce) {
-        on_success(order, response, body);
+        on_success_response(order, response, body);
     } else if (response->status / 100 == 2 && needs_nonce(order)) {
-        fail_response(order, "cannot be requested, because the CA sent no nonce");
-    } else if (response->status / 100 == 2 || (member_is(body, "type", PROBLEM_PREFIX "badNonce") &&
-                                               ++order->bad_nonces <= BAD_NONCES_MAX)) {
+        fail_bad_response(order, "cannot be requested, because the CA sent no nonce");
+    } else if (response->status / 100 == 2 ||
+               (json_member_equals(body, "type", PROBLEM_PREFIX "badNonce") &&
+                ++order->bad_nonces <= BAD_NONCES_MAX)) {
         order->delay_ms = 0; /* the step is sent with this response's nonce (section 6.5) */
     } else if ((order->step == ACME_FINALIZE && response->status / 100 != 5) ||
                !retry_step(order)) {
-        fail_problem(order, response->status, body);
-        add_error(order, ": ", body == NULL ? text_trim(response->body) : bytes_of(NULL, 0));
+        fail_with_problem(order, response->status, body);
+        append_error_text(order, ": ",
+                          body == NULL ? text_trim(response->body) : bytes_of(NULL, 0));
     }
     json_decref(body);
 }
@@ -417,7 +432,7 @@ void acme_order_respond(struct acme_order *order, const struct acme_response *re
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* For a known key, the CA returns its account (section 7.3.1). */
-static enum err write_account(const struct acme_order *order, struct buf *to)
+static enum err write_account_payload(const struct acme_order *order, struct buf *to)
 {
     char contact[ACME_URL_MAX];
     struct json_out out;
@@ -432,7 +447,7 @@ static enum err write_account(const struct acme_order *order, struct buf *to)
     }
     if (order->cfg.binding.key_id.len > 0) {
         TRY(buf_printf(to, ",\"externalAccountBinding\":"));
-        TRY(acme_key_bind(order->cfg.account_key, &order->cfg.binding, order->url, to));
+        TRY(acme_key_write_binding(order->cfg.account_key, &order->cfg.binding, order->url, to));
     }
     return buf_printf(to, "}");
 }
@@ -443,7 +458,7 @@ static enum err write_payload(const struct acme_order *order, struct buf *to)
     struct json_out out;
     json_out_init(&out, to, false);
     if (order->step == ACME_ACCOUNT) {
-        return write_account(order, to);
+        return write_account_payload(order, to);
     }
     if (order->step == ACME_NEW_ORDER) {
         TRY(buf_printf(to, "{\"identifiers\":[{\"type\":\"dns\",\"value\":"));
@@ -453,18 +468,18 @@ static enum err write_payload(const struct acme_order *order, struct buf *to)
     }
     if (order->step == ACME_FINALIZE) {
         TRY(buf_printf(to, "{\"csr\":\""));
-        TRY(acme_key_request(order->cfg.key, order->cfg.host, to));
+        TRY(acme_key_write_csr(order->cfg.key, order->cfg.host, to));
         return buf_printf(to, "\"}");
     }
     return order->step == ACME_CHALLENGE ? buf_printf(to, "{}") : ERR_OK;
 }
 
-const char *acme_order_request(struct acme_order *order, struct buf *body)
+const char *acme_order_next_request(struct acme_order *order, struct buf *body)
 {
     if (order->step < ACME_ISSUED && ++order->requests > ACME_REQUESTS_MAX) {
         order->is_resumable = order->may_be_issued;
-        fail(order, "acme_timeout", "the CA did not finish the order within %d requests",
-             ACME_REQUESTS_MAX);
+        fail_order(order, "acme_timeout", "the CA did not finish the order within %d requests",
+                   ACME_REQUESTS_MAX);
     }
     if (order->step >= ACME_ISSUED) {
         return NULL;
@@ -482,14 +497,14 @@ const char *acme_order_request(struct acme_order *order, struct buf *body)
     }
     buf_done(&payload);
     if (err != ERR_OK) {
-        fail(order, "acme_internal", "cannot sign the %s request: %s", STEP_NAMES[order->step],
-             err_text(err));
+        fail_order(order, "acme_internal", "cannot sign the %s request: %s",
+                   STEP_NAMES[order->step], err_text(err));
     }
     return err == ERR_OK ? order->url : NULL;
 }
 
 void acme_order_init(struct acme_order *order, const struct acme_order_cfg *cfg,
-                     const struct acme_session *session)
+                     const struct acme_account_urls *session)
 {
     *order = (struct acme_order){.step = ACME_DIRECTORY, .cfg = *cfg};
     buf_init(&order->chain, cfg->chain_max);

@@ -25,7 +25,7 @@ enum {
 };
 
 /* The URLs that all orders of one account at one CA share. Initially all are empty. */
-struct acme_session {
+struct acme_account_urls {
     char new_nonce[ACME_URL_MAX];
     char new_order[ACME_URL_MAX];
     char account[ACME_URL_MAX];
@@ -53,14 +53,14 @@ struct acme_order_cfg {
     const struct acme_key *key; /* the key to certify */
     size_t chain_max;           /* in bytes */
     bool by_dns;
-    struct acme_binding binding;
+    struct acme_external_binding binding;
     const char *resume_url; /* NULL, or the `order_url` of a resumable order for the same key */
 };
 
 /* An order in progress. `step` names the request that is sent next. */
 struct acme_order {
     enum acme_step step;
-    struct acme_session session; /* complete once `account` is set */
+    struct acme_account_urls session; /* complete once `account` is set */
     /* The time to wait before the next request. After ACME_FAILED, the CA's Retry-After or 0. */
     clk_ms delay_ms;
     /* With `by_dns`, the TXT record that the caller must publish before ACME_CHALLENGE is sent. */
@@ -100,15 +100,15 @@ struct acme_response {
 /* Begins an order. With a complete `session` from an earlier order, it skips the first two
  * steps. */
 void acme_order_init(struct acme_order *order, const struct acme_order_cfg *cfg,
-                     const struct acme_session *session);
+                     const struct acme_account_urls *session);
 void acme_order_done(struct acme_order *order);
 /* Returns the URL of the next request, and appends its body. A request with a body is a POST of
  * application/jose+json, and any other is a GET. Returns NULL if the order has ended. */
-const char *acme_order_request(struct acme_order *order, struct buf *body);
+const char *acme_order_next_request(struct acme_order *order, struct buf *body);
 /* Advances the order by the response to its last request. */
-void acme_order_respond(struct acme_order *order, const struct acme_response *response);
+void acme_order_on_response(struct acme_order *order, const struct acme_response *response);
 /* Reports that the last request got no usable response, for the given cause. */
-void acme_order_abort(struct acme_order *order, enum err err, const char *cause);
+void acme_order_on_fetch_error(struct acme_order *order, enum err err, const char *cause);
 /* Ends the order for a cause outside the protocol. `reason` must be static. */
 void acme_order_fail(struct acme_order *order, const char *reason, struct bytes error);
 

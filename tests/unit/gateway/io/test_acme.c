@@ -24,8 +24,8 @@ struct rig {
 
 static void begin(struct rig *rig)
 {
-    static const struct acme_session session = {"https://ca/nonce", "https://ca/new",
-                                                "https://ca/account"};
+    static const struct acme_account_urls session = {"https://ca/nonce", "https://ca/new",
+                                                     "https://ca/account"};
     const struct acme_order_cfg cfg = {
         "https://ca/dir", "", HOST, rig->key, rig->key, 4096, .resume_url = rig->resume_url};
     acme_order_done(&rig->order);
@@ -64,14 +64,14 @@ static void respond(struct rig *rig, const char *url, uint16_t status, const cha
 {
     struct buf sent;
     buf_init(&sent, 8192);
-    const char *asked = acme_order_request(&rig->order, &sent);
+    const char *asked = acme_order_next_request(&rig->order, &sent);
     buf_done(&sent);
     assert_non_null(asked);
     assert_string_equal(asked, url);
-    acme_order_respond(&rig->order, &(struct acme_response){status, BYTES_LITERAL("nonce"),
-                                                            BYTES_LITERAL("https://ca/order"),
-                                                            bytes_of_str(rig->retry_after),
-                                                            bytes_of_str(body), NOW_S * 1000ull});
+    acme_order_on_response(
+        &rig->order, &(struct acme_response){
+                         status, BYTES_LITERAL("nonce"), BYTES_LITERAL("https://ca/order"),
+                         bytes_of_str(rig->retry_after), bytes_of_str(body), NOW_S * 1000ull});
 }
 
 static void respond_to_new_order(struct rig *rig, uint16_t status, const char *body)
@@ -197,7 +197,7 @@ static void a_failed_download_is_repeated_and_then_leaves_the_order_resumable(vo
     respond_to_new_order(rig, 201, "{\"status\":\"valid\",\"certificate\":\"https://ca/cert\"}");
     respond(rig, "https://ca/cert", 404, "");
     respond(rig, "https://ca/cert", 200, "-----BEGIN CERTIFICATE-----\nMII");
-    acme_order_abort(&rig->order, ERR_IO, "reset");
+    acme_order_on_fetch_error(&rig->order, ERR_IO, "reset");
     respond(rig, "https://ca/nonce", 204, "");
     respond(rig, "https://ca/cert", 503, "");
     respond(rig, "https://ca/cert", 503, "");
