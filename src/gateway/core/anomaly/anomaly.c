@@ -7,7 +7,7 @@ enum {
     AFFECTED_SECONDS_MIN = 3,
     IDLE_MAX_S = 60,
     BASELINE_REQUESTS_MIN = 10,
-    BASELINE_HALF_LIFE_S = 600,
+    BASELINE_DECAY_S = 600,
     THRESHOLD_BUCKET_MIN = 15, /* 262 ms */
     NEW_NORMAL_S = 3600        /* a latency anomaly of this age becomes the baseline */
 };
@@ -15,7 +15,7 @@ enum {
 /* The share of affected requests, in percent, at which an anomaly begins. */
 static const uint64_t BEGIN_PERCENT[ANOMALY_KINDS] = {[ANOMALY_ERRORS] = 5, [ANOMALY_LATENCY] = 25};
 
-static uint64_t count_from(const struct anomaly_sample *sample, size_t first_bucket)
+static uint64_t count_from_bucket(const struct anomaly_sample *sample, size_t first_bucket)
 {
     uint64_t count = 0;
     for (size_t i = first_bucket; i < ANOMALY_BUCKETS; i++) {
@@ -24,7 +24,7 @@ static uint64_t count_from(const struct anomaly_sample *sample, size_t first_buc
     return count;
 }
 
-static uint64_t baseline_size(const struct anomaly_detector *detector)
+static uint64_t baseline_request_count(const struct anomaly_detector *detector)
 {
     uint64_t size = 0;
     for (size_t i = 0; i < ANOMALY_BUCKETS; i++) {
@@ -35,9 +35,9 @@ static uint64_t baseline_size(const struct anomaly_detector *detector)
 
 /* Returns the first bucket that counts as slow, which starts at two to four times the baseline's
  * 95th percentile. Returns ANOMALY_BUCKETS if the baseline is too small to tell. */
-static size_t threshold_bucket(const struct anomaly_detector *detector)
+static size_t first_slow_bucket(const struct anomaly_detector *detector)
 {
-    const uint64_t size = baseline_size(detector);
+    const uint64_t size = baseline_request_count(detector);
     if (size < BASELINE_REQUESTS_MIN) {
         return ANOMALY_BUCKETS;
     }
@@ -50,36 +50,36 @@ static size_t threshold_bucket(const struct anomaly_detector *detector)
 
 /* Adds a sample that leaves the window to the baseline. Failed requests often end early, so they
  * say nothing about the usual latency. */
-static void learn(struct anomaly_detector *detector, const struct anomaly_sample *sample)
+static void add_to_baseline(struct anomaly_detector *detector, const struct anomaly_sample *sample)
 {
     if (detector->is_active[ANOMALY_ERRORS] || detector->is_active[ANOMALY_LATENCY]) {
         return;
     }
-    const bool decays = detector->seconds % BASELINE_HALF_LIFE_S == 0 &&
-                        baseline_size(detector) >= (uint64_t)10 * BASELINE_REQUESTS_MIN;
+    const bool decays = detector->seconds % BASELINE_DECAY_S == 0 &&
+                        baseline_request_count(detector) >= (uint64_t)10 * BASELINE_REQUESTS_MIN;
     for (size_t i = 0; i < ANOMALY_BUCKETS; i++) {
         detector->baseline[i] = detector->baseline[i] / (decays ? 2 : 1) + sample->latencies[i];
     }
 }
 
 /* The totals of the window for one kind of anomaly. */
-struct totals {
+struct window_totals {
     uint64_t requests;
     uint64_t affected;
     uint32_t bad_seconds; /* samples whose own share reaches the limit */
     uint32_t oldest_bad_s;
 };
 
-static struct totals add_up(const struct anomaly_detector *detector, enum anomaly_kind kind,
-                            size_t slow_from)
+static struct window_totals sum_window(const struct anomaly_detector *detector,
+                                       enum anomaly_kind kind, size_t slow_from)
 {
-    struct totals totals = {0};
+    struct window_totals totals = {0};
     for (uint32_t age = 0; age < ANOMALY_WINDOW_S && age < detector->seconds; age++) {
         const struct anomaly_sample *sample =
             &detector->window[(detector->seconds - 1 - age) % ANOMALY_WINDOW_S];
-        const uint64_t requests = count_from(sample, 0);
+        const uint64_t requests = count_from_bucket(sample, 0);
         const uint64_t affected =
-            kind == ANOMALY_ERRORS ? sample->errors : count_from(sample, slow_from);
+            kind == ANOMALY_ERRORS ? sample->errors : count_from_bucket(sample, slow_from);
         totals.requests += requests;
         totals.affected += affected;
         if (affected > 0 && affected * 100 >= requests * BEGIN_PERCENT[kind]) {
@@ -90,9 +90,10 @@ static struct totals add_up(const struct anomaly_detector *detector, enum anomal
     return totals;
 }
 
-static void judge(struct anomaly_detector *detector, enum anomaly_kind kind, size_t slow_from)
+static void update_anomaly_state(struct anomaly_detector *detector, enum anomaly_kind kind,
+                                 size_t slow_from)
 {
-    const struct totals totals = add_up(detector, kind, slow_from);
+    const struct window_totals totals = sum_window(detector, kind, slow_from);
     const uint64_t limit = totals.requests * BEGIN_PERCENT[kind];
     struct anomaly_report *report = &detector->reports[kind];
     if (detector->is_active[kind]) {
@@ -112,26 +113,26 @@ static void judge(struct anomaly_detector *detector, enum anomaly_kind kind, siz
     }
 }
 
-void anomaly_add(struct anomaly_detector *detector, const struct anomaly_sample *sample)
+void anomaly_add_sample(struct anomaly_detector *detector, const struct anomaly_sample *sample)
 {
     struct anomaly_sample *slot = &detector->window[detector->seconds++ % ANOMALY_WINDOW_S];
-    learn(detector, slot);
+    add_to_baseline(detector, slot);
     *slot = *sample;
-    detector->idle_s = count_from(sample, 0) > 0 ? 0 : detector->idle_s + 1;
+    detector->idle_s = count_from_bucket(sample, 0) > 0 ? 0 : detector->idle_s + 1;
     if (detector->is_active[ANOMALY_LATENCY] &&
         detector->reports[ANOMALY_LATENCY].duration_s >= NEW_NORMAL_S) {
         memset(detector->baseline, 0, sizeof(detector->baseline));
         detector->is_active[ANOMALY_LATENCY] = false;
     }
-    const size_t slow_from = threshold_bucket(detector);
-    judge(detector, ANOMALY_ERRORS, slow_from);
-    judge(detector, ANOMALY_LATENCY, slow_from);
+    const size_t slow_from = first_slow_bucket(detector);
+    update_anomaly_state(detector, ANOMALY_ERRORS, slow_from);
+    update_anomaly_state(detector, ANOMALY_LATENCY, slow_from);
 }
 
 /* ---- reports --------------------------------------------------------------------------------- */
 
-struct bytes anomaly_key(enum anomaly_kind kind, struct bytes service,
-                         uint8_t dest[ANOMALY_NAME_MAX + 1])
+struct bytes anomaly_encode_key(enum anomaly_kind kind, struct bytes service,
+                                uint8_t dest[ANOMALY_NAME_MAX + 1])
 {
     const size_t len = service.len < ANOMALY_NAME_MAX ? service.len : ANOMALY_NAME_MAX;
     dest[0] = (uint8_t)kind;
@@ -139,7 +140,8 @@ struct bytes anomaly_key(enum anomaly_kind kind, struct bytes service,
     return bytes_of(dest, len + 1);
 }
 
-struct bytes anomaly_value(const struct anomaly_report *report, uint8_t dest[ANOMALY_REPORT_BYTES])
+struct bytes anomaly_encode_value(const struct anomaly_report *report,
+                                  uint8_t dest[ANOMALY_REPORT_BYTES])
 {
     put_u32(dest, report->duration_s);
     put_u32(dest + 4, report->requests);

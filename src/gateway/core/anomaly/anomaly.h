@@ -54,14 +54,15 @@ struct anomaly_detector {
     uint32_t idle_s;
 };
 
-void anomaly_add(struct anomaly_detector *detector, const struct anomaly_sample *sample);
+void anomaly_add_sample(struct anomaly_detector *detector, const struct anomaly_sample *sample);
 
 /* Reports are broadcast as facts (news.h):
  *   key:    enum anomaly_kind u8 | service name
  *   value:  the fields of struct anomaly_report, each as u32; readers ignore further bytes */
-struct bytes anomaly_key(enum anomaly_kind kind, struct bytes service,
-                         uint8_t dest[ANOMALY_NAME_MAX + 1]);
-struct bytes anomaly_value(const struct anomaly_report *report, uint8_t dest[ANOMALY_REPORT_BYTES]);
+struct bytes anomaly_encode_key(enum anomaly_kind kind, struct bytes service,
+                                uint8_t dest[ANOMALY_NAME_MAX + 1]);
+struct bytes anomaly_encode_value(const struct anomaly_report *report,
+                                  uint8_t dest[ANOMALY_REPORT_BYTES]);
 
 struct anomaly_fact {
     enum anomaly_kind kind;

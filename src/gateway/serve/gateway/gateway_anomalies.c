@@ -84,10 +84,10 @@ static void broadcast(struct gateway_anomalies *all, const struct watched *one)
     for (enum anomaly_kind kind = 0; kind < ANOMALY_KINDS; kind++) {
         uint8_t key_bytes[ANOMALY_NAME_MAX + 1];
         uint8_t value[ANOMALY_REPORT_BYTES];
-        const struct bytes key = anomaly_key(kind, bytes_of(one->name, one->len), key_bytes);
+        const struct bytes key = anomaly_encode_key(kind, bytes_of(one->name, one->len), key_bytes);
         if (!one->is_current || !one->detector.is_active[kind] ||
             news_put(all->edge, NEWS_ANOMALIES, key,
-                     anomaly_value(&one->detector.reports[kind], value)) != ERR_OK) {
+                     anomaly_encode_value(&one->detector.reports[kind], value)) != ERR_OK) {
             news_drop(all->edge, NEWS_ANOMALIES, key);
         }
     }
@@ -118,7 +118,7 @@ static void sample_services(struct loop_timer *timer)
         if (gw_series_has_results(view.list[i])) {
             struct watched *one = watched_for(all, gw_series_group(view.list[i]));
             const struct anomaly_sample sample = take_sample(one, view.list[i]);
-            anomaly_add(&one->detector, &sample);
+            anomaly_add_sample(&one->detector, &sample);
             one->is_current = true;
         }
     }

@@ -11,7 +11,7 @@ enum {
 static void run(struct anomaly_detector *detector, uint32_t seconds, struct anomaly_sample sample)
 {
     for (uint32_t i = 0; i < seconds; i++) {
-        anomaly_add(detector, &sample);
+        anomaly_add_sample(detector, &sample);
     }
 }
 
@@ -113,8 +113,8 @@ static void a_report_is_decoded_and_a_short_or_unknown_one_is_rejected(void **st
     uint8_t key_bytes[ANOMALY_NAME_MAX + 1];
     uint8_t value_bytes[ANOMALY_REPORT_BYTES];
     const struct anomaly_report report = {1, 2, 3, 4};
-    const struct bytes key = anomaly_key(ANOMALY_LATENCY, BYTES_LITERAL("pay"), key_bytes);
-    const struct bytes value = anomaly_value(&report, value_bytes);
+    const struct bytes key = anomaly_encode_key(ANOMALY_LATENCY, BYTES_LITERAL("pay"), key_bytes);
+    const struct bytes value = anomaly_encode_value(&report, value_bytes);
     struct anomaly_fact fact;
     assert_true(anomaly_decode(key, value, &fact));
     assert_true(fact.kind == ANOMALY_LATENCY && bytes_eq_str(fact.service, "pay"));
