@@ -15,8 +15,8 @@ enum {
 
 /* ---- shared by the methods ------------------------------------------------------------------- */
 
-static enum err write_challenge(const struct auth_policy *policy, enum gateway_reason reason,
-                                struct buf *to)
+static enum err write_www_authenticate(const struct auth_policy *policy, enum gateway_reason reason,
+                                       struct buf *to)
 {
     bool is_bearer = policy->kind == AUTH_JWT ||
                      (policy->kind == AUTH_KEY &&
@@ -30,7 +30,7 @@ static enum err write_challenge(const struct auth_policy *policy, enum gateway_r
 }
 
 /* Creates the identity of a client that only its address has admitted. */
-static struct gw_identity *anonymous(const struct auth_policy *policy)
+static struct gw_identity *new_anonymous_identity(const struct auth_policy *policy)
 {
     const struct bytes none = BYTES_LITERAL("");
     struct gw_identity *identity = gw_identity_new(policy->digest, none, none);
@@ -38,29 +38,30 @@ static struct gw_identity *anonymous(const struct auth_policy *policy)
     return identity;
 }
 
-void gw_auth_refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, const char *detail)
+void gw_auth_reject(const struct gw_auth_request *request, enum gateway_reason reason,
+                    const char *detail)
 {
-    struct gw_exchange *ex = ask->ex;
-    if (ask->is_optional) {
-        ex->awaited = anonymous(ask->policy);
+    struct gw_exchange *ex = request->ex;
+    if (request->is_optional) {
+        ex->awaited = new_anonymous_identity(request->policy);
         if (ex->auth_wait != NULL) {
             gw_auth_wait_resume(ex->auth_wait);
         } else {
-            gw_exchange_route_again(ex, ask->head, ask->data);
+            gw_exchange_route_again(ex, request->head, request->data);
         }
         return;
     }
     struct buf challenge;
     buf_init(&challenge, CHALLENGE_MAX);
     if (gateway_reason_status(reason) == 401 || reason == GATEWAY_REASON_SCOPE_MISSING) {
-        CHECK_OK(write_challenge(ask->policy, reason, &challenge)); /* names are short */
+        CHECK_OK(write_www_authenticate(request->policy, reason, &challenge)); /* names are short */
     }
     ex->challenge = buf_bytes(&challenge);
     gw_exchange_refuse(ex, reason, detail);
     buf_done(&challenge);
 }
 
-bool gw_auth_is_same(struct bytes a, struct bytes b)
+bool gw_auth_constant_time_eq(struct bytes a, struct bytes b)
 {
     uint64_t differs = 0;
     size_t i = 0;
@@ -76,15 +77,15 @@ bool gw_auth_is_same(struct bytes a, struct bytes b)
     return differs == 0;
 }
 
-struct gw_identity *gw_auth_identity(const struct auth_policy *policy, struct bytes subject,
-                                     struct writer *lines, struct err_note *note)
+struct gw_identity *gw_auth_new_identity(const struct auth_policy *policy, struct bytes subject,
+                                         struct writer *lines, struct err_note *note)
 {
     if (subject.len > AUTH_SUBJECT_MAX) {
         (void)err_note_set(note, ERR_TOO_LARGE, "the subject is too long: the limit is %d bytes",
                            AUTH_SUBJECT_MAX);
         return NULL;
     }
-    if (!gw_auth_is_plain(subject)) {
+    if (!gw_auth_is_header_value(subject)) {
         lines->err = ERR_BAD_INPUT;
     } else if (subject.len > 0) {
         http1_write_field(lines, BYTES_LITERAL(AUTH_SUBJECT_HEADER), subject);
@@ -102,7 +103,7 @@ struct gw_identity *gw_auth_identity(const struct auth_policy *policy, struct by
     return NULL;
 }
 
-bool gw_auth_is_plain(struct bytes text)
+bool gw_auth_is_header_value(struct bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
         if (text.data[i] < ' ' || text.data[i] == 0x7f) {
@@ -126,8 +127,8 @@ bool gw_auth_admits_connection(struct gw_exchange *ex)
 }
 
 /* Returns why the lists of `rule` and of its policy reject the client, or GATEWAY_REASON_NONE. */
-static enum gateway_reason address_reason(const struct gw_exchange *ex,
-                                          const struct traffic_rule *rule)
+static enum gateway_reason check_address_lists(const struct gw_exchange *ex,
+                                               const struct traffic_rule *rule)
 {
     const struct auth_policy *policy = rule->auth;
     const struct ip_set none = {NULL, 0};
@@ -150,7 +151,7 @@ static enum gateway_reason address_reason(const struct gw_exchange *ex,
 
 bool gw_auth_admits_address(struct gw_exchange *ex)
 {
-    const enum gateway_reason reason = address_reason(ex, ex->guard);
+    const enum gateway_reason reason = check_address_lists(ex, ex->guard);
     if (reason != GATEWAY_REASON_NONE) {
         gw_exchange_refuse(ex, reason, NULL);
     }
@@ -158,7 +159,7 @@ bool gw_auth_admits_address(struct gw_exchange *ex)
 }
 
 /* Returns what follows the authentication scheme, or nothing if `value` has another scheme. */
-static struct bytes after_scheme(struct bytes value, struct bytes scheme)
+static struct bytes strip_auth_scheme(struct bytes value, struct bytes scheme)
 {
     bool has = value.len > scheme.len && bytes_eq_nocase(bytes_of(value.data, scheme.len), scheme);
     return has ? text_trim(bytes_from(value, scheme.len)) : (struct bytes){NULL, 0};
@@ -166,89 +167,91 @@ static struct bytes after_scheme(struct bytes value, struct bytes scheme)
 
 /* Sets `request->credential`. Returns false if its header is repeated: the service might read
  * another value than the one that was verified. */
-static bool read_credential(struct gw_auth_ask *ask)
+static bool read_credential(struct gw_auth_request *request)
 {
-    const struct auth_policy *policy = ask->policy;
-    const struct http1_head *head = ask->head;
+    const struct auth_policy *policy = request->policy;
+    const struct http1_head *head = request->head;
     if (policy->kind == AUTH_KEY &&
         !bytes_eq_nocase(policy->key.header, BYTES_LITERAL("Authorization"))) {
-        ask->credential = http1_head_find(head, ask->data, policy->key.header);
+        request->credential = http1_head_find(head, request->data, policy->key.header);
         return true; /* every header with this name is removed */
     }
     const struct http1_field *field = http1_head_field(head, HTTP1_HEADER_AUTHORIZATION);
     if (field != NULL) {
-        ask->credential = after_scheme(http1_span_bytes(field->value, ask->data),
-                                       policy->kind == AUTH_BASIC ? BYTES_LITERAL("Basic ")
-                                                                  : BYTES_LITERAL("Bearer "));
+        request->credential = strip_auth_scheme(
+            http1_span_bytes(field->value, request->data),
+            policy->kind == AUTH_BASIC ? BYTES_LITERAL("Basic ") : BYTES_LITERAL("Bearer "));
     }
     return field == NULL || field->next == HTTP1_NO_FIELD;
 }
 
-static void refuse_without_credential(const struct gw_auth_ask *ask)
+static void reject_missing_credential(const struct gw_auth_request *request)
 {
-    gw_auth_refuse(ask, GATEWAY_REASON_CREDENTIALS_MISSING,
-                   ask->policy->satisfy == AUTH_SATISFY_ANY && ask->ex->ip_unknown
+    gw_auth_reject(request, GATEWAY_REASON_CREDENTIALS_MISSING,
+                   request->policy->satisfy == AUTH_SATISFY_ANY && request->ex->ip_unknown
                        ? "this route requires credentials, because a proxy hides the client's "
                          "address; see --gateway-trusted-proxies"
                        : NULL);
 }
 
 /* `identity` is the result of an earlier attempt, or NULL. */
-static struct gw_identity *verify_credential(struct gw_auth_ask *ask, struct gw_identity *identity)
+static struct gw_identity *verify_credential(struct gw_auth_request *request,
+                                             struct gw_identity *identity)
 {
-    const enum auth_kind kind = ask->policy->kind;
-    const bool is_single = read_credential(ask);
-    const bool has_bearer = ask->credential.len > 0;
-    if (!has_bearer && ask->policy->jwt.cookie.len > 0) {
-        ask->credential = gw_cookie_token(ask);
+    const enum auth_kind kind = request->policy->kind;
+    const bool is_single = read_credential(request);
+    const bool has_bearer = request->credential.len > 0;
+    if (!has_bearer && request->policy->jwt.cookie.len > 0) {
+        request->credential = gw_cookie_token(request);
     }
     if (identity == NULL && !is_single) {
-        gw_auth_refuse(ask, GATEWAY_REASON_CREDENTIALS_INVALID,
+        gw_auth_reject(request, GATEWAY_REASON_CREDENTIALS_INVALID,
                        "the request has several Authorization headers; send only one");
         return NULL;
     }
-    if (identity == NULL && ask->credential.len == 0) {
-        if (!ask->is_optional) {
-            refuse_without_credential(ask);
+    if (identity == NULL && request->credential.len == 0) {
+        if (!request->is_optional) {
+            reject_missing_credential(request);
             return NULL;
         }
-        identity = anonymous(ask->policy);
+        identity = new_anonymous_identity(request->policy);
     }
-    identity = identity != NULL ? identity : gw_verdicts_find(ask);
+    identity = identity != NULL ? identity : gw_auth_cache_find(request);
     identity = identity != NULL   ? identity
-               : kind == AUTH_JWT ? gw_token_verify(ask)
-               : kind == AUTH_KEY ? gw_key_verify(ask)
-                                  : gw_password_verify(ask);
-    return identity != NULL && ask->policy->jwt.cookie.len > 0
-               ? gw_cookie_remove_unverified(ask, identity, has_bearer)
+               : kind == AUTH_JWT ? gw_token_verify(request)
+               : kind == AUTH_KEY ? gw_api_key_verify(request)
+                                  : gw_password_verify(request);
+    return identity != NULL && request->policy->jwt.cookie.len > 0
+               ? gw_cookie_remove_unverified(request, identity, has_bearer)
                : identity;
 }
 
-static struct gw_identity *verify(struct gw_auth_ask *ask, struct gw_identity *awaited)
+static struct gw_identity *authenticate(struct gw_auth_request *request,
+                                        struct gw_identity *awaited)
 {
-    const struct auth_policy *policy = ask->policy;
-    ask->is_optional = policy->satisfy == AUTH_SATISFY_ANY && !ask->ex->ip_unknown &&
-                       route_networks_have(&policy->allowed, ask->ex->ip);
+    const struct auth_policy *policy = request->policy;
+    request->is_optional = policy->satisfy == AUTH_SATISFY_ANY && !request->ex->ip_unknown &&
+                           route_networks_have(&policy->allowed, request->ex->ip);
     if (policy->kind != AUTH_FORWARD && policy->kind != AUTH_CERTIFICATE) {
-        return verify_credential(ask, awaited);
+        return verify_credential(request, awaited);
     }
     if (awaited != NULL) {
         return awaited;
     }
     if (policy->kind == AUTH_CERTIFICATE) {
-        return gw_certificate_verify(ask);
+        return gw_certificate_verify(request);
     }
-    if (ask->is_optional) {
-        return anonymous(policy);
+    if (request->is_optional) {
+        return new_anonymous_identity(policy);
     }
-    gw_forward_ask(ask);
+    gw_forward_auth_start(request);
     return NULL;
 }
 
 bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
     const struct traffic_rule *rule = ex->guard;
-    struct gw_auth_ask ask = {.ex = ex, .policy = rule->auth, .head = head, .data = data};
+    struct gw_auth_request request = {.ex = ex, .policy = rule->auth, .head = head, .data = data};
     if (rule->auth == NULL && rule->route.auth.len > 0) {
         gw_exchange_refuse(ex, GATEWAY_REASON_AUTH_MISCONFIGURED,
                            "the route's authentication policy is not defined; add it under "
@@ -265,7 +268,7 @@ bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, con
         gw_identity_unref(identity);
         identity = NULL;
     }
-    identity = verify(&ask, identity);
+    identity = authenticate(&request, identity);
     if (identity != NULL) {
         ex->identity = identity;
     }
@@ -284,8 +287,8 @@ void gw_auth_follow(struct gateway_edge *edge)
         http_client_init(&edge->auth->client, edge->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     }
     if (edge->auth != NULL) {
-        gw_certificates_follow(edge->auth);
-        gw_issuers_follow(edge->auth);
+        gw_certificates_reload(edge->auth);
+        gw_issuers_reload(edge->auth);
     }
 }
 
@@ -304,7 +307,7 @@ static void on_client_closed(struct http_client *client)
     url_fetcher_close(auth->fetcher, on_fetcher_closed, auth);
 }
 
-void gw_auth_go_on_closing(struct gw_auth *auth)
+void gw_auth_continue_close(struct gw_auth *auth)
 {
     if (auth->closing && auth->calls == 0) {
         http_client_close(&auth->client, on_client_closed);
@@ -318,10 +321,10 @@ void gw_auth_close(struct gateway_edge *edge)
         return;
     }
     auth->closing = true;
-    gw_certificates_follow(auth);
-    gw_issuers_follow(auth);
+    gw_certificates_reload(auth);
+    gw_issuers_reload(auth);
     map_done(&auth->issuers_by_source);
-    gw_passwords_free(auth->passwords);
-    gw_verdicts_clear(&auth->verdicts);
-    gw_auth_go_on_closing(auth);
+    gw_bcrypt_queue_free(auth->passwords);
+    gw_auth_cache_clear(&auth->cache);
+    gw_auth_continue_close(auth);
 }

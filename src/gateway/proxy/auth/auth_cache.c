@@ -14,7 +14,7 @@ enum {
     HASHED_MAX = 32 /* bytes at the end of a credential, where a token has its signature */
 };
 
-struct gw_verdict {
+struct gw_auth_cache_entry {
     uint64_t hash;
     clk_ms until_ms;
     struct gw_identity *identity;
@@ -22,83 +22,86 @@ struct gw_verdict {
     uint8_t credential[];
 };
 
-static uint64_t hash_of(const struct gw_auth_ask *ask)
+static uint64_t hash_credential(const struct gw_auth_request *request)
 {
-    const struct hash_seed seed = ask->ex->edge->seed;
-    const struct bytes text = ask->credential;
-    return hash_bytes((struct hash_seed){seed.k0 ^ ask->policy->digest, seed.k1},
+    const struct hash_seed seed = request->ex->edge->seed;
+    const struct bytes text = request->credential;
+    return hash_bytes((struct hash_seed){seed.k0 ^ request->policy->digest, seed.k1},
                       bytes_from(text, text.len > HASHED_MAX ? text.len - HASHED_MAX : 0));
 }
 
-static size_t size_of(const struct gw_verdict *verdict)
+static size_t cache_entry_size(const struct gw_auth_cache_entry *entry)
 {
-    return sizeof(*verdict) + verdict->len + sizeof(*verdict->identity) +
-           verdict->identity->subject.len + verdict->identity->lines.len;
+    return sizeof(*entry) + entry->len + sizeof(*entry->identity) + entry->identity->subject.len +
+           entry->identity->lines.len;
 }
 
-static void evict(struct gw_verdicts *verdicts, size_t slot)
+static void evict_slot(struct gw_auth_cache *cache, size_t slot)
 {
-    struct gw_verdict *verdict = verdicts->slots[slot];
-    if (verdict != NULL) {
-        verdicts->bytes -= size_of(verdict);
-        verdicts->slots[slot] = NULL;
-        gw_identity_unref(verdict->identity);
-        OPENSSL_cleanse(verdict->credential, verdict->len);
-        mem_free(verdict);
+    struct gw_auth_cache_entry *entry = cache->slots[slot];
+    if (entry != NULL) {
+        cache->bytes -= cache_entry_size(entry);
+        cache->slots[slot] = NULL;
+        gw_identity_unref(entry->identity);
+        OPENSSL_cleanse(entry->credential, entry->len);
+        mem_free(entry);
     }
 }
 
-struct gw_identity *gw_verdicts_find(const struct gw_auth_ask *ask)
+struct gw_identity *gw_auth_cache_find(const struct gw_auth_request *request)
 {
-    struct gateway_edge *edge = ask->ex->edge;
-    struct gw_verdicts *verdicts = &edge->auth->verdicts;
-    const uint64_t hash = hash_of(ask);
-    for (size_t i = 0; i < WAYS && verdicts->slots != NULL; i++) {
+    struct gateway_edge *edge = request->ex->edge;
+    struct gw_auth_cache *cache = &edge->auth->cache;
+    const uint64_t hash = hash_credential(request);
+    for (size_t i = 0; i < WAYS && cache->slots != NULL; i++) {
         const size_t slot = (hash + i) % SLOTS;
-        const struct gw_verdict *verdict = verdicts->slots[slot];
-        if (verdict == NULL || verdict->hash != hash ||
-            verdict->identity->policy != ask->policy->digest ||
-            !gw_auth_is_same(bytes_of(verdict->credential, verdict->len), ask->credential)) {
+        const struct gw_auth_cache_entry *entry = cache->slots[slot];
+        if (entry == NULL || entry->hash != hash ||
+            entry->identity->policy != request->policy->digest ||
+            !gw_auth_constant_time_eq(bytes_of(entry->credential, entry->len),
+                                      request->credential)) {
             continue;
         }
-        if (loop_wall_ms(edge->loop) < verdict->until_ms) {
-            verdict->identity->refs++;
-            return verdict->identity;
+        if (loop_wall_ms(edge->loop) < entry->until_ms) {
+            entry->identity->refs++;
+            return entry->identity;
         }
-        evict(verdicts, slot);
+        evict_slot(cache, slot);
     }
     return NULL;
 }
 
-void gw_verdicts_add(const struct gw_auth_ask *ask, struct gw_identity *identity, clk_ms until_ms)
+void gw_auth_cache_add(const struct gw_auth_request *request, struct gw_identity *identity,
+                       clk_ms until_ms)
 {
-    struct gateway_edge *edge = ask->ex->edge;
-    struct gw_verdicts *verdicts = &edge->auth->verdicts;
-    struct gw_verdict *verdict = mem_alloc(sizeof(*verdict) + ask->credential.len);
-    *verdict = (struct gw_verdict){hash_of(ask), until_ms, identity, ask->credential.len};
-    bytes_copy(verdict->credential, ask->credential);
+    struct gateway_edge *edge = request->ex->edge;
+    struct gw_auth_cache *cache = &edge->auth->cache;
+    struct gw_auth_cache_entry *entry = mem_alloc(sizeof(*entry) + request->credential.len);
+    *entry = (struct gw_auth_cache_entry){hash_credential(request), until_ms, identity,
+                                          request->credential.len};
+    bytes_copy(entry->credential, request->credential);
     identity->refs++;
-    if (verdicts->slots == NULL) {
-        verdicts->slots = mem_alloc_array(SLOTS, sizeof(struct gw_verdict *));
+    if (cache->slots == NULL) {
+        cache->slots = mem_alloc_array(SLOTS, sizeof(struct gw_auth_cache_entry *));
     }
-    size_t slot = (verdict->hash + rnd_below(loop_rnd(edge->loop), WAYS)) % SLOTS;
-    for (size_t i = 0; i < WAYS && verdicts->slots[slot] != NULL; i++) {
-        const size_t other = (verdict->hash + i) % SLOTS;
-        slot = verdicts->slots[other] == NULL ? other : slot;
+    size_t slot = (entry->hash + rnd_below(loop_rnd(edge->loop), WAYS)) % SLOTS;
+    for (size_t i = 0; i < WAYS && cache->slots[slot] != NULL; i++) {
+        const size_t other = (entry->hash + i) % SLOTS;
+        slot = cache->slots[other] == NULL ? other : slot;
     }
-    evict(verdicts, slot);
-    while (verdicts->bytes + size_of(verdict) > BYTES_MAX) {
-        evict(verdicts, verdicts->hand++ % SLOTS);
+    evict_slot(cache, slot);
+    while (cache->bytes + cache_entry_size(entry) > BYTES_MAX) {
+        evict_slot(cache, cache->hand++ % SLOTS);
     }
-    verdicts->slots[slot] = verdict;
-    verdicts->bytes += size_of(verdict);
+    cache->slots[slot] = entry;
+    cache->bytes += cache_entry_size(entry);
 }
 
-void gw_verdicts_clear(struct gw_verdicts *verdicts)
+void gw_auth_cache_clear(struct gw_auth_cache *cache)
 {
-    for (size_t slot = 0; slot < SLOTS && verdicts->slots != NULL; slot++) {
-        evict(verdicts, slot);
+    for (size_t slot = 0; slot < SLOTS && cache->slots != NULL; slot++) {
+        evict_slot(cache, slot);
     }
-    mem_free(verdicts->slots);
-    verdicts->slots = NULL;
+    mem_free(cache->slots);
+    cache->slots = NULL;
 }

@@ -11,7 +11,7 @@
 
 /* ---- following the configuration ------------------------------------------------------------- */
 
-void gw_certificates_follow(struct gw_auth *auth)
+void gw_certificates_reload(struct gw_auth *auth)
 {
     for (size_t i = 0; i < auth->authority_count; i++) {
         tls_authorities_free(auth->authorities[i]);
@@ -38,7 +38,7 @@ void gw_certificates_follow(struct gw_auth *auth)
 }
 
 /* `policy` is one of the newest table. Returns NULL if its CAs are malformed. */
-static const struct tls_authorities *authorities_of(struct gw_auth *auth,
+static const struct tls_authorities *get_policy_cas(struct gw_auth *auth,
                                                     const struct auth_policy *policy)
 {
     const size_t index = (size_t)(policy - auth->edge->auth_set->policies);
@@ -58,7 +58,7 @@ static struct bytes without_final_dot(struct bytes name)
 }
 
 /* True if a client of `host`, the host of a route, could send the server name `name`. */
-static bool is_name_for(struct bytes name, struct bytes host)
+static bool server_name_matches(struct bytes name, struct bytes host)
 {
     if (host.len == 0) {
         return true;
@@ -87,7 +87,8 @@ void gw_auth_on_hello(void *self, struct tls *tls, struct bytes name)
         for (uint32_t k = 0; k < rule->route.match.count && (requested[index / 64] & bit) == 0;
              k++) {
             const struct tls_authorities *authorities =
-                is_name_for(name, rule->places[k].host) ? authorities_of(auth, rule->auth) : NULL;
+                server_name_matches(name, rule->places[k].host) ? get_policy_cas(auth, rule->auth)
+                                                                : NULL;
             if (authorities != NULL) {
                 requested[index / 64] |= bit;
                 tls_peer_request(tls, authorities);
@@ -99,12 +100,12 @@ void gw_auth_on_hello(void *self, struct tls *tls, struct bytes name)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* True if a handshake with the server name `name` asks for a certificate. */
-static bool is_requested_for(const struct gw_auth *auth, struct bytes name)
+static bool needs_client_certificate(const struct gw_auth *auth, struct bytes name)
 {
     for (size_t i = 0; i < auth->certificate_rule_count; i++) {
         const struct traffic_rule *rule = auth->certificate_rules[i];
         for (uint32_t k = 0; k < rule->route.match.count; k++) {
-            if (is_name_for(name, rule->places[k].host)) {
+            if (server_name_matches(name, rule->places[k].host)) {
                 return true;
             }
         }
@@ -113,39 +114,42 @@ static bool is_requested_for(const struct gw_auth *auth, struct bytes name)
 }
 
 /* The path has inherited its policy from another host, so no new connection would help. */
-static void refuse_on_other_host(const struct gw_auth_ask *ask)
+static void reject_on_other_host(const struct gw_auth_request *request)
 {
     struct err_note note;
     (void)err_note_set(&note, ERR_DENIED,
                        "this path requires a client certificate, but this host does not ask for "
                        "one; use a host of policy \"%.*s\", or add a route with that policy here",
-                       BYTES_PRINT(ask->policy->name));
-    gw_auth_refuse(ask, GATEWAY_REASON_CERTIFICATE_REQUIRED, note.text);
+                       BYTES_PRINT(request->policy->name));
+    gw_auth_reject(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, note.text);
 }
 
 /* Rejects the request with `reason`, or with 421 if a new connection could succeed. Browsers reuse
  * a connection for all hosts of a server certificate, and repeat the request after a 421. */
-static void refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, const char *detail)
+static void reject_or_misdirect(const struct gw_auth_request *request, enum gateway_reason reason,
+                                const char *detail)
 {
-    const struct tls *session = ask->ex->downstream->peer->session;
+    const struct tls *session = request->ex->downstream->peer->session;
     const struct bytes name = without_final_dot(tls_peer_server_name(session));
-    const struct bytes host = without_final_dot(http1_span_bytes(ask->head->host_name, ask->data));
+    const struct bytes host =
+        without_final_dot(http1_span_bytes(request->head->host_name, request->data));
     const bool is_misdirected =
         !tls_peer_was_requested(session) || (name.len > 0 && !bytes_eq_nocase(name, host));
-    if (is_misdirected && !is_requested_for(ask->ex->edge->auth, host)) {
-        refuse_on_other_host(ask);
+    if (is_misdirected && !needs_client_certificate(request->ex->edge->auth, host)) {
+        reject_on_other_host(request);
         return;
     }
-    if (is_misdirected && !ask->is_optional) {
-        ask->ex->keep_alive = false;
+    if (is_misdirected && !request->is_optional) {
+        request->ex->keep_alive = false;
     }
-    gw_auth_refuse(ask, is_misdirected ? GATEWAY_REASON_MISDIRECTED : reason,
+    gw_auth_reject(request, is_misdirected ? GATEWAY_REASON_MISDIRECTED : reason,
                    is_misdirected ? NULL : detail);
 }
 
-static struct gw_identity *identity_of(const struct gw_auth_ask *ask, struct err_note *note)
+static struct gw_identity *identity_from_certificate(const struct gw_auth_request *request,
+                                                     struct err_note *note)
 {
-    const struct gw_peer *peer = ask->ex->downstream->peer;
+    const struct gw_peer *peer = request->ex->downstream->peer;
     struct gw_identity *certificate = gw_identity_of_session(peer->session);
     struct buf lines;
     buf_init(&lines, GW_IDENTITY_MAX);
@@ -155,51 +159,53 @@ static struct gw_identity *identity_of(const struct gw_auth_ask *ask, struct err
     } else if (peer->certificate == NULL) { /* otherwise every request has these lines already */
         write_raw(&w, certificate->lines);
     }
-    struct gw_identity *identity = gw_auth_identity(
-        ask->policy, certificate != NULL ? certificate->subject : BYTES_LITERAL(""), &w, note);
+    struct gw_identity *identity = gw_auth_new_identity(
+        request->policy, certificate != NULL ? certificate->subject : BYTES_LITERAL(""), &w, note);
     buf_done(&lines);
     gw_identity_unref(certificate);
     return identity;
 }
 
-static struct gw_identity *verify_chain(const struct gw_auth_ask *ask,
+static struct gw_identity *verify_chain(const struct gw_auth_request *request,
                                         const struct tls_authorities *authorities)
 {
     struct err_note note = {{0}};
     uint64_t valid_s = 0;
     const enum err err =
-        tls_peer_verify(ask->ex->downstream->peer->session, authorities, &valid_s, &note);
-    struct gw_identity *identity = err == ERR_OK ? identity_of(ask, &note) : NULL;
+        tls_peer_verify(request->ex->downstream->peer->session, authorities, &valid_s, &note);
+    struct gw_identity *identity = err == ERR_OK ? identity_from_certificate(request, &note) : NULL;
     if (identity != NULL) {
-        gw_verdicts_add(ask, identity, loop_wall_ms(ask->ex->edge->loop) + valid_s * 1000);
+        gw_auth_cache_add(request, identity,
+                          loop_wall_ms(request->ex->edge->loop) + valid_s * 1000);
     } else {
         (void)err_note_wrap(&note, ERR_DENIED,
                             "the client certificate is not valid for this route");
-        refuse(ask, GATEWAY_REASON_CERTIFICATE_INVALID, note.text);
+        reject_or_misdirect(request, GATEWAY_REASON_CERTIFICATE_INVALID, note.text);
     }
     return identity;
 }
 
-struct gw_identity *gw_certificate_verify(const struct gw_auth_ask *ask)
+struct gw_identity *gw_certificate_verify(const struct gw_auth_request *request)
 {
-    const struct tls *session = ask->ex->downstream->peer->session;
-    const struct tls_authorities *authorities = authorities_of(ask->ex->edge->auth, ask->policy);
+    const struct tls *session = request->ex->downstream->peer->session;
+    const struct tls_authorities *authorities =
+        get_policy_cas(request->ex->edge->auth, request->policy);
     uint8_t digest[TLS_PEER_DIGEST_BYTES];
     if (authorities == NULL) {
-        gw_auth_refuse(ask, GATEWAY_REASON_AUTH_MISCONFIGURED,
+        gw_auth_reject(request, GATEWAY_REASON_AUTH_MISCONFIGURED,
                        "a certificate in the policy's \"ca_pem\" is malformed or truncated");
         return NULL;
     }
     if (session == NULL) {
-        gw_auth_refuse(ask, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
+        gw_auth_reject(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
         return NULL;
     }
     if (!tls_peer_digest(session, digest)) {
-        refuse(ask, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
+        reject_or_misdirect(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
         return NULL;
     }
-    struct gw_auth_ask with_chain = *ask;
+    struct gw_auth_request with_chain = *request;
     with_chain.credential = bytes_of(digest, sizeof(digest));
-    struct gw_identity *known = gw_verdicts_find(&with_chain);
+    struct gw_identity *known = gw_auth_cache_find(&with_chain);
     return known != NULL ? known : verify_chain(&with_chain, authorities);
 }

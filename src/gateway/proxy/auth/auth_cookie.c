@@ -7,8 +7,8 @@
 #include "auth/auth_priv.h"
 #include "text/text.h"
 
-struct cookies {
-    const struct gw_auth_ask *ask;
+struct cookie_iterator {
+    const struct gw_auth_request *request;
     uint8_t field; /* the next Cookie header, or HTTP1_NO_FIELD */
     struct bytes rest;
 };
@@ -19,19 +19,19 @@ struct cookie {
     struct bytes value; /* without quotes */
 };
 
-static struct cookies cookies_of(const struct gw_auth_ask *ask)
+static struct cookie_iterator iterate_cookies(const struct gw_auth_request *request)
 {
-    return (struct cookies){ask, ask->head->first[HTTP1_HEADER_COOKIE], {NULL, 0}};
+    return (struct cookie_iterator){request, request->head->first[HTTP1_HEADER_COOKIE], {NULL, 0}};
 }
 
-static bool next_cookie(struct cookies *all, struct cookie *ret_cookie)
+static bool next_cookie(struct cookie_iterator *all, struct cookie *ret_cookie)
 {
     while (all->rest.len == 0) {
         if (all->field == HTTP1_NO_FIELD) {
             return false;
         }
-        const struct http1_field *field = &all->ask->head->fields[all->field];
-        all->rest = http1_span_bytes(field->value, all->ask->data);
+        const struct http1_field *field = &all->request->head->fields[all->field];
+        all->rest = http1_span_bytes(field->value, all->request->data);
         all->field = field->next;
     }
     const size_t end = bytes_find(all->rest, ';');
@@ -46,11 +46,11 @@ static bool next_cookie(struct cookies *all, struct cookie *ret_cookie)
     return true;
 }
 
-struct bytes gw_cookie_token(const struct gw_auth_ask *ask)
+struct bytes gw_cookie_token(const struct gw_auth_request *request)
 {
-    struct cookies all = cookies_of(ask);
+    struct cookie_iterator all = iterate_cookies(request);
     for (struct cookie cookie; next_cookie(&all, &cookie);) {
-        if (cookie.value.len > 0 && bytes_eq(cookie.name, ask->policy->jwt.cookie)) {
+        if (cookie.value.len > 0 && bytes_eq(cookie.name, request->policy->jwt.cookie)) {
             return cookie.value;
         }
     }
@@ -58,7 +58,8 @@ struct bytes gw_cookie_token(const struct gw_auth_ask *ask)
 }
 
 /* Some parsers also begin a cookie after a comma or a space, so the name counts there too. */
-static bool is_unverified(const struct cookie *cookie, struct bytes name, struct bytes verified)
+static bool is_unverified_token(const struct cookie *cookie, struct bytes name,
+                                struct bytes verified)
 {
     const struct bytes pair = cookie->pair;
     if (auth_names_match(cookie->name, name)) {
@@ -75,12 +76,14 @@ static bool is_unverified(const struct cookie *cookie, struct bytes name, struct
 }
 
 /* Writes the Cookie header without the unverified tokens, if any other cookie remains. */
-static void write_others(struct writer *w, const struct gw_auth_ask *ask, struct bytes verified)
+static void write_remaining_cookies(struct writer *w, const struct gw_auth_request *request,
+                                    struct bytes verified)
 {
     const size_t begin = w->to->len;
-    struct cookies all = cookies_of(ask);
+    struct cookie_iterator all = iterate_cookies(request);
     for (struct cookie cookie; next_cookie(&all, &cookie);) {
-        if (cookie.pair.len > 0 && !is_unverified(&cookie, ask->policy->jwt.cookie, verified)) {
+        if (cookie.pair.len > 0 &&
+            !is_unverified_token(&cookie, request->policy->jwt.cookie, verified)) {
             write_raw(w, w->to->len == begin ? BYTES_LITERAL("Cookie: ") : BYTES_LITERAL("; "));
             write_raw(w, cookie.pair);
         }
@@ -90,27 +93,27 @@ static void write_others(struct writer *w, const struct gw_auth_ask *ask, struct
     }
 }
 
-struct gw_identity *gw_cookie_remove_unverified(const struct gw_auth_ask *ask,
+struct gw_identity *gw_cookie_remove_unverified(const struct gw_auth_request *request,
                                                 struct gw_identity *identity, bool has_bearer)
 {
-    const struct bytes verified = identity->is_anonymous ? BYTES_LITERAL("") : ask->credential;
+    const struct bytes verified = identity->is_anonymous ? BYTES_LITERAL("") : request->credential;
     const bool drops_authorization =
         identity->is_anonymous ||
-        (!has_bearer && http1_head_has(ask->head, HTTP1_HEADER_AUTHORIZATION));
+        (!has_bearer && http1_head_has(request->head, HTTP1_HEADER_AUTHORIZATION));
     bool replaces_cookies = false;
-    struct cookies all = cookies_of(ask);
+    struct cookie_iterator all = iterate_cookies(request);
     for (struct cookie cookie; !replaces_cookies && next_cookie(&all, &cookie);) {
-        replaces_cookies = is_unverified(&cookie, ask->policy->jwt.cookie, verified);
+        replaces_cookies = is_unverified_token(&cookie, request->policy->jwt.cookie, verified);
     }
     if (!drops_authorization && !replaces_cookies) {
         return identity;
     }
     struct buf lines;
-    buf_init(&lines, identity->lines.len + 2 * (size_t)ask->head->head_len);
+    buf_init(&lines, identity->lines.len + 2 * (size_t)request->head->head_len);
     struct writer w = writer_of(&lines);
     write_raw(&w, identity->lines);
     if (replaces_cookies) {
-        write_others(&w, ask, verified);
+        write_remaining_cookies(&w, request, verified);
     }
     CHECK_OK(w.err); /* a cookie grows by at most a space */
     struct gw_identity *own =

@@ -18,10 +18,10 @@ enum {
 };
 
 /* A request to the service. It outlives a client that disconnects. */
-struct gw_auth_call {
+struct gw_forward_auth_call {
     struct http_fetch fetch;
     struct gw_auth *auth;
-    struct gw_auth_wait *wait; /* NULL once canceled */
+    struct gw_auth_waiter *wait; /* NULL once canceled */
     uint32_t attempts;
     struct http_field fields[HTTP1_OWN_COUNT_MAX + OWN_FIELDS];
     uint8_t text[]; /* all that the fetch borrows */
@@ -36,7 +36,8 @@ static bool begins_with(struct bytes name, const char *prefix)
 /* ---- the response ---------------------------------------------------------------------------- */
 
 /* Copies every header called `name` from the response. */
-static void copy_fields(struct writer *w, const struct http_fetch *fetch, struct bytes name)
+static void copy_response_headers(struct writer *w, const struct http_fetch *fetch,
+                                  struct bytes name)
 {
     for (size_t i = 0; i < fetch->head->field_count; i++) {
         const struct http1_field *field = &fetch->head->fields[i];
@@ -46,18 +47,19 @@ static void copy_fields(struct writer *w, const struct http_fetch *fetch, struct
     }
 }
 
-static void pass(struct gw_auth_wait *wait, const struct http_fetch *fetch, struct writer *w)
+static void allow_request(struct gw_auth_waiter *wait, const struct http_fetch *fetch,
+                          struct writer *w)
 {
-    const struct auth_forward *forward = &wait->ask.policy->forward;
-    copy_fields(w, fetch, BYTES_LITERAL("Set-Cookie"));
+    const struct auth_forward *forward = &wait->request.policy->forward;
+    copy_response_headers(w, fetch, BYTES_LITERAL("Set-Cookie"));
     const size_t cookies_len = w->to->len;
     for (uint32_t i = 0; i < forward->headers.count; i++) {
-        copy_fields(w, fetch, forward->headers.at[i].name);
+        copy_response_headers(w, fetch, forward->headers.at[i].name);
     }
-    struct gw_exchange *ex = wait->ask.ex;
+    struct gw_exchange *ex = wait->request.ex;
     struct err_note note = {{0}};
-    ex->awaited =
-        gw_auth_identity(wait->ask.policy, http_fetch_header(fetch, forward->subject), w, &note);
+    ex->awaited = gw_auth_new_identity(wait->request.policy,
+                                       http_fetch_header(fetch, forward->subject), w, &note);
     if (ex->awaited != NULL) {
         ex->awaited->cookies = bytes_of(ex->awaited->lines.data, cookies_len);
         ex->awaited->lines = bytes_from(ex->awaited->lines, cookies_len);
@@ -67,7 +69,7 @@ static void pass(struct gw_auth_wait *wait, const struct http_fetch *fetch, stru
     }
 }
 
-static void deny(struct gw_exchange *ex, const struct http_fetch *fetch, struct writer *w)
+static void forward_denial(struct gw_exchange *ex, const struct http_fetch *fetch, struct writer *w)
 {
     static const char *const copied[] = {"Location",    "Set-Cookie",    "WWW-Authenticate",
                                          "Retry-After", "Cache-Control", "Content-Type"};
@@ -82,7 +84,7 @@ static void deny(struct gw_exchange *ex, const struct http_fetch *fetch, struct 
         return;
     }
     for (size_t i = 0; i < COUNT_OF(copied); i++) {
-        copy_fields(w, fetch, bytes_of_str(copied[i]));
+        copy_response_headers(w, fetch, bytes_of_str(copied[i]));
     }
     http1_write_field(w, BYTES_LITERAL("X-Flotilla-Reason"),
                       bytes_of_str(gateway_reason_name(reason)));
@@ -96,7 +98,8 @@ static void deny(struct gw_exchange *ex, const struct http_fetch *fetch, struct 
                      .status = fetch->status, .fields = buf_bytes(w->to), .body = fetch->answer});
 }
 
-static void conclude(struct gw_auth_wait *wait, const struct http_fetch *fetch, enum err err)
+static void apply_auth_response(struct gw_auth_waiter *wait, const struct http_fetch *fetch,
+                                enum err err)
 {
     struct buf lines;
     buf_init(&lines, GW_IDENTITY_MAX);
@@ -104,43 +107,43 @@ static void conclude(struct gw_auth_wait *wait, const struct http_fetch *fetch, 
     wait->call = NULL;
     if (err != ERR_OK) {
         gw_exchange_refuse(
-            wait->ask.ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+            wait->request.ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
             err == ERR_TIMEOUT
                 ? "the authentication service did not respond in time; try again later"
                 : "the request to the authentication service failed; try again later");
     } else if (fetch->status / 100 == 2) {
-        pass(wait, fetch, &w);
-    } else if (wait->ask.ex->grpc) {
-        gw_exchange_refuse(wait->ask.ex,
+        allow_request(wait, fetch, &w);
+    } else if (wait->request.ex->grpc) {
+        gw_exchange_refuse(wait->request.ex,
                            fetch->status == 401   ? GATEWAY_REASON_CREDENTIALS_INVALID
                            : fetch->status >= 500 ? GATEWAY_REASON_AUTH_UNAVAILABLE
                                                   : GATEWAY_REASON_AUTH_DENIED,
                            gateway_reason_text(GATEWAY_REASON_AUTH_DENIED));
     } else {
-        deny(wait->ask.ex, fetch, &w);
+        forward_denial(wait->request.ex, fetch, &w);
     }
     buf_done(&lines);
 }
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-static void start_call(struct gw_auth_wait *wait, uint32_t attempts);
+static void start_auth_call(struct gw_auth_waiter *wait, uint32_t attempts);
 
-static void on_done(struct http_fetch *fetch, enum err err)
+static void on_auth_response(struct http_fetch *fetch, enum err err)
 {
-    struct gw_auth_call *call = CONTAINER_OF(fetch, struct gw_auth_call, fetch);
+    struct gw_forward_auth_call *call = CONTAINER_OF(fetch, struct gw_forward_auth_call, fetch);
     struct gw_auth *auth = call->auth;
     if (call->wait != NULL && err == ERR_REFUSED && call->attempts < ATTEMPTS_MAX) {
-        start_call(call->wait, call->attempts);
+        start_auth_call(call->wait, call->attempts);
     } else if (call->wait != NULL) {
-        conclude(call->wait, fetch, err);
+        apply_auth_response(call->wait, fetch, err);
     }
     mem_free(call);
     auth->calls--;
-    gw_auth_go_on_closing(auth);
+    gw_auth_continue_close(auth);
 }
 
-void gw_forward_cancel(struct gw_auth_call *call)
+void gw_forward_auth_cancel(struct gw_forward_auth_call *call)
 {
     call->wait = NULL;
     http_fetch_cancel(&call->fetch);
@@ -149,7 +152,7 @@ void gw_forward_cancel(struct gw_auth_call *call)
 /* True for a header that describes the body, or from which the service might take the URL, the
  * method or the client's address. The names are prefixes. A WSGI or PHP service would read a name
  * with other punctuation than hyphens as another header. */
-static bool is_withheld(struct bytes name)
+static bool is_withheld_header(struct bytes name)
 {
     static const char *const prefixes[] = {"Content-",    "Expect",    "Accept-Encoding",
                                            "If-",         "Range",     "X-Forwarded-",
@@ -168,50 +171,52 @@ static bool is_withheld(struct bytes name)
     return false;
 }
 
-static void add_field(struct gw_auth_call *call, struct pen *pen, struct bytes name,
-                      struct bytes value)
+static void add_call_header(struct gw_forward_auth_call *call, struct pen *pen, struct bytes name,
+                            struct bytes value)
 {
     struct http_field *field = &call->fields[call->fetch.field_count++];
     field->name = pen_keep(pen, name);
     field->value = pen_keep(pen, value);
 }
 
-static void add_fields(struct gw_auth_call *call, struct pen *pen, const struct gw_auth_ask *ask)
+static void add_call_headers(struct gw_forward_auth_call *call, struct pen *pen,
+                             const struct gw_auth_request *request)
 {
-    const struct gw_exchange *ex = ask->ex;
-    const struct http1_head *head = ask->head;
+    const struct gw_exchange *ex = request->ex;
+    const struct http1_head *head = request->head;
     struct http1_field_set drop;
-    http1_hop_fields(head, ask->data, &drop);
+    http1_hop_fields(head, request->data, &drop);
     http1_field_set_add_name(&drop, head, HTTP1_HEADER_HOST);
-    gw_identity_drop(ex, head, ask->data, &drop);
+    gw_identity_drop(ex, head, request->data, &drop);
     for (size_t i = 0; i < head->field_count; i++) {
-        const struct bytes name = http1_span_bytes(head->fields[i].name, ask->data);
-        if (!http1_field_set_has(&drop, i) && !is_withheld(name)) {
-            add_field(call, pen, name, http1_span_bytes(head->fields[i].value, ask->data));
+        const struct bytes name = http1_span_bytes(head->fields[i].name, request->data);
+        if (!http1_field_set_has(&drop, i) && !is_withheld_header(name)) {
+            add_call_header(call, pen, name,
+                            http1_span_bytes(head->fields[i].value, request->data));
         }
     }
-    add_field(call, pen, BYTES_LITERAL("X-Forwarded-For"), ex->ip);
-    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Method"), ex->method);
-    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Proto"),
-              ex->by_tls ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
-    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Host"), ex->named_host);
-    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Uri"), ex->path);
+    add_call_header(call, pen, BYTES_LITERAL("X-Forwarded-For"), ex->ip);
+    add_call_header(call, pen, BYTES_LITERAL("X-Forwarded-Method"), ex->method);
+    add_call_header(call, pen, BYTES_LITERAL("X-Forwarded-Proto"),
+                    ex->by_tls ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
+    add_call_header(call, pen, BYTES_LITERAL("X-Forwarded-Host"), ex->named_host);
+    add_call_header(call, pen, BYTES_LITERAL("X-Forwarded-Uri"), ex->path);
     if (head->has_query) {
         PEN_PUT(pen, "?");
-        pen_put(pen, http1_span_bytes(head->query, ask->data));
+        pen_put(pen, http1_span_bytes(head->query, request->data));
         call->fields[call->fetch.field_count - 1].value.len += 1 + (size_t)head->query.len;
     }
 }
 
-static void start_call(struct gw_auth_wait *wait, uint32_t attempts)
+static void start_auth_call(struct gw_auth_waiter *wait, uint32_t attempts)
 {
-    const struct gw_auth_ask *ask = &wait->ask;
-    const struct auth_forward *forward = &ask->policy->forward;
-    struct gw_exchange *ex = ask->ex;
+    const struct gw_auth_request *request = &wait->request;
+    const struct auth_forward *forward = &request->policy->forward;
+    struct gw_exchange *ex = request->ex;
     /* The wait's bytes have the head and the path; hosts may be needed twice more. */
     const size_t len = wait->bytes.len + ex->host.len + ex->named_host.len + forward->path.len +
                        NET_IP_TEXT_MAX + 32 * (size_t)OWN_FIELDS;
-    struct gw_auth_call *call = mem_alloc(sizeof(*call) + len);
+    struct gw_forward_auth_call *call = mem_alloc(sizeof(*call) + len);
     struct pen pen = {call->text, call->text + len};
     wait->call = NULL;
     call->fetch = (struct http_fetch){.method = HTTP1_METHOD_GET,
@@ -219,7 +224,7 @@ static void start_call(struct gw_auth_wait *wait, uint32_t attempts)
                                       .timeout = forward->timeout,
                                       .body_max = AUTH_DENIAL_BODY_MAX,
                                       .cut_body = true,
-                                      .on_done = on_done};
+                                      .on_done = on_auth_response};
     if (!gw_side_call_aim(ex->edge, forward->service, &call->fetch)) {
         mem_free(call);
         gw_exchange_refuse(
@@ -229,7 +234,7 @@ static void start_call(struct gw_auth_wait *wait, uint32_t attempts)
     }
     call->fetch.target = pen_keep(&pen, forward->path);
     call->fetch.host = pen_keep(&pen, ex->host);
-    add_fields(call, &pen, ask);
+    add_call_headers(call, &pen, request);
     call->auth = ex->edge->auth;
     call->wait = wait;
     call->attempts = attempts + 1;
@@ -238,10 +243,10 @@ static void start_call(struct gw_auth_wait *wait, uint32_t attempts)
     http_fetch_start(&call->auth->client, &call->fetch);
 }
 
-void gw_forward_ask(const struct gw_auth_ask *ask)
+void gw_forward_auth_start(const struct gw_auth_request *request)
 {
-    struct gw_auth_wait *wait = gw_auth_wait_begin(ask);
+    struct gw_auth_waiter *wait = gw_auth_wait_begin(request);
     if (wait != NULL) {
-        start_call(wait, 0);
+        start_auth_call(wait, 0);
     }
 }

@@ -25,11 +25,11 @@ enum {
 
 /* The public keys of one issuer. Either a fetch is running or `timer` is set for the next fetch.
  * The end of a fetch resumes all waiting requests, whether or not it has succeeded. */
-struct gw_issuer {
+struct gw_token_issuer {
     struct list link;
     struct map_node by_source;
     struct gw_auth *auth;
-    struct list waiting; /* struct gw_auth_wait */
+    struct list waiting; /* struct gw_auth_waiter */
     struct url_fetch fetch;
     struct loop_timer timer;
     json_t *keys;
@@ -45,24 +45,24 @@ struct gw_issuer {
     uint8_t text[];
 };
 
-static void resume_all(struct gw_issuer *issuer)
+static void resume_waiting_requests(struct gw_token_issuer *issuer)
 {
     struct list due;
     list_init(&due);
-    LIST_DRAIN (struct gw_auth_wait, wait, &issuer->waiting, link) {
+    LIST_DRAIN (struct gw_auth_waiter, wait, &issuer->waiting, link) {
         list_push_back(&due, &wait->link);
     }
-    LIST_DRAIN (struct gw_auth_wait, wait, &due, link) {
+    LIST_DRAIN (struct gw_auth_waiter, wait, &due, link) {
         gw_auth_wait_resume(wait);
     }
 }
 
 /* ---- fetching -------------------------------------------------------------------------------- */
 
-static void on_timer(struct loop_timer *timer);
+static void on_refresh_timer(struct loop_timer *timer);
 
 /* `fault` is NULL after a success. */
-static void end_fetch(struct gw_issuer *issuer, const char *fault)
+static void end_fetch(struct gw_token_issuer *issuer, const char *fault)
 {
     struct loop *loop = issuer->auth->edge->loop;
     if (fault != NULL && !issuer->failed) {
@@ -74,11 +74,12 @@ static void end_fetch(struct gw_issuer *issuer, const char *fault)
     issuer->failed = fault != NULL;
     issuer->ended = loop_now(loop);
     loop_timer_set(loop, &issuer->timer,
-                   issuer->ended + (issuer->failed ? RETRY_AFTER : REFRESH_EVERY), on_timer);
-    resume_all(issuer);
+                   issuer->ended + (issuer->failed ? RETRY_AFTER : REFRESH_EVERY),
+                   on_refresh_timer);
+    resume_waiting_requests(issuer);
 }
 
-static void start_fetch(struct gw_issuer *issuer, struct bytes url)
+static void start_fetch(struct gw_token_issuer *issuer, struct bytes url)
 {
     url_fetch_start(issuer->auth->fetcher, &issuer->fetch,
                     &(struct url_fetch_request){.url = url,
@@ -89,8 +90,8 @@ static void start_fetch(struct gw_issuer *issuer, struct bytes url)
 }
 
 /* Returns the fetched JSON document, or NULL after ending the fetch. */
-static json_t *document_of(struct gw_issuer *issuer, enum err err, struct bytes answer,
-                           const struct err_note *note)
+static json_t *parse_fetched_json(struct gw_token_issuer *issuer, enum err err, struct bytes answer,
+                                  const struct err_note *note)
 {
     struct err_note unused;
     json_t *document = NULL;
@@ -107,15 +108,15 @@ static json_t *document_of(struct gw_issuer *issuer, enum err err, struct bytes 
     return document;
 }
 
-static void on_keys(struct url_fetch *fetch, enum err err, struct bytes answer,
-                    struct err_note *note)
+static void on_key_set_fetched(struct url_fetch *fetch, enum err err, struct bytes answer,
+                               struct err_note *note)
 {
-    struct gw_issuer *issuer = CONTAINER_OF(fetch, struct gw_issuer, fetch);
-    json_t *document = document_of(issuer, err, answer, note);
+    struct gw_token_issuer *issuer = CONTAINER_OF(fetch, struct gw_token_issuer, fetch);
+    json_t *document = parse_fetched_json(issuer, err, answer, note);
     json_t *keys = json_object_get(document, "keys");
     if (json_array_size(keys) > 0) {
         if (issuer->keys != NULL && !json_equal(keys, issuer->keys)) {
-            gw_verdicts_clear(&issuer->auth->verdicts); /* a key may have been withdrawn */
+            gw_auth_cache_clear(&issuer->auth->cache); /* a key may have been withdrawn */
         }
         json_decref(issuer->keys);
         issuer->keys = json_incref(keys);
@@ -126,12 +127,12 @@ static void on_keys(struct url_fetch *fetch, enum err err, struct bytes answer,
     json_decref(document);
 }
 
-static void on_discovered(struct url_fetch *fetch, enum err err, struct bytes answer,
-                          struct err_note *note)
+static void on_discovery_fetched(struct url_fetch *fetch, enum err err, struct bytes answer,
+                                 struct err_note *note)
 {
     const struct bytes https = BYTES_LITERAL("https://");
-    struct gw_issuer *issuer = CONTAINER_OF(fetch, struct gw_issuer, fetch);
-    json_t *document = document_of(issuer, err, answer, note);
+    struct gw_token_issuer *issuer = CONTAINER_OF(fetch, struct gw_token_issuer, fetch);
+    json_t *document = parse_fetched_json(issuer, err, answer, note);
     const struct bytes url = json_in_text(json_object_get(document, "jwks_uri"));
     if (document == NULL) {
         return;
@@ -143,24 +144,24 @@ static void on_discovered(struct url_fetch *fetch, enum err err, struct bytes an
         end_fetch(issuer, "the discovery document has no usable jwks_uri of at most 2048 bytes; "
                           "set \"jwks\"");
     } else {
-        issuer->fetch.done = on_keys;
+        issuer->fetch.done = on_key_set_fetched;
         start_fetch(issuer, url);
     }
     json_decref(document);
 }
 
-static void on_timer(struct loop_timer *timer)
+static void on_refresh_timer(struct loop_timer *timer)
 {
-    struct gw_issuer *issuer = CONTAINER_OF(timer, struct gw_issuer, timer);
+    struct gw_token_issuer *issuer = CONTAINER_OF(timer, struct gw_token_issuer, timer);
     struct loop *loop = issuer->auth->edge->loop;
     if (issuer->auth->fetches >= FETCHES_MAX) {
-        loop_timer_set(loop, timer, loop_now(loop) + QUEUE_PAUSE, on_timer);
+        loop_timer_set(loop, timer, loop_now(loop) + QUEUE_PAUSE, on_refresh_timer);
         return;
     }
     issuer->fetching = true;
     issuer->auth->fetches++;
     if (issuer->jwks.len > 0) {
-        issuer->fetch.done = on_keys;
+        issuer->fetch.done = on_key_set_fetched;
         start_fetch(issuer, issuer->jwks);
         return;
     }
@@ -169,38 +170,39 @@ static void on_timer(struct loop_timer *timer)
     base.len -= base.data[base.len - 1] == '/' ? 1 : 0;
     buf_init(&url, URL_FETCH_URL_MAX); /* twice the longest issuer */
     CHECK_OK(buf_printf(&url, "%.*s/.well-known/openid-configuration", BYTES_PRINT(base)));
-    issuer->fetch.done = on_discovered;
+    issuer->fetch.done = on_discovery_fetched;
     start_fetch(issuer, buf_bytes(&url));
     buf_done(&url);
 }
 
 /* ---- following the configuration ------------------------------------------------------------- */
 
-static uint64_t hash_of(const struct gw_auth *auth, const struct auth_issuer *source)
+static uint64_t hash_issuer(const struct gw_auth *auth, const struct auth_issuer *source)
 {
     return hash_bytes(auth->edge->seed, source->name);
 }
 
-static bool has_source(const struct map_node *node, const void *key)
+static bool issuer_matches(const struct map_node *node, const void *key)
 {
-    const struct gw_issuer *issuer = CONTAINER_OF_CONST(node, struct gw_issuer, by_source);
+    const struct gw_token_issuer *issuer =
+        CONTAINER_OF_CONST(node, struct gw_token_issuer, by_source);
     const struct auth_issuer *source = key;
     return bytes_eq(issuer->name, source->name) && bytes_eq(issuer->jwks, source->jwks) &&
            bytes_eq(issuer->authorities, source->authorities);
 }
 
-static struct gw_issuer *find_issuer(struct gw_auth *auth, const struct auth_issuer *source)
+static struct gw_token_issuer *find_issuer(struct gw_auth *auth, const struct auth_issuer *source)
 {
     struct map_node *node =
-        map_find(&auth->issuers_by_source, hash_of(auth, source), has_source, source);
-    return node != NULL ? CONTAINER_OF(node, struct gw_issuer, by_source) : NULL;
+        map_find(&auth->issuers_by_source, hash_issuer(auth, source), issuer_matches, source);
+    return node != NULL ? CONTAINER_OF(node, struct gw_token_issuer, by_source) : NULL;
 }
 
-static struct gw_issuer *add_issuer(struct gw_auth *auth, const struct auth_policy *policy,
-                                    const struct auth_issuer *source)
+static struct gw_token_issuer *add_issuer(struct gw_auth *auth, const struct auth_policy *policy,
+                                          const struct auth_issuer *source)
 {
     size_t len = policy->name.len + source->name.len + source->jwks.len + source->authorities.len;
-    struct gw_issuer *issuer = mem_alloc(sizeof(*issuer) + len);
+    struct gw_token_issuer *issuer = mem_alloc(sizeof(*issuer) + len);
     struct pen pen = {issuer->text, issuer->text + len};
     issuer->auth = auth;
     issuer->policy = pen_keep(&pen, policy->name);
@@ -209,12 +211,12 @@ static struct gw_issuer *add_issuer(struct gw_auth *auth, const struct auth_poli
     issuer->authorities = pen_keep(&pen, source->authorities);
     list_init(&issuer->waiting);
     list_push_back(&auth->issuers, &issuer->link);
-    map_insert(&auth->issuers_by_source, &issuer->by_source, hash_of(auth, source));
-    loop_timer_set(auth->edge->loop, &issuer->timer, loop_now(auth->edge->loop), on_timer);
+    map_insert(&auth->issuers_by_source, &issuer->by_source, hash_issuer(auth, source));
+    loop_timer_set(auth->edge->loop, &issuer->timer, loop_now(auth->edge->loop), on_refresh_timer);
     return issuer;
 }
 
-static void remove_issuer(struct gw_issuer *issuer)
+static void remove_issuer(struct gw_token_issuer *issuer)
 {
     list_remove(&issuer->link);
     map_remove(&issuer->auth->issuers_by_source, &issuer->by_source);
@@ -223,27 +225,27 @@ static void remove_issuer(struct gw_issuer *issuer)
         url_fetch_cancel(&issuer->fetch);
         issuer->auth->fetches--;
     }
-    gw_verdicts_clear(&issuer->auth->verdicts); /* nothing would notice a withdrawn key now */
-    LIST_FOREACH_ENTRY (struct gw_auth_wait, wait, &issuer->waiting, link) {
-        wait->ask.ex->awaited_keys = false;
+    gw_auth_cache_clear(&issuer->auth->cache); /* nothing would notice a withdrawn key now */
+    LIST_FOREACH_ENTRY (struct gw_auth_waiter, wait, &issuer->waiting, link) {
+        wait->request.ex->awaited_keys = false;
     }
-    resume_all(issuer);
+    resume_waiting_requests(issuer);
     json_decref(issuer->keys);
     mem_free(issuer);
 }
 
-void gw_issuers_follow(struct gw_auth *auth)
+void gw_issuers_reload(struct gw_auth *auth)
 {
     const struct auth_set *set = auth->edge->auth_set;
     for (uint32_t i = 0; i < set->count && !auth->closing; i++) {
         const struct auth_policy *policy = &set->policies[i];
         for (uint32_t k = 0; k < policy->jwt.accepted_count && policy->jwt.secret.len == 0; k++) {
             const struct auth_issuer *source = &policy->jwt.accepted[k];
-            struct gw_issuer *issuer = find_issuer(auth, source);
+            struct gw_token_issuer *issuer = find_issuer(auth, source);
             (issuer != NULL ? issuer : add_issuer(auth, policy, source))->used = true;
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct gw_issuer, issuer, &auth->issuers, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_token_issuer, issuer, &auth->issuers, link) {
         if (issuer->used) {
             issuer->used = false;
         } else {
@@ -255,42 +257,45 @@ void gw_issuers_follow(struct gw_auth *auth)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* A request is authenticated in the newest table, so its issuer exists. */
-static struct gw_issuer *issuer_of(const struct gw_auth_ask *ask, const struct auth_issuer *source)
+static struct gw_token_issuer *find_request_issuer(const struct gw_auth_request *request,
+                                                   const struct auth_issuer *source)
 {
-    struct gw_issuer *issuer = find_issuer(ask->ex->edge->auth, source);
+    struct gw_token_issuer *issuer = find_issuer(request->ex->edge->auth, source);
     CHECK(issuer != NULL);
     return issuer;
 }
 
-const json_t *gw_issuer_keys(const struct gw_auth_ask *ask, const struct auth_issuer *source)
+const json_t *gw_issuer_keys(const struct gw_auth_request *request,
+                             const struct auth_issuer *source)
 {
-    return issuer_of(ask, source)->keys;
+    return find_request_issuer(request, source)->keys;
 }
 
-void gw_issuer_lacks_key(const struct gw_auth_ask *ask, const struct auth_issuer *source)
+void gw_issuer_on_unknown_key(const struct gw_auth_request *request,
+                              const struct auth_issuer *source)
 {
-    struct gw_exchange *ex = ask->ex;
-    struct gw_issuer *issuer = issuer_of(ask, source);
+    struct gw_exchange *ex = request->ex;
+    struct gw_token_issuer *issuer = find_request_issuer(request, source);
     struct loop *loop = ex->edge->loop;
     const clk_ns earliest = issuer->ended > 0 ? issuer->ended + PAUSE_LEAST : 0;
     if (issuer->keys != NULL && !issuer->failed && ex->awaited_keys) {
-        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID,
+        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID,
                        "the issuer has no key for the token's key ID (kid) and algorithm");
         return;
     }
     if (ex->awaited_keys) {
-        gw_auth_refuse(ask, GATEWAY_REASON_AUTH_UNAVAILABLE,
+        gw_auth_reject(request, GATEWAY_REASON_AUTH_UNAVAILABLE,
                        "the issuer's keys cannot be fetched; try again later. The node's event "
                        "auth_unavailable has the cause");
         return;
     }
-    struct gw_auth_wait *wait = gw_auth_wait_begin(ask);
+    struct gw_auth_waiter *wait = gw_auth_wait_begin(request);
     if (wait == NULL) {
         return;
     }
     ex->awaited_keys = true;
     list_push_back(&issuer->waiting, &wait->link);
     if (!issuer->fetching) {
-        loop_timer_set(loop, &issuer->timer, max_u64(earliest, loop_now(loop)), on_timer);
+        loop_timer_set(loop, &issuer->timer, max_u64(earliest, loop_now(loop)), on_refresh_timer);
     }
 }

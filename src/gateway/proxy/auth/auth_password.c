@@ -18,9 +18,9 @@ enum {
 };
 
 /* A check, queued or running, and the requests that wait for it. */
-struct check {
+struct password_check {
     struct list link;
-    struct list waiting; /* struct gw_auth_wait */
+    struct list waiting; /* struct gw_auth_waiter */
     uint64_t policy;
     uint64_t client; /* hash of the address that asked first */
     uint8_t credential[SHA256_DIGEST_LENGTH];
@@ -30,40 +30,43 @@ struct check {
     bool is_right;
 };
 
-struct gw_passwords {
+struct gw_bcrypt_queue {
     struct workers *workers;
     struct jobs *jobs;
     struct job job;
     struct list checks;
-    struct check *running; /* the first of `checks`, or NULL */
+    struct password_check *running; /* the first of `checks`, or NULL */
 };
 
-static struct gw_identity *identity_of(const struct auth_policy *policy, struct bytes subject)
+static struct gw_identity *identity_from_subject(const struct auth_policy *policy,
+                                                 struct bytes subject)
 {
     struct buf lines;
     buf_init(&lines, GW_IDENTITY_MAX);
     struct writer w = writer_of(&lines);
     struct err_note unused; /* a name in a policy is a valid subject */
-    struct gw_identity *identity = gw_auth_identity(policy, subject, &w, &unused);
+    struct gw_identity *identity = gw_auth_new_identity(policy, subject, &w, &unused);
     buf_done(&lines);
     return identity;
 }
 
 /* Accepts the credential as that of `item`, or rejects the request if `item` is NULL. */
-static struct gw_identity *conclude(const struct gw_auth_ask *ask, const struct shape_item *item)
+static struct gw_identity *accept_or_reject(const struct gw_auth_request *request,
+                                            const struct shape_item *item)
 {
-    struct gw_identity *identity = item != NULL ? identity_of(ask->policy, item->name) : NULL;
+    struct gw_identity *identity =
+        item != NULL ? identity_from_subject(request->policy, item->name) : NULL;
     if (identity != NULL) {
-        gw_verdicts_add(ask, identity, UINT64_MAX);
+        gw_auth_cache_add(request, identity, UINT64_MAX);
     } else {
-        gw_auth_refuse(ask, GATEWAY_REASON_CREDENTIALS_INVALID, NULL);
+        gw_auth_reject(request, GATEWAY_REASON_CREDENTIALS_INVALID, NULL);
     }
     return identity;
 }
 
 /* ---- API keys -------------------------------------------------------------------------------- */
 
-static bool is_digest(struct bytes known, const uint8_t digest[SHA256_DIGEST_LENGTH])
+static bool matches_hex_digest(struct bytes known, const uint8_t digest[SHA256_DIGEST_LENGTH])
 {
     bool same = known.len == AUTH_SHA256.len + 2 * (size_t)SHA256_DIGEST_LENGTH;
     for (size_t i = 0; i < SHA256_DIGEST_LENGTH && same; i++) {
@@ -74,50 +77,51 @@ static bool is_digest(struct bytes known, const uint8_t digest[SHA256_DIGEST_LEN
     return same;
 }
 
-struct gw_identity *gw_key_verify(const struct gw_auth_ask *ask)
+struct gw_identity *gw_api_key_verify(const struct gw_auth_request *request)
 {
-    const struct shape_list *keys = &ask->policy->key.list;
+    const struct shape_list *keys = &request->policy->key.list;
     uint8_t digest[SHA256_DIGEST_LENGTH];
-    bool hashed = SHA256(ask->credential.data, ask->credential.len, digest) != NULL;
+    bool hashed = SHA256(request->credential.data, request->credential.len, digest) != NULL;
     for (uint32_t i = 0; i < keys->count; i++) {
         const struct bytes known = keys->at[i].text;
-        if (bytes_has_prefix(known, AUTH_SHA256) ? hashed && is_digest(known, digest)
-                                                 : gw_auth_is_same(known, ask->credential)) {
-            return conclude(ask, &keys->at[i]);
+        if (bytes_has_prefix(known, AUTH_SHA256)
+                ? hashed && matches_hex_digest(known, digest)
+                : gw_auth_constant_time_eq(known, request->credential)) {
+            return accept_or_reject(request, &keys->at[i]);
         }
     }
-    return conclude(ask, NULL);
+    return accept_or_reject(request, NULL);
 }
 
 /* ---- bcrypt ---------------------------------------------------------------------------------- */
 
 static void run_bcrypt(struct job *job)
 {
-    struct check *check = CONTAINER_OF(job, struct gw_passwords, job)->running;
+    struct password_check *check = CONTAINER_OF(job, struct gw_bcrypt_queue, job)->running;
     struct crypt_data *scratch = mem_alloc(sizeof(*scratch));
     const char *hash = crypt_rn(check->password, check->hash, scratch, sizeof(*scratch));
     check->is_right =
-        hash != NULL && gw_auth_is_same(bytes_of_str(hash), bytes_of_str(check->hash));
+        hash != NULL && gw_auth_constant_time_eq(bytes_of_str(hash), bytes_of_str(check->hash));
     OPENSSL_cleanse(scratch, sizeof(*scratch));
     mem_free(scratch);
 }
 
 /* Rejects the waiting requests with `reason`, or resumes them if it is GATEWAY_REASON_NONE. */
-static void end_check(struct check *check, enum gateway_reason reason)
+static void finish_password_check(struct password_check *check, enum gateway_reason reason)
 {
     bool is_cached = false;
     list_remove(&check->link);
-    LIST_DRAIN (struct gw_auth_wait, wait, &check->waiting, link) {
+    LIST_DRAIN (struct gw_auth_waiter, wait, &check->waiting, link) {
         if (reason != GATEWAY_REASON_NONE) {
-            gw_auth_refuse(&wait->ask, reason, NULL);
+            gw_auth_reject(&wait->request, reason, NULL);
             continue;
         }
         if (!is_cached) {
-            gw_verdicts_add(&wait->ask, check->identity, UINT64_MAX);
+            gw_auth_cache_add(&wait->request, check->identity, UINT64_MAX);
             is_cached = true;
         }
         check->identity->refs++;
-        wait->ask.ex->awaited = check->identity;
+        wait->request.ex->awaited = check->identity;
         gw_auth_wait_resume(wait);
     }
     gw_identity_unref(check->identity);
@@ -125,32 +129,32 @@ static void end_check(struct check *check, enum gateway_reason reason)
     mem_free(check);
 }
 
-static void run_next(struct gw_passwords *all)
+static void start_next_check(struct gw_bcrypt_queue *all)
 {
     while (all->running == NULL && !list_empty(&all->checks)) {
-        struct check *check = CONTAINER_OF(all->checks.next, struct check, link);
+        struct password_check *check = CONTAINER_OF(all->checks.next, struct password_check, link);
         all->running = check;
         if (list_empty(&check->waiting) || jobs_run(all->jobs, &all->job) != ERR_OK) {
             all->running = NULL;
-            end_check(check, GATEWAY_REASON_OVERLOAD);
+            finish_password_check(check, GATEWAY_REASON_OVERLOAD);
         }
     }
 }
 
 static void on_bcrypt_done(struct job *job)
 {
-    struct gw_passwords *all = CONTAINER_OF(job, struct gw_passwords, job);
-    struct check *check = all->running;
-    end_check(check, check->is_right && check->identity != NULL
-                         ? GATEWAY_REASON_NONE
-                         : GATEWAY_REASON_CREDENTIALS_INVALID);
+    struct gw_bcrypt_queue *all = CONTAINER_OF(job, struct gw_bcrypt_queue, job);
+    struct password_check *check = all->running;
+    finish_password_check(check, check->is_right && check->identity != NULL
+                                     ? GATEWAY_REASON_NONE
+                                     : GATEWAY_REASON_CREDENTIALS_INVALID);
     all->running = NULL;
-    run_next(all);
+    start_next_check(all);
 }
 
-static struct gw_passwords *passwords_of(struct gateway_edge *edge)
+static struct gw_bcrypt_queue *get_bcrypt_queue(struct gateway_edge *edge)
 {
-    struct gw_passwords *all = edge->auth->passwords;
+    struct gw_bcrypt_queue *all = edge->auth->passwords;
     if (all == NULL) {
         all = edge->auth->passwords = mem_alloc(sizeof(*all));
         all->workers = workers_new();
@@ -161,7 +165,7 @@ static struct gw_passwords *passwords_of(struct gateway_edge *edge)
     return all;
 }
 
-void gw_passwords_free(struct gw_passwords *all)
+void gw_bcrypt_queue_free(struct gw_bcrypt_queue *all)
 {
     if (all != NULL) {
         jobs_free(all->jobs); /* no request waits, so on_bcrypt_done empties the queue */
@@ -171,11 +175,12 @@ void gw_passwords_free(struct gw_passwords *all)
 }
 
 /* Returns the queued check that equals `wanted`, or queues a copy. Returns NULL at a limit. */
-static struct check *find_or_queue(struct gw_passwords *all, const struct check *wanted)
+static struct password_check *find_or_queue_check(struct gw_bcrypt_queue *all,
+                                                  const struct password_check *wanted)
 {
     size_t count = 0;
     size_t of_client = 0;
-    LIST_FOREACH_ENTRY (struct check, check, &all->checks, link) {
+    LIST_FOREACH_ENTRY (struct password_check, check, &all->checks, link) {
         if (check->policy == wanted->policy &&
             memcmp(check->credential, wanted->credential, sizeof(wanted->credential)) == 0) {
             return check;
@@ -186,7 +191,7 @@ static struct check *find_or_queue(struct gw_passwords *all, const struct check 
     if (count >= CHECKS_MAX || of_client >= CHECKS_PER_CLIENT_MAX) {
         return NULL;
     }
-    struct check *check = mem_alloc(sizeof(*check));
+    struct password_check *check = mem_alloc(sizeof(*check));
     *check = *wanted;
     list_init(&check->waiting);
     list_push_back(&all->checks, &check->link);
@@ -194,64 +199,66 @@ static struct check *find_or_queue(struct gw_passwords *all, const struct check 
 }
 
 /* `user` is NULL for an unknown user, who costs the same time as a known one. */
-static void wait_for_bcrypt(const struct gw_auth_ask *ask, const struct shape_item *user,
+static void wait_for_bcrypt(const struct gw_auth_request *request, const struct shape_item *user,
                             struct bytes hash, struct bytes password)
 {
-    struct gw_exchange *ex = ask->ex;
-    struct gw_passwords *all = passwords_of(ex->edge);
-    struct gw_auth_wait *wait = gw_auth_wait_begin(ask);
+    struct gw_exchange *ex = request->ex;
+    struct gw_bcrypt_queue *all = get_bcrypt_queue(ex->edge);
+    struct gw_auth_waiter *wait = gw_auth_wait_begin(request);
     if (wait == NULL) {
         return;
     }
-    struct check wanted = {.policy = ask->policy->digest,
-                           .client = hash_bytes(ex->edge->seed, ex->ip)};
+    struct password_check wanted = {.policy = request->policy->digest,
+                                    .client = hash_bytes(ex->edge->seed, ex->ip)};
     bytes_copy(wanted.hash, hash);
     bytes_copy(wanted.password, bytes_of(password.data, min_u64(password.len, PASSWORD_MAX)));
-    bool hashed = SHA256(ask->credential.data, ask->credential.len, wanted.credential) != NULL;
-    struct check *check = hashed ? find_or_queue(all, &wanted) : NULL;
+    bool hashed =
+        SHA256(request->credential.data, request->credential.len, wanted.credential) != NULL;
+    struct password_check *check = hashed ? find_or_queue_check(all, &wanted) : NULL;
     OPENSSL_cleanse(&wanted, sizeof(wanted));
     if (check == NULL) {
-        gw_auth_refuse(&wait->ask, GATEWAY_REASON_OVERLOAD,
+        gw_auth_reject(&wait->request, GATEWAY_REASON_OVERLOAD,
                        "too many passwords are being checked; try again later");
         return;
     }
     if (user != NULL && check->identity == NULL) {
-        check->identity = identity_of(ask->policy, user->name);
+        check->identity = identity_from_subject(request->policy, user->name);
     }
     list_push_back(&check->waiting, &wait->link);
-    run_next(all);
+    start_next_check(all);
 }
 
 /* ---- basic authentication -------------------------------------------------------------------- */
 
-static struct gw_identity *verify_login(const struct gw_auth_ask *ask, struct bytes name,
+static struct gw_identity *verify_login(const struct gw_auth_request *request, struct bytes name,
                                         struct bytes password)
 {
-    const struct shape_list *users = &ask->policy->basic.list;
+    const struct shape_list *users = &request->policy->basic.list;
     const struct shape_item *user = NULL;
     for (uint32_t i = 0; i < users->count; i++) {
         user = bytes_eq(users->at[i].name, name) ? &users->at[i] : user;
     }
     const struct shape_item *like = user != NULL || users->count == 0 ? user : &users->at[0];
     if (like != NULL && auth_is_bcrypt(like->text)) {
-        wait_for_bcrypt(ask, user, like->text, password);
+        wait_for_bcrypt(request, user, like->text, password);
         return NULL;
     }
-    return conclude(ask, user != NULL && gw_auth_is_same(user->text, password) ? user : NULL);
+    return accept_or_reject(
+        request, user != NULL && gw_auth_constant_time_eq(user->text, password) ? user : NULL);
 }
 
-struct gw_identity *gw_password_verify(const struct gw_auth_ask *ask)
+struct gw_identity *gw_password_verify(const struct gw_auth_request *request)
 {
     struct buf plain;
-    buf_init(&plain, ask->credential.len);
-    const bool decoded = text_base64_decode(ask->credential, &plain) == ERR_OK;
+    buf_init(&plain, request->credential.len);
+    const bool decoded = text_base64_decode(request->credential, &plain) == ERR_OK;
     const struct bytes login = buf_bytes(&plain);
     const size_t colon = bytes_find(login, ':');
     /* An empty password would match an unreadable secret, and a zero byte would end it early. */
     struct gw_identity *identity =
         decoded && colon + 1 < login.len && bytes_find(login, 0) == login.len
-            ? verify_login(ask, bytes_of(login.data, colon), bytes_from(login, colon + 1))
-            : conclude(ask, NULL);
+            ? verify_login(request, bytes_of(login.data, colon), bytes_from(login, colon + 1))
+            : accept_or_reject(request, NULL);
     if (plain.len > 0) {
         OPENSSL_cleanse(plain.data, plain.len);
     }

@@ -13,16 +13,16 @@
 /* The end of the year 9999. Later expiry dates are treated like this one. */
 #define LATEST_MS 253402300800000.0
 
-static struct bytes text_of(const json_t *object, const char *name)
+static struct bytes json_text_member(const json_t *object, const char *name)
 {
     return json_in_text(json_object_get(object, name));
 }
 
 /* ---- signatures ------------------------------------------------------------------------------ */
 
-static bool has_mac(const struct jwt *jwt, struct bytes key)
+static bool has_valid_hmac(const struct jwt *jwt, struct bytes key)
 {
-    const struct bytes name = text_of(jwt->header, "alg");
+    const struct bytes name = json_text_member(jwt->header, "alg");
     const EVP_MD *digest = bytes_eq_str(name, "HS256")   ? EVP_sha256()
                            : bytes_eq_str(name, "HS384") ? EVP_sha384()
                            : bytes_eq_str(name, "HS512") ? EVP_sha512()
@@ -32,40 +32,40 @@ static bool has_mac(const struct jwt *jwt, struct bytes key)
     return digest != NULL &&
            HMAC(digest, key.data, (int)key.len, jwt->signed_text.data, jwt->signed_text.len, mac,
                 &len) != NULL &&
-           gw_auth_is_same(bytes_of(mac, len), buf_bytes(&jwt->signature));
+           gw_auth_constant_time_eq(bytes_of(mac, len), buf_bytes(&jwt->signature));
 }
 
 /* Returns false if the request was rejected or waits for keys. */
-static bool check_signature(const struct gw_auth_ask *ask, const struct jwt *jwt,
+static bool check_signature(const struct gw_auth_request *request, const struct jwt *jwt,
                             const struct auth_issuer *issuer)
 {
-    const struct auth_policy *policy = ask->policy;
+    const struct auth_policy *policy = request->policy;
     const char *fault = "the token's signature is wrong";
     uint32_t tried = 0;
     if (policy->jwt.secret.len > 0) {
-        if (has_mac(jwt, policy->hmac_key)) {
+        if (has_valid_hmac(jwt, policy->hmac_key)) {
             return true;
         }
-    } else if (!jwt_supports_algorithm(text_of(jwt->header, "alg"))) {
+    } else if (!jwt_supports_algorithm(json_text_member(jwt->header, "alg"))) {
         fault = "the token's algorithm (alg) is not a supported public-key signature";
-    } else if (jwt_verify_signature(jwt, gw_issuer_keys(ask, issuer), &tried)) {
+    } else if (jwt_verify_signature(jwt, gw_issuer_keys(request, issuer), &tried)) {
         return true;
     } else if (tried == 0) {
-        gw_issuer_lacks_key(ask, issuer);
+        gw_issuer_on_unknown_key(request, issuer);
         return false;
     } else if (tried == JWT_KEYS_MAX) {
         _Static_assert(JWT_KEYS_MAX == 16, "the message has the number");
         fault = "none of the first 16 keys verifies the token, and no more are tried: the issuer "
                 "must name the key (kid)";
     }
-    gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, fault);
+    gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID, fault);
     return false;
 }
 
 /* ---- claims ---------------------------------------------------------------------------------- */
 
 /* True if `claim`, a string or a list of strings, is or contains `wanted`. */
-static bool names(const json_t *claim, struct bytes wanted)
+static bool claim_contains(const json_t *claim, struct bytes wanted)
 {
     JSON_IN_FOREACH (item, claim) {
         if (bytes_eq(json_in_text(item), wanted)) {
@@ -76,9 +76,10 @@ static bool names(const json_t *claim, struct bytes wanted)
 }
 
 /* The claim is not verified yet: it only selects the keys that must have signed the token. */
-static const struct auth_issuer *issuer_of(const struct jwt *jwt, const struct auth_jwt *rules)
+static const struct auth_issuer *find_token_issuer(const struct jwt *jwt,
+                                                   const struct auth_jwt *rules)
 {
-    const struct bytes name = text_of(jwt->claims, "iss");
+    const struct bytes name = json_text_member(jwt->claims, "iss");
     for (uint32_t i = 0; i < rules->accepted_count; i++) {
         if (rules->accepted[i].name.len == 0 || bytes_eq(rules->accepted[i].name, name)) {
             return &rules->accepted[i];
@@ -94,7 +95,7 @@ static bool has_audience(const json_t *claims, const struct shape_list *accepted
     const json_t *claim = json_object_get(claims, "aud");
     const json_t *recipient = claim != NULL ? claim : json_object_get(claims, "client_id");
     for (uint32_t i = 0; i < accepted->count; i++) {
-        if (names(recipient, accepted->at[i].name)) {
+        if (claim_contains(recipient, accepted->at[i].name)) {
             return true;
         }
     }
@@ -111,7 +112,7 @@ static bool has_scope(const json_t *claim, struct bytes wanted)
         }
         rest = bytes_from(rest, end < rest.len ? end + 1 : end);
     }
-    return names(claim, wanted);
+    return claim_contains(claim, wanted);
 }
 
 static bool has_scopes(const json_t *claims, const struct shape_list *wanted)
@@ -126,15 +127,15 @@ static bool has_scopes(const json_t *claims, const struct shape_list *wanted)
 }
 
 /* Returns the date in the claim `name` in milliseconds, or 0 if it is not a positive number. */
-static clk_ms date_of(const json_t *claims, const char *name)
+static clk_ms claim_time_ms(const json_t *claims, const char *name)
 {
     const double ms = json_number_value(json_object_get(claims, name)) * 1000;
     return ms > 0 ? (clk_ms)(ms < LATEST_MS ? ms : LATEST_MS) : 0;
 }
 
 /* Returns why the claims are invalid, apart from their expiry and scopes, or NULL. */
-static const char *claims_fault(const json_t *claims, const struct auth_jwt *rules,
-                                const struct auth_issuer *issuer, clk_ms now_ms)
+static const char *validate_claims(const json_t *claims, const struct auth_jwt *rules,
+                                   const struct auth_issuer *issuer, clk_ms now_ms)
 {
     const json_t *begins = json_object_get(claims, "nbf");
     if (!has_audience(claims, &issuer->audience)) {
@@ -146,31 +147,31 @@ static const char *claims_fault(const json_t *claims, const struct auth_jwt *rul
         return "the token has no expiry time (exp)";
     }
     return (begins != NULL && !json_is_number(begins)) ||
-                   date_of(claims, "nbf") > now_ms + rules->leeway / CLK_MS(1)
+                   claim_time_ms(claims, "nbf") > now_ms + rules->leeway / CLK_MS(1)
                ? "the token is not valid yet (nbf)"
                : NULL;
 }
 
 /* Writes the header line for a claim. Claims may contain line breaks, so every value other than a
  * plain string is written as JSON. */
-static void write_claim(struct writer *w, struct bytes header, const json_t *claim)
+static void write_claim_header(struct writer *w, struct bytes header, const json_t *claim)
 {
     write_raw(w, header);
     write_raw(w, BYTES_LITERAL(": "));
     const size_t begin = w->to->len;
-    if (json_is_string(claim) && gw_auth_is_plain(json_in_text(claim))) {
+    if (json_is_string(claim) && gw_auth_is_header_value(json_in_text(claim))) {
         write_raw(w, json_in_text(claim));
     } else if (w->err == ERR_OK) {
         w->err = json_in_write(claim, w->to);
     }
-    if (w->err == ERR_OK && !gw_auth_is_plain(bytes_from(buf_bytes(w->to), begin))) {
+    if (w->err == ERR_OK && !gw_auth_is_header_value(bytes_from(buf_bytes(w->to), begin))) {
         w->err = ERR_BAD_INPUT;
     }
     write_raw(w, HTTP1_CRLF);
 }
 
-static struct gw_identity *identity_of(const struct jwt *jwt, const struct auth_policy *policy,
-                                       struct err_note *note)
+static struct gw_identity *
+identity_from_claims(const struct jwt *jwt, const struct auth_policy *policy, struct err_note *note)
 {
     const struct shape_list *headers = &policy->jwt.headers;
     const json_t *named = jwt_claim(jwt, policy->jwt.subject);
@@ -185,41 +186,41 @@ static struct gw_identity *identity_of(const struct jwt *jwt, const struct auth_
     for (uint32_t i = 0; i < headers->count; i++) {
         const json_t *claim = jwt_claim(jwt, headers->at[i].text);
         if (claim != NULL && !json_is_null(claim)) {
-            write_claim(&w, headers->at[i].name, claim);
+            write_claim_header(&w, headers->at[i].name, claim);
         }
     }
-    struct gw_identity *identity = gw_auth_identity(policy, subject, &w, note);
+    struct gw_identity *identity = gw_auth_new_identity(policy, subject, &w, note);
     buf_done(&lines);
     return identity;
 }
 
-static struct gw_identity *judge_claims(const struct gw_auth_ask *ask, const struct jwt *jwt,
-                                        const struct auth_issuer *issuer)
+static struct gw_identity *verify_claims(const struct gw_auth_request *request,
+                                         const struct jwt *jwt, const struct auth_issuer *issuer)
 {
-    const struct auth_jwt *rules = &ask->policy->jwt;
-    const clk_ms now_ms = loop_wall_ms(ask->ex->edge->loop);
-    const clk_ms until_ms = date_of(jwt->claims, "exp") + rules->leeway / CLK_MS(1);
-    const char *fault = claims_fault(jwt->claims, rules, issuer, now_ms);
+    const struct auth_jwt *rules = &request->policy->jwt;
+    const clk_ms now_ms = loop_wall_ms(request->ex->edge->loop);
+    const clk_ms until_ms = claim_time_ms(jwt->claims, "exp") + rules->leeway / CLK_MS(1);
+    const char *fault = validate_claims(jwt->claims, rules, issuer, now_ms);
     struct err_note note = {{0}};
     struct gw_identity *identity = NULL;
     if (fault != NULL) {
-        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, fault);
+        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID, fault);
     } else if (now_ms >= until_ms) {
-        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_EXPIRED, NULL);
+        gw_auth_reject(request, GATEWAY_REASON_TOKEN_EXPIRED, NULL);
     } else if (!has_scopes(jwt->claims, &rules->scopes)) {
-        gw_auth_refuse(ask, GATEWAY_REASON_SCOPE_MISSING, NULL);
-    } else if ((identity = identity_of(jwt, ask->policy, &note)) == NULL) {
-        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, note.text);
+        gw_auth_reject(request, GATEWAY_REASON_SCOPE_MISSING, NULL);
+    } else if ((identity = identity_from_claims(jwt, request->policy, &note)) == NULL) {
+        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID, note.text);
     } else {
-        gw_verdicts_add(ask, identity, until_ms);
+        gw_auth_cache_add(request, identity, until_ms);
     }
     return identity;
 }
 
-struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask)
+struct gw_identity *gw_token_verify(const struct gw_auth_request *request)
 {
-    if (auth_policy_lacks_secret(ask->policy)) {
-        gw_auth_refuse(ask, GATEWAY_REASON_AUTH_MISCONFIGURED,
+    if (auth_policy_lacks_secret(request->policy)) {
+        gw_auth_reject(request, GATEWAY_REASON_AUTH_MISCONFIGURED,
                        "the policy's secret is missing, unreadable or shorter than 32 bytes; "
                        "store it with \"flotilla secret set\"");
         return NULL;
@@ -228,12 +229,13 @@ struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask)
     struct err_note note = {{0}};
     struct gw_identity *identity = NULL;
     const struct auth_issuer *issuer = NULL;
-    if (jwt_parse(ask->credential, &jwt, &note) != ERR_OK) {
-        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
-    } else if ((issuer = issuer_of(&jwt, &ask->policy->jwt)) == NULL) {
-        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, "the token is from another issuer (iss)");
-    } else if (check_signature(ask, &jwt, issuer)) {
-        identity = judge_claims(ask, &jwt, issuer);
+    if (jwt_parse(request->credential, &jwt, &note) != ERR_OK) {
+        gw_auth_reject(request, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
+    } else if ((issuer = find_token_issuer(&jwt, &request->policy->jwt)) == NULL) {
+        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID,
+                       "the token is from another issuer (iss)");
+    } else if (check_signature(request, &jwt, issuer)) {
+        identity = verify_claims(request, &jwt, issuer);
     }
     jwt_done(&jwt);
     return identity;

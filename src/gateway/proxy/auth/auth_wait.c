@@ -8,7 +8,7 @@
 
 #include <openssl/crypto.h>
 
-static void free_wait(struct gateway_edge *edge, struct gw_auth_wait *wait)
+static void free_wait(struct gateway_edge *edge, struct gw_auth_waiter *wait)
 {
     if (wait->bytes.len > 0) {
         OPENSSL_cleanse(wait->bytes.data, wait->bytes.len);
@@ -18,7 +18,8 @@ static void free_wait(struct gateway_edge *edge, struct gw_auth_wait *wait)
 }
 
 /* Makes a text that points into the received head point into the copy. */
-static void move_text(struct bytes *text, const struct gw_auth_ask *from, const uint8_t *copy)
+static void rebase_slice(struct bytes *text, const struct gw_auth_request *from,
+                         const uint8_t *copy)
 {
     const uintptr_t offset = (uintptr_t)text->data - (uintptr_t)from->data;
     if (offset <= from->head->head_len) {
@@ -26,30 +27,30 @@ static void move_text(struct bytes *text, const struct gw_auth_ask *from, const 
     }
 }
 
-struct gw_auth_wait *gw_auth_wait_begin(const struct gw_auth_ask *ask)
+struct gw_auth_waiter *gw_auth_wait_begin(const struct gw_auth_request *request)
 {
-    struct gw_exchange *ex = ask->ex;
+    struct gw_exchange *ex = request->ex;
     struct gateway_edge *edge = ex->edge;
-    const size_t head_len = ask->head->head_len;
-    struct gw_auth_wait *wait = mem_alloc(sizeof(*wait));
+    const size_t head_len = request->head->head_len;
+    struct gw_auth_waiter *wait = mem_alloc(sizeof(*wait));
     buf_init(&wait->bytes, head_len + ex->path.len);
     if (edge->auth->waits >= GW_AUTH_WAITS_MAX ||
-        gw_hold(edge, &wait->bytes, bytes_of(ask->data, head_len)) != ERR_OK ||
+        gw_hold(edge, &wait->bytes, bytes_of(request->data, head_len)) != ERR_OK ||
         gw_hold(edge, &wait->bytes, ex->path) != ERR_OK) {
         free_wait(edge, wait);
-        gw_auth_refuse(ask, GATEWAY_REASON_OVERLOAD,
+        gw_auth_reject(request, GATEWAY_REASON_OVERLOAD,
                        "too many requests are waiting for authentication; try again later");
         return NULL;
     }
     list_init(&wait->link);
-    wait->head = *ask->head;
-    wait->ask = *ask;
-    wait->ask.head = &wait->head;
-    wait->ask.data = wait->bytes.data;
+    wait->head = *request->head;
+    wait->request = *request;
+    wait->request.head = &wait->head;
+    wait->request.data = wait->bytes.data;
     struct bytes *texts[] = {&ex->method,     &ex->host,     &ex->named_host,
-                             &ex->request_id, &ex->trace_id, &wait->ask.credential};
+                             &ex->request_id, &ex->trace_id, &wait->request.credential};
     for (size_t i = 0; i < COUNT_OF(texts); i++) {
-        move_text(texts[i], ask, wait->bytes.data);
+        rebase_slice(texts[i], request, wait->bytes.data);
     }
     ex->path = bytes_from(buf_bytes(&wait->bytes), head_len);
     ex->none_match = (struct bytes){NULL, 0};
@@ -58,17 +59,17 @@ struct gw_auth_wait *gw_auth_wait_begin(const struct gw_auth_ask *ask)
     return wait;
 }
 
-static void end_wait(struct gw_auth_wait *wait)
+static void end_wait(struct gw_auth_waiter *wait)
 {
-    struct gw_exchange *ex = wait->ask.ex;
+    struct gw_exchange *ex = wait->request.ex;
     list_remove(&wait->link);
     ex->auth_wait = NULL;
     ex->edge->auth->waits--;
 }
 
-void gw_auth_wait_resume(struct gw_auth_wait *wait)
+void gw_auth_wait_resume(struct gw_auth_waiter *wait)
 {
-    struct gw_exchange *ex = wait->ask.ex;
+    struct gw_exchange *ex = wait->request.ex;
     struct gateway_edge *edge = ex->edge;
     end_wait(wait);
     gw_downstream_wake(ex->downstream);
@@ -78,12 +79,12 @@ void gw_auth_wait_resume(struct gw_auth_wait *wait)
 
 void gw_auth_leave(struct gw_exchange *ex)
 {
-    struct gw_auth_wait *wait = ex->auth_wait;
+    struct gw_auth_waiter *wait = ex->auth_wait;
     gw_identity_unref(ex->identity);
     gw_identity_unref(ex->awaited);
     if (wait != NULL) {
         if (wait->call != NULL) {
-            gw_forward_cancel(wait->call);
+            gw_forward_auth_cancel(wait->call);
         }
         end_wait(wait);
         free_wait(ex->edge, wait);

@@ -21,7 +21,7 @@
 #include "traffic/traffic_table.h"
 
 struct gateway_edge;
-struct gw_auth_wait;
+struct gw_auth_waiter;
 struct gw_downstream;
 struct gw_endpoint;
 struct gw_gzip;
@@ -111,11 +111,11 @@ struct gw_exchange {
     /* Per-release counters in which the request counts as in flight. NULL if the service is not
      * deployed. */
     struct gw_meter *meter;
-    struct gw_port *port;           /* the TCP port whose limit counts this connection, or NULL */
-    struct gw_identity *identity;   /* what the route's policy has verified; holds a reference */
-    struct gw_identity *awaited;    /* the result of a wait, until the request is routed again */
-    struct gw_auth_wait *auth_wait; /* NULL unless GW_ROUTING waits for authentication */
-    struct bytes challenge;         /* the value of WWW-Authenticate during a rejection, or empty */
+    struct gw_port *port;             /* the TCP port whose limit counts this connection, or NULL */
+    struct gw_identity *identity;     /* what the route's policy has verified; holds a reference */
+    struct gw_identity *awaited;      /* the result of a wait, until the request is routed again */
+    struct gw_auth_waiter *auth_wait; /* NULL unless GW_ROUTING waits for authentication */
+    struct bytes challenge; /* the value of WWW-Authenticate during a rejection, or empty */
     struct http1_body answer;
     clk_ns timeout; /* from the route or the policy; CLK_NEVER for no timeout */
     clk_ns try_timeout;
