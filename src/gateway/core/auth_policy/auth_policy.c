@@ -11,7 +11,7 @@ enum {
 };
 
 /* True if `text` is not empty and consists of letters, digits and the characters in `more`. */
-static bool is_made_of(struct bytes text, const char *more)
+static bool has_only_alnum_or(struct bytes text, const char *more)
 {
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
@@ -23,7 +23,7 @@ static bool is_made_of(struct bytes text, const char *more)
     return text.len > 0;
 }
 
-static const char *word_fault(struct bytes text)
+static const char *validate_printable(struct bytes text)
 {
     bool ok = text.len > 0;
     for (size_t i = 0; i < text.len && ok; i++) {
@@ -32,20 +32,22 @@ static const char *word_fault(struct bytes text)
     return ok ? NULL : "expected printable ASCII characters without spaces";
 }
 
-static const char *url_fault(struct bytes text)
+static const char *validate_url(struct bytes text)
 {
     struct text_url url;
-    bool ok = word_fault(text) == NULL && text_url_split(text, &url) && url.authority.len > 0 &&
-              url.userinfo.len == 0;
+    bool ok = validate_printable(text) == NULL && text_url_split(text, &url) &&
+              url.authority.len > 0 && url.userinfo.len == 0;
     return ok ? NULL : "expected an http or https URL without a user name or password";
 }
 
-static const char *path_fault(struct bytes text)
+static const char *validate_path(struct bytes text)
 {
-    return word_fault(text) == NULL && text.data[0] == '/' ? NULL : "expected a path such as /auth";
+    return validate_printable(text) == NULL && text.data[0] == '/'
+               ? NULL
+               : "expected a path such as /auth";
 }
 
-static const char *authorities_fault(struct bytes text)
+static const char *validate_ca_pem(struct bytes text)
 {
     /* CA bundles often begin with comments. */
     while (text.len > 0 && !bytes_has_prefix(text, BYTES_LITERAL("-----BEGIN CERTIFICATE-----"))) {
@@ -55,10 +57,10 @@ static const char *authorities_fault(struct bytes text)
 }
 
 /* Also rejects certificates that are truncated, or that YAML has folded into one line. */
-static const char *pem_blocks_fault(struct bytes text)
+static const char *validate_pem_blocks(struct bytes text)
 {
     const struct bytes begin = BYTES_LITERAL("-----BEGIN CERTIFICATE-----");
-    const char *fault = authorities_fault(text);
+    const char *fault = validate_ca_pem(text);
     bool is_open = false;
     for (; text.len > 0 && fault == NULL; text = bytes_from(text, 1)) {
         if (text.data[0] == '-' && bytes_has_prefix(text, begin)) {
@@ -79,9 +81,9 @@ static const char *pem_blocks_fault(struct bytes text)
                                     : fault;
 }
 
-static const char *header_name_fault(struct bytes name)
+static const char *validate_header_name(struct bytes name)
 {
-    return is_made_of(name, "-") && name.len <= AUTH_NAME_MAX
+    return has_only_alnum_or(name, "-") && name.len <= AUTH_NAME_MAX
                ? NULL
                : "a header name must be 1 to 128 letters, digits and hyphens";
 }
@@ -103,47 +105,47 @@ bool auth_header_is_managed(struct bytes name)
     return false;
 }
 
-static const char *header_fault(struct bytes name)
+static const char *validate_settable_header(struct bytes name)
 {
     return auth_header_is_managed(name) ? "the gateway manages this header: choose another name"
-                                        : header_name_fault(name);
+                                        : validate_header_name(name);
 }
 
 /* RFC 6265 section 4.1.1. */
-static const char *cookie_fault(struct bytes name)
+static const char *validate_cookie_name(struct bytes name)
 {
-    return is_made_of(name, "!#$%&'*+-.^_`|~") && name.len <= AUTH_NAME_MAX
+    return has_only_alnum_or(name, "!#$%&'*+-.^_`|~") && name.len <= AUTH_NAME_MAX
                ? NULL
                : "a cookie name must be 1 to 128 characters, without spaces or separators";
 }
 
-static const char *issuer_fault(struct bytes name)
+static const char *validate_issuer_name(struct bytes name)
 {
-    return name.len <= AUTH_TEXT_MAX ? word_fault(name)
+    return name.len <= AUTH_TEXT_MAX ? validate_printable(name)
                                      : "an issuer must be at most 1024 bytes long";
 }
 
-static const char *subject_fault(struct bytes name)
+static const char *validate_subject_name(struct bytes name)
 {
-    return is_made_of(name, "-_.@+") && name.len <= AUTH_NAME_MAX
+    return has_only_alnum_or(name, "-_.@+") && name.len <= AUTH_NAME_MAX
                ? NULL
                : "a name must be 1 to 128 letters, digits and characters from - _ . @ +";
 }
 
-static const char *secret_fault(struct bytes text)
+static const char *validate_secret_reference(struct bytes text)
 {
     bool ok = bytes_has_prefix(text, AUTH_SECRET) &&
-              is_made_of(bytes_from(text, AUTH_SECRET.len), "-_./#");
+              has_only_alnum_or(bytes_from(text, AUTH_SECRET.len), "-_./#");
     return ok ? NULL : "store the value with \"flotilla secret set PATH\", and write secret:PATH";
 }
 
-static const char *key_fault(struct bytes text)
+static const char *validate_api_key(struct bytes text)
 {
     bool ok = bytes_has_prefix(text, AUTH_SHA256) && text.len == AUTH_SHA256.len + SHA256_DIGITS;
     for (size_t i = AUTH_SHA256.len; i < text.len && ok; i++) {
         ok = text_hex_digit(text.data[i]) >= 0;
     }
-    return ok || secret_fault(text) == NULL
+    return ok || validate_secret_reference(text) == NULL
                ? NULL
                : "write an API key as secret:PATH, or as sha256: and 64 hexadecimal digits";
 }
@@ -154,12 +156,12 @@ bool auth_is_bcrypt(struct bytes text)
     return text.len == AUTH_BCRYPT_LEN && bytes_has_prefix(text, BYTES_LITERAL("$2")) &&
            memchr("aby", text.data[2], 3) != NULL && text.data[3] == '$' && text.data[6] == '$' &&
            text_parse_u64(bytes_of(text.data + 4, 2), &cost) == ERR_OK && cost >= 4 && cost <= 14 &&
-           is_made_of(bytes_from(text, 7), "./");
+           has_only_alnum_or(bytes_from(text, 7), "./");
 }
 
-static const char *password_fault(struct bytes text)
+static const char *validate_password(struct bytes text)
 {
-    return auth_is_bcrypt(text) || secret_fault(text) == NULL
+    return auth_is_bcrypt(text) || validate_secret_reference(text) == NULL
                ? NULL
                : "write a password as secret:PATH, or as a bcrypt hash with a cost of at most 14 "
                  "(htpasswd -nB USER)";
@@ -173,60 +175,60 @@ static const char *password_fault(struct bytes text)
 static const char *const SATISFY_NAMES[] = {"all", "any", NULL};
 
 static const struct shape_field ISSUER_FIELDS[] = {
-    {FIELD(issuer, jwks, "jwks", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = url_fault},
-    {FIELD(issuer, audience, "audience", 2, TEXTS), .items = AUTH_VALUES_MAX, .fault = word_fault},
+    {FIELD(issuer, jwks, "jwks", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_url},
+    {FIELD(issuer, audience, "audience", 2, TEXTS), .items = AUTH_VALUES_MAX, .fault = validate_printable},
     {FIELD(issuer, authorities, "ca_pem", 3, TEXT), .most = AUTH_AUTHORITIES_MAX,
-     .fault = authorities_fault},
+     .fault = validate_ca_pem},
 };
 static const struct shape ISSUER = SHAPE_OF(ISSUER_FIELDS);
 
 static const struct shape_field JWT_FIELDS[] = {
-    {FIELD(jwt, issuer, "issuer", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = word_fault},
-    {FIELD(jwt, jwks, "jwks", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = url_fault},
-    {FIELD(jwt, secret, "secret", 3, TEXT), .most = AUTH_TEXT_MAX, .fault = secret_fault},
+    {FIELD(jwt, issuer, "issuer", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_printable},
+    {FIELD(jwt, jwks, "jwks", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_url},
+    {FIELD(jwt, secret, "secret", 3, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_secret_reference},
     {FIELD(jwt, audience, "audience", 4, TEXTS), .items = AUTH_VALUES_MAX, .was_items = 16,
-     .fault = word_fault},
+     .fault = validate_printable},
     {FIELD(jwt, scopes, "scopes", 5, TEXTS), .items = AUTH_VALUES_MAX, .was_items = 16,
-     .fault = word_fault},
+     .fault = validate_printable},
     {FIELD(jwt, headers, "headers", 6, MAP), .of = SHAPE_TEXT, .items = AUTH_HEADERS_MAX,
-     .was_items = 16, .most = AUTH_TEXT_MAX, .fault = header_fault, .text_fault = word_fault},
-    {FIELD(jwt, subject, "subject", 7, TEXT), .most = AUTH_TEXT_MAX, .fault = word_fault},
+     .was_items = 16, .most = AUTH_TEXT_MAX, .fault = validate_settable_header, .text_fault = validate_printable},
+    {FIELD(jwt, subject, "subject", 7, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_printable},
     {FIELD(jwt, leeway, "leeway", 8, TIME), .most = 600000},
     {FIELD(jwt, authorities, "ca_pem", 9, TEXT), .most = AUTH_AUTHORITIES_MAX, .was_most = 16384,
-     .fault = authorities_fault},
+     .fault = validate_ca_pem},
     {FIELD(jwt, issuers, "issuers", 10, MAP), .level = 4, .of = SHAPE_PART, .part = &ISSUER,
-     .items = AUTH_ISSUERS_MAX, .alone = 1, .form = SHAPE_CASED, .fault = issuer_fault},
-    {FIELD(jwt, cookie, "cookie", 11, TEXT), .level = 4, .fault = cookie_fault},
+     .items = AUTH_ISSUERS_MAX, .alone = 1, .form = SHAPE_CASED, .fault = validate_issuer_name},
+    {FIELD(jwt, cookie, "cookie", 11, TEXT), .level = 4, .fault = validate_cookie_name},
 };
 static const struct shape JWT = SHAPE_OF(JWT_FIELDS);
 
 static const struct shape_field KEY_FIELDS[] = {
-    {FIELD(credentials, header, "header", 1, TEXT), .fault = header_fault},
+    {FIELD(credentials, header, "header", 1, TEXT), .fault = validate_settable_header},
     {FIELD(credentials, list, "keys", 2, MAP), .of = SHAPE_TEXT, .items = AUTH_CREDENTIALS_MAX,
-     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = subject_fault, .text_fault = key_fault},
+     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = validate_subject_name, .text_fault = validate_api_key},
 };
 static const struct shape KEY = SHAPE_OF(KEY_FIELDS);
 
 static const struct shape_field BASIC_FIELDS[] = {
     {FIELD(credentials, list, "users", 1, MAP), .of = SHAPE_TEXT, .items = AUTH_CREDENTIALS_MAX,
-     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = subject_fault, .text_fault = password_fault},
+     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = validate_subject_name, .text_fault = validate_password},
 };
 static const struct shape BASIC = SHAPE_OF(BASIC_FIELDS);
 
 static const struct shape_field FORWARD_FIELDS[] = {
     {FIELD(forward, service, "service", 1, TEXT), .form = SHAPE_LOWER,
      .fault = route_service_fault, .was_most = ROUTE_WAS_SERVICE_MAX},
-    {FIELD(forward, path, "path", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = path_fault},
+    {FIELD(forward, path, "path", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_path},
     {FIELD(forward, headers, "headers", 3, TEXTS), .items = AUTH_HEADERS_MAX, .was_items = 16,
-     .fault = header_fault},
-    {FIELD(forward, subject, "subject", 4, TEXT), .fault = header_name_fault},
+     .fault = validate_settable_header},
+    {FIELD(forward, subject, "subject", 4, TEXT), .fault = validate_header_name},
     {FIELD(forward, timeout, "timeout", 5, TIME), .least = 1, .most = 60000},
 };
 static const struct shape FORWARD = SHAPE_OF(FORWARD_FIELDS);
 
 static const struct shape_field CERTIFICATE_FIELDS[] = {
     {FIELD(certificate, authorities, "ca_pem", 1, TEXT), .most = AUTH_AUTHORITIES_MAX,
-     .fault = pem_blocks_fault},
+     .fault = validate_pem_blocks},
 };
 static const struct shape CERTIFICATE = SHAPE_OF(CERTIFICATE_FIELDS);
 
@@ -263,7 +265,7 @@ const struct shape_list *auth_policy_headers(const struct auth_policy *policy)
     return policy->kind == AUTH_JWT ? &policy->jwt.headers : &policy->forward.headers;
 }
 
-bool auth_policy_lacks_secret(const struct auth_policy *policy)
+bool auth_policy_secret_missing(const struct auth_policy *policy)
 {
     return policy->jwt.secret.len > 0 && policy->hmac_key.len < AUTH_HMAC_KEY_MIN;
 }
@@ -288,7 +290,8 @@ static enum err load_issuers(struct auth_jwt *jwt, struct arena *arena)
     return ERR_OK;
 }
 
-static const char *accepted_fault(const struct auth_jwt *jwt, const struct auth_issuer *issuer)
+static const char *validate_issuer_settings(const struct auth_jwt *jwt,
+                                            const struct auth_issuer *issuer)
 {
     if (jwt->secret.len > 0) {
         /* RFC 8725 section 2.1: a public key must never serve as an HMAC key. */
@@ -300,18 +303,18 @@ static const char *accepted_fault(const struct auth_jwt *jwt, const struct auth_
         return "\"jwt\" requires \"issuer\" and \"audience\", or \"secret\". For tokens without "
                "\"aud\", the audience is their \"client_id\"";
     }
-    return issuer->jwks.len == 0 && url_fault(issuer->name) != NULL
+    return issuer->jwks.len == 0 && validate_url(issuer->name) != NULL
                ? "OIDC discovery requires a URL as \"issuer\": correct it, or set \"jwks\""
                : NULL;
 }
 
-static const char *jwt_fault(const struct auth_jwt *jwt)
+static const char *validate_jwt_settings(const struct auth_jwt *jwt)
 {
     const char *fault = jwt->issuer.len > 0 && jwt->issuers.count > 0
                             ? "\"jwt\" has both \"issuer\" and \"issuers\": list all in \"issuers\""
                             : NULL;
     for (uint32_t i = 0; i < jwt->accepted_count && fault == NULL; i++) {
-        fault = accepted_fault(jwt, &jwt->accepted[i]);
+        fault = validate_issuer_settings(jwt, &jwt->accepted[i]);
     }
     for (uint32_t i = 0; i < jwt->headers.count && jwt->cookie.len > 0; i++) {
         if (bytes_eq_nocase(jwt->headers.at[i].name, BYTES_LITERAL("Cookie"))) {
@@ -321,7 +324,7 @@ static const char *jwt_fault(const struct auth_jwt *jwt)
     return fault;
 }
 
-static const char *fault_of(const struct auth_policy *policy)
+static const char *validate_policy(const struct auth_policy *policy)
 {
     const int methods = policy->jwt.given + policy->key.given + policy->basic.given +
                         policy->forward.given + policy->certificate.given;
@@ -335,7 +338,7 @@ static const char *fault_of(const struct auth_policy *policy)
     }
     switch (policy->kind) {
     case AUTH_JWT:
-        return jwt_fault(&policy->jwt);
+        return validate_jwt_settings(&policy->jwt);
     case AUTH_KEY:
         return policy->key.list.count == 0 ? "\"key\" requires \"keys\"" : NULL;
     case AUTH_BASIC:
@@ -355,7 +358,7 @@ static const char *fault_of(const struct auth_policy *policy)
                : NULL;
 }
 
-static enum err decode(struct bytes fields, struct arena *arena, struct auth_policy *policy)
+static enum err decode_policy(struct bytes fields, struct arena *arena, struct auth_policy *policy)
 {
     TRY(shape_load(&AUTH_POLICY_SHAPE, fields, arena, policy));
     TRY(route_networks_compile(&policy->allow, arena, &policy->allowed));
@@ -377,8 +380,8 @@ enum err auth_policy_load(struct bytes fields, struct arena *arena, struct auth_
         .key = {.header = BYTES_LITERAL("X-API-Key")},
         .forward = {.path = BYTES_LITERAL("/"), .timeout = CLK_S(5)},
     };
-    const enum err err = decode(fields, arena, &policy);
-    const char *fault = err == ERR_OK     ? fault_of(&policy)
+    const enum err err = decode_policy(fields, arena, &policy);
+    const char *fault = err == ERR_OK     ? validate_policy(&policy)
                         : err == ERR_FULL ? "the authentication policies are too large"
                                           : "the authentication policy is malformed";
     if (fault != NULL) {

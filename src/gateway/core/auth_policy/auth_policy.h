@@ -132,7 +132,7 @@ const char *auth_kind_name(enum auth_kind kind);
 /* Returns the headers that the policy sets, besides the subject's. */
 const struct shape_list *auth_policy_headers(const struct auth_policy *policy);
 /* True if the policy verifies tokens with a secret that is unreadable or too short. */
-bool auth_policy_lacks_secret(const struct auth_policy *policy);
+bool auth_policy_secret_missing(const struct auth_policy *policy);
 /* True if the gateway itself reads or writes the header `name`, so that a policy cannot set it. */
 bool auth_header_is_managed(struct bytes name);
 /* True if `text` is a bcrypt hash with a cost of 4 to 14. */

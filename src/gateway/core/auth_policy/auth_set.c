@@ -5,8 +5,8 @@
 #include "text/text.h"
 
 /* A decrypted secret. */
-struct auth_opened {
-    struct auth_opened *next;
+struct auth_decrypted_secret {
+    struct auth_decrypted_secret *next;
     size_t len;
     uint8_t value[];
 };
@@ -21,7 +21,7 @@ static const char *const BUILT_IN[] = {
 
 /* ---- reserved headers ------------------------------------------------------------------------ */
 
-static uint8_t fold(uint8_t c)
+static uint8_t fold_header_char(uint8_t c)
 {
     uint8_t lower = c | 0x20;
     return lower >= 'a' && lower <= 'z' ? lower : text_is_digit(c) ? c : '-';
@@ -31,18 +31,18 @@ bool auth_names_match(struct bytes a, struct bytes b)
 {
     bool same = a.len == b.len;
     for (size_t i = 0; same && i < a.len; i++) {
-        same = fold(a.data[i]) == fold(b.data[i]);
+        same = fold_header_char(a.data[i]) == fold_header_char(b.data[i]);
     }
     return same;
 }
 
 /* Returns the slot that has `name`, or the empty slot for it. Only operators add names, so the hash
  * need not resist collisions. */
-static struct bytes *slot_of(const struct auth_set *set, struct bytes name)
+static struct bytes *find_reserved_slot(const struct auth_set *set, struct bytes name)
 {
     size_t slot = 0;
     for (size_t i = 0; i < name.len; i++) {
-        slot = slot * 31 + fold(name.data[i]);
+        slot = slot * 31 + fold_header_char(name.data[i]);
     }
     for (slot = hash_u64(slot);; slot++) {
         struct bytes *known = &set->reserved[slot & (set->reserved_slots - 1)];
@@ -52,9 +52,9 @@ static struct bytes *slot_of(const struct auth_set *set, struct bytes name)
     }
 }
 
-bool auth_set_lists(const struct auth_set *set, struct bytes name)
+bool auth_set_lookup_reserved(const struct auth_set *set, struct bytes name)
 {
-    return slot_of(set, name)->len > 0;
+    return find_reserved_slot(set, name)->len > 0;
 }
 
 bool auth_header_is_forwarding(struct bytes name)
@@ -77,13 +77,13 @@ bool auth_set_has_identity(const struct auth_set *set, struct bytes name)
 
 /* Authorization and Cookie belong to clients on other routes. A policy that sets one of them
  * replaces it on its own routes only. */
-static void reserve(struct auth_set *set, struct bytes name)
+static void reserve_header(struct auth_set *set, struct bytes name)
 {
     if (bytes_eq_nocase(name, BYTES_LITERAL("Authorization")) ||
         bytes_eq_nocase(name, BYTES_LITERAL("Cookie"))) {
         return;
     }
-    *slot_of(set, name) = name;
+    *find_reserved_slot(set, name) = name;
     for (size_t i = 0; i < COUNT_OF(set->reserved_filter); i++) {
         if (i == name.data[0] % 32 || name.data[0] == '-') {
             set->reserved_filter[i] |= UINT64_C(1) << (name.len % 64);
@@ -91,7 +91,7 @@ static void reserve(struct auth_set *set, struct bytes name)
     }
 }
 
-static enum err reserve_all(struct auth_set *set, struct arena *arena)
+static enum err reserve_policy_headers(struct auth_set *set, struct arena *arena)
 {
     size_t names = COUNT_OF(BUILT_IN);
     for (uint32_t i = 0; i < set->count; i++) {
@@ -107,16 +107,16 @@ static enum err reserve_all(struct auth_set *set, struct arena *arena)
     }
     memset(set->reserved, 0, set->reserved_slots * sizeof(*set->reserved));
     for (size_t i = 0; i < COUNT_OF(BUILT_IN); i++) {
-        reserve(set, bytes_of_str(BUILT_IN[i]));
+        reserve_header(set, bytes_of_str(BUILT_IN[i]));
     }
     for (uint32_t i = 0; i < set->count; i++) {
         const struct shape_list *headers = auth_policy_headers(&set->policies[i]);
         const struct bytes subject = set->policies[i].forward.subject;
         for (uint32_t k = 0; k < headers->count; k++) {
-            reserve(set, headers->at[k].name);
+            reserve_header(set, headers->at[k].name);
         }
         if (subject.len > 0 && !auth_header_is_managed(subject)) {
-            reserve(set, subject);
+            reserve_header(set, subject);
         }
     }
     return ERR_OK;
@@ -135,7 +135,7 @@ enum err auth_set_build(const struct shape_list *rows, struct arena *arena,
         policy->name = rows->at[i].name;
         policy->digest = hash_bytes((struct hash_seed){0, 0}, rows->at[i].text);
     }
-    if (set.policies == NULL || reserve_all(&set, arena) != ERR_OK) {
+    if (set.policies == NULL || reserve_policy_headers(&set, arena) != ERR_OK) {
         *ret_reason = "the authentication policies are too large";
         return ERR_FULL;
     }
@@ -155,23 +155,23 @@ const struct auth_policy *auth_set_find(const struct auth_set *set, struct bytes
 
 /* ---- secrets --------------------------------------------------------------------------------- */
 
-struct opening {
+struct secret_loader {
     struct auth_set *set;
     struct arena *arena;
     auth_open_fn *open;
     void *context;
 };
 
-static struct bytes open_secret(const struct opening *o, struct auth_policy *policy,
+static struct bytes load_secret(const struct secret_loader *o, struct auth_policy *policy,
                                 struct bytes reference)
 {
     struct bytes value = o->open(o->context, policy, reference);
     value.len -= value.len > 0 && value.data[value.len - 1] == '\n' ? 1 : 0;
-    struct auth_opened *opened = arena_alloc(o->arena, sizeof(*opened) + value.len);
+    struct auth_decrypted_secret *opened = arena_alloc(o->arena, sizeof(*opened) + value.len);
     if (opened == NULL) {
         value.len = 0;
     } else {
-        *opened = (struct auth_opened){o->set->secrets, value.len};
+        *opened = (struct auth_decrypted_secret){o->set->secrets, value.len};
         o->set->secrets = opened;
         bytes_copy(opened->value, value);
         value.data = opened->value;
@@ -180,15 +180,15 @@ static struct bytes open_secret(const struct opening *o, struct auth_policy *pol
     return value;
 }
 
-static void open_credentials(const struct opening *o, struct auth_policy *policy,
-                             struct shape_list *list)
+static void load_credential_secrets(const struct secret_loader *o, struct auth_policy *policy,
+                                    struct shape_list *list)
 {
     struct shape_item *items = arena_alloc(o->arena, list->count * sizeof(*items));
     list->count = items != NULL ? list->count : 0;
     for (uint32_t i = 0; i < list->count; i++) {
         items[i] = list->at[i];
         if (bytes_has_prefix(items[i].text, AUTH_SECRET)) {
-            items[i].text = open_secret(o, policy, items[i].text);
+            items[i].text = load_secret(o, policy, items[i].text);
         }
     }
     list->at = items;
@@ -196,21 +196,22 @@ static void open_credentials(const struct opening *o, struct auth_policy *policy
 
 void auth_set_open(struct auth_set *set, struct arena *arena, auth_open_fn *open, void *context)
 {
-    const struct opening o = {set, arena, open, context};
+    const struct secret_loader o = {set, arena, open, context};
     for (uint32_t i = 0; i < set->count; i++) {
         struct auth_policy *policy = &set->policies[i];
         if (policy->jwt.secret.len > 0) {
-            policy->hmac_key = open_secret(&o, policy, policy->jwt.secret);
+            policy->hmac_key = load_secret(&o, policy, policy->jwt.secret);
         } else if (policy->kind == AUTH_KEY || policy->kind == AUTH_BASIC) {
-            open_credentials(&o, policy,
-                             policy->kind == AUTH_KEY ? &policy->key.list : &policy->basic.list);
+            load_credential_secrets(
+                &o, policy, policy->kind == AUTH_KEY ? &policy->key.list : &policy->basic.list);
         }
     }
 }
 
 void auth_set_wipe(struct auth_set *set)
 {
-    for (struct auth_opened *opened = set->secrets; opened != NULL; opened = opened->next) {
+    for (struct auth_decrypted_secret *opened = set->secrets; opened != NULL;
+         opened = opened->next) {
         memset(opened->value, 0, opened->len);
     }
 }

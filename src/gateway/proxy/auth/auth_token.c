@@ -219,7 +219,7 @@ static struct gw_identity *verify_claims(const struct gw_auth_request *request,
 
 struct gw_identity *gw_token_verify(const struct gw_auth_request *request)
 {
-    if (auth_policy_lacks_secret(request->policy)) {
+    if (auth_policy_secret_missing(request->policy)) {
         gw_auth_reject(request, GATEWAY_REASON_AUTH_MISCONFIGURED,
                        "the policy's secret is missing, unreadable or shorter than 32 bytes; "
                        "store it with \"flotilla secret set\"");

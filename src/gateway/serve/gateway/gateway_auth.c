@@ -79,5 +79,5 @@ bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
         }
     }
     json_out_object_end(out);
-    return policy != NULL && !auth_policy_lacks_secret(policy);
+    return policy != NULL && !auth_policy_secret_missing(policy);
 }
