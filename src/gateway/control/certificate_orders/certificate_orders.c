@@ -117,7 +117,7 @@ static void act_as_leader(struct certificate_orders *orders)
     buf_done(&command);
     if (scan->excess.len > 0 && !orders->is_full) {
         log_event(LOG_CERTIFICATE_FAILED, "host=%.*s reason=too_many_certificates limit=%zu",
-                  BYTES_PRINT(scan->excess), certificate_limits_at(scan->rules.level).rows);
+                  BYTES_PRINT(scan->excess), certificate_limits_at_level(scan->rules.level).rows);
     }
     orders->is_full = scan->excess.len > 0;
     if (scan->deferred.len > 0 && !orders->has_deferred) {

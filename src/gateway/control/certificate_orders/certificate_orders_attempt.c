@@ -384,7 +384,7 @@ static void on_try_committed(struct node_proposal *proposal, enum err err,
             .host = attempt->host,
             .account_key = attempt->account_key,
             .key = attempt->key,
-            .chain_max = certificate_limits_at(attempt->level).chain,
+            .chain_max = certificate_limits_at_level(attempt->level).chain,
             .by_dns = attempt->by_dns,
             .binding = {buf_bytes(&attempt->eab_key_id), buf_bytes(&attempt->eab_mac_key)},
             .resume_url = attempt->resume_url[0] != '\0' ? attempt->resume_url : NULL};

@@ -260,7 +260,7 @@ static enum err note_due(struct pass *pass, const struct routed_host *host)
     const clk_ms now_ms = scan->rules.now.cluster_ms;
     struct certificate row = {.name = host->name};
     enum err err = certificate_get(pass->txn, host->name, &row);
-    if (err == ERR_NOT_FOUND && pass->rows >= certificate_limits_at(scan->rules.level).rows) {
+    if (err == ERR_NOT_FOUND && pass->rows >= certificate_limits_at_level(scan->rules.level).rows) {
         scan->excess = scan->excess.len == 0 ? keep(scan, host->name) : scan->excess;
         return ERR_OK;
     }

@@ -23,10 +23,10 @@ enum {
     CERTIFICATE_ROW_VERSION = 1,
     CERTIFICATE_LABEL_MAX = 63, /* RFC 1035 section 2.3.4 */
     /* Length of the ciphertext prefix that is compared to detect a change. It includes a nonce. */
-    CERTIFICATE_WITNESS = 32
+    CERTIFICATE_KEY_PREFIX_BYTES = 32
 };
 
-struct certificate_limits certificate_limits_at(uint32_t level)
+struct certificate_limits certificate_limits_at_level(uint32_t level)
 {
     static const struct certificate_limits first = {2048, 32768, 8192, 16640, 512};
     static const struct certificate_limits fourth = {CERTIFICATE_ROWS_MAX, CERTIFICATE_CHAIN_MAX,
@@ -82,31 +82,31 @@ enum certificate_state certificate_state(const struct certificate *row, clk_ms n
     return now_ms >= certificate_expiring_ms(row) ? CERTIFICATE_EXPIRING : CERTIFICATE_VALID;
 }
 
-static struct bytes at_most(struct bytes text, size_t len)
+static struct bytes truncate_bytes(struct bytes text, size_t len)
 {
     return bytes_of(text.data, text.len < len ? text.len : len);
 }
 
-static void write_renewal(struct writer *w, const struct certificate *row, uint32_t level)
+static void write_renewal_state(struct writer *w, const struct certificate *row, uint32_t level)
 {
-    const size_t max = certificate_limits_at(level).error;
+    const size_t max = certificate_limits_at_level(level).error;
     const struct bytes mark = row->error.len > max ? CERTIFICATE_TRUNCATED : bytes_of(NULL, 0);
     const struct bytes error = text_truncate(row->error, max - mark.len);
     write_varint(w, row->next_try_ms);
     write_varint(w, row->failures);
-    write_blob(w, at_most(row->reason, CERTIFICATE_REASON_MAX));
+    write_blob(w, truncate_bytes(row->reason, CERTIFICATE_REASON_MAX));
     write_varint(w, error.len + mark.len);
     write_raw(w, error);
     write_raw(w, mark);
 }
 
-static void read_renewal(struct reader *r, uint32_t level, struct certificate *row)
+static void read_renewal_state(struct reader *r, uint32_t level, struct certificate *row)
 {
     row->next_try_ms = read_varint(r);
     const uint64_t failures = read_varint(r);
     row->failures = failures < UINT32_MAX ? (uint32_t)failures : UINT32_MAX;
     row->reason = read_blob(r, CERTIFICATE_REASON_MAX);
-    row->error = read_blob(r, certificate_limits_at(level).error);
+    row->error = read_blob(r, certificate_limits_at_level(level).error);
 }
 
 static void write_certificate(struct writer *w, const struct certificate *row)
@@ -117,7 +117,7 @@ static void write_certificate(struct writer *w, const struct certificate *row)
     write_blob(w, row->directory);
     write_varint(w, row->not_before_ms);
     write_varint(w, row->not_after_ms);
-    write_renewal(w, row, LEVEL_FOURTH);
+    write_renewal_state(w, row, LEVEL_FOURTH);
 }
 
 /* Returns false if the fields are malformed or do not suit the name. */
@@ -126,12 +126,12 @@ static bool read_certificate(struct reader *r, uint32_t level, struct bytes name
 {
     row->name = name;
     row->origin = read_u8(r);
-    row->chain = read_blob(r, certificate_limits_at(level).chain);
-    row->key = read_blob(r, certificate_limits_at(level).boxes);
+    row->chain = read_blob(r, certificate_limits_at_level(level).chain);
+    row->key = read_blob(r, certificate_limits_at_level(level).boxes);
     row->directory = read_blob(r, CERTIFICATE_DIRECTORY_MAX);
     row->not_before_ms = read_varint(r);
     row->not_after_ms = read_varint(r);
-    read_renewal(r, level, row);
+    read_renewal_state(r, level, row);
     const bool is_named = bytes_eq(name, CERTIFICATE_ACCOUNT)
                               ? row->chain.len == CERTIFICATE_THUMBPRINT_BYTES
                               : certificate_name_is_valid(name);
@@ -160,14 +160,14 @@ enum err certificate_get(struct table_txn *txn, struct bytes name, struct certif
     return decode_certificate(name, value, ret_row);
 }
 
-struct certificate_walk {
+struct certificate_visitor {
     certificate_visit_fn *visit;
     void *context;
 };
 
 static enum err visit_certificate(void *context, struct bytes name, struct bytes value)
 {
-    const struct certificate_walk *walk = context;
+    const struct certificate_visitor *walk = context;
     struct certificate row;
     TRY(decode_certificate(name, value, &row));
     return bytes_eq(name, CERTIFICATE_ACCOUNT) ? ERR_OK : walk->visit(walk->context, &row);
@@ -175,13 +175,13 @@ static enum err visit_certificate(void *context, struct bytes name, struct bytes
 
 enum err certificate_each(struct table_txn *txn, certificate_visit_fn *visit, void *context)
 {
-    struct certificate_walk walk = {visit, context};
+    struct certificate_visitor walk = {visit, context};
     return table_each(txn, TABLE_CERTIFICATES, bytes_of(NULL, 0), visit_certificate, &walk);
 }
 
 /* Like certificate_get, but gives an empty ACME row if there is none. */
-static enum err get_or_empty(struct table_txn *txn, struct bytes name, struct certificate *ret_row,
-                             bool *ret_exists)
+static enum err get_row_or_empty(struct table_txn *txn, struct bytes name,
+                                 struct certificate *ret_row, bool *ret_exists)
 {
     *ret_row = (struct certificate){.name = name};
     const enum err err = certificate_get(txn, name, ret_row);
@@ -203,7 +203,7 @@ static enum err store_certificate(struct apply *a, const struct certificate *row
     if (!exists && !bytes_eq(row->name, CERTIFICATE_ACCOUNT)) {
         TRY(table_each(a->txn, TABLE_CERTIFICATES, bytes_of(NULL, 0), count_certificate, &count));
     }
-    if (count >= certificate_limits_at(level).rows) {
+    if (count >= certificate_limits_at_level(level).rows) {
         return apply_refuse(
             a, ERR_FULL,
             level >= LEVEL_FOURTH
@@ -221,7 +221,7 @@ static enum err store_certificate(struct apply *a, const struct certificate *row
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static struct writer begin_about(struct bytes name, uint32_t level, struct buf *to)
+static struct writer begin_named_command(struct bytes name, uint32_t level, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, level >= LEVEL_FOURTH ? LEVEL_FOURTH : APPLY_BODY_VERSION);
@@ -232,7 +232,7 @@ static struct writer begin_about(struct bytes name, uint32_t level, struct buf *
 enum err certificate_put_encode(const struct certificate *row, struct bytes replaces,
                                 uint32_t level, struct buf *to)
 {
-    struct writer w = begin_about(row->name, level, to);
+    struct writer w = begin_named_command(row->name, level, to);
     write_certificate(&w, row);
     write_blob(&w, replaces);
     return w.err;
@@ -248,7 +248,7 @@ static enum err apply_certificate_put(struct apply *a, struct reader *r, uint8_t
     if (!is_valid || !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
     }
-    TRY(get_or_empty(a->txn, row.name, &old, &exists));
+    TRY(get_row_or_empty(a->txn, row.name, &old, &exists));
     const bool is_claimed = version >= LEVEL_FOURTH && old.failures > 0;
     if (old.origin == CERTIFICATE_MANUAL && row.origin != CERTIFICATE_MANUAL && !is_claimed) {
         return apply_refuse(a, ERR_CONFLICT, CERTIFICATE_IS_MANUAL);
@@ -262,8 +262,8 @@ static enum err apply_certificate_put(struct apply *a, struct reader *r, uint8_t
 enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms, uint32_t level,
                                 struct buf *to)
 {
-    struct writer w = begin_about(row->name, level, to);
-    write_renewal(&w, row, level);
+    struct writer w = begin_named_command(row->name, level, to);
+    write_renewal_state(&w, row, level);
     write_varint(&w, expected_ms);
     if (level >= LEVEL_FOURTH) {
         write_varint(&w, row->not_after_ms);
@@ -279,9 +279,9 @@ static enum err apply_certificate_try(struct apply *a, struct reader *r, uint8_t
     if (!certificate_name_is_valid(name)) {
         return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_NAME_RULE);
     }
-    TRY(get_or_empty(a->txn, name, &row, &exists));
+    TRY(get_row_or_empty(a->txn, name, &row, &exists));
     const clk_ms stored_ms = row.next_try_ms;
-    read_renewal(r, version, &row);
+    read_renewal_state(r, version, &row);
     const clk_ms expected_ms = read_varint(r);
     const bool names_it = version >= LEVEL_FOURTH && read_varint(r) == row.not_after_ms;
     if (!apply_body_whole(r)) {
@@ -298,7 +298,7 @@ static enum err apply_certificate_try(struct apply *a, struct reader *r, uint8_t
 
 enum err certificate_remove_encode(struct bytes name, enum certificate_origin by, struct buf *to)
 {
-    struct writer w = begin_about(name, LEVEL_THIRD, to);
+    struct writer w = begin_named_command(name, LEVEL_THIRD, to);
     write_u8(&w, (uint8_t)by);
     return w.err;
 }
@@ -312,7 +312,7 @@ static enum err apply_certificate_remove(struct apply *a, struct reader *r)
     if (!apply_body_whole(r) || !certificate_name_is_valid(name) || by > CERTIFICATE_MANUAL) {
         return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
     }
-    TRY(get_or_empty(a->txn, name, &row, &exists));
+    TRY(get_row_or_empty(a->txn, name, &row, &exists));
     if (!exists) {
         return apply_refuse_about(a, ERR_NOT_FOUND, "there is no such certificate", name);
     }
@@ -326,42 +326,42 @@ enum err certificate_rekey_encode(const struct certificate *read, struct bytes k
 {
     struct writer w = to->len == 0 ? apply_body_begin(to) : writer_of(to);
     write_blob(&w, read->name);
-    write_blob(&w, at_most(read->key, CERTIFICATE_WITNESS));
+    write_blob(&w, truncate_bytes(read->key, CERTIFICATE_KEY_PREFIX_BYTES));
     write_blob(&w, key);
-    if (w.err == ERR_OK && key.len > certificate_limits_at(LEVEL_THIRD).boxes) {
+    if (w.err == ERR_OK && key.len > certificate_limits_at_level(LEVEL_THIRD).boxes) {
         to->data[0] = LEVEL_FOURTH; /* only a cluster at that level stores so large a key */
     }
     return w.err;
 }
 
-struct certificate_rekey {
+struct certificate_rekey_item {
     struct bytes name;
-    struct bytes witness;
+    struct bytes old_key_prefix;
     struct bytes key;
 };
 
-static bool read_rekey(struct reader *r, uint8_t version, struct certificate_rekey *item)
+static bool read_rekey_item(struct reader *r, uint8_t version, struct certificate_rekey_item *item)
 {
     item->name = read_blob(r, CERTIFICATE_NAME_MAX);
-    item->witness = read_blob(r, CERTIFICATE_WITNESS);
-    item->key = read_blob(r, certificate_limits_at(version).boxes);
-    return reader_ok(r) && item->name.len > 0 && item->witness.len > 0 && item->key.len > 0;
+    item->old_key_prefix = read_blob(r, CERTIFICATE_KEY_PREFIX_BYTES);
+    item->key = read_blob(r, certificate_limits_at_level(version).boxes);
+    return reader_ok(r) && item->name.len > 0 && item->old_key_prefix.len > 0 && item->key.len > 0;
 }
 
 static enum err apply_certificate_rekey(struct apply *a, struct reader *r, uint8_t version)
 {
-    struct certificate_rekey item;
+    struct certificate_rekey_item item;
     struct reader ahead = *r;
     do {
-        if (!read_rekey(&ahead, version, &item)) {
+        if (!read_rekey_item(&ahead, version, &item)) {
             return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
         }
     } while (reader_left(&ahead) > 0);
-    while (read_rekey(r, version, &item)) {
+    while (read_rekey_item(r, version, &item)) {
         struct certificate row;
         bool exists = false;
-        TRY(get_or_empty(a->txn, item.name, &row, &exists));
-        if (bytes_eq(at_most(row.key, CERTIFICATE_WITNESS), item.witness)) {
+        TRY(get_row_or_empty(a->txn, item.name, &row, &exists));
+        if (bytes_eq(truncate_bytes(row.key, CERTIFICATE_KEY_PREFIX_BYTES), item.old_key_prefix)) {
             row.key = item.key;
             TRY(store_certificate(a, &row, exists, version));
         }
@@ -369,19 +369,19 @@ static enum err apply_certificate_rekey(struct apply *a, struct reader *r, uint8
     return ERR_OK;
 }
 
-enum err certificate_again_encode(struct bytes name, struct bytes value, struct buf *to)
+enum err certificate_restore_encode(struct bytes name, struct bytes value, struct buf *to)
 {
     struct certificate row;
     TRY(decode_certificate(name, value, &row));
-    const struct certificate_limits old = certificate_limits_at(LEVEL_THIRD);
+    const struct certificate_limits old = certificate_limits_at_level(LEVEL_THIRD);
     const bool fits_old =
         row.chain.len <= old.chain && row.key.len <= old.boxes && row.error.len <= old.error;
-    struct writer w = begin_about(name, fits_old ? LEVEL_THIRD : LEVEL_FOURTH, to);
+    struct writer w = begin_named_command(name, fits_old ? LEVEL_THIRD : LEVEL_FOURTH, to);
     write_certificate(&w, &row);
     return w.err;
 }
 
-static enum err apply_certificate_again(struct apply *a, struct reader *r, uint8_t version)
+static enum err apply_certificate_restore(struct apply *a, struct reader *r, uint8_t version)
 {
     struct certificate row;
     if (!read_certificate(r, version, read_blob(r, CERTIFICATE_NAME_MAX), &row) ||
@@ -411,7 +411,7 @@ enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body)
     case CERTIFICATE_CMD_REKEY:
         return apply_certificate_rekey(a, &r, version);
     case CERTIFICATE_CMD_AGAIN:
-        return apply_certificate_again(a, &r, version);
+        return apply_certificate_restore(a, &r, version);
     default:
         return ERR_UNSUPPORTED;
     }

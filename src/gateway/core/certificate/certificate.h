@@ -56,7 +56,7 @@ struct certificate_limits {
     size_t error;
 };
 
-struct certificate_limits certificate_limits_at(uint32_t level);
+struct certificate_limits certificate_limits_at_level(uint32_t level);
 
 /* The name of the row that holds the ACME account. Its `chain` is the thumbprint of its key. */
 #define CERTIFICATE_ACCOUNT BYTES_LITERAL("#account")
@@ -147,8 +147,8 @@ ERR_CHECKED enum err certificate_rekey_encode(const struct certificate *read, st
                                               struct buf *to);
 /* Encodes the command that recreates a row when a backup is restored. Returns ERR_CORRUPT if no
  * command could have written the row. */
-ERR_CHECKED enum err certificate_again_encode(struct bytes name, struct bytes value,
-                                              struct buf *to);
+ERR_CHECKED enum err certificate_restore_encode(struct bytes name, struct bytes value,
+                                                struct buf *to);
 
 /* Applies a command, and reports each row that it writes or deletes as a change. */
 ERR_CHECKED enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body);

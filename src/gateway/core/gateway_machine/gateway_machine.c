@@ -24,7 +24,7 @@ static enum err encode_gateway_row(struct restore_rows *rows, enum table_id tabl
 {
     if (table == TABLE_CERTIFICATES) {
         *ret_kind = CERTIFICATE_CMD_AGAIN;
-        return certificate_again_encode(key, value, &rows->body);
+        return certificate_restore_encode(key, value, &rows->body);
     }
     if (table != TABLE_ROUTES && table != TABLE_POLICIES && table != TABLE_TRAFFIC &&
         table != TABLE_ORDERS) {

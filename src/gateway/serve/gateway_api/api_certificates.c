@@ -156,7 +156,7 @@ static enum err encode_identity(const struct web_ask *ask, struct bytes name,
     struct buf pem;
     struct buf boxes;
     const uint32_t level = node_level(ask->frontend->web->node);
-    const struct certificate_limits limits = certificate_limits_at(level);
+    const struct certificate_limits limits = certificate_limits_at_level(level);
     buf_init(&chain, limits.chain);
     buf_init(&pem, limits.key);
     buf_init(&boxes, CERTIFICATE_BOXES_MAX);

@@ -106,7 +106,7 @@ static void a_long_error_is_marked_as_truncated(void **state)
             assert_int_equal(try_at(w, level, &(struct certificate){SHOP, .error = {text, len}}),
                              ERR_OK);
             assert_int_equal(table_get(&w->txn, TABLE_CERTIFICATES, SHOP, &value), ERR_OK);
-            assert_int_equal(certificate_again_encode(SHOP, value, &w->body), ERR_OK);
+            assert_int_equal(certificate_restore_encode(SHOP, value, &w->body), ERR_OK);
             assert_int_equal(world_run(w, CERTIFICATE_CMD_AGAIN), ERR_OK);
             assert_int_equal(shop(w).error.len, max);
             assert_int_equal(bytes_eq_str(bytes_from(shop(w).error, max - 11), "[truncated]"),
@@ -180,7 +180,7 @@ static void a_large_key_needs_version_4_and_can_be_re_encrypted_and_restored(voi
     assert_int_equal(certificate_rekey_encode(&row, bytes_of(key, sizeof(key)), &w->body), ERR_OK);
     assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
     assert_int_equal(table_get(&w->txn, TABLE_CERTIFICATES, SHOP, &value), ERR_OK);
-    assert_int_equal(certificate_again_encode(SHOP, value, &w->body), ERR_OK);
+    assert_int_equal(certificate_restore_encode(SHOP, value, &w->body), ERR_OK);
     assert_int_equal(world_run(w, CERTIFICATE_CMD_AGAIN), ERR_OK);
     assert_int_equal(shop(w).key.len, sizeof(key));
 }
