@@ -13,8 +13,8 @@
 #define CERTIFICATE_KEYS_OUTDATED                                                                  \
     "its private key will be re-encrypted when the leader reaches this step of the rotation: "     \
     "wait before you start the next step"
-#define REKEY_SOON  CLK_MS(50)
-#define REKEY_AGAIN CLK_MS(500)
+#define REKEY_DELAY       CLK_MS(50)
+#define REKEY_RETRY_DELAY CLK_MS(500)
 
 enum {
     /* A command takes no more rows once it has this many bytes. Its own changes start the pass that
@@ -34,7 +34,7 @@ struct certificate_keys {
     struct secret_box_keys keys;
     struct loop_timer timer;
     struct node_reading reading;
-    bool reads;
+    bool is_reading;
     bool is_wanted; /* something has changed since the last pass began */
     struct buf command;
 };
@@ -46,25 +46,25 @@ static const struct node_call REKEY_CALL = {
 
 /* The secrets of services count their versions from 1, so their boxes cannot be mistaken for
  * these. */
-static struct secret_box_name box_name(struct bytes name)
+static struct secret_box_name secret_box_name_of(struct bytes name)
 {
     return (struct secret_box_name){name, 0};
 }
 
-enum err certificate_keys_seal(struct certificate_keys *keys, struct bytes name, struct bytes pem,
-                               struct buf *to)
+enum err certificate_keys_encrypt(struct certificate_keys *keys, struct bytes name,
+                                  struct bytes pem, struct buf *to)
 {
     mutex_lock(&keys->lock);
-    const enum err err = secret_box_close(&keys->keys, box_name(name), pem, to);
+    const enum err err = secret_box_close(&keys->keys, secret_box_name_of(name), pem, to);
     mutex_unlock(&keys->lock);
     return err;
 }
 
-enum err certificate_keys_open(struct certificate_keys *keys, const struct certificate *row,
-                               struct buf *to)
+enum err certificate_keys_decrypt(struct certificate_keys *keys, const struct certificate *row,
+                                  struct buf *to)
 {
     mutex_lock(&keys->lock);
-    const enum err err = secret_box_open(&keys->keys, box_name(row->name), row->key, to);
+    const enum err err = secret_box_open(&keys->keys, secret_box_name_of(row->name), row->key, to);
     mutex_unlock(&keys->lock);
     return err;
 }
@@ -87,23 +87,23 @@ const char *certificate_keys_fault(struct certificate_keys *keys, const struct c
 
 static void begin_rekey(struct loop_timer *timer);
 
-static void rekey_in(struct certificate_keys *keys, clk_ns delay)
+static void schedule_rekey(struct certificate_keys *keys, clk_ns delay)
 {
     keys->is_wanted = true;
-    if (!keys->reads && !keys->controller.is_proposing && !loop_timer_is_set(&keys->timer)) {
+    if (!keys->is_reading && !keys->controller.is_proposing && !loop_timer_is_set(&keys->timer)) {
         loop_timer_after(keys->controller.loop, &keys->timer, delay, begin_rekey);
     }
 }
 
-static void want_rekey(void *self)
+static void schedule_rekey_soon(void *self)
 {
-    rekey_in(self, REKEY_SOON);
+    schedule_rekey(self, REKEY_DELAY);
 }
 
 static void end_rekey(struct certificate_keys *keys, enum err err)
 {
     if (err != ERR_OK || keys->is_wanted) {
-        rekey_in(keys, err != ERR_OK ? REKEY_AGAIN : REKEY_SOON);
+        schedule_rekey(keys, err != ERR_OK ? REKEY_RETRY_DELAY : REKEY_DELAY);
     }
 }
 
@@ -118,8 +118,8 @@ static enum err rekey_row(void *context, const struct certificate *row)
     buf_init(&pem, CERTIFICATE_KEY_MAX);
     buf_init(&boxes, CERTIFICATE_BOXES_MAX);
     enum err err = ERR_OK;
-    if (certificate_keys_open(keys, row, &pem) == ERR_OK) {
-        err = certificate_keys_seal(keys, row->name, buf_bytes(&pem), &boxes);
+    if (certificate_keys_decrypt(keys, row, &pem) == ERR_OK) {
+        err = certificate_keys_encrypt(keys, row->name, buf_bytes(&pem), &boxes);
         if (err == ERR_OK) {
             err = certificate_rekey_encode(row, buf_bytes(&boxes), &keys->command);
         }
@@ -144,11 +144,11 @@ static void on_rekeyed(struct controller *controller, enum err err,
     end_rekey(CONTAINER_OF(controller, struct certificate_keys, controller), err);
 }
 
-static void on_certificate_rows(struct node_reading *reading, enum err err,
-                                const struct node_snapshot *snapshot)
+static void on_certificates_read(struct node_reading *reading, enum err err,
+                                 const struct node_snapshot *snapshot)
 {
     struct certificate_keys *keys = CONTAINER_OF(reading, struct certificate_keys, reading);
-    keys->reads = false;
+    keys->is_reading = false;
     if (err == ERR_OK) {
         err = rekey_rows(keys, snapshot->txn);
     }
@@ -171,11 +171,11 @@ static void begin_rekey(struct loop_timer *timer)
     const bool leads = status->meta.leader == status->self;
     mem_free(status);
     keys->is_wanted = false;
-    keys->reads = leads;
+    keys->is_reading = leads;
     if (leads &&
         node_read(keys->controller.edge, &REKEY_CALL, NODE_CONSISTENT, &keys->reading) != ERR_OK) {
-        keys->reads = false;
-        rekey_in(keys, REKEY_AGAIN);
+        keys->is_reading = false;
+        schedule_rekey(keys, REKEY_RETRY_DELAY);
     }
 }
 
@@ -184,7 +184,7 @@ void certificate_keys_set_ring(struct certificate_keys *keys, const struct secre
     mutex_lock(&keys->lock);
     secret_box_keys_take(&keys->keys, ring);
     mutex_unlock(&keys->lock);
-    NODE_EDGE_MUST_POST(keys->controller.edge, want_rekey, keys);
+    NODE_EDGE_MUST_POST(keys->controller.edge, schedule_rekey_soon, keys);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -192,26 +192,26 @@ void certificate_keys_set_ring(struct certificate_keys *keys, const struct secre
 static void on_certificate_change(struct controller *controller, const struct apply_change *change)
 {
     (void)change;
-    want_rekey(CONTAINER_OF(controller, struct certificate_keys, controller));
+    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_keys, controller));
 }
 
-static void on_keys_upset(struct controller *controller, enum node_event event)
+static void on_keys_resync(struct controller *controller, enum node_event event)
 {
     (void)event;
-    want_rekey(CONTAINER_OF(controller, struct certificate_keys, controller));
+    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_keys, controller));
 }
 
-static void open_keys(struct controller *controller)
+static void open_keys_controller(struct controller *controller)
 {
     controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_certificate_change);
-    want_rekey(CONTAINER_OF(controller, struct certificate_keys, controller));
+    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_keys, controller));
 }
 
-static void close_keys(struct controller *controller)
+static void close_keys_controller(struct controller *controller)
 {
     struct certificate_keys *keys = CONTAINER_OF(controller, struct certificate_keys, controller);
     loop_timer_cancel(controller->loop, &keys->timer);
-    if (keys->reads) {
+    if (keys->is_reading) {
         node_read_cancel(controller->edge, &keys->reading);
     }
     explicit_bzero(&keys->keys, sizeof(keys->keys));
@@ -221,10 +221,11 @@ static void close_keys(struct controller *controller)
 enum err certificate_keys_start(struct node *node, const struct secret_ring *ring,
                                 struct certificate_keys **ret_keys)
 {
-    static const struct controller_kind kind = {open_keys, on_keys_upset, close_keys};
+    static const struct controller_kind kind = {open_keys_controller, on_keys_resync,
+                                                close_keys_controller};
     struct certificate_keys *keys = mem_alloc(sizeof(*keys));
     *keys = (struct certificate_keys){.lock = PTHREAD_MUTEX_INITIALIZER,
-                                      .reading.done = on_certificate_rows};
+                                      .reading.done = on_certificates_read};
     secret_box_keys_take(&keys->keys, ring);
     buf_init(&keys->command, REKEY_BYTES + CERTIFICATE_COMMAND_MAX);
     const enum err err = controller_start(&keys->controller, node, &kind);

@@ -29,12 +29,12 @@ void certificate_keys_set_ring(struct certificate_keys *keys, const struct secre
 /* Encrypts the private key of the row `name`, and appends at most CERTIFICATE_BOXES_MAX bytes to
  * `to`. `pem` has at most CERTIFICATE_KEY_MAX bytes. Errors: ERR_DENIED if the node has no cluster
  * secret, ERR_FULL. */
-ERR_CHECKED enum err certificate_keys_seal(struct certificate_keys *keys, struct bytes name,
-                                           struct bytes pem, struct buf *to);
+ERR_CHECKED enum err certificate_keys_encrypt(struct certificate_keys *keys, struct bytes name,
+                                              struct bytes pem, struct buf *to);
 /* Decrypts the row's private key and appends it to `to`, which the caller must wipe. Errors:
  * ERR_DENIED if it was encrypted with another cluster secret, ERR_CORRUPT, ERR_FULL. */
-ERR_CHECKED enum err certificate_keys_open(struct certificate_keys *keys,
-                                           const struct certificate *row, struct buf *to);
+ERR_CHECKED enum err certificate_keys_decrypt(struct certificate_keys *keys,
+                                              const struct certificate *row, struct buf *to);
 /* Returns a static message if this node cannot decrypt the row's key, or if the key is not yet
  * encrypted with exactly the node's cluster secrets. Otherwise returns NULL. */
 const char *certificate_keys_fault(struct certificate_keys *keys, const struct certificate *row);

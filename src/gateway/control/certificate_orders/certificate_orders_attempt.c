@@ -337,7 +337,7 @@ enum err orders_seal(struct certificate_keys *keys, struct bytes name, const str
     buf_init(&pem, ACME_KEY_PEM_MAX);
     enum err err = acme_key_write(key, &pem);
     if (err == ERR_OK) {
-        err = certificate_keys_seal(keys, name, buf_bytes(&pem), to);
+        err = certificate_keys_encrypt(keys, name, buf_bytes(&pem), to);
     }
     secret_box_wipe(&pem);
     return err;

@@ -113,7 +113,8 @@ void orders_dns_close(struct orders_dns *dns, void (*done)(void *self, struct by
                       void *self);
 
 /* certificate_orders_attempt.c */
-/* Encrypts `key` for the row `name`, and appends it. Errors are those of certificate_keys_seal. */
+/* Encrypts `key` for the row `name`, and appends it. Errors are those of
+ * certificate_keys_encrypt. */
 ERR_CHECKED enum err orders_seal(struct certificate_keys *keys, struct bytes name,
                                  const struct acme_key *key, struct buf *to);
 /* Begins an attempt for a row of the finished scan, unless its host has one or no slot is free. */

@@ -47,7 +47,7 @@ static enum err open_key(struct orders_scan *scan, const struct certificate *row
 {
     struct buf pem;
     buf_init(&pem, CERTIFICATE_KEY_MAX);
-    enum err err = certificate_keys_open(scan->keys, row, &pem);
+    enum err err = certificate_keys_decrypt(scan->keys, row, &pem);
     if (err == ERR_OK && ret_key != NULL) {
         err = acme_key_read(buf_bytes(&pem), ret_key);
     }

@@ -76,7 +76,7 @@ struct certificate {
     struct bytes name;
     uint8_t origin;         /* enum certificate_origin */
     struct bytes chain;     /* PEM, leaf first; empty until the first order succeeds */
-    struct bytes key;       /* the encrypted private key (certificate_keys_seal) */
+    struct bytes key;       /* the encrypted private key (certificate_keys_encrypt) */
     struct bytes directory; /* URL of the ACME directory that issued the chain */
     clk_ms not_before_ms;
     clk_ms not_after_ms;

@@ -34,7 +34,7 @@ static enum err load_identity(struct certificate_keys *keys, const struct certif
 {
     struct buf pem;
     buf_init(&pem, CERTIFICATE_KEY_MAX);
-    enum err err = certificate_keys_open(keys, row, &pem);
+    enum err err = certificate_keys_decrypt(keys, row, &pem);
     if (err == ERR_OK) {
         err = tls_identity_parse(row->chain, buf_bytes(&pem), ret_identity, note);
     } else {

@@ -166,7 +166,8 @@ static enum err encode_identity(const struct web_ask *ask, struct bytes name,
                            "a chain may have at most %zu KiB, and a private key at most %zu KiB%s",
                            limits.chain / 1024, limits.key / 1024,
                            level < LEVEL_FOURTH ? ", before feature version 4" : "");
-    } else if (certificate_keys_seal(api_context(ask), name, buf_bytes(&pem), &boxes) != ERR_OK) {
+    } else if (certificate_keys_encrypt(api_context(ask), name, buf_bytes(&pem), &boxes) !=
+               ERR_OK) {
         err = err_note_set(note, ERR_CONFLICT, CERTIFICATE_KEYS_NO_SECRET);
     } else {
         const struct certificate row = {.name = name,
