@@ -21,7 +21,7 @@ enum {
 
 static void begin_scan(struct loop_timer *timer);
 
-static void scan_in(struct certificate_orders *orders, clk_ms ms)
+static void schedule_scan(struct certificate_orders *orders, clk_ms ms)
 {
     if (!orders->is_soon) {
         orders->is_soon = ms <= SOON_MS;
@@ -32,41 +32,41 @@ static void scan_in(struct certificate_orders *orders, clk_ms ms)
 
 void orders_scan_soon(struct certificate_orders *orders)
 {
-    scan_in(orders, SOON_MS);
+    schedule_scan(orders, SOON_MS);
 }
 
 void orders_scan_later(struct certificate_orders *orders)
 {
-    scan_in(orders, RETRY_MS);
+    schedule_scan(orders, RETRY_MS);
 }
 
 /* ---- the account and obsolete rows ----------------------------------------------------------- */
 
-static void on_proposed(struct controller *controller, enum err err,
-                        const struct node_result *result)
+static void on_command_committed(struct controller *controller, enum err err,
+                                 const struct node_result *result)
 {
     bool applied = err == ERR_OK && result->verdict.err == ERR_OK;
-    scan_in(CONTAINER_OF(controller, struct certificate_orders, controller),
-            applied ? SOON_MS : RETRY_MS);
+    schedule_scan(CONTAINER_OF(controller, struct certificate_orders, controller),
+                  applied ? SOON_MS : RETRY_MS);
 }
 
 static void propose_command(struct certificate_orders *orders, uint16_t kind, struct bytes command)
 {
     if (!orders->controller.is_proposing &&
-        controller_propose(&orders->controller, ORDERS_CALLER, kind, command, on_proposed) !=
-            ERR_OK) {
-        scan_in(orders, RETRY_MS);
+        controller_propose(&orders->controller, ORDERS_CALLER, kind, command,
+                           on_command_committed) != ERR_OK) {
+        schedule_scan(orders, RETRY_MS);
     }
 }
 
 /* Encodes the command that stores a new account key. The CA registers it with the first order. */
-static enum err encode_account(const struct orders_scan *scan, struct buf *command)
+static enum err encode_new_account(const struct orders_scan *scan, struct buf *command)
 {
     struct acme_key *key = NULL;
     struct buf sealed;
     TRY(acme_key_new(&key));
     buf_init(&sealed, CERTIFICATE_BOXES_MAX);
-    enum err err = orders_seal(scan->keys, CERTIFICATE_ACCOUNT, key, &sealed);
+    enum err err = orders_encrypt_key(scan->keys, CERTIFICATE_ACCOUNT, key, &sealed);
     const struct certificate row = {
         .name = CERTIFICATE_ACCOUNT, .chain = acme_key_thumbprint(key), .key = buf_bytes(&sealed)};
     if (err == ERR_OK) {
@@ -86,23 +86,24 @@ static void begin_dns_order(struct certificate_orders *orders)
     }
 }
 
-static void act_as_follower(struct certificate_orders *orders)
+static void begin_follower_orders(struct certificate_orders *orders)
 {
     if (orders->scan.account_key != NULL) {
         begin_dns_order(orders);
     } else if (orders->scan.dns_due.name.len > 0) {
-        scan_in(orders, RETRY_MS); /* the leader creates the account, or re-encrypts its key */
+        /* the leader creates the account, or re-encrypts its key */
+        schedule_scan(orders, RETRY_MS);
     }
 }
 
-static void act_as_leader(struct certificate_orders *orders)
+static void begin_leader_orders(struct certificate_orders *orders)
 {
     const struct orders_scan *scan = &orders->scan;
     struct buf command;
     buf_init(&command, CERTIFICATE_COMMAND_MAX);
     /* If no account key can be made, the attempts begin anyway and record the cause. */
     if ((scan->due_count > 0 || scan->dns_due.name.len > 0) && scan->account_key == NULL &&
-        encode_account(scan, &command) == ERR_OK) {
+        encode_new_account(scan, &command) == ERR_OK) {
         propose_command(orders, CERTIFICATE_CMD_PUT, buf_bytes(&command));
     } else {
         begin_dns_order(orders);
@@ -127,9 +128,10 @@ static void act_as_leader(struct certificate_orders *orders)
     orders->has_deferred = scan->deferred.len > 0;
 }
 
-static void on_scanned(struct node_look *look, enum err err)
+static void on_scanned(struct node_look *read_job, enum err err)
 {
-    struct certificate_orders *orders = CONTAINER_OF(look, struct certificate_orders, scan.look);
+    struct certificate_orders *orders =
+        CONTAINER_OF(read_job, struct certificate_orders, scan.read_job);
     const struct orders_scan *scan = &orders->scan;
     orders->is_scanning = false;
     if (orders->is_outdated) {
@@ -140,16 +142,16 @@ static void on_scanned(struct node_look *look, enum err err)
         orders->session.account[0] = '\0';
     }
     if (err != ERR_OK || scan->err != ERR_OK) {
-        scan_in(orders, RETRY_MS);
+        schedule_scan(orders, RETRY_MS);
         return;
     }
     if (scan->next_ms != UINT64_MAX) {
-        scan_in(orders, scan->next_ms - min_u64(scan->next_ms, clk_cluster_ms()));
+        schedule_scan(orders, scan->next_ms - min_u64(scan->next_ms, clk_cluster_ms()));
     }
     if (node_is_leader(orders->controller.node)) {
-        act_as_leader(orders);
+        begin_leader_orders(orders);
     } else {
-        act_as_follower(orders);
+        begin_follower_orders(orders);
     }
 }
 
@@ -173,7 +175,7 @@ static void begin_scan(struct loop_timer *timer)
         return;
     }
     if (elected && !node_is_leader(orders->controller.node)) {
-        scan_in(orders, ELECTED_MS);
+        schedule_scan(orders, ELECTED_MS);
         return;
     }
     /* A node that has not scanned leaves the changes of that time to the leader that saw them. */
@@ -183,10 +185,10 @@ static void begin_scan(struct loop_timer *timer)
         orders->has_followed = false;
     }
     orders->is_scanning = true;
-    node_look_start(orders->controller.edge, &orders->scan.look);
+    node_look_start(orders->controller.edge, &orders->scan.read_job);
 }
 
-static void on_change(struct controller *controller, const struct apply_change *change)
+static void on_table_change(struct controller *controller, const struct apply_change *change)
 {
     struct certificate_orders *orders =
         CONTAINER_OF(controller, struct certificate_orders, controller);
@@ -196,7 +198,7 @@ static void on_change(struct controller *controller, const struct apply_change *
     }
 }
 
-static void on_upset(struct controller *controller, enum node_event event)
+static void on_resync(struct controller *controller, enum node_event event)
 {
     struct certificate_orders *orders =
         CONTAINER_OF(controller, struct certificate_orders, controller);
@@ -209,13 +211,13 @@ static void on_upset(struct controller *controller, enum node_event event)
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
-static void open_orders(struct controller *controller)
+static void open_orders_controller(struct controller *controller)
 {
-    controller_watch(controller, 0, TABLE_ROUTES, bytes_of(NULL, 0), on_change);
-    controller_watch(controller, 0, TABLE_POLICIES, BYTES_LITERAL("*"), on_change);
-    controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_change);
-    controller_watch(controller, 0, TABLE_SEALED, bytes_of(NULL, 0), on_change);
-    controller_watch(controller, 0, TABLE_SETTINGS, bytes_of(NULL, 0), on_change);
+    controller_watch(controller, 0, TABLE_ROUTES, bytes_of(NULL, 0), on_table_change);
+    controller_watch(controller, 0, TABLE_POLICIES, BYTES_LITERAL("*"), on_table_change);
+    controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_table_change);
+    controller_watch(controller, 0, TABLE_SEALED, bytes_of(NULL, 0), on_table_change);
+    controller_watch(controller, 0, TABLE_SETTINGS, bytes_of(NULL, 0), on_table_change);
     orders_scan_soon(CONTAINER_OF(controller, struct certificate_orders, controller));
 }
 
@@ -230,12 +232,12 @@ static void on_dns_closed(void *self, struct bytes error)
     }
 }
 
-static void close_orders(struct controller *controller)
+static void close_orders_controller(struct controller *controller)
 {
     struct certificate_orders *orders =
         CONTAINER_OF(controller, struct certificate_orders, controller);
     loop_timer_cancel(controller->loop, &orders->timer);
-    node_look_stop(&orders->scan.look);
+    node_look_stop(&orders->scan.read_job);
     orders_attempts_cancel(orders, true);
     acme_key_free(orders->scan.account_key);
     arena_done(&orders->scan.arena);
@@ -248,9 +250,10 @@ enum err certificate_orders_start(struct node *node, struct certificate_keys *ke
                                   const struct certificate_dns_cfg *dns,
                                   struct certificate_orders **ret_orders)
 {
-    static const struct controller_kind kind = {open_orders, on_upset, close_orders};
+    static const struct controller_kind kind = {open_orders_controller, on_resync,
+                                                close_orders_controller};
     struct certificate_orders *orders = mem_alloc(sizeof(*orders));
-    orders->scan.look = (struct node_look){.look = orders_scan_run, .done = on_scanned};
+    orders->scan.read_job = (struct node_look){.look = orders_scan_run, .done = on_scanned};
     orders->scan.keys = keys;
     orders->scan.secrets = secrets;
     orders->scan.rules.has_dns_command = dns->command != NULL;

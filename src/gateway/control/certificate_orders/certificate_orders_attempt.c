@@ -106,7 +106,7 @@ void orders_attempts_cancel(struct certificate_orders *orders, bool all)
 
 /* ---- unfinished orders ----------------------------------------------------------------------- */
 
-static void keep_unfinished(struct orders_attempt *attempt)
+static void save_unfinished_order(struct orders_attempt *attempt)
 {
     struct unfinished_order *unfinished = mem_alloc(sizeof(*unfinished));
     memcpy(unfinished->host, attempt->host, sizeof(unfinished->host));
@@ -117,7 +117,7 @@ static void keep_unfinished(struct orders_attempt *attempt)
 }
 
 /* Gives the attempt the key of its host's unfinished order, or else a new key. */
-static enum err take_key(struct orders_attempt *attempt)
+static enum err choose_certificate_key(struct orders_attempt *attempt)
 {
     LIST_FOREACH_ENTRY (struct unfinished_order, unfinished, &attempt->orders->unfinished, link) {
         if (strcmp(unfinished->host, attempt->host) == 0) {
@@ -132,8 +132,9 @@ static enum err take_key(struct orders_attempt *attempt)
 }
 
 /* Proposes the attempt's command. `done` may be called before this function returns. */
-static void propose(struct orders_attempt *attempt, uint16_t kind,
-                    void (*done)(struct node_proposal *, enum err, const struct node_result *))
+static void propose_attempt_command(struct orders_attempt *attempt, uint16_t kind,
+                                    void (*done)(struct node_proposal *, enum err,
+                                                 const struct node_result *))
 {
     attempt->proposal.done = done;
     enum err err = node_propose(attempt->orders->controller.edge, ORDERS_CALLER, kind,
@@ -174,7 +175,7 @@ static void on_result_committed(struct node_proposal *proposal, enum err err,
 static void commit_result(struct loop_timer *timer)
 {
     struct orders_attempt *attempt = CONTAINER_OF(timer, struct orders_attempt, timer);
-    propose(attempt, attempt->result_kind, on_result_committed);
+    propose_attempt_command(attempt, attempt->result_kind, on_result_committed);
 }
 
 static void commit_failure(struct orders_attempt *attempt, const char *reason, struct bytes error)
@@ -215,7 +216,7 @@ static void commit_certificate(struct orders_attempt *attempt)
 
 /* ---- the order ------------------------------------------------------------------------------- */
 
-static void advance(struct loop_timer *timer);
+static void advance_order(struct loop_timer *timer);
 
 static void on_record_presented(void *self, struct bytes error)
 {
@@ -225,7 +226,7 @@ static void on_record_presented(void *self, struct bytes error)
         acme_order_fail(&attempt->order, "acme_dns_command_failed", error);
     }
     loop_timer_after(orders->controller.loop, &attempt->timer,
-                     error.len > 0 ? 0 : CLK_S(orders->dns.cfg->wait_s), advance);
+                     error.len > 0 ? 0 : CLK_S(orders->dns.cfg->wait_s), advance_order);
 }
 
 /* A record that stays behind does not affect the order. */
@@ -233,7 +234,7 @@ static void on_record_removed(void *self, struct bytes error)
 {
     struct orders_attempt *attempt = self;
     (void)error;
-    loop_timer_after(attempt->orders->controller.loop, &attempt->timer, 0, advance);
+    loop_timer_after(attempt->orders->controller.loop, &attempt->timer, 0, advance_order);
 }
 
 static void end_order(struct orders_attempt *attempt)
@@ -243,14 +244,14 @@ static void end_order(struct orders_attempt *attempt)
         return;
     }
     if (attempt->order.is_resumable && !attempt->is_outdated) {
-        keep_unfinished(attempt);
+        save_unfinished_order(attempt);
     }
     /* The CA may have lost the account or changed its URLs. */
     attempt->orders->session.account[0] = '\0';
     commit_failure(attempt, attempt->order.reason, buf_bytes(&attempt->order.error));
 }
 
-static void send_request(struct orders_attempt *attempt)
+static void send_acme_request(struct orders_attempt *attempt)
 {
     struct certificate_orders *orders = attempt->orders;
     struct buf body;
@@ -270,14 +271,14 @@ static void send_request(struct orders_attempt *attempt)
         attempt->is_fetching = true;
         url_fetch_start(orders->fetcher, &attempt->fetch, &request);
     } else {
-        loop_timer_after(orders->controller.loop, &attempt->timer, 0, advance);
+        loop_timer_after(orders->controller.loop, &attempt->timer, 0, advance_order);
     }
     buf_done(&body);
 }
 
 /* The record is removed before the result is committed, because the next order, on any node, may
  * use the same name. */
-static void advance(struct loop_timer *timer)
+static void advance_order(struct loop_timer *timer)
 {
     struct orders_attempt *attempt = CONTAINER_OF(timer, struct orders_attempt, timer);
     struct orders_dns *dns = &attempt->orders->dns;
@@ -291,12 +292,12 @@ static void advance(struct loop_timer *timer)
     } else if (step >= ACME_ISSUED) {
         end_order(attempt);
     } else {
-        send_request(attempt);
+        send_acme_request(attempt);
     }
 }
 
-static void on_response(struct url_fetch *fetch, enum err err, struct bytes answer,
-                        struct err_note *note)
+static void on_acme_response(struct url_fetch *fetch, enum err err, struct bytes answer,
+                             struct err_note *note)
 {
     struct orders_attempt *attempt = CONTAINER_OF(fetch, struct orders_attempt, fetch);
     struct certificate_orders *orders = attempt->orders;
@@ -327,11 +328,11 @@ static void on_response(struct url_fetch *fetch, enum err err, struct bytes answ
     const clk_ns due = loop_now(loop) + (order->step < ACME_ISSUED ? CLK_MS(order->delay_ms) : 0);
     loop_timer_set(loop, &attempt->timer,
                    order->step == ACME_CHALLENGE ? max_u64(due, attempt->challenge_at) : due,
-                   advance);
+                   advance_order);
 }
 
-enum err orders_seal(struct certificate_keys *keys, struct bytes name, const struct acme_key *key,
-                     struct buf *to)
+enum err orders_encrypt_key(struct certificate_keys *keys, struct bytes name,
+                            const struct acme_key *key, struct buf *to)
 {
     struct buf pem;
     buf_init(&pem, ACME_KEY_PEM_MAX);
@@ -345,7 +346,7 @@ enum err orders_seal(struct certificate_keys *keys, struct bytes name, const str
 
 /* The CA may contact any node, so all nodes need time to load the route and the account. Both were
  * committed before the try. The duration of that commit shows how slow the nodes are at present. */
-static clk_ns challenge_time(const struct orders_attempt *attempt)
+static clk_ns earliest_challenge_time(const struct orders_attempt *attempt)
 {
     const clk_ns now = loop_now(attempt->orders->controller.loop);
     const clk_ns spread = SPREAD_COMMITS * (now - attempt->began_at);
@@ -353,8 +354,8 @@ static clk_ns challenge_time(const struct orders_attempt *attempt)
 }
 
 /* The key is encrypted before the order, so that no certificate is issued that cannot be stored. */
-static void on_try_committed(struct node_proposal *proposal, enum err err,
-                             const struct node_result *result)
+static void on_claim_committed(struct node_proposal *proposal, enum err err,
+                               const struct node_result *result)
 {
     struct orders_attempt *attempt = CONTAINER_OF(proposal, struct orders_attempt, proposal);
     struct certificate_orders *orders = attempt->orders;
@@ -364,11 +365,11 @@ static void on_try_committed(struct node_proposal *proposal, enum err err,
         free_attempt(attempt);
         return;
     }
-    attempt->challenge_at = challenge_time(attempt);
-    err = take_key(attempt);
+    attempt->challenge_at = earliest_challenge_time(attempt);
+    err = choose_certificate_key(attempt);
     if (err == ERR_OK) {
-        err = orders_seal(orders->scan.keys, bytes_of_str(attempt->host), attempt->key,
-                          &attempt->sealed_key);
+        err = orders_encrypt_key(orders->scan.keys, bytes_of_str(attempt->host), attempt->key,
+                                 &attempt->sealed_key);
     }
     if (err == ERR_DENIED) {
         commit_failure(attempt, "no_cluster_secret", BYTES_LITERAL(CERTIFICATE_KEYS_NO_SECRET));
@@ -391,14 +392,15 @@ static void on_try_committed(struct node_proposal *proposal, enum err err,
         static const struct acme_account_urls no_session;
         acme_order_init(&attempt->order, &cfg,
                         attempt->is_outdated ? &no_session : &orders->session);
-        send_request(attempt);
+        send_acme_request(attempt);
     }
 }
 
 /* Returns a free slot for `host`, or ORDERS_AT_ONCE. Until the account's URL is known, one attempt
  * runs alone, so that the account is registered only once. One attempt at a time uses the DNS
  * command. */
-static size_t find_slot(const struct certificate_orders *orders, struct bytes host, bool by_dns)
+static size_t find_attempt_slot(const struct certificate_orders *orders, struct bytes host,
+                                bool by_dns)
 {
     size_t slot = ORDERS_AT_ONCE;
     for (size_t i = 0; i < ORDERS_AT_ONCE; i++) {
@@ -416,8 +418,8 @@ static size_t find_slot(const struct certificate_orders *orders, struct bytes ho
 
 /* The attempt counts as a failure until it succeeds, in case this node dies during it. Several
  * nodes can run DNS-01 orders, so such a claim holds the row for as long as the order may take. */
-static struct certificate claim_of(const struct certificate_orders *orders,
-                                   const struct certificate *row, bool by_dns)
+static struct certificate make_claim_row(const struct certificate_orders *orders,
+                                         const struct certificate *row, bool by_dns)
 {
     const struct certificate_dns_cfg *dns = orders->dns.cfg;
     struct certificate claim = *row;
@@ -441,11 +443,11 @@ void orders_attempt_begin(struct certificate_orders *orders, const struct certif
                           bool by_dns)
 {
     const struct orders_settings *settings = &orders->scan.settings;
-    size_t slot = find_slot(orders, row->name, by_dns);
+    size_t slot = find_attempt_slot(orders, row->name, by_dns);
     if (slot == ORDERS_AT_ONCE) {
         return;
     }
-    const struct certificate claim = claim_of(orders, row, by_dns);
+    const struct certificate claim = make_claim_row(orders, row, by_dns);
     struct orders_attempt *attempt = mem_alloc(sizeof(*attempt));
     attempt->orders = orders;
     attempt->slot = slot;
@@ -457,7 +459,7 @@ void orders_attempt_begin(struct certificate_orders *orders, const struct certif
     attempt->failures = claim.failures;
     attempt->next_try_ms = claim.next_try_ms;
     attempt->account_key = acme_key_copy(orders->scan.account_key);
-    attempt->fetch.done = on_response;
+    attempt->fetch.done = on_acme_response;
     orders->attempts[slot] = attempt;
     copy_setting(&attempt->ca_pem, settings->ca_pem);
     copy_setting(&attempt->eab_key_id, settings->eab_key_id);
@@ -469,5 +471,5 @@ void orders_attempt_begin(struct certificate_orders *orders, const struct certif
     CHECK_OK(bytes_to_cstr(settings->directory, attempt->directory, sizeof(attempt->directory)));
     CHECK_OK(bytes_to_cstr(settings->email, attempt->email, sizeof(attempt->email)));
     CHECK_OK(certificate_try_encode(&claim, row->next_try_ms, attempt->level, &attempt->command));
-    propose(attempt, CERTIFICATE_CMD_TRY, on_try_committed);
+    propose_attempt_command(attempt, CERTIFICATE_CMD_TRY, on_claim_committed);
 }

@@ -15,13 +15,13 @@ enum {
     TEXT_MAX = CERTIFICATE_NAME_MAX + 32
 };
 
-static const char *action_of(const struct orders_dns *dns)
+static const char *dns_command_action(const struct orders_dns *dns)
 {
     return dns->has_record ? "present" : "cleanup";
 }
 
 /* Appends the end of the command's output as one printable line. */
-static void add_output(const struct capture *capture, struct buf *to)
+static void append_command_output(const struct capture *capture, struct buf *to)
 {
     const struct bytes output = text_trim(capture_output(capture, CAPTURE_OUTPUT_KEPT));
     if (capture->written > CAPTURE_OUTPUT_KEPT) {
@@ -36,18 +36,19 @@ static void add_output(const struct capture *capture, struct buf *to)
 }
 
 /* Reports the end of a run. `cause` is NULL after a success. `capture` is NULL if nothing ran. */
-static void end_run(struct orders_dns *dns, const char *cause, const struct capture *capture)
+static void finish_dns_command(struct orders_dns *dns, const char *cause,
+                               const struct capture *capture)
 {
     struct buf error;
     buf_init(&error, CERTIFICATE_ERROR_MAX);
     if (cause != NULL) {
         struct node_status *status = mem_alloc(sizeof(*status));
         node_status_get(dns->controller->edge, status);
-        CHECK_OK(buf_printf(&error, "acme-dns-command %s failed on node %u: %s", action_of(dns),
-                            (unsigned)status->self, cause));
+        CHECK_OK(buf_printf(&error, "acme-dns-command %s failed on node %u: %s",
+                            dns_command_action(dns), (unsigned)status->self, cause));
         mem_free(status);
         if (capture != NULL) {
-            add_output(capture, &error);
+            append_command_output(capture, &error);
         }
         text_hide_controls(error.data, error.len);
     }
@@ -80,11 +81,11 @@ static void on_command_ended(void *self)
     } else {
         (void)snprintf(cause, sizeof(cause), "ended by signal %d", capture->signal);
     }
-    end_run(dns, capture->exit_code == 0 ? NULL : cause, capture);
+    finish_dns_command(dns, capture->exit_code == 0 ? NULL : cause, capture);
 }
 
 /* A wildcard is validated at the record of its base domain (RFC 8555 sections 7.1.4 and 8.4). */
-static void run_command(struct orders_dns *dns)
+static void run_dns_command(struct orders_dns *dns)
 {
     const char *domain = dns->host + (dns->host[0] == '*' ? 2 : 0);
     char record[TEXT_MAX];
@@ -94,14 +95,15 @@ static void run_command(struct orders_dns *dns)
     (void)snprintf(record, sizeof(record), "_acme-challenge.%s.", domain);
     (void)snprintf(domain_variable, sizeof(domain_variable), "CERTBOT_DOMAIN=%s", domain);
     (void)snprintf(value_variable, sizeof(value_variable), "CERTBOT_VALIDATION=%s", dns->value);
-    const char *const argv[] = {dns->cfg->command, action_of(dns), record, dns->value, NULL};
+    const char *const argv[] = {dns->cfg->command, dns_command_action(dns), record, dns->value,
+                                NULL};
     const char *const variables[] = {domain_variable, value_variable, NULL};
     const struct capture_spec spec = {
         argv, variables, dns->is_closing ? CLOSING_TIMEOUT : CLK_S(dns->cfg->timeout_s),
         on_command_ended, dns};
     dns->is_running = capture_start(&dns->capture, dns->controller->loop, &spec, &note) == ERR_OK;
     if (!dns->is_running) {
-        end_run(dns, note.text, NULL);
+        finish_dns_command(dns, note.text, NULL);
     }
 }
 
@@ -114,7 +116,7 @@ void orders_dns_present(struct orders_dns *dns, const char *host, const char *va
     dns->done = done;
     dns->self = self;
     dns->has_record = true;
-    run_command(dns);
+    run_dns_command(dns);
 }
 
 void orders_dns_clean_up(struct orders_dns *dns, void (*done)(void *self, struct bytes error),
@@ -123,7 +125,7 @@ void orders_dns_clean_up(struct orders_dns *dns, void (*done)(void *self, struct
     dns->done = done;
     dns->self = self;
     dns->has_record = false;
-    run_command(dns);
+    run_dns_command(dns);
 }
 
 void orders_dns_close(struct orders_dns *dns, void (*done)(void *self, struct bytes error),

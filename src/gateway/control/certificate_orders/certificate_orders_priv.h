@@ -29,7 +29,7 @@ struct orders_settings {
 
 /* One scan of the routes and certificates. It belongs to a worker thread while the scan runs. */
 struct orders_scan {
-    struct node_look look;
+    struct node_look read_job;
     struct certificate_keys *keys;
     const struct secret_source *secrets;
     /* Kept from one scan to the next. */
@@ -99,7 +99,7 @@ void orders_scan_later(struct certificate_orders *orders);
 
 /* certificate_orders_scan.c */
 /* Implements node_look.look for a struct orders_scan. */
-void orders_scan_run(struct node_look *look, struct table_txn *txn);
+void orders_scan_run(struct node_look *read_job, struct table_txn *txn);
 
 /* certificate_orders_dns.c; `done` may be called before these functions return. */
 /* Runs the command to publish `value` for `host`. No other record may exist. */
@@ -115,8 +115,8 @@ void orders_dns_close(struct orders_dns *dns, void (*done)(void *self, struct by
 /* certificate_orders_attempt.c */
 /* Encrypts `key` for the row `name`, and appends it. Errors are those of
  * certificate_keys_encrypt. */
-ERR_CHECKED enum err orders_seal(struct certificate_keys *keys, struct bytes name,
-                                 const struct acme_key *key, struct buf *to);
+ERR_CHECKED enum err orders_encrypt_key(struct certificate_keys *keys, struct bytes name,
+                                        const struct acme_key *key, struct buf *to);
 /* Begins an attempt for a row of the finished scan, unless its host has one or no slot is free. */
 void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row,
                           bool by_dns);

@@ -22,7 +22,7 @@ struct routed_host {
 };
 
 /* The state of one pass over the tables. */
-struct pass {
+struct scan_pass {
     struct orders_scan *scan;
     struct table_txn *txn;
     struct routed_host *hosts; /* sorted by name */
@@ -32,7 +32,7 @@ struct pass {
 };
 
 /* Copies the text into the scan's arena, and adds a zero byte. */
-static struct bytes keep(struct orders_scan *scan, struct bytes text)
+static struct bytes copy_to_arena(struct orders_scan *scan, struct bytes text)
 {
     uint8_t *copy = arena_alloc(&scan->arena, text.len + 1);
     CHECK(copy != NULL); /* the arena has room for all texts of a scan at their maximum sizes */
@@ -42,8 +42,8 @@ static struct bytes keep(struct orders_scan *scan, struct bytes text)
 }
 
 /* Decrypts a row's key. If `ret_key` is NULL, only checks that this is possible. */
-static enum err open_key(struct orders_scan *scan, const struct certificate *row,
-                         struct acme_key **ret_key)
+static enum err decrypt_row_key(struct orders_scan *scan, const struct certificate *row,
+                                struct acme_key **ret_key)
 {
     struct buf pem;
     buf_init(&pem, CERTIFICATE_KEY_MAX);
@@ -59,7 +59,8 @@ static enum err open_key(struct orders_scan *scan, const struct certificate *row
 
 /* CAs show the key in base64url. Padding, the standard alphabet and white space around it are
  * accepted too. */
-static void read_mac_key(struct orders_scan *scan, struct table_txn *txn, struct bytes reference)
+static void read_eab_mac_key(struct orders_scan *scan, struct table_txn *txn,
+                             struct bytes reference)
 {
     const struct secret_source *secrets = scan->secrets;
     struct err_note note = {"this node stores no secrets"};
@@ -87,7 +88,7 @@ static void read_mac_key(struct orders_scan *scan, struct table_txn *txn, struct
     secret_box_wipe(&text);
 }
 
-static enum err read_section(struct orders_scan *scan, struct table_txn *txn)
+static enum err read_acme_section(struct orders_scan *scan, struct table_txn *txn)
 {
     struct traffic_row row;
     struct arena arena;
@@ -100,14 +101,14 @@ static enum err read_section(struct orders_scan *scan, struct table_txn *txn)
     arena_init(&arena, 4096, POLICY_ARENA_MAX);
     err = policy_load(row.fields, &arena, &policy, &fault);
     if (err == ERR_OK && policy_acme_directory(&policy).len > 0) {
-        scan->settings.directory = keep(scan, policy_acme_directory(&policy));
-        scan->settings.email = keep(scan, policy.certificates.email);
-        scan->settings.ca_pem = keep(scan, policy.certificates.ca_pem);
-        scan->settings.eab_key_id = keep(scan, policy.certificates.eab_key_id);
+        scan->settings.directory = copy_to_arena(scan, policy_acme_directory(&policy));
+        scan->settings.email = copy_to_arena(scan, policy.certificates.email);
+        scan->settings.ca_pem = copy_to_arena(scan, policy.certificates.ca_pem);
+        scan->settings.eab_key_id = copy_to_arena(scan, policy.certificates.eab_key_id);
         scan->rules.is_all_by_dns = policy.certificates.challenge == POLICY_CHALLENGE_DNS;
     }
     if (scan->settings.eab_key_id.len > 0) {
-        read_mac_key(scan, txn, policy.certificates.eab_hmac_key);
+        read_eab_mac_key(scan, txn, policy.certificates.eab_hmac_key);
     }
     arena_done(&arena);
     return err;
@@ -118,12 +119,12 @@ static enum err read_settings(struct orders_scan *scan, struct table_txn *txn)
     struct orders_settings *settings = &scan->settings;
     struct certificate account;
     TRY(level_in_force(txn, &scan->rules.level));
-    TRY(read_section(scan, txn));
+    TRY(read_acme_section(scan, txn));
     enum err err = certificate_get(txn, CERTIFICATE_ACCOUNT, &account);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (err == ERR_OK) {
-        settings->thumbprint = keep(scan, account.chain);
-        (void)open_key(scan, &account, &scan->account_key); /* an unusable key is replaced */
+        settings->thumbprint = copy_to_arena(scan, account.chain);
+        (void)decrypt_row_key(scan, &account, &scan->account_key); /* an unusable key is replaced */
     }
     const struct bytes parts[] = {settings->directory,
                                   settings->email,
@@ -151,14 +152,14 @@ static int compare_hosts(const void *a, const void *b)
     return bytes_cmp(((const struct routed_host *)a)->name, ((const struct routed_host *)b)->name);
 }
 
-static const struct routed_host *find_host(const struct pass *pass, struct bytes name)
+static const struct routed_host *find_host(const struct scan_pass *pass, struct bytes name)
 {
     const struct routed_host key = {.name = name};
     return pass->count > 0 ? bsearch(&key, pass->hosts, pass->count, sizeof(key), compare_hosts)
                            : NULL;
 }
 
-static void collect_hosts(struct pass *pass, const struct traffic_table *table)
+static void collect_hosts(struct scan_pass *pass, const struct traffic_table *table)
 {
     const bool is_public_ca = renewal_is_public_ca(pass->scan->settings.directory);
     size_t count = 0;
@@ -185,7 +186,8 @@ static void collect_hosts(struct pass *pass, const struct traffic_table *table)
     pass->hosts = hosts;
 }
 
-static enum err read_name(const struct pass *pass, struct bytes name, struct renewal_name *dest)
+static enum err read_renewal_name(const struct scan_pass *pass, struct bytes name,
+                                  struct renewal_name *dest)
 {
     dest->is_routed = find_host(pass, name) != NULL;
     return certificate_name_is_valid(name)
@@ -193,7 +195,7 @@ static enum err read_name(const struct pass *pass, struct bytes name, struct ren
                : ERR_OK;
 }
 
-static enum err choose_method(struct pass *pass, struct routed_host *routed)
+static enum err choose_challenge_method(struct scan_pass *pass, struct routed_host *routed)
 {
     struct orders_scan *scan = pass->scan;
     struct renewal_host host = {.row.name = routed->name};
@@ -201,8 +203,8 @@ static enum err choose_method(struct pass *pass, struct routed_host *routed)
     uint8_t below[2 + CERTIFICATE_NAME_MAX] = "*.";
     bytes_copy(below + 2, routed->name);
     TRY(err_ignore(certificate_get(pass->txn, routed->name, &host.row), ERR_NOT_FOUND));
-    TRY(read_name(pass, certificate_wildcard_of(routed->name, covering), &host.covering));
-    TRY(read_name(pass, bytes_of(below, 2 + routed->name.len), &host.below));
+    TRY(read_renewal_name(pass, certificate_wildcard_of(routed->name, covering), &host.covering));
+    TRY(read_renewal_name(pass, bytes_of(below, 2 + routed->name.len), &host.below));
     routed->method = renewal_method(&scan->rules, &host);
     if (routed->method == RENEWAL_NONE && scan->rules.level < LEVEL_FOURTH &&
         scan->deferred.len == 0) {
@@ -210,15 +212,15 @@ static enum err choose_method(struct pass *pass, struct routed_host *routed)
         raised.level = LEVEL_FOURTH;
         const enum renewal_method later = renewal_method(&raised, &host);
         if (later == RENEWAL_HTTP || (later == RENEWAL_DNS && raised.has_dns_command)) {
-            scan->deferred = keep(scan, routed->name);
+            scan->deferred = copy_to_arena(scan, routed->name);
         }
     }
     return ERR_OK;
 }
 
-static enum err note_obsolete(void *context, const struct certificate *row)
+static enum err check_row_obsolete(void *context, const struct certificate *row)
 {
-    struct pass *pass = context;
+    struct scan_pass *pass = context;
     struct orders_scan *scan = pass->scan;
     const struct renewal_clocks now = scan->rules.now;
     const struct routed_host *host = find_host(pass, row->name);
@@ -234,13 +236,13 @@ static enum err note_obsolete(void *context, const struct certificate *row)
     if (removal_ms > now.cluster_ms) {
         scan->next_ms = min_u64(scan->next_ms, removal_ms);
     } else if (scan->obsolete.len == 0) {
-        scan->obsolete = keep(scan, row->name);
+        scan->obsolete = copy_to_arena(scan, row->name);
     }
     return ERR_OK;
 }
 
 /* Inserts the row into the sorted list of due hosts, which drops its last entry when it is full. */
-static void insert_due(struct orders_scan *scan, const struct certificate *row)
+static void insert_due_host(struct orders_scan *scan, const struct certificate *row)
 {
     size_t at = scan->due_count;
     scan->due_count = min_u64(at + 1, ORDERS_DUE_MAX);
@@ -254,19 +256,19 @@ static void insert_due(struct orders_scan *scan, const struct certificate *row)
     }
 }
 
-static enum err note_due(struct pass *pass, const struct routed_host *host)
+static enum err check_host_due(struct scan_pass *pass, const struct routed_host *host)
 {
     struct orders_scan *scan = pass->scan;
     const clk_ms now_ms = scan->rules.now.cluster_ms;
     struct certificate row = {.name = host->name};
     enum err err = certificate_get(pass->txn, host->name, &row);
     if (err == ERR_NOT_FOUND && pass->rows >= certificate_limits_at_level(scan->rules.level).rows) {
-        scan->excess = scan->excess.len == 0 ? keep(scan, host->name) : scan->excess;
+        scan->excess = scan->excess.len == 0 ? copy_to_arena(scan, host->name) : scan->excess;
         return ERR_OK;
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     const bool is_usable = row.chain.len > 0 && bytes_eq(row.directory, scan->settings.directory) &&
-                           open_key(scan, &row, NULL) == ERR_OK;
+                           decrypt_row_key(scan, &row, NULL) == ERR_OK;
     const bool is_held = host->method == RENEWAL_DNS && renewal_is_in_progress(&row, now_ms);
     const clk_ms due_ms =
         is_held ? row.next_try_ms : renewal_due_ms(&row, is_usable, scan->settings_ms);
@@ -274,47 +276,47 @@ static enum err note_due(struct pass *pass, const struct routed_host *host)
     if (due_ms > now_ms) {
         scan->next_ms = min_u64(scan->next_ms, due_ms);
     } else if (host->method == RENEWAL_HTTP) {
-        insert_due(scan, &row);
+        insert_due_host(scan, &row);
     } else if (scan->dns_due.name.len == 0 || row.next_try_ms < scan->dns_due.next_try_ms) {
         scan->dns_due = row;
     }
     return ERR_OK;
 }
 
-static void keep_row(struct orders_scan *scan, struct certificate *row)
+static void copy_row_to_arena(struct orders_scan *scan, struct certificate *row)
 {
-    *row = (struct certificate){.name = keep(scan, row->name),
+    *row = (struct certificate){.name = copy_to_arena(scan, row->name),
                                 .not_after_ms = row->not_after_ms,
                                 .next_try_ms = row->next_try_ms,
                                 .failures = row->failures,
-                                .reason = keep(scan, row->reason),
-                                .error = keep(scan, row->error)};
+                                .reason = copy_to_arena(scan, row->reason),
+                                .error = copy_to_arena(scan, row->error)};
 }
 
-static enum err find_work(struct pass *pass)
+static enum err find_due_and_obsolete(struct scan_pass *pass)
 {
     struct orders_scan *scan = pass->scan;
     for (size_t i = 0; i < pass->count; i++) {
-        TRY(choose_method(pass, &pass->hosts[i]));
+        TRY(choose_challenge_method(pass, &pass->hosts[i]));
     }
-    TRY(certificate_each(pass->txn, note_obsolete, pass));
+    TRY(certificate_each(pass->txn, check_row_obsolete, pass));
     for (size_t i = 0; i < pass->count; i++) {
         if (pass->hosts[i].method != RENEWAL_NONE) {
-            TRY(note_due(pass, &pass->hosts[i]));
+            TRY(check_host_due(pass, &pass->hosts[i]));
         }
     }
     for (size_t i = 0; i < scan->due_count; i++) {
-        keep_row(scan, &scan->due[i]);
+        copy_row_to_arena(scan, &scan->due[i]);
     }
     scan->dns_due.name.len = pass->is_dns_busy ? 0 : scan->dns_due.name.len;
-    keep_row(scan, &scan->dns_due);
+    copy_row_to_arena(scan, &scan->dns_due);
     return ERR_OK;
 }
 
-void orders_scan_run(struct node_look *look, struct table_txn *txn)
+void orders_scan_run(struct node_look *read_job, struct table_txn *txn)
 {
-    struct orders_scan *scan = CONTAINER_OF(look, struct orders_scan, look);
-    struct pass pass = {.scan = scan, .txn = txn};
+    struct orders_scan *scan = CONTAINER_OF(read_job, struct orders_scan, read_job);
+    struct scan_pass pass = {.scan = scan, .txn = txn};
     struct traffic_table *table = NULL;
     arena_reset(&scan->arena);
     acme_key_free(scan->account_key);
@@ -337,7 +339,7 @@ void orders_scan_run(struct node_look *look, struct table_txn *txn)
         collect_hosts(&pass, table);
     }
     if (err == ERR_OK) {
-        err = find_work(&pass);
+        err = find_due_and_obsolete(&pass);
     }
     scan->err = err;
     mem_free(pass.hosts);
