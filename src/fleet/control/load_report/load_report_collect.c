@@ -14,7 +14,7 @@
 
 struct load_report_sample {
     struct map_node by_key;
-    struct counts counts;
+    struct release_counts counts;
     uint32_t release;
     size_t len;
     uint8_t service[];
@@ -36,8 +36,9 @@ static bool sample_has_key(const struct map_node *node, const void *key)
            bytes_eq(bytes_of(sample->service, sample->len), wanted->service);
 }
 
-static struct counts *find_or_add_counts(const struct load_report *reporter, struct map *samples,
-                                         struct bytes service, uint32_t release)
+static struct release_counts *find_or_add_counts(const struct load_report *reporter,
+                                                 struct map *samples, struct bytes service,
+                                                 uint32_t release)
 {
     const struct sample_key key = {service, release};
     uint64_t hash = hash_bytes(reporter->seed, service) ^ hash_u64(release);
@@ -63,10 +64,10 @@ static void samples_free(struct map *samples)
     map_done(samples);
 }
 
-static void counts_write(struct writer *w, const struct counts *counts)
+static void counts_write(struct writer *w, const struct release_counts *counts)
 {
     const struct counts_load *load = &counts->load;
-    const uint64_t *latency = counts->answers.latency;
+    const uint64_t *latency = counts->responses.latency;
     uint32_t buckets = 0;
     write_varint(w, load->requests);
     write_varint(w, load->busy_us);
@@ -75,8 +76,8 @@ static void counts_write(struct writer *w, const struct counts *counts)
     write_varint(w, load->cpu_us);
     write_varint(w, load->measured_us);
     write_varint(w, load->instances);
-    write_varint(w, counts->answers.attempts);
-    write_varint(w, counts->answers.errors);
+    write_varint(w, counts->responses.attempts);
+    write_varint(w, counts->responses.errors);
     for (uint32_t i = 0; i < COUNTS_BUCKETS; i++) {
         buckets += latency[i] > 0 ? 1 : 0;
     }
@@ -90,23 +91,23 @@ static void counts_write(struct writer *w, const struct counts *counts)
 }
 
 /* Decodes counts from a report. Returns false if the data is malformed. */
-static bool counts_read(struct reader *r, struct counts *counts)
+static bool counts_read(struct reader *r, struct release_counts *counts)
 {
-    *counts = (struct counts){.load = {.requests = read_varint(r)}};
+    *counts = (struct release_counts){.load = {.requests = read_varint(r)}};
     counts->load.busy_us = read_varint(r);
     counts->load.in_flight = read_varint(r);
     counts->load.held = read_varint(r);
     counts->load.cpu_us = read_varint(r);
     counts->load.measured_us = read_varint(r);
     counts->load.instances = read_varint(r);
-    counts->answers.attempts = read_varint(r);
-    counts->answers.errors = read_varint(r);
+    counts->responses.attempts = read_varint(r);
+    counts->responses.errors = read_varint(r);
     for (uint64_t left = read_varint(r); left > 0 && reader_ok(r); left--) {
         uint64_t bucket = read_varint(r);
         if (bucket >= COUNTS_BUCKETS) {
             return false;
         }
-        counts->answers.latency[bucket] = read_varint(r);
+        counts->responses.latency[bucket] = read_varint(r);
     }
     return reader_ok(r);
 }
@@ -116,12 +117,13 @@ static bool counts_read(struct reader *r, struct counts *counts)
 static void start_report_round(struct load_report *reporter);
 
 static void add_thread_counts(void *context, struct bytes service, uint32_t release,
-                              const struct counts *counts)
+                              const struct release_counts *counts)
 {
     struct load_report *reporter = context;
-    struct counts *sum = find_or_add_counts(reporter, &reporter->gathered, service, release);
+    struct release_counts *sum =
+        find_or_add_counts(reporter, &reporter->gathered, service, release);
     counts_add_load(&sum->load, &counts->load);
-    counts_add_answers(&sum->answers, &counts->answers);
+    counts_add_responses(&sum->responses, &counts->responses);
 }
 
 static void collect_from_thread(struct load_report_thread_scan *scan,
@@ -279,7 +281,7 @@ void load_report_receive_counts(struct load_report *reporter, raft_node_id from,
         return;
     }
     while (reader_left(r) > 0) {
-        struct counts counts;
+        struct release_counts counts;
         struct bytes service = read_blob(r, MANIFEST_NAME_MAX);
         uint32_t release = (uint32_t)read_varint(r);
         if (!counts_read(r, &counts)) {

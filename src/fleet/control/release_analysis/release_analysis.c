@@ -86,13 +86,14 @@ void release_analysis_set_backlog(struct release_analysis *analysis, struct byte
 /* ---- load reports ---------------------------------------------------------------------------- */
 
 static void on_release_counts(struct load_report_listener *listener, raft_node_id node,
-                              struct bytes service, uint32_t release, const struct counts *counts)
+                              struct bytes service, uint32_t release,
+                              const struct release_counts *counts)
 {
     struct analyzed_service *analyzed =
         find_analyzed_service(CONTAINER_OF(listener, struct release_analysis, listener), service);
     if (analyzed != NULL && node <= NODE_ID_MAX) {
         autoscale_add_load(analyzed, node, &counts->load);
-        canary_analysis_add_responses(analyzed, release, &counts->answers);
+        canary_analysis_add_responses(analyzed, release, &counts->responses);
     }
 }
 

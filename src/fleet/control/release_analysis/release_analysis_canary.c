@@ -156,7 +156,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
 }
 
 void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
-                                   const struct counts_answers *answers)
+                                   const struct counts_responses *answers)
 {
     struct canary_analysis *canary = service->canary;
     if (release == 0 || answers->attempts == 0) {
@@ -166,7 +166,7 @@ void canary_analysis_add_responses(struct analyzed_service *service, uint32_t re
         if (service->recent == NULL) {
             service->recent = mem_alloc_array(2, sizeof(*service->recent));
         }
-        counts_add_answers(&service->recent[0], answers);
+        counts_add_responses(&service->recent[0], answers);
     } else if (canary != NULL && release == canary->candidate) {
         canary_add_responses(&canary->fresh[0].candidate, answers, &canary->limit);
         canary->log_errors.responses += answers->attempts;

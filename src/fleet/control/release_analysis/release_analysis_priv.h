@@ -151,7 +151,7 @@ struct analyzed_service {
     struct canary_analysis *canary;    /* NULL if the service has no candidate release */
     /* The stable release's response counts in the current and the previous period (two elements);
      * NULL if it has had no responses. */
-    struct counts_answers *recent;
+    struct counts_responses *recent;
     uint32_t stable;
     uint32_t recent_s; /* seconds elapsed in the current period of `recent` */
 };
@@ -203,7 +203,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
                                  struct rollout_analysis_result *ret_advice);
 void canary_analysis_end(struct analyzed_service *service);
 void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
-                                   const struct counts_answers *answers);
+                                   const struct counts_responses *answers);
 void canary_analysis_tick(struct analyzed_service *service);
 /* Marks the candidate as failed, with the reason "why: what". Does nothing if the candidate has
  * already failed. */

@@ -24,7 +24,7 @@ enum {
  * attempt. A request that a circuit breaker kept from the release counts as an attempt and an error
  * without a latency. A response that is aborted midway counts the same way, in addition to the
  * attempt counted for its headers, which may have been reported long before. */
-struct counts_answers {
+struct counts_responses {
     uint64_t attempts;
     /* no response, status 500 or 502 to 504, or a failure that the breaker counts */
     uint64_t errors;
@@ -44,17 +44,17 @@ struct counts_load {
     uint64_t instances;   /* number of instances that were measured */
 };
 
-struct counts {
+struct release_counts {
     struct counts_load load;
-    struct counts_answers answers;
+    struct counts_responses responses;
 };
 
 /* Callback that receives the statistics of one release. All arguments are valid only during the
  * call. */
 typedef void counts_visit_fn(void *context, struct bytes service, uint32_t release,
-                             const struct counts *counts);
+                             const struct release_counts *counts);
 
-static inline uint32_t counts_bucket_of(clk_ns latency)
+static inline uint32_t counts_latency_bucket(clk_ns latency)
 {
     uint64_t units = latency / COUNTS_UNIT_NS;
     uint32_t bucket = 0;
@@ -74,7 +74,8 @@ static inline clk_ns counts_bucket_floor(uint32_t bucket)
     return units * COUNTS_UNIT_NS;
 }
 
-static inline void counts_add_answers(struct counts_answers *to, const struct counts_answers *more)
+static inline void counts_add_responses(struct counts_responses *to,
+                                        const struct counts_responses *more)
 {
     to->attempts += more->attempts;
     to->errors += more->errors;

@@ -15,7 +15,7 @@ struct gw_meter {
     uint32_t release;
     clk_ns settled; /* time up to which `busy` integrates the requests in flight */
     clk_ns busy;
-    struct counts counts;
+    struct release_counts counts;
 };
 
 static struct gw_meter *meter_get(struct gw_service *service, uint32_t release)
@@ -70,18 +70,18 @@ void gw_meter_move(struct gw_exchange *ex, uint32_t release)
 
 void gw_meter_attempt(struct gw_exchange *ex, enum breaker_result result, clk_ns took)
 {
-    struct counts_answers *answers = &ex->meter->counts.answers;
+    struct counts_responses *answers = &ex->meter->counts.responses;
     if (result == BREAKER_UNREACHED && ex->endpoint->gone) {
         return; /* the instance was stopped, or lost with its node */
     }
     answers->attempts++;
     answers->errors += result == BREAKER_FAILED || result == BREAKER_UNREACHED ? 1 : 0;
-    answers->latency[counts_bucket_of(took)]++;
+    answers->latency[counts_latency_bucket(took)]++;
 }
 
 void gw_meter_blame(struct gw_service *service, uint32_t release)
 {
-    struct counts_answers *answers = &meter_get(service, release)->counts.answers;
+    struct counts_responses *answers = &meter_get(service, release)->counts.responses;
     answers->attempts++;
     answers->errors++;
 }
@@ -112,7 +112,7 @@ static void collect_service(struct gw_service *service, counts_visit_fn *visit, 
         load->held = meter->release == 0 && service->up == 0 ? service->deployed.held_count : 0;
         visit(context, service->name, meter->release, &meter->counts);
         meter->busy = 0;
-        meter->counts = (struct counts){.load = {.in_flight = in_flight}};
+        meter->counts = (struct release_counts){.load = {.in_flight = in_flight}};
         if (in_flight == 0) {
             meter_free(meter, &service->deployed);
         }

@@ -66,12 +66,13 @@ static void edge_collect(struct load_report_source *source, counts_visit_fn *vis
     struct played_edge *edge = CONTAINER_OF(source, struct played_edge, source);
     uint32_t failures = atomic_exchange(&edge->failures, 0);
     if (failures > 0) {
-        const struct counts counts = {
-            .answers = {.attempts = failures, .errors = failures, .latency = {[SLOW] = failures}}};
+        const struct release_counts counts = {.responses = {.attempts = failures,
+                                                            .errors = failures,
+                                                            .latency = {[SLOW] = failures}}};
         visit(context, SHOP, 2, &counts);
     }
     if (edge->held > 0) {
-        visit(context, SHOP, 0, &(struct counts){.load = {.held = edge->held}});
+        visit(context, SHOP, 0, &(struct release_counts){.load = {.held = edge->held}});
     }
 }
 
@@ -88,9 +89,9 @@ static struct played_node *node_of(struct load_report_listener *listener)
 }
 
 static void on_counted(struct load_report_listener *listener, raft_node_id from,
-                       struct bytes service, uint32_t release, const struct counts *counts)
+                       struct bytes service, uint32_t release, const struct release_counts *counts)
 {
-    const struct counts_answers *answers = &counts->answers;
+    const struct counts_responses *answers = &counts->responses;
     (void)from;
     if (bytes_eq(service, SHOP) && release == 2 && answers->errors == answers->latency[SLOW]) {
         node_of(listener)->slow_errors += answers->errors;

@@ -158,7 +158,7 @@ static void hurried_reports_tell_the_same_rates(void **state)
         (void)advice_of(SHOP);
         for (uint32_t tenth = 0; tenth < 200; tenth++) {
             const uint64_t cpu = tenth % 10 == 3;
-            const struct counts counts = {
+            const struct release_counts counts = {
                 .load = {.requests = 30,
                          .busy_us = 6000000,
                          .cpu_us = cpu * 3000000,
@@ -215,7 +215,7 @@ static enum rollout_canary_verdict begin_step(void)
 
 static void answer(uint32_t release, uint64_t attempts, uint64_t errors)
 {
-    const struct counts counts = {.answers = {attempts, errors}};
+    const struct release_counts counts = {.responses = {attempts, errors}};
     the.listener->counted(the.listener, 1, SHOP, release, &counts);
 }
 

@@ -206,11 +206,11 @@ static void a_canary_fails_by_counts(void **state)
     assert_true(fails((struct canary_counts){100, 27, 0}, (struct canary_counts){1000, 100, 0}));
     assert_false(fails((struct canary_counts){100, 100, 0}, (struct canary_counts){10, 6, 0}));
 
-    struct counts_answers answers = {.attempts = 2};
+    struct counts_responses answers = {.attempts = 2};
     struct canary_counts tally = {0};
     uint8_t bytes[CANARY_COUNTS_BYTES];
-    answers.latency[counts_bucket_of(CLK_MS(499))]++;
-    answers.latency[counts_bucket_of(CLK_MS(570))]++;
+    answers.latency[counts_latency_bucket(CLK_MS(499))]++;
+    answers.latency[counts_latency_bucket(CLK_MS(570))]++;
     canary_add_responses(&tally, &answers, &(struct manifest_fail){.p99 = CLK_MS(500)});
     assert_int_equal(canary_counts_decode(canary_counts_encode(&tally, bytes)).slow, 1);
 }

@@ -16,7 +16,8 @@ enum {
 
 static const char *const IDS[RIG_ORIGINS] = {"web-0", "web-1", "web-2"};
 static size_t wakes;
-static struct counts counted[RELEASES]; /* since the rig was opened; gauges: the last ones */
+/* since the rig was opened; gauges: the last ones */
+static struct release_counts counted[RELEASES];
 
 static void on_wake(void *self)
 {
@@ -101,10 +102,10 @@ static size_t first_gets(struct peer *client, const char *request, size_t count)
 }
 
 static void add_counts(void *context, struct bytes service, uint32_t release,
-                       const struct counts *counts)
+                       const struct release_counts *counts)
 {
     assert_true(bytes_eq(service, WEB) && release < RELEASES);
-    counts_add_answers(&counted[release].answers, &counts->answers);
+    counts_add_responses(&counted[release].responses, &counts->responses);
     counts_add_load(&counted[release].load, &counts->load);
     ++*(size_t *)context;
 }
@@ -247,7 +248,7 @@ static void a_broken_canary_opens_no_breaker_of_the_service(void **state)
     }
     assert_true(peer_has(client, REASON("breaker_open")));
     collect();
-    assert_int_equal(counted[2].answers.errors, 95);
+    assert_int_equal(counted[2].responses.errors, 95);
     rig_close();
 }
 
@@ -259,10 +260,10 @@ static void its_failures_count_when_they_are_repeated_and_when_it_is_ejected(voi
     assert_int_equal(first_gets(client, GET, 40), 5);
     collect();
     assert_int_equal(counted[0].load.requests, 40);
-    assert_int_equal(counted[2].answers.attempts, 20);
-    assert_int_equal(counted[2].answers.errors, 20);
-    assert_int_equal(counted[1].answers.attempts, 40);
-    assert_int_equal(counted[1].answers.errors, 0);
+    assert_int_equal(counted[2].responses.attempts, 20);
+    assert_int_equal(counted[2].responses.errors, 20);
+    assert_int_equal(counted[1].responses.attempts, 40);
+    assert_int_equal(counted[1].responses.errors, 0);
     rig_close();
 }
 
@@ -283,7 +284,7 @@ static void an_answer_that_breaks_off_is_an_error_unless_its_instance_was_stoppe
         peer_close(conn);
         peer_wait_end(client);
         collect();
-        assert_int_equal(counted[2].answers.errors, 1);
+        assert_int_equal(counted[2].responses.errors, 1);
     }
     rig_close();
 }
@@ -441,7 +442,7 @@ static void requests_outlive_the_only_instance(void **state)
     peer_say(refused, POST);
     RIG_UNTIL((collect(), counted[0].load.requests == 2));
     peer_say(queued, POST);
-    RIG_UNTIL((collect(), counted[0].load.requests == 3 && counted[1].answers.errors >= 4));
+    RIG_UNTIL((collect(), counted[0].load.requests == 3 && counted[1].responses.errors >= 4));
     drop(0);
     until_held(3);
     policy("limit: {in_flight: 1}");
@@ -532,11 +533,11 @@ static void each_latency_has_the_bucket_that_begins_below_it(void **state)
 {
     (void)state;
     for (uint32_t i = 1; i < COUNTS_BUCKETS; i++) {
-        assert_int_equal(counts_bucket_of(counts_bucket_floor(i)), i);
-        assert_int_equal(counts_bucket_of(counts_bucket_floor(i) - 1), i - 1);
+        assert_int_equal(counts_latency_bucket(counts_bucket_floor(i)), i);
+        assert_int_equal(counts_latency_bucket(counts_bucket_floor(i) - 1), i - 1);
     }
     assert_int_equal(counts_bucket_floor(COUNTS_BUCKETS - 1) / CLK_S(1), 251);
-    assert_int_equal(counts_bucket_of(CLK_NEVER), COUNTS_BUCKETS - 1);
+    assert_int_equal(counts_latency_bucket(CLK_NEVER), COUNTS_BUCKETS - 1);
 }
 
 int main(void)
