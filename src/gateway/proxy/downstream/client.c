@@ -29,9 +29,9 @@
 
 static void client_on_recv(struct conn *net, enum err err, struct bytes data);
 static void client_on_timer(struct loop_timer *timer);
-static void client_settle(struct gw_client *client);
+static void client_update_io(struct gw_client *client);
 
-static void client_enter(struct gw_client *client, enum gw_client_state state)
+static void client_set_state(struct gw_client *client, enum gw_client_state state)
 {
     client->state = (uint8_t)state;
     client->since = loop_now(client->edge->loop);
@@ -62,15 +62,15 @@ static void client_on_closed(struct conn *net)
     gw_edge_check_end(edge);
 }
 
-static bool client_leave(struct gw_client *client)
+static bool client_begin_close(struct gw_client *client)
 {
     CHECK(client->request.exchange == NULL);
     if (client->state == GW_CLOSING) {
         return false;
     }
-    client_enter(client, GW_CLOSING);
+    client_set_state(client, GW_CLOSING);
     loop_timer_cancel(client->edge->loop, &client->timer);
-    loop_call_cancel(&client->work);
+    loop_call_cancel(&client->deferred);
     gw_partial_free(client->edge, client->request.partial);
     client->request.partial = NULL;
     return true;
@@ -78,19 +78,19 @@ static bool client_leave(struct gw_client *client)
 
 static void client_close(struct gw_client *client)
 {
-    if (client_leave(client)) {
+    if (client_begin_close(client)) {
         conn_close(&client->net, client_on_closed);
     }
 }
 
 static void client_abort(struct gw_client *client)
 {
-    if (client_leave(client)) {
+    if (client_begin_close(client)) {
         conn_abort(&client->net, client_on_closed);
     }
 }
 
-static void end_requests(struct gw_client *client, enum gateway_reason why)
+static void abort_requests(struct gw_client *client, enum gateway_reason why)
 {
     if (client->request.exchange != NULL) {
         gw_on_gone(client->request.exchange, why);
@@ -102,38 +102,38 @@ static void end_requests(struct gw_client *client, enum gateway_reason why)
 }
 
 /* Ends the connection's requests as closed by the client, and closes the connection. */
-static void client_gone(struct gw_client *client)
+static void client_disconnect(struct gw_client *client)
 {
-    end_requests(client, GATEWAY_REASON_CLIENT_CLOSED);
+    abort_requests(client, GATEWAY_REASON_CLIENT_CLOSED);
     client_close(client);
 }
 
 /* Closes the connection. An HTTP/2 client gets GOAWAY first, so that it can retry elsewhere the
  * requests that it sends in the meantime (RFC 9113 section 6.8). */
-static void client_dismiss(struct gw_client *client)
+static void client_close_gracefully(struct gw_client *client)
 {
     if (client->http2 != NULL) {
-        gw_http2_leave(client->http2);
+        gw_http2_send_goaway(client->http2);
         gw_client_wake(client);
     } else {
-        client_gone(client);
+        client_disconnect(client);
     }
 }
 
 void gw_client_close_idle(struct gw_client *client)
 {
     if (client->http2 != NULL || client_is_idle(client)) {
-        client_dismiss(client);
+        client_close_gracefully(client);
     }
 }
 
 void gw_client_stop(struct gw_client *client)
 {
     if (client_is_idle(client)) {
-        client_dismiss(client);
+        client_close_gracefully(client);
         return;
     }
-    end_requests(client, GATEWAY_REASON_STOPPED);
+    abort_requests(client, GATEWAY_REASON_STOPPED);
     client_abort(client);
 }
 
@@ -149,7 +149,7 @@ static void client_on_sent(struct tcp_send_req *req, enum err err)
         return;
     }
     if (err != ERR_OK) {
-        client_gone(client);
+        client_disconnect(client);
         return;
     }
     bool low = conn_unsent(&client->net) <= GW_UNSENT_LOW;
@@ -158,39 +158,39 @@ static void client_on_sent(struct tcp_send_req *req, enum err err)
     } else if (low && client->ahead.len > 0) {
         gw_client_wake(client);
     }
-    client_settle(client);
+    client_update_io(client);
 }
 
 /* ---- struct gw_protocol for HTTP/1 ----------------------------------------------------------- */
 
-static struct gw_client *client_of(struct gw_downstream *request)
+static struct gw_client *client_of_request(struct gw_downstream *request)
 {
     return CONTAINER_OF(request, struct gw_client, request);
 }
 
-struct gw_flow gw_client_flow(struct gw_client *client)
+struct gw_flow gw_client_output(struct gw_client *client)
 {
     return (struct gw_flow){
         .edge = client->edge, .to = &client->net, .owner = client, .on_sent = client_on_sent};
 }
 
-static struct gw_flow request_flow(struct gw_downstream *request)
+static struct gw_flow request_output(struct gw_downstream *request)
 {
-    return gw_client_flow(client_of(request));
+    return gw_client_output(client_of_request(request));
 }
 
-static void request_answered(struct gw_downstream *request, bool keep_alive)
+static void request_on_response_done(struct gw_downstream *request, bool keep_alive)
 {
-    struct gw_client *client = client_of(request);
+    struct gw_client *client = client_of_request(request);
     CHECK(client->request.exchange == NULL);
     if (client->state == GW_CLOSING) {
         return;
     }
     if (keep_alive) {
-        client_enter(client, client->request.body.done ? GW_HEAD : GW_DRAIN);
+        client_set_state(client, client->request.body.done ? GW_HEAD : GW_DRAIN);
     } else {
-        client_enter(client, GW_LINGER);
-        client->heard = client->since;
+        client_set_state(client, GW_LINGER);
+        client->last_input_at = client->since;
         conn_shutdown(&client->net);
         buf_clear(&client->ahead);
     }
@@ -200,48 +200,48 @@ static void request_answered(struct gw_downstream *request, bool keep_alive)
     if (client->ahead.len > 0) {
         gw_client_wake(client);
     } else {
-        client_settle(client);
+        client_update_io(client);
     }
 }
 
 static void request_abort(struct gw_downstream *request)
 {
-    client_abort(client_of(request));
+    client_abort(client_of_request(request));
 }
 
 static void request_wake(struct gw_downstream *request)
 {
-    gw_client_wake(client_of(request));
+    gw_client_wake(client_of_request(request));
 }
 
-static void request_finish(struct gw_downstream *request)
+static void request_half_close(struct gw_downstream *request)
 {
-    conn_shutdown(&client_of(request)->net);
+    conn_shutdown(&client_of_request(request)->net);
 }
 
-static size_t request_unsent(const struct gw_downstream *request)
+static size_t request_unsent_bytes(const struct gw_downstream *request)
 {
     return conn_unsent(&CONTAINER_OF_CONST(request, struct gw_client, request)->net);
 }
 
-static bool request_is_taken(struct gw_downstream *request)
+static bool request_client_has_read(struct gw_downstream *request)
 {
-    return conn_is_taken(&client_of(request)->net);
+    return conn_is_taken(&client_of_request(request)->net);
 }
 
-static bool request_has_more(const struct gw_downstream *request)
+static bool request_has_buffered_body(const struct gw_downstream *request)
 {
     return CONTAINER_OF_CONST(request, struct gw_client, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol HTTP1 = {.flow = request_flow,
-                                         .answered = request_answered,
+static const struct gw_protocol HTTP1 = {.flow = request_output,
+                                         .answered = request_on_response_done,
                                          .abort = request_abort,
                                          .wake = request_wake,
-                                         .finish = request_finish,
-                                         .unsent = request_unsent,
-                                         .is_taken = request_is_taken,
-                                         .has_more = request_has_more};
+                                         .finish = request_half_close,
+                                         .unsent = request_unsent_bytes,
+                                         .is_taken = request_client_has_read,
+                                         .has_more = request_has_buffered_body};
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
@@ -250,7 +250,7 @@ static const struct gw_protocol HTTP1 = {.flow = request_flow,
 static clk_ns linger_deadline(const struct gw_client *client)
 {
     const struct gateway_limits *limits = &client->edge->limits;
-    clk_ns silent = client->heard + limits->linger_timeout;
+    clk_ns silent = client->last_input_at + limits->linger_timeout;
     clk_ns whole = client->since + limits->linger_max;
     return silent < whole ? silent : whole;
 }
@@ -302,7 +302,7 @@ static clk_ns client_deadline(const struct gw_client *client)
     return write < read ? write : read;
 }
 
-static void note_unsent(struct gw_client *client)
+static void record_write_progress(struct gw_client *client)
 {
     size_t unsent = conn_unsent(&client->net);
     if (client->unsent_seen == 0 || unsent < client->unsent_seen) {
@@ -314,9 +314,9 @@ static void note_unsent(struct gw_client *client)
 /* Sets the connection's timer. The timer is moved only when the deadline becomes earlier, so a busy
  * connection costs no timer heap operation per request. A timer that fires too early is set
  * again. */
-static void client_arm(struct gw_client *client)
+static void client_arm_timer(struct gw_client *client)
 {
-    note_unsent(client);
+    record_write_progress(client);
     clk_ns deadline = client_deadline(client);
     if (deadline == CLK_NEVER ||
         (loop_timer_is_set(&client->timer) && client->timer_at <= deadline)) {
@@ -329,7 +329,7 @@ static void client_arm(struct gw_client *client)
 static struct gw_downstream *begin_request(struct gw_client *client)
 {
     client->state = GW_PROXY;
-    client->asked = true;
+    client->has_http1_request = true;
     client->request.since = client->since;
     return &client->request;
 }
@@ -343,38 +343,38 @@ static void client_timed_out(struct gw_client *client)
         client->request.partial = NULL;
         gw_on_bad_request(begin_request(client), GATEWAY_REASON_HEADER_TIMEOUT, HTTP1_REASON_NONE);
     } else if (client_is_idle(client)) {
-        client_dismiss(client);
+        client_close_gracefully(client);
     } else {
-        client_gone(client);
+        client_disconnect(client);
     }
 }
 
-bool gw_client_has_taken(struct gw_client *client, clk_ns since)
+bool gw_client_has_read_since(struct gw_client *client, clk_ns since)
 {
     if (conn_is_taken(&client->net)) {
-        client->taken = loop_now(client->edge->loop);
+        client->last_read_at = loop_now(client->edge->loop);
     }
-    return client->taken > since;
+    return client->last_read_at > since;
 }
 
 static void client_on_timer(struct loop_timer *timer)
 {
     struct gw_client *client = CONTAINER_OF(timer, struct gw_client, timer);
     clk_ns now = loop_now(client->edge->loop);
-    note_unsent(client);
-    if (now >= write_deadline(client) && gw_client_has_taken(client, client->write_since)) {
+    record_write_progress(client);
+    if (now >= write_deadline(client) && gw_client_has_read_since(client, client->write_since)) {
         client->write_since = now;
     }
     if (now >= client_deadline(client)) {
         client_timed_out(client);
     }
-    client_settle(client);
+    client_update_io(client);
 }
 
 /* --- reading --- */
 
 /* Returns whether the connection can process more input now. */
-static bool client_reads(const struct gw_client *client)
+static bool client_accepts_input(const struct gw_client *client)
 {
     switch ((enum gw_client_state)client->state) {
     case GW_HEAD:
@@ -393,7 +393,7 @@ static bool client_reads(const struct gw_client *client)
 
 /* Records the peer's address and what the peer is trusted to do. A proxy forwards requests of other
  * clients, so it does not count as local even on loopback. */
-static void know(struct gw_client *client, const struct net_addr *addr)
+static void identify_peer(struct gw_client *client, const struct net_addr *addr)
 {
     const struct gateway_edge *edge = client->edge;
     client->peer.trusted = net_set_has(&edge->trusted, addr);
@@ -403,7 +403,7 @@ static void know(struct gw_client *client, const struct net_addr *addr)
     client->peer.inside = local || net_set_has(&edge->callers, addr);
 }
 
-static struct tls *client_session(const struct gateway_edge *edge)
+static struct tls *new_tls_session(const struct gateway_edge *edge)
 {
     struct tls *tls = tls_new(edge->tls, false);
     tls_offer(tls, BYTES_LITERAL("\x02h2\x08http/1.1"));
@@ -413,7 +413,7 @@ static struct tls *client_session(const struct gateway_edge *edge)
 /* Reads the PROXY protocol header, which a load balancer sends first, and returns the number of
  * bytes consumed. Invalid input closes the connection without a response, because the peer is not
  * speaking HTTP at this point. */
-static size_t read_preface(struct gw_client *client, struct bytes data)
+static size_t read_proxy_protocol(struct gw_client *client, struct bytes data)
 {
     struct gw_partial *partial = client->request.partial;
     if (partial == NULL) {
@@ -421,8 +421,8 @@ static size_t read_preface(struct gw_client *client, struct bytes data)
         client->request.partial = partial;
     }
     size_t before = partial->bytes.len;
-    size_t room = NET_PROXY_HEAD_MAX - before;
-    size_t taken = data.len < room ? data.len : room;
+    size_t capacity = NET_PROXY_HEAD_MAX - before;
+    size_t taken = data.len < capacity ? data.len : capacity;
     size_t len = 0;
     struct net_addr addr;
     enum err err = gw_hold(client->edge, &partial->bytes, bytes_of(data.data, taken));
@@ -440,16 +440,16 @@ static size_t read_preface(struct gw_client *client, struct bytes data)
     client->peer.inside = client->peer.trusted = false;
     client->peer.hides_client = client->peer.announced = true;
     if (addr.len > 0) {
-        know(client, &addr);
+        identify_peer(client, &addr);
         client->peer.hides_client = gw_forwarded_is_proxy(client->edge, &addr);
     }
     client->request.partial = NULL;
     gw_partial_free(client->edge, partial);
-    client_enter(client, GW_HEAD);
+    client_set_state(client, GW_HEAD);
     if (client->tcp_port != 0) {
         gw_on_tcp(begin_request(client), client->tcp_port);
     } else if (client->peer.by_tls) {
-        conn_secure(&client->net, client_session(client->edge), bytes_from(data, len - before));
+        conn_secure(&client->net, new_tls_session(client->edge), bytes_from(data, len - before));
         return data.len;
     }
     return len - before;
@@ -472,8 +472,8 @@ static size_t read_head(struct gw_client *client, struct bytes data)
     client->request.partial = NULL;
     size_t used = data.len;
     struct bytes all = partial != NULL ? buf_bytes(&partial->bytes) : data;
-    if (err == ERR_BAD_INPUT && !client->asked && gw_http2_begins(all)) {
-        client_enter(client, GW_HTTP2);
+    if (err == ERR_BAD_INPUT && !client->has_http1_request && gw_http2_is_preface(all)) {
+        client_set_state(client, GW_HTTP2);
         client->http2 = gw_http2_new(client);
         gw_http2_feed(client->http2, all);
     } else if (err == ERR_OK) {
@@ -490,7 +490,7 @@ static size_t read_head(struct gw_client *client, struct bytes data)
 
 /* Discards the remaining body of a request that already has its response. Returns the number of
  * bytes consumed. */
-static size_t read_drained(struct gw_client *client, struct bytes data)
+static size_t discard_body(struct gw_client *client, struct bytes data)
 {
     size_t used = 0;
     struct bytes content;
@@ -499,7 +499,7 @@ static size_t read_drained(struct gw_client *client, struct bytes data)
         return data.len;
     }
     if (client->request.body.done) {
-        client_enter(client, GW_HEAD);
+        client_set_state(client, GW_HEAD);
     }
     return used;
 }
@@ -510,11 +510,11 @@ static size_t client_feed(struct gw_client *client, struct bytes data, struct co
 {
     size_t used = 0;
     client->feeding = true;
-    while (used < data.len && client_reads(client)) {
+    while (used < data.len && client_accepts_input(client)) {
         struct bytes rest = bytes_from(data, used);
         switch ((enum gw_client_state)client->state) {
         case GW_PREFACE:
-            used += read_preface(client, rest);
+            used += read_proxy_protocol(client, rest);
             break;
         case GW_HEAD:
             used += read_head(client, rest);
@@ -523,10 +523,10 @@ static size_t client_feed(struct gw_client *client, struct bytes data, struct co
             used += gw_on_body(client->request.exchange, rest, from);
             break;
         case GW_DRAIN:
-            used += read_drained(client, rest);
+            used += discard_body(client, rest);
             break;
         case GW_LINGER:
-            client->heard = loop_now(client->edge->loop);
+            client->last_input_at = loop_now(client->edge->loop);
             used = data.len;
             break;
         case GW_HTTP2:
@@ -542,7 +542,7 @@ static size_t client_feed(struct gw_client *client, struct bytes data, struct co
     return used;
 }
 
-static void feed_ahead(struct gw_client *client)
+static void feed_buffered_input(struct gw_client *client)
 {
     if (client->ahead.len == 0) {
         return;
@@ -557,23 +557,23 @@ static void feed_ahead(struct gw_client *client)
 
 /* Handles the end of input from the client. Completely received requests still get their
  * responses. */
-static void client_on_end(struct gw_client *client)
+static void client_on_eof(struct gw_client *client)
 {
     client->request.ended = true;
     bool whole = client->state == GW_PROXY
                      ? gw_on_body_end(client->request.exchange)
                      : client->state != GW_PREFACE && client->state != GW_DRAIN;
     if (client->http2 != NULL) {
-        gw_http2_end(client->http2);
+        gw_http2_on_eof(client->http2);
     }
     if (!whole) {
-        client_gone(client);
+        client_disconnect(client);
     }
 }
 
 /* Buffers bytes that cannot be processed yet. If they do not fit and belong to a request body, that
  * request is rejected. Any other error ends the connection. */
-static enum err hold_ahead(struct gw_client *client, struct bytes data)
+static enum err buffer_input(struct gw_client *client, struct bytes data)
 {
     if (client->state == GW_PROXY && !client->request.body.done) {
         (void)gw_on_body_ahead(client->request.exchange, &client->ahead, data);
@@ -586,7 +586,7 @@ static void client_on_recv(struct conn *net, enum err err, struct bytes data)
 {
     struct gw_client *client = CONTAINER_OF(net, struct gw_client, net);
     if (err != ERR_OK) {
-        client_gone(client);
+        client_disconnect(client);
         return;
     }
     if (client->peer.by_tls && !client->peer.identified && conn_tls(net) != NULL) {
@@ -596,29 +596,29 @@ static void client_on_recv(struct conn *net, enum err err, struct bytes data)
             tls_peer_is_unverified(conn_tls(net)) ? NULL : gw_identity_of_session(conn_tls(net));
     }
     if (data.len == 0) {
-        client_on_end(client);
+        client_on_eof(client);
     } else {
         size_t used = client->ahead.len == 0 ? client_feed(client, data, net) : 0;
         if (used < data.len && client->state != GW_CLOSING) {
-            err = hold_ahead(client, bytes_from(data, used));
+            err = buffer_input(client, bytes_from(data, used));
         } else if (client->request.partial != NULL ||
                    (client->state == GW_PROXY && !client->request.body.done)) {
             conn_recv_awaits_more(net);
         }
     }
     if (err != ERR_OK) {
-        client_gone(client);
+        client_disconnect(client);
     } else {
-        client_settle(client);
+        client_update_io(client);
     }
 }
 
 /* ---- advancing the connection ---------------------------------------------------------------- */
 
-static bool is_over(const struct gw_client *client)
+static bool client_is_finished(const struct gw_client *client)
 {
     if (client->http2 != NULL && conn_unsent(&client->net) == 0 &&
-        gw_http2_is_over(client->http2)) {
+        gw_http2_is_finished(client->http2)) {
         return true;
     }
     if (conn_unsent(&client->net) > 0 || client->ahead.len > 0 ||
@@ -631,13 +631,13 @@ static bool is_over(const struct gw_client *client)
     return client->request.ended || (edge->stopping && !edge->patient && client_is_idle(client));
 }
 
-static void client_settle(struct gw_client *client)
+static void client_update_io(struct gw_client *client)
 {
     if (client->state == GW_CLOSING) {
         return;
     }
-    if ((client->http2 != NULL && !gw_http2_work(client->http2)) || is_over(client)) {
-        client_gone(client);
+    if ((client->http2 != NULL && !gw_http2_flush(client->http2)) || client_is_finished(client)) {
+        client_disconnect(client);
         return;
     }
     /* Keep receiving while the client waits for its response, to notice if it disconnects. */
@@ -651,20 +651,20 @@ static void client_settle(struct gw_client *client)
             conn_recv_start(&client->net, client_on_recv);
         }
     }
-    client_arm(client);
+    client_arm_timer(client);
 }
 
-static void client_work(struct loop_call *call)
+static void on_client_wake(struct loop_call *call)
 {
-    struct gw_client *client = CONTAINER_OF(call, struct gw_client, work);
-    feed_ahead(client);
-    client_settle(client);
+    struct gw_client *client = CONTAINER_OF(call, struct gw_client, deferred);
+    feed_buffered_input(client);
+    client_update_io(client);
 }
 
 void gw_client_wake(struct gw_client *client)
 {
     if (client->state != GW_CLOSING && !client->feeding) {
-        loop_defer(client->edge->loop, &client->work, client_work);
+        loop_defer(client->edge->loop, &client->deferred, on_client_wake);
     }
 }
 
@@ -685,7 +685,7 @@ static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_t
                                              .edge = edge,
                                              .peer = &client->peer,
                                              .keepalive_timeout = edge->keepalive_timeout}};
-    list_init(&client->work.link);
+    list_init(&client->deferred.link);
     buf_init(&client->ahead, GW_AHEAD_MAX);
     list_push_back(&edge->clients, &client->link);
     edge->client_count++;
@@ -693,17 +693,17 @@ static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_t
     struct net_addr addr = {0};
     bool known = net_peer_addr(fd, &addr) == ERR_OK;
     bool has_preface = known && net_set_has(&edge->proxies, &addr);
-    conn_open(&client->net, edge->loop, fd, by_tls && !has_preface ? client_session(edge) : NULL);
+    conn_open(&client->net, edge->loop, fd, by_tls && !has_preface ? new_tls_session(edge) : NULL);
     if (known) {
-        know(client, &addr);
+        identify_peer(client, &addr);
     } else {
         memcpy(client->peer.ip, "unknown", sizeof("unknown"));
         client->peer.hides_client = true;
     }
     client->peer.ends_tls = net_set_has(&edge->tls_proxies, &addr);
-    client_enter(client, has_preface ? GW_PREFACE : GW_HEAD);
+    client_set_state(client, has_preface ? GW_PREFACE : GW_HEAD);
     conn_recv_start(&client->net, client_on_recv);
-    client_arm(client);
+    client_arm_timer(client);
     return client;
 }
 
@@ -721,6 +721,6 @@ void gw_client_open_tcp(struct gateway_edge *edge, int fd, uint16_t port)
     client->tcp_port = port;
     if (client->state != GW_PREFACE) {
         gw_on_tcp(begin_request(client), port);
-        client_settle(client);
+        client_update_io(client);
     }
 }

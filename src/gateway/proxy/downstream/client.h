@@ -19,7 +19,7 @@
 #include "proxy_io/downstream.h"
 
 struct gateway_edge;
-struct gw_http2;
+struct gw_http2_session;
 
 enum {
     /* Number of connections beyond `clients_max` that still get an error response. Further
@@ -42,23 +42,23 @@ struct gw_client {
     struct conn net;
     struct gateway_edge *edge;
     struct gw_peer peer;
-    struct gw_downstream request; /* the current request */
-    struct gw_http2 *http2;       /* the HTTP/2 session in state GW_HTTP2; otherwise NULL */
-    struct list link;             /* in edge->clients */
+    struct gw_downstream request;   /* the current request */
+    struct gw_http2_session *http2; /* the HTTP/2 session in state GW_HTTP2; otherwise NULL */
+    struct list link;               /* in edge->clients */
     struct loop_timer timer;
-    struct loop_call work;
+    struct loop_call deferred;
     clk_ns timer_at;
-    clk_ns since; /* when the state was entered, or the head's first byte arrived */
-    clk_ns heard; /* GW_LINGER: when the last byte arrived, or lingering began */
+    clk_ns since;         /* when the state was entered, or the head's first byte arrived */
+    clk_ns last_input_at; /* GW_LINGER: when the last byte arrived, or lingering began */
     clk_ns write_since;
-    clk_ns taken; /* when the client was last seen reading; see gw_client_has_taken */
+    clk_ns last_read_at; /* when the client was last seen reading; see gw_client_has_read_since */
     size_t unsent_seen;
     struct buf ahead;  /* received bytes that are not yet processed */
     uint8_t state;     /* enum gw_client_state */
     bool is_public;    /* accepted by a public listener, where loopback is not local */
     uint16_t tcp_port; /* the TCP port that accepted the connection; 0 for HTTP */
     bool feeding;
-    bool asked; /* an HTTP/1 request has begun on this connection */
+    bool has_http1_request; /* an HTTP/1 request has begun on this connection */
 };
 
 void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_public);
@@ -71,10 +71,10 @@ void gw_client_stop(struct gw_client *client);
 /* ---- functions for the HTTP/2 code (http2.h) ------------------------------------------------- */
 
 /* Returns a flow (an output stream) that sends to the client. */
-struct gw_flow gw_client_flow(struct gw_client *client);
+struct gw_flow gw_client_output(struct gw_client *client);
 /* Returns whether the client has read any bytes after the time `since`. Unlike conn_is_taken, this
  * may be polled by several callers independently. */
-bool gw_client_has_taken(struct gw_client *client, clk_ns since);
+bool gw_client_has_read_since(struct gw_client *client, clk_ns since);
 /* Schedules the connection for processing, after a change that may let it make progress. */
 void gw_client_wake(struct gw_client *client);
 

@@ -19,34 +19,35 @@
 #include "proxy_state/state.h"
 
 enum {
-    REQUESTS_MAX = 100,  /* concurrent streams, not counting long-lived responses */
-    STREAMS_MAX = 8192,  /* concurrent streams, including long-lived responses */
-    MISTAKES_MAX = 100,  /* protocol errors before a client must reconnect */
-    WINDOW = 1024 * 1024 /* flow-control window of the connection; each stream has 64 KiB */
+    REQUESTS_MAX = 100,      /* concurrent streams, not counting long-lived responses */
+    STREAMS_MAX = 8192,      /* concurrent streams, including long-lived responses */
+    CLIENT_ERRORS_MAX = 100, /* protocol errors before a client must reconnect */
+    WINDOW = 1024 * 1024     /* flow-control window of the connection; each stream has 64 KiB */
 };
 
-bool gw_http2_begins(struct bytes data)
+bool gw_http2_is_preface(struct bytes data)
 {
     return bytes_has_prefix(data, BYTES_LITERAL("PRI * HTTP/2.0\r\n"));
 }
 
 /* ---- nghttp2 frame callbacks ----------------------------------------------------------------- */
 
-static struct gw_stream *find(nghttp2_session *session, int32_t id)
+static struct gw_http2_stream *find_stream(nghttp2_session *session, int32_t id)
 {
     return nghttp2_session_get_stream_user_data(session, id);
 }
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    struct gw_http2 *http2 = self;
+    struct gw_http2_session *http2 = self;
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
-        http2->receiving = find(session, frame->hd.stream_id);
+        http2->receiving = find_stream(session, frame->hd.stream_id);
         return 0;
     }
     /* Accept no stream after GOAWAY, even if that frame is still queued: it promises the client
      * that later streams were not processed. */
-    struct gw_stream *stream = http2->leaving ? NULL : gw_stream_new(http2, frame->hd.stream_id);
+    struct gw_http2_stream *stream =
+        http2->leaving ? NULL : gw_stream_new(http2, frame->hd.stream_id);
     http2->receiving = stream;
     if (stream == NULL) { /* the client may retry, here or elsewhere */
         return nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
@@ -62,9 +63,9 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     (void)session;
     (void)frame;
     (void)flags;
-    struct gw_stream *stream = ((struct gw_http2 *)self)->receiving;
+    struct gw_http2_stream *stream = ((struct gw_http2_session *)self)->receiving;
     if (stream != NULL) {
-        gw_stream_field(stream, bytes_of(name, name_len), bytes_of(value, value_len));
+        gw_stream_on_header(stream, bytes_of(name, name_len), bytes_of(value, value_len));
     }
     return 0;
 }
@@ -72,17 +73,17 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
     (void)self;
-    struct gw_stream *stream = find(session, frame->hd.stream_id);
+    struct gw_http2_stream *stream = find_stream(session, frame->hd.stream_id);
     bool headers = frame->hd.type == NGHTTP2_HEADERS;
     if (stream == NULL || (!headers && frame->hd.type != NGHTTP2_DATA)) {
         return 0;
     }
     bool end = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    stream->whole = stream->whole || end;
+    stream->request_complete = stream->request_complete || end;
     if (headers && frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
-        gw_stream_begin(stream);
+        gw_stream_start_exchange(stream);
     } else if (end) {
-        gw_stream_body_end(stream);
+        gw_stream_on_body_end(stream);
     }
     return 0;
 }
@@ -92,11 +93,11 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
 {
     (void)flags;
     (void)self;
-    struct gw_stream *stream = find(session, id);
+    struct gw_http2_stream *stream = find_stream(session, id);
     if (stream == NULL || stream->request.exchange == NULL) {
         return nghttp2_session_consume(session, id, len); /* discard the data */
     }
-    gw_stream_body(stream, bytes_of(data, len));
+    gw_stream_on_body(stream, bytes_of(data, len));
     return nghttp2_session_consume_connection(session, len);
 }
 
@@ -104,23 +105,23 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
 {
     (void)error;
     (void)self;
-    struct gw_stream *stream = find(session, id);
+    struct gw_http2_stream *stream = find_stream(session, id);
     if (stream != NULL) {
         gw_stream_free(stream, GATEWAY_REASON_CLIENT_CLOSED);
     }
     return 0;
 }
 
-/* Counts stream resets caused by client errors, and sends GOAWAY at MISTAKES_MAX. Each reset frees
- * a stream slot although an instance may already be working on the request, so deliberate errors
- * would let a client start unlimited concurrent requests. */
-static void note_reset(struct gw_http2 *http2, uint32_t error)
+/* Counts stream resets caused by client errors, and sends GOAWAY at CLIENT_ERRORS_MAX. Each reset
+ * frees a stream slot although an instance may already be working on the request, so deliberate
+ * errors would let a client start unlimited concurrent requests. */
+static void count_stream_reset(struct gw_http2_session *http2, uint32_t error)
 {
     bool by_client = error == NGHTTP2_PROTOCOL_ERROR || error == NGHTTP2_FLOW_CONTROL_ERROR ||
                      error == NGHTTP2_STREAM_CLOSED;
-    http2->mistakes += by_client ? 1 : 0;
-    if (http2->mistakes >= MISTAKES_MAX) {
-        gw_http2_leave(http2);
+    http2->client_errors += by_client ? 1 : 0;
+    if (http2->client_errors >= CLIENT_ERRORS_MAX) {
+        gw_http2_send_goaway(http2);
     }
 }
 
@@ -129,12 +130,12 @@ static void note_reset(struct gw_http2 *http2, uint32_t error)
 static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
     if (frame->hd.type == NGHTTP2_RST_STREAM) {
-        note_reset(self, frame->rst_stream.error_code);
+        count_stream_reset(self, frame->rst_stream.error_code);
     }
-    struct gw_stream *stream = find(session, frame->hd.stream_id);
+    struct gw_http2_stream *stream = find_stream(session, frame->hd.stream_id);
     bool ends = (frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS) &&
                 (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    if (stream == NULL || !ends || stream->whole) {
+    if (stream == NULL || !ends || stream->request_complete) {
         return 0;
     }
     return nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, stream->id, NGHTTP2_NO_ERROR);
@@ -142,7 +143,7 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 
 /* ---- session lifecycle ----------------------------------------------------------------------- */
 
-static nghttp2_session *open_session(struct gw_http2 *http2)
+static nghttp2_session *open_session(struct gw_http2_session *http2)
 {
     nghttp2_session_callbacks *callbacks = NULL;
     check_allocated(nghttp2_session_callbacks_new(&callbacks) == 0);
@@ -155,14 +156,14 @@ static nghttp2_session *open_session(struct gw_http2 *http2)
     return gw_h2_session_new(http2->edge, true, callbacks, http2);
 }
 
-struct gw_http2 *gw_http2_new(struct gw_client *client)
+struct gw_http2_session *gw_http2_new(struct gw_client *client)
 {
     static const nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, REQUESTS_MAX},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, HTTP1_HEAD_MAX},
     };
 
-    struct gw_http2 *http2 = mem_alloc(sizeof(*http2));
+    struct gw_http2_session *http2 = mem_alloc(sizeof(*http2));
     http2->client = client;
     http2->edge = client->edge;
     http2->streams_max = REQUESTS_MAX;
@@ -177,17 +178,17 @@ struct gw_http2 *gw_http2_new(struct gw_client *client)
     return http2;
 }
 
-void gw_http2_free(struct gw_http2 *http2, enum gateway_reason why)
+void gw_http2_free(struct gw_http2_session *http2, enum gateway_reason why)
 {
     LIST_FOREACH_SAFE (link, after, &http2->streams) {
-        gw_stream_free(CONTAINER_OF(link, struct gw_stream, link), why);
+        gw_stream_free(CONTAINER_OF(link, struct gw_http2_stream, link), why);
     }
     gw_stream_free_spare_head(http2->edge);
     nghttp2_session_del(http2->session);
     mem_free(http2);
 }
 
-void gw_http2_feed(struct gw_http2 *http2, struct bytes data)
+void gw_http2_feed(struct gw_http2_session *http2, struct bytes data)
 {
     http2->failed =
         http2->failed || nghttp2_session_mem_recv(http2->session, data.data, data.len) < 0;
@@ -196,7 +197,7 @@ void gw_http2_feed(struct gw_http2 *http2, struct bytes data)
 /* Keeps REQUESTS_MAX streams available beside the long-lived responses. The limit rises in steps,
  * because clients limit the rate of SETTINGS frames, and never falls, because that would reject
  * requests that are already on the wire. */
-static void raise_stream_limit(struct gw_http2 *http2, uint32_t long_lived)
+static void raise_stream_limit(struct gw_http2_session *http2, uint32_t long_lived)
 {
     if (long_lived + REQUESTS_MAX <= http2->streams_max || http2->streams_max == STREAMS_MAX) {
         return;
@@ -208,15 +209,15 @@ static void raise_stream_limit(struct gw_http2 *http2, uint32_t long_lived)
     (void)nghttp2_submit_settings(http2->session, NGHTTP2_FLAG_NONE, &entry, 1);
 }
 
-bool gw_http2_work(struct gw_http2 *http2)
+bool gw_http2_flush(struct gw_http2_session *http2)
 {
     struct gw_client *client = http2->client;
     if (http2->failed) {
         return false;
     }
     uint32_t long_lived = 0;
-    LIST_FOREACH_ENTRY_SAFE (struct gw_stream, stream, &http2->streams, link) {
-        gw_stream_work(stream);
+    LIST_FOREACH_ENTRY_SAFE (struct gw_http2_stream, stream, &http2->streams, link) {
+        gw_stream_flush(stream);
         const struct gw_exchange *ex = stream->request.exchange;
         long_lived += ex != NULL && ex->long_lived;
     }
@@ -224,7 +225,7 @@ bool gw_http2_work(struct gw_http2 *http2)
     if (gw_buffers_are_scarce(http2->edge) && conn_unsent(&client->net) > GW_COPY_MAX) {
         return true; /* completion of the pending send calls this function again */
     }
-    struct gw_flow flow = gw_client_flow(client);
+    struct gw_flow flow = gw_client_output(client);
     const uint8_t *data = NULL;
     ssize_t len = 1;
     while (len > 0 && conn_unsent(&client->net) + flow.bytes <= GW_UNSENT_HIGH) {
@@ -237,18 +238,18 @@ bool gw_http2_work(struct gw_http2 *http2)
     return len >= 0 && !flow.failed;
 }
 
-void gw_http2_end(struct gw_http2 *http2)
+void gw_http2_on_eof(struct gw_http2_session *http2)
 {
     http2->leaving = true;
-    LIST_FOREACH_ENTRY (struct gw_stream, stream, &http2->streams, link) {
+    LIST_FOREACH_ENTRY (struct gw_http2_stream, stream, &http2->streams, link) {
         stream->request.ended = true;
-        if (!stream->whole) {
-            gw_stream_break(stream, GATEWAY_REASON_CLIENT_CLOSED);
+        if (!stream->request_complete) {
+            gw_stream_abort(stream, GATEWAY_REASON_CLIENT_CLOSED);
         }
     }
 }
 
-void gw_http2_leave(struct gw_http2 *http2)
+void gw_http2_send_goaway(struct gw_http2_session *http2)
 {
     if (!http2->leaving) {
         http2->leaving = true;
@@ -258,12 +259,12 @@ void gw_http2_leave(struct gw_http2 *http2)
     }
 }
 
-bool gw_http2_is_idle(const struct gw_http2 *http2)
+bool gw_http2_is_idle(const struct gw_http2_session *http2)
 {
     return list_empty(&http2->streams);
 }
 
-bool gw_http2_is_over(const struct gw_http2 *http2)
+bool gw_http2_is_finished(const struct gw_http2_session *http2)
 {
     bool silent = nghttp2_session_want_read(http2->session) == 0 &&
                   nghttp2_session_want_write(http2->session) == 0;

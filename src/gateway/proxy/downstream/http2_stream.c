@@ -23,83 +23,82 @@ enum {
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
-static void settle(struct gw_stream *stream);
+static void update_stream_timer(struct gw_http2_stream *stream);
 
-static clk_ns deadline_of(const struct gw_stream *stream)
+static clk_ns stream_deadline(const struct gw_http2_stream *stream)
 {
     const struct gateway_edge *edge = stream->http2->edge;
-    if (stream->late) {
+    if (stream->timed_out) {
         return CLK_NEVER; /* already timed out; the connection decides how the stream ends */
     }
-    clk_ns patience =
-        stream->request.grpc ? edge->limits.tunnel_timeout : edge->limits.body_timeout;
+    clk_ns timeout = stream->request.grpc ? edge->limits.tunnel_timeout : edge->limits.body_timeout;
     return stream->head != NULL               ? stream->request.since + edge->header_timeout
            : stream->request.exchange != NULL ? gw_exchange_deadline(stream->request.exchange)
-                                              : stream->moved + patience;
+                                              : stream->progress_at + timeout;
 }
 
 /* Returns whether the response has made progress since the last call. Progress of the whole
  * connection counts too, because data that the stream has handed to the connection may stay queued
  * for a long time. */
-static bool is_taken(struct gw_stream *stream)
+static bool has_response_progressed(struct gw_http2_stream *stream)
 {
-    bool taken = gw_client_has_taken(stream->http2->client, stream->asked) ||
+    bool taken = gw_client_has_read_since(stream->http2->client, stream->progress_checked_at) ||
                  stream->taken != stream->taken_seen;
     stream->taken_seen = stream->taken;
-    stream->asked = loop_now(stream->http2->edge->loop);
+    stream->progress_checked_at = loop_now(stream->http2->edge->loop);
     return taken;
 }
 
-static void timed_out(struct gw_stream *stream)
+static void on_stream_timeout(struct gw_http2_stream *stream)
 {
     if (stream->request.exchange != NULL) {
         gw_on_time(stream->request.exchange);
     } else if (stream->head != NULL) { /* an unfinished header block blocks the whole connection */
-        stream->late = true;
+        stream->timed_out = true;
         (void)nghttp2_session_terminate_session(stream->http2->session, NGHTTP2_ENHANCE_YOUR_CALM);
-    } else if (is_taken(stream)) {
-        stream->moved = stream->asked;
+    } else if (has_response_progressed(stream)) {
+        stream->progress_at = stream->progress_checked_at;
     } else { /* the response is complete, but the client does not read it */
-        stream->late = true;
-        stream->cut = true;
+        stream->timed_out = true;
+        stream->needs_reset = true;
     }
 }
 
-static void on_timer(struct loop_timer *timer)
+static void on_stream_timer(struct loop_timer *timer)
 {
-    struct gw_stream *stream = CONTAINER_OF(timer, struct gw_stream, timer);
-    if (loop_now(stream->http2->edge->loop) >= deadline_of(stream)) {
-        timed_out(stream);
+    struct gw_http2_stream *stream = CONTAINER_OF(timer, struct gw_http2_stream, timer);
+    if (loop_now(stream->http2->edge->loop) >= stream_deadline(stream)) {
+        on_stream_timeout(stream);
     }
-    settle(stream);
+    update_stream_timer(stream);
     gw_client_wake(stream->http2->client);
 }
 
 /* Updates the stream's back-pressure state and timer. As in client.c, the timer is moved only when
  * the deadline becomes earlier. */
-static void settle(struct gw_stream *stream)
+static void update_stream_timer(struct gw_http2_stream *stream)
 {
     if (stream->request.exchange != NULL) {
         stream->request.recv_stopped = gw_on_settled(stream->request.exchange);
     }
-    clk_ns deadline = deadline_of(stream);
+    clk_ns deadline = stream_deadline(stream);
     if (deadline != CLK_NEVER &&
         (!loop_timer_is_set(&stream->timer) || deadline < stream->timer_at)) {
         stream->timer_at = deadline;
-        loop_timer_set(stream->http2->edge->loop, &stream->timer, deadline, on_timer);
+        loop_timer_set(stream->http2->edge->loop, &stream->timer, deadline, on_stream_timer);
     }
 }
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-static struct gw_stream *stream_of(struct gw_downstream *request)
+static struct gw_http2_stream *stream_of_request(struct gw_downstream *request)
 {
-    return CONTAINER_OF(request, struct gw_stream, request);
+    return CONTAINER_OF(request, struct gw_http2_stream, request);
 }
 
 /* Copies a small buffer into the last queued buffer, if it fits. Otherwise a stream of small
  * messages that the client does not read would take one buffer for each message. */
-static bool merge_out(struct gw_out *last, struct gw_out *out)
+static bool merge_send_buffer(struct gw_out *last, struct gw_out *out)
 {
     if (last == NULL || out->pieces.count != 1 || out->pieces.total > last->cap - last->len ||
         last->pieces.count == GW_IOV_MAX) {
@@ -112,12 +111,12 @@ static bool merge_out(struct gw_out *last, struct gw_out *out)
     return true;
 }
 
-static void take_out(void *owner, struct gw_out *out)
+static void queue_send_buffer(void *owner, struct gw_out *out)
 {
-    struct gw_stream *stream = owner;
+    struct gw_http2_stream *stream = owner;
     stream->unsent += out->pieces.total;
     gw_client_wake(stream->http2->client);
-    if (merge_out(stream->last, out)) {
+    if (merge_send_buffer(stream->last, out)) {
         return;
     }
     out->next = NULL;
@@ -129,7 +128,7 @@ static void take_out(void *owner, struct gw_out *out)
     stream->last = out;
 }
 
-static void drop_first(struct gw_stream *stream)
+static void drop_first_buffer(struct gw_http2_stream *stream)
 {
     struct gw_out *out = stream->first;
     stream->first = out->next;
@@ -141,7 +140,7 @@ static void drop_first(struct gw_stream *stream)
 
 /* Returns the unsent part of the next piece of the response, or an empty slice if nothing is
  * queued. */
-static struct bytes next_piece(const struct gw_stream *stream)
+static struct bytes peek_response_bytes(const struct gw_http2_stream *stream)
 {
     if (stream->first == NULL) {
         return (struct bytes){NULL, 0};
@@ -150,7 +149,7 @@ static struct bytes next_piece(const struct gw_stream *stream)
     return bytes_from(bytes_of(piece->iov_base, piece->iov_len), stream->offset);
 }
 
-static void advance(struct gw_stream *stream, size_t len)
+static void consume_response_bytes(struct gw_http2_stream *stream, size_t len)
 {
     stream->offset += len;
     stream->unsent -= len;
@@ -160,16 +159,16 @@ static void advance(struct gw_stream *stream, size_t len)
         stream->piece++;
     }
     if (stream->piece == stream->first->pieces.count) {
-        drop_first(stream);
+        drop_first_buffer(stream);
     }
 }
 
 /* Reads the queued trailer section, and ends the body if the section is complete. */
-static bool send_trailers(struct gw_stream *stream, uint32_t *flags)
+static bool send_trailers(struct gw_http2_stream *stream, uint32_t *flags)
 {
     bool good = true;
     while (good && stream->first != NULL && (*flags & NGHTTP2_DATA_FLAG_EOF) == 0) {
-        const struct bytes piece = next_piece(stream);
+        const struct bytes piece = peek_response_bytes(stream);
         struct bytes section = piece;
         if (stream->trailers.len > 0 || !gw_h2_trailers_are_whole(piece)) {
             good = gw_hold(stream->http2->edge, &stream->trailers, piece) == ERR_OK;
@@ -178,38 +177,40 @@ static bool send_trailers(struct gw_stream *stream, uint32_t *flags)
         if (good && gw_h2_trailers_are_whole(section)) {
             good = gw_h2_end_body(stream->http2->session, stream->id, section, flags);
         }
-        advance(stream, piece.len);
+        consume_response_bytes(stream, piece.len);
     }
     return good;
 }
 
-static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *dest, size_t room,
-                           uint32_t *flags, nghttp2_data_source *source, void *self)
+static ssize_t read_response_body(nghttp2_session *session, int32_t id, uint8_t *dest,
+                                  size_t capacity, uint32_t *flags, nghttp2_data_source *source,
+                                  void *self)
 {
     (void)session;
     (void)id;
     (void)self;
-    struct gw_stream *stream = source->ptr;
+    struct gw_http2_stream *stream = source->ptr;
     size_t len = 0;
-    struct bytes piece = next_piece(stream);
-    while (len < room && piece.len > 0 && !stream->answer.done && !stream->answer.at_trailers) {
+    struct bytes piece = peek_response_bytes(stream);
+    while (len < capacity && piece.len > 0 && !stream->response_body.done &&
+           !stream->response_body.at_trailers) {
         size_t used = 0;
         struct bytes content;
-        piece.len = piece.len < room - len ? piece.len : room - len;
-        if (http1_body_feed(&stream->answer, piece, &used, &content) != ERR_OK) {
+        piece.len = piece.len < capacity - len ? piece.len : capacity - len;
+        if (http1_body_feed(&stream->response_body, piece, &used, &content) != ERR_OK) {
             return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
         }
         if (content.len > 0) {
             memcpy(dest + len, content.data, content.len);
             len += content.len;
         }
-        advance(stream, used);
-        piece = next_piece(stream);
+        consume_response_bytes(stream, used);
+        piece = peek_response_bytes(stream);
     }
-    if (stream->answer.at_trailers && !send_trailers(stream, flags)) {
+    if (stream->response_body.at_trailers && !send_trailers(stream, flags)) {
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
-    if (stream->answer.done || (*flags & NGHTTP2_DATA_FLAG_EOF) != 0) {
+    if (stream->response_body.done || (*flags & NGHTTP2_DATA_FLAG_EOF) != 0) {
         *flags |= NGHTTP2_DATA_FLAG_EOF;
     } else if (len == 0 && stream->complete) {
         /* the response is truncated, so reset the stream */
@@ -223,7 +224,7 @@ static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *dest, 
 
 /* Submits an HTTP/1 response head that the exchange has written as HTTP/2 headers. Returns false if
  * submitting fails. */
-static bool send_head(struct gw_stream *stream, struct bytes data)
+static bool submit_response_head(struct gw_http2_stream *stream, struct bytes data)
 {
     nghttp2_session *session = stream->http2->session;
     const size_t line_len = bytes_find(data, '\n') + 1;
@@ -238,28 +239,31 @@ static bool send_head(struct gw_stream *stream, struct bytes data)
         rc = nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, stream->id, NULL, fields.pairs,
                                     fields.count, NULL);
     } else {
-        const nghttp2_data_provider body = {.source.ptr = stream, .read_callback = read_answer};
+        const nghttp2_data_provider body = {.source.ptr = stream,
+                                            .read_callback = read_response_body};
         const bool is_bodiless = stream->head_only || memcmp(status.data, "204", 3) == 0 ||
                                  memcmp(status.data, "304", 3) == 0;
-        http1_body_init_framing(&stream->answer, is_bodiless ? HTTP1_FRAMING_NONE : fields.framing,
+        http1_body_init_framing(&stream->response_body,
+                                is_bodiless ? HTTP1_FRAMING_NONE : fields.framing,
                                 fields.content_length, &HTTP1_LIMITS_DEFAULT);
         if (fields.framing == HTTP1_FRAMING_CHUNKED) {
-            http1_body_keep_trailers(&stream->answer);
+            http1_body_keep_trailers(&stream->response_body);
         }
-        stream->answering = true;
+        stream->head_submitted = true;
         rc = nghttp2_submit_response(session, stream->id, fields.pairs, fields.count,
-                                     stream->answer.done ? NULL : &body);
+                                     stream->response_body.done ? NULL : &body);
     }
     gw_h2_fields_done(&fields);
-    advance(stream, line_len + fields.len);
+    consume_response_bytes(stream, line_len + fields.len);
     return rc == 0;
 }
 
-static void send_answer(struct gw_stream *stream)
+static void submit_response(struct gw_http2_stream *stream)
 {
-    bool good = !stream->cut;
-    while (good && !stream->answering && stream->first != NULL) {
-        good = send_head(stream, next_piece(stream)); /* heads are written in one piece */
+    bool good = !stream->needs_reset;
+    while (good && !stream->head_submitted && stream->first != NULL) {
+        /* heads are written in one piece */
+        good = submit_response_head(stream, peek_response_bytes(stream));
     }
     if (!good && !stream->reset) {
         stream->reset = true;
@@ -273,79 +277,79 @@ static void send_answer(struct gw_stream *stream)
 
 /* ---- struct gw_protocol for HTTP/2 ----------------------------------------------------------- */
 
-static struct gw_flow request_flow(struct gw_downstream *request)
+static struct gw_flow request_output(struct gw_downstream *request)
 {
-    struct gw_stream *stream = stream_of(request);
+    struct gw_http2_stream *stream = stream_of_request(request);
     /* A stream queues at most one small buffer, because no limit of their own bounds them. */
     return (struct gw_flow){.edge = request->edge,
                             .owner = stream,
-                            .take = take_out,
+                            .take = queue_send_buffer,
                             .starts_small = stream->first == NULL};
 }
 
-static void request_answered(struct gw_downstream *request, bool keep_alive)
+static void request_on_response_done(struct gw_downstream *request, bool keep_alive)
 {
-    struct gw_stream *stream = stream_of(request);
+    struct gw_http2_stream *stream = stream_of_request(request);
     (void)keep_alive; /* the connection stays open for its other streams */
     stream->complete = true;
-    stream->moved = loop_now(request->edge->loop);
+    stream->progress_at = loop_now(request->edge->loop);
     if (request->edge->stopping) {
-        gw_http2_leave(stream->http2);
+        gw_http2_send_goaway(stream->http2);
     }
     gw_client_wake(stream->http2->client);
 }
 
 static void request_abort(struct gw_downstream *request)
 {
-    struct gw_stream *stream = stream_of(request);
+    struct gw_http2_stream *stream = stream_of_request(request);
     stream->complete = true;
-    stream->cut = true;
+    stream->needs_reset = true;
     gw_client_wake(stream->http2->client);
 }
 
 static void request_wake(struct gw_downstream *request)
 {
-    gw_client_wake(stream_of(request)->http2->client);
+    gw_client_wake(stream_of_request(request)->http2->client);
 }
 
-static void request_finish(struct gw_downstream *request)
+static void request_half_close(struct gw_downstream *request)
 {
     (void)request; /* only tunnels are half-closed, and HTTP/2 tunnels are not supported */
 }
 
-static size_t request_unsent(const struct gw_downstream *request)
+static size_t request_unsent_bytes(const struct gw_downstream *request)
 {
-    return CONTAINER_OF_CONST(request, struct gw_stream, request)->unsent;
+    return CONTAINER_OF_CONST(request, struct gw_http2_stream, request)->unsent;
 }
 
-static bool request_is_taken(struct gw_downstream *request)
+static bool request_client_has_read(struct gw_downstream *request)
 {
-    return is_taken(stream_of(request));
+    return has_response_progressed(stream_of_request(request));
 }
 
-static bool request_has_more(const struct gw_downstream *request)
+static bool request_has_buffered_body(const struct gw_downstream *request)
 {
-    return CONTAINER_OF_CONST(request, struct gw_stream, request)->ahead.len > 0;
+    return CONTAINER_OF_CONST(request, struct gw_http2_stream, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol HTTP2 = {.flow = request_flow,
-                                         .answered = request_answered,
+static const struct gw_protocol HTTP2 = {.flow = request_output,
+                                         .answered = request_on_response_done,
                                          .abort = request_abort,
                                          .wake = request_wake,
-                                         .finish = request_finish,
-                                         .unsent = request_unsent,
-                                         .is_taken = request_is_taken,
-                                         .has_more = request_has_more};
+                                         .finish = request_half_close,
+                                         .unsent = request_unsent_bytes,
+                                         .is_taken = request_client_has_read,
+                                         .has_more = request_has_buffered_body};
 
 /* --- the request's body ----------------------------------------------------------------------- */
 
 /* Passes the buffered request body to the exchange, as much as it accepts. Reopens the stream's
  * flow-control window once the buffer is empty. */
-static void feed(struct gw_stream *stream)
+static void feed_buffered_body(struct gw_http2_stream *stream)
 {
     struct gateway_edge *edge = stream->http2->edge;
     struct buf *ahead = &stream->ahead;
-    if (ahead->cap == 0 && stream->owed == 0) {
+    if (ahead->cap == 0 && stream->window_credit == 0) {
         return;
     }
     while (ahead->len > 0 && stream->request.exchange != NULL &&
@@ -358,12 +362,12 @@ static void feed(struct gw_stream *stream)
     }
     gw_let_go(edge, ahead);
     buf_init(ahead, GW_AHEAD_MAX);
-    (void)nghttp2_session_consume_stream(stream->http2->session, stream->id, stream->owed);
-    stream->owed = 0;
+    (void)nghttp2_session_consume_stream(stream->http2->session, stream->id, stream->window_credit);
+    stream->window_credit = 0;
 }
 
 /* Passes bytes of the body, with their HTTP/1 framing, to the exchange, or else buffers them. */
-static void pass_body(struct gw_stream *stream, struct bytes data)
+static void forward_body_bytes(struct gw_http2_stream *stream, struct bytes data)
 {
     struct gw_exchange *ex = stream->request.exchange;
     if (ex != NULL && stream->ahead.len == 0 && gw_wants_body(ex)) {
@@ -374,38 +378,39 @@ static void pass_body(struct gw_stream *stream, struct bytes data)
     }
 }
 
-void gw_stream_body(struct gw_stream *stream, struct bytes data)
+void gw_stream_on_body(struct gw_http2_stream *stream, struct bytes data)
 {
     uint8_t line[HTTP1_CHUNK_HEAD_MAX];
     if (stream->chunked) {
-        pass_body(stream, bytes_of(line, http1_chunk_head(data.len, line)));
+        forward_body_bytes(stream, bytes_of(line, http1_chunk_head(data.len, line)));
     }
-    pass_body(stream, data);
+    forward_body_bytes(stream, data);
     if (stream->chunked) {
-        pass_body(stream, HTTP1_CRLF);
+        forward_body_bytes(stream, HTTP1_CRLF);
     }
-    stream->owed += data.len;
-    feed(stream);
+    stream->window_credit += data.len;
+    feed_buffered_body(stream);
 }
 
-void gw_stream_body_end(struct gw_stream *stream)
+void gw_stream_on_body_end(struct gw_http2_stream *stream)
 {
     if (stream->chunked) {
-        pass_body(stream, stream->in_trailers ? HTTP1_CRLF : HTTP1_LAST_CHUNK);
-        feed(stream);
+        forward_body_bytes(stream, stream->in_trailers ? HTTP1_CRLF : HTTP1_LAST_CHUNK);
+        feed_buffered_body(stream);
     }
 }
 
 /* ---- the request's head ---------------------------------------------------------------------- */
 
 /* nghttp2 has rejected names and values with CR, LF or NUL (RFC 9113 section 8.2.1). */
-static void put(struct gw_stream *stream, struct buf *to, struct bytes text)
+static void append_to_head(struct gw_http2_stream *stream, struct buf *to, struct bytes text)
 {
     struct gw_stream_head *head = stream->head;
     head->bad = head->bad || gw_hold(stream->http2->edge, to, text) != ERR_OK;
 }
 
-static void put_line(struct gw_stream *stream, struct bytes name, struct bytes value)
+static void append_header_line(struct gw_http2_stream *stream, struct bytes name,
+                               struct bytes value)
 {
     struct gw_stream_head *head = stream->head;
     head->bad = head->bad || gw_h2_write_field(stream->http2->edge, &head->fields, name, value,
@@ -413,7 +418,7 @@ static void put_line(struct gw_stream *stream, struct bytes name, struct bytes v
 }
 
 /* Appends a trailer to the request body. A body with a Content-Length cannot carry trailers. */
-static void put_trailer(struct gw_stream *stream, struct bytes name, struct bytes value)
+static void append_trailer(struct gw_http2_stream *stream, struct bytes name, struct bytes value)
 {
     const struct bytes parts[] = {bytes_of("0\r\n", stream->in_trailers ? 0 : 3), name,
                                   BYTES_LITERAL(": "), value, HTTP1_CRLF};
@@ -426,7 +431,7 @@ static void put_trailer(struct gw_stream *stream, struct bytes name, struct byte
 
 /* True if `name` is a well-known header spelled with underscores, which a CGI-like application
  * cannot tell from the real header. */
-static bool is_lookalike(struct bytes name)
+static bool is_underscore_alias(struct bytes name)
 {
     uint8_t plain[32];
     if (name.len > sizeof(plain) || bytes_find(name, '_') == name.len) {
@@ -439,68 +444,69 @@ static bool is_lookalike(struct bytes name)
 }
 
 /* nghttp2 admits only the four pseudo-headers of a request, which differ in their first letter. */
-static void put_pseudo(struct gw_stream *stream, uint8_t initial, struct bytes value)
+static void append_pseudo_header(struct gw_http2_stream *stream, uint8_t initial,
+                                 struct bytes value)
 {
     struct gw_stream_head *head = stream->head;
     if (initial != 's') {
-        put(stream,
-            initial == 'm'   ? &head->method
-            : initial == 'p' ? &head->path
-                             : &head->authority,
-            value);
+        append_to_head(stream,
+                       initial == 'm'   ? &head->method
+                       : initial == 'p' ? &head->path
+                                        : &head->authority,
+                       value);
     } else if (!bytes_eq_nocase(value, BYTES_LITERAL("http")) &&
                !bytes_eq_nocase(value, BYTES_LITERAL("https"))) {
         head->reason = HTTP1_REASON_SCHEME_UNSUPPORTED;
     }
 }
 
-void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes value)
+void gw_stream_on_header(struct gw_http2_stream *stream, struct bytes name, struct bytes value)
 {
     struct gw_stream_head *head = stream->head;
     if (head == NULL) {
-        put_trailer(stream, name, value);
+        append_trailer(stream, name, value);
         return;
     }
     if (name.data[0] == ':') {
-        put_pseudo(stream, name.data[1], value);
+        append_pseudo_header(stream, name.data[1], value);
         return;
     }
     enum http1_header id = http1_header_of(name);
     if (id == HTTP1_HEADER_HOST) {
         /* RFC 9113 section 8.3.1: a request whose Host differs from :authority is malformed. */
         if (head->authority.len == 0) {
-            put(stream, &head->authority, value);
+            append_to_head(stream, &head->authority, value);
         } else if (!bytes_eq_nocase(buf_bytes(&head->authority), value)) {
             head->reason = HTTP1_REASON_HOST_MISMATCH;
         }
     } else if (id == HTTP1_HEADER_COOKIE) {
         /* RFC 9113 section 8.2.3: cookies are joined into a single field for HTTP/1. */
-        put(stream, &head->cookies,
-            head->cookies.len > 0 ? BYTES_LITERAL("; ") : BYTES_LITERAL(""));
-        put(stream, &head->cookies, value);
+        append_to_head(stream, &head->cookies,
+                       head->cookies.len > 0 ? BYTES_LITERAL("; ") : BYTES_LITERAL(""));
+        append_to_head(stream, &head->cookies, value);
     } else if (id == HTTP1_HEADER_TE) {
         head->takes_trailers = true; /* nghttp2 allows no other value */
-    } else if (id != HTTP1_HEADER_OTHER || !is_lookalike(name)) {
+    } else if (id != HTTP1_HEADER_OTHER || !is_underscore_alias(name)) {
         head->takes_encoding = head->takes_encoding || id == HTTP1_HEADER_ACCEPT_ENCODING;
         stream->request.grpc |= id == HTTP1_HEADER_CONTENT_TYPE && grpc_is_content_type(value);
         head->has_length = head->has_length || id == HTTP1_HEADER_CONTENT_LENGTH;
-        put_line(stream, name, value);
+        append_header_line(stream, name, value);
     }
 }
 
 /* Writes the complete request head to `to` in HTTP/1 format. */
-static enum err write_head(struct gw_stream *stream, struct buf *to)
+static enum err write_http1_head(struct gw_http2_stream *stream, struct buf *to)
 {
     struct gw_stream_head *head = stream->head;
     struct bytes method = buf_bytes(&head->method);
     stream->head_only = bytes_eq_str(method, "HEAD");
-    stream->chunked = !stream->whole && !head->has_length;
+    stream->chunked = !stream->request_complete && !head->has_length;
     if (head->cookies.len > 0) {
-        put_line(stream, BYTES_LITERAL("Cookie"), buf_bytes(&head->cookies));
+        append_header_line(stream, BYTES_LITERAL("Cookie"), buf_bytes(&head->cookies));
     }
     /* A response with trailers is never compressed, and Firefox offers both in every request. */
     if (stream->request.grpc || (head->takes_trailers && !head->takes_encoding)) {
-        put(stream, &head->fields, BYTES_LITERAL("te: trailers\r\n"));
+        append_to_head(stream, &head->fields, BYTES_LITERAL("te: trailers\r\n"));
     }
     TRY(buf_reserve(to, head->path.len + head->authority.len + head->fields.len + LINES_EXTRA));
     struct writer w = writer_of(to);
@@ -560,7 +566,7 @@ void gw_stream_free_spare_head(struct gateway_edge *edge)
     }
 }
 
-static void make_spare(struct gateway_edge *edge, struct gw_stream_head *head)
+static void recycle_head(struct gateway_edge *edge, struct gw_stream_head *head)
 {
     if (head != NULL) {
         gw_stream_free_spare_head(edge);
@@ -568,13 +574,13 @@ static void make_spare(struct gateway_edge *edge, struct gw_stream_head *head)
     }
 }
 
-void gw_stream_begin(struct gw_stream *stream)
+void gw_stream_start_exchange(struct gw_http2_stream *stream)
 {
     struct gateway_edge *edge = stream->http2->edge;
     struct http1_head *head = &edge->head; /* shared scratch space, unused at this point */
     struct gw_stream_head *parts = stream->head;
     struct buf *text = &parts->text;
-    enum err err = write_head(stream, text);
+    enum err err = write_http1_head(stream, text);
     enum http1_reason reason = (enum http1_reason)parts->reason;
     stream->head = NULL;
     http1_head_init_request(head, stream->request.grpc ? &edge->grpc_limits : &edge->limits.http1);
@@ -587,19 +593,19 @@ void gw_stream_begin(struct gw_stream *stream)
         gw_on_bad_request(&stream->request, GATEWAY_REASON_MALFORMED,
                           reason != HTTP1_REASON_NONE ? reason : HTTP1_REASON_FIELDS_TOO_LARGE);
     }
-    make_spare(edge, parts);
+    recycle_head(edge, parts);
 }
 
 /* ---- stream lifecycle ------------------------------------------------------------------------ */
 
-struct gw_stream *gw_stream_new(struct gw_http2 *http2, int32_t id)
+struct gw_http2_stream *gw_stream_new(struct gw_http2_session *http2, int32_t id)
 {
     struct gateway_edge *edge = http2->edge;
     struct gw_client *client = http2->client;
     if (edge->stream_count >= edge->limits.clients_max) {
         return NULL;
     }
-    struct gw_stream *stream = gw_h2_alloc(edge, sizeof(*stream));
+    struct gw_http2_stream *stream = gw_h2_alloc(edge, sizeof(*stream));
     stream->request = (struct gw_downstream){.protocol = &HTTP2,
                                              .edge = edge,
                                              .peer = &client->peer,
@@ -615,28 +621,28 @@ struct gw_stream *gw_stream_new(struct gw_http2 *http2, int32_t id)
     return stream;
 }
 
-void gw_stream_break(struct gw_stream *stream, enum gateway_reason why)
+void gw_stream_abort(struct gw_http2_stream *stream, enum gateway_reason why)
 {
     if (stream->request.exchange != NULL) {
         gw_on_gone(stream->request.exchange, why);
     }
     stream->complete = true;
-    stream->cut = true;
+    stream->needs_reset = true;
 }
 
-void gw_stream_free(struct gw_stream *stream, enum gateway_reason why)
+void gw_stream_free(struct gw_http2_stream *stream, enum gateway_reason why)
 {
     struct gateway_edge *edge = stream->http2->edge;
     struct gw_client *client = stream->http2->client;
-    gw_stream_break(stream, why);
+    gw_stream_abort(stream, why);
     while (stream->first != NULL) {
-        drop_first(stream);
+        drop_first_buffer(stream);
     }
     loop_timer_cancel(edge->loop, &stream->timer);
     if (stream->http2->receiving == stream) {
         stream->http2->receiving = NULL;
     }
-    make_spare(edge, stream->head);
+    recycle_head(edge, stream->head);
     gw_let_go(edge, &stream->ahead);
     gw_let_go(edge, &stream->trailers);
     gw_partial_free(edge, stream->request.partial);
@@ -647,16 +653,16 @@ void gw_stream_free(struct gw_stream *stream, enum gateway_reason why)
     gw_h2_free(edge, stream);
 }
 
-void gw_stream_work(struct gw_stream *stream)
+void gw_stream_flush(struct gw_http2_stream *stream)
 {
-    if (stream->taken != stream->taken_told) {
-        stream->taken_told = stream->taken;
-        stream->moved = loop_now(stream->http2->edge->loop);
+    if (stream->taken != stream->taken_reported) {
+        stream->taken_reported = stream->taken;
+        stream->progress_at = loop_now(stream->http2->edge->loop);
         if (stream->request.exchange != NULL) {
             gw_on_taken(stream->request.exchange, stream->unsent <= GW_UNSENT_LOW);
         }
     }
-    feed(stream);
-    send_answer(stream);
-    settle(stream);
+    feed_buffered_body(stream);
+    submit_response(stream);
+    update_stream_timer(stream);
 }
