@@ -576,7 +576,7 @@ static void client_on_eof(struct gw_client *client)
 static enum err buffer_input(struct gw_client *client, struct bytes data)
 {
     if (client->state == GW_PROXY && !client->request.body.done) {
-        (void)gw_on_body_ahead(client->request.exchange, &client->ahead, data);
+        (void)gw_buffer_pending_body(client->request.exchange, &client->ahead, data);
         return ERR_OK;
     }
     return gw_hold(client->edge, &client->ahead, data);
@@ -641,7 +641,7 @@ static void client_update_io(struct gw_client *client)
         return;
     }
     /* Keep receiving while the client waits for its response, to notice if it disconnects. */
-    bool full = client->state == GW_PROXY && gw_on_settled(client->request.exchange);
+    bool full = client->state == GW_PROXY && gw_on_client_event_end(client->request.exchange);
     bool stop = full || client->ahead.len > 0;
     if (stop != client->request.recv_stopped) {
         client->request.recv_stopped = stop;

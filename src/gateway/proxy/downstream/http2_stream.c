@@ -79,7 +79,7 @@ static void on_stream_timer(struct loop_timer *timer)
 static void update_stream_timer(struct gw_http2_stream *stream)
 {
     if (stream->request.exchange != NULL) {
-        stream->request.recv_stopped = gw_on_settled(stream->request.exchange);
+        stream->request.recv_stopped = gw_on_client_event_end(stream->request.exchange);
     }
     clk_ns deadline = stream_deadline(stream);
     if (deadline != CLK_NEVER &&
@@ -374,7 +374,7 @@ static void forward_body_bytes(struct gw_http2_stream *stream, struct bytes data
         data = bytes_from(data, gw_on_body(ex, data, NULL));
     }
     if (data.len > 0 && stream->request.exchange != NULL) {
-        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead, data);
+        (void)gw_buffer_pending_body(stream->request.exchange, &stream->ahead, data);
     }
 }
 
@@ -425,7 +425,7 @@ static void append_trailer(struct gw_http2_stream *stream, struct bytes name, st
     stream->in_trailers = true;
     for (size_t i = 0; i < COUNT_OF(parts) && stream->chunked && stream->request.exchange != NULL;
          i++) {
-        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead, parts[i]);
+        (void)gw_buffer_pending_body(stream->request.exchange, &stream->ahead, parts[i]);
     }
 }
 

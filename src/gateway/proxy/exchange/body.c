@@ -48,7 +48,7 @@ void gw_body_reject(struct gw_exchange *ex)
                      "the gateway's memory for request bodies is full; retry later");
 }
 
-bool gw_on_body_ahead(struct gw_exchange *ex, struct buf *ahead, struct bytes data)
+bool gw_buffer_pending_body(struct gw_exchange *ex, struct buf *ahead, struct bytes data)
 {
     enum err err = ex->phase >= GW_CONNECTING ? gw_hold_relayed(ex->edge, ahead, data)
                                               : gw_hold(ex->edge, ahead, data);
@@ -61,7 +61,7 @@ bool gw_on_body_ahead(struct gw_exchange *ex, struct buf *ahead, struct bytes da
 /* Without `body_rate`, clients that send one byte a second could hold an instance's connections
  * forever. A client that is already receiving its response may send slowly, and so may a gRPC
  * client. */
-void gw_body_note(struct gw_exchange *ex, size_t used)
+void gw_body_record_progress(struct gw_exchange *ex, size_t used)
 {
     uint64_t enough = ex->traffic->policy.body_rate * (ex->body_timeout / CLK_MS(1)) / 1000;
     ex->bytes_in += used;
@@ -81,7 +81,7 @@ bool gw_exchange_awaits_body(const struct gw_exchange *ex)
 size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
 {
     if (ex->phase == GW_BUFFERING) {
-        return gw_buffer_take(ex, data);
+        return gw_buffer_append_body(ex, data);
     }
     bool adds_up = data.len > GW_COPY_MAX || gw_upstream_unsent(ex->upstream) > 0;
     if (adds_up && !gw_hold_fits(ex->edge, GW_HOLD_RELAYED, data.len)) {
@@ -104,7 +104,7 @@ size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
     enum err err = gw_relay(&flow, &ex->downstream->body, ex->chunked_request, data, from, &used);
     ex->copy_cut = flow.copy_cut;
     if (err == ERR_OK) {
-        gw_body_note(ex, used);
+        gw_body_record_progress(ex, used);
         gw_keep_add(ex, bytes_of(data.data, used));
         if (ex->send_failed) {
             gw_flow_drop(&flow);
@@ -154,8 +154,8 @@ bool gw_on_body_end(struct gw_exchange *ex)
     return ex->downstream->body.done;
 }
 
-bool gw_on_settled(struct gw_exchange *ex)
+bool gw_on_client_event_end(struct gw_exchange *ex)
 {
-    gw_interim_settle(ex);
+    gw_interim_continue_if_due(ex);
     return ex->body_taken && !ex->downstream->body.done && !gw_wants_body(ex);
 }

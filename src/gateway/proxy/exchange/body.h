@@ -15,7 +15,7 @@ bool gw_body_fits(struct gw_exchange *ex, const struct http1_head *head);
 bool gw_exchange_awaits_body(const struct gw_exchange *ex);
 /* Counts `used` received body bytes, and restarts the body timeout if they arrive at `body_rate` or
  * faster. */
-void gw_body_note(struct gw_exchange *ex, size_t used);
+void gw_body_record_progress(struct gw_exchange *ex, size_t used);
 /* Rejects the request because its body does not fit in the node's memory budget. */
 void gw_body_reject(struct gw_exchange *ex);
 

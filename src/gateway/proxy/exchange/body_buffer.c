@@ -33,7 +33,7 @@ enum {
 
 #define AUTO_WAIT CLK_S(1)
 
-static size_t content_max(const struct gw_exchange *ex)
+static size_t max_buffered_content(const struct gw_exchange *ex)
 {
     return ex->buffering == POLICY_BUFFER_ALWAYS ? ALWAYS_MAX : AUTO_MAX;
 }
@@ -46,13 +46,13 @@ uint64_t gw_body_limit(const struct gw_exchange *ex)
 }
 
 /* The limit of the content together with its chunk framing. */
-static size_t framed_max(const struct gw_exchange *ex)
+static size_t max_buffered_with_framing(const struct gw_exchange *ex)
 {
-    return content_max(ex) + content_max(ex) / 4;
+    return max_buffered_content(ex) + max_buffered_content(ex) / 4;
 }
 
 /* The instances of a deployed service name their own protocol, and differ only during a rollout. */
-static bool speaks_h2(const struct gw_exchange *ex)
+static bool service_speaks_http2(const struct gw_exchange *ex)
 {
     const struct gw_service *service = ex->service;
     bool all = service->count > 0;
@@ -70,7 +70,8 @@ void gw_buffer_decide(struct gw_exchange *ex, const struct http1_head *head, con
                        : ex->traffic->policy.buffer;
     struct bytes type = http1_head_value(head, data, HTTP1_HEADER_CONTENT_TYPE);
     bool has_trailers = head->first[HTTP1_HEADER_TRAILER] != HTTP1_NO_FIELD;
-    bool streams = speaks_h2(ex) || bytes_has_prefix(type, BYTES_LITERAL("application/grpc")) ||
+    bool streams = service_speaks_http2(ex) ||
+                   bytes_has_prefix(type, BYTES_LITERAL("application/grpc")) ||
                    (has_trailers && mode == POLICY_BUFFER_AUTO);
     ex->buffering = streams ? POLICY_BUFFER_NEVER : mode;
     ex->buffer_due = ex->buffering != POLICY_BUFFER_NEVER;
@@ -78,7 +79,7 @@ void gw_buffer_decide(struct gw_exchange *ex, const struct http1_head *head, con
 
 /* Replaces a line that gw_request_build wrote with text that is not longer. `line` includes the
  * line break before it, so it cannot match inside a header value. */
-static void replace_line(struct gw_out *head, struct bytes line, struct bytes with)
+static void replace_header_line(struct gw_out *head, struct bytes line, struct bytes with)
 {
     uint8_t *at = memmem(head->data, head->len, line.data, line.len);
     CHECK(at != NULL && with.len <= line.len);
@@ -93,18 +94,19 @@ void gw_buffer_begin(struct gw_exchange *ex)
     ex->phase = GW_BUFFERING;
     ex->progress = loop_now(ex->edge->loop);
     ex->go_on_at = ex->progress + (ex->timeout / 2 < AUTO_WAIT ? ex->timeout / 2 : AUTO_WAIT);
-    gw_keep_open(ex, framed_max(ex));
+    gw_keep_open(ex, max_buffered_with_framing(ex));
     ex->downstream->body.keep_trailers = false; /* gw_keep_replay reads them again */
     if (ex->expect_continue) {
-        replace_line(ex->request, BYTES_LITERAL("\r\nExpect: 100-continue"), BYTES_LITERAL(""));
+        replace_header_line(ex->request, BYTES_LITERAL("\r\nExpect: 100-continue"),
+                            BYTES_LITERAL(""));
         ex->expect_continue = false;
-        gw_interim_continue(ex);
+        gw_interim_send_continue(ex);
     }
     gw_downstream_wake(ex->downstream);
 }
 
 /* Sends the request with what was buffered; the rest of the body, if any, is streamed. */
-static void send_request(struct gw_exchange *ex)
+static void send_buffered_request(struct gw_exchange *ex)
 {
     if (!ex->body_taken) {
         ex->downstream->body.keep_trailers = true;
@@ -120,14 +122,14 @@ static void send_with_length(struct gw_exchange *ex)
     char line[48];
     int len = snprintf(line, sizeof(line), "\r\nContent-Length: %llu",
                        (unsigned long long)ex->downstream->body.received);
-    replace_line(ex->request, BYTES_LITERAL("\r\nTransfer-Encoding: chunked"),
-                 bytes_of(line, (size_t)len));
+    replace_header_line(ex->request, BYTES_LITERAL("\r\nTransfer-Encoding: chunked"),
+                        bytes_of(line, (size_t)len));
     ex->chunked_request = false;
-    send_request(ex);
+    send_buffered_request(ex);
 }
 
 /* Advances `body` over `data`, up to the end of the body. */
-static enum err scan(struct http1_body *body, struct bytes data, size_t *ret_used)
+static enum err scan_body_framing(struct http1_body *body, struct bytes data, size_t *ret_used)
 {
     size_t used = 0;
     while (used < data.len && !body->done) {
@@ -140,24 +142,25 @@ static enum err scan(struct http1_body *body, struct bytes data, size_t *ret_use
     return ERR_OK;
 }
 
-size_t gw_buffer_take(struct gw_exchange *ex, struct bytes data)
+size_t gw_buffer_append_body(struct gw_exchange *ex, struct bytes data)
 {
     bool always = ex->buffering == POLICY_BUFFER_ALWAYS;
     struct http1_body body = ex->downstream->body;
     size_t used = 0;
-    if (scan(&body, data, &used) != ERR_OK) {
+    if (scan_body_framing(&body, data, &used) != ERR_OK) {
         gw_exchange_refuse_malformed(ex, (enum http1_reason)body.reason);
         return data.len;
     }
     size_t framed = gw_keep_len(ex) + used;
-    bool too_large = body.received > content_max(ex) || framed > framed_max(ex);
+    bool too_large =
+        body.received > max_buffered_content(ex) || framed > max_buffered_with_framing(ex);
     if (too_large && always) {
         gw_exchange_refuse_malformed(ex, HTTP1_REASON_BODY_TOO_LARGE);
         return data.len;
     }
     if (too_large ||
         (!always && framed > SMALL_MAX && !gw_hold_fits(ex->edge, GW_HOLD_OPTIONAL, used))) {
-        send_request(ex);
+        send_buffered_request(ex);
         return 0;
     }
     if (gw_keep_store(ex, bytes_of(data.data, used)) != ERR_OK) {
@@ -166,11 +169,11 @@ size_t gw_buffer_take(struct gw_exchange *ex, struct bytes data)
     }
     ex->downstream->body = body;
     ex->body_taken = true;
-    gw_body_note(ex, used);
+    gw_body_record_progress(ex, used);
     if (body.done && (always || body.trailer_count == 0)) {
         send_with_length(ex);
     } else if (body.done) {
-        send_request(ex); /* only a chunked body can carry its trailers */
+        send_buffered_request(ex); /* only a chunked body can carry its trailers */
     }
     return used;
 }
@@ -178,7 +181,7 @@ size_t gw_buffer_take(struct gw_exchange *ex, struct bytes data)
 void gw_buffer_timed_out(struct gw_exchange *ex)
 {
     if (ex->buffering == POLICY_BUFFER_AUTO) {
-        send_request(ex);
+        send_buffered_request(ex);
     } else {
         gw_exchange_refuse(ex, GATEWAY_REASON_BODY_TIMEOUT, NULL);
     }

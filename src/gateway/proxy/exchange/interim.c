@@ -17,13 +17,13 @@
 #include "proxy_state/state.h"
 #include "upstream/endpoint.h"
 
-static bool waits_for_word(const struct gw_exchange *ex)
+static bool awaits_100_continue(const struct gw_exchange *ex)
 {
     return ex->phase == GW_WAITING && ex->expect_continue && ex->continued == GW_CONTINUED_NOT &&
            !ex->body_taken && !gw_downstream_has_more(ex->downstream);
 }
 
-void gw_interim_continue(struct gw_exchange *ex)
+void gw_interim_send_continue(struct gw_exchange *ex)
 {
     struct gw_flow flow = gw_downstream_flow(ex->downstream);
     ex->continued = GW_CONTINUED_BY_US;
@@ -35,14 +35,14 @@ void gw_interim_continue(struct gw_exchange *ex)
 
 clk_ns gw_interim_deadline(const struct gw_exchange *ex)
 {
-    return waits_for_word(ex) ? ex->progress + ex->edge->limits.continue_timeout : CLK_NEVER;
+    return awaits_100_continue(ex) ? ex->progress + ex->edge->limits.continue_timeout : CLK_NEVER;
 }
 
-void gw_interim_settle(struct gw_exchange *ex)
+void gw_interim_continue_if_due(struct gw_exchange *ex)
 {
-    if (waits_for_word(ex) &&
+    if (awaits_100_continue(ex) &&
         (ex->endpoint->never_continues || loop_now(ex->edge->loop) >= gw_interim_deadline(ex))) {
-        gw_interim_continue(ex);
+        gw_interim_send_continue(ex);
     }
 }
 

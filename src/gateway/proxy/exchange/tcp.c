@@ -32,14 +32,14 @@ struct gw_port *gw_port_find(struct gateway_edge *edge, uint16_t number)
     return NULL;
 }
 
-static void count_connection(struct gw_port *port, int64_t change)
+static void adjust_connection_count(struct gw_port *port, int64_t change)
 {
     metric_gauge_set(&port->connections, metric_gauge_get(&port->connections) + change);
 }
 
 /* Returns the reason why the port rejects the client, or GATEWAY_REASON_NONE. */
-static enum gateway_reason check_client(const struct gw_exchange *ex, const struct gw_port *port,
-                                        const struct tcp_cfg *cfg)
+static enum gateway_reason check_tcp_client(const struct gw_exchange *ex,
+                                            const struct gw_port *port, const struct tcp_cfg *cfg)
 {
     if (cfg->allow.count > 0 && ex->downstream->peer->hides_client) {
         return GATEWAY_REASON_ADDRESS_UNKNOWN;
@@ -79,14 +79,14 @@ void gw_tcp_begin(struct gw_exchange *ex, uint16_t number)
     if (service != NULL) {
         gw_route_to(ex, service, traffic);
     }
-    enum gateway_reason reason = check_client(ex, port, cfg);
+    enum gateway_reason reason = check_tcp_client(ex, port, cfg);
     if (reason != GATEWAY_REASON_NONE || service == NULL) {
         gw_exchange_refuse(ex, reason != GATEWAY_REASON_NONE ? reason : GATEWAY_REASON_NO_ENDPOINT,
                            NULL);
         return;
     }
     ex->port = port;
-    count_connection(port, 1);
+    adjust_connection_count(port, 1);
     ex->balance_key = hash_bytes((struct hash_seed){0, 0}, ex->ip);
     ex->tunnel_timeout = cfg->idle_timeout != 0 ? cfg->idle_timeout : ex->tunnel_timeout;
     /* A half-closed connection and a slow reader are normal in other protocols than HTTP. */
@@ -127,5 +127,5 @@ void gw_tcp_end(struct gw_exchange *ex)
         ex->endpoint->load.in_flight--;
         ex->endpoint->streams--;
     }
-    count_connection(ex->port, -1);
+    adjust_connection_count(ex->port, -1);
 }

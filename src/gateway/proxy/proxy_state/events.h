@@ -38,7 +38,7 @@ size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from);
 bool gw_wants_body(const struct gw_exchange *ex);
 /* Appends request body bytes to `ahead`, where they wait for gw_on_body. If the node's memory
  * budget is exhausted, rejects the request and returns false. */
-bool gw_on_body_ahead(struct gw_exchange *ex, struct buf *ahead, struct bytes data);
+bool gw_buffer_pending_body(struct gw_exchange *ex, struct buf *ahead, struct bytes data);
 /* Handles the end of input from the client. Returns false if the request is incomplete and will get
  * no response. */
 bool gw_on_body_end(struct gw_exchange *ex);
@@ -49,7 +49,7 @@ void gw_on_taken(struct gw_exchange *ex, bool low);
 void gw_on_gone(struct gw_exchange *ex, enum gateway_reason why);
 /* Does follow-up work; call after any event from the client. Returns true if the request body
  * arrives faster than it can be forwarded, so that receiving should pause. */
-bool gw_on_settled(struct gw_exchange *ex);
+bool gw_on_client_event_end(struct gw_exchange *ex);
 
 /* Returns the time by which the exchange must make progress, or CLK_NEVER. */
 clk_ns gw_exchange_deadline(const struct gw_exchange *ex);
