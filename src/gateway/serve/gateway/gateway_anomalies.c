@@ -18,7 +18,7 @@ enum {
 static_assert(ANOMALY_BUCKETS * METRICS_HIST_PER_POWER == METRICS_HIST_BUCKETS,
               "a detector's bucket is one power of two of a histogram");
 
-struct watched {
+struct monitored_service {
     struct map_node by_name;
     bool is_current; /* the service still has a series */
     uint64_t requests;
@@ -30,18 +30,20 @@ struct watched {
 
 static bool has_name(const struct map_node *node, const void *key)
 {
-    const struct watched *one = CONTAINER_OF_CONST(node, struct watched, by_name);
+    const struct monitored_service *one =
+        CONTAINER_OF_CONST(node, struct monitored_service, by_name);
     return bytes_eq(bytes_of(one->name, one->len), *(const struct bytes *)key);
 }
 
-static struct watched *watched_for(struct gateway_anomalies *all, struct bytes name)
+static struct monitored_service *find_or_add_service(struct gateway_anomalies *all,
+                                                     struct bytes name)
 {
     const uint64_t hash = hash_bytes(all->seed, name);
     struct map_node *node = map_find(&all->services, hash, has_name, &name);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct watched, by_name);
+        return CONTAINER_OF(node, struct monitored_service, by_name);
     }
-    struct watched *one = mem_alloc(sizeof(*one) + name.len);
+    struct monitored_service *one = mem_alloc(sizeof(*one) + name.len);
     one->len = name.len;
     memcpy(one->name, name.data, name.len);
     map_insert(&all->services, &one->by_name, hash);
@@ -49,7 +51,8 @@ static struct watched *watched_for(struct gateway_anomalies *all, struct bytes n
 }
 
 /* Returns the requests that have ended since the last call for this service. */
-static struct anomaly_sample take_sample(struct watched *one, const struct gw_series *series)
+static struct anomaly_sample take_sample(struct monitored_service *one,
+                                         const struct gw_series *series)
 {
     uint64_t requests = 0;
     for (unsigned i = 0; i < GW_RESULTS; i++) {
@@ -79,7 +82,7 @@ static struct anomaly_sample take_sample(struct watched *one, const struct gw_se
     return is_same_series ? sample : totals;
 }
 
-static void broadcast(struct gateway_anomalies *all, const struct watched *one)
+static void broadcast_anomalies(struct gateway_anomalies *all, const struct monitored_service *one)
 {
     for (enum anomaly_kind kind = 0; kind < ANOMALY_KINDS; kind++) {
         uint8_t key_bytes[ANOMALY_NAME_MAX + 1];
@@ -94,13 +97,13 @@ static void broadcast(struct gateway_anomalies *all, const struct watched *one)
 }
 
 /* Broadcasts the state of every service, and forgets the services that were not sampled. */
-static void broadcast_all(struct gateway_anomalies *all)
+static void broadcast_and_prune(struct gateway_anomalies *all)
 {
     struct map_node *next = map_next(&all->services, NULL);
     while (next != NULL) {
-        struct watched *one = CONTAINER_OF(next, struct watched, by_name);
+        struct monitored_service *one = CONTAINER_OF(next, struct monitored_service, by_name);
         next = map_next(&all->services, next);
-        broadcast(all, one);
+        broadcast_anomalies(all, one);
         if (one->is_current) {
             one->is_current = false;
         } else {
@@ -116,14 +119,14 @@ static void sample_services(struct loop_timer *timer)
     struct gw_view view = gw_view_open(all->series, GW_SERIES_SERVICE, false);
     for (size_t i = 0; i < view.count; i++) {
         if (gw_series_has_results(view.list[i])) {
-            struct watched *one = watched_for(all, gw_series_group(view.list[i]));
+            struct monitored_service *one = find_or_add_service(all, gw_series_group(view.list[i]));
             const struct anomaly_sample sample = take_sample(one, view.list[i]);
             anomaly_add_sample(&one->detector, &sample);
             one->is_current = true;
         }
     }
     gw_view_close(&view);
-    broadcast_all(all);
+    broadcast_and_prune(all);
     loop_timer_after(node_edge_loop(all->edge), timer, CLK_S(1), sample_services);
 }
 
@@ -139,7 +142,7 @@ void gateway_anomalies_start(struct gateway_anomalies *anomalies, struct node_ed
 void gateway_anomalies_stop(struct gateway_anomalies *anomalies)
 {
     loop_timer_cancel(node_edge_loop(anomalies->edge), &anomalies->timer);
-    broadcast_all(anomalies);
+    broadcast_and_prune(anomalies);
     map_done(&anomalies->services);
 }
 
@@ -150,7 +153,7 @@ struct anomaly_listing {
     clk_ms now_ms;
 };
 
-static void list_fact(void *context, const struct news_fact *fact)
+static void write_anomaly_json(void *context, const struct news_fact *fact)
 {
     struct anomaly_listing *listing = context;
     struct json_out *out = &listing->out;
@@ -173,15 +176,15 @@ static void list_fact(void *context, const struct news_fact *fact)
     json_out_object_end(out);
 }
 
-void gateway_anomalies_list(const struct web_ask *ask)
+void gateway_anomalies_list(const struct web_ask *request)
 {
-    const struct web *web = ask->frontend->web;
+    const struct web *web = request->frontend->web;
     struct anomaly_listing listing = {.now_ms = loop_wall_ms(web->loop)};
-    web_json_begin(ask, &listing.out);
+    web_json_begin(request, &listing.out);
     json_out_object(&listing.out);
     json_out_field_array(&listing.out, "anomalies");
-    news_each_told(web->edge, NEWS_ANOMALIES, list_fact, &listing);
+    news_each_told(web->edge, NEWS_ANOMALIES, write_anomaly_json, &listing);
     json_out_array_end(&listing.out);
     json_out_object_end(&listing.out);
-    web_answer_json(ask, &listing.out, NULL, 0);
+    web_answer_json(request, &listing.out, NULL, 0);
 }

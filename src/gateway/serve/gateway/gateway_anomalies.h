@@ -28,6 +28,6 @@ void gateway_anomalies_start(struct gateway_anomalies *anomalies, struct node_ed
 void gateway_anomalies_stop(struct gateway_anomalies *anomalies);
 
 /* Handles GET /v1/flotilla/anomalies. */
-void gateway_anomalies_list(const struct web_ask *ask);
+void gateway_anomalies_list(const struct web_ask *request);
 
 #endif

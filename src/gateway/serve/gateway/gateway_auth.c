@@ -7,13 +7,13 @@
 
 #include <openssl/crypto.h>
 
-struct opener {
+struct secret_reader {
     const struct secret_source *source;
     struct table_txn *txn;
     struct buf value;
 };
 
-static void forget_value(struct opener *opener)
+static void wipe_secret_value(struct secret_reader *opener)
 {
     if (opener->value.len > 0) {
         OPENSSL_cleanse(opener->value.data, opener->value.len);
@@ -24,15 +24,15 @@ static void forget_value(struct opener *opener)
 static struct bytes open_secret(void *context, const struct auth_policy *policy,
                                 struct bytes reference)
 {
-    struct opener *opener = context;
+    struct secret_reader *opener = context;
     const struct secret_source *source = opener->source;
     struct err_note note = {"this node stores no secrets"};
-    forget_value(opener);
+    wipe_secret_value(opener);
     if (source->open == NULL ||
         source->open(source->self, opener->txn, reference, &opener->value, &note) != ERR_OK) {
         log_event(LOG_AUTH_UNAVAILABLE, "policy=%.*s error=%s", BYTES_PRINT(policy->name),
                   note.text);
-        forget_value(opener);
+        wipe_secret_value(opener);
     }
     return buf_bytes(&opener->value);
 }
@@ -40,14 +40,15 @@ static struct bytes open_secret(void *context, const struct auth_policy *policy,
 void gateway_auth_open(struct traffic_table *table, const struct secret_source *source,
                        struct table_txn *txn)
 {
-    struct opener opener = {.source = source, .txn = txn};
+    struct secret_reader opener = {.source = source, .txn = txn};
     buf_init(&opener.value, SECRET_SOURCE_VALUE_MAX);
     traffic_table_open_secrets(table, open_secret, &opener);
-    forget_value(&opener);
+    wipe_secret_value(&opener);
     buf_done(&opener.value);
 }
 
-static void show_networks(struct json_out *out, const char *key, const struct shape_list *networks)
+static void write_networks_json(struct json_out *out, const char *key,
+                                const struct shape_list *networks)
 {
     if (networks->count > 0) {
         json_out_key(out, key);
@@ -62,8 +63,8 @@ static void show_networks(struct json_out *out, const char *key, const struct sh
 bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
 {
     const struct auth_policy *policy = rule->auth;
-    show_networks(out, "allow", &rule->route.allow);
-    show_networks(out, "deny", &rule->route.deny);
+    write_networks_json(out, "allow", &rule->route.allow);
+    write_networks_json(out, "deny", &rule->route.deny);
     if (rule->route.auth.len == 0) {
         return true;
     }
@@ -72,8 +73,8 @@ bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
     json_out_field_bytes(out, "policy", rule->route.auth);
     json_out_field_str(out, "kind", policy != NULL ? auth_kind_name(policy->kind) : "undefined");
     if (policy != NULL) {
-        show_networks(out, "allow", &policy->allow);
-        show_networks(out, "deny", &policy->deny);
+        write_networks_json(out, "allow", &policy->allow);
+        write_networks_json(out, "deny", &policy->deny);
         if (policy->satisfy == AUTH_SATISFY_ANY) {
             json_out_field_str(out, "satisfy", "any");
         }

@@ -20,7 +20,7 @@
 #define RETRY_UNUSABLE  CLK_S(5)
 #define CHECK_EXPIRY_MS (UINT64_C(3600) * 1000)
 
-struct hosts_build {
+struct hosts_builder {
     struct gateway_certificates *all;
     const struct gateway_hosts *before;
     struct gateway_hosts *hosts;
@@ -29,8 +29,8 @@ struct hosts_build {
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static enum err load_identity(struct certificate_keys *keys, const struct certificate *row,
-                              struct tls_identity **ret_identity, struct err_note *note)
+static enum err load_tls_identity(struct certificate_keys *keys, const struct certificate *row,
+                                  struct tls_identity **ret_identity, struct err_note *note)
 {
     struct buf pem;
     buf_init(&pem, CERTIFICATE_KEY_MAX);
@@ -47,7 +47,7 @@ static enum err load_identity(struct certificate_keys *keys, const struct certif
 
 /* Rows arrive in the order of their names, so all nodes choose the same default certificate. The
  * choice is repeated when a certificate expires. */
-static void consider_as_default(const struct hosts_build *build, const struct gateway_host *host)
+static void consider_as_default(const struct hosts_builder *build, const struct gateway_host *host)
 {
     const struct gateway_host *first = build->hosts->first;
     const clk_ms now_ms = clk_wall_ms();
@@ -64,7 +64,7 @@ static void consider_as_default(const struct hosts_build *build, const struct ga
 
 static enum err add_certificate(void *context, const struct certificate *row)
 {
-    const struct hosts_build *build = context;
+    const struct hosts_builder *build = context;
     const struct gateway_host *old = gateway_hosts_find(build->before, row->name);
     struct gateway_host *host = gateway_hosts_add(build->hosts, row->name);
     struct err_note note = {{0}};
@@ -80,7 +80,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
     const bool is_known = old != NULL && old->chain_hash == host->chain_hash;
     if (is_known && old->identity != NULL) {
         host->identity = tls_identity_share(old->identity);
-    } else if (load_identity(build->all->keys, row, &host->identity, &note) != ERR_OK) {
+    } else if (load_tls_identity(build->all->keys, row, &host->identity, &note) != ERR_OK) {
         build->all->again_in = min_u64(build->all->again_in, RETRY_UNUSABLE);
         if (!is_known) {
             log_event(LOG_CERTIFICATE_UNUSABLE, "name=%s detail=%s", host->name, note.text);
@@ -95,7 +95,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
     return ERR_OK;
 }
 
-static bool is_manual_in(const struct gateway_hosts *hosts, struct bytes name)
+static bool has_manual_certificate(const struct gateway_hosts *hosts, struct bytes name)
 {
     const struct gateway_host *host = gateway_hosts_find(hosts, name);
     return host != NULL && host->is_manual;
@@ -104,17 +104,17 @@ static bool is_manual_in(const struct gateway_hosts *hosts, struct bytes name)
 /* Marks the hosts whose challenges the gateway responds to, besides those with an unfinished order.
  * The challenges of other hosts go to the routes, where another ACME client may be waiting for
  * them. */
-static void mark_ordered(struct gateway_hosts *hosts, const struct traffic_table *traffic,
-                         bool is_public_ca)
+static void mark_acme_hosts(struct gateway_hosts *hosts, const struct traffic_table *traffic,
+                            bool is_public_ca)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
+    uint8_t wildcard_text[CERTIFICATE_NAME_MAX];
     for (uint32_t i = 0; i < traffic_table_rules(traffic); i++) {
         const struct traffic_rule *rule = traffic_table_rule(traffic, i);
         for (uint32_t j = 0; j < rule->route.match.count; j++) {
             const struct bytes name = rule->places[j].host;
             if (renewal_can_issue(name, is_public_ca) && name.data[0] != '*' &&
-                renewal_uses_https(&rule->route, name) && !is_manual_in(hosts, name) &&
-                !is_manual_in(hosts, certificate_wildcard_of(name, room))) {
+                renewal_uses_https(&rule->route, name) && !has_manual_certificate(hosts, name) &&
+                !has_manual_certificate(hosts, certificate_wildcard_of(name, wildcard_text))) {
                 gateway_hosts_add(hosts, name)->is_ordered = true;
             }
         }
@@ -129,15 +129,15 @@ enum err gateway_certificates_build(struct gateway_certificates *all, struct tab
     struct certificate account = {0};
     TRY(err_ignore(certificate_get(txn, CERTIFICATE_ACCOUNT, &account), ERR_NOT_FOUND));
     struct gateway_hosts *hosts = mem_alloc(sizeof(*hosts));
-    struct hosts_build build = {all, all->newest != NULL ? all->newest->hosts : NULL, hosts,
-                                account.chain.len > 0 && policy_acme_directory(policy).len > 0};
+    struct hosts_builder build = {all, all->newest != NULL ? all->newest->hosts : NULL, hosts,
+                                  account.chain.len > 0 && policy_acme_directory(policy).len > 0};
     hosts->https_port = policy->certificates.redirect ? all->https_port : 0;
     all->again_in = CLK_MS(CHECK_EXPIRY_MS);
     const enum err err = certificate_each(txn, add_certificate, &build);
     hosts->configured_default = gateway_hosts_identity(hosts, policy->certificates.default_name);
     if (build.has_account) {
         bytes_copy(hosts->thumbprint, account.chain);
-        mark_ordered(hosts, traffic, renewal_is_public_ca(policy_acme_directory(policy)));
+        mark_acme_hosts(hosts, traffic, renewal_is_public_ca(policy_acme_directory(policy)));
     }
     if (err != ERR_OK || hosts->map.count == 0) {
         gateway_hosts_free(hosts);
@@ -180,7 +180,7 @@ static enum err print_gauges(const struct gateway_hosts *hosts, enum metric_id i
     return ERR_OK;
 }
 
-static enum err print_certificates(struct metrics_source *source, struct buf *to)
+static enum err print_certificate_metrics(struct metrics_source *source, struct buf *to)
 {
     struct gateway_certificates *all = CONTAINER_OF(source, struct gateway_certificates, source);
     enum err err = ERR_OK;
@@ -201,6 +201,6 @@ void gateway_certificates_init(struct gateway_certificates *all, struct certific
 {
     *all = (struct gateway_certificates){.keys = keys,
                                          .https_port = https_port,
-                                         .source.print = print_certificates,
+                                         .source.print = print_certificate_metrics,
                                          .lock = PTHREAD_MUTEX_INITIALIZER};
 }

@@ -65,7 +65,7 @@ bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
 void gateway_auth_open(struct traffic_table *table, const struct secret_source *source,
                        struct table_txn *txn);
 /* Handles GET /v1/flotilla/ports. */
-void gateway_list_ports(const struct web_ask *ask);
+void gateway_list_ports(const struct web_ask *request);
 /* Handles GET /v1/flotilla/top. */
 void gateway_top(const struct web_ask *ask);
 

@@ -20,8 +20,8 @@ static const struct gw_port *find_port(struct gateway_ports *ports,
     return NULL;
 }
 
-static void show_port(struct json_out *out, struct gateway_ports *ports,
-                      const struct traffic_service *service)
+static void write_port_json(struct json_out *out, struct gateway_ports *ports,
+                            const struct traffic_service *service)
 {
     const uint32_t number = service->policy.tcp.port;
     json_out_object(out);
@@ -43,16 +43,17 @@ static void show_port(struct json_out *out, struct gateway_ports *ports,
     json_out_object_end(out);
 }
 
-void gateway_list_ports(const struct web_ask *ask)
+void gateway_list_ports(const struct web_ask *request)
 {
-    const struct gateway_mount *mount = CONTAINER_OF(ask->frontend, struct gateway_mount, frontend);
+    const struct gateway_mount *mount =
+        CONTAINER_OF(request->frontend, struct gateway_mount, frontend);
     const struct traffic_table *table = gateway_edge_traffic(mount->proxy);
     struct json_out out;
-    web_json_begin(ask, &out);
+    web_json_begin(request, &out);
     json_out_object(&out);
     json_out_key(&out, "node");
     json_out_object(&out);
-    json_out_field_u64(&out, "id", node_config(ask->frontend->web->node)->id);
+    json_out_field_u64(&out, "id", node_config(request->frontend->web->node)->id);
     json_out_object_end(&out);
     json_out_field_u64(&out, "version", traffic_table_version(table));
     json_out_key(&out, "ports");
@@ -60,10 +61,10 @@ void gateway_list_ports(const struct web_ask *ask)
     for (uint32_t i = 0; i < traffic_table_services(table); i++) {
         const struct traffic_service *service = traffic_table_service(table, i);
         if (service->policy.tcp.port != 0) {
-            show_port(&out, mount->proxy->node_ports, service);
+            write_port_json(&out, mount->proxy->node_ports, service);
         }
     }
     json_out_array_end(&out);
     json_out_object_end(&out);
-    web_answer_json(ask, &out, NULL, 0);
+    web_answer_json(request, &out, NULL, 0);
 }
