@@ -267,7 +267,7 @@ static int certificate_target(const struct cli_work *work, struct bytes given,
                               char name[CERTIFICATE_NAME_MAX + 1], char *target)
 {
     struct err_note note = {{0}};
-    return api_certificate_name(given, name, &note) == ERR_OK
+    return api_parse_certificate_name(given, name, &note) == ERR_OK
                ? cli_target(work, CERTIFICATES "/", name, "", target)
                : cli_usage(work->call, "%s", note.text);
 }

@@ -41,7 +41,7 @@ static void write_date(struct json_out *out, const char *key, clk_ms date_ms)
 }
 
 /* No node reports a failure for a DNS-01 order that no node begins. */
-static const char *renewal_fault(const struct certificate *row)
+static const char *overdue_renewal_message(const struct certificate *row)
 {
     const bool is_overdue = row->origin == CERTIFICATE_ACME && row->name.data[0] == '*' &&
                             row->next_try_ms + OVERDUE_MS < clk_cluster_ms();
@@ -55,7 +55,7 @@ static enum err list_certificate(void *context, const struct certificate *row)
     const struct certificate_listing *listing = context;
     struct json_out *out = listing->out;
     const char *fault = certificate_keys_fault(listing->keys, row);
-    fault = fault != NULL ? fault : renewal_fault(row);
+    fault = fault != NULL ? fault : overdue_renewal_message(row);
     json_out_object(out);
     json_out_field_bytes(out, "name", row->name);
     json_out_field_str(out, "origin", row->origin == CERTIFICATE_MANUAL ? "manual" : "acme");
@@ -90,15 +90,15 @@ static enum err render_certificates(struct api_read *read, struct json_out *out,
     return err;
 }
 
-void api_certificates(const struct web_ask *ask)
+void api_list_certificates(const struct web_ask *request)
 {
-    api_read_render(ask, render_certificates);
+    api_read_render(request, render_certificates);
 }
 
 /* ---- setting and removing -------------------------------------------------------------------- */
 
-enum err api_certificate_name(struct bytes given, char dest[CERTIFICATE_NAME_MAX + 1],
-                              struct err_note *note)
+enum err api_parse_certificate_name(struct bytes given, char dest[CERTIFICATE_NAME_MAX + 1],
+                                    struct err_note *note)
 {
     struct buf ascii;
     buf_init(&ascii, CERTIFICATE_NAME_MAX);
@@ -118,12 +118,12 @@ enum err api_certificate_name(struct bytes given, char dest[CERTIFICATE_NAME_MAX
     return err;
 }
 
-static enum err check_identity(const struct tls_identity *identity, struct bytes name,
-                               struct err_note *note)
+static enum err check_uploaded_certificate(const struct tls_identity *identity, struct bytes name,
+                                           struct err_note *note)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
+    uint8_t wildcard_text[CERTIFICATE_NAME_MAX];
     char date[25];
-    const struct bytes wildcard = certificate_wildcard_of(name, room);
+    const struct bytes wildcard = certificate_wildcard_of(name, wildcard_text);
     const clk_ms now_ms = clk_wall_ms();
     bool covers = false;
     struct bytes has;
@@ -148,14 +148,14 @@ static enum err check_identity(const struct tls_identity *identity, struct bytes
     return tls_identity_check(identity, note);
 }
 
-static enum err encode_identity(const struct web_ask *ask, struct bytes name,
-                                const struct tls_identity *identity, struct buf *command,
-                                struct err_note *note)
+static enum err encode_certificate_put(const struct web_ask *request, struct bytes name,
+                                       const struct tls_identity *identity, struct buf *command,
+                                       struct err_note *note)
 {
     struct buf chain;
     struct buf pem;
     struct buf boxes;
-    const uint32_t level = node_level(ask->frontend->web->node);
+    const uint32_t level = node_level(request->frontend->web->node);
     const struct certificate_limits limits = certificate_limits_at_level(level);
     buf_init(&chain, limits.chain);
     buf_init(&pem, limits.key);
@@ -166,7 +166,7 @@ static enum err encode_identity(const struct web_ask *ask, struct bytes name,
                            "a chain may have at most %zu KiB, and a private key at most %zu KiB%s",
                            limits.chain / 1024, limits.key / 1024,
                            level < LEVEL_FOURTH ? ", before feature version 4" : "");
-    } else if (certificate_keys_encrypt(api_context(ask), name, buf_bytes(&pem), &boxes) !=
+    } else if (certificate_keys_encrypt(api_context(request), name, buf_bytes(&pem), &boxes) !=
                ERR_OK) {
         err = err_note_set(note, ERR_CONFLICT, CERTIFICATE_KEYS_NO_SECRET);
     } else {
@@ -184,19 +184,19 @@ static enum err encode_identity(const struct web_ask *ask, struct bytes name,
     return err;
 }
 
-static enum err encode_set(const struct web_ask *ask, struct bytes name, struct buf *command,
-                           struct err_note *note)
+static enum err encode_upload(const struct web_ask *request, struct bytes name, struct buf *command,
+                              struct err_note *note)
 {
     struct tls_identity *identity = NULL;
-    if (ask->http->body.len > CERTIFICATE_COMMAND_MAX) {
+    if (request->http->body.len > CERTIFICATE_COMMAND_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "the body must be one chain of at most %d KiB and its private key",
                             CERTIFICATE_CHAIN_MAX / 1024);
     }
-    TRY(tls_identity_parse(ask->http->body, ask->http->body, &identity, note));
-    enum err err = check_identity(identity, name, note);
+    TRY(tls_identity_parse(request->http->body, request->http->body, &identity, note));
+    enum err err = check_uploaded_certificate(identity, name, note);
     if (err == ERR_OK) {
-        err = encode_identity(ask, name, identity, command, note);
+        err = encode_certificate_put(request, name, identity, command, note);
     }
     tls_identity_free(identity);
     return err;
@@ -218,24 +218,24 @@ static void on_certificate_written(struct web_write *write, const struct node_re
     web_answer_index(write, result);
 }
 
-void api_certificate(const struct web_ask *ask)
+void api_change_certificate(const struct web_ask *request)
 {
-    const bool removes = ask->http->method == HTTP1_METHOD_DELETE;
+    const bool removes = request->http->method == HTTP1_METHOD_DELETE;
     struct err_note note = {{0}};
     struct buf command;
     char name[CERTIFICATE_NAME_MAX + 1] = "";
-    if (api_certificate_name(ask->rest, name, &note) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s", note.text);
+    if (api_parse_certificate_name(request->rest, name, &note) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", note.text);
         return;
     }
     buf_init(&command, CERTIFICATE_COMMAND_MAX);
     const enum err err =
         removes ? certificate_remove_encode(bytes_of_str(name), CERTIFICATE_MANUAL, &command)
-                : encode_set(ask, bytes_of_str(name), &command, &note);
+                : encode_upload(request, bytes_of_str(name), &command, &note);
     struct certificate_write *put = NULL;
     if (note.text[0] != '\0') {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
-    } else if ((put = web_op_new(ask->frontend, ask->http, sizeof(*put))) != NULL) {
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
+    } else if ((put = web_op_new(request->frontend, request->http, sizeof(*put))) != NULL) {
         memcpy(put->name, name, sizeof(name));
         put->write.done = on_certificate_written;
         web_write_start(&put->write, err, removes ? CERTIFICATE_CMD_REMOVE : CERTIFICATE_CMD_PUT,

@@ -23,8 +23,8 @@ static bool is_replaced_by_public_route(const struct traffic_table *table,
     return is_replaced;
 }
 
-static void write_warning(const struct traffic_table *table, const struct traffic_rule *rule,
-                          struct json_out *out)
+static void write_auth_warning(const struct traffic_table *table, const struct traffic_rule *rule,
+                               struct json_out *out)
 {
     struct traffic_exposure exposure;
     if (rule->route.auth.len > 0 && rule->auth == NULL) {
@@ -58,7 +58,7 @@ static void write_header_warnings(const struct auth_set *set, const struct route
     }
 }
 
-static bool is_malformed(struct bytes pem)
+static bool is_malformed_ca_pem(struct bytes pem)
 {
     struct tls_authorities *authorities = pem.len > 0 ? tls_authorities_new(pem) : NULL;
     const bool has_failed = pem.len > 0 && authorities == NULL;
@@ -72,11 +72,11 @@ static enum err check_authorities(const struct auth_set *set, struct err_note *n
     for (uint32_t i = 0; i < set->count; i++) {
         const struct auth_policy *policy = &set->policies[i];
         const struct auth_jwt *jwt = &policy->jwt;
-        bool has_fault =
-            is_malformed(policy->certificate.authorities) || is_malformed(jwt->authorities);
+        bool has_fault = is_malformed_ca_pem(policy->certificate.authorities) ||
+                         is_malformed_ca_pem(jwt->authorities);
         for (uint32_t k = 0; k < jwt->accepted_count && !has_fault; k++) {
             const struct bytes pem = jwt->accepted[k].authorities;
-            has_fault = pem.data != jwt->authorities.data && is_malformed(pem);
+            has_fault = pem.data != jwt->authorities.data && is_malformed_ca_pem(pem);
         }
         if (has_fault) {
             return err_note_set(note, ERR_BAD_INPUT,
@@ -101,7 +101,7 @@ enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *t
     json_out_array(out);
     for (uint32_t i = 0; traffic_table_guards(table) != NULL && i < traffic_table_rules(table);
          i++) {
-        write_warning(table, traffic_table_rule(table, i), out);
+        write_auth_warning(table, traffic_table_rule(table, i), out);
     }
     const struct auth_set *set = traffic_table_auth(table);
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {

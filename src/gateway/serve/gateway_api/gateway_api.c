@@ -9,9 +9,9 @@ static const struct web_route ROUTES[] = {
      api_gateway},
     {"/v1/flotilla/gateway/versions", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_gateway_versions},
     {"/v1/flotilla/gateway/version", WEB_PUT, ACCESS_GATEWAY, WEB_WRITES, api_gateway_version},
-    {"/v1/flotilla/certificates", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_certificates},
+    {"/v1/flotilla/certificates", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_list_certificates},
     {"/v1/flotilla/certificates/*", WEB_PUT | WEB_DELETE, ACCESS_GATEWAY, WEB_WRITES,
-     api_certificate},
+     api_change_certificate},
 };
 
 void gateway_api_mount(struct web *web, struct certificate_keys *keys)

@@ -25,12 +25,13 @@ void api_gateway_version(const struct web_ask *ask);
  * note if `plan` has a malformed CA. */
 ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
                                         struct json_out *out, struct err_note *note);
-void api_certificates(const struct web_ask *ask);
-void api_certificate(const struct web_ask *ask);
+void api_list_certificates(const struct web_ask *request);
+void api_change_certificate(const struct web_ask *request);
 
 /* Converts a certificate's name as a user writes it to the stored form, which is ASCII in lower
  * case. Returns ERR_BAD_INPUT with a note. */
-ERR_CHECKED enum err api_certificate_name(struct bytes given, char dest[CERTIFICATE_NAME_MAX + 1],
-                                          struct err_note *note);
+ERR_CHECKED enum err api_parse_certificate_name(struct bytes given,
+                                                char dest[CERTIFICATE_NAME_MAX + 1],
+                                                struct err_note *note);
 
 #endif
