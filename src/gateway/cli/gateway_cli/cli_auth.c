@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-static void print_list(const json_t *networks, const char *heading, const char *effect)
+static void print_network_list(const json_t *networks, const char *heading, const char *effect)
 {
     for (size_t i = 0; i < json_array_size(networks); i++) {
         (void)printf("%s%s", i == 0 ? heading : ", ",
@@ -15,28 +15,28 @@ static void print_list(const json_t *networks, const char *heading, const char *
     }
 }
 
-static void tell_networks(const json_t *of)
+static void print_address_lists(const json_t *of)
 {
-    print_list(json_object_get(of, "deny"),
-               "Denied addresses: ", "these clients are rejected with address_denied");
-    print_list(json_object_get(of, "allow"), "Allowed addresses: ",
-               json_object_get(of, "satisfy") != NULL
-                   ? "only other clients need credentials"
-                   : "other clients are rejected with address_denied");
+    print_network_list(json_object_get(of, "deny"),
+                       "Denied addresses: ", "these clients are rejected with address_denied");
+    print_network_list(json_object_get(of, "allow"), "Allowed addresses: ",
+                       json_object_get(of, "satisfy") != NULL
+                           ? "only other clients need credentials"
+                           : "other clients are rejected with address_denied");
 }
 
 void cli_print_route_auth(const json_t *explained)
 {
     const json_t *auth = json_object_get(explained, "auth");
-    tell_networks(explained);
+    print_address_lists(explained);
     if (auth != NULL) {
         (void)printf("Authentication: policy %s (%s).\n", client_text(auth, "policy"),
                      client_text(auth, "kind"));
-        tell_networks(auth);
+        print_address_lists(auth);
     }
 }
 
-static void print_warning(const struct client *client, const json_t *warning)
+static void print_auth_warning(const struct client *client, const json_t *warning)
 {
     const char *route = client_text(warning, "route");
     const char *policy = client_text(warning, "undefined_policy");
@@ -72,7 +72,7 @@ static void print_warning(const struct client *client, const json_t *warning)
                       route, client_text(warning, "service"), client_text(warning, "guarded_by"));
 }
 
-static bool is_changed(const json_t *changes, const char *route)
+static bool is_route_changed(const json_t *changes, const char *route)
 {
     for (size_t i = 0; i < json_array_size(changes); i++) {
         if (strcmp(client_text(json_array_get(changes, i), "id"), route) == 0) {
@@ -89,8 +89,8 @@ void cli_warn_of_auth(const struct cli_work *work, const json_t *answer)
         const json_t *warning = json_array_get(warnings, i);
         /* Such a route is right behind a trusted proxy, so its warning is not repeated. */
         if (json_object_get(warning, "proxy_header") == NULL ||
-            is_changed(json_object_get(answer, "changes"), client_text(warning, "route"))) {
-            print_warning(&work->client, warning);
+            is_route_changed(json_object_get(answer, "changes"), client_text(warning, "route"))) {
+            print_auth_warning(&work->client, warning);
         }
     }
 }
@@ -103,7 +103,7 @@ void cli_warn_of_route_guards(const struct client *client, const char *id)
         const json_t *warning = json_array_get(warnings, i);
         if (strcmp(client_text(warning, "route"), id) == 0 ||
             strcmp(client_text(warning, "guarded_by"), id) == 0) {
-            print_warning(client, warning);
+            print_auth_warning(client, warning);
         }
     }
     json_decref(response);

@@ -41,25 +41,25 @@ json_t *cli_gateway_try_get(const struct client *client, const char *target)
 
 /* ---- hosts without a certificate ------------------------------------------------------------- */
 
-struct host_check {
+struct certificate_coverage {
     const struct client *client;
     bool is_public_ca;
     bool is_all_by_dns;
     bool has_dns; /* a node has begun a DNS-01 order */
     bool is_full;
-    json_t *settled;  /* the keys are the stored names */
+    json_t *stored;   /* the keys are the stored names */
     json_t *reported; /* the keys are the hosts that get no certificate */
     size_t warnings;
     uint32_t dns_polls;
 };
 
-static bool is_settled(const struct host_check *check, struct bytes name)
+static bool has_stored_certificate(const struct certificate_coverage *check, struct bytes name)
 {
     return name.len > 0 &&
-           json_object_getn(check->settled, (const char *)name.data, name.len) != NULL;
+           json_object_getn(check->stored, (const char *)name.data, name.len) != NULL;
 }
 
-static void read_stored(struct host_check *check)
+static void read_stored_certificates(struct certificate_coverage *check)
 {
     json_t *stored = cli_gateway_try_get(check->client, CERTIFICATES "?stale");
     JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
@@ -67,27 +67,28 @@ static void read_stored(struct host_check *check)
         const bool is_by_dns =
             name[0] == '*' ||
             (check->is_all_by_dns && strcmp(client_text(row, "state"), "pending") == 0);
-        (void)json_object_set(check->settled, name, json_true());
+        (void)json_object_set(check->stored, name, json_true());
         check->has_dns =
             check->has_dns || (is_by_dns && strcmp(client_text(row, "origin"), "acme") == 0);
     }
-    check->is_full = json_object_size(check->settled) >= CERTIFICATE_ROWS_MAX;
+    check->is_full = json_object_size(check->stored) >= CERTIFICATE_ROWS_MAX;
     json_decref(stored);
 }
 
 /* Nodes do not publish their settings, but one that has a DNS command begins an order at once. */
-static bool await_dns_order(struct host_check *check, struct bytes host)
+static bool await_dns_order(struct certificate_coverage *check, struct bytes host)
 {
-    while (!check->has_dns && !is_settled(check, host) && check->dns_polls < DNS_POLLS_MAX) {
+    while (!check->has_dns && !has_stored_certificate(check, host) &&
+           check->dns_polls < DNS_POLLS_MAX) {
         check->dns_polls++;
         cli_pause_ms(DNS_POLL_MS);
-        read_stored(check);
+        read_stored_certificates(check);
     }
-    return check->has_dns || is_settled(check, host);
+    return check->has_dns || has_stored_certificate(check, host);
 }
 
 /* Returns why a host that has no row gets no certificate, or NULL if an order is certain. */
-static const char *host_obstacle(struct host_check *check, struct bytes host)
+static const char *why_no_certificate(struct certificate_coverage *check, struct bytes host)
 {
     if (!renewal_can_issue(host, check->is_public_ca)) {
         return renewal_can_issue(host, false) ? "because Let's Encrypt accepts only public "
@@ -104,16 +105,17 @@ static const char *host_obstacle(struct host_check *check, struct bytes host)
                : NULL;
 }
 
-static void check_host(struct host_check *check, const json_t *pattern)
+static void warn_of_host(struct certificate_coverage *check, const json_t *pattern)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
+    uint8_t wildcard_text[CERTIFICATE_NAME_MAX];
     const struct bytes match = json_in_text(pattern);
     const struct bytes host = bytes_of(match.data, bytes_find(match, '/'));
     if (host.len == 0 || bytes_eq_str(host, "*") || text_is_localhost(host) ||
-        is_settled(check, host) || is_settled(check, certificate_wildcard_of(host, room))) {
+        has_stored_certificate(check, host) ||
+        has_stored_certificate(check, certificate_wildcard_of(host, wildcard_text))) {
         return;
     }
-    const char *obstacle = host_obstacle(check, host);
+    const char *obstacle = why_no_certificate(check, host);
     if (obstacle == NULL) {
         return;
     }
@@ -125,19 +127,19 @@ static void check_host(struct host_check *check, const json_t *pattern)
     }
 }
 
-static void check_hosts(struct host_check *check, const json_t *match)
+static void warn_of_hosts(struct certificate_coverage *check, const json_t *match)
 {
-    check_host(check, match);
+    warn_of_host(check, match);
     JSON_IN_FOREACH (pattern, match) {
-        check_host(check, pattern);
+        warn_of_host(check, pattern);
     }
 }
 
-static void check_default(const struct host_check *check, struct bytes name)
+static void warn_of_default_name(const struct certificate_coverage *check, struct bytes name)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
-    if (name.len > 0 && !is_settled(check, name) &&
-        !is_settled(check, certificate_wildcard_of(name, room))) {
+    uint8_t wildcard_text[CERTIFICATE_NAME_MAX];
+    if (name.len > 0 && !has_stored_certificate(check, name) &&
+        !has_stored_certificate(check, certificate_wildcard_of(name, wildcard_text))) {
         (void)client_fail(check->client, CLIENT_OK,
                           "warning: certificates.default is %.*s, but no certificate is stored for "
                           "that name yet; the setting has no effect until there is one",
@@ -145,12 +147,12 @@ static void check_default(const struct host_check *check, struct bytes name)
     }
 }
 
-static void check_routes(struct host_check *check)
+static void warn_of_route_hosts(struct certificate_coverage *check)
 {
     json_t *all = cli_gateway_try_get(check->client, "/v1/flotilla/routes?stale");
     JSON_IN_FOREACH (route, json_object_get(all, "routes")) {
         if (strcmp(client_text(route, "scheme"), "http") != 0) {
-            check_hosts(check, json_object_get(route, "match"));
+            warn_of_hosts(check, json_object_get(route, "match"));
         }
     }
     json_decref(all);
@@ -162,35 +164,35 @@ void cli_warn_of_certificates(const struct client *client, const json_t *match)
     const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
     const struct bytes directory = bytes_of_str(client_text(section, "directory"));
     const bool has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0';
-    struct host_check check = {
+    struct certificate_coverage check = {
         .client = client,
         .is_public_ca = directory.len == 0 || renewal_is_public_ca(directory),
         .is_all_by_dns = strcmp(client_text(section, "challenge"), "dns") == 0,
-        .settled = json_object(),
+        .stored = json_object(),
         .reported = json_object()};
     if (section != NULL) {
-        read_stored(&check);
+        read_stored_certificates(&check);
     }
     if (match == NULL) {
-        check_default(&check, bytes_of_str(client_text(section, "default")));
+        warn_of_default_name(&check, bytes_of_str(client_text(section, "default")));
     }
     if (has_acme && match != NULL) {
-        check_hosts(&check, match);
+        warn_of_hosts(&check, match);
     } else if (has_acme) {
-        check_routes(&check);
+        warn_of_route_hosts(&check);
     }
     if (check.warnings > WARNINGS_MAX) {
         (void)client_fail(client, CLIENT_OK, "warning: the same applies to %zu more hosts",
                           check.warnings - WARNINGS_MAX);
     }
     json_decref(check.reported);
-    json_decref(check.settled);
+    json_decref(check.stored);
     json_decref(gateway);
 }
 
 /* ---- listing --------------------------------------------------------------------------------- */
 
-static void add_date(struct grid *grid, const json_t *row, const char *key)
+static void add_date_cell(struct grid *grid, const json_t *row, const char *key)
 {
     const char *date = client_text(row, key);
     grid_cell(grid, "%.19s%s", date, date[0] != '\0' ? "Z" : "-");
@@ -207,8 +209,8 @@ static int print_certificates(const struct cli_work *work, const json_t *rows)
         grid_cell(&grid, "%s", client_text(row, "name"));
         grid_cell(&grid, "%s", client_text(row, "origin"));
         grid_cell(&grid, "%s", client_text(row, "state"));
-        add_date(&grid, row, "not_after");
-        add_date(&grid, row, "next_try");
+        add_date_cell(&grid, row, "not_after");
+        add_date_cell(&grid, row, "next_try");
         grid_cell(&grid, "%llu", (unsigned long long)client_number(row, "failures"));
         grid_cell(&grid, "%s%s%s", reason, reason[0] != '\0' ? ": " : "",
                   client_text(row, "error"));
@@ -223,7 +225,7 @@ int cli_certificate_ls(const struct cli_work *work)
                     "certificates", print_certificates);
 }
 
-static enum err add_summary(const json_t *rows, struct buf *to)
+static enum err add_certificate_summary(const json_t *rows, struct buf *to)
 {
     const json_t *first = NULL;
     size_t problems = 0;
@@ -255,7 +257,7 @@ enum err cli_certificates_add_status(const struct client *client, struct buf *to
 {
     json_t *answer = cli_gateway_try_get(client, CERTIFICATES "?stale");
     const json_t *rows = json_object_get(answer, "certificates");
-    const enum err err = json_array_size(rows) > 0 ? add_summary(rows, to) : ERR_OK;
+    const enum err err = json_array_size(rows) > 0 ? add_certificate_summary(rows, to) : ERR_OK;
     json_decref(answer);
     return err;
 }
@@ -263,8 +265,8 @@ enum err cli_certificates_add_status(const struct client *client, struct buf *to
 /* ---- setting and removing -------------------------------------------------------------------- */
 
 /* Builds the request target for a name, and writes the name as it is stored to `name`. */
-static int certificate_target(const struct cli_work *work, struct bytes given,
-                              char name[CERTIFICATE_NAME_MAX + 1], char *target)
+static int build_certificate_path(const struct cli_work *work, struct bytes given,
+                                  char name[CERTIFICATE_NAME_MAX + 1], char *target)
 {
     struct err_note note = {{0}};
     return api_parse_certificate_name(given, name, &note) == ERR_OK
@@ -295,11 +297,11 @@ static int append_pem_file(const struct cli_work *work, const char *path, struct
                                        note.text[0] != '\0' ? note.text : err_text(err));
 }
 
-static int set_for_name(const struct cli_work *work, struct bytes given, struct bytes pem)
+static int upload_for_name(const struct cli_work *work, struct bytes given, struct bytes pem)
 {
     char name[CERTIFICATE_NAME_MAX + 1];
     char target[CLIENT_TARGET_MAX];
-    CLIENT_TRY(certificate_target(work, given, name, target));
+    CLIENT_TRY(build_certificate_path(work, given, name, target));
     CLIENT_TRY(client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), pem));
     if (!work->options.json) {
         (void)printf("Set the certificate for %s\n", name);
@@ -307,7 +309,7 @@ static int set_for_name(const struct cli_work *work, struct bytes given, struct 
     return CLIENT_OK;
 }
 
-static int set_for_own_names(const struct cli_work *work, struct bytes pem)
+static int upload_for_all_names(const struct cli_work *work, struct bytes pem)
 {
     struct tls_identity *identity = NULL;
     struct err_note note = {{0}};
@@ -320,7 +322,7 @@ static int set_for_own_names(const struct cli_work *work, struct bytes pem)
                                  "the certificate has no DNS name among its subject alternative "
                                  "names: issue it again with the host's name");
     for (size_t i = 0; code == CLIENT_OK && tls_identity_name(identity, i).len > 0; i++) {
-        code = set_for_name(work, tls_identity_name(identity, i), pem);
+        code = upload_for_name(work, tls_identity_name(identity, i), pem);
     }
     tls_identity_free(identity);
     return code;
@@ -340,8 +342,8 @@ int cli_certificate_set(const struct cli_work *work)
     }
     if (code == CLIENT_OK) {
         code = work->words.count > 0
-                   ? set_for_name(work, bytes_of_str(work->words.at[0]), buf_bytes(&pem))
-                   : set_for_own_names(work, buf_bytes(&pem));
+                   ? upload_for_name(work, bytes_of_str(work->words.at[0]), buf_bytes(&pem))
+                   : upload_for_all_names(work, buf_bytes(&pem));
     }
     secret_box_wipe(&pem);
     return code;
@@ -351,7 +353,7 @@ int cli_certificate_rm(const struct cli_work *work)
 {
     char name[CERTIFICATE_NAME_MAX + 1];
     char target[CLIENT_TARGET_MAX];
-    CLIENT_TRY(certificate_target(work, bytes_of_str(work->words.at[0]), name, target));
+    CLIENT_TRY(build_certificate_path(work, bytes_of_str(work->words.at[0]), name, target));
     CLIENT_TRY(cli_confirm(work, "Remove the certificate for %s from all nodes?", name));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));

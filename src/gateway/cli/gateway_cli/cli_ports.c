@@ -14,7 +14,8 @@ enum {
 
 /* Appends a node's ports to `rows`, each with the node's name. Returns false if the node has not
  * yet tried to open all ports of the configuration `version`. */
-static bool add_node(json_t *rows, const json_t *member, const json_t *answer, uint64_t version)
+static bool add_node_ports(json_t *rows, const json_t *member, const json_t *answer,
+                           uint64_t version)
 {
     const char *name = client_text(member, "name");
     if (!json_is_object(answer)) {
@@ -48,8 +49,8 @@ static int collect_ports(const struct cli_work *work, uint64_t version, json_t *
         (void)json_array_clear(rows);
         is_settled = true;
         for (size_t i = 0; i < json_array_size(members); i++) {
-            is_settled &=
-                add_node(rows, json_array_get(members, i), json_array_get(answers, i), version);
+            is_settled &= add_node_ports(rows, json_array_get(members, i),
+                                         json_array_get(answers, i), version);
         }
         json_decref(answers);
     }
@@ -94,7 +95,7 @@ int cli_gateway_ports(const struct cli_work *work)
     return code;
 }
 
-static bool sets_a_port(const json_t *changes)
+static bool changes_tcp_port(const json_t *changes)
 {
     for (size_t i = 0; i < json_array_size(changes); i++) {
         const json_t *fields = json_object_get(json_array_get(changes, i), "fields");
@@ -107,7 +108,8 @@ static bool sets_a_port(const json_t *changes)
 
 void cli_warn_of_ports(const struct cli_work *work, const json_t *applied)
 {
-    if (client_number(applied, "index") == 0 || !sets_a_port(json_object_get(applied, "changes"))) {
+    if (client_number(applied, "index") == 0 ||
+        !changes_tcp_port(json_object_get(applied, "changes"))) {
         return;
     }
     json_t *rows = json_array();

@@ -41,7 +41,7 @@ static json_t *services_by_name(const json_t *configuration)
 
 /* Returns a new object with the keys of `after`, followed by those that only `before` has. Either
  * may be NULL. */
-static json_t *all_keys(json_t *before, json_t *after)
+static json_t *union_of_keys(json_t *before, json_t *after)
 {
     json_t *keys = json_object();
     (void)json_object_update(keys, after);
@@ -53,7 +53,7 @@ static json_t *all_keys(json_t *before, json_t *after)
 static json_t *changed_fields(json_t *before, json_t *after)
 {
     json_t *fields = json_object();
-    json_t *names = all_keys(before, after);
+    json_t *names = union_of_keys(before, after);
     for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
         const char *name = json_object_iter_key(at);
         json_t *was = json_object_get(before, name);
@@ -68,9 +68,9 @@ static json_t *changed_fields(json_t *before, json_t *after)
 }
 
 /* Appends a change for each row that differs. Takes ownership of `before` and `after`. */
-static void add_changes(const char *kind, json_t *before, json_t *after, json_t *changes)
+static void add_row_changes(const char *kind, json_t *before, json_t *after, json_t *changes)
 {
-    json_t *ids = all_keys(before, after);
+    json_t *ids = union_of_keys(before, after);
     for (void *at = json_object_iter(ids); at != NULL; at = json_object_iter_next(ids, at)) {
         const char *id = json_object_iter_key(at);
         json_t *was = json_object_get(before, id);
@@ -96,8 +96,8 @@ static json_t *changes_since(const struct cli_work *work, const json_t *before)
         return NULL;
     }
     json_t *changes = json_array();
-    add_changes("service", services_by_name(before), services_by_name(after), changes);
-    add_changes("route", routes_by_id(before), routes_by_id(after), changes);
+    add_row_changes("service", services_by_name(before), services_by_name(after), changes);
+    add_row_changes("route", routes_by_id(before), routes_by_id(after), changes);
     json_decref(after);
     return changes;
 }
@@ -117,7 +117,7 @@ static int print_rollback(const struct cli_work *work, json_t *answer, uint64_t 
     return CLIENT_OK;
 }
 
-static int roll_back(const struct cli_work *work, uint64_t to)
+static int request_rollback(const struct cli_work *work, uint64_t to)
 {
     char body[ROLLBACK_BODY_MAX];
     json_t *before = NULL;
@@ -138,7 +138,7 @@ static int roll_back(const struct cli_work *work, uint64_t to)
 }
 
 /* The target is the VERSION argument, or else the version before the current one. */
-static int target_version(const struct cli_work *work, uint64_t *ret_version)
+static int resolve_rollback_version(const struct cli_work *work, uint64_t *ret_version)
 {
     json_t *answer = NULL;
     if (work->words.count > 0) {
@@ -159,14 +159,14 @@ static int target_version(const struct cli_work *work, uint64_t *ret_version)
 int cli_gateway_rollback(const struct cli_work *work)
 {
     uint64_t to = 0;
-    CLIENT_TRY(target_version(work, &to));
-    return roll_back(work, to);
+    CLIENT_TRY(resolve_rollback_version(work, &to));
+    return request_rollback(work, to);
 }
 
 int cli_gateway_rollback_confirmed(const struct cli_work *work)
 {
     uint64_t to = 0;
-    CLIENT_TRY(target_version(work, &to));
+    CLIENT_TRY(resolve_rollback_version(work, &to));
     if (cli_needs_confirmation(work)) {
         (void)fprintf(stderr,
                       "No service is named, so this command rolls back the gateway configuration.\n"
@@ -175,5 +175,5 @@ int cli_gateway_rollback_confirmed(const struct cli_work *work)
     CLIENT_TRY(cli_confirm(work,
                            "Roll back the whole cluster's gateway configuration to version %llu?",
                            (unsigned long long)to));
-    return roll_back(work, to);
+    return request_rollback(work, to);
 }
