@@ -92,7 +92,7 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
 {
     const char *reason = NULL;
     TRY(doc_manifest_reject_foreign_keys(root, note));
-    TRY(doc_written_manifest(root, arena, note));
+    TRY(doc_normalize_service_file(root, arena, note));
     TRY(doc_manifest_rename_window_key(root, arena, note));
     TRY(read_manifest_row(root, arena, ret_fields, note));
     enum err err = manifest_load(*ret_fields, arena, ret_manifest, &reason);

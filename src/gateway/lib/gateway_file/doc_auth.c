@@ -21,7 +21,7 @@ enum err doc_check_allow(const struct doc *owner, struct err_note *note)
 }
 
 /* Explains how to write several issuers, which the schema would reject as a wrong type. */
-static enum err check_issuer(const struct doc *policy, struct err_note *note)
+static enum err reject_issuer_list(const struct doc *policy, struct err_note *note)
 {
     const struct doc *jwt = policy->kind == DOC_MAP ? doc_find(policy, "jwt") : NULL;
     const struct doc *several = jwt != NULL && jwt->kind == DOC_MAP ? doc_find(jwt, "issuer") : jwt;
@@ -33,13 +33,13 @@ static enum err check_issuer(const struct doc *policy, struct err_note *note)
     return doc_refuse(several, note);
 }
 
-static enum err check_policy(const struct doc *node, struct err_note *note)
+static enum err check_auth_policy(const struct doc *node, struct err_note *note)
 {
     struct buf row;
     struct arena scratch;
     struct auth_policy policy;
     const char *fault = NULL;
-    TRY(check_issuer(node, note));
+    TRY(reject_issuer_list(node, note));
     buf_init(&row, SHAPE_BYTES_MAX);
     arena_init(&scratch, SCRATCH_CHUNK, SCRATCH_MAX);
     enum err err = doc_row(&AUTH_POLICY_SHAPE, node, NULL, &row, note);
@@ -66,7 +66,7 @@ enum err doc_check_auth(const struct doc *owner, struct err_note *note)
     const struct doc *policies = doc_find(owner, "auth");
     const bool is_map = policies != NULL && policies->kind == DOC_MAP;
     for (const struct doc *at = is_map ? policies->first : NULL; at != NULL; at = at->next) {
-        TRY(check_policy(at, note));
+        TRY(check_auth_policy(at, note));
     }
     return ERR_OK;
 }

@@ -15,8 +15,8 @@ struct taken_ports {
     const struct traffic_planned *rows[POLICY_TCP_PORTS_MAX];
 };
 
-static enum err take_port(struct taken_ports *taken, const struct traffic_planned *row,
-                          uint32_t port, struct err_note *note)
+static enum err claim_port(struct taken_ports *taken, const struct traffic_planned *row,
+                           uint32_t port, struct err_note *note)
 {
     for (size_t i = 0; i < taken->count; i++) {
         if (taken->ports[i] == port) {
@@ -35,8 +35,8 @@ static enum err take_port(struct taken_ports *taken, const struct traffic_planne
     return ERR_OK;
 }
 
-static enum err check_row(struct taken_ports *taken, const struct traffic_planned *row,
-                          struct err_note *note)
+static enum err check_tcp_setting(struct taken_ports *taken, const struct traffic_planned *row,
+                                  struct err_note *note)
 {
     struct arena scratch;
     struct policy policy = policy_default();
@@ -59,14 +59,14 @@ static enum err check_row(struct taken_ports *taken, const struct traffic_planne
                                   "\"services\"");
     }
     return policy.tcp.port == 0 ? err_note_set(note, ERR_BAD_INPUT, "\"tcp\" requires \"port\"")
-                                : take_port(taken, row, policy.tcp.port, note);
+                                : claim_port(taken, row, policy.tcp.port, note);
 }
 
 enum err doc_check_ports(const struct traffic_plan *plan, uint32_t level, struct err_note *note)
 {
     struct taken_ports taken = {.count = 0};
     for (const struct traffic_planned *row = plan->first; row != NULL; row = row->next) {
-        enum err err = row->table == TABLE_POLICIES ? check_row(&taken, row, note) : ERR_OK;
+        enum err err = row->table == TABLE_POLICIES ? check_tcp_setting(&taken, row, note) : ERR_OK;
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "line %u", row->line);
         }

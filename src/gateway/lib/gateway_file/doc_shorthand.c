@@ -38,12 +38,12 @@ enum {
     ADDRESS_MAX = 320
 };
 
-struct way {
+struct field_normalizer {
     const char *field;
-    doc_edit_fn *write;
+    doc_edit_fn *normalize;
 };
 
-static bool has_scheme(struct bytes *text, const char *scheme)
+static bool strip_scheme(struct bytes *text, const char *scheme)
 {
     struct bytes begin = bytes_of_str(scheme);
     bool has = text->len > begin.len && bytes_eq_nocase(bytes_of(text->data, begin.len), begin);
@@ -52,7 +52,7 @@ static bool has_scheme(struct bytes *text, const char *scheme)
 }
 
 /* Converts an international host name in `value`, which may be NULL, to ASCII. */
-static void write_host(struct doc_editor *w, struct doc *value)
+static void convert_host_to_ascii(struct doc_editor *w, struct doc *value)
 {
     if (value == NULL || !doc_edit_is_text(value) || w->err != ERR_OK) {
         return;
@@ -69,15 +69,15 @@ static void write_host(struct doc_editor *w, struct doc *value)
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static void write_address_by(struct doc_editor *w, struct doc *value, const char *scheme,
-                             uint16_t default_port)
+static void normalize_address(struct doc_editor *w, struct doc *value, const char *scheme,
+                              uint16_t default_port)
 {
     char host[ADDRESS_MAX];
     char digits[TEXT_U64_MAX];
     uint16_t port = 0;
-    write_host(w, value);
+    convert_host_to_ascii(w, value);
     struct bytes text = value->text;
-    if (!has_scheme(&text, scheme)) {
+    if (!strip_scheme(&text, scheme)) {
         return;
     }
     text.len -= text.len > 0 && text.data[text.len - 1] == '/' ? 1 : 0;
@@ -93,41 +93,42 @@ static void write_address_by(struct doc_editor *w, struct doc *value, const char
     buf_done(&whole);
 }
 
-static void write_address(struct doc_editor *w, struct doc *value)
+static void normalize_http_address(struct doc_editor *w, struct doc *value)
 {
-    write_address_by(w, value, "http://", 80);
+    normalize_address(w, value, "http://", 80);
 }
 
-static void write_tls_address(struct doc_editor *w, struct doc *value)
+static void normalize_https_address(struct doc_editor *w, struct doc *value)
 {
-    write_address_by(w, value, "https://", 443);
+    normalize_address(w, value, "https://", 443);
 }
 
 /* True if every address starts with "https://". TLS is used for all instances of a service or for
  * none, so an https address mixed with other addresses is invalid. */
-static bool is_all_tls(const struct doc *at)
+static bool are_all_https(const struct doc *at)
 {
     struct bytes text = at->text;
-    bool all = doc_edit_is_text(at) && has_scheme(&text, "https://");
+    bool all = doc_edit_is_text(at) && strip_scheme(&text, "https://");
     if (at->kind == DOC_LIST && at->first != NULL) {
         all = true;
         for (const struct doc *one = at->first; one != NULL && all; one = one->next) {
             text = one->text;
-            all = doc_edit_is_text(one) && has_scheme(&text, "https://");
+            all = doc_edit_is_text(one) && strip_scheme(&text, "https://");
         }
     }
     return all;
 }
 
-static void write_upstreams(struct doc_editor *w, struct doc *value)
+static void normalize_upstreams(struct doc_editor *w, struct doc *value)
 {
     doc_edit_split_if(w, value, ":");
-    doc_edit_each_text(w, value, is_all_tls(value) ? write_tls_address : write_address);
+    doc_edit_each_text(w, value,
+                       are_all_https(value) ? normalize_https_address : normalize_http_address);
 }
 
 /* Turns `codes` into a list of HTTP status codes, and expands "5xx" to all known 5xx codes, also
  * when other codes are listed. */
-static void write_codes(struct doc_editor *w, struct doc *codes)
+static void normalize_status_codes(struct doc_editor *w, struct doc *codes)
 {
     if (codes == NULL || codes->kind == DOC_MAP) {
         return;
@@ -153,17 +154,17 @@ static void write_codes(struct doc_editor *w, struct doc *codes)
     }
 }
 
-static void write_breaker(struct doc_editor *w, struct doc *value)
+static void normalize_breaker(struct doc_editor *w, struct doc *value)
 {
     bool on = true;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
         doc_edit_make_empty(value, DOC_MAP);
         doc_edit_add_field(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
     }
-    write_codes(w, doc_edit_find(value, "codes"));
+    normalize_status_codes(w, doc_edit_find(value, "codes"));
 }
 
-static void write_tls(struct doc_editor *w, struct doc *value)
+static void normalize_tls(struct doc_editor *w, struct doc *value)
 {
     bool on = true;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
@@ -174,7 +175,7 @@ static void write_tls(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_off_as_zero(struct doc_editor *w, struct doc *value)
+static void normalize_off_to_zero(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value) &&
         (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
@@ -182,7 +183,7 @@ static void write_off_as_zero(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_share(struct doc_editor *w, struct doc *value)
+static void normalize_percentage(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
@@ -190,7 +191,7 @@ static void write_share(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_buffer(struct doc_editor *w, struct doc *value)
+static void normalize_buffer(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
@@ -198,7 +199,7 @@ static void write_buffer(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_slow_start(struct doc_editor *w, struct doc *value)
+static void normalize_slow_start(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value) &&
         (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
@@ -206,29 +207,29 @@ static void write_slow_start(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_retries(struct doc_editor *w, struct doc *value)
+static void normalize_retries(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
-        write_off_as_zero(w, value);
+        normalize_off_to_zero(w, value);
         doc_edit_wrap(w, value, "max");
     }
 }
 
-static void write_limit(struct doc_editor *w, struct doc *value)
+static void normalize_limit(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
         doc_edit_wrap(w, value, "in_flight");
     }
 }
 
-static void write_hash(struct doc_editor *w, struct doc *value)
+static void normalize_hash(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
         doc_edit_wrap(w, value, "by");
     }
 }
 
-static void write_sticky(struct doc_editor *w, struct doc *value)
+static void normalize_sticky(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
@@ -240,7 +241,7 @@ static void write_sticky(struct doc_editor *w, struct doc *value)
 
 /* Appends `path` with spaces and non-ASCII bytes percent-encoded, as they appear in requests (RFC
  * 3986, section 2.5). */
-static enum err escape(struct bytes path, struct buf *to)
+static enum err percent_encode_path(struct bytes path, struct buf *to)
 {
     for (size_t i = 0; i < path.len; i++) {
         uint8_t c = path.data[i];
@@ -253,12 +254,12 @@ static enum err escape(struct bytes path, struct buf *to)
     return ERR_OK;
 }
 
-static void write_place(struct doc_editor *w, struct doc *value)
+static void normalize_match_pattern(struct doc_editor *w, struct doc *value)
 {
-    write_host(w, value);
+    convert_host_to_ascii(w, value);
     struct bytes text = value->text;
-    if (!has_scheme(&text, "http://")) {
-        (void)has_scheme(&text, "https://");
+    if (!strip_scheme(&text, "http://")) {
+        (void)strip_scheme(&text, "https://");
     }
     bool host_alone = bytes_find(text, '/') == text.len &&
                       (bytes_find(text, '.') < text.len || bytes_eq_str(text, "*"));
@@ -270,7 +271,7 @@ static void write_place(struct doc_editor *w, struct doc *value)
     }
     struct buf whole;
     buf_init(&whole, 4 * text.len + 4);
-    enum err err = escape(text, &whole);
+    enum err err = percent_encode_path(text, &whole);
     if (err == ERR_OK && host_alone) {
         err = buf_append(&whole, BYTES_LITERAL("/*"));
     }
@@ -295,12 +296,12 @@ static bool is_match_list(struct bytes text)
     return true;
 }
 
-static void write_match(struct doc_editor *w, struct doc *value)
+static void normalize_match(struct doc_editor *w, struct doc *value)
 {
     if (is_match_list(value->text)) {
         doc_edit_split_if(w, value, "/.");
     }
-    doc_edit_each_text(w, value, write_place);
+    doc_edit_each_text(w, value, normalize_match_pattern);
 }
 
 static bool has_url(const struct doc *value)
@@ -322,7 +323,7 @@ bool doc_written_drops_scheme(const struct doc *route, const char *key)
 }
 
 /* Rewrites a weight such as "90%" to "90", since only the ratio between weights matters. */
-static void write_weight(struct doc_editor *w, struct doc *value)
+static void normalize_weight(struct doc_editor *w, struct doc *value)
 {
     struct bytes text = value->text;
     uint64_t count = 0;
@@ -333,7 +334,7 @@ static void write_weight(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_to(struct doc_editor *w, struct doc *value)
+static void normalize_destinations(struct doc_editor *w, struct doc *value)
 {
     struct bytes item;
     struct bytes rest = value->text;
@@ -351,12 +352,12 @@ static void write_to(struct doc_editor *w, struct doc *value)
     }
     for (struct doc *at = value->kind == DOC_MAP ? value->first : NULL; at != NULL; at = at->next) {
         if (doc_edit_is_text(at)) {
-            write_weight(w, at);
+            normalize_weight(w, at);
         }
     }
 }
 
-static void write_rate(struct doc_editor *w, struct doc *value)
+static void normalize_rate(struct doc_editor *w, struct doc *value)
 {
     static const char *const units[][2] = {
         {"s", "1s"},      {"sec", "1s"}, {"second", "1s"}, {"m", "1m"},  {"min", "1m"},
@@ -382,7 +383,7 @@ static void write_rate(struct doc_editor *w, struct doc *value)
 
 /* Turns a comma-separated string of names, which cannot contain commas themselves, into a list.
  * Accepts NULL. */
-static void write_names(struct doc_editor *w, struct doc *value)
+static void normalize_name_list(struct doc_editor *w, struct doc *value)
 {
     if (value != NULL) {
         doc_edit_split(w, value);
@@ -391,13 +392,13 @@ static void write_names(struct doc_editor *w, struct doc *value)
 
 /* Rewrites a CORS origin to the form that browsers send (RFC 6454, section 6.2): without a trailing
  * slash and without the scheme's default port. */
-static void write_origin(struct doc_editor *w, struct doc *value)
+static void normalize_cors_origin(struct doc_editor *w, struct doc *value)
 {
-    write_host(w, value);
+    convert_host_to_ascii(w, value);
     struct bytes text = value->text;
     struct bytes rest = text;
     struct bytes port =
-        has_scheme(&rest, "https://") ? BYTES_LITERAL(":443") : BYTES_LITERAL(":80");
+        strip_scheme(&rest, "https://") ? BYTES_LITERAL(":443") : BYTES_LITERAL(":80");
     text.len -= text.data[text.len - 1] == '/' ? 1 : 0;
     if (text.len > port.len && bytes_eq(bytes_from(text, text.len - port.len), port)) {
         text.len -= port.len;
@@ -405,7 +406,7 @@ static void write_origin(struct doc_editor *w, struct doc *value)
     doc_edit_set_text(w, value, text);
 }
 
-static void write_cors(struct doc_editor *w, struct doc *value)
+static void normalize_cors(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
@@ -416,20 +417,20 @@ static void write_cors(struct doc_editor *w, struct doc *value)
     }
     static const char *const lists[] = {"origins", "methods", "headers", "expose"};
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
-        write_names(w, doc_edit_find(value, lists[i]));
+        normalize_name_list(w, doc_edit_find(value, lists[i]));
     }
     struct doc *origins = doc_edit_find(value, "origins");
     if (origins != NULL) {
-        doc_edit_each_text(w, origins, write_origin);
+        doc_edit_each_text(w, origins, normalize_cors_origin);
     }
 }
 
-static void write_changes(struct doc_editor *w, struct doc *value)
+static void normalize_header_changes(struct doc_editor *w, struct doc *value)
 {
-    write_names(w, doc_edit_find(value, "remove"));
+    normalize_name_list(w, doc_edit_find(value, "remove"));
 }
 
-static void write_fallback(struct doc_editor *w, struct doc *value)
+static void normalize_fallback(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
     if (doc_edit_is_text(value)) {
@@ -438,7 +439,7 @@ static void write_fallback(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_respond(struct doc_editor *w, struct doc *value)
+static void normalize_respond(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
     if (doc_edit_is_text(value)) {
@@ -447,12 +448,12 @@ static void write_respond(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_redirect(struct doc_editor *w, struct doc *value)
+static void normalize_redirect(struct doc_editor *w, struct doc *value)
 {
-    write_host(w, doc_edit_is_text(value) ? value : doc_edit_find(value, "host"));
+    convert_host_to_ascii(w, doc_edit_is_text(value) ? value : doc_edit_find(value, "host"));
     struct bytes text = value->text;
-    bool tls = has_scheme(&text, "https://");
-    bool url = tls || has_scheme(&text, "http://");
+    bool tls = strip_scheme(&text, "https://");
+    bool url = tls || strip_scheme(&text, "http://");
     size_t slash = bytes_find(text, '/');
     if (!doc_edit_is_text(value) || (!url && slash > 0)) {
         return;
@@ -475,7 +476,7 @@ static void write_redirect(struct doc_editor *w, struct doc *value)
 
 /* ---- code shared by services and routes ------------------------------------------------------ */
 
-static bool is_left_out(const struct doc *value)
+static bool is_switched_off(const struct doc *value)
 {
     static const char *const names[] = {"cors",     "fallback", "mirror", "rate",
                                         "redirect", "sticky",   "static"};
@@ -488,21 +489,22 @@ static bool is_left_out(const struct doc *value)
     return false;
 }
 
-static enum err write_all(struct doc *map, struct arena *tree, const struct way *ways, size_t count,
-                          struct err_note *note)
+static enum err normalize_fields(struct doc *map, struct arena *tree,
+                                 const struct field_normalizer *normalizers, size_t count,
+                                 struct err_note *note)
 {
     struct doc_editor w = {.tree = tree, .note = note};
     struct doc **end = &map->first;
     while (map->kind == DOC_MAP && *end != NULL) {
         struct doc *at = *end;
-        if (is_left_out(at)) {
+        if (is_switched_off(at)) {
             *end = at->next;
             map->count--;
             continue;
         }
         for (size_t i = 0; i < count; i++) {
-            if (text_same_name(at->name->text, bytes_of_str(ways[i].field))) {
-                ways[i].write(&w, at);
+            if (text_same_name(at->name->text, bytes_of_str(normalizers[i].field))) {
+                normalizers[i].normalize(&w, at);
             }
         }
         end = &at->next;
@@ -512,63 +514,71 @@ static enum err write_all(struct doc *map, struct arena *tree, const struct way 
 
 enum err doc_written_route(struct doc *route, struct arena *tree, struct err_note *note)
 {
-    static const struct way ways[] = {
-        {"match", write_match},         {"to", write_to},         {"redirect", write_redirect},
-        {"retries", write_off_as_zero}, {"rate", write_rate},     {"cors", write_cors},
-        {"fallback", write_fallback},   {"methods", write_names}, {"request", write_changes},
-        {"response", write_changes},    {"buffer", write_buffer}, {"respond", write_respond},
+    static const struct field_normalizer normalizers[] = {
+        {"match", normalize_match},
+        {"to", normalize_destinations},
+        {"redirect", normalize_redirect},
+        {"retries", normalize_off_to_zero},
+        {"rate", normalize_rate},
+        {"cors", normalize_cors},
+        {"fallback", normalize_fallback},
+        {"methods", normalize_name_list},
+        {"request", normalize_header_changes},
+        {"response", normalize_header_changes},
+        {"buffer", normalize_buffer},
+        {"respond", normalize_respond},
     };
-    return write_all(route, tree, ways, COUNT_OF(ways), note);
+    return normalize_fields(route, tree, normalizers, COUNT_OF(normalizers), note);
 }
 
-static void write_tcp(struct doc_editor *w, struct doc *value)
+static void normalize_tcp(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
         doc_edit_wrap(w, value, "port");
     }
-    write_names(w, doc_edit_find(value, "allow"));
+    normalize_name_list(w, doc_edit_find(value, "allow"));
 }
 
-static void write_certificates(struct doc_editor *w, struct doc *value)
+static void normalize_certificates(struct doc_editor *w, struct doc *value)
 {
-    write_host(w, doc_edit_find(value, "default"));
-    write_host(w, doc_edit_find(value, "email"));
+    convert_host_to_ascii(w, doc_edit_find(value, "default"));
+    convert_host_to_ascii(w, doc_edit_find(value, "email"));
 }
 
 enum err doc_written_service(struct doc *service, struct arena *tree, struct err_note *note)
 {
-    static const struct way ways[] = {
-        {"upstreams", write_upstreams},
-        {"at", write_upstreams},
-        {"breaker", write_breaker},
-        {"retries", write_retries},
-        {"limit", write_limit},
-        {"hash", write_hash},
-        {"sticky", write_sticky},
-        {"tls", write_tls},
-        {"tcp", write_tcp},
-        {"log", write_share},
-        {"trace", write_share},
-        {"slow_start", write_slow_start},
-        {"buffer", write_buffer},
-        {"certificates", write_certificates},
+    static const struct field_normalizer normalizers[] = {
+        {"upstreams", normalize_upstreams},
+        {"at", normalize_upstreams},
+        {"breaker", normalize_breaker},
+        {"retries", normalize_retries},
+        {"limit", normalize_limit},
+        {"hash", normalize_hash},
+        {"sticky", normalize_sticky},
+        {"tls", normalize_tls},
+        {"tcp", normalize_tcp},
+        {"log", normalize_percentage},
+        {"trace", normalize_percentage},
+        {"slow_start", normalize_slow_start},
+        {"buffer", normalize_buffer},
+        {"certificates", normalize_certificates},
     };
     struct doc_editor w = {.tree = tree};
     struct doc *upstreams = doc_edit_find(service, "upstreams");
     upstreams = upstreams != NULL ? upstreams : doc_edit_find(service, "at");
     if (upstreams != NULL && doc_edit_find(service, "tls") == NULL) {
         doc_edit_split_if(&w, upstreams, ":");
-        if (is_all_tls(upstreams)) {
+        if (are_all_https(upstreams)) {
             doc_edit_add_field(&w, service, "tls", BYTES_LITERAL("true"));
         }
     }
-    return write_all(service, tree, ways, COUNT_OF(ways), note);
+    return normalize_fields(service, tree, normalizers, COUNT_OF(normalizers), note);
 }
 
 /* ---- service files --------------------------------------------------------------------------- */
 
 /* Turns a list of "A=1" items, as Docker Compose allows, into a mapping. */
-static void write_variables(struct doc_editor *w, struct doc *value)
+static void normalize_env(struct doc_editor *w, struct doc *value)
 {
     bool all = value->kind == DOC_LIST;
     for (const struct doc *at = value->first; at != NULL && all; at = at->next) {
@@ -582,24 +592,24 @@ static void write_variables(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_probe(struct doc_editor *w, struct doc *value)
+static void normalize_probe(struct doc_editor *w, struct doc *value)
 {
     if (value != NULL && doc_edit_is_text(value) && value->text.data[0] == '/') {
         doc_edit_wrap(w, value, "get");
     }
 }
 
-static void write_health(struct doc_editor *w, struct doc *value)
+static void normalize_health(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
         doc_edit_wrap(w, value, "ready");
     }
-    write_probe(w, doc_edit_find(value, "ready"));
-    write_probe(w, doc_edit_find(value, "live"));
+    normalize_probe(w, doc_edit_find(value, "ready"));
+    normalize_probe(w, doc_edit_find(value, "live"));
 }
 
 /* A text stands for the main key of these mappings. */
-static void write_main_key(struct doc_editor *w, struct doc *value)
+static void wrap_in_main_key(struct doc_editor *w, struct doc *value)
 {
     static const char *const keys[][2] = {
         {"restart", "when"}, {"test", "gate"}, {"build", "context"}, {"scale", "min"}};
@@ -610,7 +620,7 @@ static void write_main_key(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_static(struct doc_editor *w, struct doc *value)
+static void normalize_static(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
@@ -619,7 +629,7 @@ static void write_static(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void write_rollout(struct doc_editor *w, struct doc *value)
+static void normalize_rollout(struct doc_editor *w, struct doc *value)
 {
     struct doc *steps = doc_edit_find(value, "steps");
     struct doc *watch = doc_edit_find(value, "watch");
@@ -629,20 +639,20 @@ static void write_rollout(struct doc_editor *w, struct doc *value)
         doc_edit_split(w, steps);
     }
     if (watch != NULL) {
-        write_off_as_zero(w, watch);
+        normalize_off_to_zero(w, watch);
     }
 }
 
-enum err doc_written_manifest(struct doc *file, struct arena *tree, struct err_note *note)
+enum err doc_normalize_service_file(struct doc *file, struct arena *tree, struct err_note *note)
 {
-    static const struct way ways[] = {
-        {"route", write_match},    {"env", write_variables},    {"needs", doc_edit_split},
-        {"ports", doc_edit_split}, {"tags", doc_edit_split},    {"ignore", doc_edit_split},
-        {"health", write_health},  {"restart", write_main_key}, {"test", write_main_key},
-        {"scale", write_main_key}, {"rollout", write_rollout},  {"build", write_main_key},
-        {"static", write_static},
+    static const struct field_normalizer normalizers[] = {
+        {"route", normalize_match},   {"env", normalize_env},         {"needs", doc_edit_split},
+        {"ports", doc_edit_split},    {"tags", doc_edit_split},       {"ignore", doc_edit_split},
+        {"health", normalize_health}, {"restart", wrap_in_main_key},  {"test", wrap_in_main_key},
+        {"scale", wrap_in_main_key},  {"rollout", normalize_rollout}, {"build", wrap_in_main_key},
+        {"static", normalize_static},
     };
-    return write_all(file, tree, ways, COUNT_OF(ways), note);
+    return normalize_fields(file, tree, normalizers, COUNT_OF(normalizers), note);
 }
 
 enum err doc_written_parse(struct bytes text, struct arena *tree, struct doc **ret_root,
@@ -650,12 +660,12 @@ enum err doc_written_parse(struct bytes text, struct arena *tree, struct doc **r
 {
     union {
         const struct doc *read;
-        struct doc *ours;
+        struct doc *writable;
     } root = {NULL};
 
     enum err err = doc_parse_settings(text, tree, &root.read, note);
-    *ret_root = root.ours;
-    if (err == ERR_OK && root.ours == NULL) {
+    *ret_root = root.writable;
+    if (err == ERR_OK && root.writable == NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "the file is empty");
     }
     return err;

@@ -18,8 +18,8 @@ ERR_CHECKED enum err doc_written_route(struct doc *route, struct arena *tree,
                                        struct err_note *note);
 ERR_CHECKED enum err doc_written_service(struct doc *service, struct arena *tree,
                                          struct err_note *note);
-ERR_CHECKED enum err doc_written_manifest(struct doc *file, struct arena *tree,
-                                          struct err_note *note);
+ERR_CHECKED enum err doc_normalize_service_file(struct doc *file, struct arena *tree,
+                                                struct err_note *note);
 /* True if a route or a service file, before it is normalized, has a URL scheme in the patterns
  * under `key`, but no key `scheme`. */
 bool doc_written_drops_scheme(const struct doc *route, const char *key);
