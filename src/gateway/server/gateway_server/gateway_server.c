@@ -29,7 +29,7 @@ static void set_defaults(void *settings)
 /* With --public there are two plain listeners: one for local callers and one for everybody. An
  * explicit --gateway replaces the first if it is a loopback address, and the second otherwise. On
  * the default port, one listener serves both. */
-static enum err plan_public(struct gateway_plan *plan, struct planner *p)
+static enum err plan_public_listeners(struct gateway_plan *plan, struct planner *p)
 {
     struct gateway_cfg *cfg = &plan->cfg;
     struct net_addr local;
@@ -46,7 +46,7 @@ static enum err plan_public(struct gateway_plan *plan, struct planner *p)
     return ERR_OK;
 }
 
-static enum err check_gateway(const void *settings, void *dest, struct planner *p)
+static enum err check_gateway_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct gateway_settings *given = settings;
     struct gateway_plan *plan = dest;
@@ -63,10 +63,10 @@ static enum err check_gateway(const void *settings, void *dest, struct planner *
                                              .need_certificates = given->tls_clients != NULL};
     TRY(planner_listen(p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
                        given->is_public ? PLANNER_PUBLIC : PLANNER_UNGUARDED, &plan->cfg.addr));
-    return given->is_public ? plan_public(plan, p) : ERR_OK;
+    return given->is_public ? plan_public_listeners(plan, p) : ERR_OK;
 }
 
-static enum err check_tls(const void *settings, void *plan, struct planner *p)
+static enum err check_tls_settings(const void *settings, void *plan, struct planner *p)
 {
     const struct gateway_settings *given = settings;
     const char *addr = given->tls == NULL && given->is_public ? PUBLIC_HTTPS : given->tls;
@@ -86,13 +86,13 @@ static enum err check_tls(const void *settings, void *plan, struct planner *p)
                           &((struct gateway_plan *)plan)->cfg.secure);
 }
 
-static enum err check_tcp(const void *settings, void *plan, struct planner *p)
+static enum err check_tcp_settings(const void *settings, void *plan, struct planner *p)
 {
     return gateway_plan_tcp(p, ((const struct gateway_settings *)settings)->tcp,
                             &((struct gateway_plan *)plan)->cfg.tcp);
 }
 
-static enum err check_acme(const void *settings, void *plan, struct planner *p)
+static enum err check_acme_settings(const void *settings, void *plan, struct planner *p)
 {
     const struct certificate_dns_cfg *dns = &((const struct gateway_settings *)settings)->acme_dns;
     if (dns->command != NULL && dns->command[0] != '/') {
@@ -113,7 +113,7 @@ static enum err check_acme(const void *settings, void *plan, struct planner *p)
 
 /* ---- components ------------------------------------------------------------------------------ */
 
-static void on_secret(void *self, const struct secret_ring *ring)
+static void on_secret_rotated(void *self, const struct secret_ring *ring)
 {
     certificate_keys_set_ring(((struct gateway_server *)self)->certificate_keys, ring);
 }
@@ -124,7 +124,8 @@ static enum err start_certificate_keys(void *state, struct err_note *note)
     struct cluster_server *cluster = self->cluster;
     (void)note;
     TRY(certificate_keys_start(cluster->node, &cluster->ring, &self->certificate_keys));
-    cluster->on_secret[cluster->on_secret_count++] = (struct cluster_secret_user){on_secret, self};
+    cluster->on_secret[cluster->on_secret_count++] =
+        (struct cluster_secret_user){on_secret_rotated, self};
     return ERR_OK;
 }
 
@@ -159,12 +160,12 @@ static enum err start_gateway(void *state, struct err_note *note)
     return ERR_OK;
 }
 
-static void await_held(void *state)
+static void await_held_requests(void *state)
 {
     gateway_await_held(((struct gateway_server *)state)->gateway);
 }
 
-static void let_go_gateway(void *state)
+static void detach_gateway(void *state)
 {
     gateway_let_go(((struct gateway_server *)state)->gateway);
 }
@@ -218,10 +219,10 @@ static const struct flag LOG_FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {200, check_gateway, FLAG_TABLE(FLAGS)},
-    {205, check_acme, FLAG_TABLE(ACME_FLAGS)},
-    {410, .check = check_tls},
-    {920, check_tcp, FLAG_TABLE(LOG_FLAGS)},
+    {200, check_gateway_settings, FLAG_TABLE(FLAGS)},
+    {205, check_acme_settings, FLAG_TABLE(ACME_FLAGS)},
+    {410, .check = check_tls_settings},
+    {920, check_tcp_settings, FLAG_TABLE(LOG_FLAGS)},
 };
 
 static const struct listener LISTENERS[] = {
@@ -233,7 +234,7 @@ static const struct listener LISTENERS[] = {
 static const struct component COMPONENTS[] = {
     {185, "certificate keys", COMPONENT_BASE, start_certificate_keys, .stop = stop_certificate_keys},
     {340, "gateway", COMPONENT_FRONTEND, start_gateway, stop_gateway, release_gateway,
-     .prepare_stop = await_held, .let_go = let_go_gateway},
+     .prepare_stop = await_held_requests, .let_go = detach_gateway},
     {575, "certificate orders", COMPONENT_CONTROLLER, start_certificate_orders, .stop = stop_certificate_orders},
 };
 

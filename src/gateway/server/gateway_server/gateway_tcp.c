@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-static bool parse_range(struct bytes text, struct gateway_port_ranges *ranges)
+static bool parse_port_range(struct bytes text, struct gateway_port_ranges *ranges)
 {
     const size_t dash = bytes_find(text, '-');
     uint64_t first = 0;
@@ -23,7 +23,7 @@ static bool parse_range(struct bytes text, struct gateway_port_ranges *ranges)
     return true;
 }
 
-static bool parse_ranges(const char *text, struct gateway_port_ranges *ranges)
+static bool parse_port_ranges(const char *text, struct gateway_port_ranges *ranges)
 {
     const char *colon = strrchr(text, ':');
     if (colon == NULL) {
@@ -36,15 +36,15 @@ static bool parse_ranges(const char *text, struct gateway_port_ranges *ranges)
     }
     struct bytes list = bytes_of_str(colon + 1);
     for (struct bytes item; text_next_item(&list, &item);) {
-        if (!parse_range(item, ranges)) {
+        if (!parse_port_range(item, ranges)) {
             return false;
         }
     }
     return ranges->count > 0;
 }
 
-static enum err check_listener(struct planner *p, const struct gateway_port_ranges *ranges,
-                               const char *flag, const struct net_addr *addr)
+static enum err check_listener_conflict(struct planner *p, const struct gateway_port_ranges *ranges,
+                                        const char *flag, const struct net_addr *addr)
 {
     if (addr->len == 0 || !gateway_port_is_allowed(ranges, net_addr_port(addr))) {
         return ERR_OK;
@@ -57,7 +57,7 @@ enum err gateway_plan_tcp(struct planner *p, const char *text,
                           struct gateway_port_ranges *ret_ranges)
 {
     struct gateway_port_ranges ranges = {.count = 0};
-    if (text != NULL && !text_is_off(bytes_of_str(text)) && !parse_ranges(text, &ranges)) {
+    if (text != NULL && !text_is_off(bytes_of_str(text)) && !parse_port_ranges(text, &ranges)) {
         return PLANNER_REJECT(
             p,
             "--gateway-tcp: \"%.80s%s\" is not an address with 1 to %d ports or port "
@@ -68,9 +68,9 @@ enum err gateway_plan_tcp(struct planner *p, const char *text,
     subsystem_collect(p->subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
         const struct planned_listener it = listeners_get(rows.at[i], p->plans);
-        TRY(check_listener(p, &ranges, it.row->name, it.addr));
+        TRY(check_listener_conflict(p, &ranges, it.row->name, it.addr));
     }
-    TRY(check_listener(p, &ranges, "peer-listen", &p->cluster->peer));
+    TRY(check_listener_conflict(p, &ranges, "peer-listen", &p->cluster->peer));
     *ret_ranges = ranges;
     return ERR_OK;
 }
