@@ -9,7 +9,7 @@
 #include "text/text.h"
 
 /* True if `parameters`, such as ";level=1;q=0.0", give the weight 0. */
-static bool has_no_weight(struct bytes parameters)
+static bool has_zero_quality(struct bytes parameters)
 {
     while (parameters.len > 0 && memchr("0.", parameters.data[parameters.len - 1], 2) != NULL) {
         parameters.len--;
@@ -27,7 +27,7 @@ bool gw_error_page_is_wanted(const struct http1_head *head, const uint8_t *data)
         while (text_next_item(&rest, &range)) {
             size_t end = bytes_find(range, ';');
             if (bytes_eq_nocase(text_trim(bytes_of(range.data, end)), BYTES_LITERAL("text/html"))) {
-                return !has_no_weight(bytes_from(range, end));
+                return !has_zero_quality(bytes_from(range, end));
             }
         }
     }

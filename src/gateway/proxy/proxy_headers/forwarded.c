@@ -29,7 +29,7 @@
 
 /* --- reading --- */
 
-static struct bytes trimmed(struct bytes text, uint8_t c)
+static struct bytes trim_char(struct bytes text, uint8_t c)
 {
     while (text.len > 0 && text.data[0] == c) {
         text = bytes_from(text, 1);
@@ -41,7 +41,7 @@ static struct bytes trimmed(struct bytes text, uint8_t c)
 }
 
 /* Removes the last element from a comma-separated list and returns it. */
-static struct bytes take_last(struct bytes *list)
+static struct bytes pop_last_list_item(struct bytes *list)
 {
     size_t at = list->len;
     while (at > 0 && list->data[at - 1] != ',') {
@@ -54,14 +54,14 @@ static struct bytes take_last(struct bytes *list)
 
 /* Returns the parameter `name` from an element of Forwarded, such as `for=192.0.2.1;proto=https`.
  * The result is empty if the parameter is absent. */
-static struct bytes parameter(struct bytes element, struct bytes name)
+static struct bytes find_forwarded_parameter(struct bytes element, struct bytes name)
 {
     while (element.len > 0) {
         size_t end = bytes_find(element, ';');
         struct bytes pair = text_trim(bytes_of(element.data, end));
         size_t equals = bytes_find(pair, '=');
         if (bytes_eq_nocase(bytes_of(pair.data, equals), name) && equals < pair.len) {
-            return trimmed(bytes_from(pair, equals + 1), '"');
+            return trim_char(bytes_from(pair, equals + 1), '"');
         }
         element = bytes_from(element, end < element.len ? end + 1 : end);
     }
@@ -70,7 +70,7 @@ static struct bytes parameter(struct bytes element, struct bytes name)
 
 /* Parses an IP address and ignores an optional port: 192.0.2.1:4711, [2001:db8::1]:4711 or
  * 2001:db8::1. */
-static bool read_node(struct bytes text, struct net_addr *ret_addr)
+static bool parse_hop_address(struct bytes text, struct net_addr *ret_addr)
 {
     size_t colon = bytes_find(text, ':');
     size_t bracket = bytes_find(text, ']');
@@ -93,10 +93,10 @@ bool gw_forwarded_is_proxy(const struct gateway_edge *edge, const struct net_add
 
 /* Takes `node`, the next hop toward the client, as the client address. Returns false if `node` is
  * invalid or not a trusted proxy, so that earlier hops cannot be trusted. */
-static bool step(struct gw_exchange *ex, struct bytes node)
+static bool accept_hop(struct gw_exchange *ex, struct bytes node)
 {
     struct net_addr addr;
-    if (!read_node(node, &addr)) {
+    if (!parse_hop_address(node, &addr)) {
         ex->ip_unknown = true;
         return false;
     }
@@ -108,25 +108,25 @@ static bool step(struct gw_exchange *ex, struct bytes node)
     return is_trusted;
 }
 
-static void follow(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data,
-                   enum http1_header id)
+static void follow_proxy_chain(struct gw_exchange *ex, const struct http1_head *head,
+                               const uint8_t *data, enum http1_header id)
 {
     for (size_t i = head->field_count; i > 0; i--) {
         const struct http1_field *field = &head->fields[i - 1];
         struct bytes list = http1_span_bytes(field->value, data);
         while (field->id == id && list.len > 0) {
-            struct bytes node = take_last(&list);
+            struct bytes node = pop_last_list_item(&list);
             if (node.len == 0) {
                 continue;
             }
             if (id == HTTP1_HEADER_FORWARDED) {
-                struct bytes host = parameter(node, BYTES_LITERAL("host"));
+                struct bytes host = find_forwarded_parameter(node, BYTES_LITERAL("host"));
                 ex->named_host = host.len > 0 ? host : ex->named_host;
-                ex->by_tls = bytes_eq_nocase(parameter(node, BYTES_LITERAL("proto")),
+                ex->by_tls = bytes_eq_nocase(find_forwarded_parameter(node, BYTES_LITERAL("proto")),
                                              BYTES_LITERAL("https"));
-                node = parameter(node, BYTES_LITERAL("for"));
+                node = find_forwarded_parameter(node, BYTES_LITERAL("for"));
             }
-            if (!step(ex, node)) {
+            if (!accept_hop(ex, node)) {
                 return;
             }
         }
@@ -139,13 +139,15 @@ static bool claims_https(const struct http1_head *head, const uint8_t *data)
     const struct bytes https = BYTES_LITERAL("https");
     struct bytes list = http1_head_value(head, data, HTTP1_HEADER_X_FORWARDED_PROTO);
     while (list.len > 0) {
-        if (bytes_eq_nocase(take_last(&list), https)) {
+        if (bytes_eq_nocase(pop_last_list_item(&list), https)) {
             return true;
         }
     }
     list = http1_head_value(head, data, HTTP1_HEADER_FORWARDED);
     while (list.len > 0) {
-        if (bytes_eq_nocase(parameter(take_last(&list), BYTES_LITERAL("proto")), https)) {
+        if (bytes_eq_nocase(
+                find_forwarded_parameter(pop_last_list_item(&list), BYTES_LITERAL("proto")),
+                https)) {
             return true;
         }
     }
@@ -169,7 +171,7 @@ void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, co
         /* Only a proxy sends these headers, even if the PROXY protocol has announced the peer. */
         ex->ip_unknown = ex->ip_unknown || http1_head_has(head, by_rank[i]) ||
                          http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO);
-        follow(ex, head, data, by_rank[i]);
+        follow_proxy_chain(ex, head, data, by_rank[i]);
     } else if (!peer->announced && (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) ||
                                     http1_head_has(head, HTTP1_HEADER_FORWARDED))) {
         ex->ip_unknown = ex->ip_unknown || claims_https(head, data);
@@ -205,8 +207,8 @@ void gw_forwarded_drop(const struct gw_exchange *ex, const struct http1_head *he
 
 /* Writes X-Forwarded-For: the earlier hops if the peer is trusted to report them, followed by the
  * peer's address. */
-static void put_for(const struct gw_exchange *ex, struct pen *pen, const struct http1_head *head,
-                    const uint8_t *data)
+static void write_forwarded_for(const struct gw_exchange *ex, struct pen *pen,
+                                const struct http1_head *head, const uint8_t *data)
 {
     const struct gw_peer *peer = ex->downstream->peer;
     bool believed = peer->trusted || peer->ends_tls;
@@ -227,8 +229,8 @@ static void put_for(const struct gw_exchange *ex, struct pen *pen, const struct 
 
 /* Writes X-Forwarded-Prefix: the prefix that was removed from the client's path before the instance
  * sees the path. */
-static void put_prefix(const struct gw_exchange *ex, struct pen *pen, const struct http1_head *head,
-                       const uint8_t *data)
+static void write_forwarded_prefix(const struct gw_exchange *ex, struct pen *pen,
+                                   const struct http1_head *head, const uint8_t *data)
 {
     const struct traffic_rule *rule = ex->match.rule;
     struct bytes before = ex->downstream->peer->trusted
@@ -249,7 +251,7 @@ void gw_forwarded_put(const struct gw_exchange *ex, struct pen *pen, const struc
                       const uint8_t *data, const struct route_fields *changes)
 {
     if (!pen_is_changed(changes, BYTES_LITERAL("X-Forwarded-For"))) {
-        put_for(ex, pen, head, data);
+        write_forwarded_for(ex, pen, head, data);
     }
     if (!pen_is_changed(changes, BYTES_LITERAL("X-Forwarded-Proto"))) {
         pen_line(pen, BYTES_LITERAL("X-Forwarded-Proto: "),
@@ -259,7 +261,7 @@ void gw_forwarded_put(const struct gw_exchange *ex, struct pen *pen, const struc
         pen_line(pen, BYTES_LITERAL("X-Forwarded-Host: "), ex->named_host);
     }
     if (!pen_is_changed(changes, BYTES_LITERAL("X-Forwarded-Prefix"))) {
-        put_prefix(ex, pen, head, data);
+        write_forwarded_prefix(ex, pen, head, data);
     }
     if (!pen_is_changed(changes, BYTES_LITERAL("X-Real-IP"))) {
         pen_line(pen, BYTES_LITERAL("X-Real-IP: "), ex->ip);

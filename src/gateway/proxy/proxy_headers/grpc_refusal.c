@@ -13,17 +13,17 @@ enum {
     DETAIL_MAX = 512 /* percent-encoding may triple it */
 };
 
-static bool is_reason(const struct gw_refusal *refusal, enum gateway_reason reason)
+static bool refusal_has_reason(const struct gw_refusal *refusal, enum gateway_reason reason)
 {
     return strcmp(refusal->code, gateway_reason_name(reason)) == 0;
 }
 
-static enum grpc_status status_of(const struct gw_refusal *refusal)
+static enum grpc_status grpc_status_of_refusal(const struct gw_refusal *refusal)
 {
-    if (is_reason(refusal, GATEWAY_REASON_UPSTREAM_CANCELLED)) {
+    if (refusal_has_reason(refusal, GATEWAY_REASON_UPSTREAM_CANCELLED)) {
         return GRPC_CANCELLED;
     }
-    if (refusal->status == 0 || is_reason(refusal, GATEWAY_REASON_CONNECT_TIMEOUT)) {
+    if (refusal->status == 0 || refusal_has_reason(refusal, GATEWAY_REASON_CONNECT_TIMEOUT)) {
         return GRPC_UNAVAILABLE;
     }
     return grpc_status_of_http(refusal->status);
@@ -33,7 +33,7 @@ void gw_grpc_refusal_fields(struct gw_exchange *ex, const struct gw_refusal *ref
                             struct buf *to)
 {
     ex->has_grpc_status = true;
-    ex->grpc_status = (uint8_t)status_of(refusal);
+    ex->grpc_status = (uint8_t)grpc_status_of_refusal(refusal);
     CHECK_OK(
         buf_printf(to, "grpc-status: %u\r\ngrpc-message: %s: ", ex->grpc_status, refusal->code));
     CHECK_OK(text_percent_encode(text_truncate(bytes_of_str(refusal->detail), DETAIL_MAX),

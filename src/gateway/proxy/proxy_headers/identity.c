@@ -34,7 +34,7 @@ void gw_identity_unref(struct gw_identity *identity)
 }
 
 /* The RFC 2253 form escapes control characters, so the subject is a valid header value. */
-static void note_subject(void *self, enum tls_name kind, struct bytes name)
+static void write_subject_name(void *self, enum tls_name kind, struct bytes name)
 {
     if (kind == TLS_NAME_SUBJECT) {
         write_raw(self, name);
@@ -48,7 +48,7 @@ struct gw_identity *gw_identity_of_session(const struct tls *tls)
     struct writer w = writer_of(&lines);
     write_raw(&w, BYTES_LITERAL(AUTH_CERTIFICATE_SUBJECT_HEADER ": "));
     const size_t begin = lines.len;
-    tls_names(tls, note_subject, &w);
+    tls_names(tls, write_subject_name, &w);
     const size_t len = lines.len - begin;
     write_raw(&w, BYTES_LITERAL("\r\n" AUTH_CERTIFICATE_HEADER ": :"));
     if (w.err == ERR_OK) {
@@ -71,7 +71,7 @@ struct bytes gw_identity_subject(const struct gw_exchange *ex)
 }
 
 /* Returns the value of the first header called `name`, or an empty slice. Accepts NULL. */
-static struct bytes value_in(const struct gw_identity *identity, struct bytes name)
+static struct bytes find_identity_header(const struct gw_identity *identity, struct bytes name)
 {
     for (struct bytes rest = identity != NULL ? identity->lines : BYTES_LITERAL("");
          rest.len > 0;) {
@@ -90,16 +90,16 @@ bool gw_identity_header(const struct gw_exchange *ex, struct bytes name, struct 
     if (!auth_set_has_identity(ex->edge->auth_set, name)) {
         return false;
     }
-    struct bytes value = value_in(ex->identity, name);
-    value = value.len > 0 ? value : value_in(ex->downstream->peer->certificate, name);
+    struct bytes value = find_identity_header(ex->identity, name);
+    value = value.len > 0 ? value : find_identity_header(ex->downstream->peer->certificate, name);
     *ret_value = value.len > 0 ? value : ex->ip;
     return true;
 }
 
 /* Drops the credential, unless it is a verified token that the service may want to pass on, and the
  * headers that the policy sets on its own routes only. */
-static void drop_for_policy(const struct gw_exchange *ex, const struct http1_head *head,
-                            const uint8_t *data, struct http1_field_set *drop)
+static void drop_credential_headers(const struct gw_exchange *ex, const struct http1_head *head,
+                                    const uint8_t *data, struct http1_field_set *drop)
 {
     const struct auth_policy *policy = ex->guard->auth;
     const struct gw_identity *identity = ex->identity;
@@ -131,7 +131,7 @@ void gw_identity_drop(const struct gw_exchange *ex, const struct http1_head *hea
         }
     }
     if (ex->identity != NULL) {
-        drop_for_policy(ex, head, data, drop);
+        drop_credential_headers(ex, head, data, drop);
     }
 }
 
@@ -142,7 +142,8 @@ size_t gw_identity_max(const struct gw_exchange *ex)
            (certificate != NULL ? certificate->lines.len : 0);
 }
 
-static void put_lines(struct pen *pen, struct bytes lines, const struct route_fields *changes)
+static void write_identity_lines(struct pen *pen, struct bytes lines,
+                                 const struct route_fields *changes)
 {
     while (lines.len > 0) {
         size_t len = changes != NULL ? bytes_find(lines, '\n') + 1 : lines.len;
@@ -158,9 +159,9 @@ void gw_identity_put(const struct gw_exchange *ex, struct pen *pen,
                      const struct route_fields *changes)
 {
     if (ex->identity != NULL) {
-        put_lines(pen, ex->identity->lines, changes);
+        write_identity_lines(pen, ex->identity->lines, changes);
     }
     if (ex->downstream->peer->certificate != NULL) {
-        put_lines(pen, ex->downstream->peer->certificate->lines, changes);
+        write_identity_lines(pen, ex->downstream->peer->certificate->lines, changes);
     }
 }

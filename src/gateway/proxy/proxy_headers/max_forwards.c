@@ -14,7 +14,8 @@
 
 /* Reads Max-Forwards of a TRACE or OPTIONS request. Returns false for other methods, or if the
  * header is missing or invalid. */
-static bool hops_left(const struct http1_head *head, const uint8_t *data, uint64_t *ret_left)
+static bool read_max_forwards(const struct http1_head *head, const uint8_t *data,
+                              uint64_t *ret_left)
 {
     return (head->method == HTTP1_METHOD_TRACE || head->method == HTTP1_METHOD_OPTIONS) &&
            text_parse_u64(http1_head_value(head, data, HTTP1_HEADER_MAX_FORWARDS), ret_left) ==
@@ -22,7 +23,7 @@ static bool hops_left(const struct http1_head *head, const uint8_t *data, uint64
 }
 
 /* Writes the request head as it was received, but without the headers that carry credentials. */
-static void write_request(struct writer *w, const struct http1_head *head, const uint8_t *data)
+static void write_trace_echo(struct writer *w, const struct http1_head *head, const uint8_t *data)
 {
     static const enum http1_header secrets[] = {
         HTTP1_HEADER_AUTHORIZATION,
@@ -44,7 +45,7 @@ static void write_request(struct writer *w, const struct http1_head *head, const
 bool gw_hops_end(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
     uint64_t left = 0;
-    if (!hops_left(head, data, &left) || left > 0) {
+    if (!read_max_forwards(head, data, &left) || left > 0) {
         return false;
     }
     struct gw_reply reply = {.status = 200};
@@ -52,7 +53,7 @@ bool gw_hops_end(struct gw_exchange *ex, const struct http1_head *head, const ui
     buf_init(&body, HTTP1_HEAD_MAX);
     if (head->method == HTTP1_METHOD_TRACE) {
         struct writer w = writer_of(&body);
-        write_request(&w, head, data);
+        write_trace_echo(&w, head, data);
         CHECK(w.err == ERR_OK); /* the output is no longer than the received head */
         reply.type = BYTES_LITERAL("message/http");
         reply.body = buf_bytes(&body);
@@ -68,7 +69,7 @@ bool gw_hops_end(struct gw_exchange *ex, const struct http1_head *head, const ui
 bool gw_hops_put(struct pen *pen, const struct http1_head *head, const uint8_t *data)
 {
     uint64_t left = 0;
-    if (!hops_left(head, data, &left)) {
+    if (!read_max_forwards(head, data, &left)) {
         return false;
     }
     char digits[TEXT_U64_MAX];

@@ -28,7 +28,7 @@
 #include "upstream/service.h"
 
 /* A rewritten header value: the new host and path, and the unchanged text before and after them. */
-struct edit {
+struct rewritten_value {
     struct bytes before;
     struct bytes host; /* scheme and host; empty if the URL has no host */
     struct route_target path;
@@ -37,13 +37,13 @@ struct edit {
 
 /* Returns the route's rewrite that must be reversed in responses, or NULL if responses are
  * forwarded unchanged. */
-static const struct route_rewrite *rewrite_of(const struct gw_exchange *ex)
+static const struct route_rewrite *rewrite_to_reverse(const struct gw_exchange *ex)
 {
     const struct traffic_rule *rule = ex->match.rule;
     return rule != NULL && !rule->route.rewrite.one_way ? &rule->route.rewrite : NULL;
 }
 
-static bool begins(struct bytes text, struct bytes with)
+static bool has_prefix_nocase(struct bytes text, struct bytes with)
 {
     return text.len >= with.len && bytes_eq_nocase(bytes_of(text.data, with.len), with);
 }
@@ -51,13 +51,13 @@ static bool begins(struct bytes text, struct bytes with)
 /* ---- URLs ------------------------------------------------------------------------------------ */
 
 /* The parsed form of "host" or "host:port". */
-struct spot {
+struct host_port {
     struct bytes host;
     uint16_t port;
 };
 
 /* Splits an authority into host and port. `port` is the scheme's default port. */
-static struct spot spot_of(struct bytes authority, uint16_t port)
+static struct host_port parse_host_port(struct bytes authority, uint16_t port)
 {
     size_t bracket = bytes_find(authority, ']');
     size_t from = bracket < authority.len ? bracket : 0;
@@ -67,34 +67,37 @@ static struct spot spot_of(struct bytes authority, uint16_t port)
         text_parse_u64(bytes_from(authority, colon + 1), &number) != ERR_OK) {
         number = 0;
     }
-    return (struct spot){bytes_of(authority.data, colon),
-                         number <= UINT16_MAX ? (uint16_t)number : 0};
+    return (struct host_port){bytes_of(authority.data, colon),
+                              number <= UINT16_MAX ? (uint16_t)number : 0};
 }
 
-static bool is_at(struct spot spot, struct bytes authority, uint16_t port)
+static bool matches_authority(struct host_port address, struct bytes authority, uint16_t port)
 {
-    struct spot other = spot_of(authority, port);
-    return other.host.len > 0 && spot.port == other.port && bytes_eq_nocase(spot.host, other.host);
+    struct host_port other = parse_host_port(authority, port);
+    return other.host.len > 0 && address.port == other.port &&
+           bytes_eq_nocase(address.host, other.host);
 }
 
 /* Returns whether `spot` refers to the instance: by its address, by its host name, or by the host
  * to which the route rewrites requests. */
-static bool is_instance(const struct gw_exchange *ex, struct spot spot, uint16_t port)
+static bool is_instance_address(const struct gw_exchange *ex, struct host_port address,
+                                uint16_t port)
 {
     struct net_addr addr;
-    return (net_addr_make(spot.host, spot.port, &addr) == ERR_OK &&
+    return (net_addr_make(address.host, address.port, &addr) == ERR_OK &&
             gw_endpoint_is_at(ex->endpoint, &addr)) ||
-           gw_given_has(ex->service, spot.host, spot.port) ||
-           is_at(spot, rewrite_of(ex)->host, port);
+           gw_given_has(ex->service, address.host, address.port) ||
+           matches_authority(address, rewrite_to_reverse(ex)->host, port);
 }
 
 /* Removes the scheme and host from `*reference`, and stores in `ret_host` the scheme and host that
  * the client should see, if any. Returns false if the URL points to another site or is relative to
  * the request's path. */
-static bool take_host(const struct gw_exchange *ex, struct bytes *reference, struct bytes *ret_host)
+static bool strip_url_origin(const struct gw_exchange *ex, struct bytes *reference,
+                             struct bytes *ret_host)
 {
-    bool tls = begins(*reference, BYTES_LITERAL("https:"));
-    size_t scheme = tls ? 6 : begins(*reference, BYTES_LITERAL("http:")) ? 5 : 0;
+    bool tls = has_prefix_nocase(*reference, BYTES_LITERAL("https:"));
+    size_t scheme = tls ? 6 : has_prefix_nocase(*reference, BYTES_LITERAL("http:")) ? 5 : 0;
     struct bytes rest = bytes_from(*reference, scheme);
     *ret_host = (struct bytes){NULL, 0};
     if (!bytes_has_prefix(rest, BYTES_LITERAL("//"))) {
@@ -105,21 +108,23 @@ static bool take_host(const struct gw_exchange *ex, struct bytes *reference, str
         end++;
     }
     uint16_t port = tls ? 443 : 80;
-    struct spot spot = spot_of(bytes_of(rest.data + 2, end - 2), port);
-    bool clients = is_at(spot, ex->named_host, port) || is_at(spot, ex->host, port);
+    struct host_port address = parse_host_port(bytes_of(rest.data + 2, end - 2), port);
+    bool clients = matches_authority(address, ex->named_host, port) ||
+                   matches_authority(address, ex->host, port);
     if (clients) {
         *ret_host = bytes_of(reference->data, scheme + end);
     }
     *reference = bytes_from(rest, end);
-    return clients || is_instance(ex, spot, port);
+    return clients || is_instance_address(ex, address, port);
 }
 
 /* Fills `edit` with the client-facing form of the URL `reference`. Returns false if the URL stays
  * unchanged. */
-static bool place_back(const struct gw_exchange *ex, struct bytes reference, struct edit *edit)
+static bool rewrite_url(const struct gw_exchange *ex, struct bytes reference,
+                        struct rewritten_value *edit)
 {
     struct bytes rest = reference;
-    if (!take_host(ex, &rest, &edit->host)) {
+    if (!strip_url_origin(ex, &rest, &edit->host)) {
         return false;
     }
     bool is_cut = rest.data != reference.data && edit->host.len == 0;
@@ -128,7 +133,7 @@ static bool place_back(const struct gw_exchange *ex, struct bytes reference, str
         len++;
     }
     struct bytes path = len > 0 ? bytes_of(rest.data, len) : BYTES_LITERAL("/");
-    edit->path = route_old_path(&rewrite_of(ex)->path, ex->match.place, path);
+    edit->path = route_old_path(&rewrite_to_reverse(ex)->path, ex->match.place, path);
     edit->after = bytes_from(rest, len);
     struct bytes begin = edit->path.head.len > 0 ? edit->path.head : edit->path.rest;
     if (edit->host.len == 0 && bytes_has_prefix(begin, BYTES_LITERAL("//"))) {
@@ -139,19 +144,21 @@ static bool place_back(const struct gw_exchange *ex, struct bytes reference, str
 
 /* Rewrites the URL in a Refresh value such as "5; url=/docs/". Returns false if the value stays
  * unchanged. */
-static bool refresh_back(const struct gw_exchange *ex, struct bytes value, struct edit *edit)
+static bool rewrite_refresh(const struct gw_exchange *ex, struct bytes value,
+                            struct rewritten_value *edit)
 {
     size_t url = bytes_find(value, '=') + 1;
-    if (url < 4 || url > value.len || !begins(bytes_from(value, url - 4), BYTES_LITERAL("url="))) {
+    if (url < 4 || url > value.len ||
+        !has_prefix_nocase(bytes_from(value, url - 4), BYTES_LITERAL("url="))) {
         return false;
     }
     edit->before = bytes_of(value.data, url);
-    return place_back(ex, bytes_from(value, url), edit);
+    return rewrite_url(ex, bytes_from(value, url), edit);
 }
 
 /* --- cookies --- */
 
-static struct bytes trimmed(struct bytes text)
+static struct bytes trim_spaces(struct bytes text)
 {
     while (text.len > 0 && text.data[0] == ' ') {
         text = bytes_from(text, 1);
@@ -164,7 +171,8 @@ static struct bytes trimmed(struct bytes text)
 
 /* Rewrites the Path attribute of a Set-Cookie value; if there are several, the last one counts.
  * Returns false if the value stays unchanged. */
-static bool cookie_back(const struct gw_exchange *ex, struct bytes value, struct edit *edit)
+static bool rewrite_cookie_path(const struct gw_exchange *ex, struct bytes value,
+                                struct rewritten_value *edit)
 {
     struct bytes path = {NULL, 0};
     size_t at = bytes_find(value, ';');
@@ -174,16 +182,17 @@ static bool cookie_back(const struct gw_exchange *ex, struct bytes value, struct
         at += 1 + attribute.len;
         size_t equals = bytes_find(attribute, '=');
         if (equals < attribute.len &&
-            bytes_eq_nocase(trimmed(bytes_of(attribute.data, equals)), BYTES_LITERAL("path"))) {
-            path = trimmed(bytes_from(attribute, equals + 1));
+            bytes_eq_nocase(trim_spaces(bytes_of(attribute.data, equals)), BYTES_LITERAL("path"))) {
+            path = trim_spaces(bytes_from(attribute, equals + 1));
         }
     }
     bool all = bytes_eq_str(path, "/");
-    if (!bytes_has_prefix(path, BYTES_LITERAL("/")) || (all && !rewrite_of(ex)->own_cookies)) {
+    if (!bytes_has_prefix(path, BYTES_LITERAL("/")) ||
+        (all && !rewrite_to_reverse(ex)->own_cookies)) {
         return false;
     }
     edit->before = bytes_of(value.data, (size_t)(path.data - value.data));
-    edit->path = route_old_path(&rewrite_of(ex)->path, ex->match.place, path);
+    edit->path = route_old_path(&rewrite_to_reverse(ex)->path, ex->match.place, path);
     if (all && edit->path.head.len > 1) {
         edit->path.rest.len = 0; /* a cookie for "/old/" would not match "/old" */
     }
@@ -193,27 +202,27 @@ static bool cookie_back(const struct gw_exchange *ex, struct bytes value, struct
 
 /* ---- rewriting a response -------------------------------------------------------------------- */
 
-static bool field_back(const struct gw_exchange *ex, const struct http1_field *field,
-                       const uint8_t *data, struct edit *edit)
+static bool rewrite_header(const struct gw_exchange *ex, const struct http1_field *field,
+                           const uint8_t *data, struct rewritten_value *edit)
 {
     struct bytes name = http1_span_bytes(field->name, data);
     struct bytes value = http1_span_bytes(field->value, data);
-    *edit = (struct edit){.before = {NULL, 0}};
+    *edit = (struct rewritten_value){.before = {NULL, 0}};
     if (field->id == HTTP1_HEADER_SET_COOKIE) {
-        return cookie_back(ex, value, edit);
+        return rewrite_cookie_path(ex, value, edit);
     }
     if (field->id == HTTP1_HEADER_LOCATION ||
         bytes_eq_nocase(name, BYTES_LITERAL("Content-Location"))) {
-        return place_back(ex, value, edit);
+        return rewrite_url(ex, value, edit);
     }
-    return bytes_eq_nocase(name, BYTES_LITERAL("Refresh")) && refresh_back(ex, value, edit);
+    return bytes_eq_nocase(name, BYTES_LITERAL("Refresh")) && rewrite_refresh(ex, value, edit);
 }
 
 /* Returns whether the response may need rewriting. This is a quick filter: most responses have no
  * Location, and most routes rewrite nothing. */
-static bool is_asked(const struct gw_exchange *ex, const struct http1_head *head)
+static bool may_need_rewrite(const struct gw_exchange *ex, const struct http1_head *head)
 {
-    const struct route_rewrite *rewrite = rewrite_of(ex);
+    const struct route_rewrite *rewrite = rewrite_to_reverse(ex);
     return rewrite != NULL &&
            (http1_head_has(head, HTTP1_HEADER_LOCATION) || rewrite->host.len > 0 ||
             rewrite->path.strip.len > 0 || rewrite->path.prefix.len > 0);
@@ -221,17 +230,18 @@ static bool is_asked(const struct gw_exchange *ex, const struct http1_head *head
 
 size_t gw_rewrite_location_max(const struct gw_exchange *ex, const struct http1_head *head)
 {
-    return is_asked(ex, head) ? head->field_count * (ex->match.place->path.len + sizeof("/.: \r\n"))
-                              : 0;
+    return may_need_rewrite(ex, head)
+               ? head->field_count * (ex->match.place->path.len + sizeof("/.: \r\n"))
+               : 0;
 }
 
 void gw_rewrite_location_put(const struct gw_exchange *ex, struct pen *pen,
                              const struct http1_head *head, const uint8_t *data,
                              struct http1_field_set *drop)
 {
-    for (size_t i = 0; i < head->field_count && is_asked(ex, head); i++) {
-        struct edit edit;
-        if (http1_field_set_has(drop, i) || !field_back(ex, &head->fields[i], data, &edit)) {
+    for (size_t i = 0; i < head->field_count && may_need_rewrite(ex, head); i++) {
+        struct rewritten_value edit;
+        if (http1_field_set_has(drop, i) || !rewrite_header(ex, &head->fields[i], data, &edit)) {
             continue;
         }
         http1_field_set_add(drop, i);
