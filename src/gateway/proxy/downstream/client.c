@@ -161,7 +161,7 @@ static void client_on_sent(struct tcp_send_req *req, enum err err)
     client_update_io(client);
 }
 
-/* ---- struct gw_protocol for HTTP/1 ----------------------------------------------------------- */
+/* ---- struct gw_protocol_ops for HTTP/1 ------------------------------------------------------- */
 
 static struct gw_client *client_of_request(struct gw_downstream *request)
 {
@@ -234,14 +234,14 @@ static bool request_has_buffered_body(const struct gw_downstream *request)
     return CONTAINER_OF_CONST(request, struct gw_client, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol HTTP1 = {.flow = request_output,
-                                         .answered = request_on_response_done,
-                                         .abort = request_abort,
-                                         .wake = request_wake,
-                                         .finish = request_half_close,
-                                         .unsent = request_unsent_bytes,
-                                         .is_taken = request_client_has_read,
-                                         .has_more = request_has_buffered_body};
+static const struct gw_protocol_ops HTTP1 = {.flow = request_output,
+                                             .answered = request_on_response_done,
+                                             .abort = request_abort,
+                                             .wake = request_wake,
+                                             .finish = request_half_close,
+                                             .unsent = request_unsent_bytes,
+                                             .is_taken = request_client_has_read,
+                                             .has_more = request_has_buffered_body};
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
@@ -438,7 +438,7 @@ static size_t read_proxy_protocol(struct gw_client *client, struct bytes data)
     }
     /* the load balancer may not know the client's address */
     client->peer.inside = client->peer.trusted = false;
-    client->peer.hides_client = client->peer.announced = true;
+    client->peer.hides_client = client->peer.from_proxy_protocol = true;
     if (addr.len > 0) {
         identify_peer(client, &addr);
         client->peer.hides_client = gw_forwarded_is_proxy(client->edge, &addr);

@@ -170,11 +170,11 @@ static bool send_trailers(struct gw_http2_stream *stream, uint32_t *flags)
     while (good && stream->first != NULL && (*flags & NGHTTP2_DATA_FLAG_EOF) == 0) {
         const struct bytes piece = peek_response_bytes(stream);
         struct bytes section = piece;
-        if (stream->trailers.len > 0 || !gw_h2_trailers_are_whole(piece)) {
+        if (stream->trailers.len > 0 || !gw_h2_trailers_complete(piece)) {
             good = gw_hold(stream->http2->edge, &stream->trailers, piece) == ERR_OK;
             section = buf_bytes(&stream->trailers);
         }
-        if (good && gw_h2_trailers_are_whole(section)) {
+        if (good && gw_h2_trailers_complete(section)) {
             good = gw_h2_end_body(stream->http2->session, stream->id, section, flags);
         }
         consume_response_bytes(stream, piece.len);
@@ -233,7 +233,7 @@ static bool submit_response_head(struct gw_http2_stream *stream, struct bytes da
         return false;
     }
     const struct bytes status = bytes_of(data.data + strlen("HTTP/1.1 "), 3);
-    fields.pairs[0] = gw_h2_pair(BYTES_LITERAL(":status"), status);
+    fields.pairs[0] = gw_h2_header_pair(BYTES_LITERAL(":status"), status);
     int rc = 0;
     if (status.data[0] == '1') {
         rc = nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, stream->id, NULL, fields.pairs,
@@ -275,7 +275,7 @@ static void submit_response(struct gw_http2_stream *stream)
     }
 }
 
-/* ---- struct gw_protocol for HTTP/2 ----------------------------------------------------------- */
+/* ---- struct gw_protocol_ops for HTTP/2 ------------------------------------------------------- */
 
 static struct gw_flow request_output(struct gw_downstream *request)
 {
@@ -332,14 +332,14 @@ static bool request_has_buffered_body(const struct gw_downstream *request)
     return CONTAINER_OF_CONST(request, struct gw_http2_stream, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol HTTP2 = {.flow = request_output,
-                                         .answered = request_on_response_done,
-                                         .abort = request_abort,
-                                         .wake = request_wake,
-                                         .finish = request_half_close,
-                                         .unsent = request_unsent_bytes,
-                                         .is_taken = request_client_has_read,
-                                         .has_more = request_has_buffered_body};
+static const struct gw_protocol_ops HTTP2 = {.flow = request_output,
+                                             .answered = request_on_response_done,
+                                             .abort = request_abort,
+                                             .wake = request_wake,
+                                             .finish = request_half_close,
+                                             .unsent = request_unsent_bytes,
+                                             .is_taken = request_client_has_read,
+                                             .has_more = request_has_buffered_body};
 
 /* --- the request's body ----------------------------------------------------------------------- */
 

@@ -20,7 +20,7 @@
 static bool awaits_100_continue(const struct gw_exchange *ex)
 {
     return ex->phase == GW_WAITING && ex->expect_continue && ex->continued == GW_CONTINUED_NOT &&
-           !ex->body_taken && !gw_downstream_has_more(ex->downstream);
+           !ex->body_taken && !gw_downstream_has_input(ex->downstream);
 }
 
 void gw_interim_send_continue(struct gw_exchange *ex)

@@ -172,8 +172,9 @@ void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, co
         ex->ip_unknown = ex->ip_unknown || http1_head_has(head, by_rank[i]) ||
                          http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO);
         follow_proxy_chain(ex, head, data, by_rank[i]);
-    } else if (!peer->announced && (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) ||
-                                    http1_head_has(head, HTTP1_HEADER_FORWARDED))) {
+    } else if (!peer->from_proxy_protocol &&
+               (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) ||
+                http1_head_has(head, HTTP1_HEADER_FORWARDED))) {
         ex->ip_unknown = ex->ip_unknown || claims_https(head, data);
     }
     const struct http1_field *proto = http1_head_field(head, HTTP1_HEADER_X_FORWARDED_PROTO);

@@ -2,7 +2,7 @@
  * (client.h) or one HTTP/2 stream. This interface is all that an exchange (a request and its
  * response) knows about its client.
  *
- *   wire --> protocol --> proxy_state/events.h --> exchange --> struct gw_protocol --> wire */
+ *   wire --> protocol --> proxy_state/events.h --> exchange --> struct gw_protocol_ops --> wire */
 #ifndef PROXY_IO_DOWNSTREAM_H
 #define PROXY_IO_DOWNSTREAM_H
 
@@ -20,21 +20,21 @@ struct tls;
 
 /* Properties of the peer of a client connection, shared by all requests on that connection. */
 struct gw_peer {
-    bool busy;         /* the connection exceeds `clients_max` */
-    bool inside;       /* the peer may address services by name */
-    bool ends_tls;     /* the peer is a proxy whose X-Forwarded-Proto is trusted */
-    bool trusted;      /* the peer is a proxy that is trusted to report client addresses */
-    bool hides_client; /* `ip` may be the address of a proxy, or is not an address */
-    bool announced;    /* `ip` is from a PROXY protocol header */
-    bool by_tls;       /* the connection uses TLS */
-    bool identified;   /* `certificate` has been looked up */
+    bool busy;                /* the connection exceeds `clients_max` */
+    bool inside;              /* the peer may address services by name */
+    bool ends_tls;            /* the peer is a proxy whose X-Forwarded-Proto is trusted */
+    bool trusted;             /* the peer is a proxy that is trusted to report client addresses */
+    bool hides_client;        /* `ip` may be the address of a proxy, or is not an address */
+    bool from_proxy_protocol; /* `ip` is from a PROXY protocol header */
+    bool by_tls;              /* the connection uses TLS */
+    bool identified;          /* `certificate` has been looked up */
     struct gw_identity *certificate; /* the verified client certificate, or NULL */
     const struct tls *session;       /* set together with `identified` */
     char ip[NET_IP_TEXT_MAX];
 };
 
 /* The operations that an exchange needs from the client's protocol (HTTP/1 or HTTP/2). */
-struct gw_protocol {
+struct gw_protocol_ops {
     /* Returns the flow (output stream) to which the response is written. */
     struct gw_flow (*flow)(struct gw_downstream *downstream);
     /* Called when the whole response is in the send queue and the exchange has ended. */
@@ -56,7 +56,7 @@ struct gw_protocol {
 };
 
 struct gw_downstream {
-    const struct gw_protocol *protocol;
+    const struct gw_protocol_ops *protocol;
     struct gateway_edge *edge;
     const struct gw_peer *peer;
     struct gw_exchange *exchange; /* NULL if no request is in progress */
@@ -104,7 +104,7 @@ static inline bool gw_downstream_is_taken(struct gw_downstream *downstream)
     return downstream->protocol->is_taken(downstream);
 }
 
-static inline bool gw_downstream_has_more(const struct gw_downstream *downstream)
+static inline bool gw_downstream_has_input(const struct gw_downstream *downstream)
 {
     return downstream->protocol->has_more(downstream);
 }

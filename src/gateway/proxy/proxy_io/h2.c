@@ -39,7 +39,7 @@ void gw_h2_done(struct gateway_edge *edge)
 }
 
 /* Returns NULL for a size that has no class. */
-static struct pool *pool_for(struct gateway_edge *edge, size_t size)
+static struct pool *pool_for_size(struct gateway_edge *edge, size_t size)
 {
     for (size_t i = 0; i < COUNT_OF(edge->h2_blocks); i++) {
         if (size <= ((size_t)BLOCK_MIN << i) - BLOCK_HEADER) {
@@ -49,7 +49,7 @@ static struct pool *pool_for(struct gateway_edge *edge, size_t size)
     return NULL;
 }
 
-static size_t size_of(const void *memory)
+static size_t block_size(const void *memory)
 {
     size_t size = 0;
     memcpy(&size, (const uint8_t *)memory - BLOCK_HEADER, sizeof(size));
@@ -58,7 +58,7 @@ static size_t size_of(const void *memory)
 
 static void *block_get(size_t size, void *edge)
 {
-    struct pool *pool = pool_for(edge, size);
+    struct pool *pool = pool_for_size(edge, size);
     uint8_t *block = pool != NULL ? pool_get(pool) : mem_resize(NULL, BLOCK_HEADER + size);
     memcpy(block, &size, sizeof(size));
     return block + BLOCK_HEADER;
@@ -69,7 +69,7 @@ static void block_put(void *memory, void *edge)
     if (memory == NULL) {
         return;
     }
-    struct pool *pool = pool_for(edge, size_of(memory));
+    struct pool *pool = pool_for_size(edge, block_size(memory));
     uint8_t *block = (uint8_t *)memory - BLOCK_HEADER;
     if (pool != NULL) {
         pool_put(pool, block);
@@ -88,7 +88,7 @@ static void *block_resize(void *old, size_t size, void *edge)
 {
     void *memory = block_get(size, edge);
     if (old != NULL) {
-        memcpy(memory, old, min_u64(size, size_of(old)));
+        memcpy(memory, old, min_u64(size, block_size(old)));
         block_put(old, edge);
     }
     return memory;
@@ -133,7 +133,7 @@ static bool is_blank(uint8_t byte)
     return byte == ' ' || byte == '\t';
 }
 
-static struct bytes trimmed(const uint8_t *begin, const uint8_t *end)
+static struct bytes trim_blanks(const uint8_t *begin, const uint8_t *end)
 {
     while (begin < end && is_blank(*begin)) {
         begin++;
@@ -144,9 +144,9 @@ static struct bytes trimmed(const uint8_t *begin, const uint8_t *end)
     return bytes_of(begin, (size_t)(end - begin));
 }
 
-/* Identifies the names that add_field looks for. Most other names differ in length or in their
- * first letter, and need no lookup. */
-static enum http1_header special_of(struct bytes name)
+/* Identifies the names that add_http2_field looks for. Most other names differ in length or in
+ * their first letter, and need no lookup. */
+static enum http1_header identify_special_header(struct bytes name)
 {
     static const char initials[] = {
         [4] = 'h', [7] = 'u', [10] = 'c', [11] = 't', [12] = 'x', [14] = 'c', [17] = 't'};
@@ -155,16 +155,16 @@ static enum http1_header special_of(struct bytes name)
                : HTTP1_HEADER_OTHER;
 }
 
-static void add_field(struct gw_h2_fields *fields, struct bytes name, struct bytes value)
+static void add_http2_field(struct gw_h2_fields *fields, struct bytes name, struct bytes value)
 {
-    const enum http1_header id = special_of(name);
+    const enum http1_header id = identify_special_header(name);
     if (id == HTTP1_HEADER_HOST) {
         fields->host = value;
     } else if (id == HTTP1_HEADER_TRANSFER_ENCODING) {
         fields->framing = HTTP1_FRAMING_CHUNKED;
     } else if (id != HTTP1_HEADER_CONNECTION && id != HTTP1_HEADER_UPGRADE) {
         nghttp2_nv *pair = &fields->pairs[fields->count++];
-        *pair = gw_h2_pair(name, value);
+        *pair = gw_h2_header_pair(name, value);
         /* A value that never repeats would only push useful entries out of the HPACK table. */
         if (id == HTTP1_HEADER_X_REQUEST_ID || id == HTTP1_HEADER_TRACEPARENT) {
             pair->flags = NGHTTP2_NV_FLAG_NO_INDEX;
@@ -177,7 +177,7 @@ static void add_field(struct gw_h2_fields *fields, struct bytes name, struct byt
 }
 
 /* Moves the pairs to an allocation that also holds every line of `rest`. */
-static void allocate_pairs(struct gw_h2_fields *fields, struct bytes rest)
+static void grow_header_pairs(struct gw_h2_fields *fields, struct bytes rest)
 {
     size_t count = fields->count;
     for (size_t i = 0; i < rest.len; i++) {
@@ -201,9 +201,9 @@ bool gw_h2_read_fields(struct bytes lines, size_t pseudo_count, struct gw_h2_fie
             break;
         }
         if (fields->count == GW_H2_USUAL_FIELDS && fields->pairs == fields->usual) {
-            allocate_pairs(fields, bytes_of(at, (size_t)(end - at)));
+            grow_header_pairs(fields, bytes_of(at, (size_t)(end - at)));
         }
-        add_field(fields, bytes_of(at, (size_t)(colon - at)), trimmed(colon + 1, cr));
+        add_http2_field(fields, bytes_of(at, (size_t)(colon - at)), trim_blanks(colon + 1, cr));
         at = cr + 2;
     }
     if (end - at < 2 || *at != '\r') {
@@ -226,7 +226,7 @@ enum err gw_h2_write_field(struct gateway_edge *edge, struct buf *to, struct byt
     return ERR_OK;
 }
 
-bool gw_h2_trailers_are_whole(struct bytes section)
+bool gw_h2_trailers_complete(struct bytes section)
 {
     return section.len >= 4 ? memcmp(section.data + section.len - 4, "\r\n\r\n", 4) == 0
                             : bytes_eq(section, BYTES_LITERAL("\r\n"));

@@ -38,7 +38,7 @@ void gw_h2_free(struct gateway_edge *edge, void *memory);
 nghttp2_session *gw_h2_session_new(struct gateway_edge *edge, bool is_server,
                                    nghttp2_session_callbacks *callbacks, void *self);
 
-static inline nghttp2_nv gw_h2_pair(struct bytes name, struct bytes value)
+static inline nghttp2_nv gw_h2_header_pair(struct bytes name, struct bytes value)
 {
     /* The casts are safe: nghttp2 copies the name and value, although its struct members are not
      * const. */
@@ -66,7 +66,7 @@ ERR_CHECKED enum err gw_h2_write_field(struct gateway_edge *edge, struct buf *to
                                        struct bytes value, enum gw_hold_use if_large);
 
 /* True if `section` is a complete HTTP/1 trailer section, with the empty line at its end. */
-bool gw_h2_trailers_are_whole(struct bytes section);
+bool gw_h2_trailers_complete(struct bytes section);
 /* Ends a stream's body; call from its data source. Submits the fields of the complete trailer
  * `section`, if it has any, and sets `*flags`. Returns false if submitting fails. */
 bool gw_h2_end_body(nghttp2_session *session, int32_t id, struct bytes section, uint32_t *flags);

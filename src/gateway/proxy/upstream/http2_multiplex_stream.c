@@ -112,7 +112,7 @@ static void take_body(struct gw_multiplex_stream *stream, struct bytes data)
     }
     const struct bytes all = buf_bytes(&stream->request);
     stream->is_request_whole =
-        framing->done || gw_h2_trailers_are_whole(bytes_from(all, all.len - stream->trailer_len));
+        framing->done || gw_h2_trailers_complete(bytes_from(all, all.len - stream->trailer_len));
 }
 
 void gw_multiplex_send_body(void *owner, struct gw_out *out)
@@ -145,7 +145,7 @@ static void shorten_timeout(const struct gw_exchange *ex, nghttp2_nv *pairs, siz
     const uint64_t left_us = ex->deadline > now ? (ex->deadline - now) / CLK_US(1) : 0;
     for (size_t i = 0; i < count; i++) {
         if (bytes_eq(bytes_of(pairs[i].name, pairs[i].namelen), name)) {
-            pairs[i] = gw_h2_pair(name, grpc_timeout_write(left_us + 1, text));
+            pairs[i] = gw_h2_header_pair(name, grpc_timeout_write(left_us + 1, text));
         }
     }
 }
@@ -165,11 +165,12 @@ bool gw_multiplex_send_head(struct gw_upstream *upstream)
     struct bytes target = bytes_from(head, ex->method.len + 1);
     target.len = bytes_find(target, ' ');
     nghttp2_nv *pairs = fields.pairs;
-    pairs[0] = gw_h2_pair(BYTES_LITERAL(":method"), ex->method);
-    pairs[1] = gw_h2_pair(BYTES_LITERAL(":scheme"),
+    pairs[0] = gw_h2_header_pair(BYTES_LITERAL(":method"), ex->method);
+    pairs[1] =
+        gw_h2_header_pair(BYTES_LITERAL(":scheme"),
                           mux->tls_digest != 0 ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
-    pairs[2] = gw_h2_pair(BYTES_LITERAL(":path"), target);
-    pairs[3] = gw_h2_pair(BYTES_LITERAL(":authority"), fields.host);
+    pairs[2] = gw_h2_header_pair(BYTES_LITERAL(":path"), target);
+    pairs[3] = gw_h2_header_pair(BYTES_LITERAL(":authority"), fields.host);
     char timeout[GRPC_TIMEOUT_MAX];
     shorten_timeout(ex, pairs, fields.count, timeout);
     http1_body_init_framing(&stream->framing, fields.framing, fields.content_length,
