@@ -23,7 +23,7 @@ enum {
     KEEPALIVE_S = 300
 };
 
-static void settle_ports(struct gateway_edge *edge);
+static void reconcile_ports(struct gateway_edge *edge);
 
 /* ---- one port -------------------------------------------------------------------------------- */
 
@@ -55,7 +55,7 @@ static void port_free(struct gw_port *port)
     mem_free(port);
 }
 
-static void set_status(struct gw_port *port, bool listens, const struct err_note *failure)
+static void set_port_status(struct gw_port *port, bool listens, const struct err_note *failure)
 {
     mutex_lock(&port->edge->node_ports->lock);
     port->listens = listens;
@@ -97,7 +97,7 @@ static bool port_open(struct gw_port *port)
         log_event(LOG_TCP_PORT_FAILED, "port=%u service=%s detail=%s", port->number, port->service,
                   note.text);
     }
-    set_status(port, err == ERR_OK, &note);
+    set_port_status(port, err == ERR_OK, &note);
     return err == ERR_OK || !is_allowed;
 }
 
@@ -110,14 +110,14 @@ static void port_on_closed(struct tcp_listener *listener)
     if (edge->stopping) {
         gw_edge_check_end(edge);
     } else {
-        settle_ports(edge);
+        reconcile_ports(edge);
     }
 }
 
 static void port_close(struct gw_port *port, bool yields)
 {
     port->socket = GW_PORT_CLOSING;
-    set_status(port, false, &(const struct err_note){{0}});
+    set_port_status(port, false, &(const struct err_note){{0}});
     (yields ? tcp_listener_yield : tcp_listener_close)(&port->listener, port_on_closed);
 }
 
@@ -132,14 +132,14 @@ static void port_configure(struct gw_port *port, const struct traffic_service *s
 
 /* ---- all ports of the edge thread ------------------------------------------------------------ */
 
-static void on_retry(struct loop_timer *timer)
+static void on_port_retry_timer(struct loop_timer *timer)
 {
-    settle_ports(CONTAINER_OF(timer, struct gateway_edge, ports_retry));
+    reconcile_ports(CONTAINER_OF(timer, struct gateway_edge, ports_retry));
 }
 
 /* Opens the wanted ports and closes the others. A closed port that still has connections is freed
  * by a later call. */
-static void settle_ports(struct gateway_edge *edge)
+static void reconcile_ports(struct gateway_edge *edge)
 {
     bool is_complete = true;
     LIST_FOREACH_ENTRY_SAFE (struct gw_port, port, &edge->ports, link) {
@@ -154,7 +154,7 @@ static void settle_ports(struct gateway_edge *edge)
         }
     }
     if (!is_complete) {
-        loop_timer_ensure(edge->loop, &edge->ports_retry, RETRY_EVERY, on_retry);
+        loop_timer_ensure(edge->loop, &edge->ports_retry, RETRY_EVERY, on_port_retry_timer);
     }
 }
 
@@ -175,7 +175,7 @@ void gateway_edge_update_ports(struct gateway_edge *edge)
             port_configure(port != NULL ? port : port_new(edge, number), service);
         }
     }
-    settle_ports(edge);
+    reconcile_ports(edge);
 }
 
 void gateway_edge_listen_tcp(struct gateway_edge *edge, struct gateway_ports *ports)
