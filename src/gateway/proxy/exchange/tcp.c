@@ -22,9 +22,9 @@ enum {
     STATUS_CONNECTED = 200 /* for the access log and the metrics, as in nginx's stream module */
 };
 
-struct gw_port *gw_port_find(struct gateway_edge *edge, uint16_t number)
+struct gw_tcp_port *gw_port_find(struct gateway_edge *edge, uint16_t number)
 {
-    LIST_FOREACH_ENTRY (struct gw_port, port, &edge->ports, link) {
+    LIST_FOREACH_ENTRY (struct gw_tcp_port, port, &edge->ports, link) {
         if (port->number == number) {
             return port;
         }
@@ -32,14 +32,15 @@ struct gw_port *gw_port_find(struct gateway_edge *edge, uint16_t number)
     return NULL;
 }
 
-static void adjust_connection_count(struct gw_port *port, int64_t change)
+static void adjust_connection_count(struct gw_tcp_port *port, int64_t change)
 {
     metric_gauge_set(&port->connections, metric_gauge_get(&port->connections) + change);
 }
 
 /* Returns the reason why the port rejects the client, or GATEWAY_REASON_NONE. */
 static enum gateway_reason check_tcp_client(const struct gw_exchange *ex,
-                                            const struct gw_port *port, const struct tcp_cfg *cfg)
+                                            const struct gw_tcp_port *port,
+                                            const struct tcp_cfg *cfg)
 {
     if (cfg->allow.count > 0 && ex->downstream->peer->hides_client) {
         return GATEWAY_REASON_ADDRESS_UNKNOWN;
@@ -57,7 +58,7 @@ static enum gateway_reason check_tcp_client(const struct gw_exchange *ex,
 void gw_tcp_begin(struct gw_exchange *ex, uint16_t number)
 {
     struct gateway_edge *edge = ex->edge;
-    struct gw_port *port = gw_port_find(edge, number);
+    struct gw_tcp_port *port = gw_port_find(edge, number);
     ex->tcp = true;
     ex->upgrade = true;    /* balanced like a WebSocket, which stays with its instance */
     ex->idempotent = true; /* connecting has no effect, so it may probe a breaker */

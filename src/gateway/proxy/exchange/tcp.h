@@ -7,10 +7,10 @@
 struct gateway_edge;
 struct gw_downstream;
 struct gw_exchange;
-struct gw_port;
+struct gw_tcp_port;
 
 /* Returns the edge thread's port with this number, or NULL. */
-struct gw_port *gw_port_find(struct gateway_edge *edge, uint16_t number);
+struct gw_tcp_port *gw_port_find(struct gateway_edge *edge, uint16_t number);
 
 /* Starts the exchange of a client that has connected to the TCP port `number`. */
 void gw_on_tcp(struct gw_downstream *downstream, uint16_t number);

@@ -100,7 +100,7 @@ static bool accept_hop(struct gw_exchange *ex, struct bytes node)
         ex->ip_unknown = true;
         return false;
     }
-    ex->ip = bytes_of_str(net_ip_format(&addr, ex->told_ip));
+    ex->ip = bytes_of_str(net_ip_format(&addr, ex->forwarded_ip));
     ex->inside = net_set_has(&ex->edge->callers, &addr);
     const bool is_trusted = net_set_has(&ex->edge->trusted, &addr);
     ex->ip_unknown = gw_forwarded_is_proxy(ex->edge, &addr) ||

@@ -27,10 +27,10 @@ static void reconcile_ports(struct gateway_edge *edge);
 
 /* ---- one port -------------------------------------------------------------------------------- */
 
-static struct gw_port *port_new(struct gateway_edge *edge, uint16_t number)
+static struct gw_tcp_port *port_new(struct gateway_edge *edge, uint16_t number)
 {
     struct gateway_ports *shared = edge->node_ports;
-    struct gw_port *port = mem_alloc(sizeof(*port));
+    struct gw_tcp_port *port = mem_alloc(sizeof(*port));
     port->edge = edge;
     port->number = number;
     if (gateway_port_is_allowed(&shared->allowed, number)) {
@@ -44,7 +44,7 @@ static struct gw_port *port_new(struct gateway_edge *edge, uint16_t number)
     return port;
 }
 
-static void port_free(struct gw_port *port)
+static void port_free(struct gw_tcp_port *port)
 {
     struct gateway_ports *shared = port->edge->node_ports;
     CHECK(port->socket == GW_PORT_CLOSED && metric_gauge_get(&port->connections) == 0);
@@ -55,7 +55,7 @@ static void port_free(struct gw_port *port)
     mem_free(port);
 }
 
-static void set_port_status(struct gw_port *port, bool listens, const struct err_note *failure)
+static void set_port_status(struct gw_tcp_port *port, bool listens, const struct err_note *failure)
 {
     mutex_lock(&port->edge->node_ports->lock);
     port->listens = listens;
@@ -65,7 +65,7 @@ static void set_port_status(struct gw_port *port, bool listens, const struct err
 
 static void port_on_accept(struct tcp_listener *listener, int fd)
 {
-    struct gw_port *port = CONTAINER_OF(listener, struct gw_port, listener);
+    struct gw_tcp_port *port = CONTAINER_OF(listener, struct gw_tcp_port, listener);
     if (port->probes_clients) {
         net_set_keepalive(fd, KEEPALIVE_S);
     }
@@ -73,7 +73,7 @@ static void port_on_accept(struct tcp_listener *listener, int fd)
 }
 
 /* Returns false if the node allows the port and opening it has failed. */
-static bool port_open(struct gw_port *port)
+static bool port_open(struct gw_tcp_port *port)
 {
     struct gateway_edge *edge = port->edge;
     const struct gateway_port_ranges *allowed = &edge->node_ports->allowed;
@@ -103,7 +103,7 @@ static bool port_open(struct gw_port *port)
 
 static void port_on_closed(struct tcp_listener *listener)
 {
-    struct gw_port *port = CONTAINER_OF(listener, struct gw_port, listener);
+    struct gw_tcp_port *port = CONTAINER_OF(listener, struct gw_tcp_port, listener);
     struct gateway_edge *edge = port->edge;
     port->socket = GW_PORT_CLOSED;
     edge->ports_open--;
@@ -114,14 +114,14 @@ static void port_on_closed(struct tcp_listener *listener)
     }
 }
 
-static void port_close(struct gw_port *port, bool yields)
+static void port_close(struct gw_tcp_port *port, bool yields)
 {
     port->socket = GW_PORT_CLOSING;
     set_port_status(port, false, &(const struct err_note){{0}});
     (yields ? tcp_listener_yield : tcp_listener_close)(&port->listener, port_on_closed);
 }
 
-static void port_configure(struct gw_port *port, const struct traffic_service *service)
+static void port_configure(struct gw_tcp_port *port, const struct traffic_service *service)
 {
     port->wanted = true;
     port->probes_clients = service->policy.tcp.idle_timeout == CLK_NEVER;
@@ -142,7 +142,7 @@ static void on_port_retry_timer(struct loop_timer *timer)
 static void reconcile_ports(struct gateway_edge *edge)
 {
     bool is_complete = true;
-    LIST_FOREACH_ENTRY_SAFE (struct gw_port, port, &edge->ports, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_tcp_port, port, &edge->ports, link) {
         if (port->wanted) {
             is_complete &= port->socket != GW_PORT_CLOSED || port_open(port);
         } else if (port->socket == GW_PORT_OPEN) {
@@ -163,7 +163,7 @@ void gateway_edge_update_ports(struct gateway_edge *edge)
     if (edge->node_ports == NULL || edge->stopping) {
         return;
     }
-    LIST_FOREACH_ENTRY (struct gw_port, port, &edge->ports, link) {
+    LIST_FOREACH_ENTRY (struct gw_tcp_port, port, &edge->ports, link) {
         port->wanted = false;
     }
     const struct traffic_table *table = gateway_edge_traffic(edge);
@@ -171,7 +171,7 @@ void gateway_edge_update_ports(struct gateway_edge *edge)
         const struct traffic_service *service = traffic_table_service(table, i);
         const uint16_t number = (uint16_t)service->policy.tcp.port;
         if (number != 0 && number % edge->edges == edge->number) {
-            struct gw_port *port = gw_port_find(edge, number);
+            struct gw_tcp_port *port = gw_port_find(edge, number);
             port_configure(port != NULL ? port : port_new(edge, number), service);
         }
     }
@@ -191,7 +191,7 @@ void gateway_edge_listen_tcp(struct gateway_edge *edge, struct gateway_ports *po
 void gw_ports_stop(struct gateway_edge *edge, bool yields)
 {
     loop_timer_cancel(edge->loop, &edge->ports_retry);
-    LIST_FOREACH_ENTRY (struct gw_port, port, &edge->ports, link) {
+    LIST_FOREACH_ENTRY (struct gw_tcp_port, port, &edge->ports, link) {
         if (port->socket == GW_PORT_OPEN) {
             port_close(port, yields);
         }
@@ -200,7 +200,7 @@ void gw_ports_stop(struct gateway_edge *edge, bool yields)
 
 void gw_ports_free(struct gateway_edge *edge)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct gw_port, port, &edge->ports, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_tcp_port, port, &edge->ports, link) {
         port_free(port);
     }
 }

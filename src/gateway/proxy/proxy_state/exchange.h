@@ -31,7 +31,7 @@ struct gw_meter;
 struct gw_out;
 struct auth_set;
 struct gw_partial;
-struct gw_port;
+struct gw_tcp_port;
 struct gw_service;
 struct gw_table;
 struct gw_upstream;
@@ -54,7 +54,7 @@ struct gw_asked {
 };
 
 /* Records whether the client has been sent 100 (Continue), and by which party. */
-enum gw_continued {
+enum gw_continue_state {
     GW_CONTINUED_NOT,
     GW_CONTINUED_BY_INSTANCE,
     GW_CONTINUED_BY_US
@@ -111,7 +111,8 @@ struct gw_exchange {
     /* Per-release counters in which the request counts as in flight. NULL if the service is not
      * deployed. */
     struct gw_meter *meter;
-    struct gw_port *port;             /* the TCP port whose limit counts this connection, or NULL */
+    /* the TCP port whose limit counts this connection, or NULL */
+    struct gw_tcp_port *port;
     struct gw_identity *identity;     /* what the route's policy has verified; holds a reference */
     struct gw_identity *awaited;      /* the result of a wait, until the request is routed again */
     struct gw_auth_waiter *auth_wait; /* NULL unless GW_ROUTING waits for authentication */
@@ -162,7 +163,7 @@ struct gw_exchange {
     struct bytes request_id;
     struct bytes trace_id;
     struct bytes service_name;
-    struct bytes ip;         /* client address as text: the peer's address, or `told_ip` */
+    struct bytes ip;         /* client address as text: the peer's address, or `forwarded_ip` */
     struct bytes none_match; /* If-None-Match; set only if the route compresses */
     /* Allowed CORS origin, pointing into the route's configuration. If empty, no origin is
      * allowed. */
@@ -209,7 +210,7 @@ struct gw_exchange {
     bool head_only;  /* the method is HEAD */
     bool idempotent;
     bool expect_continue; /* the client may wait for 100 (Continue) before sending the body */
-    uint8_t continued;    /* enum gw_continued */
+    uint8_t continued;    /* enum gw_continue_state */
     bool copy_cut;        /* the body was too large to copy for mirrors */
     bool te_trailers;     /* the client accepts trailers */
     bool takes_html;      /* the client accepts a custom error page; set only if there are any */
@@ -234,10 +235,10 @@ struct gw_exchange {
     bool trace_is_ours; /* the request had no trace, so the gateway started one */
     bool sampled;       /* the trace's "sampled" flag */
     uint16_t lot; /* random, below 1000; the request is in each logged or sampled share above it */
-    char span_id[16];              /* the gateway's own span, in hexadecimal */
-    char parent_id[16];            /* the client's span; unset if `trace_is_ours` */
-    char id_text[32];              /* storage for a generated request ID, trace ID, or both */
-    char told_ip[NET_IP_TEXT_MAX]; /* client address as reported by a trusted proxy */
+    char span_id[16];                   /* the gateway's own span, in hexadecimal */
+    char parent_id[16];                 /* the client's span; unset if `trace_is_ours` */
+    char id_text[32];                   /* storage for a generated request ID, trace ID, or both */
+    char forwarded_ip[NET_IP_TEXT_MAX]; /* client address as reported by a trusted proxy */
 };
 
 /* Returns the HTTP status that describes the result. A gRPC call has status 200 even if it has

@@ -35,10 +35,10 @@ struct gateway_port_ranges {
 struct gateway_ports {
     struct gateway_port_ranges allowed;
     pthread_mutex_t lock;
-    struct list all; /* struct gw_port */
+    struct list all; /* struct gw_tcp_port */
 };
 
-enum gw_port_socket {
+enum gw_port_state {
     GW_PORT_CLOSED,
     GW_PORT_OPEN,
     GW_PORT_CLOSING
@@ -46,12 +46,12 @@ enum gw_port_socket {
 
 /* One TCP port. Its socket goes from CLOSED to OPEN while the port is wanted, and back through
  * CLOSING. The port is freed only when it is closed and has no connections. */
-struct gw_port {
+struct gw_tcp_port {
     struct gateway_edge *edge;
     struct list link; /* in edge->ports */
     struct tcp_listener listener;
     uint16_t number;
-    uint8_t socket; /* enum gw_port_socket */
+    uint8_t socket; /* enum gw_port_state */
     /* The newest routing table has this port. Otherwise the struct stays only for its open
      * connections. */
     bool wanted;

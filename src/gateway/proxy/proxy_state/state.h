@@ -135,7 +135,7 @@ struct gateway_edge {
     struct tcp_listener public_listener;
     struct tcp_listener secure;
     struct gateway_ports *node_ports; /* NULL until gateway_edge_listen_tcp */
-    struct list ports;                /* struct gw_port */
+    struct list ports;                /* struct gw_tcp_port */
     size_t ports_open;                /* TCP ports whose sockets are open or closing */
     struct loop_timer ports_retry;
     struct tls_context *tls;   /* TLS context for clients of the `secure` listener */
