@@ -187,7 +187,7 @@ static void collect_hosts(struct scan_pass *pass, const struct traffic_table *ta
 }
 
 static enum err read_renewal_name(const struct scan_pass *pass, struct bytes name,
-                                  struct renewal_name *dest)
+                                  struct renewal_wildcard *dest)
 {
     dest->is_routed = find_host(pass, name) != NULL;
     return certificate_name_is_valid(name)

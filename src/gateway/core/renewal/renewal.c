@@ -13,7 +13,7 @@ enum {
     LABEL_MAX = 63
 };
 
-static bool is_reserved(struct bytes top_label)
+static bool is_reserved_top_domain(struct bytes top_label)
 {
     static const char *const reserved[] = {"alt",  "arpa",        "consul",  "corp", "example",
                                            "home", "internal",    "invalid", "lan",  "local",
@@ -50,7 +50,7 @@ bool renewal_can_issue(struct bytes host, bool is_public_ca)
         }
         if (len == rest.len) { /* Only an IP address has a last label that begins with a digit. */
             return !text_is_digit(rest.data[0]) &&
-                   !(is_public_ca && (len == host.len || is_reserved(rest)));
+                   !(is_public_ca && (len == host.len || is_reserved_top_domain(rest)));
         }
         rest = bytes_from(rest, len + 1);
     }
@@ -69,7 +69,7 @@ bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms)
     return row->failures > 0 && row->reason.len == 0 && row->next_try_ms > cluster_ms;
 }
 
-static bool is_supplied(const struct renewal_rules *rules, const struct certificate *row)
+static bool has_manual_certificate(const struct renewal_rules *rules, const struct certificate *row)
 {
     return row->origin == CERTIFICATE_MANUAL &&
            (rules->level < LEVEL_FOURTH ||
@@ -77,7 +77,8 @@ static bool is_supplied(const struct renewal_rules *rules, const struct certific
 }
 
 /* True if DNS validation has given the wildcard a certificate, or is about to for all we know. */
-static bool dns_works_for(const struct renewal_rules *rules, const struct renewal_name *wildcard)
+static bool dns_validation_works(const struct renewal_rules *rules,
+                                 const struct renewal_wildcard *wildcard)
 {
     const struct certificate *row = &wildcard->row;
     if (!wildcard->is_routed || rules->level < LEVEL_FOURTH) {
@@ -94,7 +95,8 @@ static bool dns_works_for(const struct renewal_rules *rules, const struct renewa
 enum renewal_method renewal_method(const struct renewal_rules *rules,
                                    const struct renewal_host *host)
 {
-    if (is_supplied(rules, &host->row) || is_supplied(rules, &host->covering.row)) {
+    if (has_manual_certificate(rules, &host->row) ||
+        has_manual_certificate(rules, &host->covering.row)) {
         return RENEWAL_NONE;
     }
     if (bytes_has_prefix(host->row.name, BYTES_LITERAL("*."))) {
@@ -102,10 +104,11 @@ enum renewal_method renewal_method(const struct renewal_rules *rules,
     }
     /* A certificate that the host already has is preferred in handshakes, so it is renewed. */
     const bool has_own = host->row.origin == CERTIFICATE_ACME && host->row.chain.len > 0;
-    if (!has_own && dns_works_for(rules, &host->covering)) {
+    if (!has_own && dns_validation_works(rules, &host->covering)) {
         return RENEWAL_NONE;
     }
-    return rules->is_all_by_dns || dns_works_for(rules, &host->below) ? RENEWAL_DNS : RENEWAL_HTTP;
+    return rules->is_all_by_dns || dns_validation_works(rules, &host->below) ? RENEWAL_DNS
+                                                                             : RENEWAL_HTTP;
 }
 
 clk_ms renewal_backoff_ms(uint32_t failures)

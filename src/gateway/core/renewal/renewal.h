@@ -43,16 +43,17 @@ struct renewal_rules {
 };
 
 /* A name and its row, which is zeroed if there is none. */
-struct renewal_name {
+struct renewal_wildcard {
     bool is_routed;
     struct certificate row;
 };
 
 /* What decides how the routed host H, such as a.example, gets its certificate. */
 struct renewal_host {
-    struct certificate row;       /* with the name H, and otherwise zeroed if there is none */
-    struct renewal_name covering; /* *.example */
-    struct renewal_name below;    /* *.a.example, which has the same DNS challenge record as H */
+    struct certificate row;           /* with the name H, and otherwise zeroed if there is none */
+    struct renewal_wildcard covering; /* *.example */
+    /* *.a.example, which has the same DNS challenge record as H */
+    struct renewal_wildcard below;
 };
 
 enum renewal_method renewal_method(const struct renewal_rules *rules,

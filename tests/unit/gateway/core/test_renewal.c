@@ -112,7 +112,7 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
     (void)state;
 
     const struct {
-        struct renewal_name wildcard;
+        struct renewal_wildcard wildcard;
         bool works;
     } cases[] = {{{true, issued(90 * DAY, START)}, true},
                  {{false, issued(90 * DAY, START)}, false},
