@@ -71,7 +71,7 @@ static void read_as_network(struct bytes network, struct bytes ip)
     arena_init(&arena, 4096, ARENA_MAX);
     CHECK_OK(route_networks_compile(&(struct shape_list){&item, 1}, &arena, &set));
     /* An IPv4-mapped address counts as the IPv4 address, which the loop above does not model. */
-    CHECK(inside == route_networks_have(&set, ip) || is_mapped(network) || is_mapped(ip));
+    CHECK(inside == route_networks_contain(&set, ip) || is_mapped(network) || is_mapped(ip));
     arena_done(&arena);
 }
 

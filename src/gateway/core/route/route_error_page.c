@@ -3,7 +3,7 @@
 
 #include "text/text.h"
 
-const char *route_error_status_fault(struct bytes text)
+const char *route_validate_error_status(struct bytes text)
 {
     uint64_t status = 0;
     bool ok = text.len == 3 && (text.data[0] == '4' || text.data[0] == '5') &&
@@ -11,7 +11,7 @@ const char *route_error_status_fault(struct bytes text)
     return ok ? NULL : "expected a status from 400 to 599, 4xx or 5xx";
 }
 
-const char *route_error_page_fault(struct bytes text)
+const char *route_validate_error_page(struct bytes text)
 {
     return bytes_find(text, '<') < text.len
                ? NULL

@@ -19,12 +19,12 @@ enum {
         .name = "error_pages", .number = (its_number), .level = 3, .kind = SHAPE_MAP,              \
         .of = SHAPE_TEXT, .form = SHAPE_LOWER, .items = ROUTE_ERROR_PAGES_MAX, .was_items = 16,    \
         .was_most = 16 * 1024, .most = ROUTE_ERROR_PAGE_BYTES_MAX,                                 \
-        .fault = route_error_status_fault, .text_fault = route_error_page_fault,                   \
+        .fault = route_validate_error_status, .text_fault = route_validate_error_page,             \
         .at = offsetof(type, error_pages)                                                          \
     }
 
-shape_fault_fn route_error_status_fault;
-shape_fault_fn route_error_page_fault;
+shape_fault_fn route_validate_error_status;
+shape_fault_fn route_validate_error_page;
 
 /* Returns the page for `status`, or else the page for its class, or else an empty slice. */
 struct bytes route_error_page(const struct shape_list *pages, uint16_t status);

@@ -9,7 +9,7 @@
 #include "check/check.h"
 #include "text/text.h"
 
-struct network {
+struct ip_network {
     uint8_t bytes[16];
     size_t len; /* 4 or 16 */
     size_t bits;
@@ -37,7 +37,7 @@ static bool read_ipv4(struct bytes text, uint8_t dest[4])
 }
 
 /* Reads hexadecimal groups that are separated by single colons. The text may be empty. */
-static bool read_groups(struct bytes text, uint8_t dest[16], size_t *ret_len)
+static bool read_ipv6_groups(struct bytes text, uint8_t dest[16], size_t *ret_len)
 {
     size_t len = 0;
     while (text.len > 0) {
@@ -70,25 +70,26 @@ static bool read_ipv6(struct bytes text, uint8_t dest[16])
     while (gap < text.len && !bytes_has_prefix(bytes_from(text, gap), BYTES_LITERAL("::"))) {
         gap++;
     }
-    if (!read_groups(bytes_of(text.data, gap), dest, &head_len)) {
+    if (!read_ipv6_groups(bytes_of(text.data, gap), dest, &head_len)) {
         return false;
     }
     if (gap == text.len) {
         return head_len == 16;
     }
-    if (!read_groups(bytes_from(text, gap + 2), tail, &tail_len) || head_len + tail_len >= 16) {
+    if (!read_ipv6_groups(bytes_from(text, gap + 2), tail, &tail_len) ||
+        head_len + tail_len >= 16) {
         return false;
     }
     bytes_copy(dest + 16 - tail_len, bytes_of(tail, tail_len));
     return true;
 }
 
-static bool read_network(struct bytes text, struct network *ret_network)
+static bool read_network(struct bytes text, struct ip_network *ret_network)
 {
     size_t slash = bytes_find(text, '/');
     struct bytes address = bytes_of(text.data, slash);
     bool is_ipv6 = bytes_find(address, ':') < address.len;
-    struct network network = {.len = is_ipv6 ? 16 : 4};
+    struct ip_network network = {.len = is_ipv6 ? 16 : 4};
     uint64_t bits = 8 * network.len;
     bool ok = (is_ipv6 ? read_ipv6(address, network.bytes) : read_ipv4(address, network.bytes)) &&
               (slash == text.len || read_decimal(bytes_from(text, slash + 1), bits, &bits));
@@ -97,7 +98,7 @@ static bool read_network(struct bytes text, struct network *ret_network)
     return ok;
 }
 
-static bool has_host_bits(const struct network *network)
+static bool has_host_bits(const struct ip_network *network)
 {
     bool has = false;
     for (size_t i = 0; i < network->len && !has; i++) {
@@ -109,7 +110,7 @@ static bool has_host_bits(const struct network *network)
 
 const char *route_network_fault(struct bytes text)
 {
-    struct network network;
+    struct ip_network network;
     if (!read_network(text, &network)) {
         return "expected an IP address or a network, such as 10.0.0.0/8 or 2001:db8::/32";
     }
@@ -127,7 +128,7 @@ enum err route_networks_compile(const struct shape_list *networks, struct arena 
         return ERR_FULL;
     }
     for (uint32_t i = 0; i < count; i++) {
-        struct network network;
+        struct ip_network network;
         const bool is_valid = read_network(networks->at[i].name, &network);
         CHECK(is_valid);
         ranges[i] = ip_range_of(bytes_of(network.bytes, network.len), network.bits);
@@ -136,9 +137,9 @@ enum err route_networks_compile(const struct shape_list *networks, struct arena 
     return ERR_OK;
 }
 
-bool route_networks_have(const struct ip_set *networks, struct bytes ip)
+bool route_networks_contain(const struct ip_set *networks, struct bytes ip)
 {
-    struct network address;
+    struct ip_network address;
     return networks->count > 0 && read_network(ip, &address) &&
            ip_set_has(networks, bytes_of(address.bytes, address.len));
 }

@@ -18,6 +18,6 @@ shape_fault_fn route_network_fault;
 ERR_CHECKED enum err route_networks_compile(const struct shape_list *networks, struct arena *arena,
                                             struct ip_set *ret_set);
 /* True if the IP address `ip`, as text, is in `networks`. False if `ip` is no address. */
-bool route_networks_have(const struct ip_set *networks, struct bytes ip);
+bool route_networks_contain(const struct ip_set *networks, struct bytes ip);
 
 #endif

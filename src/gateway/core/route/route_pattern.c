@@ -13,7 +13,7 @@ enum segment_kind {
     SEGMENT_END /* the pattern has no more segments */
 };
 
-struct segment {
+struct pattern_segment {
     enum segment_kind kind;
     struct bytes text; /* without the slash and the star */
 };
@@ -26,19 +26,19 @@ struct bytes route_take_segment(struct bytes *path)
     return text;
 }
 
-static struct segment take_segment(struct bytes *pattern)
+static struct pattern_segment take_pattern_segment(struct bytes *pattern)
 {
     if (pattern->len == 0) {
-        return (struct segment){.kind = SEGMENT_END};
+        return (struct pattern_segment){.kind = SEGMENT_END};
     }
     struct bytes text = route_take_segment(pattern);
     if (text.len == 0 || text.data[0] != '*') {
-        return (struct segment){SEGMENT_LITERAL, text};
+        return (struct pattern_segment){SEGMENT_LITERAL, text};
     }
     enum segment_kind kind = pattern->len > 0 ? SEGMENT_ANY
                              : text.len > 1   ? SEGMENT_SUFFIX
                                               : SEGMENT_REST;
-    return (struct segment){kind, bytes_from(text, 1)};
+    return (struct pattern_segment){kind, bytes_from(text, 1)};
 }
 
 const char *route_pattern_fault(struct bytes path)
@@ -51,7 +51,7 @@ const char *route_pattern_fault(struct bytes path)
         plain[i] = path.data[i] == '*' ? 'x' : path.data[i];
     }
     for (struct bytes rest = path; rest.len > 0;) {
-        struct segment segment = take_segment(&rest);
+        struct pattern_segment segment = take_pattern_segment(&rest);
         if (bytes_find(segment.text, '*') < segment.text.len ||
             (segment.kind == SEGMENT_ANY && segment.text.len > 0)) {
             return "\"*\" must be a whole segment, as in /users/*/orders, or begin the last "
@@ -64,7 +64,7 @@ const char *route_pattern_fault(struct bytes path)
 bool route_pattern_fits(struct bytes pattern, struct bytes path)
 {
     for (;;) {
-        struct segment segment = take_segment(&pattern);
+        struct pattern_segment segment = take_pattern_segment(&pattern);
         if (segment.kind == SEGMENT_REST) {
             return true;
         }
@@ -85,8 +85,8 @@ bool route_pattern_fits(struct bytes pattern, struct bytes path)
 int route_pattern_cmp(struct bytes a, struct bytes b)
 {
     while (a.len > 0 || b.len > 0) {
-        struct segment x = take_segment(&a);
-        struct segment y = take_segment(&b);
+        struct pattern_segment x = take_pattern_segment(&a);
+        struct pattern_segment y = take_pattern_segment(&b);
         if (x.kind != y.kind) {
             return x.kind > y.kind ? 1 : -1;
         }

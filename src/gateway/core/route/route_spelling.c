@@ -8,8 +8,8 @@
 
 enum {
     /* The changes that work on whole segments, after escapes are decoded. */
-    SEGMENT_CHANGES = ROUTE_READ_SCRIPT | ROUTE_READ_INDEX_PHP | ROUTE_READ_TRIMMED |
-                      ROUTE_READ_MERGED | ROUTE_READ_AUTHORITY
+    SEGMENT_CHANGES = ROUTE_VARIANT_SCRIPT | ROUTE_VARIANT_INDEX_PHP | ROUTE_VARIANT_TRIMMED |
+                      ROUTE_VARIANT_MERGED | ROUTE_VARIANT_AUTHORITY
 };
 
 static bool has_suffix(struct bytes text, struct bytes suffix)
@@ -20,16 +20,17 @@ static bool has_suffix(struct bytes text, struct bytes suffix)
 
 /* ---- which changes affect a path ------------------------------------------------------------- */
 
-static unsigned readings_of_dot(struct bytes path, size_t dot)
+static unsigned variants_of_dot(struct bytes path, size_t dot)
 {
     size_t end = dot + 1;
     while (end < path.len && memchr("./;%", path.data[end], 4) == NULL) {
         end++;
     }
     const struct bytes name = bytes_of(path.data, end);
-    return ROUTE_READ_FORMAT | (end == dot + 1 ? ROUTE_READ_TRIMMED | ROUTE_READ_MERGED : 0U) |
-           (end < path.len && has_suffix(name, PHP) ? ROUTE_READ_SCRIPT : 0U) |
-           (has_suffix(name, BYTES_LITERAL("index.php")) ? ROUTE_READ_INDEX_PHP : 0U);
+    return ROUTE_VARIANT_FORMAT |
+           (end == dot + 1 ? ROUTE_VARIANT_TRIMMED | ROUTE_VARIANT_MERGED : 0U) |
+           (end < path.len && has_suffix(name, PHP) ? ROUTE_VARIANT_SCRIPT : 0U) |
+           (has_suffix(name, BYTES_LITERAL("index.php")) ? ROUTE_VARIANT_INDEX_PHP : 0U);
 }
 
 /* Returns the byte that "%25" and two digits at `at` give when they are decoded twice, or -1. */
@@ -43,44 +44,45 @@ static int double_escape_at(struct bytes path, size_t at)
     return high >= 0 && low >= 0 ? high * 16 + low : -1;
 }
 
-static unsigned readings_of_escape(int value)
+static unsigned variants_of_escape(int value)
 {
     if (value == '/') {
-        return ROUTE_READ_SLASH | ROUTE_READ_MERGED;
+        return ROUTE_VARIANT_SLASH | ROUTE_VARIANT_MERGED;
     }
     if (value == '\\') {
-        return ROUTE_READ_BACKSLASH | ROUTE_READ_MERGED;
+        return ROUTE_VARIANT_BACKSLASH | ROUTE_VARIANT_MERGED;
     }
-    return value <= ' ' || value == '.' ? ROUTE_READ_TRIMMED | ROUTE_READ_MERGED : 0;
+    return value <= ' ' || value == '.' ? ROUTE_VARIANT_TRIMMED | ROUTE_VARIANT_MERGED : 0;
 }
 
-unsigned route_readings_of(struct bytes path)
+unsigned route_path_variants(struct bytes path)
 {
-    unsigned readings = 0;
+    unsigned variants = 0;
     for (size_t i = 1; i < path.len; i++) {
         const uint8_t c = path.data[i];
         if (c > ';') {
             continue;
         }
         if (c == '/' && path.data[i - 1] == '/') {
-            readings |= i == 1 ? ROUTE_READ_MERGED | ROUTE_READ_AUTHORITY : ROUTE_READ_MERGED;
+            variants |=
+                i == 1 ? ROUTE_VARIANT_MERGED | ROUTE_VARIANT_AUTHORITY : ROUTE_VARIANT_MERGED;
         } else if (c == ';') {
-            readings |= ROUTE_READ_PARAMETERS | ROUTE_READ_MERGED;
+            variants |= ROUTE_VARIANT_PARAMETERS | ROUTE_VARIANT_MERGED;
         } else if (c == '.') {
-            readings |= readings_of_dot(path, i);
+            variants |= variants_of_dot(path, i);
         } else if (c == '%') {
             const int twice = double_escape_at(path, i);
-            readings |= twice >= 0 ? ROUTE_READ_TWICE | readings_of_escape(twice)
-                                   : readings_of_escape(text_escape_at(path, i));
+            variants |= twice >= 0 ? ROUTE_VARIANT_TWICE | variants_of_escape(twice)
+                                   : variants_of_escape(text_escape_at(path, i));
         }
     }
-    return readings;
+    return variants;
 }
 
 /* ---- variants -------------------------------------------------------------------------------- */
 
 /* Folds the Latin, Greek and Cyrillic letters as Java and .NET do when they ignore case. */
-static uint32_t fold_letter(uint32_t letter)
+static uint32_t fold_letter_case(uint32_t letter)
 {
     /* In each range, every `step`th letter is a capital whose small form is `shift` further on. */
     static const struct {
@@ -112,7 +114,7 @@ static uint32_t fold_letter(uint32_t letter)
 }
 
 /* Folds the UTF-8 letter that ends `text`, if one does. Returns the new length. */
-static size_t fold_last_letter(uint8_t *text, size_t len)
+static size_t fold_last_utf8_letter(uint8_t *text, size_t len)
 {
     if (has_suffix(bytes_of(text, len), BYTES_LITERAL("\u212a"))) { /* the Kelvin sign */
         text[len - 3] = 'k';
@@ -121,7 +123,8 @@ static size_t fold_last_letter(uint8_t *text, size_t len)
     if (len < 2 || (text[len - 2] & 0xe0) != 0xc0 || !text_is_continuation(text[len - 1])) {
         return len;
     }
-    const uint32_t letter = fold_letter((text[len - 2] & 0x1fU) << 6 | (text[len - 1] & 0x3fU));
+    const uint32_t letter =
+        fold_letter_case((text[len - 2] & 0x1fU) << 6 | (text[len - 1] & 0x3fU));
     if (letter < 0x80) {
         text[len - 2] = (uint8_t)letter;
         return len - 1;
@@ -132,26 +135,26 @@ static size_t fold_last_letter(uint8_t *text, size_t len)
 }
 
 /* Decodes escapes, folds case and strips parameters. Returns the length. */
-static size_t read_bytes(struct bytes path, unsigned reading, uint8_t *dest)
+static size_t normalize_path_bytes(struct bytes path, unsigned variant, uint8_t *dest)
 {
-    const bool folds = (reading & ROUTE_READ_KEEP_CASE) == 0;
+    const bool folds = (variant & ROUTE_VARIANT_KEEP_CASE) == 0;
     size_t len = 0;
     for (size_t i = 0; i < path.len; i++) {
         uint8_t c = path.data[i];
-        if (c == ';' && (reading & ROUTE_READ_PARAMETERS) != 0) {
+        if (c == ';' && (variant & ROUTE_VARIANT_PARAMETERS) != 0) {
             i += bytes_find(bytes_from(path, i), '/') - 1;
             continue;
         }
         const int twice =
-            c == '%' && (reading & ROUTE_READ_TWICE) != 0 ? double_escape_at(path, i) : -1;
+            c == '%' && (variant & ROUTE_VARIANT_TWICE) != 0 ? double_escape_at(path, i) : -1;
         const int value = c == '%' && twice < 0 ? text_escape_at(path, i) : twice;
-        if (value > 0 && (value != '/' || (reading & ROUTE_READ_SLASH) != 0)) {
-            c = value == '\\' && (reading & ROUTE_READ_BACKSLASH) != 0 ? '/' : (uint8_t)value;
+        if (value > 0 && (value != '/' || (variant & ROUTE_VARIANT_SLASH) != 0)) {
+            c = value == '\\' && (variant & ROUTE_VARIANT_BACKSLASH) != 0 ? '/' : (uint8_t)value;
             i += twice < 0 ? 2 : 4;
         }
         dest[len++] = folds && c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
         if (folds && c >= 0x80) {
-            len = fold_last_letter(dest, len);
+            len = fold_last_utf8_letter(dest, len);
         }
     }
     return len;
@@ -170,22 +173,22 @@ static struct bytes trim_segment(struct bytes segment)
 }
 
 /* Applies SEGMENT_CHANGES in place. Returns the new length. */
-static size_t read_segments(uint8_t *text, size_t text_len, unsigned reading)
+static size_t normalize_segments(uint8_t *text, size_t text_len, unsigned variant)
 {
     struct bytes rest = bytes_of(text, text_len);
     size_t len = 0;
-    if ((reading & ROUTE_READ_AUTHORITY) != 0 && bytes_has_prefix(rest, BYTES_LITERAL("//"))) {
+    if ((variant & ROUTE_VARIANT_AUTHORITY) != 0 && bytes_has_prefix(rest, BYTES_LITERAL("//"))) {
         while (rest.len > 0 && route_take_segment(&rest).len == 0) {
         }
     }
     while (rest.len > 0) {
         struct bytes segment = route_take_segment(&rest);
-        segment = (reading & ROUTE_READ_TRIMMED) != 0 ? trim_segment(segment) : segment;
-        if (((reading & ROUTE_READ_MERGED) != 0 && segment.len == 0) ||
-            ((reading & ROUTE_READ_INDEX_PHP) != 0 && bytes_eq_str(segment, "index.php"))) {
+        segment = (variant & ROUTE_VARIANT_TRIMMED) != 0 ? trim_segment(segment) : segment;
+        if (((variant & ROUTE_VARIANT_MERGED) != 0 && segment.len == 0) ||
+            ((variant & ROUTE_VARIANT_INDEX_PHP) != 0 && bytes_eq_str(segment, "index.php"))) {
             continue;
         }
-        const bool is_last = (reading & ROUTE_READ_SCRIPT) != 0 && has_suffix(segment, PHP);
+        const bool is_last = (variant & ROUTE_VARIANT_SCRIPT) != 0 && has_suffix(segment, PHP);
         text[len++] = '/';
         memmove(text + len, segment.data, segment.len);
         len += segment.len;
@@ -211,20 +214,20 @@ static struct bytes without_extension(struct bytes path)
     return path;
 }
 
-struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest)
+struct bytes route_path_write_variant(struct bytes path, unsigned variant, uint8_t *dest)
 {
-    size_t len = read_bytes(path, reading, dest);
-    if ((reading & SEGMENT_CHANGES) != 0) {
-        len = read_segments(dest, len, reading);
+    size_t len = normalize_path_bytes(path, variant, dest);
+    if ((variant & SEGMENT_CHANGES) != 0) {
+        len = normalize_segments(dest, len, variant);
     }
     while (len > 0 && dest[len - 1] == '/') {
         len--;
     }
-    const bool has_format = (reading & ROUTE_READ_FORMAT) != 0;
+    const bool has_format = (variant & ROUTE_VARIANT_FORMAT) != 0;
     return has_format ? without_extension(bytes_of(dest, len)) : bytes_of(dest, len);
 }
 
-bool route_path_climbs(struct bytes path)
+bool route_path_has_dot_dot(struct bytes path)
 {
     bool climbs = false;
     while (path.len > 0 && !climbs) {
@@ -235,19 +238,19 @@ bool route_path_climbs(struct bytes path)
 
 /* ---- path sets ------------------------------------------------------------------------------- */
 
-struct route_area route_area_of(struct route_target start, struct bytes pattern, unsigned reading,
-                                uint8_t *dest)
+struct route_path_set route_path_set_of(struct route_target start, struct bytes pattern,
+                                        unsigned variant, uint8_t *dest)
 {
-    struct route_area area = {.tail = ROUTE_TAIL_NOTHING};
+    struct route_path_set paths = {.tail = ROUTE_TAIL_NOTHING};
     size_t len = start.head.len + start.rest.len;
     size_t last = pattern.len;
     while (last > 0 && pattern.data[last - 1] != '/') {
         last--;
     }
     if (last < pattern.len && pattern.data[last] == '*') {
-        area.suffix = route_path_read(bytes_from(pattern, last + 1), reading & ROUTE_READ_KEEP_CASE,
-                                      dest + len + last);
-        area.tail = area.suffix.len > 0 ? ROUTE_TAIL_SUFFIX : ROUTE_TAIL_ANYTHING;
+        paths.suffix = route_path_write_variant(
+            bytes_from(pattern, last + 1), variant & ROUTE_VARIANT_KEEP_CASE, dest + len + last);
+        paths.tail = paths.suffix.len > 0 ? ROUTE_TAIL_SUFFIX : ROUTE_TAIL_ANYTHING;
         pattern.len = last;
     }
     bytes_copy(dest, start.head);
@@ -255,11 +258,12 @@ struct route_area route_area_of(struct route_target start, struct bytes pattern,
     for (size_t i = 0; i < pattern.len; i++) {
         dest[len++] = pattern.data[i] == '*' ? ANY_SEGMENT.data[0] : pattern.data[i];
     }
-    area.segments = route_path_read(bytes_of(dest, len), reading | ROUTE_READ_MERGED, dest);
-    return area;
+    paths.segments =
+        route_path_write_variant(bytes_of(dest, len), variant | ROUTE_VARIANT_MERGED, dest);
+    return paths;
 }
 
-bool route_area_covers(const struct route_area *outer, const struct route_area *inner)
+bool route_path_set_covers(const struct route_path_set *outer, const struct route_path_set *inner)
 {
     struct bytes rest = inner->segments;
     for (struct bytes wanted = outer->segments; wanted.len > 0;) {

@@ -12,48 +12,49 @@
 
 #include "route/route.h"
 
-enum route_reading {
-    ROUTE_READ_FORMAT = 1 << 0,     /* /a.json is /a (Rails); /a/index.html is /a (file servers) */
-    ROUTE_READ_SCRIPT = 1 << 1,     /* /a.php/b is /a.php (CGI's PATH_INFO) */
-    ROUTE_READ_INDEX_PHP = 1 << 2,  /* /index.php/a is /a (PHP frameworks) */
-    ROUTE_READ_TRIMMED = 1 << 3,    /* a segment loses outer white space and final dots */
-    ROUTE_READ_MERGED = 1 << 4,     /* //a is /a (nginx) */
-    ROUTE_READ_AUTHORITY = 1 << 5,  /* //host/a is /a (URL parsers) */
-    ROUTE_READ_SLASH = 1 << 6,      /* %2F separates segments (WSGI) */
-    ROUTE_READ_BACKSLASH = 1 << 7,  /* %5C separates segments (IIS) */
-    ROUTE_READ_PARAMETERS = 1 << 8, /* /a;b is /a (servlet containers) */
-    ROUTE_READ_TWICE = 1 << 9,      /* %2561 is a (an application behind a decoding proxy) */
-    ROUTE_READ_KEEP_CASE = 1 << 10  /* not a change: the variant does not fold case */
+enum route_path_variant {
+    /* /a.json is /a (Rails); /a/index.html is /a (file servers) */
+    ROUTE_VARIANT_FORMAT = 1 << 0,
+    ROUTE_VARIANT_SCRIPT = 1 << 1,     /* /a.php/b is /a.php (CGI's PATH_INFO) */
+    ROUTE_VARIANT_INDEX_PHP = 1 << 2,  /* /index.php/a is /a (PHP frameworks) */
+    ROUTE_VARIANT_TRIMMED = 1 << 3,    /* a segment loses outer white space and final dots */
+    ROUTE_VARIANT_MERGED = 1 << 4,     /* //a is /a (nginx) */
+    ROUTE_VARIANT_AUTHORITY = 1 << 5,  /* //host/a is /a (URL parsers) */
+    ROUTE_VARIANT_SLASH = 1 << 6,      /* %2F separates segments (WSGI) */
+    ROUTE_VARIANT_BACKSLASH = 1 << 7,  /* %5C separates segments (IIS) */
+    ROUTE_VARIANT_PARAMETERS = 1 << 8, /* /a;b is /a (servlet containers) */
+    ROUTE_VARIANT_TWICE = 1 << 9,      /* %2561 is a (an application behind a decoding proxy) */
+    ROUTE_VARIANT_KEEP_CASE = 1 << 10  /* not a change: the variant does not fold case */
 };
 
 /* Returns the changes that can affect a normalized path. */
-unsigned route_readings_of(struct bytes path);
+unsigned route_path_variants(struct bytes path);
 /* Writes one variant of a normalized path to `dest`, which holds `path.len` bytes and may be the
  * path's own memory. The root is the empty text. */
-struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest);
+struct bytes route_path_write_variant(struct bytes path, unsigned variant, uint8_t *dest);
 /* True if a variant has the segment "..", which normalization did not see, and with which a service
  * might leave any prefix. */
-bool route_path_climbs(struct bytes path);
+bool route_path_has_dot_dot(struct bytes path);
 
 /* What may follow the segments of a path set. */
-enum route_tail {
+enum route_path_set_tail {
     ROUTE_TAIL_NOTHING,
     ROUTE_TAIL_ANYTHING,
     ROUTE_TAIL_SUFFIX
 };
 
 /* A single path is the path set with these `segments` and no tail. */
-struct route_area {
+struct route_path_set {
     struct bytes segments; /* each begins with a slash; a NUL byte stands for any one segment */
     struct bytes suffix;
-    enum route_tail tail;
+    enum route_path_set_tail tail;
 };
 
 /* Returns the set of the paths that begin with `start` and continue as a place's `pattern`
  * says. The path set borrows `dest`, which must hold as many bytes as both arguments have. */
-struct route_area route_area_of(struct route_target start, struct bytes pattern, unsigned reading,
-                                uint8_t *dest);
+struct route_path_set route_path_set_of(struct route_target start, struct bytes pattern,
+                                        unsigned variant, uint8_t *dest);
 /* True if every path of `inner` is in `outer`. */
-bool route_area_covers(const struct route_area *outer, const struct route_area *inner);
+bool route_path_set_covers(const struct route_path_set *outer, const struct route_path_set *inner);
 
 #endif

@@ -10,8 +10,8 @@ enum {
     CHANGES_MAX = 6,
     SHORT_PATH_BYTES = 512,
     /* The changes that split a path into other segments than the client wrote. */
-    SPLITTING_CHANGES = ROUTE_READ_MERGED | ROUTE_READ_AUTHORITY | ROUTE_READ_SLASH |
-                        ROUTE_READ_BACKSLASH | ROUTE_READ_PARAMETERS | ROUTE_READ_TWICE
+    SPLITTING_CHANGES = ROUTE_VARIANT_MERGED | ROUTE_VARIANT_AUTHORITY | ROUTE_VARIANT_SLASH |
+                        ROUTE_VARIANT_BACKSLASH | ROUTE_VARIANT_PARAMETERS | ROUTE_VARIANT_TWICE
 };
 
 /* The search for the guards of one request. The last four members describe its current step. */
@@ -23,7 +23,7 @@ struct search {
     bool is_inner;
     struct bytes written; /* the path of which `path` is a variant */
     unsigned reading;
-    struct route_area path;
+    struct route_path_set path;
 };
 
 /* ---- routes ---------------------------------------------------------------------------------- */
@@ -222,9 +222,10 @@ static bool matches_with_case(const struct search *search)
 {
     const struct pattern_areas *areas = guard_areas_of(search->index, search->winner);
     uint8_t *text = mem_alloc(search->written.len);
-    const struct route_area path = {
-        .segments = route_path_read(search->written, search->reading | ROUTE_READ_KEEP_CASE, text)};
-    const bool matches = route_area_covers(
+    const struct route_path_set path = {
+        .segments = route_path_write_variant(search->written,
+                                             search->reading | ROUTE_VARIANT_KEEP_CASE, text)};
+    const bool matches = route_path_set_covers(
         search->is_inner ? &areas->inner_with_case : &areas->outer_with_case, &path);
     mem_free(text);
     return matches;
@@ -233,17 +234,17 @@ static bool matches_with_case(const struct search *search)
 /* True if the winner's paths are within the protected path set, and the current variant of the path
  * is one of them. A client can make /admin;.css match a star, but cannot change a literal
  * prefix. */
-static bool is_winner_within(const struct search *search, const struct route_area *own,
-                             const struct route_area *protected_area)
+static bool is_winner_within(const struct search *search, const struct route_path_set *own,
+                             const struct route_path_set *protected_area)
 {
-    if (!route_area_covers(protected_area, own)) {
+    if (!route_path_set_covers(protected_area, own)) {
         return false;
     }
     if (!route_place_has_pattern(search->winner->place) ||
-        (search->reading & ROUTE_READ_FORMAT) != 0) {
+        (search->reading & ROUTE_VARIANT_FORMAT) != 0) {
         return true;
     }
-    return route_area_covers(own, &search->path) &&
+    return route_path_set_covers(own, &search->path) &&
            (search->reading == 0 || matches_with_case(search));
 }
 
@@ -271,11 +272,11 @@ static void search_area(const struct search *search, const struct guard_area *en
 {
     const struct traffic_rule *rule = search->winner->rule;
     const struct pattern_areas *areas = guard_areas_of(search->index, search->winner);
-    const struct route_area *own = search->is_inner ? &areas->inner : &areas->outer;
+    const struct route_path_set *own = search->is_inner ? &areas->inner : &areas->outer;
     const bool is_within = is_winner_within(search, own, &entry->area);
     const bool is_exception =
         is_within &&
-        (search->is_inner || rule->route.is_public || !route_area_covers(own, &entry->area)) &&
+        (search->is_inner || rule->route.is_public || !route_path_set_covers(own, &entry->area)) &&
         (guard_excludes_strangers(rule) || !may_miss_conditions(search->request, &rule->route));
     if (!is_exception) {
         inherit_from_area(search, entry, is_within);
@@ -285,7 +286,8 @@ static void search_area(const struct search *search, const struct guard_area *en
 /* A route for a part of the directory, such as an API, is an exception. */
 static void search_page_directory(const struct search *search, const struct guard_area *entry)
 {
-    if (route_area_covers(&guard_areas_of(search->index, search->winner)->inner, &entry->area)) {
+    if (route_path_set_covers(&guard_areas_of(search->index, search->winner)->inner,
+                              &entry->area)) {
         inherit_from_area(search, entry, false);
     }
 }
@@ -311,12 +313,13 @@ static void search_reading(const struct search *search, const struct guard_node 
     for (struct bytes rest = search->path.segments; node != NULL;
          node = next_node(search->index, node, &rest)) {
         for (const struct guard_area *at = node->areas; at != NULL; at = at->next) {
-            if (route_area_covers(&at->area, &search->path)) {
+            if (route_path_set_covers(&at->area, &search->path)) {
                 search_area(search, at);
             }
         }
         for (const struct guard_area *at = node->page_directories; at != NULL; at = at->next) {
-            if (!has_extension(search->written) && route_area_covers(&at->area, &search->path)) {
+            if (!has_extension(search->written) &&
+                route_path_set_covers(&at->area, &search->path)) {
                 search_page_directory(search, at);
             }
         }
@@ -327,7 +330,7 @@ static void search_reading(const struct search *search, const struct guard_node 
 static void search_tree(struct search *search, const struct guard_node *root, struct bytes path)
 {
     /* With an exact pattern, the operator has chosen the spelling. */
-    const unsigned changes = search->winner->place->exact ? 0 : route_readings_of(path);
+    const unsigned changes = search->winner->place->exact ? 0 : route_path_variants(path);
     if (changes != 0 && __builtin_popcount(changes) > CHANGES_MAX) {
         search->found->is_ambiguous = true;
         return;
@@ -338,10 +341,10 @@ static void search_tree(struct search *search, const struct guard_node *root, st
     search->reading = 0;
     search->written = path;
     do {
-        search->path.segments =
-            route_path_read(path, search->reading, long_text != NULL ? long_text : short_text);
+        search->path.segments = route_path_write_variant(
+            path, search->reading, long_text != NULL ? long_text : short_text);
         search_reading(search, root);
-        if (changes != 0 && route_path_climbs(search->path.segments)) {
+        if (changes != 0 && route_path_has_dot_dot(search->path.segments)) {
             search->found->is_ambiguous = true;
         }
         search->reading = (search->reading - changes) & changes;
@@ -450,12 +453,12 @@ static void review_area(struct review *review, const struct guard_area *entry, b
 static void review_host(void *context, const struct guard_node *node)
 {
     struct review *review = context;
-    const struct route_area *own = &guard_areas_of(review->index, review->match)->outer;
+    const struct route_path_set *own = &guard_areas_of(review->index, review->match)->outer;
     for (struct bytes rest = own->segments; node != NULL;
          node = next_node(review->index, node, &rest)) {
         for (const struct guard_area *at = node->areas; at != NULL; at = at->next) {
-            if (route_area_covers(&at->area, own)) {
-                review_area(review, at, route_area_covers(own, &at->area));
+            if (route_path_set_covers(&at->area, own)) {
+                review_area(review, at, route_path_set_covers(own, &at->area));
             }
         }
     }
@@ -466,7 +469,7 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
                                                      const struct traffic_match *match,
                                                      const struct guard_node *node)
 {
-    const struct route_area *own = &guard_areas_of(index, match)->inner;
+    const struct route_path_set *own = &guard_areas_of(index, match)->inner;
     struct review review = {.index = index, .match = match};
     review.is_covered[GUARD_WRITES] = are_reads(match->rule->route.methods);
     review.is_covered[GUARD_DENY_LIST] = route_is_guarded(&match->rule->route);
@@ -479,7 +482,7 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
             for (size_t kind = 0; kind < GUARD_KINDS; kind++) {
                 const struct traffic_rule *guard = at->first_of_kind[kind];
                 if (guard != NULL && !review.is_covered[kind] &&
-                    route_area_covers(&at->area, own)) {
+                    route_path_set_covers(&at->area, own)) {
                     return review.nearest[kind] != NULL ? review.nearest[kind] : guard;
                 }
             }

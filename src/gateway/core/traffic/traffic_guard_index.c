@@ -103,21 +103,22 @@ static void group_backends(struct traffic_guard_index *index, const struct traff
 
 /* ---- path sets ------------------------------------------------------------------------------- */
 
-static struct route_area area_of(struct traffic_guard_index *index,
-                                 const struct traffic_match *match, bool is_inner, unsigned reading)
+static struct route_path_set area_of(struct traffic_guard_index *index,
+                                     const struct traffic_match *match, bool is_inner,
+                                     unsigned reading)
 {
     const struct route_path unchanged = {.full = {NULL, 0}};
     const struct route_path *rewrite = is_inner ? &match->rule->route.rewrite.path : &unchanged;
     const struct route_target start = route_new_path(rewrite, match->place, match->place->path);
     const struct bytes pattern =
         rewrite->full.len > 0 ? (struct bytes){NULL, 0} : match->place->pattern;
-    return route_area_of(start, pattern, reading,
-                         allocate(index, start.head.len + start.rest.len + pattern.len));
+    return route_path_set_of(start, pattern, reading,
+                             allocate(index, start.head.len + start.rest.len + pattern.len));
 }
 
 /* Returns the node below `node` to which the path set's segments before the first star lead. */
 static struct guard_node *node_of_area(struct traffic_guard_index *index, struct guard_node *node,
-                                       const struct route_area *area)
+                                       const struct route_path_set *area)
 {
     struct bytes literal = bytes_of(area->segments.data, bytes_find(area->segments, '\0'));
     literal.len -= literal.len < area->segments.len ? 1 : 0; /* the slash before the star */
@@ -130,12 +131,12 @@ static struct guard_node *node_of_area(struct traffic_guard_index *index, struct
 }
 
 static void add_area(struct traffic_guard_index *index, struct guard_area **list,
-                     const struct route_area *area, const struct traffic_match *match)
+                     const struct route_path_set *area, const struct traffic_match *match)
 {
     const struct traffic_rule *rule = match->rule;
     struct guard_area *found = *list;
-    while (found != NULL &&
-           !(route_area_covers(&found->area, area) && route_area_covers(area, &found->area))) {
+    while (found != NULL && !(route_path_set_covers(&found->area, area) &&
+                              route_path_set_covers(area, &found->area))) {
         found = found->next;
     }
     if (found == NULL) {
@@ -159,22 +160,23 @@ static void add_pattern(struct traffic_guard_index *index, struct guard_node *ro
                         const struct traffic_match *match, bool is_inner)
 {
     const struct pattern_areas *areas = guard_areas_of(index, match);
-    const struct route_area *area = is_inner ? &areas->inner : &areas->outer;
-    const struct route_area pages[] = {
+    const struct route_path_set *area = is_inner ? &areas->inner : &areas->outer;
+    const struct route_path_set pages[] = {
         {.suffix = BYTES_LITERAL(".html"), .tail = ROUTE_TAIL_SUFFIX},
         {.suffix = BYTES_LITERAL("/index.php"), .tail = ROUTE_TAIL_SUFFIX}};
-    const bool is_page = area->tail == ROUTE_TAIL_NOTHING &&
-                         (route_area_covers(&pages[0], area) || route_area_covers(&pages[1], area));
+    const bool is_page =
+        area->tail == ROUTE_TAIL_NOTHING &&
+        (route_path_set_covers(&pages[0], area) || route_path_set_covers(&pages[1], area));
     struct guard_node *node = node_of_area(index, root, area);
     add_area(index, &node->areas, area, match);
     if (is_inner && bytes_eq(area->suffix, pages[0].suffix)) {
-        const struct route_area directory = {.segments = area->segments,
-                                             .tail = ROUTE_TAIL_ANYTHING};
+        const struct route_path_set directory = {.segments = area->segments,
+                                                 .tail = ROUTE_TAIL_ANYTHING};
         add_area(index, &node->page_directories, &directory, match);
     }
     if (is_page || bytes_find(area->segments, '%') < area->segments.len) {
-        const struct route_area other =
-            area_of(index, match, is_inner, ROUTE_READ_SLASH | (is_page ? ROUTE_READ_FORMAT : 0U));
+        const struct route_path_set other = area_of(
+            index, match, is_inner, ROUTE_VARIANT_SLASH | (is_page ? ROUTE_VARIANT_FORMAT : 0U));
         add_area(index, &node_of_area(index, root, &other)->areas, &other, match);
     }
 }
@@ -218,8 +220,8 @@ static void add_rule(struct traffic_guard_index *index, const struct traffic_rul
         areas[i].outer = area_of(index, &match, false, 0);
         areas[i].inner = area_of(index, &match, true, 0);
         if (route_place_has_pattern(match.place)) {
-            areas[i].outer_with_case = area_of(index, &match, false, ROUTE_READ_KEEP_CASE);
-            areas[i].inner_with_case = area_of(index, &match, true, ROUTE_READ_KEEP_CASE);
+            areas[i].outer_with_case = area_of(index, &match, false, ROUTE_VARIANT_KEEP_CASE);
+            areas[i].inner_with_case = area_of(index, &match, true, ROUTE_VARIANT_KEEP_CASE);
         }
         if (is_indexed(rule)) {
             add_guard(index, &match);

@@ -22,7 +22,7 @@ enum guard_kind {
 
 /* A path set, and the patterns that protect it. */
 struct guard_area {
-    struct route_area area;
+    struct route_path_set area;
     const struct guard_pattern *patterns;
     /* These summarize `patterns`, of which there can be thousands. */
     const struct traffic_rule *first_of_kind[GUARD_KINDS];
@@ -50,11 +50,11 @@ struct guard_shortcut {
 
 /* The paths of one pattern of any route. */
 struct pattern_areas {
-    struct route_area outer;
-    struct route_area inner;
-    /* The same with ROUTE_READ_KEEP_CASE. Only set if route_place_has_pattern is true. */
-    struct route_area outer_with_case;
-    struct route_area inner_with_case;
+    struct route_path_set outer;
+    struct route_path_set inner;
+    /* The same with ROUTE_VARIANT_KEEP_CASE. Only set if route_place_has_pattern is true. */
+    struct route_path_set outer_with_case;
+    struct route_path_set inner_with_case;
     struct guard_shortcut shortcut;
 };
 

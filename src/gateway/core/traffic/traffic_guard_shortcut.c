@@ -38,7 +38,7 @@ static bool is_plain_path(struct bytes path)
 struct survey {
     const struct traffic_guard_index *index;
     const struct traffic_rule *rule;
-    const struct route_area *own;
+    const struct route_path_set *own;
     bool is_inner;
     struct guard_shortcut shortcut;
 };
@@ -51,12 +51,12 @@ static bool is_harmless(const struct survey *survey, const struct guard_area *en
     if (entry->patterns->match.rule == survey->rule && entry->patterns->next == NULL) {
         return true;
     }
-    if (!route_area_covers(&entry->area, survey->own)) {
+    if (!route_path_set_covers(&entry->area, survey->own)) {
         return entry->area.tail == ROUTE_TAIL_NOTHING && is_plain_path(entry->area.segments) &&
                entry->area.segments.len < survey->own->segments.len;
     }
     return (survey->is_inner || route->is_public ||
-            !route_area_covers(survey->own, &entry->area)) &&
+            !route_path_set_covers(survey->own, &entry->area)) &&
            (guard_excludes_strangers(survey->rule) || route->methods + route->query.count == 0);
 }
 

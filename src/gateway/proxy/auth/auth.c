@@ -141,8 +141,8 @@ static enum gateway_reason check_address_lists(const struct gw_exchange *ex,
         if (ex->ip_unknown && denied[i]->count + allowed[i]->count > 0) {
             return GATEWAY_REASON_ADDRESS_UNKNOWN;
         }
-        if (route_networks_have(denied[i], ex->ip) ||
-            (allowed[i]->count > 0 && !route_networks_have(allowed[i], ex->ip))) {
+        if (route_networks_contain(denied[i], ex->ip) ||
+            (allowed[i]->count > 0 && !route_networks_contain(allowed[i], ex->ip))) {
             return GATEWAY_REASON_ADDRESS_DENIED;
         }
     }
@@ -231,7 +231,7 @@ static struct gw_identity *authenticate(struct gw_auth_request *request,
 {
     const struct auth_policy *policy = request->policy;
     request->is_optional = policy->satisfy == AUTH_SATISFY_ANY && !request->ex->ip_unknown &&
-                           route_networks_have(&policy->allowed, request->ex->ip);
+                           route_networks_contain(&policy->allowed, request->ex->ip);
     if (policy->kind != AUTH_FORWARD && policy->kind != AUTH_CERTIFICATE) {
         return verify_credential(request, awaited);
     }

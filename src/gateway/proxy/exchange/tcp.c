@@ -45,7 +45,7 @@ static enum gateway_reason check_tcp_client(const struct gw_exchange *ex,
     if (cfg->allow.count > 0 && ex->downstream->peer->hides_client) {
         return GATEWAY_REASON_ADDRESS_UNKNOWN;
     }
-    if (cfg->allow.count > 0 && !route_networks_have(&cfg->allowed, ex->ip)) {
+    if (cfg->allow.count > 0 && !route_networks_contain(&cfg->allowed, ex->ip)) {
         return GATEWAY_REASON_ADDRESS_DENIED;
     }
     if (ex->downstream->peer->busy) {
