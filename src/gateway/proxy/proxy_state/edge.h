@@ -147,8 +147,8 @@ struct gateway_endpoint_def {
 /* A reference-counted routing table that several edge threads share. */
 struct gateway_table {
     struct traffic_table *traffic;
-    struct gateway_hosts *hosts; /* owned; NULL if no host has a certificate or waits for one */
-    _Atomic uint32_t refs;       /* held by edge threads */
+    struct gateway_tls_hosts *hosts; /* owned; NULL if no host has a certificate or waits for one */
+    _Atomic uint32_t refs;           /* held by edge threads */
 };
 
 /* Wraps `traffic` and takes ownership of it. `refs` is the initial reference count. */

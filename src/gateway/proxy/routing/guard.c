@@ -7,7 +7,7 @@
 #include "routing/route.h"
 #include "text/text.h"
 
-static bool has_item(struct bytes list, struct bytes wanted)
+static bool list_has_item(struct bytes list, struct bytes wanted)
 {
     struct bytes item;
     bool found = bytes_eq_str(wanted, "*") || bytes_eq_nocase(list, wanted);
@@ -19,25 +19,26 @@ static bool has_item(struct bytes list, struct bytes wanted)
 
 static bool has_header(const void *context, struct bytes name, struct bytes value)
 {
-    const struct gw_asked *asked = context;
-    for (uint32_t i = 0; i < asked->head->field_count; i++) {
-        const struct http1_field *field = &asked->head->fields[i];
-        if (text_same_name(http1_span_bytes(field->name, asked->data), name) &&
-            has_item(http1_span_bytes(field->value, asked->data), value)) {
+    const struct gw_asked *request = context;
+    for (uint32_t i = 0; i < request->head->field_count; i++) {
+        const struct http1_field *field = &request->head->fields[i];
+        if (text_same_name(http1_span_bytes(field->name, request->data), name) &&
+            list_has_item(http1_span_bytes(field->value, request->data), value)) {
             return true;
         }
     }
     return false;
 }
 
-void gw_guards_find(const struct gw_table *table, const struct gw_asked *asked,
+void gw_guards_find(const struct gw_table *table, const struct gw_asked *match_input,
                     const struct traffic_match *match, struct traffic_guards *ret_guards)
 {
-    if (traffic_guards_find_quickly(table->guards, match, asked->path, ret_guards)) {
+    if (traffic_guards_find_quickly(table->guards, match, match_input->path, ret_guards)) {
         return;
     }
-    struct traffic_guard_request request = {.ask = gw_traffic_ask(asked), .has_header = has_header};
-    const bool is_options = asked->head->method == HTTP1_METHOD_OPTIONS;
+    struct traffic_guard_request request = {.ask = gw_traffic_ask(match_input),
+                                            .has_header = has_header};
+    const bool is_options = match_input->head->method == HTTP1_METHOD_OPTIONS;
     request.method = is_options ? ROUTE_METHOD_OPTIONS : request.ask.method;
     traffic_guards_find(table->guards, &request, match, ret_guards);
 }
@@ -69,16 +70,16 @@ bool gw_guards_admit(struct gw_exchange *ex, const struct traffic_guards *guards
 
 /* A rate limit per client address comes before authentication, so that it also slows guessing. An
  * inherited policy brings that limit along. */
-bool gw_guard_verifies(struct gw_exchange *ex, const struct gw_asked *asked)
+bool gw_guard_verifies(struct gw_exchange *ex, const struct gw_asked *request)
 {
     const struct route *own = &ex->match.rule->route;
     const struct route *guard = &ex->guard->route;
-    if (own->rate.by == LIMIT_BY_CLIENT && !gw_rate_allows(ex, asked->head, asked->data)) {
+    if (own->rate.by == LIMIT_BY_CLIENT && !gw_rate_allows(ex, request->head, request->data)) {
         return false;
     }
     if (guard != own && guard->rate.by == LIMIT_BY_CLIENT &&
-        !gw_guard_rate_allows(ex, asked->head, asked->data)) {
+        !gw_guard_rate_allows(ex, request->head, request->data)) {
         return false;
     }
-    return gw_auth_verifies(ex, asked->head, asked->data);
+    return gw_auth_verifies(ex, request->head, request->data);
 }

@@ -32,19 +32,20 @@ static uint64_t host_hash(struct bytes name)
 static bool is_host_named(const struct map_node *node, const void *name)
 {
     return bytes_eq_str(*(const struct bytes *)name,
-                        CONTAINER_OF_CONST(node, struct gateway_host, by_name)->name);
+                        CONTAINER_OF_CONST(node, struct gateway_tls_host, by_name)->name);
 }
 
-struct gateway_host *gateway_hosts_find(const struct gateway_hosts *hosts, struct bytes name)
+struct gateway_tls_host *gateway_hosts_find(const struct gateway_tls_hosts *hosts,
+                                            struct bytes name)
 {
     struct map_node *node =
         hosts != NULL ? map_find(&hosts->map, host_hash(name), is_host_named, &name) : NULL;
-    return node != NULL ? CONTAINER_OF(node, struct gateway_host, by_name) : NULL;
+    return node != NULL ? CONTAINER_OF(node, struct gateway_tls_host, by_name) : NULL;
 }
 
-struct gateway_host *gateway_hosts_add(struct gateway_hosts *hosts, struct bytes name)
+struct gateway_tls_host *gateway_hosts_add(struct gateway_tls_hosts *hosts, struct bytes name)
 {
-    struct gateway_host *host = gateway_hosts_find(hosts, name);
+    struct gateway_tls_host *host = gateway_hosts_find(hosts, name);
     if (host == NULL) {
         host = mem_alloc(sizeof(*host) + name.len + 1);
         bytes_copy(host->name, name);
@@ -53,13 +54,13 @@ struct gateway_host *gateway_hosts_add(struct gateway_hosts *hosts, struct bytes
     return host;
 }
 
-void gateway_hosts_free(struct gateway_hosts *hosts)
+void gateway_hosts_free(struct gateway_tls_hosts *hosts)
 {
     if (hosts == NULL) {
         return;
     }
     for (struct map_node *node = map_next(&hosts->map, NULL); node != NULL;) {
-        struct gateway_host *host = CONTAINER_OF(node, struct gateway_host, by_name);
+        struct gateway_tls_host *host = CONTAINER_OF(node, struct gateway_tls_host, by_name);
         node = map_next(&hosts->map, node);
         tls_identity_free(host->identity);
         mem_free(host);
@@ -70,7 +71,7 @@ void gateway_hosts_free(struct gateway_hosts *hosts)
 
 /* Converts a client's host name to lower case and drops a final dot. Returns an empty slice if the
  * name is too long. */
-static struct bytes normal_host(struct bytes name, uint8_t dest[CERTIFICATE_NAME_MAX])
+static struct bytes normalize_host(struct bytes name, uint8_t dest[CERTIFICATE_NAME_MAX])
 {
     name.len -= name.len > 0 && name.data[name.len - 1] == '.' ? 1 : 0;
     name.len = name.len <= CERTIFICATE_NAME_MAX ? name.len : 0;
@@ -83,7 +84,7 @@ static struct bytes normal_host(struct bytes name, uint8_t dest[CERTIFICATE_NAME
 
 /* An unexpired certificate is better than an expired one, and then a manual one is better, because
  * ACME does not renew the certificate of a host that a valid manual one covers. */
-static int rank_of(const struct gateway_host *host, clk_ms now_ms)
+static int certificate_rank(const struct gateway_tls_host *host, clk_ms now_ms)
 {
     if (host == NULL || host->identity == NULL) {
         return 0;
@@ -91,15 +92,16 @@ static int rank_of(const struct gateway_host *host, clk_ms now_ms)
     return 1 + (host->not_after_ms > now_ms ? 2 : 0) + (host->is_manual ? 1 : 0);
 }
 
-const struct tls_identity *gateway_hosts_identity(const struct gateway_hosts *hosts,
+const struct tls_identity *gateway_hosts_identity(const struct gateway_tls_hosts *hosts,
                                                   struct bytes name)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
+    uint8_t scratch[CERTIFICATE_NAME_MAX];
     const clk_ms now_ms = clk_wall_ms();
-    const struct gateway_host *exact = gateway_hosts_find(hosts, name);
-    const struct gateway_host *wide =
-        gateway_hosts_find(hosts, certificate_wildcard_of(name, room));
-    const struct gateway_host *best = rank_of(wide, now_ms) > rank_of(exact, now_ms) ? wide : exact;
+    const struct gateway_tls_host *exact = gateway_hosts_find(hosts, name);
+    const struct gateway_tls_host *wide =
+        gateway_hosts_find(hosts, certificate_wildcard_of(name, scratch));
+    const struct gateway_tls_host *best =
+        certificate_rank(wide, now_ms) > certificate_rank(exact, now_ms) ? wide : exact;
     return best != NULL ? best->identity : NULL;
 }
 
@@ -108,11 +110,11 @@ const struct tls_identity *gateway_hosts_identity(const struct gateway_hosts *ho
 const struct tls_identity *gateway_edge_identity(void *edge, struct bytes name,
                                                  enum tls_identity_need need)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
+    uint8_t scratch[CERTIFICATE_NAME_MAX];
     struct net_addr addr;
-    const struct gateway_hosts *hosts = ((struct gateway_edge *)edge)->table->hosts;
+    const struct gateway_tls_hosts *hosts = ((struct gateway_edge *)edge)->table->hosts;
     if (hosts == NULL || need == TLS_IDENTITY_FOR_NAME) {
-        return gateway_hosts_identity(hosts, normal_host(name, room));
+        return gateway_hosts_identity(hosts, normalize_host(name, scratch));
     }
     if (hosts->configured_default != NULL || need != TLS_IDENTITY_LAST_RESORT) {
         return hosts->configured_default;
@@ -135,21 +137,23 @@ static bool is_challenge_token(struct bytes token)
     return valid;
 }
 
-static bool is_own_challenge(const struct gateway_hosts *hosts, const struct gw_asked *asked)
+static bool is_own_acme_challenge(const struct gateway_tls_hosts *hosts,
+                                  const struct gw_asked *request)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
-    if (asked->head->method != HTTP1_METHOD_GET || !bytes_has_prefix(asked->path, CHALLENGE_PATH)) {
+    uint8_t scratch[CERTIFICATE_NAME_MAX];
+    if (request->head->method != HTTP1_METHOD_GET ||
+        !bytes_has_prefix(request->path, CHALLENGE_PATH)) {
         return false;
     }
-    const struct gateway_host *host = gateway_hosts_find(
-        hosts, normal_host(http1_span_bytes(asked->head->host_name, asked->data), room));
+    const struct gateway_tls_host *host = gateway_hosts_find(
+        hosts, normalize_host(http1_span_bytes(request->head->host_name, request->data), scratch));
     return host != NULL && host->is_ordered &&
-           is_challenge_token(bytes_from(asked->path, CHALLENGE_PATH.len));
+           is_challenge_token(bytes_from(request->path, CHALLENGE_PATH.len));
 }
 
-static void answer_challenge(struct gw_exchange *ex)
+static void respond_to_challenge(struct gw_exchange *ex)
 {
-    const struct gateway_hosts *hosts = ex->table->hosts;
+    const struct gateway_tls_hosts *hosts = ex->table->hosts;
     const struct bytes token = bytes_from(ex->path, CHALLENGE_PATH.len);
     uint8_t body[CHALLENGE_TOKEN_MAX + 1 + sizeof(hosts->thumbprint)];
     bytes_copy(body, token);
@@ -163,12 +167,12 @@ static void answer_challenge(struct gw_exchange *ex)
 
 /* True if a proxy in front may have received the request over HTTPS, so that a redirect could
  * loop. */
-static bool may_be_terminated(const struct gw_asked *asked, bool from_tls_proxy)
+static bool may_be_behind_tls_proxy(const struct gw_asked *request, bool from_tls_proxy)
 {
     const struct bytes proto =
-        http1_head_value(asked->head, asked->data, HTTP1_HEADER_X_FORWARDED_PROTO);
+        http1_head_value(request->head, request->data, HTTP1_HEADER_X_FORWARDED_PROTO);
     const struct bytes forwarded =
-        http1_head_value(asked->head, asked->data, HTTP1_HEADER_FORWARDED);
+        http1_head_value(request->head, request->data, HTTP1_HEADER_FORWARDED);
     if (proto.len > 0) {
         return !bytes_eq_nocase(proto, BYTES_LITERAL("http"));
     }
@@ -183,40 +187,42 @@ static bool is_protected(const struct traffic_guards *guards)
     return guards != NULL && guards->count > 0;
 }
 
-static bool has_https(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
-                      const struct traffic_guards *guards, const struct gw_asked *asked)
+static bool can_upgrade_to_https(const struct gateway_tls_hosts *hosts,
+                                 const struct traffic_rule *rule,
+                                 const struct traffic_guards *guards,
+                                 const struct gw_asked *request)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
-    const struct bytes name = http1_span_bytes(asked->head->host_name, asked->data);
-    return !asked->by_tls && hosts->https_port != 0 &&
+    uint8_t scratch[CERTIFICATE_NAME_MAX];
+    const struct bytes name = http1_span_bytes(request->head->host_name, request->data);
+    return !request->by_tls && hosts->https_port != 0 &&
            (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP ||
             (guards != NULL && guards->needs_https)) &&
-           gateway_hosts_identity(hosts, normal_host(name, room)) != NULL;
+           gateway_hosts_identity(hosts, normalize_host(name, scratch)) != NULL;
 }
 
-bool gw_https_would_redirect(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
-                             const struct traffic_guards *guards, const struct gw_asked *asked)
+bool gw_https_would_redirect(const struct gateway_tls_hosts *hosts, const struct traffic_rule *rule,
+                             const struct traffic_guards *guards, const struct gw_asked *request)
 {
-    return hosts != NULL && !is_own_challenge(hosts, asked) &&
-           has_https(hosts, rule, guards, asked) &&
-           (is_protected(guards) || !may_be_terminated(asked, false));
+    return hosts != NULL && !is_own_acme_challenge(hosts, request) &&
+           can_upgrade_to_https(hosts, rule, guards, request) &&
+           (is_protected(guards) || !may_be_behind_tls_proxy(request, false));
 }
 
 bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
-                      const struct traffic_guards *guards, const struct gw_asked *asked)
+                      const struct traffic_guards *guards, const struct gw_asked *request)
 {
-    const struct gateway_hosts *hosts = ex->table->hosts;
+    const struct gateway_tls_hosts *hosts = ex->table->hosts;
     const struct gw_peer *peer = ex->downstream->peer;
-    const struct http1_head *head = asked->head;
-    const uint8_t *data = asked->data;
-    if (is_own_challenge(hosts, asked)) {
-        answer_challenge(ex);
+    const struct http1_head *head = request->head;
+    const uint8_t *data = request->data;
+    if (is_own_acme_challenge(hosts, request)) {
+        respond_to_challenge(ex);
         return true;
     }
-    if (ex->inside || !has_https(hosts, rule, guards, asked)) {
+    if (ex->inside || !can_upgrade_to_https(hosts, rule, guards, request)) {
         return false;
     }
-    if (may_be_terminated(asked, peer->ends_tls)) {
+    if (may_be_behind_tls_proxy(request, peer->ends_tls)) {
         if (peer->trusted || peer->ends_tls || !is_protected(guards)) {
             return false;
         }

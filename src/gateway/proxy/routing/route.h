@@ -22,7 +22,7 @@ struct gw_table {
     const struct traffic_guard_index *guards; /* NULL if no route is protected */
     struct gateway_table *shared;
     const struct traffic_table *traffic;
-    const struct gateway_hosts *hosts; /* may be NULL */
+    const struct gateway_tls_hosts *hosts; /* may be NULL */
     /* Metrics per route, indexed by rule number. An entry is NULL until the route's first request
      * has ended. */
     struct gw_tally **routes;
@@ -38,7 +38,7 @@ void gw_table_unref(struct gw_table *table);
  * policy. */
 clk_ns gw_keepalive_of(const struct gateway_edge *edge, const struct policy *policy);
 
-enum gw_by {
+enum gw_routed_by {
     GW_BY_NOTHING,   /* no route matches */
     GW_BY_X_SERVICE, /* the X-Service header names the service */
     GW_BY_HOST,      /* the host name is the service's name */
@@ -47,7 +47,7 @@ enum gw_by {
 };
 
 struct gw_decision {
-    enum gw_by by;
+    enum gw_routed_by by;
     struct bytes name;          /* the requested service name */
     struct bytes caller;        /* for GW_BY_PATH: the name that the client gives itself, if any */
     struct gw_service *service; /* the service called `name`; NULL if not registered */

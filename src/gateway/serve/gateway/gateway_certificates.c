@@ -22,8 +22,8 @@
 
 struct hosts_builder {
     struct gateway_certificates *all;
-    const struct gateway_hosts *before;
-    struct gateway_hosts *hosts;
+    const struct gateway_tls_hosts *before;
+    struct gateway_tls_hosts *hosts;
     bool has_account; /* ACME is enabled, and the account's key exists */
 };
 
@@ -47,9 +47,10 @@ static enum err load_tls_identity(struct certificate_keys *keys, const struct ce
 
 /* Rows arrive in the order of their names, so all nodes choose the same default certificate. The
  * choice is repeated when a certificate expires. */
-static void consider_as_default(const struct hosts_builder *build, const struct gateway_host *host)
+static void consider_as_default(const struct hosts_builder *build,
+                                const struct gateway_tls_host *host)
 {
-    const struct gateway_host *first = build->hosts->first;
+    const struct gateway_tls_host *first = build->hosts->first;
     const clk_ms now_ms = clk_wall_ms();
     if (host->identity != NULL && (first == NULL || (first->state == CERTIFICATE_EXPIRED &&
                                                      host->state != CERTIFICATE_EXPIRED))) {
@@ -65,8 +66,8 @@ static void consider_as_default(const struct hosts_builder *build, const struct 
 static enum err add_certificate(void *context, const struct certificate *row)
 {
     const struct hosts_builder *build = context;
-    const struct gateway_host *old = gateway_hosts_find(build->before, row->name);
-    struct gateway_host *host = gateway_hosts_add(build->hosts, row->name);
+    const struct gateway_tls_host *old = gateway_hosts_find(build->before, row->name);
+    struct gateway_tls_host *host = gateway_hosts_add(build->hosts, row->name);
     struct err_note note = {{0}};
     host->failures = certificate_failures(row);
     host->is_ordered = row->failures > 0 && row->name.data[0] != '*' && build->has_account;
@@ -95,16 +96,16 @@ static enum err add_certificate(void *context, const struct certificate *row)
     return ERR_OK;
 }
 
-static bool has_manual_certificate(const struct gateway_hosts *hosts, struct bytes name)
+static bool has_manual_certificate(const struct gateway_tls_hosts *hosts, struct bytes name)
 {
-    const struct gateway_host *host = gateway_hosts_find(hosts, name);
+    const struct gateway_tls_host *host = gateway_hosts_find(hosts, name);
     return host != NULL && host->is_manual;
 }
 
 /* Marks the hosts whose challenges the gateway responds to, besides those with an unfinished order.
  * The challenges of other hosts go to the routes, where another ACME client may be waiting for
  * them. */
-static void mark_acme_hosts(struct gateway_hosts *hosts, const struct traffic_table *traffic,
+static void mark_acme_hosts(struct gateway_tls_hosts *hosts, const struct traffic_table *traffic,
                             bool is_public_ca)
 {
     uint8_t wildcard_text[CERTIFICATE_NAME_MAX];
@@ -123,12 +124,12 @@ static void mark_acme_hosts(struct gateway_hosts *hosts, const struct traffic_ta
 
 enum err gateway_certificates_build(struct gateway_certificates *all, struct table_txn *txn,
                                     const struct traffic_table *traffic,
-                                    struct gateway_hosts **ret_hosts)
+                                    struct gateway_tls_hosts **ret_hosts)
 {
     const struct policy *policy = &traffic_table_others(traffic)->policy;
     struct certificate account = {0};
     TRY(err_ignore(certificate_get(txn, CERTIFICATE_ACCOUNT, &account), ERR_NOT_FOUND));
-    struct gateway_hosts *hosts = mem_alloc(sizeof(*hosts));
+    struct gateway_tls_hosts *hosts = mem_alloc(sizeof(*hosts));
     struct hosts_builder build = {all, all->newest != NULL ? all->newest->hosts : NULL, hosts,
                                   account.chain.len > 0 && policy_acme_directory(policy).len > 0};
     hosts->https_port = policy->certificates.redirect ? all->https_port : 0;
@@ -159,7 +160,8 @@ void gateway_certificates_keep(struct gateway_certificates *all, struct gateway_
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
-static enum err print_gauges(const struct gateway_hosts *hosts, enum metric_id id, struct buf *to)
+static enum err print_gauges(const struct gateway_tls_hosts *hosts, enum metric_id id,
+                             struct buf *to)
 {
     char labels[CERTIFICATE_NAME_MAX + sizeof("name=\"\"")];
     struct metric_gauge gauge;
@@ -168,7 +170,7 @@ static enum err print_gauges(const struct gateway_hosts *hosts, enum metric_id i
     entry.metric = &gauge;
     TRY(metrics_print_head(&entry, to));
     MAP_FOREACH (node, &hosts->map) {
-        const struct gateway_host *host = CONTAINER_OF(node, struct gateway_host, by_name);
+        const struct gateway_tls_host *host = CONTAINER_OF(node, struct gateway_tls_host, by_name);
         const bool is_expiry = id == METRIC_GW_CERTIFICATE_EXPIRY;
         if (is_expiry ? host->not_after_ms > 0 : !host->is_manual || host->failures > 0) {
             (void)snprintf(labels, sizeof(labels), "name=\"%s\"", host->name);
@@ -185,7 +187,7 @@ static enum err print_certificate_metrics(struct metrics_source *source, struct 
     struct gateway_certificates *all = CONTAINER_OF(source, struct gateway_certificates, source);
     enum err err = ERR_OK;
     mutex_lock(&all->lock);
-    const struct gateway_hosts *hosts = all->newest != NULL ? all->newest->hosts : NULL;
+    const struct gateway_tls_hosts *hosts = all->newest != NULL ? all->newest->hosts : NULL;
     if (hosts != NULL) {
         err = print_gauges(hosts, METRIC_GW_CERTIFICATE_EXPIRY, to);
         if (err == ERR_OK) {

@@ -10,7 +10,7 @@
 #include <pthread.h>
 
 struct certificate_keys;
-struct gateway_hosts;
+struct gateway_tls_hosts;
 
 struct gateway_certificates {
     struct certificate_keys *keys;
@@ -31,7 +31,7 @@ void gateway_certificates_init(struct gateway_certificates *all, struct certific
 ERR_CHECKED enum err gateway_certificates_build(struct gateway_certificates *all,
                                                 struct table_txn *txn,
                                                 const struct traffic_table *traffic,
-                                                struct gateway_hosts **ret_hosts);
+                                                struct gateway_tls_hosts **ret_hosts);
 /* Takes over one reference to the newest table, and drops the previous one. Pass NULL at the
  * end. */
 void gateway_certificates_keep(struct gateway_certificates *all, struct gateway_table *table);

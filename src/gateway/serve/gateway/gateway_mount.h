@@ -87,7 +87,7 @@ struct gateway_traffic {
     struct node_look look;
     struct loop_call start;
     struct traffic_table *built;
-    struct gateway_hosts *built_hosts;
+    struct gateway_tls_hosts *built_hosts;
     struct gateway_certificates certificates;
     struct loop_timer again; /* see `again_in` in struct gateway_certificates */
     enum err err;            /* result of building the table */
