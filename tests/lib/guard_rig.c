@@ -42,7 +42,7 @@ bool guard_rig_request(const struct traffic_table *table, const char *line,
     struct bytes header = bytes_of_str(line);
     struct traffic_guard_request request = {.method = route_method(take_until(&header, ' ')),
                                             .has_header = has_header};
-    struct traffic_ask *ask = &request.ask;
+    struct traffic_ask *ask = &request.match_request;
     struct bytes url = take_until(&header, ' ');
     *ask = (struct traffic_ask){.by_tls = bytes_eq_str(take_until(&url, ':'), "https"),
                                 .method = request.method,

@@ -60,9 +60,9 @@ enum err fleet_update_route(struct apply *a, struct bytes name)
         manifest.route.count = 0;
         manifest.auth.len = 0;
     }
-    err = traffic_set_fleets(a, name, &manifest.route,
-                             manifest.auth.len > 0 ? manifest.auth
-                                                   : find_manifest_auth(source.newest));
+    err = traffic_set_fleet_route(a, name, &manifest.route,
+                                  manifest.auth.len > 0 ? manifest.auth
+                                                        : find_manifest_auth(source.newest));
     arena_done(&arena);
     return err;
 }

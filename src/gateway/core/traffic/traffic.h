@@ -79,8 +79,8 @@ ERR_CHECKED enum err traffic_rollback_encode(uint64_t version, struct buf *to);
 bool traffic_is_fleets(enum table_id table, struct bytes key);
 /* Sets the route of a deployed service to the patterns in `match`, or deletes the route if `match`
  * is empty. `auth` names its authentication policy, or is empty. Never rejects the command. */
-ERR_CHECKED enum err traffic_set_fleets(struct apply *a, struct bytes service,
-                                        const struct shape_list *match, struct bytes auth);
+ERR_CHECKED enum err traffic_set_fleet_route(struct apply *a, struct bytes service,
+                                             const struct shape_list *match, struct bytes auth);
 
 /* An operator's override for the circuit breaker of a service, or of one of its instances if
  * `instance` is not empty. Overrides are not part of the version history. */

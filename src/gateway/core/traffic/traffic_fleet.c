@@ -51,8 +51,8 @@ static enum err change_fleet_route(struct apply *a, struct bytes key, struct byt
     return traffic_put_fleets(a, key, buf_bytes(a->record));
 }
 
-enum err traffic_set_fleets(struct apply *a, struct bytes service, const struct shape_list *match,
-                            struct bytes auth)
+enum err traffic_set_fleet_route(struct apply *a, struct bytes service,
+                                 const struct shape_list *match, struct bytes auth)
 {
     struct buf key;
     struct buf fields;

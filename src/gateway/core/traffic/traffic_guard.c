@@ -15,20 +15,20 @@ enum {
 };
 
 /* The search for the guards of one request. The last four members describe its current step. */
-struct search {
+struct guard_search {
     const struct traffic_guard_index *index;
     const struct traffic_guard_request *request;
     const struct traffic_match *winner;
     struct traffic_guards *found;
     bool is_inner;
     struct bytes written; /* the path of which `path` is a variant */
-    unsigned reading;
+    unsigned variant;
     struct route_path_set path;
 };
 
 /* ---- routes ---------------------------------------------------------------------------------- */
 
-const struct traffic_service *guard_destination(const struct traffic_rule *rule, uint32_t i)
+const struct traffic_service *guard_nth_destination(const struct traffic_rule *rule, uint32_t i)
 {
     const uint32_t targets = rule->route.to.count;
     if (i < targets) {
@@ -43,9 +43,9 @@ const struct traffic_service *guard_destination(const struct traffic_rule *rule,
 static bool shares_backend(const struct traffic_guard_index *index, const struct traffic_rule *rule,
                            const struct traffic_rule *guard)
 {
-    for (uint32_t i = 0; guard_destination(rule, i) != NULL; i++) {
+    for (uint32_t i = 0; guard_nth_destination(rule, i) != NULL; i++) {
         for (uint32_t k = 0; k < guard->route.to.count; k++) {
-            if (index->backends[guard_destination(rule, i)->number] ==
+            if (index->backends[guard_nth_destination(rule, i)->number] ==
                 index->backends[guard->to[k].service->number]) {
                 return true;
             }
@@ -62,20 +62,21 @@ static bool host_covers(struct bytes outer, struct bytes inner)
 
 /* ---- conditions ------------------------------------------------------------------------------ */
 
-static bool are_reads(uint32_t methods)
+static bool are_read_methods(uint32_t methods)
 {
     return methods != 0 && (methods & ~(uint32_t)ROUTE_READING_METHODS) == 0;
 }
 
 /* True if a header or a parameter names `method`, which some frameworks then use instead of the
  * request's own. "*" is any method. */
-static bool has_override(const struct traffic_guard_request *request, struct bytes method)
+static bool has_method_override(const struct traffic_guard_request *request, struct bytes method)
 {
     static const char *const headers[] = {"X-HTTP-Method-Override", "X-HTTP-Method",
                                           "X-Method-Override"};
-    bool has = traffic_query_count(request->ask.query, BYTES_LITERAL("_method"), method) > 0;
+    bool has =
+        traffic_query_count(request->match_request.query, BYTES_LITERAL("_method"), method) > 0;
     for (size_t i = 0; i < COUNT_OF(headers) && !has; i++) {
-        has = request->has_header(request->ask.context, bytes_of_str(headers[i]), method);
+        has = request->has_header(request->match_request.context, bytes_of_str(headers[i]), method);
     }
     return has;
 }
@@ -84,7 +85,7 @@ static bool has_override(const struct traffic_guard_request *request, struct byt
  * GET for HEAD. */
 static uint32_t possible_methods(const struct traffic_guard_request *request)
 {
-    if (request->method == 0 || has_override(request, BYTES_LITERAL("*"))) {
+    if (request->method == 0 || has_method_override(request, BYTES_LITERAL("*"))) {
         return UINT32_MAX;
     }
     return request->method == ROUTE_METHOD_HEAD ? ROUTE_METHOD_GET | ROUTE_METHOD_HEAD
@@ -96,15 +97,17 @@ static uint32_t possible_methods(const struct traffic_guard_request *request)
 static bool may_meet_conditions(const struct traffic_guard_request *request,
                                 const struct route *guard)
 {
-    bool may = guard->scheme != (request->ask.by_tls ? ROUTE_SCHEME_HTTP : ROUTE_SCHEME_HTTPS) &&
-               (guard->methods == 0 || (guard->methods & possible_methods(request)) != 0);
+    bool may =
+        guard->scheme != (request->match_request.by_tls ? ROUTE_SCHEME_HTTP : ROUTE_SCHEME_HTTPS) &&
+        (guard->methods == 0 || (guard->methods & possible_methods(request)) != 0);
     for (uint32_t i = 0; may && i < guard->headers.count; i++) {
         const struct shape_item *header = &guard->headers.at[i];
-        may = request->has_header(request->ask.context, header->name, header->text);
+        may = request->has_header(request->match_request.context, header->name, header->text);
     }
     for (uint32_t i = 0; may && i < guard->query.count; i++) {
         const struct shape_item *parameter = &guard->query.at[i];
-        may = traffic_query_count(request->ask.query, parameter->name, parameter->text) > 0;
+        may =
+            traffic_query_count(request->match_request.query, parameter->name, parameter->text) > 0;
     }
     return may;
 }
@@ -114,23 +117,24 @@ static bool may_miss_conditions(const struct traffic_guard_request *request,
                                 const struct route *route)
 {
     bool may = false;
-    if (route->methods != 0 && has_override(request, BYTES_LITERAL("*"))) {
+    if (route->methods != 0 && has_method_override(request, BYTES_LITERAL("*"))) {
         for (uint32_t i = 0; !may && ROUTE_METHOD_NAMES[i] != NULL; i++) {
             may = (route->methods & 1U << i) == 0 &&
-                  has_override(request, bytes_of_str(ROUTE_METHOD_NAMES[i]));
+                  has_method_override(request, bytes_of_str(ROUTE_METHOD_NAMES[i]));
         }
     }
     for (uint32_t i = 0; !may && i < route->query.count; i++) {
         const struct shape_item *parameter = &route->query.at[i];
-        may = traffic_query_count(request->ask.query, parameter->name, BYTES_LITERAL("*")) >
-              traffic_query_count(request->ask.query, parameter->name, parameter->text);
+        may =
+            traffic_query_count(request->match_request.query, parameter->name, BYTES_LITERAL("*")) >
+            traffic_query_count(request->match_request.query, parameter->name, parameter->text);
     }
     return may;
 }
 
 /* ---- inheriting ------------------------------------------------------------------------------ */
 
-static void add_rule(struct traffic_guards *found, const struct traffic_rule *rule)
+static void add_found_guard(struct traffic_guards *found, const struct traffic_rule *rule)
 {
     for (uint32_t i = 0; i < found->count; i++) {
         if (found->rules[i] == rule) {
@@ -144,10 +148,10 @@ static void add_rule(struct traffic_guards *found, const struct traffic_rule *ru
     }
 }
 
-static void inherit(const struct search *search, const struct traffic_rule *guard)
+static void inherit_guard(const struct guard_search *search, const struct traffic_rule *guard)
 {
     struct traffic_guards *found = search->found;
-    if (guard_is_blocker(guard)) {
+    if (guard_rejects_all(guard)) {
         if (guard->fault == NULL && !may_meet_conditions(search->request, &guard->route)) {
             return;
         }
@@ -156,17 +160,17 @@ static void inherit(const struct search *search, const struct traffic_rule *guar
             return;
         }
     }
-    if (guard_is_for_writes(guard) && are_reads(possible_methods(search->request))) {
+    if (guard_is_for_writes(guard) && are_read_methods(possible_methods(search->request))) {
         return;
     }
-    add_rule(found, guard);
-    if (guard->route.scheme == ROUTE_SCHEME_HTTPS && !search->request->ask.by_tls) {
+    add_found_guard(found, guard);
+    if (guard->route.scheme == ROUTE_SCHEME_HTTPS && !search->request->match_request.by_tls) {
         found->needs_https = true;
     }
-    if (guard_has_verifier(guard) && found->verifier == NULL) {
+    if (guard_needs_credentials(guard) && found->verifier == NULL) {
         found->verifier = guard;
-        found->is_ambiguous = found->is_ambiguous || (search->reading & SPLITTING_CHANGES) != 0;
-    } else if (guard_has_verifier(guard) &&
+        found->is_ambiguous = found->is_ambiguous || (search->variant & SPLITTING_CHANGES) != 0;
+    } else if (guard_needs_credentials(guard) &&
                !bytes_eq(guard->route.auth, found->verifier->route.auth)) {
         found->is_ambiguous = true;
     }
@@ -174,7 +178,8 @@ static void inherit(const struct search *search, const struct traffic_rule *guar
 
 /* Two guards with the same paths are alternatives that their conditions choose between. If the
  * request meets the conditions of both, the winner inherits only the kinds of key that it lacks. */
-static void inherit_from_alternative(const struct search *search, const struct traffic_rule *guard)
+static void inherit_from_alternative(const struct guard_search *search,
+                                     const struct traffic_rule *guard)
 {
     const struct traffic_rule *own = search->winner->rule;
     const struct traffic_guard_request *request = search->request;
@@ -183,15 +188,16 @@ static void inherit_from_alternative(const struct search *search, const struct t
         return;
     }
     const bool has_own_policy =
-        guard_has_verifier(own) || (own->auth != NULL && own->auth->allow.count > 0);
-    const bool is_outranked = traffic_conditions(guard, &request->ask, &unmet) == TRAFFIC_FITS &&
-                              (guard->route.methods == 0 || own->route.methods == 0 ||
-                               possible_methods(request) != UINT32_MAX);
+        guard_needs_credentials(own) || (own->auth != NULL && own->auth->allow.count > 0);
+    const bool is_outranked =
+        traffic_conditions(guard, &request->match_request, &unmet) == TRAFFIC_FITS &&
+        (guard->route.methods == 0 || own->route.methods == 0 ||
+         possible_methods(request) != UINT32_MAX);
     if (!is_outranked || (guard->route.auth.len > 0 && !has_own_policy)) {
-        inherit(search, guard);
+        inherit_guard(search, guard);
     } else if ((guard->route.allow.count > 0 && own->route.allow.count == 0) ||
                (guard->route.deny.count > 0 && own->route.deny.count == 0)) {
-        add_rule(search->found, guard);
+        add_found_guard(search->found, guard);
     }
 }
 
@@ -203,30 +209,31 @@ static bool is_other_site(const struct traffic_guard_index *index,
            !shares_backend(index, match->rule, guard->rule);
 }
 
-static void inherit_for_same_paths(const struct search *search, const struct traffic_match *guard)
+static void inherit_for_same_paths(const struct guard_search *search,
+                                   const struct traffic_match *guard)
 {
     const struct traffic_match *winner = search->winner;
     if (is_other_site(search->index, winner, guard) || guard->rule->route.respond.given) {
         return;
     }
-    if (guard_excludes_strangers(winner->rule) && guard->rule->fault == NULL) {
+    if (guard_restricts_clients(winner->rule) && guard->rule->fault == NULL) {
         inherit_from_alternative(search, guard->rule);
     } else {
-        inherit(search, guard->rule);
+        inherit_guard(search, guard->rule);
     }
 }
 
 /* True if the current variant matches the winner's pattern at a service that compares case, for
  * which /a.CSS;.css is no style sheet. */
-static bool matches_with_case(const struct search *search)
+static bool matches_with_case(const struct guard_search *search)
 {
-    const struct pattern_areas *areas = guard_areas_of(search->index, search->winner);
+    const struct pattern_path_sets *path_sets = guard_path_sets_of(search->index, search->winner);
     uint8_t *text = mem_alloc(search->written.len);
     const struct route_path_set path = {
         .segments = route_path_write_variant(search->written,
-                                             search->reading | ROUTE_VARIANT_KEEP_CASE, text)};
+                                             search->variant | ROUTE_VARIANT_KEEP_CASE, text)};
     const bool matches = route_path_set_covers(
-        search->is_inner ? &areas->inner_with_case : &areas->outer_with_case, &path);
+        search->is_inner ? &path_sets->inner_with_case : &path_sets->outer_with_case, &path);
     mem_free(text);
     return matches;
 }
@@ -234,25 +241,26 @@ static bool matches_with_case(const struct search *search)
 /* True if the winner's paths are within the protected path set, and the current variant of the path
  * is one of them. A client can make /admin;.css match a star, but cannot change a literal
  * prefix. */
-static bool is_winner_within(const struct search *search, const struct route_path_set *own,
-                             const struct route_path_set *protected_area)
+static bool is_route_within_guard(const struct guard_search *search,
+                                  const struct route_path_set *own,
+                                  const struct route_path_set *protected_area)
 {
     if (!route_path_set_covers(protected_area, own)) {
         return false;
     }
     if (!route_place_has_pattern(search->winner->place) ||
-        (search->reading & ROUTE_VARIANT_FORMAT) != 0) {
+        (search->variant & ROUTE_VARIANT_FORMAT) != 0) {
         return true;
     }
     return route_path_set_covers(own, &search->path) &&
-           (search->reading == 0 || matches_with_case(search));
+           (search->variant == 0 || matches_with_case(search));
 }
 
-/* `is_within` is the result of is_winner_within. */
-static void inherit_from_area(const struct search *search, const struct guard_area *entry,
-                              bool is_within)
+/* `is_within` is the result of is_route_within_guard. */
+static void inherit_from_guarded_paths(const struct guard_search *search,
+                                       const struct guarded_paths *entry, bool is_within)
 {
-    if (!entry->affects_reads && are_reads(possible_methods(search->request))) {
+    if (!entry->affects_reads && are_read_methods(possible_methods(search->request))) {
         return;
     }
     for (const struct guard_pattern *at = entry->patterns;
@@ -263,39 +271,42 @@ static void inherit_from_area(const struct search *search, const struct guard_ar
         if (is_within) {
             inherit_for_same_paths(search, &at->match);
         } else {
-            inherit(search, at->match.rule);
+            inherit_guard(search, at->match.rule);
         }
     }
 }
 
-static void search_area(const struct search *search, const struct guard_area *entry)
+static void search_guarded_paths(const struct guard_search *search,
+                                 const struct guarded_paths *entry)
 {
     const struct traffic_rule *rule = search->winner->rule;
-    const struct pattern_areas *areas = guard_areas_of(search->index, search->winner);
-    const struct route_path_set *own = search->is_inner ? &areas->inner : &areas->outer;
-    const bool is_within = is_winner_within(search, own, &entry->area);
+    const struct pattern_path_sets *path_sets = guard_path_sets_of(search->index, search->winner);
+    const struct route_path_set *own = search->is_inner ? &path_sets->inner : &path_sets->outer;
+    const bool is_within = is_route_within_guard(search, own, &entry->paths);
     const bool is_exception =
         is_within &&
-        (search->is_inner || rule->route.is_public || !route_path_set_covers(own, &entry->area)) &&
-        (guard_excludes_strangers(rule) || !may_miss_conditions(search->request, &rule->route));
+        (search->is_inner || rule->route.is_public || !route_path_set_covers(own, &entry->paths)) &&
+        (guard_restricts_clients(rule) || !may_miss_conditions(search->request, &rule->route));
     if (!is_exception) {
-        inherit_from_area(search, entry, is_within);
+        inherit_from_guarded_paths(search, entry, is_within);
     }
 }
 
 /* A route for a part of the directory, such as an API, is an exception. */
-static void search_page_directory(const struct search *search, const struct guard_area *entry)
+static void search_page_directory(const struct guard_search *search,
+                                  const struct guarded_paths *entry)
 {
-    if (route_path_set_covers(&guard_areas_of(search->index, search->winner)->inner,
-                              &entry->area)) {
-        inherit_from_area(search, entry, false);
+    if (route_path_set_covers(&guard_path_sets_of(search->index, search->winner)->inner,
+                              &entry->paths)) {
+        inherit_from_guarded_paths(search, entry, false);
     }
 }
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
-static const struct guard_node *next_node(const struct traffic_guard_index *index,
-                                          const struct guard_node *node, struct bytes *segments)
+static const struct guard_tree_node *next_guard_node(const struct traffic_guard_index *index,
+                                                     const struct guard_tree_node *node,
+                                                     struct bytes *segments)
 {
     return segments->len > 0 ? guard_node_find(index, node, route_take_segment(segments)) : NULL;
 }
@@ -308,18 +319,19 @@ static bool has_extension(struct bytes path)
     return path.len > 0 && path.data[path.len - 1] == '.';
 }
 
-static void search_reading(const struct search *search, const struct guard_node *node)
+static void search_path_variant(const struct guard_search *search,
+                                const struct guard_tree_node *node)
 {
     for (struct bytes rest = search->path.segments; node != NULL;
-         node = next_node(search->index, node, &rest)) {
-        for (const struct guard_area *at = node->areas; at != NULL; at = at->next) {
-            if (route_path_set_covers(&at->area, &search->path)) {
-                search_area(search, at);
+         node = next_guard_node(search->index, node, &rest)) {
+        for (const struct guarded_paths *at = node->guarded; at != NULL; at = at->next) {
+            if (route_path_set_covers(&at->paths, &search->path)) {
+                search_guarded_paths(search, at);
             }
         }
-        for (const struct guard_area *at = node->page_directories; at != NULL; at = at->next) {
+        for (const struct guarded_paths *at = node->page_directories; at != NULL; at = at->next) {
             if (!has_extension(search->written) &&
-                route_path_set_covers(&at->area, &search->path)) {
+                route_path_set_covers(&at->paths, &search->path)) {
                 search_page_directory(search, at);
             }
         }
@@ -327,7 +339,8 @@ static void search_reading(const struct search *search, const struct guard_node 
 }
 
 /* Searches the tree below `root` for each variant of `path`. */
-static void search_tree(struct search *search, const struct guard_node *root, struct bytes path)
+static void search_guard_tree(struct guard_search *search, const struct guard_tree_node *root,
+                              struct bytes path)
 {
     /* With an exact pattern, the operator has chosen the spelling. */
     const unsigned changes = search->winner->place->exact ? 0 : route_path_variants(path);
@@ -338,24 +351,25 @@ static void search_tree(struct search *search, const struct guard_node *root, st
     uint8_t short_text[SHORT_PATH_BYTES];
     uint8_t *long_text = path.len > sizeof(short_text) ? mem_alloc(path.len) : NULL;
     /* This loop visits the subsets of `changes` in ascending order, so splitting comes last. */
-    search->reading = 0;
+    search->variant = 0;
     search->written = path;
     do {
         search->path.segments = route_path_write_variant(
-            path, search->reading, long_text != NULL ? long_text : short_text);
-        search_reading(search, root);
+            path, search->variant, long_text != NULL ? long_text : short_text);
+        search_path_variant(search, root);
         if (changes != 0 && route_path_has_dot_dot(search->path.segments)) {
             search->found->is_ambiguous = true;
         }
-        search->reading = (search->reading - changes) & changes;
-    } while (search->reading != 0 && !search->found->is_ambiguous);
+        search->variant = (search->variant - changes) & changes;
+    } while (search->variant != 0 && !search->found->is_ambiguous);
     search->path.segments = (struct bytes){NULL, 0};
     if (long_text != NULL) {
         mem_free(long_text);
     }
 }
 
-static void visit_root(const struct guard_node *root, guard_visit_fn *visit, void *context)
+static void visit_if_present(const struct guard_tree_node *root, guard_visit_fn *visit,
+                             void *context)
 {
     if (root != NULL) {
         visit(context, root);
@@ -366,42 +380,43 @@ void guard_visit_hosts(const struct traffic_guard_index *index, struct bytes nam
                        guard_visit_fn *visit, void *context)
 {
     uint8_t lower[ROUTE_HOST_MAX];
-    visit_root(index->any_host, visit, context);
+    visit_if_present(index->any_host, visit, context);
     if (!index->has_hosts) {
         return;
     }
     const struct bytes host = traffic_lower_host(name, lower);
     if (host.len > 0) {
-        visit_root(guard_node_find(index, NULL, host), visit, context);
+        visit_if_present(guard_node_find(index, NULL, host), visit, context);
     }
     /* The byte before each dot becomes the star of a wildcard. */
     for (size_t dot = 1; index->has_wildcards && dot + 1 < host.len; dot++) {
         if (lower[dot] == '.') {
             lower[dot - 1] = '*';
-            visit_root(guard_node_find(index, NULL, bytes_from(host, dot - 1)), visit, context);
+            visit_if_present(guard_node_find(index, NULL, bytes_from(host, dot - 1)), visit,
+                             context);
         }
     }
 }
 
-static void search_host(void *context, const struct guard_node *root)
+static void search_host_guards(void *context, const struct guard_tree_node *root)
 {
-    struct search *search = context;
-    search_tree(search, root, search->request->ask.path);
+    struct guard_search *search = context;
+    search_guard_tree(search, root, search->request->match_request.path);
 }
 
-static void search_backend(struct search *search, const struct guard_node *root)
+static void search_backend_guards(struct guard_search *search, const struct guard_tree_node *root)
 {
     const struct traffic_match *winner = search->winner;
-    const struct route_target target =
-        route_new_path(&winner->rule->route.rewrite.path, winner->place, search->request->ask.path);
+    const struct route_target target = route_new_path(
+        &winner->rule->route.rewrite.path, winner->place, search->request->match_request.path);
     if (target.head.len == 0 || target.rest.len == 0) {
-        search_tree(search, root, target.head.len > 0 ? target.head : target.rest);
+        search_guard_tree(search, root, target.head.len > 0 ? target.head : target.rest);
         return;
     }
     uint8_t *text = mem_alloc(target.head.len + target.rest.len);
     bytes_copy(text, target.head);
     bytes_copy(text + target.head.len, target.rest);
-    search_tree(search, root, bytes_of(text, target.head.len + target.rest.len));
+    search_guard_tree(search, root, bytes_of(text, target.head.len + target.rest.len));
     mem_free(text);
 }
 
@@ -410,18 +425,18 @@ void traffic_guards_find(const struct traffic_guard_index *index,
                          const struct traffic_match *match, struct traffic_guards *ret_guards)
 {
     const struct traffic_rule *rule = match->rule;
-    struct search search = {
+    struct guard_search search = {
         .index = index, .request = request, .winner = match, .found = ret_guards};
-    guard_own_only(rule, ret_guards);
+    guard_init_from_route(rule, ret_guards);
     if (rule->route.to.count == 0) {
         return; /* the request reaches no service */
     }
-    guard_visit_hosts(index, request->ask.host, search_host, &search);
+    guard_visit_hosts(index, request->match_request.host, search_host_guards, &search);
     search.is_inner = true;
     const struct traffic_service *service = NULL;
-    for (uint32_t i = 0; (service = guard_destination(rule, i)) != NULL; i++) {
+    for (uint32_t i = 0; (service = guard_nth_destination(rule, i)) != NULL; i++) {
         if (index->backends[service->number]->name.len > 0) {
-            search_backend(&search, index->backends[service->number]);
+            search_backend_guards(&search, index->backends[service->number]);
         }
     }
 }
@@ -429,7 +444,7 @@ void traffic_guards_find(const struct traffic_guard_index *index,
 /* ---- warnings -------------------------------------------------------------------------------- */
 
 /* What is known about one pattern of an open route, for each kind of guard. */
-struct review {
+struct exposure_check {
     const struct traffic_guard_index *index;
     const struct traffic_match *match;
     bool is_covered[GUARD_KINDS]; /* the route has, inherits or needs no such guard */
@@ -437,7 +452,8 @@ struct review {
     const struct traffic_rule *nearest[GUARD_KINDS];
 };
 
-static void review_area(struct review *review, const struct guard_area *entry, bool has_same_paths)
+static void check_exposure_of_paths(struct exposure_check *review,
+                                    const struct guarded_paths *entry, bool has_same_paths)
 {
     for (const struct guard_pattern *at = entry->patterns; at != NULL; at = at->next) {
         const struct traffic_rule *guard = at->match.rule;
@@ -450,15 +466,15 @@ static void review_area(struct review *review, const struct guard_area *entry, b
     }
 }
 
-static void review_host(void *context, const struct guard_node *node)
+static void check_exposure_on_host(void *context, const struct guard_tree_node *node)
 {
-    struct review *review = context;
-    const struct route_path_set *own = &guard_areas_of(review->index, review->match)->outer;
+    struct exposure_check *review = context;
+    const struct route_path_set *own = &guard_path_sets_of(review->index, review->match)->outer;
     for (struct bytes rest = own->segments; node != NULL;
-         node = next_node(review->index, node, &rest)) {
-        for (const struct guard_area *at = node->areas; at != NULL; at = at->next) {
-            if (route_path_set_covers(&at->area, own)) {
-                review_area(review, at, route_path_set_covers(own, &at->area));
+         node = next_guard_node(review->index, node, &rest)) {
+        for (const struct guarded_paths *at = node->guarded; at != NULL; at = at->next) {
+            if (route_path_set_covers(&at->paths, own)) {
+                check_exposure_of_paths(review, at, route_path_set_covers(own, &at->paths));
             }
         }
     }
@@ -467,22 +483,23 @@ static void review_host(void *context, const struct guard_node *node)
 /* Returns a guard of the back end `node` to which the open pattern is an exception, or NULL. */
 static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_index *index,
                                                      const struct traffic_match *match,
-                                                     const struct guard_node *node)
+                                                     const struct guard_tree_node *node)
 {
-    const struct route_path_set *own = &guard_areas_of(index, match)->inner;
-    struct review review = {.index = index, .match = match};
-    review.is_covered[GUARD_WRITES] = are_reads(match->rule->route.methods);
+    const struct route_path_set *own = &guard_path_sets_of(index, match)->inner;
+    struct exposure_check review = {.index = index, .match = match};
+    review.is_covered[GUARD_WRITES] = are_read_methods(match->rule->route.methods);
     review.is_covered[GUARD_DENY_LIST] = route_is_guarded(&match->rule->route);
-    guard_visit_hosts(index, match->place->host, review_host, &review);
+    guard_visit_hosts(index, match->place->host, check_exposure_on_host, &review);
     if (review.is_covered[GUARD_ALL_METHODS]) {
         return NULL;
     }
-    for (struct bytes rest = own->segments; node != NULL; node = next_node(index, node, &rest)) {
-        for (const struct guard_area *at = node->areas; at != NULL; at = at->next) {
+    for (struct bytes rest = own->segments; node != NULL;
+         node = next_guard_node(index, node, &rest)) {
+        for (const struct guarded_paths *at = node->guarded; at != NULL; at = at->next) {
             for (size_t kind = 0; kind < GUARD_KINDS; kind++) {
                 const struct traffic_rule *guard = at->first_of_kind[kind];
                 if (guard != NULL && !review.is_covered[kind] &&
-                    route_path_set_covers(&at->area, own)) {
+                    route_path_set_covers(&at->paths, own)) {
                     return review.nearest[kind] != NULL ? review.nearest[kind] : guard;
                 }
             }
@@ -495,11 +512,11 @@ bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
                                   const struct traffic_rule *rule,
                                   struct traffic_exposure *ret_exposure)
 {
-    if (rule->route.to.count == 0 || rule->route.is_public || guard_excludes_strangers(rule)) {
+    if (rule->route.to.count == 0 || rule->route.is_public || guard_restricts_clients(rule)) {
         return false;
     }
     const struct traffic_service *service = NULL;
-    for (uint32_t i = 0; (service = guard_destination(rule, i)) != NULL; i++) {
+    for (uint32_t i = 0; (service = guard_nth_destination(rule, i)) != NULL; i++) {
         for (uint32_t k = 0; k < rule->route.match.count; k++) {
             const struct traffic_match match = {rule, &rule->places[k]};
             const struct traffic_rule *guard =

@@ -38,7 +38,7 @@ void traffic_guard_index_free(struct traffic_guard_index *index);
 
 /* A request, as guards see it. */
 struct traffic_guard_request {
-    struct traffic_ask ask;
+    struct traffic_ask match_request;
     /* the request's own method; in `match_request`, a CORS preflight has another */
     uint32_t method;
     /* True if any header with this name has this value, ignoring case. "*" is any value. It gets

@@ -6,7 +6,7 @@ enum {
     CHUNK_BYTES = 64 * 1024
 };
 
-static void *allocate(struct traffic_guard_index *index, size_t size)
+static void *alloc_in_index(struct traffic_guard_index *index, size_t size)
 {
     void *object = arena_alloc(&index->arena, size > 0 ? size : 1);
     CHECK(object != NULL); /* the arena has no limit; the configuration's size bounds it */
@@ -18,33 +18,35 @@ static void *allocate(struct traffic_guard_index *index, size_t size)
 
 static bool node_eq(const struct map_node *found, const void *key)
 {
-    const struct guard_node *node = CONTAINER_OF_CONST(found, struct guard_node, by_name);
-    const struct guard_node *wanted = key;
+    const struct guard_tree_node *node = CONTAINER_OF_CONST(found, struct guard_tree_node, by_name);
+    const struct guard_tree_node *wanted = key;
     return node->parent == wanted->parent && bytes_eq(node->name, wanted->name);
 }
 
-static uint64_t node_hash(const struct guard_node *parent, struct bytes name)
+static uint64_t node_hash(const struct guard_tree_node *parent, struct bytes name)
 {
     return hash_u64(traffic_hash(name) + (parent != NULL ? parent->by_name.hash : 0));
 }
 
-const struct guard_node *guard_node_find(const struct traffic_guard_index *index,
-                                         const struct guard_node *parent, struct bytes name)
+const struct guard_tree_node *guard_node_find(const struct traffic_guard_index *index,
+                                              const struct guard_tree_node *parent,
+                                              struct bytes name)
 {
-    const struct guard_node key = {.parent = parent, .name = name};
+    const struct guard_tree_node key = {.parent = parent, .name = name};
     const struct map_node *found = map_find(&index->nodes, node_hash(parent, name), node_eq, &key);
-    return found != NULL ? CONTAINER_OF_CONST(found, struct guard_node, by_name) : NULL;
+    return found != NULL ? CONTAINER_OF_CONST(found, struct guard_tree_node, by_name) : NULL;
 }
 
-static struct guard_node *find_or_add_node(struct traffic_guard_index *index,
-                                           const struct guard_node *parent, struct bytes name)
+static struct guard_tree_node *find_or_add_node(struct traffic_guard_index *index,
+                                                const struct guard_tree_node *parent,
+                                                struct bytes name)
 {
-    const struct guard_node key = {.parent = parent, .name = name};
+    const struct guard_tree_node key = {.parent = parent, .name = name};
     struct map_node *found = map_find(&index->nodes, node_hash(parent, name), node_eq, &key);
     if (found != NULL) {
-        return CONTAINER_OF(found, struct guard_node, by_name);
+        return CONTAINER_OF(found, struct guard_tree_node, by_name);
     }
-    struct guard_node *node = allocate(index, sizeof(*node));
+    struct guard_tree_node *node = alloc_in_index(index, sizeof(*node));
     *node = key;
     map_insert(&index->nodes, &node->by_name, node_hash(parent, name));
     return node;
@@ -53,7 +55,7 @@ static struct guard_node *find_or_add_node(struct traffic_guard_index *index,
 /* ---- back ends ------------------------------------------------------------------------------- */
 
 /* Returns the representative of a set in a union-find forest. */
-static uint32_t find_set(uint32_t *parents, uint32_t item)
+static uint32_t union_find_root(uint32_t *parents, uint32_t item)
 {
     while (parents[item] != item) {
         parents[item] = parents[parents[item]];
@@ -63,125 +65,127 @@ static uint32_t find_set(uint32_t *parents, uint32_t item)
 }
 
 /* An upstream address, and the first service that has it. */
-struct upstream {
-    struct guard_node key;
+struct upstream_address {
+    struct guard_tree_node key;
     uint32_t service;
 };
 
 static void group_backends(struct traffic_guard_index *index, const struct traffic_table *table)
 {
     const uint32_t count = traffic_table_services(table);
-    uint32_t *parents = allocate(index, count * sizeof(*parents));
-    struct guard_node *roots = allocate(index, count * sizeof(*roots));
+    uint32_t *parents = alloc_in_index(index, count * sizeof(*parents));
+    struct guard_tree_node *roots = alloc_in_index(index, count * sizeof(*roots));
     struct map upstreams = {0};
     for (uint32_t i = 0; i < count; i++) {
         const struct shape_list *addresses = &traffic_table_service(table, i)->policy.at;
         parents[i] = i;
         roots[i].by_name.hash = hash_u64(i + 1);
         for (uint32_t k = 0; k < addresses->count; k++) {
-            const struct guard_node key = {.name = addresses->at[k].name};
+            const struct guard_tree_node key = {.name = addresses->at[k].name};
             const uint64_t hash = node_hash(NULL, key.name);
             const struct map_node *found = map_find(&upstreams, hash, node_eq, &key);
             if (found != NULL) {
                 const uint32_t other =
-                    CONTAINER_OF_CONST(found, struct upstream, key.by_name)->service;
-                const uint32_t set = find_set(parents, other);
-                parents[find_set(parents, i)] = set;
+                    CONTAINER_OF_CONST(found, struct upstream_address, key.by_name)->service;
+                const uint32_t set = union_find_root(parents, other);
+                parents[union_find_root(parents, i)] = set;
             } else {
-                struct upstream *upstream = allocate(index, sizeof(*upstream));
-                *upstream = (struct upstream){key, i};
+                struct upstream_address *upstream = alloc_in_index(index, sizeof(*upstream));
+                *upstream = (struct upstream_address){key, i};
                 map_insert(&upstreams, &upstream->key.by_name, hash);
             }
         }
     }
     map_done(&upstreams);
-    index->backends = allocate(index, count * sizeof(struct guard_node *));
+    index->backends = alloc_in_index(index, count * sizeof(struct guard_tree_node *));
     for (uint32_t i = 0; i < count; i++) {
-        index->backends[i] = &roots[find_set(parents, i)];
+        index->backends[i] = &roots[union_find_root(parents, i)];
     }
 }
 
 /* ---- path sets ------------------------------------------------------------------------------- */
 
-static struct route_path_set area_of(struct traffic_guard_index *index,
-                                     const struct traffic_match *match, bool is_inner,
-                                     unsigned reading)
+static struct route_path_set make_path_set(struct traffic_guard_index *index,
+                                           const struct traffic_match *match, bool is_inner,
+                                           unsigned variant)
 {
     const struct route_path unchanged = {.full = {NULL, 0}};
     const struct route_path *rewrite = is_inner ? &match->rule->route.rewrite.path : &unchanged;
     const struct route_target start = route_new_path(rewrite, match->place, match->place->path);
     const struct bytes pattern =
         rewrite->full.len > 0 ? (struct bytes){NULL, 0} : match->place->pattern;
-    return route_path_set_of(start, pattern, reading,
-                             allocate(index, start.head.len + start.rest.len + pattern.len));
+    return route_path_set_of(start, pattern, variant,
+                             alloc_in_index(index, start.head.len + start.rest.len + pattern.len));
 }
 
 /* Returns the node below `node` to which the path set's segments before the first star lead. */
-static struct guard_node *node_of_area(struct traffic_guard_index *index, struct guard_node *node,
-                                       const struct route_path_set *area)
+static struct guard_tree_node *find_or_add_path_node(struct traffic_guard_index *index,
+                                                     struct guard_tree_node *node,
+                                                     const struct route_path_set *paths)
 {
-    struct bytes literal = bytes_of(area->segments.data, bytes_find(area->segments, '\0'));
-    literal.len -= literal.len < area->segments.len ? 1 : 0; /* the slash before the star */
+    struct bytes literal = bytes_of(paths->segments.data, bytes_find(paths->segments, '\0'));
+    literal.len -= literal.len < paths->segments.len ? 1 : 0; /* the slash before the star */
     while (literal.len > 0) {
         const struct bytes segment = route_take_segment(&literal);
-        node->children |= guard_segment_bit(segment);
+        node->children |= guard_segment_bloom_bit(segment);
         node = find_or_add_node(index, node, segment);
     }
     return node;
 }
 
-static void add_area(struct traffic_guard_index *index, struct guard_area **list,
-                     const struct route_path_set *area, const struct traffic_match *match)
+static void add_guarded_paths(struct traffic_guard_index *index, struct guarded_paths **list,
+                              const struct route_path_set *paths, const struct traffic_match *match)
 {
     const struct traffic_rule *rule = match->rule;
-    struct guard_area *found = *list;
-    while (found != NULL && !(route_path_set_covers(&found->area, area) &&
-                              route_path_set_covers(area, &found->area))) {
+    struct guarded_paths *found = *list;
+    while (found != NULL && !(route_path_set_covers(&found->paths, paths) &&
+                              route_path_set_covers(paths, &found->paths))) {
         found = found->next;
     }
     if (found == NULL) {
-        found = allocate(index, sizeof(*found));
-        *found = (struct guard_area){.area = *area, .next = *list};
+        found = alloc_in_index(index, sizeof(*found));
+        *found = (struct guarded_paths){.paths = *paths, .next = *list};
         *list = found;
     }
-    struct guard_pattern *pattern = allocate(index, sizeof(*pattern));
+    struct guard_pattern *pattern = alloc_in_index(index, sizeof(*pattern));
     *pattern = (struct guard_pattern){*match, found->patterns};
     found->patterns = pattern;
     if (found->first_of_kind[guard_kind_of(rule)] == NULL) {
         found->first_of_kind[guard_kind_of(rule)] = rule;
     }
     found->affects_reads =
-        found->affects_reads || !guard_is_for_writes(rule) || guard_is_blocker(rule);
+        found->affects_reads || !guard_is_for_writes(rule) || guard_rejects_all(rule);
 }
 
 /* A guard's own pattern can have other spellings too: a file server sends /a.html for /a, and a
  * WSGI application cannot tell /a%2Fb from /a/b. */
-static void add_pattern(struct traffic_guard_index *index, struct guard_node *root,
-                        const struct traffic_match *match, bool is_inner)
+static void index_guard_pattern(struct traffic_guard_index *index, struct guard_tree_node *root,
+                                const struct traffic_match *match, bool is_inner)
 {
-    const struct pattern_areas *areas = guard_areas_of(index, match);
-    const struct route_path_set *area = is_inner ? &areas->inner : &areas->outer;
+    const struct pattern_path_sets *path_sets = guard_path_sets_of(index, match);
+    const struct route_path_set *paths = is_inner ? &path_sets->inner : &path_sets->outer;
     const struct route_path_set pages[] = {
         {.suffix = BYTES_LITERAL(".html"), .tail = ROUTE_TAIL_SUFFIX},
         {.suffix = BYTES_LITERAL("/index.php"), .tail = ROUTE_TAIL_SUFFIX}};
     const bool is_page =
-        area->tail == ROUTE_TAIL_NOTHING &&
-        (route_path_set_covers(&pages[0], area) || route_path_set_covers(&pages[1], area));
-    struct guard_node *node = node_of_area(index, root, area);
-    add_area(index, &node->areas, area, match);
-    if (is_inner && bytes_eq(area->suffix, pages[0].suffix)) {
-        const struct route_path_set directory = {.segments = area->segments,
+        paths->tail == ROUTE_TAIL_NOTHING &&
+        (route_path_set_covers(&pages[0], paths) || route_path_set_covers(&pages[1], paths));
+    struct guard_tree_node *node = find_or_add_path_node(index, root, paths);
+    add_guarded_paths(index, &node->guarded, paths, match);
+    if (is_inner && bytes_eq(paths->suffix, pages[0].suffix)) {
+        const struct route_path_set directory = {.segments = paths->segments,
                                                  .tail = ROUTE_TAIL_ANYTHING};
-        add_area(index, &node->page_directories, &directory, match);
+        add_guarded_paths(index, &node->page_directories, &directory, match);
     }
-    if (is_page || bytes_find(area->segments, '%') < area->segments.len) {
-        const struct route_path_set other = area_of(
+    if (is_page || bytes_find(paths->segments, '%') < paths->segments.len) {
+        const struct route_path_set other = make_path_set(
             index, match, is_inner, ROUTE_VARIANT_SLASH | (is_page ? ROUTE_VARIANT_FORMAT : 0U));
-        add_area(index, &node_of_area(index, root, &other)->areas, &other, match);
+        add_guarded_paths(index, &find_or_add_path_node(index, root, &other)->guarded, &other,
+                          match);
     }
 }
 
-static bool wins_whole_host(const struct traffic_match *match)
+static bool matches_whole_host(const struct traffic_match *match)
 {
     const struct route *route = &match->rule->route;
     return match->place->path.len == 0 && !route_place_has_pattern(match->place) &&
@@ -189,42 +193,45 @@ static bool wins_whole_host(const struct traffic_match *match)
            route->methods + route->headers.count + route->query.count == 0;
 }
 
-static void add_guard(struct traffic_guard_index *index, const struct traffic_match *match)
+static void index_guard(struct traffic_guard_index *index, const struct traffic_match *match)
 {
     const struct bytes host = match->place->host;
-    add_pattern(index, find_or_add_node(index, NULL, host), match, false);
-    if (host.len > 0 && !wins_whole_host(match)) {
-        add_pattern(index, &index->named_hosts, match, false);
+    index_guard_pattern(index, find_or_add_node(index, NULL, host), match, false);
+    if (host.len > 0 && !matches_whole_host(match)) {
+        index_guard_pattern(index, &index->named_hosts, match, false);
     }
     index->has_hosts = index->has_hosts || host.len > 0;
     index->has_wildcards = index->has_wildcards || (host.len > 0 && host.data[0] == '*');
     for (uint32_t i = 0; i < match->rule->route.to.count; i++) {
         const struct traffic_service *service = match->rule->to[i].service;
-        struct guard_node *root = index->backends[service->number];
+        struct guard_tree_node *root = index->backends[service->number];
         root->name = service->name;
-        add_pattern(index, root, match, true);
+        index_guard_pattern(index, root, match, true);
     }
 }
 
-static bool is_indexed(const struct traffic_rule *rule)
+static bool is_guard_or_blocker(const struct traffic_rule *rule)
 {
-    return route_is_guarded(&rule->route) || guard_is_blocker(rule);
+    return route_is_guarded(&rule->route) || guard_rejects_all(rule);
 }
 
-static void add_rule(struct traffic_guard_index *index, const struct traffic_rule *rule)
+static void index_rule(struct traffic_guard_index *index, const struct traffic_rule *rule)
 {
-    struct pattern_areas *areas = allocate(index, rule->route.match.count * sizeof(*areas));
-    index->areas[rule->number] = areas;
+    struct pattern_path_sets *path_sets =
+        alloc_in_index(index, rule->route.match.count * sizeof(*path_sets));
+    index->path_sets[rule->number] = path_sets;
     for (uint32_t i = 0; i < rule->route.match.count; i++) {
         const struct traffic_match match = {rule, &rule->places[i]};
-        areas[i].outer = area_of(index, &match, false, 0);
-        areas[i].inner = area_of(index, &match, true, 0);
+        path_sets[i].outer = make_path_set(index, &match, false, 0);
+        path_sets[i].inner = make_path_set(index, &match, true, 0);
         if (route_place_has_pattern(match.place)) {
-            areas[i].outer_with_case = area_of(index, &match, false, ROUTE_VARIANT_KEEP_CASE);
-            areas[i].inner_with_case = area_of(index, &match, true, ROUTE_VARIANT_KEEP_CASE);
+            path_sets[i].outer_with_case =
+                make_path_set(index, &match, false, ROUTE_VARIANT_KEEP_CASE);
+            path_sets[i].inner_with_case =
+                make_path_set(index, &match, true, ROUTE_VARIANT_KEEP_CASE);
         }
-        if (is_indexed(rule)) {
-            add_guard(index, &match);
+        if (is_guard_or_blocker(rule)) {
+            index_guard(index, &match);
         }
     }
 }
@@ -233,7 +240,7 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
 {
     const uint32_t count = traffic_table_rules(table);
     uint32_t first = 0;
-    while (first < count && !is_indexed(traffic_table_rule(table, first))) {
+    while (first < count && !is_guard_or_blocker(traffic_table_rule(table, first))) {
         first++;
     }
     if (first == count) {
@@ -243,16 +250,16 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
     arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
     index->named_hosts.by_name.hash = hash_u64(UINT64_MAX);
     group_backends(index, table);
-    index->areas = allocate(index, count * sizeof(struct pattern_areas *));
+    index->path_sets = alloc_in_index(index, count * sizeof(struct pattern_path_sets *));
     for (uint32_t i = 0; i < count; i++) {
-        add_rule(index, traffic_table_rule(table, i));
+        index_rule(index, traffic_table_rule(table, i));
     }
     index->any_host = guard_node_find(index, NULL, (struct bytes){NULL, 0});
     for (uint32_t i = 0; i < count; i++) {
         const struct traffic_rule *rule = traffic_table_rule(table, i);
         for (uint32_t k = 0; k < rule->route.match.count; k++) {
             const struct traffic_match match = {rule, &rule->places[k]};
-            index->areas[i][k].shortcut = guard_shortcut_of(index, &match);
+            index->path_sets[i][k].shortcut = guard_shortcut_of(index, &match);
         }
     }
     return index;

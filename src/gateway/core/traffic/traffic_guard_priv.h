@@ -21,25 +21,25 @@ enum guard_kind {
 };
 
 /* A path set, and the patterns that protect it. */
-struct guard_area {
-    struct route_path_set area;
+struct guarded_paths {
+    struct route_path_set paths;
     const struct guard_pattern *patterns;
     /* These summarize `patterns`, of which there can be thousands. */
     const struct traffic_rule *first_of_kind[GUARD_KINDS];
     bool affects_reads;
-    struct guard_area *next;
+    struct guarded_paths *next;
 };
 
 /* A node has the path sets whose segments before the first star lead to it. */
-struct guard_node {
+struct guard_tree_node {
     struct map_node by_name;
-    const struct guard_node *parent; /* NULL for the root of a host */
-    struct bytes name;               /* a segment, or the host pattern of a root */
-    uint64_t children;               /* the guard_segment_bit of each child's name */
-    struct guard_area *areas;
+    const struct guard_tree_node *parent; /* NULL for the root of a host */
+    struct bytes name;                    /* a segment, or the host pattern of a root */
+    uint64_t children;                    /* the guard_segment_bloom_bit of each child's name */
+    struct guarded_paths *guarded;
     /* The directories whose HTML files are protected. A file server also sends those files for
      * paths without an extension. Only the trees of back ends have them. */
-    struct guard_area *page_directories;
+    struct guarded_paths *page_directories;
 };
 
 /* How to tell that a request inherits no guard; see traffic_guard_shortcut.c. */
@@ -49,7 +49,7 @@ struct guard_shortcut {
 };
 
 /* The paths of one pattern of any route. */
-struct pattern_areas {
+struct pattern_path_sets {
     struct route_path_set outer;
     struct route_path_set inner;
     /* The same with ROUTE_VARIANT_KEEP_CASE. Only set if route_place_has_pattern is true. */
@@ -61,52 +61,53 @@ struct pattern_areas {
 struct traffic_guard_index {
     struct arena arena;
     struct map nodes;
-    const struct guard_node *any_host; /* NULL if every guard names a host */
+    const struct guard_tree_node *any_host; /* NULL if every guard names a host */
     /* One more tree with the guards of all named hosts, for the shortcuts of routes that match many
      * hosts. It lacks the guards that win every request to their host. */
-    struct guard_node named_hosts;
+    struct guard_tree_node named_hosts;
     bool has_hosts;
     bool has_wildcards;
     /* By service number: the root of the service's back end. Services that share a fixed upstream
      * address are one back end. The root's name is empty until a guard leads to it. */
-    struct guard_node **backends;
-    struct pattern_areas **areas; /* by rule number, and then by pattern */
+    struct guard_tree_node **backends;
+    struct pattern_path_sets **path_sets; /* by rule number, and then by pattern */
 };
 
 /* Returns the child of `parent` with this name, or NULL. */
-const struct guard_node *guard_node_find(const struct traffic_guard_index *index,
-                                         const struct guard_node *parent, struct bytes name);
+const struct guard_tree_node *guard_node_find(const struct traffic_guard_index *index,
+                                              const struct guard_tree_node *parent,
+                                              struct bytes name);
 
-typedef void guard_visit_fn(void *context, const struct guard_node *root);
+typedef void guard_visit_fn(void *context, const struct guard_tree_node *root);
 /* Visits the tree of each host pattern that matches `name`. */
 void guard_visit_hosts(const struct traffic_guard_index *index, struct bytes name,
                        guard_visit_fn *visit, void *context);
 /* Returns service number `i` among all that get the route's requests, or NULL after the last. */
-const struct traffic_service *guard_destination(const struct traffic_rule *rule, uint32_t i);
+const struct traffic_service *guard_nth_destination(const struct traffic_rule *rule, uint32_t i);
 
 /* Returns a segment's bit in a Bloom filter. */
-uint64_t guard_segment_bit(struct bytes segment);
+uint64_t guard_segment_bloom_bit(struct bytes segment);
 /* Computes the shortcut of a route's pattern, once all guards are in the index. */
 struct guard_shortcut guard_shortcut_of(const struct traffic_guard_index *index,
                                         const struct traffic_match *match);
 
 /* True if the route refuses its requests, so that it has no policy that others could inherit. */
-static inline bool guard_is_blocker(const struct traffic_rule *rule)
+static inline bool guard_rejects_all(const struct traffic_rule *rule)
 {
     const uint32_t status = rule->route.respond.status;
     return rule->fault != NULL || (status >= 400 && status < 500);
 }
 
-static inline bool guard_has_verifier(const struct traffic_rule *rule)
+static inline bool guard_needs_credentials(const struct traffic_rule *rule)
 {
     return rule->route.auth.len > 0 && (rule->auth == NULL || rule->auth->kind != AUTH_NONE);
 }
 
 /* True if the route has an allow list or needs credentials. A deny list still admits unknown
  * clients, so it never replaces another route's guard. */
-static inline bool guard_excludes_strangers(const struct traffic_rule *rule)
+static inline bool guard_restricts_clients(const struct traffic_rule *rule)
 {
-    return rule->route.allow.count > 0 || guard_has_verifier(rule) ||
+    return rule->route.allow.count > 0 || guard_needs_credentials(rule) ||
            (rule->auth != NULL && rule->auth->allow.count > 0);
 }
 
@@ -117,28 +118,28 @@ static inline bool guard_is_for_writes(const struct traffic_rule *guard)
 
 static inline enum guard_kind guard_kind_of(const struct traffic_rule *guard)
 {
-    if (guard->fault == NULL && !guard_excludes_strangers(guard)) {
+    if (guard->fault == NULL && !guard_restricts_clients(guard)) {
         return GUARD_DENY_LIST;
     }
     return guard_is_for_writes(guard) ? GUARD_WRITES : GUARD_ALL_METHODS;
 }
 
 /* Initializes the guards of a request with those of its own route. */
-static inline void guard_own_only(const struct traffic_rule *rule,
-                                  struct traffic_guards *ret_guards)
+static inline void guard_init_from_route(const struct traffic_rule *rule,
+                                         struct traffic_guards *ret_guards)
 {
     ret_guards->rules[0] = rule;
     ret_guards->count = route_is_guarded(&rule->route) ? 1 : 0;
-    ret_guards->verifier = guard_has_verifier(rule) ? rule : NULL;
+    ret_guards->verifier = guard_needs_credentials(rule) ? rule : NULL;
     ret_guards->blocker = NULL;
     ret_guards->needs_https = false;
     ret_guards->is_ambiguous = false;
 }
 
-static inline const struct pattern_areas *guard_areas_of(const struct traffic_guard_index *index,
-                                                         const struct traffic_match *match)
+static inline const struct pattern_path_sets *
+guard_path_sets_of(const struct traffic_guard_index *index, const struct traffic_match *match)
 {
-    return &index->areas[match->rule->number][match->place - match->rule->places];
+    return &index->path_sets[match->rule->number][match->place - match->rule->places];
 }
 
 #endif

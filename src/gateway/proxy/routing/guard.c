@@ -36,10 +36,10 @@ void gw_guards_find(const struct gw_table *table, const struct gw_asked *match_i
     if (traffic_guards_find_quickly(table->guards, match, match_input->path, ret_guards)) {
         return;
     }
-    struct traffic_guard_request request = {.ask = gw_traffic_ask(match_input),
+    struct traffic_guard_request request = {.match_request = gw_traffic_ask(match_input),
                                             .has_header = has_header};
     const bool is_options = match_input->head->method == HTTP1_METHOD_OPTIONS;
-    request.method = is_options ? ROUTE_METHOD_OPTIONS : request.ask.method;
+    request.method = is_options ? ROUTE_METHOD_OPTIONS : request.match_request.method;
     traffic_guards_find(table->guards, &request, match, ret_guards);
 }
 
