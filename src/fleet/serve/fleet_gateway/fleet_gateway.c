@@ -168,14 +168,14 @@ static void on_fleet_event(struct node_listener *listener, enum node_event event
 static void collect_gateway_counts(struct load_report_source *source, counts_visit_fn *visit,
                                    void *context)
 {
-    gateway_edge_collect(CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy, visit,
-                         context);
+    gateway_edge_collect_counts(CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy,
+                                visit, context);
 }
 
 static bool is_instance_in_use(struct load_report_source *source, struct bytes id)
 {
-    return gateway_edge_uses(CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy,
-                             id);
+    return gateway_edge_uses_instance(
+        CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy, id);
 }
 
 static void on_request_queued(void *self)

@@ -85,8 +85,8 @@ static bool is_instance_address(const struct gw_exchange *ex, struct host_port a
 {
     struct net_addr addr;
     return (net_addr_make(address.host, address.port, &addr) == ERR_OK &&
-            gw_endpoint_is_at(ex->endpoint, &addr)) ||
-           gw_given_has(ex->service, address.host, address.port) ||
+            gw_endpoint_has_address(ex->endpoint, &addr)) ||
+           gw_service_has_host(ex->service, address.host, address.port) ||
            matches_authority(address, rewrite_to_reverse(ex)->host, port);
 }
 

@@ -224,18 +224,18 @@ void gateway_edge_set_deployment(struct gateway_edge *edge, struct bytes name,
 void gateway_edge_sweep_deployments(struct gateway_edge *edge,
                                     bool (*keep)(void *context, struct bytes name), void *context);
 /* Sets the callback that reports that a request is held (waiting for a service's first instance);
- * gateway_edge_collect gives the details. `wake` is called at most once a second per service while
- * that service has no healthy instance. If `wake` is NULL, as it is initially and after a stop, no
- * new instance can be expected and requests are not held. */
+ * gateway_edge_collect_counts gives the details. `wake` is called at most once a second per service
+ * while that service has no healthy instance. If `wake` is NULL, as it is initially and after a
+ * stop, no new instance can be expected and requests are not held. */
 void gateway_edge_set_waker(struct gateway_edge *edge, void (*wake)(void *self), void *self);
 /* Returns whether any request is waiting for the first instance of a deployed service. */
 bool gateway_edge_holds(const struct gateway_edge *edge);
 /* Calls `visit` with the request counts since the last call, for each release that had any
  * activity. */
-void gateway_edge_collect(struct gateway_edge *edge, counts_visit_fn *visit, void *context);
+void gateway_edge_collect_counts(struct gateway_edge *edge, counts_visit_fn *visit, void *context);
 /* Returns whether a deployed instance with this ID is still in the tables or still has a request in
  * progress. */
-bool gateway_edge_uses(const struct gateway_edge *edge, struct bytes id);
+bool gateway_edge_uses_instance(const struct gateway_edge *edge, struct bytes id);
 
 /* ---- sharing state with other edge threads --------------------------------------------------- */
 

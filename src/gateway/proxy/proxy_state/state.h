@@ -97,7 +97,7 @@ struct gateway_edge {
     struct map services;
     struct map released;  /* every struct gw_endpoint that has had a release, even if removed */
     struct list counting; /* each struct gw_service that has per-release counters */
-    struct map names;     /* struct gw_name */
+    struct map names;     /* struct gw_resolved_host */
     struct resolver *resolver; /* NULL until the first host name lookup */
     struct hash_seed seed;
     struct list clients;

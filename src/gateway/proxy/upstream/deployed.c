@@ -39,12 +39,12 @@ void gw_deployed_init(struct gw_service *service)
     list_init(&deployed->counting);
 }
 
-static void set_deployment(struct gw_service *service, const struct gateway_deployment *says)
+static void set_deployment(struct gw_service *service, const struct gateway_deployment *deployment)
 {
     struct gw_deployed *deployed = &service->deployed;
     uint32_t edges = service->edge->edges;
-    deployed->is = says != NULL;
-    deployed->says = says != NULL ? *says : (struct gateway_deployment){.weighted = 0};
+    deployed->is = deployment != NULL;
+    deployed->says = deployment != NULL ? *deployment : (struct gateway_deployment){.weighted = 0};
     deployed->says.share = deployed->says.share < WHOLE ? deployed->says.share : WHOLE;
     /* No browser sticks to a release without a share, so that a rollback moves all traffic. */
     deployed->says.is_sticky &= deployed->says.weighted == 0 || deployed->says.share > 0;
@@ -110,11 +110,11 @@ void gw_deployed_is_back(struct gw_service *service)
 
 /* ---- splitting traffic between releases ------------------------------------------------------ */
 
-static void part_sides(struct gw_service *service)
+static void partition_by_release(struct gw_service *service)
 {
     struct gw_deployed *deployed = &service->deployed;
-    const struct gateway_deployment *says = &deployed->says;
-    const uint32_t first = says->weighted != 0 ? says->weighted : says->candidate;
+    const struct gateway_deployment *deployment = &deployed->says;
+    const uint32_t first = deployment->weighted != 0 ? deployment->weighted : deployment->candidate;
     deployed->front = 0;
     for (size_t i = 0; i < service->count; i++) {
         struct gw_endpoint *endpoint = endpoint_at(service, i);
@@ -129,10 +129,10 @@ static void part_sides(struct gw_service *service)
     deployed->parted = true;
 }
 
-static struct gw_side side_of(struct gw_service *service, bool weighted)
+static struct gw_side endpoints_of_side(struct gw_service *service, bool weighted)
 {
     if (!service->deployed.parted) {
-        part_sides(service);
+        partition_by_release(service);
     }
     size_t front = service->deployed.front;
     size_t count = weighted ? front : service->count - front;
@@ -143,7 +143,7 @@ static struct gw_side side_of(struct gw_service *service, bool weighted)
 /* Returns whether this attempt goes to the weighted release. No client sticks to a side whose share
  * is zero, so a rollback moves all traffic. A retry goes to the other releases as the safer choice,
  * unless their share is zero. A hash key changes sides at most once while the share rises. */
-static bool is_weighted_turn(const struct gw_exchange *ex)
+static bool picks_weighted_release(const struct gw_exchange *ex)
 {
     const struct gw_service *service = ex->service;
     struct gw_deployed *deployed = &ex->service->deployed;
@@ -170,14 +170,14 @@ static bool is_weighted_turn(const struct gw_exchange *ex)
 
 struct gw_side gw_deployed_turn(const struct gw_exchange *ex)
 {
-    return side_of(ex->service, is_weighted_turn(ex));
+    return endpoints_of_side(ex->service, picks_weighted_release(ex));
 }
 
 struct gw_side gw_deployed_in_play(struct gw_service *service)
 {
-    const struct gateway_deployment *says = &service->deployed.says;
-    if (says->weighted != 0 && (says->share == 0 || says->share == WHOLE)) {
-        const struct gw_side side = side_of(service, says->share == WHOLE);
+    const struct gateway_deployment *deployment = &service->deployed.says;
+    if (deployment->weighted != 0 && (deployment->share == 0 || deployment->share == WHOLE)) {
+        const struct gw_side side = endpoints_of_side(service, deployment->share == WHOLE);
         for (size_t i = 0; i < side.count; i++) {
             const struct gw_endpoint *endpoint =
                 CONTAINER_OF(side.nodes[i], struct gw_endpoint, load);
@@ -191,16 +191,16 @@ struct gw_side gw_deployed_in_play(struct gw_service *service)
 
 uint32_t gw_deployed_browser_share(const struct gw_service *service)
 {
-    const struct gateway_deployment *says = &service->deployed.says;
+    const struct gateway_deployment *deployment = &service->deployed.says;
     size_t up = 0;
     for (size_t i = 0; i < service->count; i++) {
         const struct gw_endpoint *endpoint = endpoint_at(service, i);
-        up += endpoint->counts_up && endpoint->release == says->candidate;
+        up += endpoint->counts_up && endpoint->release == deployment->candidate;
     }
     if (up == 0 || up == service->up) {
         return 0;
     }
-    return says->weighted != 0 ? says->share : (uint32_t)(up * WHOLE / service->up);
+    return deployment->weighted != 0 ? deployment->share : (uint32_t)(up * WHOLE / service->up);
 }
 
 uint16_t gw_deployed_next_bucket(struct gw_service *service)
@@ -241,7 +241,7 @@ uint32_t gw_deployed_other_release(const struct gw_exchange *ex)
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
-static void take_longer(clk_ns *timeout, clk_ns stable, clk_ns candidate)
+static void use_longer_timeout(clk_ns *timeout, clk_ns stable, clk_ns candidate)
 {
     *timeout = max_u64(stable != 0 ? stable : *timeout, candidate != 0 ? candidate : *timeout);
 }
@@ -249,12 +249,12 @@ static void take_longer(clk_ns *timeout, clk_ns stable, clk_ns candidate)
 void gw_deployed_set_timeouts(struct gw_exchange *ex)
 {
     const struct gateway_timeouts *of = ex->service->deployed.says.timeouts;
-    take_longer(&ex->timeout, of[0].timeout, of[1].timeout);
-    take_longer(&ex->try_timeout, of[0].try_timeout, of[1].try_timeout);
+    use_longer_timeout(&ex->timeout, of[0].timeout, of[1].timeout);
+    use_longer_timeout(&ex->try_timeout, of[0].try_timeout, of[1].try_timeout);
     ex->retries_timeouts |= of[0].try_timeout != 0 || of[1].try_timeout != 0;
-    take_longer(&ex->idle_timeout, of[0].idle_timeout, of[1].idle_timeout);
-    take_longer(&ex->tunnel_timeout, of[0].tunnel_timeout, of[1].tunnel_timeout);
-    take_longer(&ex->body_timeout, of[0].body_timeout, of[1].body_timeout);
+    use_longer_timeout(&ex->idle_timeout, of[0].idle_timeout, of[1].idle_timeout);
+    use_longer_timeout(&ex->tunnel_timeout, of[0].tunnel_timeout, of[1].tunnel_timeout);
+    use_longer_timeout(&ex->body_timeout, of[0].body_timeout, of[1].body_timeout);
 }
 
 /* --- instances in use --- */
@@ -276,7 +276,7 @@ static bool endpoint_has_id(const struct map_node *node, const void *key)
                     *(const struct bytes *)key);
 }
 
-bool gateway_edge_uses(const struct gateway_edge *edge, struct bytes id)
+bool gateway_edge_uses_instance(const struct gateway_edge *edge, struct bytes id)
 {
     return map_find(&edge->released, hash_bytes(edge->seed, id), endpoint_has_id, &id) != NULL;
 }

@@ -12,7 +12,7 @@
 #include <string.h>
 
 /* A fixed seed, so that every node maps a hash key to the same instance. */
-static const struct hash_seed same_everywhere = {0, 0};
+static const struct hash_seed FIXED_HASH_SEED = {0, 0};
 
 struct gw_endpoint *gw_endpoint_new(struct gateway_edge *edge,
                                     const struct gateway_endpoint_def *def)
@@ -23,10 +23,10 @@ struct gw_endpoint *gw_endpoint_new(struct gateway_edge *edge,
     endpoint->addr = def->addr;
     endpoint->other = def->other;
     (void)net_addr_format(&def->addr, endpoint->addr_text);
-    endpoint->load = (struct balance_node){.id = hash_bytes(same_everywhere, def->id)};
+    endpoint->load = (struct balance_node){.id = hash_bytes(FIXED_HASH_SEED, def->id)};
     /* a host name may have several addresses, each with its own endpoint */
     if (def->host.len > 0) {
-        endpoint->load.id ^= hash_bytes(same_everywhere, bytes_of_str(endpoint->addr_text));
+        endpoint->load.id ^= hash_bytes(FIXED_HASH_SEED, bytes_of_str(endpoint->addr_text));
     }
     balance_begin(&endpoint->load, loop_now(edge->loop));
     gw_breaker_init(&endpoint->breaker, BREAKER_ENDPOINT, loop_now(edge->loop));
@@ -40,7 +40,7 @@ struct gw_endpoint *gw_endpoint_new(struct gateway_edge *edge,
     return endpoint;
 }
 
-bool gw_endpoint_is_at(const struct gw_endpoint *endpoint, const struct net_addr *addr)
+bool gw_endpoint_has_address(const struct gw_endpoint *endpoint, const struct net_addr *addr)
 {
     return net_addr_eq(&endpoint->addr, addr) || net_addr_eq(&endpoint->other, addr);
 }
@@ -84,7 +84,8 @@ void gw_endpoint_unref(struct gw_endpoint *endpoint)
 bool gw_endpoint_is_same(const struct gw_endpoint *endpoint, const struct gateway_endpoint_def *def)
 {
     return bytes_eq(endpoint->id, def->id) && bytes_eq(endpoint->host, def->host) &&
-           gw_endpoint_is_at(endpoint, &def->addr) && gw_endpoint_is_at(endpoint, &def->other);
+           gw_endpoint_has_address(endpoint, &def->addr) &&
+           gw_endpoint_has_address(endpoint, &def->other);
 }
 
 void gw_endpoint_set_down(struct gw_endpoint *endpoint, bool down)

@@ -57,7 +57,7 @@ bool gw_endpoint_is_same(const struct gw_endpoint *endpoint,
 /* Records the result of the instance's health checks. When they pass again, the breakers of the
  * endpoint and of its service probe soon, and the endpoint's traffic ramps up slowly. */
 void gw_endpoint_set_down(struct gw_endpoint *endpoint, bool down);
-bool gw_endpoint_is_at(const struct gw_endpoint *endpoint, const struct net_addr *addr);
+bool gw_endpoint_has_address(const struct gw_endpoint *endpoint, const struct net_addr *addr);
 /* Returns the host name that the endpoint's TLS certificate must match. If the result is empty, the
  * certificate must match the address. */
 struct bytes gw_endpoint_name(const struct gw_endpoint *endpoint);

@@ -15,7 +15,7 @@
  * that requests are held. */
 #define WAKE_EVERY CLK_S(1)
 
-static struct gw_exchange *held_of(struct list *link)
+static struct gw_exchange *exchange_of_link(struct list *link)
 {
     return CONTAINER_OF(link, struct gw_exchange, wait.link);
 }
@@ -30,7 +30,7 @@ bool gw_held_is_due(const struct gw_exchange *ex)
 
 /* Rejects a held request. If an instance is healthy, the real cause is lack of capacity, so the
  * reason becomes `overflow`. */
-static void refuse_held(struct gw_exchange *ex, enum gateway_reason reason)
+static void reject_held_request(struct gw_exchange *ex, enum gateway_reason reason)
 {
     gw_exchange_refuse(ex, ex->service->up == 0 ? reason : GATEWAY_REASON_OVERFLOW, NULL);
 }
@@ -41,13 +41,13 @@ void gw_held_begin(struct gw_exchange *ex)
     struct gw_deployed *deployed = &ex->service->deployed;
     clk_ns now = loop_now(edge->loop);
     if (deployed->held_count >= deployed->says.held) {
-        refuse_held(ex, GATEWAY_REASON_HOLD_FULL);
+        reject_held_request(ex, GATEWAY_REASON_HOLD_FULL);
         return;
     }
     /* Keep the list sorted by arrival time: a request that is held after its instance exited can be
      * older than requests already in the list. */
     struct list *before = &deployed->held;
-    while (before->prev != &deployed->held && held_of(before->prev)->since > ex->since) {
+    while (before->prev != &deployed->held && exchange_of_link(before->prev)->since > ex->since) {
         before = before->prev;
     }
     list_insert_before(&ex->wait.link, before);
@@ -73,10 +73,10 @@ void gw_held_end(struct gw_exchange *ex)
 
 void gw_held_timed_out(struct gw_exchange *ex)
 {
-    refuse_held(ex, GATEWAY_REASON_HOLD_TIMEOUT);
+    reject_held_request(ex, GATEWAY_REASON_HOLD_TIMEOUT);
 }
 
 struct gw_exchange *gw_held_oldest(const struct gw_service *service)
 {
-    return service->deployed.held_count > 0 ? held_of(service->deployed.held.next) : NULL;
+    return service->deployed.held_count > 0 ? exchange_of_link(service->deployed.held.next) : NULL;
 }

@@ -36,29 +36,29 @@ enum {
 
 #define NOT_HTTP2 "the instance does not speak HTTP/2; check the service's \"protocol\" and \"tls\""
 
-static struct gw_multiplex_stream *stream_at(struct list *link)
+static struct gw_multiplex_stream *stream_of_link(struct list *link)
 {
     return CONTAINER_OF(link, struct gw_multiplex_stream, upstream.link);
 }
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
-static void free_spares(struct gw_multiplex *mux)
+static void free_spare_streams(struct gw_upstream_http2 *mux)
 {
     for (struct list *link; (link = list_pop_front(&mux->spare)) != NULL;) {
-        struct gw_multiplex_stream *stream = stream_at(link);
+        struct gw_multiplex_stream *stream = stream_of_link(link);
         gw_let_go(mux->edge, &stream->request);
         gw_let_go(mux->edge, &stream->response);
         mem_free(stream);
     }
 }
 
-static void on_closed(struct conn *net)
+static void on_connection_closed(struct conn *net)
 {
-    struct gw_multiplex *mux = CONTAINER_OF(net, struct gw_multiplex, net);
+    struct gw_upstream_http2 *mux = CONTAINER_OF(net, struct gw_upstream_http2, net);
     struct gateway_edge *edge = mux->edge;
     CHECK(mux->stream_count == 0);
-    free_spares(mux);
+    free_spare_streams(mux);
     nghttp2_session_del(mux->session);
     list_remove(&mux->link);
     gw_endpoint_unref(mux->endpoint);
@@ -68,33 +68,33 @@ static void on_closed(struct conn *net)
     gw_edge_check_end(edge);
 }
 
-static void retire(struct gw_multiplex *mux)
+static void stop_new_streams(struct gw_upstream_http2 *mux)
 {
     if (list_linked(&mux->in_endpoint)) {
         list_remove(&mux->in_endpoint);
     }
 }
 
-static void close_connection(struct gw_multiplex *mux)
+static void close_connection(struct gw_upstream_http2 *mux)
 {
     if (!mux->is_closing) {
         mux->is_closing = true;
-        retire(mux);
-        loop_call_cancel(&mux->work);
+        stop_new_streams(mux);
+        loop_call_cancel(&mux->deferred);
         loop_timer_cancel(mux->edge->loop, &mux->timer);
-        conn_close(&mux->net, on_closed);
+        conn_close(&mux->net, on_connection_closed);
     }
 }
 
 /* Closes the connection and ends its streams. Before the connection is ready, their exchanges get
  * `detail` as the cause, or else `err`. */
-static void fail(struct gw_multiplex *mux, enum err err, const char *detail)
+static void fail_connection(struct gw_upstream_http2 *mux, enum err err, const char *detail)
 {
     const struct tls *tls = conn_tls(&mux->net);
     detail = tls != NULL && tls_reason(tls)[0] != '\0' ? tls_reason(tls) : detail;
     close_connection(mux);
     while (!list_empty(&mux->streams)) {
-        struct gw_multiplex_stream *stream = stream_at(mux->streams.next);
+        struct gw_multiplex_stream *stream = stream_of_link(mux->streams.next);
         if (mux->is_ready) {
             stream->is_closed = true;
             gw_multiplex_stream_deliver(stream);
@@ -108,7 +108,7 @@ static void fail(struct gw_multiplex *mux, enum err err, const char *detail)
 
 void gw_multiplex_close_idle(struct gw_endpoint *endpoint)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct gw_multiplex, mux, &endpoint->multiplexes, in_endpoint) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_upstream_http2, mux, &endpoint->multiplexes, in_endpoint) {
         if (mux->stream_count == 0) {
             close_connection(mux);
         }
@@ -117,24 +117,24 @@ void gw_multiplex_close_idle(struct gw_endpoint *endpoint)
 
 void gw_multiplex_close_all_idle(struct gateway_edge *edge)
 {
-    LIST_FOREACH_ENTRY (struct gw_multiplex, mux, &edge->multiplexes, link) {
+    LIST_FOREACH_ENTRY (struct gw_upstream_http2, mux, &edge->multiplexes, link) {
         if (mux->stream_count == 0) {
             close_connection(mux);
         }
     }
 }
 
-static void on_timer(struct loop_timer *timer)
+static void on_connection_timer(struct loop_timer *timer)
 {
-    struct gw_multiplex *mux = CONTAINER_OF(timer, struct gw_multiplex, timer);
+    struct gw_upstream_http2 *mux = CONTAINER_OF(timer, struct gw_upstream_http2, timer);
     struct loop *loop = mux->edge->loop;
     if (!mux->is_ready) {
-        fail(mux, ERR_TIMEOUT, NULL);
+        fail_connection(mux, ERR_TIMEOUT, NULL);
     } else if (mux->stream_count == 0 && loop_now(loop) - mux->idle_since >= mux->idle_timeout) {
         close_connection(mux);
     } else {
-        free_spares(mux);
-        loop_timer_after(loop, timer, SWEEP_EVERY, on_timer);
+        free_spare_streams(mux);
+        loop_timer_after(loop, timer, SWEEP_EVERY, on_connection_timer);
     }
 }
 
@@ -143,7 +143,7 @@ static void on_timer(struct loop_timer *timer)
 static void on_sent(struct tcp_send_req *req, enum err err)
 {
     struct gw_out *out = CONTAINER_OF(req, struct gw_out, req);
-    struct gw_multiplex *mux = out->owner;
+    struct gw_upstream_http2 *mux = out->owner;
     gw_out_sent(out);
     /* After a failed send, the receive side reports the end of the connection. */
     if (err == ERR_OK && nghttp2_session_want_write(mux->session) != 0) {
@@ -151,7 +151,7 @@ static void on_sent(struct tcp_send_req *req, enum err err)
     }
 }
 
-static bool send_frames(struct gw_multiplex *mux)
+static bool send_frames(struct gw_upstream_http2 *mux)
 {
     struct gw_flow flow = {.edge = mux->edge, .to = &mux->net, .owner = mux, .on_sent = on_sent};
     const size_t unsent = conn_unsent(&mux->net);
@@ -165,39 +165,39 @@ static bool send_frames(struct gw_multiplex *mux)
     return len >= 0 && !flow.failed;
 }
 
-static void deliver_due(struct gw_multiplex *mux)
+static void deliver_pending_streams(struct gw_upstream_http2 *mux)
 {
     for (struct list *link; (link = list_pop_front(&mux->due)) != NULL;) {
         gw_multiplex_stream_deliver(CONTAINER_OF(link, struct gw_multiplex_stream, due));
     }
 }
 
-static void on_work(struct loop_call *call)
+static void on_wake(struct loop_call *call)
 {
-    struct gw_multiplex *mux = CONTAINER_OF(call, struct gw_multiplex, work);
+    struct gw_upstream_http2 *mux = CONTAINER_OF(call, struct gw_upstream_http2, deferred);
     if (!send_frames(mux) || nghttp2_session_want_read(mux->session) == 0) {
-        fail(mux, ERR_CLOSED, NOT_HTTP2);
+        fail_connection(mux, ERR_CLOSED, NOT_HTTP2);
     } else {
-        deliver_due(mux);
+        deliver_pending_streams(mux);
     }
 }
 
-void gw_multiplex_wake(struct gw_multiplex *mux)
+void gw_multiplex_wake(struct gw_upstream_http2 *mux)
 {
     if (!mux->is_closing) {
-        loop_defer(mux->edge->loop, &mux->work, on_work);
+        loop_defer(mux->edge->loop, &mux->deferred, on_wake);
     }
 }
 
 /* Starts the requests that have waited for the connection. Requests beyond the instance's stream
  * limit go to another connection. */
-static void become_ready(struct gw_multiplex *mux)
+static void start_waiting_streams(struct gw_upstream_http2 *mux)
 {
     uint32_t started = 0;
     mux->is_ready = true;
-    loop_timer_after(mux->edge->loop, &mux->timer, SWEEP_EVERY, on_timer);
+    loop_timer_after(mux->edge->loop, &mux->timer, SWEEP_EVERY, on_connection_timer);
     LIST_FOREACH_SAFE (link, after, &mux->streams) {
-        struct gw_multiplex_stream *stream = stream_at(link);
+        struct gw_multiplex_stream *stream = stream_of_link(link);
         if (stream->upstream.exchange->phase != GW_CONNECTING) {
             break; /* a failed request has come back at the end of the list */
         }
@@ -211,20 +211,21 @@ static void become_ready(struct gw_multiplex *mux)
 
 static void on_recv(struct conn *net, enum err err, struct bytes data)
 {
-    struct gw_multiplex *mux = CONTAINER_OF(net, struct gw_multiplex, net);
-    mux->heard = loop_now(mux->edge->loop);
+    struct gw_upstream_http2 *mux = CONTAINER_OF(net, struct gw_upstream_http2, net);
+    mux->last_input_at = loop_now(mux->edge->loop);
     if (err != ERR_OK || data.len == 0) {
-        fail(mux, ERR_CLOSED, "the instance closed the connection during the HTTP/2 handshake");
+        fail_connection(mux, ERR_CLOSED,
+                        "the instance closed the connection during the HTTP/2 handshake");
         return;
     }
     if (nghttp2_session_mem_recv(mux->session, data.data, data.len) < 0) {
-        fail(mux, ERR_CLOSED, NOT_HTTP2);
+        fail_connection(mux, ERR_CLOSED, NOT_HTTP2);
         return;
     }
     if (mux->has_settings && !mux->is_ready) {
-        become_ready(mux);
+        start_waiting_streams(mux);
     }
-    deliver_due(mux);
+    deliver_pending_streams(mux);
     if (mux->stream_count == 0 && !list_linked(&mux->in_endpoint)) {
         close_connection(mux);
     }
@@ -233,9 +234,9 @@ static void on_recv(struct conn *net, enum err err, struct bytes data)
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    struct gw_multiplex *mux = self;
+    struct gw_upstream_http2 *mux = self;
     if (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) {
-        gw_multiplex_stream_frame(mux, frame);
+        gw_multiplex_on_frame(mux, frame);
     } else if (frame->hd.type == NGHTTP2_SETTINGS) {
         const uint32_t limit =
             nghttp2_session_get_remote_settings(session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
@@ -243,7 +244,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
         mux->streams_max = (uint32_t)max_u64(1, min_u64(limit, STREAMS_MAX));
         mux->endpoint->streams_max = mux->streams_max;
     } else if (frame->hd.type == NGHTTP2_GOAWAY) {
-        retire(mux); /* nghttp2 closes the streams that the instance will not process */
+        stop_new_streams(mux); /* nghttp2 closes the streams that the instance will not process */
     }
     return 0;
 }
@@ -252,20 +253,20 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 
 static void on_connect(struct conn *net, enum err err)
 {
-    struct gw_multiplex *mux = CONTAINER_OF(net, struct gw_multiplex, net);
+    struct gw_upstream_http2 *mux = CONTAINER_OF(net, struct gw_upstream_http2, net);
     if (mux->is_closing) {
         return;
     }
     if (err != ERR_OK) {
-        fail(mux, err, NULL);
+        fail_connection(mux, err, NULL);
         return;
     }
-    loop_timer_after(mux->edge->loop, &mux->timer, SETTINGS_TIMEOUT, on_timer);
+    loop_timer_after(mux->edge->loop, &mux->timer, SETTINGS_TIMEOUT, on_connection_timer);
     conn_recv_start(net, on_recv);
     gw_multiplex_wake(mux);
 }
 
-static void open_session(struct gw_multiplex *mux)
+static void open_session(struct gw_upstream_http2 *mux)
 {
     static const nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
@@ -275,7 +276,7 @@ static void open_session(struct gw_multiplex *mux)
     nghttp2_session_callbacks *callbacks = NULL;
     check_allocated(nghttp2_session_callbacks_new(&callbacks) == 0);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
-    gw_multiplex_stream_callbacks(callbacks);
+    gw_multiplex_set_callbacks(callbacks);
     mux->session = gw_h2_session_new(mux->edge, false, callbacks, mux);
     check_allocated(
         nghttp2_submit_settings(mux->session, NGHTTP2_FLAG_NONE, settings, COUNT_OF(settings)) ==
@@ -283,12 +284,12 @@ static void open_session(struct gw_multiplex *mux)
         nghttp2_session_set_local_window_size(mux->session, NGHTTP2_FLAG_NONE, 0, WINDOW) == 0);
 }
 
-static struct gw_multiplex *open_connection(struct gw_endpoint *endpoint,
-                                            const struct net_addr *addr,
-                                            const struct policy *policy)
+static struct gw_upstream_http2 *open_connection(struct gw_endpoint *endpoint,
+                                                 const struct net_addr *addr,
+                                                 const struct policy *policy)
 {
     struct gateway_edge *edge = endpoint->edge;
-    struct gw_multiplex *mux = mem_alloc(sizeof(*mux));
+    struct gw_upstream_http2 *mux = mem_alloc(sizeof(*mux));
     mux->edge = edge;
     mux->endpoint = endpoint;
     mux->addr = *addr;
@@ -300,7 +301,7 @@ static struct gw_multiplex *open_connection(struct gw_endpoint *endpoint,
     list_init(&mux->streams);
     list_init(&mux->due);
     list_init(&mux->spare);
-    list_init(&mux->work.link);
+    list_init(&mux->deferred.link);
     list_push_back(&edge->multiplexes, &mux->link);
     list_push_back(&endpoint->multiplexes, &mux->in_endpoint);
     endpoint->refs++;
@@ -318,19 +319,19 @@ static struct gw_multiplex *open_connection(struct gw_endpoint *endpoint,
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-static struct gw_upstream *add_stream(struct gw_multiplex *mux, struct gw_exchange *exchange)
+static struct gw_upstream *add_stream(struct gw_upstream_http2 *mux, struct gw_exchange *exchange)
 {
     struct gw_multiplex_stream *stream = NULL;
-    if (list_empty(&mux->spare) || stream_at(mux->spare.next) == mux->delivering) {
+    if (list_empty(&mux->spare) || stream_of_link(mux->spare.next) == mux->delivering) {
         stream = mem_alloc(sizeof(*stream));
     } else {
-        stream = stream_at(list_pop_front(&mux->spare));
+        stream = stream_of_link(list_pop_front(&mux->spare));
     }
     const struct buf request = {stream->request.data, 0, stream->request.cap, REQUEST_MAX};
     const struct buf response = {stream->response.data, 0, stream->response.cap, RESPONSE_MAX};
     *stream = (struct gw_multiplex_stream){
         .upstream = {.edge = mux->edge, .exchange = exchange, .is_stream = true},
-        .of = mux,
+        .connection = mux,
         .since = loop_now(mux->edge->loop),
         .request = request,
         .response = response};
@@ -342,11 +343,12 @@ static struct gw_upstream *add_stream(struct gw_multiplex *mux, struct gw_exchan
 }
 
 /* Finds a connection with room: an established one, or one that is being opened to `opening_to`. */
-static struct gw_multiplex *find(struct gw_endpoint *endpoint, const struct gw_exchange *exchange,
-                                 const struct net_addr *opening_to)
+static struct gw_upstream_http2 *find_open_connection(struct gw_endpoint *endpoint,
+                                                      const struct gw_exchange *exchange,
+                                                      const struct net_addr *opening_to)
 {
     const uint64_t tls_digest = gw_upstream_tls_digest(&exchange->traffic->policy);
-    LIST_FOREACH_ENTRY (struct gw_multiplex, mux, &endpoint->multiplexes, in_endpoint) {
+    LIST_FOREACH_ENTRY (struct gw_upstream_http2, mux, &endpoint->multiplexes, in_endpoint) {
         if (mux->stream_count < mux->streams_max && mux->tls_digest == tls_digest &&
             (opening_to == NULL ? mux->is_ready
                                 : !mux->is_ready && net_addr_eq(&mux->addr, opening_to))) {
@@ -358,7 +360,7 @@ static struct gw_multiplex *find(struct gw_endpoint *endpoint, const struct gw_e
 
 struct gw_upstream *gw_multiplex_take(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
-    struct gw_multiplex *mux = find(endpoint, exchange, NULL);
+    struct gw_upstream_http2 *mux = find_open_connection(endpoint, exchange, NULL);
     if (mux == NULL) {
         return NULL;
     }
@@ -369,27 +371,28 @@ struct gw_upstream *gw_multiplex_take(struct gw_endpoint *endpoint, struct gw_ex
 void gw_multiplex_connect(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
     const struct net_addr *addr = exchange->elsewhere != 0 ? &endpoint->other : &endpoint->addr;
-    struct gw_multiplex *mux = find(endpoint, exchange, addr);
+    struct gw_upstream_http2 *mux = find_open_connection(endpoint, exchange, addr);
     if (mux == NULL) {
         mux = open_connection(endpoint, addr, &exchange->traffic->policy);
     }
     (void)add_stream(mux, exchange);
 }
 
-static void cancel(struct gw_multiplex_stream *stream)
+static void cancel_stream(struct gw_multiplex_stream *stream)
 {
-    struct gw_multiplex *mux = stream->of;
+    struct gw_upstream_http2 *mux = stream->connection;
     (void)nghttp2_session_set_stream_user_data(mux->session, stream->id, NULL);
     (void)nghttp2_submit_rst_stream(mux->session, NGHTTP2_FLAG_NONE, stream->id, NGHTTP2_CANCEL);
     gw_multiplex_wake(mux);
-    if (mux->heard < stream->since && loop_now(mux->edge->loop) - stream->since >= SILENCE_MAX) {
-        retire(mux);
+    if (mux->last_input_at < stream->since &&
+        loop_now(mux->edge->loop) - stream->since >= SILENCE_MAX) {
+        stop_new_streams(mux);
     }
 }
 
-static void make_spare(struct gw_multiplex_stream *stream)
+static void recycle_stream(struct gw_multiplex_stream *stream)
 {
-    struct gw_multiplex *mux = stream->of;
+    struct gw_upstream_http2 *mux = stream->connection;
     if (list_linked(&stream->due)) {
         list_remove(&stream->due);
     }
@@ -409,16 +412,16 @@ static void make_spare(struct gw_multiplex_stream *stream)
 void gw_multiplex_release(struct gw_upstream *upstream)
 {
     struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
-    struct gw_multiplex *mux = stream->of;
+    struct gw_upstream_http2 *mux = stream->connection;
     const struct gateway_edge *edge = mux->edge;
     upstream->exchange = NULL;
     if (stream->id != 0 && !stream->is_closed) {
-        cancel(stream);
+        cancel_stream(stream);
     }
     if (stream->id > STREAM_ID_MAX) {
-        retire(mux);
+        stop_new_streams(mux);
     }
-    make_spare(stream);
+    recycle_stream(stream);
     if (--mux->stream_count > 0) {
         return;
     }

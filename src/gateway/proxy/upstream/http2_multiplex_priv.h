@@ -16,7 +16,7 @@
  *
  * Any state can go to closing. A retired connection is not in `in_endpoint`, so it gets no new
  * streams. A connection has no streams when it is freed. */
-struct gw_multiplex {
+struct gw_upstream_http2 {
     struct conn net;
     struct gateway_edge *edge;
     struct gw_endpoint *endpoint; /* holds a reference */
@@ -28,13 +28,13 @@ struct gw_multiplex {
     struct list spare; /* freed streams, kept with their buffers for later requests */
     struct gw_multiplex_stream *delivering; /* its buffer is lent to the exchange */
     struct gw_multiplex_stream *receiving;  /* owner of the header block that arrives, or NULL */
-    struct loop_call work;
+    struct loop_call deferred;
     struct loop_timer timer; /* limits the handshake, and then the idle time */
     struct net_addr addr;
     uint64_t tls_digest;
     clk_ns idle_timeout;
     clk_ns idle_since;
-    clk_ns heard; /* when bytes last arrived */
+    clk_ns last_input_at; /* when bytes last arrived */
     uint32_t stream_count;
     uint32_t streams_max;
     bool has_settings; /* the instance's first SETTINGS frame has arrived */
@@ -45,7 +45,7 @@ struct gw_multiplex {
 /* One attempt of an exchange on such a connection. */
 struct gw_multiplex_stream {
     struct gw_upstream upstream; /* its `link` is in `streams` or `spare`; its `net` is unused */
-    struct gw_multiplex *of;
+    struct gw_upstream_http2 *connection;
     struct list due;
     int32_t id; /* 0 until the head is submitted */
     clk_ns since;
@@ -58,7 +58,8 @@ struct gw_multiplex_stream {
     bool is_deferred; /* nghttp2 waits for more of the body */
     /* The part of the response that the exchange has not seen yet, in HTTP/1 format. */
     struct buf response;
-    size_t owed; /* bytes to add to the stream's window when the exchange has taken `response` */
+    /* bytes to add to the stream's window when the exchange has taken `response` */
+    size_t window_credit;
     uint64_t content_length;
     uint16_t status;
     uint8_t grpc_status; /* enum grpc_status, if `has_grpc_status` */
@@ -83,14 +84,14 @@ static inline struct gw_multiplex_stream *gw_multiplex_stream_of(struct gw_upstr
 
 /* Schedules sending and the delivery of due streams for later in this loop iteration, so that all
  * frames of an iteration leave in one write. */
-void gw_multiplex_wake(struct gw_multiplex *mux);
+void gw_multiplex_wake(struct gw_upstream_http2 *mux);
 
 /* --- http2_multiplex_stream.c --- */
 
 /* Sets the callbacks that concern streams. */
-void gw_multiplex_stream_callbacks(nghttp2_session_callbacks *callbacks);
+void gw_multiplex_set_callbacks(nghttp2_session_callbacks *callbacks);
 /* Handles a complete HEADERS or DATA frame. */
-void gw_multiplex_stream_frame(struct gw_multiplex *mux, const nghttp2_frame *frame);
+void gw_multiplex_on_frame(struct gw_upstream_http2 *mux, const nghttp2_frame *frame);
 /* Passes the buffered response, or the stream's failure, to the exchange, which may release the
  * stream. Never call this inside a callback of nghttp2. */
 void gw_multiplex_stream_deliver(struct gw_multiplex_stream *stream);

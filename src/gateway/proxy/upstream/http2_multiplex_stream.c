@@ -22,38 +22,38 @@ enum {
     IDLE_BUFFER_MAX = 2048 /* a stream frees a larger buffer whenever the buffer is empty */
 };
 
-static struct gw_multiplex_stream *find(nghttp2_session *session, int32_t id)
+static struct gw_multiplex_stream *find_stream(nghttp2_session *session, int32_t id)
 {
     return nghttp2_session_get_stream_user_data(session, id);
 }
 
-static void make_due(struct gw_multiplex_stream *stream)
+static void schedule_delivery(struct gw_multiplex_stream *stream)
 {
     if (!list_linked(&stream->due)) {
-        list_push_back(&stream->of->due, &stream->due);
+        list_push_back(&stream->connection->due, &stream->due);
     }
 }
 
-static void note_hold(struct gw_multiplex_stream *stream, enum err err)
+static void check_buffer_error(struct gw_multiplex_stream *stream, enum err err)
 {
     if (err != ERR_OK) {
         stream->is_overloaded = true;
-        make_due(stream);
+        schedule_delivery(stream);
     }
 }
 
-static void put(struct gw_multiplex_stream *stream, struct buf *to, struct bytes data)
+static void append_to_buffer(struct gw_multiplex_stream *stream, struct buf *to, struct bytes data)
 {
     if (!stream->is_overloaded) {
-        note_hold(stream, gw_hold_relayed(stream->of->edge, to, data));
+        check_buffer_error(stream, gw_hold_relayed(stream->connection->edge, to, data));
     }
 }
 
-static void empty(struct gw_multiplex_stream *stream, struct buf *buffer)
+static void clear_buffer(struct gw_multiplex_stream *stream, struct buf *buffer)
 {
     buf_clear(buffer);
     if (buffer->cap > IDLE_BUFFER_MAX) {
-        gw_let_go(stream->of->edge, buffer);
+        gw_let_go(stream->connection->edge, buffer);
     }
 }
 
@@ -66,17 +66,18 @@ size_t gw_multiplex_unsent(const struct gw_upstream *upstream)
     return stream->request.len - stream->sent - stream->trailer_len;
 }
 
-static ssize_t read_request(nghttp2_session *session, int32_t id, uint8_t *dest, size_t room,
-                            uint32_t *flags, nghttp2_data_source *source, void *self)
+static ssize_t read_request_body(nghttp2_session *session, int32_t id, uint8_t *dest,
+                                 size_t capacity, uint32_t *flags, nghttp2_data_source *source,
+                                 void *self)
 {
     (void)source;
     (void)self;
-    struct gw_multiplex_stream *stream = find(session, id);
+    struct gw_multiplex_stream *stream = find_stream(session, id);
     if (stream == NULL || stream->is_overloaded) {
         return NGHTTP2_ERR_DEFERRED; /* until the stream is reset */
     }
     const size_t unsent = gw_multiplex_unsent(&stream->upstream);
-    const size_t len = min_u64(unsent, room);
+    const size_t len = min_u64(unsent, capacity);
     if (len == 0 && !stream->is_request_whole) {
         stream->is_deferred = true;
         return NGHTTP2_ERR_DEFERRED;
@@ -89,25 +90,25 @@ static ssize_t read_request(nghttp2_session *session, int32_t id, uint8_t *dest,
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
     if (stream->sent == stream->request.len) {
-        empty(stream, &stream->request);
+        clear_buffer(stream, &stream->request);
         stream->sent = 0;
     }
     gw_on_sent(stream->upstream.exchange, NULL, ERR_OK);
     return (ssize_t)len;
 }
 
-static void take_body(struct gw_multiplex_stream *stream, struct bytes data)
+static void buffer_request_body(struct gw_multiplex_stream *stream, struct bytes data)
 {
     struct http1_body *framing = &stream->framing;
     while (data.len > 0 && !framing->done && !framing->at_trailers) {
         size_t used = 0;
         struct bytes content = {NULL, 0};
         CHECK_OK(http1_body_feed(framing, data, &used, &content)); /* gw_relay has framed it */
-        put(stream, &stream->request, content);
+        append_to_buffer(stream, &stream->request, content);
         data = bytes_from(data, used);
     }
     if (framing->at_trailers) {
-        put(stream, &stream->request, data);
+        append_to_buffer(stream, &stream->request, data);
         stream->trailer_len += stream->is_overloaded ? 0 : data.len;
     }
     const struct bytes all = buf_bytes(&stream->request);
@@ -123,19 +124,19 @@ void gw_multiplex_send_body(void *owner, struct gw_out *out)
         stream->sent = 0;
     }
     for (size_t i = 0; i < out->pieces.count; i++) {
-        take_body(stream, bytes_of(out->iov[i].iov_base, out->iov[i].iov_len));
+        buffer_request_body(stream, bytes_of(out->iov[i].iov_base, out->iov[i].iov_len));
     }
     gw_out_sent(out);
     if (stream->is_deferred) {
         stream->is_deferred = false;
-        (void)nghttp2_session_resume_data(stream->of->session, stream->id);
+        (void)nghttp2_session_resume_data(stream->connection->session, stream->id);
     }
-    gw_multiplex_wake(stream->of);
+    gw_multiplex_wake(stream->connection);
 }
 
 /* Replaces grpc-timeout with the time that is left, if the call has waited in the gateway. */
-static void shorten_timeout(const struct gw_exchange *ex, nghttp2_nv *pairs, size_t count,
-                            char text[GRPC_TIMEOUT_MAX])
+static void update_grpc_timeout(const struct gw_exchange *ex, nghttp2_nv *pairs, size_t count,
+                                char text[GRPC_TIMEOUT_MAX])
 {
     const clk_ns now = loop_now(ex->edge->loop);
     if (ex->deadline == 0 || now == ex->since) {
@@ -152,9 +153,9 @@ static void shorten_timeout(const struct gw_exchange *ex, nghttp2_nv *pairs, siz
 
 bool gw_multiplex_send_head(struct gw_upstream *upstream)
 {
-    static const nghttp2_data_provider body = {.read_callback = read_request};
+    static const nghttp2_data_provider body = {.read_callback = read_request_body};
     struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
-    struct gw_multiplex *mux = stream->of;
+    struct gw_upstream_http2 *mux = stream->connection;
     const struct gw_exchange *ex = upstream->exchange;
     const struct bytes head = bytes_of(ex->request->data, ex->request->len);
     struct gw_h2_fields fields;
@@ -172,7 +173,7 @@ bool gw_multiplex_send_head(struct gw_upstream *upstream)
     pairs[2] = gw_h2_header_pair(BYTES_LITERAL(":path"), target);
     pairs[3] = gw_h2_header_pair(BYTES_LITERAL(":authority"), fields.host);
     char timeout[GRPC_TIMEOUT_MAX];
-    shorten_timeout(ex, pairs, fields.count, timeout);
+    update_grpc_timeout(ex, pairs, fields.count, timeout);
     http1_body_init_framing(&stream->framing, fields.framing, fields.content_length,
                             &HTTP1_LIMITS_DEFAULT);
     if (fields.framing == HTTP1_FRAMING_CHUNKED) {
@@ -190,7 +191,7 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 {
     (void)self;
     struct gw_multiplex_stream *stream =
-        frame->hd.type == NGHTTP2_HEADERS ? find(session, frame->hd.stream_id) : NULL;
+        frame->hd.type == NGHTTP2_HEADERS ? find_stream(session, frame->hd.stream_id) : NULL;
     if (stream != NULL) {
         stream->is_sent = true;
     }
@@ -199,46 +200,47 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-static void say(struct gw_multiplex_stream *stream, struct bytes text)
+static void append_response(struct gw_multiplex_stream *stream, struct bytes text)
 {
-    put(stream, &stream->response, text);
+    append_to_buffer(stream, &stream->response, text);
 }
 
-static void say_line(struct gw_multiplex_stream *stream, struct bytes name, struct bytes value)
+static void append_response_header(struct gw_multiplex_stream *stream, struct bytes name,
+                                   struct bytes value)
 {
-    note_hold(stream,
-              gw_h2_write_field(stream->of->edge, &stream->response, name, value, GW_HOLD_RELAYED));
+    check_buffer_error(stream, gw_h2_write_field(stream->connection->edge, &stream->response, name,
+                                                 value, GW_HOLD_RELAYED));
 }
 
-static void say_status(struct gw_multiplex_stream *stream, struct bytes digits)
+static void append_status_line(struct gw_multiplex_stream *stream, struct bytes digits)
 {
     uint64_t status = 0;
     stream->status = text_parse_u64(digits, &status) == ERR_OK ? (uint16_t)status : 0;
     stream->has_length = false;
     if (stream->status == 200) {
-        say(stream, BYTES_LITERAL("HTTP/1.1 200 OK\r\n"));
+        append_response(stream, BYTES_LITERAL("HTTP/1.1 200 OK\r\n"));
         return;
     }
-    say(stream, BYTES_LITERAL("HTTP/1.1 "));
-    say(stream, digits);
-    say(stream, BYTES_LITERAL(" "));
-    say(stream, http1_status_phrase(stream->status));
-    say(stream, HTTP1_CRLF);
+    append_response(stream, BYTES_LITERAL("HTTP/1.1 "));
+    append_response(stream, digits);
+    append_response(stream, BYTES_LITERAL(" "));
+    append_response(stream, http1_status_phrase(stream->status));
+    append_response(stream, HTTP1_CRLF);
 }
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    struct gw_multiplex *mux = self;
-    struct gw_multiplex_stream *stream = find(session, frame->hd.stream_id);
+    struct gw_upstream_http2 *mux = self;
+    struct gw_multiplex_stream *stream = find_stream(session, frame->hd.stream_id);
     mux->receiving = stream;
     if (stream != NULL && stream->is_chunked) {
-        say(stream, BYTES_LITERAL("0\r\n"));
+        append_response(stream, BYTES_LITERAL("0\r\n"));
     }
     return 0;
 }
 
 /* As bytes_eq, but the compiler can inline the comparison with a literal. */
-static inline bool is_named(struct bytes name, struct bytes literal)
+static inline bool header_name_is(struct bytes name, struct bytes literal)
 {
     return name.len == literal.len && memcmp(name.data, literal.data, literal.len) == 0;
 }
@@ -250,7 +252,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, nghtt
     (void)session;
     (void)frame;
     (void)flags;
-    struct gw_multiplex_stream *stream = ((struct gw_multiplex *)self)->receiving;
+    struct gw_multiplex_stream *stream = ((struct gw_upstream_http2 *)self)->receiving;
     if (stream == NULL || (stream->has_head && !stream->is_chunked)) {
         return 0;
     }
@@ -258,25 +260,25 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, nghtt
     const struct bytes name = bytes_of(raw[0].base, raw[0].len);
     const struct bytes value = bytes_of(raw[1].base, raw[1].len);
     if (name.data[0] == ':') {
-        say_status(stream, value);
+        append_status_line(stream, value);
         return 0;
     }
-    if (is_named(name, BYTES_LITERAL("content-length"))) {
+    if (header_name_is(name, BYTES_LITERAL("content-length"))) {
         stream->has_length = text_parse_u64(value, &stream->content_length) == ERR_OK;
         return 0;
     }
-    if (is_named(name, BYTES_LITERAL("grpc-status"))) {
+    if (header_name_is(name, BYTES_LITERAL("grpc-status"))) {
         stream->has_grpc_status = true;
         stream->grpc_status = (uint8_t)grpc_status_read(value);
     }
-    stream->has_trailers = stream->has_trailers || is_named(name, BYTES_LITERAL("trailer"));
-    say_line(stream, name, value);
+    stream->has_trailers = stream->has_trailers || header_name_is(name, BYTES_LITERAL("trailer"));
+    append_response_header(stream, name, value);
     return 0;
 }
 
 /* Ends a final response head with its framing. In HTTP/1 only a chunked body can have trailers, so
  * a response that is expected to have them loses its Content-Length. */
-static void say_framing(struct gw_multiplex_stream *stream, bool ends)
+static void append_framing_header(struct gw_multiplex_stream *stream, bool ends)
 {
     const struct gw_exchange *ex = stream->upstream.exchange;
     const bool is_bodiless = ex->head_only || stream->status == 204 || stream->status == 304;
@@ -285,29 +287,30 @@ static void say_framing(struct gw_multiplex_stream *stream, bool ends)
     stream->has_head = true;
     stream->is_chunked = !ends && !is_bodiless && (wants_trailers || !stream->has_length);
     if (stream->is_chunked) {
-        say(stream, BYTES_LITERAL("transfer-encoding: chunked\r\n"));
+        append_response(stream, BYTES_LITERAL("transfer-encoding: chunked\r\n"));
     } else if (stream->has_length || !is_bodiless) {
-        say_line(stream, BYTES_LITERAL("content-length"), text_u64(stream->content_length, digits));
+        append_response_header(stream, BYTES_LITERAL("content-length"),
+                               text_u64(stream->content_length, digits));
     }
-    say(stream, HTTP1_CRLF);
+    append_response(stream, HTTP1_CRLF);
 }
 
-void gw_multiplex_stream_frame(struct gw_multiplex *mux, const nghttp2_frame *frame)
+void gw_multiplex_on_frame(struct gw_upstream_http2 *mux, const nghttp2_frame *frame)
 {
-    struct gw_multiplex_stream *stream = find(mux->session, frame->hd.stream_id);
+    struct gw_multiplex_stream *stream = find_stream(mux->session, frame->hd.stream_id);
     if (stream == NULL) {
         return;
     }
     const bool is_headers = frame->hd.type == NGHTTP2_HEADERS;
     stream->is_ended = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
     if (!stream->has_head && stream->status >= 200) {
-        say_framing(stream, stream->is_ended);
+        append_framing_header(stream, stream->is_ended);
     } else if (!stream->has_head || (stream->is_chunked && is_headers)) {
-        say(stream, HTTP1_CRLF); /* ends an interim head, or the trailers */
+        append_response(stream, HTTP1_CRLF); /* ends an interim head, or the trailers */
     } else if (stream->is_chunked && stream->is_ended) {
-        say(stream, HTTP1_LAST_CHUNK);
+        append_response(stream, HTTP1_LAST_CHUNK);
     }
-    make_due(stream);
+    schedule_delivery(stream);
 }
 
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
@@ -315,43 +318,44 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
 {
     (void)flags;
     (void)self;
-    struct gw_multiplex_stream *stream = find(session, id);
+    struct gw_multiplex_stream *stream = find_stream(session, id);
     if (stream != NULL && len > 0) {
         uint8_t line[HTTP1_CHUNK_HEAD_MAX];
-        say(stream, bytes_of(line, stream->is_chunked ? http1_chunk_head(len, line) : 0));
-        say(stream, bytes_of(data, len));
-        say(stream, bytes_of("\r\n", stream->is_chunked ? 2 : 0));
-        stream->owed += len;
+        append_response(stream,
+                        bytes_of(line, stream->is_chunked ? http1_chunk_head(len, line) : 0));
+        append_response(stream, bytes_of(data, len));
+        append_response(stream, bytes_of("\r\n", stream->is_chunked ? 2 : 0));
+        stream->window_credit += len;
     }
     return nghttp2_session_consume_connection(session, len);
 }
 
-static int on_close(nghttp2_session *session, int32_t id, uint32_t error, void *self)
+static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error, void *self)
 {
     (void)self;
-    struct gw_multiplex_stream *stream = find(session, id);
+    struct gw_multiplex_stream *stream = find_stream(session, id);
     if (stream != NULL) {
         stream->is_closed = true;
         stream->reset = error;
-        make_due(stream);
+        schedule_delivery(stream);
     }
     return 0;
 }
 
-void gw_multiplex_stream_callbacks(nghttp2_session_callbacks *callbacks)
+void gw_multiplex_set_callbacks(nghttp2_session_callbacks *callbacks)
 {
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
-    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
 }
 
 /* ---- passing the response to the exchange ---------------------------------------------------- */
 
-static void pass_response(struct gw_multiplex_stream *stream)
+static void deliver_response(struct gw_multiplex_stream *stream)
 {
-    struct gw_multiplex *mux = stream->of;
+    struct gw_upstream_http2 *mux = stream->connection;
     struct gw_exchange *ex = stream->upstream.exchange;
     if (ex->grpc && stream->is_ended && (stream->has_grpc_status || stream->status == 200)) {
         ex->has_grpc_status = true;
@@ -360,11 +364,11 @@ static void pass_response(struct gw_multiplex_stream *stream)
     mux->delivering = stream;
     gw_on_answer(ex, buf_bytes(&stream->response));
     mux->delivering = NULL;
-    empty(stream, &stream->response);
+    clear_buffer(stream, &stream->response);
 }
 
 /* Reports a stream that was closed before its response was complete. */
-static void pass_failure(struct gw_multiplex_stream *stream)
+static void deliver_failure(struct gw_multiplex_stream *stream)
 {
     struct gw_exchange *ex = stream->upstream.exchange;
     if (stream->status == 0 && (!stream->is_sent || stream->reset == NGHTTP2_REFUSED_STREAM)) {
@@ -376,7 +380,7 @@ static void pass_failure(struct gw_multiplex_stream *stream)
                      "the stream to the instance ended with an HTTP/2 protocol error");
     } else {
         /* A reset on a working connection is no reason to open another connection. */
-        ex->reused = ex->reused && stream->of->is_closing;
+        ex->reused = ex->reused && stream->connection->is_closing;
         gw_on_answer_end(ex, ERR_IO);
     }
 }
@@ -390,23 +394,24 @@ void gw_multiplex_stream_deliver(struct gw_multiplex_stream *stream)
     }
     /* What is left of a closed stream is at most one window, and is passed on despite a pause. */
     if (stream->response.len > 0 && (!upstream->recv_stopped || stream->is_closed)) {
-        pass_response(stream);
+        deliver_response(stream);
     }
     if (upstream->exchange == NULL) {
         return;
     }
     if (stream->is_closed) {
-        pass_failure(stream);
-    } else if (stream->owed > 0 && !upstream->recv_stopped) {
-        (void)nghttp2_session_consume_stream(stream->of->session, stream->id, stream->owed);
-        stream->owed = 0;
-        gw_multiplex_wake(stream->of);
+        deliver_failure(stream);
+    } else if (stream->window_credit > 0 && !upstream->recv_stopped) {
+        (void)nghttp2_session_consume_stream(stream->connection->session, stream->id,
+                                             stream->window_credit);
+        stream->window_credit = 0;
+        gw_multiplex_wake(stream->connection);
     }
 }
 
 void gw_multiplex_resume(struct gw_upstream *upstream)
 {
     struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
-    make_due(stream);
-    gw_multiplex_wake(stream->of);
+    schedule_delivery(stream);
+    gw_multiplex_wake(stream->connection);
 }

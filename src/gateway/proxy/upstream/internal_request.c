@@ -6,7 +6,8 @@
 #include "upstream/endpoint.h"
 #include "upstream/service.h"
 
-static const struct gw_endpoint *choose(struct gateway_edge *edge, const struct gw_service *service)
+static const struct gw_endpoint *pick_healthy_endpoint(struct gateway_edge *edge,
+                                                       const struct gw_service *service)
 {
     size_t first = service->count > 0 ? rnd_below(loop_rnd(edge->loop), service->count) : 0;
     for (size_t i = 0; i < service->count; i++) {
@@ -22,7 +23,8 @@ static const struct gw_endpoint *choose(struct gateway_edge *edge, const struct 
 bool gw_side_call_aim(struct gateway_edge *edge, struct bytes name, struct http_fetch *fetch)
 {
     const struct gw_service *service = gw_service_find(edge, name);
-    const struct gw_endpoint *endpoint = service != NULL ? choose(edge, service) : NULL;
+    const struct gw_endpoint *endpoint =
+        service != NULL ? pick_healthy_endpoint(edge, service) : NULL;
     if (endpoint == NULL || endpoint->speaks_h2 ||
         service->traffic->policy.protocol != POLICY_HTTP1) {
         return false;

@@ -10,7 +10,7 @@ struct gw_service;
 /* Removes all instances of the service, with their endpoints. */
 void gw_given_drop_all(struct gw_service *service);
 /* Returns whether the service has an instance with this host name and port. */
-bool gw_given_has(const struct gw_service *service, struct bytes host, uint16_t port);
+bool gw_service_has_host(const struct gw_service *service, struct bytes host, uint16_t port);
 /* Resolves the service's host names again soon. Called when an instance was unreachable, because
  * its address may have changed. */
 void gw_names_doubt(struct gw_service *service);

@@ -10,7 +10,7 @@
 #include "upstream/endpoint.h"
 #include "upstream/service.h"
 
-struct gw_meter {
+struct gw_release_meter {
     struct list link; /* in the service's `deployed.meters` */
     uint32_t release;
     clk_ns settled; /* time up to which `busy` integrates the requests in flight */
@@ -18,10 +18,10 @@ struct gw_meter {
     struct release_counts counts;
 };
 
-static struct gw_meter *meter_get(struct gw_service *service, uint32_t release)
+static struct gw_release_meter *find_or_add_meter(struct gw_service *service, uint32_t release)
 {
     struct gw_deployed *deployed = &service->deployed;
-    LIST_FOREACH_ENTRY (struct gw_meter, meter, &deployed->meters, link) {
+    LIST_FOREACH_ENTRY (struct gw_release_meter, meter, &deployed->meters, link) {
         if (meter->release == release) {
             return meter;
         }
@@ -29,35 +29,35 @@ static struct gw_meter *meter_get(struct gw_service *service, uint32_t release)
     if (list_empty(&deployed->meters)) {
         list_push_back(&service->edge->counting, &deployed->counting);
     }
-    struct gw_meter *meter = mem_alloc(sizeof(*meter));
+    struct gw_release_meter *meter = mem_alloc(sizeof(*meter));
     meter->release = release;
     list_push_back(&deployed->meters, &meter->link);
     return meter;
 }
 
-static void meter_settle(struct gw_meter *meter, const struct gateway_edge *edge)
+static void accumulate_busy_time(struct gw_release_meter *meter, const struct gateway_edge *edge)
 {
     clk_ns now = loop_now(edge->loop);
     meter->busy += meter->counts.load.in_flight * (now - meter->settled);
     meter->settled = now;
 }
 
-static void meter_join(struct gw_exchange *ex, uint32_t release)
+static void add_request_to_meter(struct gw_exchange *ex, uint32_t release)
 {
-    ex->meter = meter_get(ex->service, release);
-    meter_settle(ex->meter, ex->edge);
+    ex->meter = find_or_add_meter(ex->service, release);
+    accumulate_busy_time(ex->meter, ex->edge);
     ex->meter->counts.load.in_flight++;
 }
 
 void gw_meter_come(struct gw_exchange *ex)
 {
-    meter_join(ex, 0);
+    add_request_to_meter(ex, 0);
     ex->meter->counts.load.requests++;
 }
 
 void gw_meter_leave(struct gw_exchange *ex)
 {
-    meter_settle(ex->meter, ex->edge);
+    accumulate_busy_time(ex->meter, ex->edge);
     ex->meter->counts.load.in_flight--;
     ex->meter = NULL;
 }
@@ -65,7 +65,7 @@ void gw_meter_leave(struct gw_exchange *ex)
 void gw_meter_move(struct gw_exchange *ex, uint32_t release)
 {
     gw_meter_leave(ex);
-    meter_join(ex, release);
+    add_request_to_meter(ex, release);
 }
 
 void gw_meter_attempt(struct gw_exchange *ex, enum breaker_result result, clk_ns took)
@@ -81,12 +81,12 @@ void gw_meter_attempt(struct gw_exchange *ex, enum breaker_result result, clk_ns
 
 void gw_meter_blame(struct gw_service *service, uint32_t release)
 {
-    struct counts_responses *answers = &meter_get(service, release)->counts.responses;
+    struct counts_responses *answers = &find_or_add_meter(service, release)->counts.responses;
     answers->attempts++;
     answers->errors++;
 }
 
-static void meter_free(struct gw_meter *meter, struct gw_deployed *of)
+static void meter_free(struct gw_release_meter *meter, struct gw_deployed *of)
 {
     list_remove(&meter->link);
     mem_free(meter);
@@ -98,16 +98,17 @@ static void meter_free(struct gw_meter *meter, struct gw_deployed *of)
 void gw_meters_free(struct gw_service *service)
 {
     LIST_FOREACH_SAFE (link, after, &service->deployed.meters) {
-        meter_free(CONTAINER_OF(link, struct gw_meter, link), &service->deployed);
+        meter_free(CONTAINER_OF(link, struct gw_release_meter, link), &service->deployed);
     }
 }
 
-static void collect_service(struct gw_service *service, counts_visit_fn *visit, void *context)
+static void collect_service_counts(struct gw_service *service, counts_visit_fn *visit,
+                                   void *context)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct gw_meter, meter, &service->deployed.meters, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_release_meter, meter, &service->deployed.meters, link) {
         struct counts_load *load = &meter->counts.load;
         uint64_t in_flight = load->in_flight;
-        meter_settle(meter, service->edge);
+        accumulate_busy_time(meter, service->edge);
         load->busy_us = meter->busy / CLK_US(1);
         load->held = meter->release == 0 && service->up == 0 ? service->deployed.held_count : 0;
         visit(context, service->name, meter->release, &meter->counts);
@@ -119,9 +120,10 @@ static void collect_service(struct gw_service *service, counts_visit_fn *visit, 
     }
 }
 
-void gateway_edge_collect(struct gateway_edge *edge, counts_visit_fn *visit, void *context)
+void gateway_edge_collect_counts(struct gateway_edge *edge, counts_visit_fn *visit, void *context)
 {
     LIST_FOREACH_SAFE (link, after, &edge->counting) {
-        collect_service(CONTAINER_OF(link, struct gw_service, deployed.counting), visit, context);
+        collect_service_counts(CONTAINER_OF(link, struct gw_service, deployed.counting), visit,
+                               context);
     }
 }

@@ -118,7 +118,7 @@ static size_t collect(void)
         counted[i].load.in_flight = 0;
         counted[i].load.held = 0;
     }
-    gateway_edge_collect(rig.edge, add_counts, &count);
+    gateway_edge_collect_counts(rig.edge, add_counts, &count);
     return count;
 }
 
@@ -503,9 +503,9 @@ static void a_tunnel_is_in_flight_and_keeps_its_instance_in_use(void **state)
 {
     (void)state;
     open_asleep(0, "balance: p2c");
-    assert_false(gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    assert_false(gateway_edge_uses_instance(rig.edge, BYTES_LITERAL("web-0")));
     run(0, 3);
-    assert_true(gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    assert_true(gateway_edge_uses_instance(rig.edge, BYTES_LITERAL("web-0")));
     struct peer *client = rig_client();
     peer_say(client,
              "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n");
@@ -521,9 +521,9 @@ static void a_tunnel_is_in_flight_and_keeps_its_instance_in_use(void **state)
     assert_int_equal(collect(), 1);
     assert_int_equal(counted[3].load.in_flight, 1);
     assert_int_equal(counted[3].load.busy_us - before, (loop_now(rig.loop) - begin) / CLK_US(1));
-    assert_true(gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    assert_true(gateway_edge_uses_instance(rig.edge, BYTES_LITERAL("web-0")));
     peer_reset(client);
-    RIG_UNTIL(!gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    RIG_UNTIL(!gateway_edge_uses_instance(rig.edge, BYTES_LITERAL("web-0")));
     assert_int_equal(collect(), 1);
     assert_int_equal(collect(), 0);
     rig_close();
