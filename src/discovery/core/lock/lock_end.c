@@ -92,7 +92,7 @@ enum err lock_end_session(struct apply *a, uint64_t number, struct table_allowan
     while (err == ERR_OK && !table_is_spent(left)) {
         uint8_t buffer[KV_KEY_MAX];
         struct bytes key;
-        err = kv_held_take(a, bytes_of_str(ending.id), buffer, &key);
+        err = kv_pop_locked_key(a, bytes_of_str(ending.id), buffer, &key);
         if (err == ERR_NOT_FOUND) {
             return delete_session_rows(a, number);
         }

@@ -106,26 +106,26 @@ ERR_CHECKED enum err kv_apply(struct apply *a, uint16_t kind, struct bytes body)
 /* Removes one key from the index of keys that `session` holds, and returns it in `*ret_key`, stored
  * in `dest`. Used when a session ends. The key may already have been removed with a subtree.
  * Returns ERR_NOT_FOUND if no key is left. */
-ERR_CHECKED enum err kv_held_take(struct apply *a, struct bytes session, uint8_t dest[KV_KEY_MAX],
-                                  struct bytes *ret_key);
+ERR_CHECKED enum err kv_pop_locked_key(struct apply *a, struct bytes session,
+                                       uint8_t dest[KV_KEY_MAX], struct bytes *ret_key);
 
-/* Hooks for background cleanup (gc.h). kv_is_untidy reports whether removed subtrees still have
- * rows. kv_tidy deletes such rows within the allowance `left`; any allowance that remains was not
- * needed. */
-ERR_CHECKED enum err kv_is_untidy(struct table_txn *txn, bool *ret_untidy);
-ERR_CHECKED enum err kv_tidy(struct apply *a, struct table_allowance *left);
+/* Hooks for background cleanup (gc.h). kv_needs_gc reports whether removed subtrees still have
+ * rows. kv_gc_step deletes such rows within the allowance `left`; any allowance that remains was
+ * not needed. */
+ERR_CHECKED enum err kv_needs_gc(struct table_txn *txn, bool *ret_untidy);
+ERR_CHECKED enum err kv_gc_step(struct apply *a, struct table_allowance *left);
 
 /* The list of removed subtrees whose rows are not all deleted yet; `markers` is empty if there are
  * none. The data is borrowed until the transaction's next write or its end. kv_removed_get can fail
  * with ERR_CORRUPT or ERR_IO. */
 struct kv_removed {
-    struct bytes lines;
+    struct bytes markers;
 };
 
 ERR_CHECKED enum err kv_removed_get(struct table_txn *txn, struct kv_removed *ret_removed);
 /* Decodes the list of removed subtrees from a row of TABLE_META, for code that reads whole snapshot
  * files. Returns false if the row is not that list. */
-bool kv_removed_row(struct bytes key, struct bytes value, struct kv_removed *ret_removed);
+bool kv_removed_from_meta_row(struct bytes key, struct bytes value, struct kv_removed *ret_removed);
 /* Sets `*ret_gone` if a row of TABLE_KV belongs to a removed subtree, in which case the key does
  * not exist. Can fail with ERR_CORRUPT. */
 ERR_CHECKED enum err kv_row_is_gone(const struct kv_removed *removed, struct bytes key,

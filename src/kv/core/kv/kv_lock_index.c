@@ -41,11 +41,11 @@ enum err kv_held_remove(struct apply *a, const struct kv_held *held)
     enum err err = held->len == 0
                        ? ERR_OK
                        : table_delete(a->txn, TABLE_INDEXES, bytes_of(held->data, held->len));
-    return err == ERR_NOT_FOUND ? ERR_OK : err; /* kv_held_take has already deleted the row */
+    return err == ERR_NOT_FOUND ? ERR_OK : err; /* kv_pop_locked_key has already deleted the row */
 }
 
-enum err kv_held_take(struct apply *a, struct bytes session, uint8_t dest[KV_KEY_MAX],
-                      struct bytes *ret_key)
+enum err kv_pop_locked_key(struct apply *a, struct bytes session, uint8_t dest[KV_KEY_MAX],
+                           struct bytes *ret_key)
 {
     struct kv_held held;
     struct table_scan scan;

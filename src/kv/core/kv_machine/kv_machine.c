@@ -58,8 +58,9 @@ static enum err encode_kv_row(struct restore_rows *rows, enum table_id table, st
     bool is_gone = false;
     switch ((int)table) {
     case TABLE_META: /* A backup lists the removed subtrees before all keys. */
-        return kv_removed_row(key, value, &removed) ? buf_append(&rows->removed, removed.lines)
-                                                    : ERR_OK;
+        return kv_removed_from_meta_row(key, value, &removed)
+                   ? buf_append(&rows->removed, removed.markers)
+                   : ERR_OK;
     case TABLE_KV:
         TRY(kv_row_is_gone(&removed, key, value, &is_gone));
         return is_gone ? ERR_OK : kv_again_encode(key, value, &rows->body, ret_kind);
@@ -87,7 +88,7 @@ static bool expected_row(uint16_t kind, struct bytes body, enum table_id *ret_ta
 
 static const struct machine_hooks HOOKS = {
     .gc[0] = {shared_config_is_joining, shared_config_join_on},
-    .gc[2] = {kv_is_untidy, kv_tidy},
+    .gc[2] = {kv_needs_gc, kv_gc_step},
     .gc[3] = {tree_is_untidy, tree_tidy},
     .expected_row = expected_row,
     .encode_start = encode_zxid,
