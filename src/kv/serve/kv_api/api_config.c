@@ -55,75 +55,76 @@ void api_config_write_value(struct json_out *out, const char *name,
  * web_op_new. */
 struct config_write {
     struct web_write write; /* must be the first member */
-    struct api_config_look *look;
+    struct api_config_task *task;
 };
 
-static void end_answer(struct api_config_look *look)
+static void send_response(struct api_config_task *task)
 {
-    web_answer_object(&look->look.ask, &look->out);
+    web_answer_object(&task->base.ask, &task->out);
 }
 
 static void on_config_written(struct web_write *write, const struct node_result *result)
 {
-    struct api_config_look *look = CONTAINER_OF(write, struct config_write, write)->look;
-    json_out_field_u64(&look->out, "index", result->index);
-    look->tell(&look->out, result);
-    end_answer(look);
+    struct api_config_task *task = CONTAINER_OF(write, struct config_write, write)->task;
+    json_out_field_u64(&task->out, "index", result->index);
+    task->write_result(&task->out, result);
+    send_response(task);
 }
 
-static void on_config_looked(struct api_look *api_look)
+static void on_config_task_done(struct api_look *base)
 {
-    struct api_config_look *look = CONTAINER_OF(api_look, struct api_config_look, look);
-    const struct web_ask *ask = &api_look->ask;
-    struct buf command = look->command; /* copied, because responding may free the request */
-    if (api_look->err != ERR_OK) {
-        const char *note = api_look->note.text;
-        web_refuse(ask->frontend, ask->http, api_look->err, "%s",
-                   note[0] != '\0' ? note : err_text(api_look->err));
-    } else if (look->kind == 0) {
-        end_answer(look);
-    } else if (!web_refuse_data(ask)) {
-        struct config_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct api_config_task *task = CONTAINER_OF(base, struct api_config_task, base);
+    const struct web_ask *request = &base->ask;
+    struct buf command = task->command; /* copied, because responding may free the request */
+    if (base->err != ERR_OK) {
+        const char *note = base->note.text;
+        web_refuse(request->frontend, request->http, base->err, "%s",
+                   note[0] != '\0' ? note : err_text(base->err));
+    } else if (task->kind == 0) {
+        send_response(task);
+    } else if (!web_refuse_data(request)) {
+        struct config_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
         if (write != NULL) {
-            write->look = look;
+            write->task = task;
             write->write.done = on_config_written;
-            web_write_start(&write->write, ERR_OK, look->kind, buf_bytes(&command));
+            web_write_start(&write->write, ERR_OK, task->kind, buf_bytes(&command));
         }
     }
     buf_done(&command);
 }
 
-static void drop_command(struct api_look *look)
+static void free_task_command(struct api_look *task)
 {
-    buf_done(&CONTAINER_OF(look, struct api_config_look, look)->command);
+    buf_done(&CONTAINER_OF(task, struct api_config_task, base)->command);
 }
 
-struct api_config_look *api_config_look_new(const struct web_ask *ask,
+struct api_config_task *api_config_task_new(const struct web_ask *request,
                                             enum err (*work)(struct api_look *, struct table_txn *))
 {
-    struct api_config_look *look = web_op_new(ask->frontend, ask->http, sizeof(*look));
-    if (look == NULL) {
+    struct api_config_task *task = web_op_new(request->frontend, request->http, sizeof(*task));
+    if (task == NULL) {
         return NULL;
     }
-    bool reads = ask->http->method != HTTP1_METHOD_PUT;
-    look->look.ask = *ask;
-    look->look.consistency = reads && web_flag(ask, "stale") ? NODE_STALE : NODE_CONSISTENT;
-    look->look.work = work;
-    look->look.answer = on_config_looked;
-    look->look.done = drop_command;
-    look->look.lasts = !reads;
-    buf_init(&look->command, SHARED_CONFIG_COMMAND_MAX);
-    web_object_begin(ask, &look->out);
-    return look;
+    bool reads = request->http->method != HTTP1_METHOD_PUT;
+    task->base.ask = *request;
+    task->base.consistency = reads && web_flag(request, "stale") ? NODE_STALE : NODE_CONSISTENT;
+    task->base.work = work;
+    task->base.answer = on_config_task_done;
+    task->base.done = free_task_command;
+    task->base.lasts = !reads;
+    buf_init(&task->command, SHARED_CONFIG_COMMAND_MAX);
+    web_object_begin(request, &task->out);
+    return task;
 }
 
-bool api_config_number(struct api_config_look *look, const char *name, size_t slot)
+bool api_config_parse_number(struct api_config_task *task, const char *name, size_t slot)
 {
-    const struct web_ask *ask = &look->look.ask;
+    const struct web_ask *request = &task->base.ask;
     struct bytes text;
-    look->given[slot] = web_param(ask, name, &text);
-    if (look->given[slot] && text_parse_u64(text, &look->numbers[slot]) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s must be a whole number", name);
+    task->given[slot] = web_param(request, name, &text);
+    if (task->given[slot] && text_parse_u64(text, &task->numbers[slot]) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s must be a whole number",
+                   name);
         return false;
     }
     return true;
@@ -131,14 +132,15 @@ bool api_config_number(struct api_config_look *look, const char *name, size_t sl
 
 /* ---- GET config ------------------------------------------------------------------------------ */
 
-static void write_released(const struct web_ask *ask, const struct shared_config_release *release,
-                           struct json_out *out)
+static void write_values_and_readers(const struct web_ask *request,
+                                     const struct shared_config_release *release,
+                                     struct json_out *out)
 {
     struct shared_config_item item;
     struct shared_config_reader reader;
     json_out_field_array(out, "values");
     for (struct reader r = reader_of(release->items); shared_config_item_next(&r, &item);) {
-        if (web_may(ask, ACCESS_KEY, ACCESS_READ, item.key)) {
+        if (web_may(request, ACCESS_KEY, ACCESS_READ, item.key)) {
             json_out_object(out);
             json_out_field_bytes(out, "key", item.key);
             api_config_write_value(out, "value", &item.value);
@@ -175,7 +177,7 @@ static enum err write_release(void *context, const struct shared_config_release 
     json_out_field_bytes(out, "service", release->service);
     json_out_field_str(out, "time", time);
     json_out_field_bytes(out, "who", release->who);
-    write_released(&read->ask, release, out);
+    write_values_and_readers(&read->ask, release, out);
     json_out_object_end(out);
     return out->err;
 }
@@ -210,17 +212,17 @@ static enum err render_config(struct api_read *read, struct json_out *out,
     return err;
 }
 
-void api_config(const struct web_ask *ask)
+void api_config(const struct web_ask *request)
 {
-    api_read_render(ask, render_config);
+    api_read_render(request, render_config);
 }
 
 /* ---- values in a request body ---------------------------------------------------------------- */
 
 /* Encodes one key and its JSON value as an item, and appends it to `items`. `scratch` is a
  * temporary buffer. */
-static enum err add_value(struct bytes prefix, const char *name, const json_t *value,
-                          struct buf *scratch, struct buf *items)
+static enum err encode_value_item(struct bytes prefix, const char *name, const json_t *value,
+                                  struct buf *scratch, struct buf *items)
 {
     const json_t *coded = json_object_get(value, "base64");
     if (!json_is_null(value) && !json_is_string(value) && !json_is_string(coded)) {
@@ -246,8 +248,8 @@ static enum err add_value(struct bytes prefix, const char *name, const json_t *v
     return shared_config_item_add(&item, items) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
-static enum err read_values(struct bytes prefix, const json_t *values, struct buf *items,
-                            struct err_note *note)
+static enum err parse_values(struct bytes prefix, const json_t *values, struct buf *items,
+                             struct err_note *note)
 {
     const char *name = NULL;
     json_t *value = NULL;
@@ -259,7 +261,7 @@ static enum err read_values(struct bytes prefix, const json_t *values, struct bu
     buf_init(&scratch, KV_KEY_MAX + KV_VALUE_MAX);
     json_object_foreach((json_t *)(uintptr_t)values, name, value)
     {
-        err = add_value(prefix, name, value, &scratch, items);
+        err = encode_value_item(prefix, name, value, &scratch, items);
         if (err != ERR_OK) {
             err = err_note_set(note, err, "\"%.100s\": %s", name,
                                err == ERR_BAD_INPUT
@@ -274,9 +276,9 @@ static enum err read_values(struct bytes prefix, const json_t *values, struct bu
 
 /* Parses the values in the request body, and proposes them as a change or a release, depending on
  * `kind`. */
-static void propose_values(const struct web_ask *ask, uint16_t kind)
+static void propose_values(const struct web_ask *request, uint16_t kind)
 {
-    struct shared_config_release release = {.prefix = ask->rest};
+    struct shared_config_release release = {.prefix = request->rest};
     struct err_note note = {{0}};
     const json_t *values = NULL;
     json_t *root = NULL;
@@ -287,24 +289,24 @@ static void propose_values(const struct web_ask *ask, uint16_t kind)
                                        {"service", WEB_STRING, &release.service}};
     buf_init(&items, SHARED_CONFIG_STEP_BYTES);
     buf_init(&body, SHARED_CONFIG_COMMAND_MAX);
-    enum err err = web_json_parse(ask->http->body, &root, &note);
+    enum err err = web_json_parse(request->http->body, &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields_only(root, fields, kind == SHARED_CONFIG_CMD_RELEASE ? 3 : 1, &note);
     }
     if (err == ERR_OK) {
-        err = read_values(ask->rest, values, &items, &note);
+        err = parse_values(request->rest, values, &items, &note);
     }
     release.items = buf_bytes(&items);
     const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = release.items};
     if (err == ERR_OK) {
-        err = web_check_instances(ask, &change, &note);
+        err = web_check_instances(request, &change, &note);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
     } else if (kind == SHARED_CONFIG_CMD_RELEASE) {
-        web_propose(ask, kind, shared_config_release_encode(&release, &body), &body);
+        web_propose(request, kind, shared_config_release_encode(&release, &body), &body);
     } else {
-        struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+        struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
         err = shared_config_change_encode(SHARED_CONFIG_BY_SET, release.items, &body);
         if (write != NULL) {
             write->done = api_answer_version;
@@ -316,38 +318,38 @@ static void propose_values(const struct web_ask *ask, uint16_t kind)
     buf_done(&body);
 }
 
-void api_config_values(const struct web_ask *ask)
+void api_config_values(const struct web_ask *request)
 {
-    if (!web_refuse_data(ask)) {
-        propose_values(ask, SHARED_CONFIG_CMD_CHANGE);
+    if (!web_refuse_data(request)) {
+        propose_values(request, SHARED_CONFIG_CMD_CHANGE);
     }
 }
 
 /* ---- releases -------------------------------------------------------------------------------- */
 
-static void propose_end(const struct web_ask *ask, uint16_t kind)
+static void propose_release_end(const struct web_ask *request, uint16_t kind)
 {
     struct buf body;
-    struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         buf_init(&body, SHARED_CONFIG_COMMAND_MAX);
         write->done = kind == SHARED_CONFIG_CMD_PROMOTE ? api_answer_version : web_answer_index;
-        enum err err = shared_config_prefix_encode(ask->rest, &body);
+        enum err err = shared_config_prefix_encode(request->rest, &body);
         web_write_start(write, err, kind, buf_bytes(&body));
         buf_done(&body);
     }
 }
 
-void api_config_release(const struct web_ask *ask)
+void api_config_release(const struct web_ask *request)
 {
-    if (ask->http->method == HTTP1_METHOD_DELETE) {
-        propose_end(ask, SHARED_CONFIG_CMD_WITHDRAW);
-    } else if (!web_refuse_data(ask)) {
-        propose_values(ask, SHARED_CONFIG_CMD_RELEASE);
+    if (request->http->method == HTTP1_METHOD_DELETE) {
+        propose_release_end(request, SHARED_CONFIG_CMD_WITHDRAW);
+    } else if (!web_refuse_data(request)) {
+        propose_values(request, SHARED_CONFIG_CMD_RELEASE);
     }
 }
 
-void api_config_promote(const struct web_ask *ask)
+void api_config_promote(const struct web_ask *request)
 {
-    propose_end(ask, SHARED_CONFIG_CMD_PROMOTE);
+    propose_release_end(request, SHARED_CONFIG_CMD_PROMOTE);
 }

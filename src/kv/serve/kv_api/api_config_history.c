@@ -23,19 +23,19 @@ enum {
 };
 
 /* The history of changes under a prefix, oldest first. The events borrow from the transaction. */
-struct past {
+struct prefix_history {
     struct shared_config_history history;
     struct shared_config_event *events;
     size_t count;
-    size_t room;
+    size_t capacity;
 };
 
-static enum err keep_event(void *context, const struct shared_config_event *event)
+static enum err append_event(void *context, const struct shared_config_event *event)
 {
-    struct past *past = context;
-    if (past->count == past->room) { /* growth is safe because the history's size is bounded */
-        past->room = past->room * 2 + 64;
-        past->events = mem_resize(past->events, past->room * sizeof(*past->events));
+    struct prefix_history *past = context;
+    if (past->count == past->capacity) { /* growth is safe because the history's size is bounded */
+        past->capacity = past->capacity * 2 + 64;
+        past->events = mem_resize(past->events, past->capacity * sizeof(*past->events));
     }
     past->events[past->count++] = *event;
     return ERR_OK;
@@ -43,11 +43,12 @@ static enum err keep_event(void *context, const struct shared_config_event *even
 
 /* Reads the history under `prefix`. The caller must free `ret_past->events`, even after an
  * error. */
-static enum err past_read(struct table_txn *txn, struct bytes prefix, struct past *ret_past)
+static enum err read_prefix_history(struct table_txn *txn, struct bytes prefix,
+                                    struct prefix_history *ret_past)
 {
-    *ret_past = (struct past){.events = NULL};
+    *ret_past = (struct prefix_history){.events = NULL};
     TRY(shared_config_history_get(txn, &ret_past->history));
-    return shared_config_events(txn, prefix, keep_event, ret_past);
+    return shared_config_events(txn, prefix, append_event, ret_past);
 }
 
 /* ---- history --------------------------------------------------------------------------------- */
@@ -82,66 +83,68 @@ static void write_version(struct json_out *out, const struct shared_config_event
     json_out_object_end(out);
 }
 
-static enum err show_history(struct api_look *api_look, struct table_txn *txn)
+static enum err render_history(struct api_look *base, struct table_txn *txn)
 {
-    struct api_config_look *look = CONTAINER_OF(api_look, struct api_config_look, look);
-    uint64_t limit = look->given[0] ? look->numbers[0] : VERSIONS_SHOWN;
-    struct past past;
-    enum err err = past_read(txn, api_look->ask.rest, &past);
-    json_out_field_u64(&look->out, "oldest", past.history.floor);
-    json_out_field_array(&look->out, "versions");
+    struct api_config_task *task = CONTAINER_OF(base, struct api_config_task, base);
+    uint64_t limit = task->given[0] ? task->numbers[0] : VERSIONS_SHOWN;
+    struct prefix_history past;
+    enum err err = read_prefix_history(txn, base->ask.rest, &past);
+    json_out_field_u64(&task->out, "oldest", past.history.floor);
+    json_out_field_array(&task->out, "versions");
     for (size_t end = past.count, shown = 0; end > 0 && shown < limit; shown++) {
         size_t begin = end - 1;
         while (begin > 0 && past.events[begin - 1].version == past.events[begin].version) {
             begin--;
         }
-        write_version(&look->out, past.events + begin, end - begin);
+        write_version(&task->out, past.events + begin, end - begin);
         end = begin;
     }
-    json_out_array_end(&look->out);
+    json_out_array_end(&task->out);
     mem_free(past.events);
     return err;
 }
 
-void api_config_history(const struct web_ask *ask)
+void api_config_history(const struct web_ask *request)
 {
-    struct api_config_look *look = api_config_look_new(ask, show_history);
-    if (look != NULL && api_config_number(look, "limit", 0)) {
-        api_look_start(&look->look);
+    struct api_config_task *task = api_config_task_new(request, render_history);
+    if (task != NULL && api_config_parse_number(task, "limit", 0)) {
+        api_look_start(&task->base);
     }
 }
 
 /* ---- comparing two versions ------------------------------------------------------------------ */
 
-struct span {
+struct version_range {
     uint64_t from;
     uint64_t to;
 };
 
 /* Determines and validates the range of versions. `task->numbers[0]` is the `from` parameter, and
  * `task->numbers[1]` is `to`. */
-static enum err span_of(struct api_config_look *look, const struct past *past,
-                        struct span *ret_span)
+static enum err resolve_version_range(struct api_config_task *task,
+                                      const struct prefix_history *past,
+                                      struct version_range *ret_range)
 {
-    struct err_note *note = &look->look.note;
-    struct span span = {look->numbers[0], look->given[1] ? look->numbers[1] : past->history.last};
+    struct err_note *note = &task->base.note;
+    struct version_range range = {task->numbers[0],
+                                  task->given[1] ? task->numbers[1] : past->history.last};
     size_t count = past->count;
-    while (count > 0 && past->events[count - 1].version > span.to) {
+    while (count > 0 && past->events[count - 1].version > range.to) {
         count--;
     }
-    if (!look->given[0] && count == 0) {
+    if (!task->given[0] && count == 0) {
         return err_note_set(note, ERR_NOT_FOUND, "the history has no changes to these keys");
     }
-    span.from = look->given[0] ? span.from : past->events[count - 1].version - 1;
-    if (span.from > past->history.last || span.to > past->history.last) {
+    range.from = task->given[0] ? range.from : past->events[count - 1].version - 1;
+    if (range.from > past->history.last || range.to > past->history.last) {
         return err_note_set(note, ERR_NOT_FOUND, "no such version: the newest version is %llu",
                             (unsigned long long)past->history.last);
     }
-    if (span.from > span.to) {
+    if (range.from > range.to) {
         return err_note_set(note, ERR_BAD_INPUT, "the older version must come first");
     }
-    *ret_span = span;
-    return span.from >= past->history.floor
+    *ret_range = range;
+    return range.from >= past->history.floor
                ? ERR_OK
                : err_note_set(
                      note, ERR_NOT_FOUND,
@@ -149,7 +152,7 @@ static enum err span_of(struct api_config_look *look, const struct past *past,
                      (unsigned long long)past->history.floor);
 }
 
-static int by_key_and_version(const void *a, const void *b)
+static int compare_by_key_and_version(const void *a, const void *b)
 {
     const struct shared_config_event *first = a;
     const struct shared_config_event *second = b;
@@ -160,15 +163,15 @@ static int by_key_and_version(const void *a, const void *b)
 
 /* Reduces the history to one event per key that changed within `range`, sorted by key. Each event
  * has the key's values at the start and at the end of the range. */
-static void past_fold(struct past *past, struct span span)
+static void merge_events_per_key(struct prefix_history *past, struct version_range range)
 {
     size_t kept = 0;
     if (past->count > 0) {
-        qsort(past->events, past->count, sizeof(*past->events), by_key_and_version);
+        qsort(past->events, past->count, sizeof(*past->events), compare_by_key_and_version);
     }
     for (size_t i = 0; i < past->count; i++) {
         const struct shared_config_event *event = &past->events[i];
-        if (event->version <= span.from || event->version > span.to) {
+        if (event->version <= range.from || event->version > range.to) {
             continue;
         }
         if (kept > 0 && bytes_eq(past->events[kept - 1].key, event->key)) {
@@ -181,7 +184,7 @@ static void past_fold(struct past *past, struct span span)
 }
 
 /* Writes the events whose old and new values differ as "changes", and their number as "count". */
-static void write_folded(struct json_out *out, const struct past *past)
+static void write_net_changes(struct json_out *out, const struct prefix_history *past)
 {
     uint64_t count = 0;
     json_out_field_array(out, "changes");
@@ -200,36 +203,37 @@ static void write_folded(struct json_out *out, const struct past *past)
     json_out_field_u64(out, "count", count);
 }
 
-static enum err show_diff(struct api_look *api_look, struct table_txn *txn)
+static enum err render_diff(struct api_look *base, struct table_txn *txn)
 {
-    struct api_config_look *look = CONTAINER_OF(api_look, struct api_config_look, look);
-    struct span span = {0, 0};
-    struct past past;
-    enum err err = past_read(txn, api_look->ask.rest, &past);
+    struct api_config_task *task = CONTAINER_OF(base, struct api_config_task, base);
+    struct version_range range = {0, 0};
+    struct prefix_history past;
+    enum err err = read_prefix_history(txn, base->ask.rest, &past);
     if (err == ERR_OK) {
-        err = span_of(look, &past, &span);
+        err = resolve_version_range(task, &past, &range);
     }
     if (err == ERR_OK) {
-        past_fold(&past, span);
-        json_out_field_u64(&look->out, "from", span.from);
-        json_out_field_u64(&look->out, "to", span.to);
-        write_folded(&look->out, &past);
+        merge_events_per_key(&past, range);
+        json_out_field_u64(&task->out, "from", range.from);
+        json_out_field_u64(&task->out, "to", range.to);
+        write_net_changes(&task->out, &past);
     }
     mem_free(past.events);
     return err;
 }
 
-void api_config_diff(const struct web_ask *ask)
+void api_config_diff(const struct web_ask *request)
 {
-    struct api_config_look *look = api_config_look_new(ask, show_diff);
-    if (look != NULL && api_config_number(look, "from", 0) && api_config_number(look, "to", 1)) {
-        api_look_start(&look->look);
+    struct api_config_task *task = api_config_task_new(request, render_diff);
+    if (task != NULL && api_config_parse_number(task, "from", 0) &&
+        api_config_parse_number(task, "to", 1)) {
+        api_look_start(&task->base);
     }
 }
 
 /* ---- rollback -------------------------------------------------------------------------------- */
 
-struct going_back {
+struct rollback_plan {
     uint64_t version;
     struct buf items;
     uint32_t taken;
@@ -240,7 +244,7 @@ struct going_back {
 
 /* Turns each event into the change that the rollback will make. The event's `version` becomes the
  * key's current modify index. */
-static enum err turn_around(struct table_txn *txn, struct past *past)
+static enum err invert_events(struct table_txn *txn, struct prefix_history *past)
 {
     for (size_t i = 0; i < past->count; i++) {
         struct shared_config_event *event = &past->events[i];
@@ -250,17 +254,17 @@ static enum err turn_around(struct table_txn *txn, struct past *past)
     return ERR_OK;
 }
 
-static void weigh(struct going_back *back, const struct shared_config_event *event)
+static void add_history_cost(struct rollback_plan *plan, const struct shared_config_event *event)
 {
-    back->rows++;
-    back->bytes += EVENT_COST + event->key.len + event->before.data.len + event->after.data.len;
+    plan->rows++;
+    plan->bytes += EVENT_COST + event->key.len + event->before.data.len + event->after.data.len;
 }
 
-static enum err weigh_newer(void *context, const struct shared_config_event *event)
+static enum err add_cost_if_newer(void *context, const struct shared_config_event *event)
 {
-    struct going_back *back = context;
-    if (event->version > back->version) {
-        weigh(back, event);
+    struct rollback_plan *plan = context;
+    if (event->version > plan->version) {
+        add_history_cost(plan, event);
     }
     return ERR_OK;
 }
@@ -268,101 +272,102 @@ static enum err weigh_newer(void *context, const struct shared_config_event *eve
 /* Adds one key to the current rollback step, or counts it as left if the step is full. The key's
  * old value counts toward the step's size as well as its new value, because the old value is
  * written to the history. */
-static void take_back(struct going_back *back, const struct shared_config_event *event,
-                      struct table_allowance *step)
+static void add_key_to_rollback(struct rollback_plan *plan, const struct shared_config_event *event,
+                                struct table_allowance *step)
 {
     const struct shared_config_item item = {
         .key = event->key, .value = event->after, .has_cas = true, .cas = event->version};
     if (shared_config_value_eq(&event->before, &event->after)) {
         return;
     }
-    weigh(back, event);
-    if (!table_is_spent(step) && shared_config_item_add(&item, &back->items) == ERR_OK) {
+    add_history_cost(plan, event);
+    if (!table_is_spent(step) && shared_config_item_add(&item, &plan->items) == ERR_OK) {
         table_spend(step, 1, event->before.data.len);
-        back->taken++;
+        plan->taken++;
     } else {
-        back->left++;
+        plan->left++;
     }
 }
 
 /* Selects the keys for one rollback step. Parents are created before their children and deleted
  * after them, and a folder that is needed again is not deleted, so no watch sees an intermediate
  * state. */
-static void plan_step(struct going_back *back, const struct past *past)
+static void plan_rollback_step(struct rollback_plan *plan, const struct prefix_history *past)
 {
     struct table_allowance step = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES};
     for (size_t i = 0; i < past->count; i++) {
         if (past->events[i].after.there) {
-            take_back(back, &past->events[i], &step);
+            add_key_to_rollback(plan, &past->events[i], &step);
         }
     }
     for (size_t i = past->count; i > 0; i--) {
         if (!past->events[i - 1].after.there) {
-            take_back(back, &past->events[i - 1], &step);
+            add_key_to_rollback(plan, &past->events[i - 1], &step);
         }
     }
 }
 
-static void tell_version(struct json_out *out, const struct node_result *result)
+static void write_version_field(struct json_out *out, const struct node_result *result)
 {
     json_out_field_u64(out, "version", result->verdict.value);
 }
 
-static enum err plan_back(struct api_config_look *look, struct table_txn *txn,
-                          const struct past *past, uint64_t version)
+static enum err build_rollback_command(struct api_config_task *task, struct table_txn *txn,
+                                       const struct prefix_history *past, uint64_t version)
 {
-    struct going_back back = {.version = version};
-    buf_init(&back.items, SHARED_CONFIG_STEP_BYTES);
-    plan_step(&back, past);
-    enum err err =
-        back.left > 0 ? shared_config_events(txn, bytes_of(NULL, 0), weigh_newer, &back) : ERR_OK;
-    if (back.left > 0 &&
-        (back.rows > SHARED_CONFIG_HISTORY_ROWS || back.bytes > SHARED_CONFIG_HISTORY_BYTES)) {
-        err = err_note_set(&look->look.note, ERR_TOO_LARGE,
+    struct rollback_plan plan = {.version = version};
+    buf_init(&plan.items, SHARED_CONFIG_STEP_BYTES);
+    plan_rollback_step(&plan, past);
+    enum err err = plan.left > 0
+                       ? shared_config_events(txn, bytes_of(NULL, 0), add_cost_if_newer, &plan)
+                       : ERR_OK;
+    if (plan.left > 0 &&
+        (plan.rows > SHARED_CONFIG_HISTORY_ROWS || plan.bytes > SHARED_CONFIG_HISTORY_BYTES)) {
+        err = err_note_set(&task->base.note, ERR_TOO_LARGE,
                            "the rollback would push that version out of the history before it "
                            "finishes: roll back a longer prefix, or restore a backup");
     }
-    const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = buf_bytes(&back.items)};
+    const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = buf_bytes(&plan.items)};
     if (err == ERR_OK) {
-        err = web_check_instances_in(txn, &look->look.ask, &change, &look->look.note);
+        err = web_check_instances_in(txn, &task->base.ask, &change, &task->base.note);
     }
-    json_out_field_u64(&look->out, "to", version);
-    write_folded(&look->out, past);
-    json_out_field_u64(&look->out, "left", back.left);
-    if (err == ERR_OK && back.taken > 0) {
-        look->kind = SHARED_CONFIG_CMD_CHANGE;
-        look->tell = tell_version;
-        err = shared_config_change_encode(SHARED_CONFIG_BY_ROLLBACK, buf_bytes(&back.items),
-                                          &look->command);
+    json_out_field_u64(&task->out, "to", version);
+    write_net_changes(&task->out, past);
+    json_out_field_u64(&task->out, "left", plan.left);
+    if (err == ERR_OK && plan.taken > 0) {
+        task->kind = SHARED_CONFIG_CMD_CHANGE;
+        task->write_result = write_version_field;
+        err = shared_config_change_encode(SHARED_CONFIG_BY_ROLLBACK, buf_bytes(&plan.items),
+                                          &task->command);
     }
-    buf_done(&back.items);
+    buf_done(&plan.items);
     return err;
 }
 
-static enum err plan_rollback(struct api_look *api_look, struct table_txn *txn)
+static enum err plan_rollback(struct api_look *base, struct table_txn *txn)
 {
-    struct api_config_look *look = CONTAINER_OF(api_look, struct api_config_look, look);
-    struct span span = {0, 0};
-    struct past past;
-    enum err err = past_read(txn, api_look->ask.rest, &past);
+    struct api_config_task *task = CONTAINER_OF(base, struct api_config_task, base);
+    struct version_range range = {0, 0};
+    struct prefix_history past;
+    enum err err = read_prefix_history(txn, base->ask.rest, &past);
     if (err == ERR_OK) {
-        err = span_of(look, &past, &span);
+        err = resolve_version_range(task, &past, &range);
     }
     if (err == ERR_OK) {
-        past_fold(&past, span);
-        err = turn_around(txn, &past);
+        merge_events_per_key(&past, range);
+        err = invert_events(txn, &past);
     }
     if (err == ERR_OK) {
-        err = plan_back(look, txn, &past, span.from);
+        err = build_rollback_command(task, txn, &past, range.from);
     }
     mem_free(past.events);
     return err;
 }
 
-void api_config_rollback(const struct web_ask *ask)
+void api_config_rollback(const struct web_ask *request)
 {
-    struct api_config_look *look = api_config_look_new(ask, plan_rollback);
-    if (look != NULL && api_config_number(look, "version", 0)) {
-        api_look_start(&look->look);
+    struct api_config_task *task = api_config_task_new(request, plan_rollback);
+    if (task != NULL && api_config_parse_number(task, "version", 0)) {
+        api_look_start(&task->base);
     }
 }

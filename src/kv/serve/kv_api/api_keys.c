@@ -16,7 +16,7 @@ enum {
 };
 
 /* State of one request that lists keys. Allocated by web_op_new. */
-struct keys_read {
+struct key_listing {
     struct api_read api; /* must be the first member */
     struct bytes prefix;
     uint64_t left;
@@ -25,7 +25,7 @@ struct keys_read {
     bool is_full;
 };
 
-static void out_encoded_key(struct json_out *out, const char *field, struct bytes key)
+static void write_encoded_key(struct json_out *out, const char *field, struct bytes key)
 {
     struct buf text;
     buf_init(&text, 3 * (size_t)KV_KEY_MAX);
@@ -34,7 +34,7 @@ static void out_encoded_key(struct json_out *out, const char *field, struct byte
     buf_done(&text);
 }
 
-static void out_key_facts(struct json_out *out, const struct kv_record *record)
+static void write_key_metadata(struct json_out *out, const struct kv_record *record)
 {
     char digits[TEXT_U64_MAX];
     json_out_field_u64(out, "size", record->value.len);
@@ -49,7 +49,7 @@ static void out_key_facts(struct json_out *out, const struct kv_record *record)
  * name, as in Consul's key listings. */
 static enum err list_one_key(void *context, struct bytes key)
 {
-    struct keys_read *keys = context;
+    struct key_listing *keys = context;
     struct kv_record record;
     if (!web_may(&keys->api.ask, ACCESS_KEY, ACCESS_READ, key)) {
         return ERR_OK;
@@ -62,11 +62,11 @@ static enum err list_one_key(void *context, struct bytes key)
     bool is_folder = key.len > keys->prefix.len && key.data[key.len - 1] == '/';
     enum err err = is_folder ? ERR_OK : kv_get(keys->txn, key, &record);
     json_out_object(keys->out);
-    out_encoded_key(keys->out, "key", key);
+    write_encoded_key(keys->out, "key", key);
     if (is_folder) {
         json_out_field_bool(keys->out, "folder", true);
     } else if (err == ERR_OK) {
-        out_key_facts(keys->out, &record);
+        write_key_metadata(keys->out, &record);
     }
     json_out_object_end(keys->out);
     return err;
@@ -75,7 +75,7 @@ static enum err list_one_key(void *context, struct bytes key)
 static enum err render_keys(struct api_read *read, struct json_out *out,
                             const struct node_snapshot *snapshot, uint64_t index)
 {
-    struct keys_read *keys = CONTAINER_OF(read, struct keys_read, api);
+    struct key_listing *keys = CONTAINER_OF(read, struct key_listing, api);
     (void)index;
     if (!read->begun) {
         read->begun = true;
@@ -97,34 +97,34 @@ static enum err render_keys(struct api_read *read, struct json_out *out,
     }
     json_out_array_end(out);
     if (keys->is_full) {
-        out_encoded_key(out, "next", next);
+        write_encoded_key(out, "next", next);
     }
     json_out_object_end(out);
     return out->err;
 }
 
-void api_keys(const struct web_ask *ask)
+void api_keys(const struct web_ask *request)
 {
     struct bytes prefix = {NULL, 0};
     struct bytes from = {NULL, 0};
     uint64_t limit = KEYS_LISTED_DEFAULT;
-    if (!web_params_text(ask, "prefix", KV_KEY_MAX, &prefix) ||
-        !web_params_text(ask, "from", KV_KEY_MAX, &from) ||
-        !web_params_count(ask, "limit", KEYS_LISTED_MAX, &limit)) {
+    if (!web_params_text(request, "prefix", KV_KEY_MAX, &prefix) ||
+        !web_params_text(request, "from", KV_KEY_MAX, &from) ||
+        !web_params_count(request, "limit", KEYS_LISTED_MAX, &limit)) {
         return;
     }
-    struct api_read *read = api_read_new(ask);
-    struct keys_read *keys =
-        read != NULL ? web_op_new(ask->frontend, ask->http, sizeof(*keys)) : NULL;
+    struct api_read *read = api_read_new(request);
+    struct key_listing *keys =
+        read != NULL ? web_op_new(request->frontend, request->http, sizeof(*keys)) : NULL;
     if (keys == NULL) {
         return;
     }
-    *keys = (struct keys_read){.api = *read, .prefix = prefix, .left = limit};
+    *keys = (struct key_listing){.api = *read, .prefix = prefix, .left = limit};
     keys->api.read.ask = &keys->api.ask;
     keys->api.render = render_keys;
-    web_stream_scans(&keys->api.stream, ask->http->arena, TABLE_KV);
+    web_stream_scans(&keys->api.stream, request->http->arena, TABLE_KV);
     if (keys->api.stream.mark == NULL) {
-        web_refuse(ask->frontend, ask->http, ERR_FULL, NULL);
+        web_refuse(request->frontend, request->http, ERR_FULL, NULL);
         return;
     }
     if (from.len > 0) {
@@ -141,8 +141,8 @@ static enum err render_exact_key(struct api_read *read, struct json_out *out,
     (void)index;
     TRY(err);
     json_out_object(out);
-    out_encoded_key(out, "key", read->ask.rest);
-    out_key_facts(out, &record);
+    write_encoded_key(out, "key", read->ask.rest);
+    write_key_metadata(out, &record);
     json_out_field_u64(out, "create_index", record.create_index);
     json_out_field_u64(out, "lock_index", record.lock_index);
     json_out_field_base64(out, "value", record.value);
@@ -150,15 +150,15 @@ static enum err render_exact_key(struct api_read *read, struct json_out *out,
     return out->err;
 }
 
-void api_key(const struct web_ask *ask)
+void api_key(const struct web_ask *request)
 {
-    if (ask->rest.len == 0 || ask->rest.len > KV_KEY_MAX) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "a key must be 1 to %d bytes long",
-                   KV_KEY_MAX);
+    if (request->rest.len == 0 || request->rest.len > KV_KEY_MAX) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "a key must be 1 to %d bytes long", KV_KEY_MAX);
         return;
     }
-    if (web_refuse_access(ask, ACCESS_KEY, ACCESS_READ, ask->rest)) {
+    if (web_refuse_access(request, ACCESS_KEY, ACCESS_READ, request->rest)) {
         return;
     }
-    api_read_render(ask, render_exact_key);
+    api_read_render(request, render_exact_key);
 }
