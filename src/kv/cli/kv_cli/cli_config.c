@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 enum {
-    PREFIX_ROOM = KV_KEY_MAX + 2,
+    PREFIX_CAPACITY = KV_KEY_MAX + 2,
     QUERY_MAX = 96,
     BODY_MAX = 1024 * 1024,
     JOIN_PAUSE_MS = 100,
@@ -19,45 +19,45 @@ enum {
 
 static const char CONFIG_TARGET[] = "/v1/flotilla/config";
 
-struct config_work {
+struct config_command {
     struct cli_work cli;
     /* the first argument, without the leading slash that ZooKeeper users type */
-    char prefix[PREFIX_ROOM];
-    json_t *answer; /* the latest response */
+    char prefix[PREFIX_CAPACITY];
+    json_t *response; /* the latest response */
 };
 
 int cli_config_run(const struct cli_call *call)
 {
-    struct config_work work = {.answer = NULL};
-    int code = cli_begin(call, call->command->min_args, call->command->max_args, &work.cli);
-    if (work.cli.ended) {
+    struct config_command command = {.response = NULL};
+    int code = cli_begin(call, call->command->min_args, call->command->max_args, &command.cli);
+    if (command.cli.ended) {
         return code;
     }
-    const char *word = work.cli.words.count > 0 ? work.cli.words.at[0] : "";
-    if (bytes_to_cstr(bytes_of_str(word + strspn(word, "/")), work.prefix, PREFIX_ROOM - 1) !=
-        ERR_OK) {
+    const char *word = command.cli.words.count > 0 ? command.cli.words.at[0] : "";
+    if (bytes_to_cstr(bytes_of_str(word + strspn(word, "/")), command.prefix,
+                      PREFIX_CAPACITY - 1) != ERR_OK) {
         return cli_usage(call, "the prefix is longer than %d bytes", KV_KEY_MAX);
     }
-    work.cli.context = &work;
-    code = call->command->action(&work.cli);
-    json_decref(work.answer);
+    command.cli.context = &command;
+    code = call->command->action(&command.cli);
+    json_decref(command.response);
     return code;
 }
 
-static void make_folder(struct config_work *work)
+static void add_trailing_slash(struct config_command *command)
 {
-    size_t len = strlen(work->prefix);
-    if (len > 0 && work->prefix[len - 1] != '/') {
-        memcpy(work->prefix + len, "/", 2);
+    size_t len = strlen(command->prefix);
+    if (len > 0 && command->prefix[len - 1] != '/') {
+        memcpy(command->prefix + len, "/", 2);
     }
 }
 
-static int config_target(const struct config_work *work, const char *what, const char *query,
-                         char dest[CLIENT_TARGET_MAX])
+static int build_request_target(const struct config_command *command, const char *what,
+                                const char *query, char dest[CLIENT_TARGET_MAX])
 {
     char path[QUERY_MAX];
     (void)snprintf(path, sizeof(path), "%s/%s/", CONFIG_TARGET, what);
-    return cli_target(&work->cli, path, work->prefix, query, dest);
+    return cli_target(&command->cli, path, command->prefix, query, dest);
 }
 
 struct config_request {
@@ -68,102 +68,105 @@ struct config_request {
 };
 
 /* Sends the request and stores the parsed response in `command->response`. */
-static int config_ask(struct config_work *work, struct config_request request)
+static int send_config_request(struct config_command *command, struct config_request request)
 {
     char target[CLIENT_TARGET_MAX];
     const char *query = request.query != NULL ? request.query : "";
-    int code = request.what != NULL ? config_target(work, request.what, query, target)
-                                    : cli_target(&work->cli, CONFIG_TARGET, "", query, target);
-    json_decref(work->answer);
-    work->answer = NULL;
+    int code = request.what != NULL ? build_request_target(command, request.what, query, target)
+                                    : cli_target(&command->cli, CONFIG_TARGET, "", query, target);
+    json_decref(command->response);
+    command->response = NULL;
     CLIENT_TRY(code);
-    return client_ask_json(&work->cli.client, request.method, bytes_of_str(target), request.body,
-                           &work->answer);
+    return client_ask_json(&command->cli.client, request.method, bytes_of_str(target), request.body,
+                           &command->response);
 }
 
-static int ask_all(struct config_work *work)
+static int fetch_config_overview(struct config_command *command)
 {
-    return config_ask(work,
-                      (struct config_request){HTTP1_METHOD_GET,
-                                              .query = work->cli.options.stale ? "?stale" : ""});
+    return send_config_request(
+        command, (struct config_request){HTTP1_METHOD_GET,
+                                         .query = command->cli.options.stale ? "?stale" : ""});
 }
 
 /* True if the request succeeded and its response should be printed as text rather than JSON. */
-static bool is_for_people(const struct config_work *work, int code)
+static bool should_print_text(const struct config_command *command, int code)
 {
-    return code == CLIENT_OK && !work->cli.options.json;
+    return code == CLIENT_OK && !command->cli.options.json;
 }
 
 /* With --json, prints the latest response unless `code` is a failure. Returns the exit code. */
-static int config_end(const struct config_work *work, int code)
+static int print_json_if_requested(const struct config_command *command, int code)
 {
     CLIENT_TRY(code);
-    if (work->cli.options.json) {
-        return client_print_json(&work->cli.client, work->answer);
+    if (command->cli.options.json) {
+        return client_print_json(&command->cli.client, command->response);
     }
     return CLIENT_OK;
 }
 
 /* Returns the row for `command->prefix` in the array `list` of the latest response, which must
  * describe the whole configuration. Returns NULL if there is no such row. */
-static json_t *row_of_prefix(const struct config_work *work, const char *list)
+static json_t *find_prefix_row(const struct config_command *command, const char *list)
 {
-    const json_t *rows = json_object_get(work->answer, list);
+    const json_t *rows = json_object_get(command->response, list);
     for (size_t i = 0; i < json_array_size(rows); i++) {
-        if (strcmp(client_text(json_array_get(rows, i), "prefix"), work->prefix) == 0) {
+        if (strcmp(client_text(json_array_get(rows, i), "prefix"), command->prefix) == 0) {
             return json_array_get(rows, i);
         }
     }
     return NULL;
 }
 
-static int say_version(struct config_work *work, int code)
+static int print_version(struct config_command *command, int code)
 {
     char text[QUERY_MAX];
     (void)snprintf(text, sizeof(text), "Version %llu.\n",
-                   (unsigned long long)client_number(work->answer, "version"));
-    return is_for_people(work, code) ? client_print(&work->cli.client, bytes_of_str(text)) : code;
+                   (unsigned long long)client_number(command->response, "version"));
+    return should_print_text(command, code) ? client_print(&command->cli.client, bytes_of_str(text))
+                                            : code;
 }
 
 /* ---- prefixes -------------------------------------------------------------------------------- */
 
 int cli_config_ls(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
-    int code = ask_all(work);
-    return config_end(work,
-                      is_for_people(work, code) ? cli_config_print_all(cli, work->answer) : code);
+    struct config_command *command = cli->context;
+    int code = fetch_config_overview(command);
+    return print_json_if_requested(command, should_print_text(command, code)
+                                                ? cli_config_print_all(cli, command->response)
+                                                : code);
 }
 
 /* Shares the prefix between Consul keys and znodes, and waits until both sides are in sync.
  * Differences are always printed first, because that output is the only remaining record of the
  * side that is overwritten. */
-static int share_and_wait(struct config_work *work, const char *query)
+static int share_and_wait(struct config_command *command, const char *query)
 {
-    int code = config_ask(work, (struct config_request){HTTP1_METHOD_GET, .what = "shares"});
-    json_t *differences = json_incref(work->answer);
-    if (code == CLIENT_OK && work->cli.options.json) {
-        code = client_print_json(&work->cli.client, differences);
+    int code =
+        send_config_request(command, (struct config_request){HTTP1_METHOD_GET, .what = "shares"});
+    json_t *differences = json_incref(command->response);
+    if (code == CLIENT_OK && command->cli.options.json) {
+        code = client_print_json(&command->cli.client, differences);
     } else if (code == CLIENT_OK && client_number(differences, "count") > 0) {
-        code = cli_config_print_differences(&work->cli, differences);
+        code = cli_config_print_differences(&command->cli, differences);
     }
     json_decref(differences);
     if (code == CLIENT_OK) {
-        code =
-            config_ask(work, (struct config_request){HTTP1_METHOD_PUT, "shares", .query = query});
+        code = send_config_request(
+            command, (struct config_request){HTTP1_METHOD_PUT, "shares", .query = query});
     }
-    const json_t *state = work->answer;
+    const json_t *state = command->response;
     while (code == CLIENT_OK && json_is_true(json_object_get(state, "joining"))) {
         cli_pause_ms(JOIN_PAUSE_MS);
-        code = ask_all(work);
-        state = row_of_prefix(work, "shares");
+        code = fetch_config_overview(command);
+        state = find_prefix_row(command, "shares");
     }
     return code;
 }
 
 int cli_config_share(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
+    struct config_command *command = cli->context;
     struct bytes side = bytes_of_str(kv_options(cli)->side != NULL ? kv_options(cli)->side : "");
     const char *query = bytes_eq_nocase(side, BYTES_LITERAL("consul"))      ? "?keep=consul"
                         : bytes_eq_nocase(side, BYTES_LITERAL("zookeeper")) ? "?keep=zookeeper"
@@ -171,9 +174,9 @@ int cli_config_share(const struct cli_work *cli)
     if (query == NULL && kv_options(cli)->side != NULL) {
         return cli_usage(cli->call, "--keep must be consul or zookeeper");
     }
-    make_folder(work);
-    int code = share_and_wait(work, query);
-    if (is_for_people(work, code)) {
+    add_trailing_slash(command);
+    int code = share_and_wait(command, query);
+    if (should_print_text(command, code)) {
         code = client_print(
             &cli->client,
             BYTES_LITERAL("The prefix is now shared between Consul KV and ZooKeeper.\n"));
@@ -183,33 +186,34 @@ int cli_config_share(const struct cli_work *cli)
 
 int cli_config_unshare(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
-    make_folder(work);
-    return config_end(
-        work, config_ask(work, (struct config_request){HTTP1_METHOD_DELETE, .what = "shares"}));
+    struct config_command *command = cli->context;
+    add_trailing_slash(command);
+    return print_json_if_requested(
+        command, send_config_request(
+                     command, (struct config_request){HTTP1_METHOD_DELETE, .what = "shares"}));
 }
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static int write_assignment(struct config_work *work, size_t at, struct json_out *out)
+static int write_assignment(struct config_command *command, size_t at, struct json_out *out)
 {
-    const char *word = work->cli.words.at[at];
+    const char *word = command->cli.words.at[at];
     size_t name_len = strcspn(word, "=");
     struct buf value;
     if (word[name_len] == '\0') {
-        return cli_usage(work->cli.call, "\"%s\" is not in the form NAME=VALUE", word);
+        return cli_usage(command->cli.call, "\"%s\" is not in the form NAME=VALUE", word);
     }
     for (size_t i = 1; i < at; i++) {
-        if (strncmp(work->cli.words.at[i], word, name_len + 1) == 0) {
-            return cli_usage(work->cli.call, "\"%.*s\" is given more than once", (int)name_len,
+        if (strncmp(command->cli.words.at[i], word, name_len + 1) == 0) {
+            return cli_usage(command->cli.call, "\"%.*s\" is given more than once", (int)name_len,
                              word);
         }
     }
     if (name_len > 0) { /* with an empty NAME, the prefix itself is the key */
-        make_folder(work);
+        add_trailing_slash(command);
     }
     buf_init(&value, KV_VALUE_MAX);
-    int code = cli_read_value(&work->cli, word + name_len + 1, &value);
+    int code = cli_read_value(&command->cli, word + name_len + 1, &value);
     json_out_key_bytes(out, bytes_of(word, name_len));
     json_out_object(out);
     json_out_field_base64(out, "base64", buf_bytes(&value));
@@ -218,9 +222,9 @@ static int write_assignment(struct config_work *work, size_t at, struct json_out
     return code;
 }
 
-static int put_values(struct config_work *work, const char *what)
+static int put_values(struct config_command *command, const char *what)
 {
-    const struct kv_cli_options *options = kv_options(&work->cli);
+    const struct kv_cli_options *options = kv_options(&command->cli);
     struct json_out out;
     struct buf body;
     int code = CLIENT_OK;
@@ -232,17 +236,17 @@ static int put_values(struct config_work *work, const char *what)
         json_out_field_str(&out, "service", options->service != NULL ? options->service : "");
     }
     json_out_field_object(&out, "values");
-    for (size_t i = 1; i < work->cli.words.count && code == CLIENT_OK; i++) {
-        code = write_assignment(work, i, &out);
+    for (size_t i = 1; i < command->cli.words.count && code == CLIENT_OK; i++) {
+        code = write_assignment(command, i, &out);
     }
     json_out_object_end(&out);
     json_out_object_end(&out);
     if (code == CLIENT_OK && out.err != ERR_OK) {
-        code = cli_usage(work->cli.call, "the values exceed 750 KiB in total");
+        code = cli_usage(command->cli.call, "the values exceed 750 KiB in total");
     }
     if (code == CLIENT_OK) {
-        code = config_ask(
-            work, (struct config_request){HTTP1_METHOD_PUT, what, .body = buf_bytes(&body)});
+        code = send_config_request(
+            command, (struct config_request){HTTP1_METHOD_PUT, what, .body = buf_bytes(&body)});
     }
     buf_done(&body);
     return code;
@@ -250,39 +254,39 @@ static int put_values(struct config_work *work, const char *what)
 
 int cli_config_set(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
-    return config_end(work, say_version(work, put_values(work, "values")));
+    struct config_command *command = cli->context;
+    return print_json_if_requested(command, print_version(command, put_values(command, "values")));
 }
 
 /* ---- history --------------------------------------------------------------------------------- */
 
 int cli_config_history(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
+    struct config_command *command = cli->context;
     char query[QUERY_MAX] = "";
     char target[CLIENT_TARGET_MAX];
     if (kv_options(cli)->limit > 0 && kv_options(cli)->limit != CLI_NOT_GIVEN) {
         (void)snprintf(query, sizeof(query), "?limit=%llu",
                        (unsigned long long)kv_options(cli)->limit);
     }
-    CLIENT_TRY(config_target(work, "history", query, target));
+    CLIENT_TRY(build_request_target(command, "history", query, target));
     return cli_show(cli, target, "versions", cli_config_print_versions);
 }
 
 /* Builds a query string from the version arguments that follow the prefix. `names` are the
  * parameter names for those arguments. */
-static int versions_query(const struct config_work *work, const char *const names[2],
-                          char query[QUERY_MAX])
+static int build_versions_query(const struct config_command *command, const char *const names[2],
+                                char query[QUERY_MAX])
 {
     size_t len = 0;
     query[0] = '\0';
-    for (size_t i = 1; i < work->cli.words.count && i <= 2; i++) {
+    for (size_t i = 1; i < command->cli.words.count && i <= 2; i++) {
         uint64_t version = 0;
-        if (text_parse_u64(bytes_of_str(work->cli.words.at[i]), &version) != ERR_OK) {
+        if (text_parse_u64(bytes_of_str(command->cli.words.at[i]), &version) != ERR_OK) {
             return cli_usage(
-                work->cli.call,
+                command->cli.call,
                 "\"%s\" is not a version number; flotilla config history lists the versions",
-                work->cli.words.at[i]);
+                command->cli.words.at[i]);
         }
         len += (size_t)snprintf(query + len, QUERY_MAX - len, "%s%s=%llu", i == 1 ? "?" : "&",
                                 names[i - 1], (unsigned long long)version);
@@ -292,55 +296,56 @@ static int versions_query(const struct config_work *work, const char *const name
 
 int cli_config_diff(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
+    struct config_command *command = cli->context;
     char text[QUERY_MAX];
-    int code = versions_query(work, (const char *const[]){"from", "to"}, text);
+    int code = build_versions_query(command, (const char *const[]){"from", "to"}, text);
     if (code == CLIENT_OK) {
-        code = config_ask(work, (struct config_request){HTTP1_METHOD_GET, "diff", .query = text});
+        code = send_config_request(
+            command, (struct config_request){HTTP1_METHOD_GET, "diff", .query = text});
     }
-    if (is_for_people(work, code)) {
+    if (should_print_text(command, code)) {
         (void)snprintf(text, sizeof(text), "From version %llu to %llu%s",
-                       (unsigned long long)client_number(work->answer, "from"),
-                       (unsigned long long)client_number(work->answer, "to"),
-                       client_number(work->answer, "count") > 0 ? ":" : ": no changes.");
-        code = cli_config_print_changes(cli, work->answer, text);
+                       (unsigned long long)client_number(command->response, "from"),
+                       (unsigned long long)client_number(command->response, "to"),
+                       client_number(command->response, "count") > 0 ? ":" : ": no changes.");
+        code = cli_config_print_changes(cli, command->response, text);
     }
-    return config_end(work, code);
+    return print_json_if_requested(command, code);
 }
 
 /* Performs a rollback, repeating the request until no keys are left. The first response lists all
  * changes and is printed. The last response remains in `command->response`. */
-static int go_back(struct config_work *work, char query[QUERY_MAX])
+static int run_rollback(struct config_command *command, char query[QUERY_MAX])
 {
     const struct config_request request = {HTTP1_METHOD_PUT, "rollback", .query = query};
     char title[QUERY_MAX];
-    int code = config_ask(work, request);
-    unsigned long long to = client_number(work->answer, "to");
-    bool changes = client_number(work->answer, "count") > 0;
-    if (is_for_people(work, code)) {
+    int code = send_config_request(command, request);
+    unsigned long long to = client_number(command->response, "to");
+    bool changes = client_number(command->response, "count") > 0;
+    if (should_print_text(command, code)) {
         (void)snprintf(title, sizeof(title),
                        changes ? "Rolling back to version %llu:"
                                : "No changes: the keys already match version %llu.",
                        to);
-        code = cli_config_print_changes(&work->cli, work->answer, title);
+        code = cli_config_print_changes(&command->cli, command->response, title);
     }
     (void)snprintf(query, QUERY_MAX, "?version=%llu", to);
-    while (code == CLIENT_OK && client_number(work->answer, "left") > 0) {
-        code = config_ask(work, request);
+    while (code == CLIENT_OK && client_number(command->response, "left") > 0) {
+        code = send_config_request(command, request);
         if (code != CLIENT_OK) {
-            (void)client_fail(&work->cli.client, code,
+            (void)client_fail(&command->cli.client, code,
                               "the rollback is incomplete; run it again with version %llu", to);
         }
     }
-    return changes ? say_version(work, code) : code;
+    return changes ? print_version(command, code) : code;
 }
 
 int cli_config_rollback(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
+    struct config_command *command = cli->context;
     char query[QUERY_MAX];
-    CLIENT_TRY(versions_query(work, (const char *const[]){"version", NULL}, query));
-    return config_end(work, go_back(work, query));
+    CLIENT_TRY(build_versions_query(command, (const char *const[]){"version", NULL}, query));
+    return print_json_if_requested(command, run_rollback(command, query));
 }
 
 /* ---- releases -------------------------------------------------------------------------------- */
@@ -348,12 +353,12 @@ int cli_config_rollback(const struct cli_work *cli)
 /* Waits until the leader has determined which instances read the configuration release, and prints
  * the release. Warns if no instance has the label, since that is more often a typo than an instance
  * that has yet to start. */
-static int show_readers(struct config_work *work)
+static int await_and_print_release(struct config_command *command)
 {
     json_t *release = NULL;
     for (int i = 0; i < READERS_PAUSES; i++) {
-        int code = ask_all(work);
-        release = row_of_prefix(work, "releases");
+        int code = fetch_config_overview(command);
+        release = find_prefix_row(command, "releases");
         if (code != CLIENT_OK || release == NULL) {
             return code;
         }
@@ -365,38 +370,39 @@ static int show_readers(struct config_work *work)
     const json_t *readers = json_object_get(release, "readers");
     if (json_is_array(readers) && json_array_size(readers) == 0) {
         (void)client_fail(
-            &work->cli.client, CLIENT_OK,
+            &command->cli.client, CLIENT_OK,
             "no instance has this label yet; instances that get the label will read these values");
     }
     json_t *alone = json_pack("[O]", release);
-    int code = work->cli.options.json ? client_print_json(&work->cli.client, release)
-                                      : cli_config_print_releases(&work->cli, alone);
+    int code = command->cli.options.json ? client_print_json(&command->cli.client, release)
+                                         : cli_config_print_releases(&command->cli, alone);
     json_decref(alone);
     return code;
 }
 
 int cli_config_release(const struct cli_work *cli)
 {
-    struct config_work *work = cli->context;
+    struct config_command *command = cli->context;
     if (kv_options(cli)->label == NULL) {
         return cli_usage(cli->call,
                          "--label is required: it selects the instances that read the values");
     }
-    CLIENT_TRY(put_values(work, "releases"));
-    return show_readers(work);
+    CLIENT_TRY(put_values(command, "releases"));
+    return await_and_print_release(command);
 }
 
 static int end_release(const struct cli_work *cli, struct config_request request)
 {
-    struct config_work *work = cli->context;
-    int code = ask_all(work);
-    if (row_of_prefix(work, "releases") == NULL) {
-        make_folder(work);
+    struct config_command *command = cli->context;
+    int code = fetch_config_overview(command);
+    if (find_prefix_row(command, "releases") == NULL) {
+        add_trailing_slash(command);
     }
     if (code == CLIENT_OK) {
-        code = config_ask(work, request);
+        code = send_config_request(command, request);
     }
-    return config_end(work, request.method == HTTP1_METHOD_PUT ? say_version(work, code) : code);
+    return print_json_if_requested(
+        command, request.method == HTTP1_METHOD_PUT ? print_version(command, code) : code);
 }
 
 int cli_config_promote(const struct cli_work *cli)

@@ -16,7 +16,7 @@ enum {
 
 /* ---- tables ---------------------------------------------------------------------------------- */
 
-static void config_value_cell(struct grid *grid, const json_t *value)
+static void add_value_cell(struct grid *grid, const json_t *value)
 {
     struct bytes text = json_in_text(value);
     size_t len = text_truncate(bytes_of(text.data, bytes_find(text, '\n')), CELL_BYTES).len;
@@ -32,7 +32,7 @@ static void config_value_cell(struct grid *grid, const json_t *value)
 
 /* Adds a table cell with the first few items of a list that has `count` items in total. An item is
  * a string, or a key that is marked "+" if it was added and "-" if it was deleted. */
-static void names_cell(struct grid *grid, const json_t *list, uint64_t count)
+static void add_name_list_cell(struct grid *grid, const json_t *list, uint64_t count)
 {
     struct buf text;
     enum err err = ERR_OK;
@@ -58,11 +58,11 @@ static void names_cell(struct grid *grid, const json_t *list, uint64_t count)
     buf_done(&text);
 }
 
-static void list_cell(struct grid *grid, const json_t *release, const char *key)
+static void add_release_list_cell(struct grid *grid, const json_t *release, const char *key)
 {
     const json_t *list = json_object_get(release, key);
     if (json_is_array(list)) {
-        names_cell(grid, list, json_array_size(list));
+        add_name_list_cell(grid, list, json_array_size(list));
     } else {
         grid_cell(grid, "not known yet");
     }
@@ -71,9 +71,9 @@ static void list_cell(struct grid *grid, const json_t *release, const char *key)
 int cli_config_print_releases(const struct cli_work *work, const json_t *releases)
 {
     static const struct cli_column COLUMNS[] = {
-        {"RELEASE", "prefix", cli_field_cell},  {"LABEL", "label", cli_field_cell},
-        {"SERVICE", "service", cli_field_cell}, {"SINCE", "time", cli_field_cell},
-        {"KEYS", "values", list_cell},          {"READERS", "readers", list_cell}};
+        {"RELEASE", "prefix", cli_field_cell},     {"LABEL", "label", cli_field_cell},
+        {"SERVICE", "service", cli_field_cell},    {"SINCE", "time", cli_field_cell},
+        {"KEYS", "values", add_release_list_cell}, {"READERS", "readers", add_release_list_cell}};
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), releases);
 }
 
@@ -111,11 +111,11 @@ int cli_config_print_differences(const struct cli_work *work, const json_t *answ
     grid_init(&grid, 3, HEADINGS);
     JSON_IN_FOREACH (difference, differences) {
         cli_field_cell(&grid, difference, "key");
-        config_value_cell(&grid, json_object_get(difference, "consul"));
+        add_value_cell(&grid, json_object_get(difference, "consul"));
         if (strcmp(client_text(difference, "differs"), "in_the_way") == 0) {
             grid_cell(&grid, "(conflict)");
         } else {
-            config_value_cell(&grid, json_object_get(difference, "zookeeper"));
+            add_value_cell(&grid, json_object_get(difference, "zookeeper"));
         }
     }
     if (more > 0) {
@@ -126,9 +126,9 @@ int cli_config_print_differences(const struct cli_work *work, const json_t *answ
     return cli_print_grid(work, &grid);
 }
 
-static void changes_cell(struct grid *grid, const json_t *version, const char *key)
+static void add_changed_keys_cell(struct grid *grid, const json_t *version, const char *key)
 {
-    names_cell(grid, json_object_get(version, key), client_number(version, "count"));
+    add_name_list_cell(grid, json_object_get(version, key), client_number(version, "count"));
 }
 
 int cli_config_print_versions(const struct cli_work *work, const json_t *versions)
@@ -137,7 +137,7 @@ int cli_config_print_versions(const struct cli_work *work, const json_t *version
                                                 {"TIME", "time", cli_field_cell},
                                                 {"AUTHOR", "who", cli_field_cell},
                                                 {"VIA", "by", cli_field_cell},
-                                                {"KEYS", "changes", changes_cell}};
+                                                {"KEYS", "changes", add_changed_keys_cell}};
     if (json_array_size(versions) == 0) {
         return client_print(
             &work->client,
@@ -148,18 +148,18 @@ int cli_config_print_versions(const struct cli_work *work, const json_t *version
 
 /* ---- line-by-line diff of two values --------------------------------------------------------- */
 
-struct lines {
+struct text_lines {
     struct bytes *at;
     size_t count;
 };
 
-static struct lines lines_of(struct bytes text)
+static struct text_lines split_lines(struct bytes text)
 {
     size_t count = 1;
     for (size_t i = 0; i < text.len; i++) {
         count += text.data[i] == '\n' ? 1 : 0;
     }
-    struct lines lines = {mem_alloc_array(count, sizeof(struct bytes)), count};
+    struct text_lines lines = {mem_alloc_array(count, sizeof(struct bytes)), count};
     for (size_t i = 0; i < count; i++) {
         size_t end = bytes_find(text, '\n');
         lines.at[i] = bytes_of(text.data, end);
@@ -170,7 +170,7 @@ static struct lines lines_of(struct bytes text)
 
 /* Adds one line of a diff. A trailing carriage return is shown as \r, because it may be the only
  * difference. */
-static void line_cell(struct grid *grid, char sign, struct bytes line)
+static void add_diff_line(struct grid *grid, char sign, struct bytes line)
 {
     bool returns = line.len > 0 && line.data[line.len - 1] == '\r';
     line.len -= returns ? 1 : 0;
@@ -179,7 +179,7 @@ static void line_cell(struct grid *grid, char sign, struct bytes line)
 
 /* Adds the diff of `old` and `new` to the table. Lines outside their longest common subsequence are
  * marked as removed or added. */
-static void compare_lines(struct grid *grid, struct lines old, struct lines new)
+static void add_line_diff(struct grid *grid, struct text_lines old, struct text_lines new)
 {
     bool is_small = old.count <= LINES_COMPARED && new.count <= LINES_COMPARED;
     size_t width = new.count + 1;
@@ -196,23 +196,23 @@ static void compare_lines(struct grid *grid, struct lines old, struct lines new)
         bool both = is_small && i < old.count && j < new.count;
         if (both && bytes_eq(old.at[i], new.at[j])) {
             if (same++ <= LINES_AROUND) {
-                line_cell(grid, ' ', same > LINES_AROUND ? BYTES_LITERAL("...") : old.at[i]);
+                add_diff_line(grid, ' ', same > LINES_AROUND ? BYTES_LITERAL("...") : old.at[i]);
             }
             i++;
             j++;
             continue;
         }
         bool goes = both ? common[(i + 1) * width + j] >= common[i * width + j + 1] : i < old.count;
-        line_cell(grid, goes ? '-' : '+', goes ? old.at[i++] : new.at[j++]);
+        add_diff_line(grid, goes ? '-' : '+', goes ? old.at[i++] : new.at[j++]);
         same = 0;
     }
     mem_free(common);
 }
 
-static void compare_texts(struct grid *grid, struct bytes before, struct bytes after)
+static void add_text_diff(struct grid *grid, struct bytes before, struct bytes after)
 {
-    struct lines old = lines_of(before);
-    struct lines new = lines_of(after);
+    struct text_lines old = split_lines(before);
+    struct text_lines new = split_lines(after);
     size_t head = 0;
     size_t tail = 0;
     size_t most = old.count < new.count ? old.count : new.count;
@@ -224,20 +224,20 @@ static void compare_texts(struct grid *grid, struct bytes before, struct bytes a
         tail++;
     }
     for (size_t i = head > LINES_AROUND ? head - LINES_AROUND : 0; i < head; i++) {
-        line_cell(grid, ' ', old.at[i]);
+        add_diff_line(grid, ' ', old.at[i]);
     }
-    compare_lines(grid, (struct lines){old.at + head, old.count - head - tail},
-                  (struct lines){new.at + head, new.count - head - tail});
+    add_line_diff(grid, (struct text_lines){old.at + head, old.count - head - tail},
+                  (struct text_lines){new.at + head, new.count - head - tail});
     mem_free(old.at);
     mem_free(new.at);
 }
 
-static void whole_value_cells(struct grid *grid, char sign, const json_t *value)
+static void add_whole_value_to_diff(struct grid *grid, char sign, const json_t *value)
 {
     if (json_is_string(value)) {
-        struct lines lines = lines_of(json_in_text(value));
+        struct text_lines lines = split_lines(json_in_text(value));
         for (size_t i = 0; i < lines.count; i++) {
-            line_cell(grid, sign, lines.at[i]);
+            add_diff_line(grid, sign, lines.at[i]);
         }
         mem_free(lines.at);
     } else if (json_is_object(value)) {
@@ -259,10 +259,10 @@ int cli_config_print_changes(const struct cli_work *work, const json_t *answer, 
         bool of_flags = are_texts && json_equal(before, after);
         grid_cell(&grid, "%s%s", client_text(change, "key"), of_flags ? " (flags)" : "");
         if (!are_texts) {
-            whole_value_cells(&grid, '-', before);
-            whole_value_cells(&grid, '+', after);
+            add_whole_value_to_diff(&grid, '-', before);
+            add_whole_value_to_diff(&grid, '+', after);
         } else if (!of_flags) {
-            compare_texts(&grid, json_in_text(before), json_in_text(after));
+            add_text_diff(&grid, json_in_text(before), json_in_text(after));
         }
     }
     if (more > 0) {

@@ -17,27 +17,27 @@ enum {
     ENTRY_MAX = 2 * 1024 * 1024,
     BATCH_KEYS = 256,
     BATCH_BYTES = 4 * 1024 * 1024,
-    AGAIN_PAUSE_MS = 200
+    RETRY_PAUSE_MS = 200
 };
 
 /* ---- export ---------------------------------------------------------------------------------- */
 
-struct exporting {
+struct kv_export {
     struct buf out;
     uint64_t count;
-    uint64_t odd; /* number of keys that are not UTF-8, which JSON cannot represent */
+    uint64_t non_utf8_count; /* number of keys that are not UTF-8, which JSON cannot represent */
 };
 
 /* Prints one exported entry. The indentation matches Go's, so that the file can be compared with
  * Consul's export. */
-static enum err write_entry(void *context, const struct cli_kv_row *row, struct err_note *note)
+static enum err export_entry(void *context, const struct cli_kv_row *row, struct err_note *note)
 {
-    struct exporting *self = context;
+    struct kv_export *self = context;
     struct json_out out;
     buf_clear(&self->out);
     /* The server replaces bytes that are not valid UTF-8 with U+FFFD, so count the keys that
      * contain it. */
-    self->odd += memmem(row->key.data, row->key.len, "\xef\xbf\xbd", 3) != NULL;
+    self->non_utf8_count += memmem(row->key.data, row->key.len, "\xef\xbf\xbd", 3) != NULL;
     enum err err = buf_printf(&self->out, "%s\n\t{\n\t\t\"key\": ", self->count++ == 0 ? "" : ",");
     json_out_init(&out, &self->out, false);
     json_out_bytes(&out, row->key);
@@ -58,12 +58,12 @@ static enum err write_entry(void *context, const struct cli_kv_row *row, struct 
 
 static int export_rows(const struct cli_work *work, struct bytes text)
 {
-    struct exporting self = {.count = 0};
+    struct kv_export self = {.count = 0};
     struct err_note note = {{0}};
     buf_init(&self.out, ENTRY_MAX);
     int code = client_print(&work->client, BYTES_LITERAL("["));
     if (code == CLIENT_OK && text.len > 0 &&
-        cli_kv_rows(text, write_entry, &self, &note) != ERR_OK) {
+        cli_kv_rows(text, export_entry, &self, &note) != ERR_OK) {
         code = client_fail(&work->client, CLIENT_FAILED, "%s", note.text);
     }
     buf_done(&self.out);
@@ -72,11 +72,11 @@ static int export_rows(const struct cli_work *work, struct bytes text)
                             self.count == 0 ? BYTES_LITERAL("]\n") : BYTES_LITERAL("\n]\n"));
     }
     CLIENT_TRY(code);
-    if (self.odd > 0) {
+    if (self.non_utf8_count > 0) {
         return client_fail(&work->client, CLIENT_FAILED,
                            "keys that are not valid UTF-8 were exported with replacement "
                            "characters (%llu); use \"flotilla snapshot save\" for an exact copy",
-                           (unsigned long long)self.odd);
+                           (unsigned long long)self.non_utf8_count);
     }
     return CLIENT_OK;
 }
@@ -84,15 +84,15 @@ static int export_rows(const struct cli_work *work, struct bytes text)
 int cli_kv_export(const struct cli_work *work)
 {
     char target[CLIENT_TARGET_MAX];
-    struct cli_text text = {.map = NULL};
+    struct cli_mapped_text text = {.map = NULL};
     struct http_reply reply;
     struct err_note note = {{0}};
     const char *prefix = work->words.count > 0 ? work->words.at[0] : "";
     CLIENT_TRY(cli_target(
         work, "/v1/kv/", prefix,
         work->options.stale ? "?recurse&general&stale" : "?recurse&general&consistent", target));
-    enum err err = cli_text_fetch(&work->client, bytes_of_str(target), work->options.timeout_s,
-                                  &text, &reply, &note);
+    enum err err = cli_mapped_text_fetch(&work->client, bytes_of_str(target),
+                                         work->options.timeout_s, &text, &reply, &note);
     if (err != ERR_OK) {
         return client_unanswered(&work->client, err, &note);
     }
@@ -100,13 +100,13 @@ int cli_kv_export(const struct cli_work *work)
                    ? export_rows(work, text.text)
                    : client_refused(&work->client, &reply);
     http_reply_done(&reply);
-    cli_text_done(&text);
+    cli_mapped_text_done(&text);
     return code;
 }
 
 /* ---- import ---------------------------------------------------------------------------------- */
 
-struct importing {
+struct kv_import {
     const struct cli_work *work;
     struct http_call calls[BATCH_KEYS];
     struct http_result results[BATCH_KEYS];
@@ -119,7 +119,8 @@ struct importing {
 /* Validates one entry before the import. `context` is the set of keys seen so far that contain
  * U+FFFD. An export writes that character for each byte that is not UTF-8, so two equal keys with
  * it were originally different keys. */
-static enum err check_entry(void *context, const struct cli_kv_row *row, struct err_note *note)
+static enum err validate_import_entry(void *context, const struct cli_kv_row *row,
+                                      struct err_note *note)
 {
     json_t *replaced = context;
     const char *key = (const char *)row->key.data;
@@ -145,13 +146,14 @@ static enum err check_entry(void *context, const struct cli_kv_row *row, struct 
 
 /* True if the failure may be temporary, for example because there is no leader, the node is
  * restarting or a queue is full. */
-static bool may_pass(const struct http_result *result)
+static bool is_temporary_failure(const struct http_result *result)
 {
     uint16_t status = result->err == ERR_OK ? result->reply.status : 0;
     return status == 0 || status == 429 || status == 500 || status == 503 || status == 504;
 }
 
-static enum err fail(const struct importing *self, size_t at, struct err_note *note)
+static enum err describe_failed_write(const struct kv_import *self, size_t at,
+                                      struct err_note *note)
 {
     const struct http_result *result = &self->results[at];
     struct bytes answer = text_trim(buf_bytes(&result->reply.body));
@@ -167,7 +169,7 @@ static enum err fail(const struct importing *self, size_t at, struct err_note *n
 
 /* Sends all pending requests. Afterwards, `self->calls` holds only the requests that must be
  * retried. */
-static enum err send_once(struct importing *self, bool last, struct err_note *note)
+static enum err send_batch_once(struct kv_import *self, bool last, struct err_note *note)
 {
     size_t left = 0;
     enum err err = ERR_OK;
@@ -176,8 +178,8 @@ static enum err send_once(struct importing *self, bool last, struct err_note *no
         const struct http_result *result = &self->results[i];
         if (result->err == ERR_OK && result->reply.status == 200) {
             self->written++;
-        } else if (last || !may_pass(result)) {
-            err = fail(self, i, note);
+        } else if (last || !is_temporary_failure(result)) {
+            err = describe_failed_write(self, i, note);
         } else {
             self->calls[left++] = self->calls[i];
         }
@@ -189,15 +191,15 @@ static enum err send_once(struct importing *self, bool last, struct err_note *no
     return err;
 }
 
-static enum err flush(struct importing *self, struct err_note *note)
+static enum err flush_batch(struct kv_import *self, struct err_note *note)
 {
     clk_ns until = loop_clock() + CLK_S(self->work->options.timeout_s);
     enum err err = ERR_OK;
     while (err == ERR_OK && self->count > 0) {
         size_t before = self->count;
-        err = send_once(self, loop_clock() >= until, note);
+        err = send_batch_once(self, loop_clock() >= until, note);
         if (self->count == before) {
-            cli_pause_ms(AGAIN_PAUSE_MS);
+            cli_pause_ms(RETRY_PAUSE_MS);
         }
     }
     buf_clear(&self->values);
@@ -206,7 +208,7 @@ static enum err flush(struct importing *self, struct err_note *note)
 
 /* True if the current batch already has a write to the same key. Two writes in one batch could be
  * applied in either order. */
-static bool is_under_way(const struct importing *self, const char *target)
+static bool batch_has_key(const struct kv_import *self, const char *target)
 {
     struct bytes path = bytes_of(target, strcspn(target, "?") + 1);
     for (size_t i = 0; i < self->count; i++) {
@@ -219,16 +221,17 @@ static bool is_under_way(const struct importing *self, const char *target)
 
 /* Adds one entry to the batch of writes. If a key appears twice, the batch is flushed first, so
  * that the last entry wins as it would with sequential writes. */
-static enum err write_entry_of(void *context, const struct cli_kv_row *row, struct err_note *note)
+static enum err add_entry_to_batch(void *context, const struct cli_kv_row *row,
+                                   struct err_note *note)
 {
-    struct importing *self = context;
+    struct kv_import *self = context;
     char target[CLIENT_TARGET_MAX];
     char suffix[32];
     (void)snprintf(suffix, sizeof(suffix), "?flags=%llu", (unsigned long long)row->flags);
     cli_kv_target(row->key, suffix, target);
     if (self->count == BATCH_KEYS || self->values.len + row->value.len > BATCH_BYTES ||
-        is_under_way(self, target)) {
-        TRY(flush(self, note));
+        batch_has_key(self, target)) {
+        TRY(flush_batch(self, note));
     }
     size_t at = self->values.len;
     enum err err = buf_append(&self->values, row->value);
@@ -245,23 +248,23 @@ static int import_rows(const struct cli_work *work, const char *name, struct byt
 {
     struct err_note note = {{0}};
     json_t *replaced = json_object();
-    enum err err = cli_kv_rows(text, check_entry, replaced, &note);
+    enum err err = cli_kv_rows(text, validate_import_entry, replaced, &note);
     json_decref(replaced);
     if (err != ERR_OK) {
         return client_next(
             client_fail(&work->client, CLIENT_FAILED, "%s: %s", name, note.text),
             "fix the file: it must be in the format of flotilla kv export or consul kv export");
     }
-    struct importing *self = mem_alloc(sizeof(*self));
+    struct kv_import *self = mem_alloc(sizeof(*self));
     self->work = work;
     buf_init(&self->values, BATCH_BYTES);
     /* allocate once, because the requests point into this buffer */
     err = buf_reserve(&self->values, BATCH_BYTES);
     if (err == ERR_OK) {
-        err = cli_kv_rows(text, write_entry_of, self, &note);
+        err = cli_kv_rows(text, add_entry_to_batch, self, &note);
     }
     if (err == ERR_OK) {
-        err = flush(self, &note);
+        err = flush_batch(self, &note);
     }
     uint64_t written = self->written;
     buf_done(&self->values);
@@ -285,11 +288,11 @@ int cli_kv_import(const struct cli_work *work)
 {
     /* Accept "@FILE" as well, as `consul kv import` does. */
     const char *path = work->words.at[0] + (work->words.at[0][0] == '@' ? 1 : 0);
-    struct cli_text text = {.map = NULL};
-    int code = cli_text_read(work, path, &text);
+    struct cli_mapped_text text = {.map = NULL};
+    int code = cli_mapped_text_read(work, path, &text);
     if (code == CLIENT_OK) {
         code = import_rows(work, strcmp(path, "-") == 0 ? "standard input" : path, text.text);
     }
-    cli_text_done(&text);
+    cli_mapped_text_done(&text);
     return code;
 }

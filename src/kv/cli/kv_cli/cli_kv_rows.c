@@ -24,7 +24,7 @@ enum {
 /* ---- loading the text ------------------------------------------------------------------------ */
 
 /* Maps the file into memory; `fd` may be closed afterwards. On ERR_IO, errno holds the cause. */
-static enum err map_file(int fd, struct cli_text *text)
+static enum err map_file(int fd, struct cli_mapped_text *text)
 {
     struct stat stat;
     if (fstat(fd, &stat) != 0) {
@@ -44,7 +44,7 @@ static enum err map_file(int fd, struct cli_text *text)
 }
 
 /* Copies the input of a pipe to an anonymous temporary file and maps that file. */
-static enum err map_pipe(int fd, struct cli_text *text)
+static enum err map_pipe(int fd, struct cli_mapped_text *text)
 {
     static uint8_t piece[COPY_BYTES];
     FILE *file = tmpfile();
@@ -63,7 +63,8 @@ static enum err map_pipe(int fd, struct cli_text *text)
     return err;
 }
 
-static int read_letters(const struct client *client, const char *name, struct cli_text *text)
+static int convert_to_utf8(const struct client *client, const char *name,
+                           struct cli_mapped_text *text)
 {
     struct text_place place;
     buf_init(&text->wide, WIDE_MAX);
@@ -80,7 +81,8 @@ static int read_letters(const struct client *client, const char *name, struct cl
                              name, (size_t)place.line, (size_t)place.column);
 }
 
-int cli_text_read(const struct cli_work *work, const char *path, struct cli_text *ret_text)
+int cli_mapped_text_read(const struct cli_work *work, const char *path,
+                         struct cli_mapped_text *ret_text)
 {
     bool is_pipe = strcmp(path, "-") == 0;
     const char *name = is_pipe ? "standard input" : path;
@@ -97,7 +99,7 @@ int cli_text_read(const struct cli_work *work, const char *path, struct cli_text
     if (err != ERR_OK) {
         return cli_file_failed(work->call, name, strerrordesc_np(cause), NULL);
     }
-    return read_letters(&work->client, name, ret_text);
+    return convert_to_utf8(&work->client, name, ret_text);
 }
 
 bool cli_kv_is_none(const struct http_reply *reply)
@@ -106,14 +108,14 @@ bool cli_kv_is_none(const struct http_reply *reply)
            http_reply_header(reply, BYTES_LITERAL("X-Consul-Index")).len > 0;
 }
 
-static enum err take_piece(void *context, struct bytes piece)
+static enum err write_response_chunk(void *context, struct bytes piece)
 {
     return fwrite(piece.data, 1, piece.len, context) == piece.len ? ERR_OK : ERR_IO;
 }
 
-enum err cli_text_fetch(const struct client *client, struct bytes target, uint64_t timeout_s,
-                        struct cli_text *ret_text, struct http_reply *ret_reply,
-                        struct err_note *note)
+enum err cli_mapped_text_fetch(const struct client *client, struct bytes target, uint64_t timeout_s,
+                               struct cli_mapped_text *ret_text, struct http_reply *ret_reply,
+                               struct err_note *note)
 {
     FILE *file = tmpfile();
     if (file == NULL) {
@@ -122,7 +124,7 @@ enum err cli_text_fetch(const struct client *client, struct bytes target, uint64
     }
     struct http_call call = client_call(client, HTTP1_METHOD_GET, target);
     call.timeout = CLK_S(timeout_s);
-    call.take = take_piece;
+    call.take = write_response_chunk;
     call.take_context = file;
     enum err err = http_call(&call, ret_reply, note);
     if (err == ERR_OK && (fflush(file) != 0 || map_file(fileno(file), ret_text) != ERR_OK)) {
@@ -133,13 +135,13 @@ enum err cli_text_fetch(const struct client *client, struct bytes target, uint64
     return err;
 }
 
-void cli_text_done(struct cli_text *text)
+void cli_mapped_text_done(struct cli_mapped_text *text)
 {
     if (text->map != NULL) {
         (void)munmap(text->map, text->size);
     }
     buf_done(&text->wide);
-    *text = (struct cli_text){.map = NULL};
+    *text = (struct cli_mapped_text){.map = NULL};
 }
 
 void cli_kv_target(struct bytes key, const char *suffix, char dest[CLIENT_TARGET_MAX])
@@ -155,7 +157,7 @@ void cli_kv_target(struct bytes key, const char *suffix, char dest[CLIENT_TARGET
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-struct walk {
+struct kv_list_parser {
     struct bytes rest;
     size_t line;
     struct buf entry; /* JSON text of the current entry */
@@ -163,22 +165,23 @@ struct walk {
     struct err_note *note;
 };
 
-static enum err refuse(const struct walk *walk, size_t line, const char *why)
+static enum err report_syntax_error(const struct kv_list_parser *parser, size_t line,
+                                    const char *why)
 {
-    return err_note_set(walk->note, ERR_BAD_INPUT, "line %zu: %s", line, why);
+    return err_note_set(parser->note, ERR_BAD_INPUT, "line %zu: %s", line, why);
 }
 
 /* Skips white space and commas. Comma placement is not checked, because a missing or extra comma
  * does not change the entries. */
-static void skip_space(struct walk *walk)
+static void skip_space(struct kv_list_parser *parser)
 {
-    while (walk->rest.len > 0 && memchr(" \t\r\n,", walk->rest.data[0], 5) != NULL) {
-        walk->line += walk->rest.data[0] == '\n';
-        walk->rest = bytes_from(walk->rest, 1);
+    while (parser->rest.len > 0 && memchr(" \t\r\n,", parser->rest.data[0], 5) != NULL) {
+        parser->line += parser->rest.data[0] == '\n';
+        parser->rest = bytes_from(parser->rest, 1);
     }
 }
 
-static size_t digits_at(struct bytes text)
+static size_t digit_run_length(struct bytes text)
 {
     size_t len = 0;
     while (len < text.len && text.data[len] >= '0' && text.data[len] <= '9') {
@@ -189,7 +192,7 @@ static size_t digits_at(struct bytes text)
 
 /* Returns the length of the JSON string at the start of `text`, including its quotes, or `text.len`
  * if the string is unterminated. */
-static size_t string_at(struct bytes text)
+static size_t json_string_token_length(struct bytes text)
 {
     size_t len = 1;
     while (len < text.len && text.data[len] != '"') {
@@ -200,42 +203,45 @@ static size_t string_at(struct bytes text)
 
 /* Returns the length of the token at the start of `text`: a string, a run of digits, or any other
  * single byte. */
-static size_t token_at(struct bytes text)
+static size_t token_length(struct bytes text)
 {
-    size_t digits = digits_at(text);
-    return text.data[0] == '"' ? string_at(text) : digits > 0 ? digits : 1;
+    size_t digits = digit_run_length(text);
+    return text.data[0] == '"' ? json_string_token_length(text) : digits > 0 ? digits : 1;
 }
 
 /* Appends a token, and quotes it if it is a long number. Consul's flags use 64 bits, but jansson's
  * integers hold only 63. */
-static enum err put_token(struct buf *to, struct bytes token)
+static enum err append_token(struct buf *to, struct bytes token)
 {
-    struct bytes quote = digits_at(token) > DIGITS_SAFE ? BYTES_LITERAL("\"") : BYTES_LITERAL("");
+    struct bytes quote =
+        digit_run_length(token) > DIGITS_SAFE ? BYTES_LITERAL("\"") : BYTES_LITERAL("");
     TRY(buf_append(to, quote));
     TRY(buf_append(to, token));
     return buf_append(to, quote);
 }
 
 /* Copies the JSON object at the start of `parser->rest` to `parser->entry` and advances past it. */
-static enum err cut_entry(struct walk *walk)
+static enum err extract_entry_json(struct kv_list_parser *parser)
 {
-    size_t first = walk->line;
+    size_t first = parser->line;
     size_t depth = 0;
     enum err err = ERR_OK;
-    buf_clear(&walk->entry);
+    buf_clear(&parser->entry);
     do {
-        if (walk->rest.len == 0) {
-            return refuse(walk, first, "unterminated entry; the file may be truncated");
+        if (parser->rest.len == 0) {
+            return report_syntax_error(parser, first,
+                                       "unterminated entry; the file may be truncated");
         }
-        struct bytes token = bytes_of(walk->rest.data, token_at(walk->rest));
+        struct bytes token = bytes_of(parser->rest.data, token_length(parser->rest));
         depth += token.data[0] == '{' ? 1 : 0;
         depth -= token.data[0] == '}' ? 1 : 0;
-        walk->line += token.data[0] == '\n';
-        walk->rest = bytes_from(walk->rest, token.len);
-        err = put_token(&walk->entry, token);
+        parser->line += token.data[0] == '\n';
+        parser->rest = bytes_from(parser->rest, token.len);
+        err = append_token(&parser->entry, token);
     } while (err == ERR_OK && depth > 0);
     if (err != ERR_OK) {
-        return refuse(walk, first, "the entry exceeds the maximum size of a key and value");
+        return report_syntax_error(parser, first,
+                                   "the entry exceeds the maximum size of a key and value");
     }
     return ERR_OK;
 }
@@ -253,7 +259,7 @@ static bool read_number(const json_t *value, uint64_t *ret_number)
            text_parse_u64(bytes_of_str(json_string_value(value)), ret_number) == ERR_OK;
 }
 
-static struct bytes text_of(const json_t *value)
+static struct bytes json_string_bytes(const json_t *value)
 {
     return bytes_of(json_string_value(value), json_string_length(value));
 }
@@ -261,11 +267,11 @@ static struct bytes text_of(const json_t *value)
 /* Parses one field of an entry into `row`. Returns an error message, or NULL on success. Names are
  * case-insensitive, as in Go: `consul kv export` writes them in lower case, while /v1/kv
  * capitalizes them. */
-static const char *read_field(struct walk *walk, const char *name, const json_t *value,
-                              struct cli_kv_row *row)
+static const char *parse_entry_field(struct kv_list_parser *parser, const char *name,
+                                     const json_t *value, struct cli_kv_row *row)
 {
     if (strcasecmp(name, "key") == 0) {
-        row->key = text_of(value);
+        row->key = json_string_bytes(value);
         return json_is_string(value) ? NULL : "the key must be a string";
     }
     if (strcasecmp(name, "flags") == 0) {
@@ -275,90 +281,96 @@ static const char *read_field(struct walk *walk, const char *name, const json_t 
         return read_number(value, &row->index) ? NULL : "ModifyIndex must be a number";
     }
     if (strcasecmp(name, "value") == 0 && !json_is_null(value)) {
-        buf_clear(&walk->value);
-        enum err err = json_is_string(value) ? text_base64_decode(text_of(value), &walk->value)
-                                             : ERR_BAD_INPUT;
-        row->value = buf_bytes(&walk->value);
+        buf_clear(&parser->value);
+        enum err err = json_is_string(value)
+                           ? text_base64_decode(json_string_bytes(value), &parser->value)
+                           : ERR_BAD_INPUT;
+        row->value = buf_bytes(&parser->value);
         return err == ERR_OK ? NULL : "the value is not valid base64";
     }
     bool scope = strcasecmp(name, "namespace") == 0 || strcasecmp(name, "partition") == 0;
-    return scope && text_of(value).len > 0 && !bytes_eq_str(text_of(value), "default")
+    return scope && json_string_bytes(value).len > 0 &&
+                   !bytes_eq_str(json_string_bytes(value), "default")
                ? "only the \"default\" namespace and partition are supported"
                : NULL;
 }
 
-static enum err give_entry(struct walk *walk, size_t line, cli_kv_row_fn *visit, void *context)
+static enum err parse_and_visit_entry(struct kv_list_parser *parser, size_t line,
+                                      cli_kv_row_fn *visit, void *context)
 {
     json_error_t error;
     struct cli_kv_row row = {.key = {NULL, 0}};
     json_t *object =
-        json_loadb((const char *)walk->entry.data, walk->entry.len, JSON_ALLOW_NUL, &error);
+        json_loadb((const char *)parser->entry.data, parser->entry.len, JSON_ALLOW_NUL, &error);
     if (object == NULL) {
-        return refuse(walk, line + (size_t)error.line - 1, error.text);
+        return report_syntax_error(parser, line + (size_t)error.line - 1, error.text);
     }
     const char *why = NULL;
     const char *name;
     json_t *value;
     json_object_foreach(object, name, value)
     {
-        why = why == NULL ? read_field(walk, name, value, &row) : why;
+        why = why == NULL ? parse_entry_field(parser, name, value, &row) : why;
     }
     if (why == NULL && row.key.len == 0) {
         why = "an entry needs a \"key\"";
     }
     enum err err = ERR_OK;
     if (why != NULL) {
-        err = err_note_set(walk->note, ERR_BAD_INPUT, "line %zu: \"%.*s\": %s", line,
+        err = err_note_set(parser->note, ERR_BAD_INPUT, "line %zu: \"%.*s\": %s", line,
                            BYTES_PRINT(row.key), why);
     } else {
-        err = visit(context, &row, walk->note);
+        err = visit(context, &row, parser->note);
     }
     json_decref(object);
     return err;
 }
 
-static enum err walk_list(struct walk *walk, cli_kv_row_fn *visit, void *context)
+static enum err parse_entry_list(struct kv_list_parser *parser, cli_kv_row_fn *visit, void *context)
 {
-    skip_space(walk);
-    if (walk->rest.len == 0) {
-        return refuse(walk, walk->line, "the input is empty");
+    skip_space(parser);
+    if (parser->rest.len == 0) {
+        return report_syntax_error(parser, parser->line, "the input is empty");
     }
-    bool is_list = walk->rest.data[0] == '[';
-    walk->rest = bytes_from(walk->rest, is_list ? 1 : 0);
+    bool is_list = parser->rest.data[0] == '[';
+    parser->rest = bytes_from(parser->rest, is_list ? 1 : 0);
     enum err err = ERR_OK;
-    for (skip_space(walk); err == ERR_OK && walk->rest.len > 0; skip_space(walk)) {
-        size_t line = walk->line;
-        if (is_list && walk->rest.data[0] == ']') {
-            walk->rest = bytes_from(walk->rest, 1);
-            skip_space(walk);
-            return walk->rest.len == 0 ? ERR_OK
-                                       : refuse(walk, walk->line, "unexpected data after the list");
+    for (skip_space(parser); err == ERR_OK && parser->rest.len > 0; skip_space(parser)) {
+        size_t line = parser->line;
+        if (is_list && parser->rest.data[0] == ']') {
+            parser->rest = bytes_from(parser->rest, 1);
+            skip_space(parser);
+            return parser->rest.len == 0 ? ERR_OK
+                                         : report_syntax_error(parser, parser->line,
+                                                               "unexpected data after the list");
         }
-        if (walk->rest.data[0] != '{') {
-            return refuse(walk, line,
-                          "expected a list of {\"key\", \"flags\", \"value\"}, as written by "
-                          "\"flotilla kv export\" or \"consul kv export\"");
+        if (parser->rest.data[0] != '{') {
+            return report_syntax_error(
+                parser, line,
+                "expected a list of {\"key\", \"flags\", \"value\"}, as written by "
+                "\"flotilla kv export\" or \"consul kv export\"");
         }
-        err = cut_entry(walk);
+        err = extract_entry_json(parser);
         if (err == ERR_OK) {
-            err = give_entry(walk, line, visit, context);
+            err = parse_and_visit_entry(parser, line, visit, context);
         }
     }
     TRY(err);
     if (is_list) {
-        return refuse(walk, walk->line, "unterminated list; the file may be truncated");
+        return report_syntax_error(parser, parser->line,
+                                   "unterminated list; the file may be truncated");
     }
     return ERR_OK;
 }
 
 enum err cli_kv_rows(struct bytes text, cli_kv_row_fn *visit, void *context, struct err_note *note)
 {
-    struct walk walk = {.rest = text, .line = 1, .note = note};
-    buf_init(&walk.entry, ENTRY_MAX);
-    buf_init(&walk.value, ENTRY_MAX);
-    enum err err = walk_list(&walk, visit, context);
-    buf_done(&walk.entry);
-    buf_done(&walk.value);
+    struct kv_list_parser parser = {.rest = text, .line = 1, .note = note};
+    buf_init(&parser.entry, ENTRY_MAX);
+    buf_init(&parser.value, ENTRY_MAX);
+    enum err err = parse_entry_list(&parser, visit, context);
+    buf_done(&parser.entry);
+    buf_done(&parser.value);
     return err;
 }
 
@@ -370,8 +382,8 @@ enum err cli_kv_parse(struct bytes text, json_t **ret_rows)
     buf_init(&copy, text.len * 2 + 1);
     enum err err = ERR_OK;
     while (text.len > 0 && err == ERR_OK) {
-        size_t len = token_at(text);
-        err = put_token(&copy, bytes_of(text.data, len));
+        size_t len = token_length(text);
+        err = append_token(&copy, bytes_of(text.data, len));
         text = bytes_from(text, len);
     }
     if (err == ERR_OK) {
@@ -381,7 +393,7 @@ enum err cli_kv_parse(struct bytes text, json_t **ret_rows)
     return err;
 }
 
-static int append(const char *text, size_t len, void *to)
+static int append_json_chunk(const char *text, size_t len, void *to)
 {
     return buf_append(to, bytes_of(text, len)) == ERR_OK ? 0 : -1;
 }
@@ -394,17 +406,18 @@ int cli_kv_print_json(const struct client *client, const json_t *json)
     const struct bytes name = BYTES_LITERAL("\"Flags\": \"");
     struct buf text;
     buf_init(&text, SIZE_MAX / 2);
-    int code = json_dump_callback(json, append, &text, JSON_INDENT(2) | JSON_ENCODE_ANY) == 0 &&
-                       buf_append(&text, BYTES_LITERAL("\n")) == ERR_OK
-                   ? CLIENT_OK
-                   : client_fail(client, CLIENT_FAILED, "the response is too large to print");
+    int code =
+        json_dump_callback(json, append_json_chunk, &text, JSON_INDENT(2) | JSON_ENCODE_ANY) == 0 &&
+                buf_append(&text, BYTES_LITERAL("\n")) == ERR_OK
+            ? CLIENT_OK
+            : client_fail(client, CLIENT_FAILED, "the response is too large to print");
     struct bytes rest = buf_bytes(&text);
     const uint8_t *at = NULL;
     while (code == CLIENT_OK && (at = memmem(rest.data, rest.len, name.data, name.len)) != NULL) {
         size_t before = (size_t)(at - rest.data) + name.len - 1;
         code = client_print(client, bytes_of(rest.data, before));
         rest = bytes_from(rest, before + 1);
-        size_t digits = digits_at(rest);
+        size_t digits = digit_run_length(rest);
         if (code == CLIENT_OK) {
             code = client_print(client, bytes_of(rest.data, digits));
         }

@@ -9,8 +9,8 @@
 #include "kv_cli/kv_cli.h"
 
 /* The complete text of a file or of a response body. Initialize to zero. */
-struct cli_text {
-    struct bytes text; /* UTF-8; valid until cli_text_done */
+struct cli_mapped_text {
+    struct bytes text; /* UTF-8; valid until cli_mapped_text_done */
     /* The remaining fields are private to cli_kv_rows.c. */
     void *map;
     size_t size;
@@ -19,14 +19,15 @@ struct cli_text {
 
 /* Reads the file at `path`, or standard input if `path` is "-". Prints any error and returns the
  * exit code. */
-int cli_text_read(const struct cli_work *work, const char *path, struct cli_text *ret_text);
+int cli_mapped_text_read(const struct cli_work *work, const char *path,
+                         struct cli_mapped_text *ret_text);
 /* Sends a GET request and stores the response body in `ret_text`, which stays empty unless the
  * status is 2xx. The status and headers are stored in `ret_reply`; free it with http_reply_done.
  * Prints nothing: errors are described in `note`. */
-ERR_CHECKED enum err cli_text_fetch(const struct client *client, struct bytes target,
-                                    uint64_t timeout_s, struct cli_text *ret_text,
-                                    struct http_reply *ret_reply, struct err_note *note);
-void cli_text_done(struct cli_text *text);
+ERR_CHECKED enum err cli_mapped_text_fetch(const struct client *client, struct bytes target,
+                                           uint64_t timeout_s, struct cli_mapped_text *ret_text,
+                                           struct http_reply *ret_reply, struct err_note *note);
+void cli_mapped_text_done(struct cli_mapped_text *text);
 
 /* True if a /v1/kv response means "no such key". A 404 from an unrelated HTTP server does not
  * count. */

@@ -16,20 +16,20 @@
 enum {
     LINE_MAX_BYTES = 4 * 1024 * 1024,
     WAIT_S = 20,
-    AGAIN_PAUSE_MS = 500
+    RETRY_PAUSE_MS = 500
 };
 
 /* A key that existed in the latest response. */
-struct seen {
+struct watched_key {
     struct map_node by_key;
     struct list link; /* entry in the list `kv_watch.all` */
     uint64_t index;
-    uint64_t look; /* number of the last poll that returned this key */
+    uint64_t poll_number; /* number of the last poll that returned this key */
     size_t len;
     uint8_t key[];
 };
 
-struct watching {
+struct kv_watch {
     const struct cli_work *work;
     struct map keys;
     struct list all; /* all known keys, least recently seen first */
@@ -37,19 +37,19 @@ struct watching {
     struct buf line;
     bool tree;
     uint64_t index; /* X-Consul-Index of the latest response */
-    uint64_t look;
+    uint64_t poll_number;
     bool away; /* the server is unavailable, and this has been reported */
 };
 
-static bool seen_eq(const struct map_node *node, const void *key)
+static bool watched_key_eq(const struct map_node *node, const void *key)
 {
-    const struct seen *seen = CONTAINER_OF_CONST(node, struct seen, by_key);
+    const struct watched_key *seen = CONTAINER_OF_CONST(node, struct watched_key, by_key);
     return bytes_eq(bytes_of(seen->key, seen->len), *(const struct bytes *)key);
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static bool is_text(struct bytes value)
+static bool is_utf8_text(struct bytes value)
 {
     struct text_place place;
     struct bytes text;
@@ -60,7 +60,7 @@ static bool is_text(struct bytes value)
     return is;
 }
 
-static void write_json(struct json_out *out, const struct cli_kv_row *row, bool deleted)
+static void format_change_json(struct json_out *out, const struct cli_kv_row *row, bool deleted)
 {
     json_out_object(out);
     json_out_field_bytes(out, "key", row->key);
@@ -76,13 +76,13 @@ static void write_json(struct json_out *out, const struct cli_kv_row *row, bool 
 
 /* Formats one change as a line of text. The key and the value are quoted, so that a value cannot be
  * mistaken for another output line. */
-static enum err write_text(struct buf *line, struct json_out *out, const struct cli_kv_row *row,
-                           bool deleted)
+static enum err format_change_text(struct buf *line, struct json_out *out,
+                                   const struct cli_kv_row *row, bool deleted)
 {
     enum err err = buf_append(line, deleted ? BYTES_LITERAL("deleted ") : BYTES_LITERAL("put "));
     json_out_bytes(out, row->key);
     if (err == ERR_OK && !deleted) {
-        bool text = is_text(row->value);
+        bool text = is_utf8_text(row->value);
         err = buf_append(line, text ? BYTES_LITERAL(" ") : BYTES_LITERAL(" base64 "));
         if (text) {
             json_out_bytes(out, row->value);
@@ -93,15 +93,15 @@ static enum err write_text(struct buf *line, struct json_out *out, const struct 
     return err;
 }
 
-static enum err tell(struct watching *self, const struct cli_kv_row *row, bool deleted)
+static enum err print_change(struct kv_watch *self, const struct cli_kv_row *row, bool deleted)
 {
     struct json_out out;
     buf_clear(&self->line);
     json_out_init(&out, &self->line, false);
     if (self->work->options.json) {
-        write_json(&out, row, deleted);
+        format_change_json(&out, row, deleted);
     } else {
-        TRY(write_text(&self->line, &out, row, deleted));
+        TRY(format_change_text(&self->line, &out, row, deleted));
     }
     TRY(buf_append(&self->line, BYTES_LITERAL("\n")));
     TRY(out.err);
@@ -111,13 +111,14 @@ static enum err tell(struct watching *self, const struct cli_kv_row *row, bool d
 
 /* ---- detecting changes ----------------------------------------------------------------------- */
 
-static enum err see_row(void *context, const struct cli_kv_row *row, struct err_note *note)
+static enum err print_key_if_changed(void *context, const struct cli_kv_row *row,
+                                     struct err_note *note)
 {
-    struct watching *self = context;
+    struct kv_watch *self = context;
     (void)note;
     uint64_t hash = hash_bytes(self->seed, row->key);
-    struct map_node *node = map_find(&self->keys, hash, seen_eq, &row->key);
-    struct seen *seen = node == NULL ? NULL : CONTAINER_OF(node, struct seen, by_key);
+    struct map_node *node = map_find(&self->keys, hash, watched_key_eq, &row->key);
+    struct watched_key *seen = node == NULL ? NULL : CONTAINER_OF(node, struct watched_key, by_key);
     if (seen == NULL) {
         seen = mem_alloc(sizeof(*seen) + row->key.len);
         seen->len = row->key.len;
@@ -128,11 +129,11 @@ static enum err see_row(void *context, const struct cli_kv_row *row, struct err_
     list_move_back(&self->all, &seen->link);
     bool changed = seen->index != row->index;
     seen->index = row->index;
-    seen->look = self->look;
-    return changed ? tell(self, row, false) : ERR_OK;
+    seen->poll_number = self->poll_number;
+    return changed ? print_change(self, row, false) : ERR_OK;
 }
 
-static void forget(struct watching *self, struct seen *seen)
+static void forget_key(struct kv_watch *self, struct watched_key *seen)
 {
     map_remove(&self->keys, &seen->by_key);
     list_remove(&seen->link);
@@ -140,24 +141,25 @@ static void forget(struct watching *self, struct seen *seen)
 }
 
 /* Reports the keys that the latest poll did not return as deleted, and forgets them. */
-static enum err see_deleted(struct watching *self)
+static enum err print_deleted_keys(struct kv_watch *self)
 {
     enum err err = ERR_OK;
     while (err == ERR_OK && !list_empty(&self->all)) {
-        struct seen *seen = CONTAINER_OF(self->all.next, struct seen, link);
-        if (seen->look == self->look) {
+        struct watched_key *seen = CONTAINER_OF(self->all.next, struct watched_key, link);
+        if (seen->poll_number == self->poll_number) {
             break;
         }
         const struct cli_kv_row row = {.key = bytes_of(seen->key, seen->len), .index = self->index};
-        err = tell(self, &row, true);
-        forget(self, seen);
+        err = print_change(self, &row, true);
+        forget_key(self, seen);
     }
     return err;
 }
 
 /* ---- polling --------------------------------------------------------------------------------- */
 
-static int take_answer(struct watching *self, const struct http_reply *reply, struct bytes text)
+static int handle_poll_response(struct kv_watch *self, const struct http_reply *reply,
+                                struct bytes text)
 {
     const struct client *client = &self->work->client;
     struct err_note note = {{0}};
@@ -167,10 +169,10 @@ static int take_answer(struct watching *self, const struct http_reply *reply, st
                            "the response from %s has no index; check that it is a Flotilla node",
                            client->addr_text);
     }
-    self->look++;
-    enum err err = text.len > 0 ? cli_kv_rows(text, see_row, self, &note) : ERR_OK;
+    self->poll_number++;
+    enum err err = text.len > 0 ? cli_kv_rows(text, print_key_if_changed, self, &note) : ERR_OK;
     if (err == ERR_OK) {
-        err = see_deleted(self);
+        err = print_deleted_keys(self);
     }
     if (err != ERR_OK && err != ERR_CLOSED) {
         return client_fail(client, CLIENT_FAILED, "%s",
@@ -181,20 +183,20 @@ static int take_answer(struct watching *self, const struct http_reply *reply, st
 
 /* Handles a temporary failure, such as an unreachable server or a missing leader: reports it once
  * and pauses before the retry. A failure of the very first poll is fatal instead. */
-static int be_patient(struct watching *self, const char *why)
+static int pause_before_retry(struct kv_watch *self, const char *why)
 {
-    if (self->look == 0) {
+    if (self->poll_number == 0) {
         return client_fail(&self->work->client, CLIENT_UNREACHABLE, "%s", why);
     }
     if (!self->away) {
         (void)client_fail(&self->work->client, CLIENT_OK, "%s; retrying", why);
     }
     self->away = true;
-    cli_pause_ms(AGAIN_PAUSE_MS);
+    cli_pause_ms(RETRY_PAUSE_MS);
     return CLIENT_OK;
 }
 
-static int look(struct watching *self)
+static int poll_for_changes(struct kv_watch *self)
 {
     const struct client *client = &self->work->client;
     const char *key = self->work->words.count > 0 ? self->work->words.at[0] : "";
@@ -204,27 +206,27 @@ static int look(struct watching *self)
                    (unsigned long long)self->index, WAIT_S);
     int code = cli_target(self->work, "/v1/kv/", key, suffix, target);
     CLIENT_TRY(code);
-    struct cli_text text = {.map = NULL};
+    struct cli_mapped_text text = {.map = NULL};
     struct http_reply reply = {0};
     struct err_note note = {{0}};
-    enum err err = cli_text_fetch(client, bytes_of_str(target), 2 * WAIT_S + client->timeout_s,
-                                  &text, &reply, &note);
+    enum err err = cli_mapped_text_fetch(client, bytes_of_str(target),
+                                         2 * WAIT_S + client->timeout_s, &text, &reply, &note);
     if (err != ERR_OK) {
-        return self->look == 0 ? client_unanswered(client, err, &note)
-                               : be_patient(self, note.text);
+        return self->poll_number == 0 ? client_unanswered(client, err, &note)
+                                      : pause_before_retry(self, note.text);
     }
     if (reply.status == 200 || cli_kv_is_none(&reply)) {
         self->away = false;
-        code = take_answer(self, &reply, text.text);
+        code = handle_poll_response(self, &reply, text.text);
     } else if (reply.status == 429 || reply.status >= 500) {
         char why[64];
         (void)snprintf(why, sizeof(why), "the server responded with status %u", reply.status);
-        code = be_patient(self, why);
+        code = pause_before_retry(self, why);
     } else {
         code = client_refused(client, &reply);
     }
     http_reply_done(&reply);
-    cli_text_done(&text);
+    cli_mapped_text_done(&text);
     return code;
 }
 
@@ -233,7 +235,7 @@ int cli_kv_watch(const struct cli_work *work)
     int code = CLIENT_OK;
     const char *key = work->words.count > 0 ? work->words.at[0] : "";
     size_t len = strlen(key);
-    struct watching self = {
+    struct kv_watch self = {
         .work = work,
         .tree = kv_options(work)->recurse || len == 0 || key[len - 1] == '/',
     };
@@ -242,10 +244,10 @@ int cli_kv_watch(const struct cli_work *work)
     process_random(&self.seed, sizeof(self.seed));
     buf_init(&self.line, LINE_MAX_BYTES);
     while (code == CLIENT_OK) {
-        code = look(&self);
+        code = poll_for_changes(&self);
     }
     while (!list_empty(&self.all)) {
-        forget(&self, CONTAINER_OF(self.all.next, struct seen, link));
+        forget_key(&self, CONTAINER_OF(self.all.next, struct watched_key, link));
     }
     map_done(&self.keys);
     buf_done(&self.line);
