@@ -45,14 +45,14 @@ static const struct machine_kind SHARED[] = {
 
 _Static_assert(KV_REMOVED_MAX *(KV_KEY_MAX + 16) <= RESTORE_REMOVED_MAX, "removed subtrees fit");
 
-static enum err encode_zxid(struct restore_rows *rows, uint16_t *ret_kind)
+static enum err encode_restored_zxid(struct restore_rows *rows, uint16_t *ret_kind)
 {
     *ret_kind = TREE_CMD_SEEN;
     return tree_seen_encode(rows->applied, &rows->body);
 }
 
-static enum err encode_kv_row(struct restore_rows *rows, enum table_id table, struct bytes key,
-                              struct bytes value, uint16_t *ret_kind)
+static enum err encode_restored_row(struct restore_rows *rows, enum table_id table,
+                                    struct bytes key, struct bytes value, uint16_t *ret_kind)
 {
     struct kv_removed removed = {buf_bytes(&rows->removed)};
     bool is_gone = false;
@@ -73,14 +73,14 @@ static enum err encode_kv_row(struct restore_rows *rows, enum table_id table, st
     }
 }
 
-static enum err keep_zxid(struct apply *a, bool spares_members)
+static enum err keep_zxid_across_restore(struct apply *a, bool spares_members)
 {
     (void)spares_members;
     return tree_keep_zxid(a);
 }
 
-static bool expected_row(uint16_t kind, struct bytes body, enum table_id *ret_table,
-                         struct bytes *ret_key)
+static bool predict_written_row(uint16_t kind, struct bytes body, enum table_id *ret_table,
+                                struct bytes *ret_key)
 {
     *ret_table = TABLE_KV;
     return kind >> 8 == KV_CMD_PUT >> 8 && kv_command_key(body, ret_key);
@@ -90,10 +90,10 @@ static const struct machine_hooks HOOKS = {
     .gc[0] = {shared_config_is_joining, shared_config_join_on},
     .gc[2] = {kv_needs_gc, kv_gc_step},
     .gc[3] = {tree_is_untidy, tree_tidy},
-    .expected_row = expected_row,
-    .encode_start = encode_zxid,
-    .encode_row = encode_kv_row,
-    .keep = keep_zxid,
+    .expected_row = predict_written_row,
+    .encode_start = encode_restored_zxid,
+    .encode_row = encode_restored_row,
+    .keep = keep_zxid_across_restore,
 };
 
 const struct machine_subsystem KV_MACHINE = {
