@@ -13,23 +13,23 @@ enum {
     COMMAND_MAX = 64
 };
 
-struct look {
+struct zxid_check {
     struct node_reading reading;
     bool raised; /* the zxids are already raised, or the read failed */
 };
 
-static void on_snapshot(struct node_reading *reading, enum err err,
-                        const struct node_snapshot *snapshot)
+static void on_zxid_snapshot(struct node_reading *reading, enum err err,
+                             const struct node_snapshot *snapshot)
 {
-    struct look *look = CONTAINER_OF(reading, struct look, reading);
+    struct zxid_check *check = CONTAINER_OF(reading, struct zxid_check, reading);
     uint64_t zxid = 0;
     if (err == ERR_OK && tree_zxid(snapshot->txn, snapshot->index, &zxid) == ERR_OK) {
-        look->raised = zxid > snapshot->index;
+        check->raised = zxid > snapshot->index;
     }
 }
 
-static void on_raised(struct node_proposal *proposal, enum err err,
-                      const struct node_result *result)
+static void on_zxid_raised(struct node_proposal *proposal, enum err err,
+                           const struct node_result *result)
 {
     (void)err; /* the next tick checks the outcome */
     (void)result;
@@ -39,19 +39,19 @@ static void on_raised(struct node_proposal *proposal, enum err err,
 void sessions_zxid_tick(struct sessions_zxid *zxid)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
-    struct look look = {.reading = {.done = on_snapshot}, .raised = true};
+    struct zxid_check check = {.reading = {.done = on_zxid_snapshot}, .raised = true};
     if (zxid->busy || zxid->done) {
         return;
     }
     /* a stale read has already invoked its callback */
-    CHECK_OK(node_read(zxid->edge, &call, NODE_STALE, &look.reading));
-    zxid->done = look.raised;
-    if (look.raised) {
+    CHECK_OK(node_read(zxid->edge, &call, NODE_STALE, &check.reading));
+    zxid->done = check.raised;
+    if (check.raised) {
         return;
     }
     struct buf command;
     buf_init(&command, COMMAND_MAX);
-    zxid->proposal.done = on_raised;
+    zxid->proposal.done = on_zxid_raised;
     zxid->busy =
         tree_seen_encode(loop_wall_ms(node_edge_loop(zxid->edge)) * 1000, &command) == ERR_OK &&
         node_propose(zxid->edge, &call, TREE_CMD_SEEN, buf_bytes(&command), &zxid->proposal) ==
