@@ -341,7 +341,7 @@ static enum err scan_open_releases(void *context, const struct node_snapshot *re
         .releases = releases, .catalog = catalog->txn, .replicated = replicated->txn};
     releases->any_open = false;
     buf_init(&search.addresses, ADDRESSES_BYTES);
-    enum err err = shared_config_releases(replicated->txn, update_release_readers, &search);
+    enum err err = shared_config_each_release(replicated->txn, update_release_readers, &search);
     releases->omits_readers = search.omits_readers;
     buf_done(&search.addresses);
     return err;

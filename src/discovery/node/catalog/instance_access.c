@@ -139,7 +139,7 @@ enum err instance_access_check_key(struct table_txn *txn, const struct access_ho
 {
     struct bytes list = {NULL, 0};
     struct bytes shared;
-    enum err err = key.len <= KV_KEY_MAX ? shared_config_prefixes(txn, &list) : ERR_OK;
+    enum err err = key.len <= KV_KEY_MAX ? shared_config_get_prefixes(txn, &list) : ERR_OK;
     for (struct reader r = reader_of(list);
          err == ERR_OK && shared_config_next_name(&r, &shared);) {
         if (bytes_has_prefix(key, shared)) {
@@ -190,7 +190,7 @@ enum err instance_access_check_keys_below(struct table_txn *txn, const struct ac
     struct bytes list = {NULL, 0};
     struct bytes shared;
     TRY(read_instance_root_paths(txn, &roots[0], &roots[1]));
-    TRY(shared_config_prefixes(txn, &list));
+    TRY(shared_config_get_prefixes(txn, &list));
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &shared);) {
         for (size_t i = 0; i < 2; i++) {
             struct bytes both = prefix;

@@ -67,7 +67,7 @@ static enum err encode_restored_row(struct restore_rows *rows, enum table_id tab
     case TABLE_SHARED:
     case TABLE_RELEASES:
         *ret_kind = SHARED_CONFIG_CMD_AGAIN;
-        return shared_config_again_encode(table, key, value, &rows->body);
+        return shared_config_restore_encode(table, key, value, &rows->body);
     default:
         return tree_row_again_encode(table, key, value, rows->applied, &rows->body, ret_kind);
     }
@@ -87,7 +87,7 @@ static bool predict_written_row(uint16_t kind, struct bytes body, enum table_id 
 }
 
 static const struct machine_hooks HOOKS = {
-    .gc[0] = {shared_config_is_joining, shared_config_join_on},
+    .gc[0] = {shared_config_is_joining, shared_config_join_step},
     .gc[2] = {kv_needs_gc, kv_gc_step},
     .gc[3] = {tree_is_untidy, tree_tidy},
     .expected_row = predict_written_row,

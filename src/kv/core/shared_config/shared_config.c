@@ -32,12 +32,12 @@ static enum err add_prefix(struct apply *a, struct bytes prefix)
     struct bytes list;
     struct bytes other;
     uint32_t others = 0;
-    TRY(shared_config_prefixes(a->txn, &list));
-    if (!shared_config_prefix_may_be(prefix)) {
-        return shared_config_refuse_malformed(a);
+    TRY(shared_config_get_prefixes(a->txn, &list));
+    if (!shared_config_prefix_is_valid(prefix)) {
+        return shared_config_reject_malformed(a);
     }
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &other);) {
-        if (!bytes_eq(other, prefix) && shared_config_overlap(other, prefix)) {
+        if (!bytes_eq(other, prefix) && shared_config_prefixes_overlap(other, prefix)) {
             return apply_refuse_about(a, ERR_CONFLICT, "it overlaps a prefix that is shared",
                                       other);
         }
@@ -55,9 +55,9 @@ static enum err apply_share_begin(struct apply *a, struct reader *r)
     struct bytes prefix = read_blob(r, SHARED_CONFIG_PREFIX_MAX);
     uint8_t keep = read_u8(r);
     if (!apply_body_whole(r) || keep > SHARED_CONFIG_KEEP_ZNODES) {
-        return shared_config_refuse_malformed(a);
+        return shared_config_reject_malformed(a);
     }
-    TRY(shared_config_joining(a->txn, &joining));
+    TRY(shared_config_get_joining_prefix(a->txn, &joining));
     if (joining.len > 0) {
         return apply_refuse_about(
             a, ERR_FULL,
@@ -78,9 +78,9 @@ static enum err apply_share_end(struct apply *a, struct reader *r)
     bool is_released = false;
     struct bytes prefix = read_blob(r, reader_left(r));
     if (!apply_body_whole(r)) {
-        return shared_config_refuse_malformed(a);
+        return shared_config_reject_malformed(a);
     }
-    TRY(shared_config_prefixes(a->txn, &list));
+    TRY(shared_config_get_prefixes(a->txn, &list));
     if (!shared_config_list_has(list, prefix)) {
         return apply_refuse_about(a, ERR_NOT_FOUND, "the prefix is not shared", prefix);
     }
@@ -91,7 +91,7 @@ static enum err apply_share_end(struct apply *a, struct reader *r)
             "a release is open under the prefix: promote or withdraw the release first");
     }
     TRY(put_prefixes(a, list, prefix, false));
-    TRY(shared_config_joining(a->txn, &joining));
+    TRY(shared_config_get_joining_prefix(a->txn, &joining));
     return bytes_eq(joining, prefix) ? shared_config_join_drop(a) : ERR_OK;
 }
 
@@ -99,56 +99,56 @@ static enum err apply_share_end(struct apply *a, struct reader *r)
 
 static enum err apply_share_change(struct apply *a, struct reader *r)
 {
-    struct shared_config_work w;
+    struct shared_config_update w;
     struct shared_config_item item;
     uint32_t count = 0;
-    uint8_t way = read_u8(r);
+    uint8_t origin = read_u8(r);
     struct bytes items = read_raw(r, reader_left(r));
     struct reader list = reader_of(items);
     while (shared_config_item_next(&list, &item)) {
         count++;
     }
     if (!reader_ok(r) || !reader_ok(&list) ||
-        (way != SHARED_CONFIG_BY_SET && way != SHARED_CONFIG_BY_ROLLBACK)) {
-        return shared_config_refuse_malformed(a);
+        (origin != SHARED_CONFIG_BY_SET && origin != SHARED_CONFIG_BY_ROLLBACK)) {
+        return shared_config_reject_malformed(a);
     }
     if (count > SHARED_CONFIG_STEP_KEYS || items.len > SHARED_CONFIG_STEP_BYTES) {
         return apply_refuse(a, ERR_TOO_LARGE, "a change can have at most 1000 keys and 2 MiB");
     }
-    shared_config_work_begin(&w, a, (enum shared_config_way)way);
-    shared_config_work_all_or_none(&w);
-    return shared_config_work_end(&w, shared_config_write_items(&w, items));
+    shared_config_update_begin(&w, a, (enum shared_config_origin)origin);
+    shared_config_make_atomic(&w);
+    return shared_config_update_end(&w, shared_config_write_items(&w, items));
 }
 
-static enum err prefixes_again(struct apply *a, struct bytes row)
+static enum err restore_prefixes(struct apply *a, struct bytes row)
 {
     struct bytes prefix;
     struct reader r = shared_config_row_open(row);
     while (a->result->err == ERR_OK && shared_config_next_name(&r, &prefix)) {
         TRY(add_prefix(a, prefix));
     }
-    return !reader_ok(&r) ? shared_config_refuse_malformed(a) : ERR_OK;
+    return !reader_ok(&r) ? shared_config_reject_malformed(a) : ERR_OK;
 }
 
 /* Restores one row from a backup. This is allowed only in the staging copy of the tables that a
  * restore fills, which is discarded after a rejection. In the live tables the keys and znodes would
  * not match the restored rows. */
-static enum err apply_share_again(struct apply *a, struct reader *r)
+static enum err apply_share_restore(struct apply *a, struct reader *r)
 {
     uint8_t table = read_u8(r);
     struct bytes key = read_blob(r, reader_left(r));
     struct bytes row = read_raw(r, reader_left(r));
     if (!reader_ok(r) || !a->txn->other || (table != TABLE_SHARED && table != TABLE_RELEASES)) {
-        return shared_config_refuse_malformed(a);
+        return shared_config_reject_malformed(a);
     }
     if (table == TABLE_RELEASES) {
-        return shared_config_release_again(a, key, row);
+        return shared_config_release_restore(a, key, row);
     }
     if (bytes_eq(key, SHARED_CONFIG_PREFIXES_KEY)) {
-        return prefixes_again(a, row);
+        return restore_prefixes(a, row);
     }
-    return bytes_eq(key, SHARED_CONFIG_JOIN_KEY) ? shared_config_join_again(a, row)
-                                                 : shared_config_history_again(a, key, row);
+    return bytes_eq(key, SHARED_CONFIG_JOIN_KEY) ? shared_config_join_restore(a, row)
+                                                 : shared_config_history_restore(a, key, row);
 }
 
 enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body)
@@ -163,7 +163,7 @@ enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body)
     case SHARED_CONFIG_CMD_CHANGE:
         return apply_share_change(a, &r);
     case SHARED_CONFIG_CMD_AGAIN:
-        return apply_share_again(a, &r);
+        return apply_share_restore(a, &r);
     default:
         return shared_config_release_apply(a, kind, &r);
     }

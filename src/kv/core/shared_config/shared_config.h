@@ -66,7 +66,7 @@ enum {
 
 /* The value of a key; `exists` is false if the key does not exist. */
 struct shared_config_value {
-    bool there;
+    bool exists;
     uint64_t flags;
     struct bytes data;
 };
@@ -100,9 +100,9 @@ ERR_CHECKED enum err shared_config_tree_apply(struct apply *a, uint16_t kind, st
 
 /* True if `prefix` can be shared. It must be a znode path without the leading slash and with a
  * trailing slash, such as "config/" or "shop/config/", and must be outside /zookeeper. */
-bool shared_config_prefix_may_be(struct bytes prefix);
+bool shared_config_prefix_is_valid(struct bytes prefix);
 /* Gets the list of shared prefixes, borrowed from the transaction. */
-ERR_CHECKED enum err shared_config_prefixes(struct table_txn *txn, struct bytes *ret_list);
+ERR_CHECKED enum err shared_config_get_prefixes(struct table_txn *txn, struct bytes *ret_list);
 
 /* Which value wins if a key and its znode differ when sharing begins. */
 enum shared_config_keep {
@@ -127,26 +127,27 @@ ERR_CHECKED enum err shared_config_prefix_encode(struct bytes prefix, struct buf
 
 /* Gets the prefix whose keys and znodes are being merged, borrowed from the transaction. It is
  * empty if no join is in progress. */
-ERR_CHECKED enum err shared_config_joining(struct table_txn *txn, struct bytes *ret_prefix);
+ERR_CHECKED enum err shared_config_get_joining_prefix(struct table_txn *txn,
+                                                      struct bytes *ret_prefix);
 /* Hooks for background cleanup (gc.h): check for an unfinished join of keys and znodes, and run its
  * next step. */
 ERR_CHECKED enum err shared_config_is_joining(struct table_txn *txn, bool *ret_joining);
-ERR_CHECKED enum err shared_config_join_on(struct apply *a, struct table_allowance *left);
+ERR_CHECKED enum err shared_config_join_step(struct apply *a, struct table_allowance *left);
 
-enum shared_config_gap {
-    SHARED_CONFIG_NO_GAP = 0,
+enum shared_config_diff_kind {
+    SHARED_CONFIG_SAME = 0,
     SHARED_CONFIG_ONLY_KEY,
     SHARED_CONFIG_ONLY_ZNODE,
     SHARED_CONFIG_OTHER_VALUES,
     /* the znode is too large for a key, or a key exists and its znode cannot be shared */
-    SHARED_CONFIG_IN_THE_WAY
+    SHARED_CONFIG_CONFLICT
 };
 
 struct shared_config_difference {
-    enum shared_config_gap gap;
+    enum shared_config_diff_kind kind;
     struct bytes key;
     struct shared_config_value of_key;
-    struct shared_config_value of_znode; /* absent if `kind` is SHARED_CONFIG_IN_THE_WAY */
+    struct shared_config_value of_znode; /* absent if `kind` is SHARED_CONFIG_CONFLICT */
     bool znode_is_newer;
 };
 
@@ -154,13 +155,14 @@ typedef enum err shared_config_difference_fn(void *context,
                                              const struct shared_config_difference *difference);
 /* Calls `visit` for each name under `prefix` whose key and znode differ. Scans all names under the
  * prefix. */
-ERR_CHECKED enum err shared_config_differences(struct table_txn *txn, struct bytes prefix,
-                                               shared_config_difference_fn *visit, void *context);
+ERR_CHECKED enum err shared_config_each_difference(struct table_txn *txn, struct bytes prefix,
+                                                   shared_config_difference_fn *visit,
+                                                   void *context);
 
 /* ---- changes, and their history -------------------------------------------------------------- */
 
 /* How a change was made. The numbers are stored and must not change. */
-enum shared_config_way {
+enum shared_config_origin {
     SHARED_CONFIG_BY_CONSUL = 1,
     SHARED_CONFIG_BY_ZOOKEEPER = 2,
     SHARED_CONFIG_BY_SET = 3,
@@ -189,8 +191,8 @@ bool shared_config_item_next(struct reader *list, struct shared_config_item *ret
  * The result value is the latest version. The command can be rejected with ERR_BAD_INPUT,
  * ERR_TOO_LARGE, ERR_NOT_FOUND (a key is not shared), ERR_CONFLICT (CAS mismatch), or as by
  * shared_config_kv_apply. */
-ERR_CHECKED enum err shared_config_change_encode(enum shared_config_way way, struct bytes items,
-                                                 struct buf *to);
+ERR_CHECKED enum err shared_config_change_encode(enum shared_config_origin origin,
+                                                 struct bytes items, struct buf *to);
 
 /* The range of versions in the history. Each log entry that changes shared keys gets the next
  * version, starting at 1. */
@@ -202,7 +204,7 @@ struct shared_config_history {
 struct shared_config_event {
     uint64_t version;
     clk_ms time_ms;
-    enum shared_config_way way;
+    enum shared_config_origin origin;
     struct bytes who;
     struct bytes key;
     struct shared_config_value before;
@@ -214,8 +216,8 @@ ERR_CHECKED enum err shared_config_history_get(struct table_txn *txn,
 typedef enum err shared_config_event_fn(void *context, const struct shared_config_event *event);
 /* Calls `visit` for each recorded change of a key that begins with `prefix`, oldest version first.
  * The events are borrowed from the transaction. */
-ERR_CHECKED enum err shared_config_events(struct table_txn *txn, struct bytes prefix,
-                                          shared_config_event_fn *visit, void *context);
+ERR_CHECKED enum err shared_config_each_event(struct table_txn *txn, struct bytes prefix,
+                                              shared_config_event_fn *visit, void *context);
 
 /* ---- releases -------------------------------------------------------------------------------- */
 
@@ -263,17 +265,17 @@ typedef enum err shared_config_release_fn(void *context,
                                           const struct shared_config_release *release);
 /* Calls `visit` for every release, open or ended. The releases are borrowed from the
  * transaction. */
-ERR_CHECKED enum err shared_config_releases(struct table_txn *txn, shared_config_release_fn *visit,
-                                            void *context);
+ERR_CHECKED enum err shared_config_each_release(struct table_txn *txn,
+                                                shared_config_release_fn *visit, void *context);
 
 /* The effect of a change to TABLE_RELEASES, decoded from apply_change.more: a list of the reader
  * addresses whose view changed, and a list of the affected keys. */
-struct shared_config_news {
+struct shared_config_view_change {
     struct bytes addresses;
     struct bytes keys;
 };
 
-struct shared_config_news shared_config_news(struct bytes more);
+struct shared_config_view_change shared_config_news(struct bytes more);
 
 /* Describes a read: the key or prefix, and a callback that returns the reader's address. The
  * callback is called only if a current or former release affects the read. */
@@ -285,7 +287,7 @@ struct shared_config_ask {
 };
 
 /* True if a release under `prefix` can affect the key or prefix that `query` reads. */
-bool shared_config_concerns(const struct shared_config_ask *ask, struct bytes prefix);
+bool shared_config_concerns(const struct shared_config_ask *query, struct bytes prefix);
 
 /* The releases that apply to one read, borrowed from the transaction. The indexes and revisions
  * change only with the requested keys, not with other keys of the same release. */
@@ -293,16 +295,16 @@ struct shared_config_view {
     uint64_t index; /* when a release last changed this view; 0 if never */
     size_t count;
 
-    struct shared_config_sight {
+    struct shared_config_overlay {
         struct bytes prefix;
         struct bytes items;
         uint64_t index;
         uint32_t revision;
-    } sights[SHARED_CONFIG_RELEASES_MAX];
+    } overlays[SHARED_CONFIG_RELEASES_MAX];
 };
 
 ERR_CHECKED enum err shared_config_view_get(struct table_txn *txn,
-                                            const struct shared_config_ask *ask,
+                                            const struct shared_config_ask *query,
                                             struct shared_config_view *ret_view);
 /* Replaces the value and modify index in `record` if a release gives this reader a different value
  * for `key`. */
@@ -311,15 +313,15 @@ void shared_config_view_key(const struct shared_config_view *view, struct bytes 
 /* Updates `node` to what the reader sees under its releases, as shared_config_view_key does for
  * keys. `query->name` is the znode's path. */
 ERR_CHECKED enum err shared_config_view_node(struct table_txn *txn,
-                                             const struct shared_config_ask *ask,
+                                             const struct shared_config_ask *query,
                                              struct tree_node *node);
 
 /* ---- applying commands ----------------------------------------------------------------------- */
 
 /* Encodes the command that recreates a row of TABLE_SHARED or TABLE_RELEASES during a restore.
  * Returns ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err shared_config_again_encode(enum table_id table, struct bytes key,
-                                                struct bytes row, struct buf *to);
+ERR_CHECKED enum err shared_config_restore_encode(enum table_id table, struct bytes key,
+                                                  struct bytes row, struct buf *to);
 /* Applies a SHARED_CONFIG_CMD_* command. Reports changes on TABLE_KV and TABLE_ZNODES as the KV and
  * znode commands do, and on TABLE_RELEASES by prefix. */
 ERR_CHECKED enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body);

@@ -19,7 +19,7 @@ enum {
 bool shared_config_value_eq(const struct shared_config_value *a,
                             const struct shared_config_value *b)
 {
-    return a->there == b->there && a->flags == b->flags && bytes_eq(a->data, b->data);
+    return a->exists == b->exists && a->flags == b->flags && bytes_eq(a->data, b->data);
 }
 
 enum err shared_config_value_get(struct table_txn *txn, struct bytes key,
@@ -34,8 +34,8 @@ enum err shared_config_value_get(struct table_txn *txn, struct bytes key,
 
 void shared_config_value_write(struct writer *w, const struct shared_config_value *value)
 {
-    write_u8(w, value->there ? 1 : 0);
-    if (value->there) {
+    write_u8(w, value->exists ? 1 : 0);
+    if (value->exists) {
         write_u64(w, value->flags);
         write_blob(w, value->data);
     }
@@ -43,8 +43,8 @@ void shared_config_value_write(struct writer *w, const struct shared_config_valu
 
 struct shared_config_value shared_config_value_read(struct reader *r)
 {
-    struct shared_config_value value = {.there = read_u8(r) != 0};
-    if (value.there) {
+    struct shared_config_value value = {.exists = read_u8(r) != 0};
+    if (value.exists) {
         value.flags = read_u64(r);
         value.data = read_blob(r, KV_VALUE_MAX);
     }
@@ -81,7 +81,7 @@ bool shared_config_list_has(struct bytes list, struct bytes name)
     return false;
 }
 
-bool shared_config_name_of(struct bytes key, struct shared_config_name *ret_name)
+bool shared_config_name_from_key(struct bytes key, struct shared_config_name *ret_name)
 {
     if (key.len == 0 || key.len > KV_KEY_MAX) {
         return false;
@@ -134,16 +134,17 @@ enum err shared_config_begin_encode(struct bytes prefix, enum shared_config_keep
     return buf_append(to, bytes_of(&(uint8_t){(uint8_t)keep}, 1));
 }
 
-enum err shared_config_change_encode(enum shared_config_way way, struct bytes items, struct buf *to)
+enum err shared_config_change_encode(enum shared_config_origin origin, struct bytes items,
+                                     struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    write_u8(&w, (uint8_t)way);
+    write_u8(&w, (uint8_t)origin);
     write_raw(&w, items);
     return w.err;
 }
 
-enum err shared_config_again_encode(enum table_id table, struct bytes key, struct bytes row,
-                                    struct buf *to)
+enum err shared_config_restore_encode(enum table_id table, struct bytes key, struct bytes row,
+                                      struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u8(&w, (uint8_t)table);
@@ -152,23 +153,23 @@ enum err shared_config_again_encode(enum table_id table, struct bytes key, struc
     return w.err;
 }
 
-enum err shared_config_refuse_malformed(struct apply *a)
+enum err shared_config_reject_malformed(struct apply *a)
 {
     return apply_refuse(a, ERR_BAD_INPUT, "the command about shared configuration is malformed");
 }
 
 /* ---- prefixes -------------------------------------------------------------------------------- */
 
-bool shared_config_prefix_may_be(struct bytes prefix)
+bool shared_config_prefix_is_valid(struct bytes prefix)
 {
     struct shared_config_name name;
     return prefix.len > 1 && prefix.len <= SHARED_CONFIG_PREFIX_MAX &&
            prefix.data[prefix.len - 1] == '/' &&
-           shared_config_name_of(bytes_of(prefix.data, prefix.len - 1), &name) &&
+           shared_config_name_from_key(bytes_of(prefix.data, prefix.len - 1), &name) &&
            !bytes_has_prefix(prefix, BYTES_LITERAL("zookeeper/"));
 }
 
-enum err shared_config_prefixes(struct table_txn *txn, struct bytes *ret_list)
+enum err shared_config_get_prefixes(struct table_txn *txn, struct bytes *ret_list)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_SHARED, SHARED_CONFIG_PREFIXES_KEY, &row);
@@ -181,7 +182,7 @@ enum err shared_config_prefixes(struct table_txn *txn, struct bytes *ret_list)
     return reader_ok(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-size_t shared_config_prefix_in(struct bytes list, struct bytes key)
+size_t shared_config_match_prefix_in(struct bytes list, struct bytes key)
 {
     struct bytes prefix;
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &prefix);) {
@@ -192,10 +193,10 @@ size_t shared_config_prefix_in(struct bytes list, struct bytes key)
     return 0;
 }
 
-enum err shared_config_prefix_of(struct table_txn *txn, struct bytes key, size_t *ret_len)
+enum err shared_config_match_prefix(struct table_txn *txn, struct bytes key, size_t *ret_len)
 {
     struct bytes list;
-    enum err err = shared_config_prefixes(txn, &list);
-    *ret_len = shared_config_prefix_in(list, key);
+    enum err err = shared_config_get_prefixes(txn, &list);
+    *ret_len = shared_config_match_prefix_in(list, key);
     return err;
 }

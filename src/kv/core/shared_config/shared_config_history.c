@@ -12,14 +12,14 @@ enum {
 #define HEAD_KEY BYTES_LITERAL("n")
 #define EVENTS   bytes_of(&(uint8_t){EVENT_PREFIX}, 1)
 
-struct head {
+struct history_header {
     struct shared_config_history history;
     uint64_t entry; /* log index of the entry that created the last version */
     uint64_t rows;
     uint64_t bytes;
 };
 
-static bool head_decode(struct bytes row, struct head *ret_head)
+static bool history_header_decode(struct bytes row, struct history_header *ret_head)
 {
     struct reader r = shared_config_row_open(row);
     ret_head->history.last = read_u64(&r);
@@ -30,18 +30,18 @@ static bool head_decode(struct bytes row, struct head *ret_head)
     return apply_body_whole(&r);
 }
 
-static enum err head_get(struct table_txn *txn, struct head *ret_head)
+static enum err history_header_get(struct table_txn *txn, struct history_header *ret_head)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_SHARED, HEAD_KEY, &row);
-    *ret_head = (struct head){.entry = 0};
+    *ret_head = (struct history_header){.entry = 0};
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return head_decode(row, ret_head) ? ERR_OK : ERR_CORRUPT;
+    return history_header_decode(row, ret_head) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err head_put(struct table_txn *txn, const struct head *head)
+static enum err history_header_put(struct table_txn *txn, const struct history_header *head)
 {
     uint8_t row[HEAD_BYTES] = {SHARED_CONFIG_ROW_VERSION};
     put_u64(row + 1, head->history.last);
@@ -54,8 +54,8 @@ static enum err head_put(struct table_txn *txn, const struct head *head)
 
 enum err shared_config_history_get(struct table_txn *txn, struct shared_config_history *ret_history)
 {
-    struct head head;
-    enum err err = head_get(txn, &head);
+    struct history_header head;
+    enum err err = history_header_get(txn, &head);
     *ret_history = head.history;
     return err;
 }
@@ -69,27 +69,28 @@ static bool event_decode(struct bytes key, struct bytes row, struct shared_confi
     ret_event->version = get_u64_be(key.data + 1);
     ret_event->key = bytes_from(key, EVENT_HEAD);
     ret_event->time_ms = read_u64(&r);
-    uint8_t way = read_u8(&r);
-    ret_event->way = (enum shared_config_way)way;
+    uint8_t origin = read_u8(&r);
+    ret_event->origin = (enum shared_config_origin)origin;
     ret_event->who = read_blob(&r, SHARED_CONFIG_WHO_MAX);
     ret_event->before = shared_config_value_read(&r);
     ret_event->after = shared_config_value_read(&r);
-    return apply_body_whole(&r) && way >= SHARED_CONFIG_BY_CONSUL && way <= SHARED_CONFIG_BY_JOIN;
+    return apply_body_whole(&r) && origin >= SHARED_CONFIG_BY_CONSUL &&
+           origin <= SHARED_CONFIG_BY_JOIN;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static bool is_too_much(const struct head *head)
+static bool history_exceeds_limits(const struct history_header *head)
 {
     return head->rows > SHARED_CONFIG_HISTORY_ROWS || head->bytes > SHARED_CONFIG_HISTORY_BYTES;
 }
 
-static enum err forget_oldest(struct table_txn *txn, struct head *head)
+static enum err delete_oldest_events(struct table_txn *txn, struct history_header *head)
 {
     uint8_t key[EVENT_HEAD + KV_KEY_MAX];
     struct table_scan scan;
     enum err err = table_scan(&scan, txn, TABLE_SHARED, EVENTS);
-    for (uint32_t i = 0; err == ERR_OK && i < FORGET_AT_ONCE && is_too_much(head); i++) {
+    for (uint32_t i = 0; err == ERR_OK && i < FORGET_AT_ONCE && history_exceeds_limits(head); i++) {
         size_t len = scan.key.len;
         if (len <= EVENT_HEAD || len > sizeof(key)) {
             err = ERR_CORRUPT;
@@ -110,7 +111,8 @@ static enum err forget_oldest(struct table_txn *txn, struct head *head)
 
 /* Stores an event's row, updates the history's totals, and drops the oldest rows if a limit is
  * exceeded. */
-static enum err put_event(struct apply *a, struct head *head, struct bytes key, struct bytes row)
+static enum err put_event(struct apply *a, struct history_header *head, struct bytes key,
+                          struct bytes row)
 {
     struct bytes old;
     enum err err = table_get(a->txn, TABLE_SHARED, key, &old);
@@ -118,26 +120,26 @@ static enum err put_event(struct apply *a, struct head *head, struct bytes key, 
     head->rows += err == ERR_OK ? 0 : 1;
     head->bytes += err == ERR_OK ? row.len - old.len : key.len + row.len;
     err = table_put_over(a->txn, TABLE_SHARED, key, row, err == ERR_OK ? &old : NULL);
-    if (err == ERR_OK && is_too_much(head)) {
-        err = forget_oldest(a->txn, head);
+    if (err == ERR_OK && history_exceeds_limits(head)) {
+        err = delete_oldest_events(a->txn, head);
     }
     TRY(err);
-    return head_put(a->txn, head);
+    return history_header_put(a->txn, head);
 }
 
 enum err shared_config_history_add(struct apply *a, const struct shared_config_event *event)
 {
-    uint8_t room[EVENT_HEAD + KV_KEY_MAX] = {EVENT_PREFIX};
-    struct bytes key = bytes_of(room, EVENT_HEAD + event->key.len);
+    uint8_t key_buffer[EVENT_HEAD + KV_KEY_MAX] = {EVENT_PREFIX};
+    struct bytes key = bytes_of(key_buffer, EVENT_HEAD + event->key.len);
     struct shared_config_event first = *event;
     struct bytes row;
-    struct head head;
-    enum err err = head_get(a->txn, &head);
+    struct history_header head;
+    enum err err = history_header_get(a->txn, &head);
     bool goes_on = head.entry == a->index;
     head.history.last += goes_on ? 0 : 1;
     head.entry = a->index;
-    put_u64_be(room + 1, head.history.last);
-    memcpy(room + EVENT_HEAD, event->key.data, event->key.len);
+    put_u64_be(key_buffer + 1, head.history.last);
+    memcpy(key_buffer + EVENT_HEAD, event->key.data, event->key.len);
     if (err == ERR_OK && goes_on) { /* the same log entry may already have changed this key */
         err = table_get(a->txn, TABLE_SHARED, key, &row);
         if (err == ERR_OK && !event_decode(key, row, &first)) {
@@ -148,7 +150,7 @@ enum err shared_config_history_add(struct apply *a, const struct shared_config_e
     struct writer w = writer_from_start(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
     write_u64(&w, a->time_ms);
-    write_u8(&w, (uint8_t)event->way);
+    write_u8(&w, (uint8_t)event->origin);
     write_blob(&w, a->principal);
     shared_config_value_write(&w, &first.before);
     shared_config_value_write(&w, &event->after);
@@ -158,28 +160,28 @@ enum err shared_config_history_add(struct apply *a, const struct shared_config_e
 
 /* Restores a history row from a backup. The row and byte counts are recomputed, and the stored log
  * index is dropped because it refers to another Raft log. */
-enum err shared_config_history_again(struct apply *a, struct bytes key, struct bytes row)
+enum err shared_config_history_restore(struct apply *a, struct bytes key, struct bytes row)
 {
     struct shared_config_event event;
-    struct head given;
-    struct head head;
-    TRY(head_get(a->txn, &head));
+    struct history_header given;
+    struct history_header head;
+    TRY(history_header_get(a->txn, &head));
     if (event_decode(key, row, &event)) {
         return put_event(a, &head, key, row);
     }
-    if (!bytes_eq(key, HEAD_KEY) || !head_decode(row, &given)) {
-        return shared_config_refuse_malformed(a);
+    if (!bytes_eq(key, HEAD_KEY) || !history_header_decode(row, &given)) {
+        return shared_config_reject_malformed(a);
     }
     head.history.last = given.history.last;
     if (given.history.floor > head.history.floor) {
         head.history.floor = given.history.floor;
     }
-    return head_put(a->txn, &head);
+    return history_header_put(a->txn, &head);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-struct event_visit {
+struct event_visitor {
     struct bytes prefix;
     shared_config_event_fn *visit;
     void *context;
@@ -187,7 +189,7 @@ struct event_visit {
 
 static enum err visit_event(void *context, struct bytes key, struct bytes row)
 {
-    const struct event_visit *events = context;
+    const struct event_visitor *events = context;
     struct shared_config_event event;
     if (!event_decode(key, row, &event)) {
         return ERR_CORRUPT;
@@ -196,9 +198,9 @@ static enum err visit_event(void *context, struct bytes key, struct bytes row)
                                                        : ERR_OK;
 }
 
-enum err shared_config_events(struct table_txn *txn, struct bytes prefix,
-                              shared_config_event_fn *visit, void *context)
+enum err shared_config_each_event(struct table_txn *txn, struct bytes prefix,
+                                  shared_config_event_fn *visit, void *context)
 {
-    struct event_visit events = {prefix, visit, context};
+    struct event_visitor events = {prefix, visit, context};
     return table_each(txn, TABLE_SHARED, EVENTS, visit_event, &events);
 }

@@ -7,26 +7,26 @@
 
 /* ---- differences ----------------------------------------------------------------------------- */
 
-static enum shared_config_gap gap_of(const struct shared_config_value *key,
-                                     const struct tree_node *node)
+static enum shared_config_diff_kind classify_difference(const struct shared_config_value *key,
+                                                        const struct tree_node *node)
 {
     if (node == NULL) {
-        return key->there ? SHARED_CONFIG_ONLY_KEY : SHARED_CONFIG_NO_GAP;
+        return key->exists ? SHARED_CONFIG_ONLY_KEY : SHARED_CONFIG_SAME;
     }
-    if (!shared_config_shows(node)) {
-        return key->there ? SHARED_CONFIG_IN_THE_WAY : SHARED_CONFIG_NO_GAP;
+    if (!shared_config_is_shareable(node)) {
+        return key->exists ? SHARED_CONFIG_CONFLICT : SHARED_CONFIG_SAME;
     }
     if (node->data.len > KV_VALUE_MAX) {
-        return SHARED_CONFIG_IN_THE_WAY;
+        return SHARED_CONFIG_CONFLICT;
     }
     if (bytes_eq(key->data, node->data)) {
-        return SHARED_CONFIG_NO_GAP;
+        return SHARED_CONFIG_SAME;
     }
-    return key->there ? SHARED_CONFIG_OTHER_VALUES : SHARED_CONFIG_ONLY_ZNODE;
+    return key->exists ? SHARED_CONFIG_OTHER_VALUES : SHARED_CONFIG_ONLY_ZNODE;
 }
 
-static enum err compare_views(struct table_txn *txn, const struct shared_config_name *name,
-                              struct shared_config_difference *ret_difference)
+static enum err compare_key_and_znode(struct table_txn *txn, const struct shared_config_name *name,
+                                      struct shared_config_difference *ret_difference)
 {
     struct shared_config_difference difference = {.key = shared_config_key(name)};
     struct tree_node node;
@@ -40,34 +40,34 @@ static enum err compare_views(struct table_txn *txn, const struct shared_config_
         err = tree_get(txn, shared_config_path(name), &node);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    difference.gap = gap_of(&difference.of_key, err == ERR_OK ? &node : NULL);
-    if (difference.gap == SHARED_CONFIG_ONLY_ZNODE ||
-        difference.gap == SHARED_CONFIG_OTHER_VALUES) {
-        difference.of_znode = (struct shared_config_value){.there = true, .data = node.data};
-        difference.znode_is_newer = !difference.of_key.there || node.stat.mzxid > zxid;
+    difference.kind = classify_difference(&difference.of_key, err == ERR_OK ? &node : NULL);
+    if (difference.kind == SHARED_CONFIG_ONLY_ZNODE ||
+        difference.kind == SHARED_CONFIG_OTHER_VALUES) {
+        difference.of_znode = (struct shared_config_value){.exists = true, .data = node.data};
+        difference.znode_is_newer = !difference.of_key.exists || node.stat.mzxid > zxid;
     }
     *ret_difference = difference;
     return ERR_OK;
 }
 
 /* An iteration over the rows of one table that may be under a prefix. */
-struct walk {
+struct prefix_scan {
     enum table_id table;
     struct shared_config_name root; /* the prefix, including its trailing slash */
 };
 
-static struct walk walk_of(enum table_id table, struct bytes prefix)
+static struct prefix_scan make_prefix_scan(enum table_id table, struct bytes prefix)
 {
-    struct walk walk = {.table = table};
+    struct prefix_scan walk = {.table = table};
     CHECK(prefix.len <= SHARED_CONFIG_PREFIX_MAX);
     /* returns false, since the trailing slash makes the path invalid */
-    (void)shared_config_name_of(prefix, &walk.root);
+    (void)shared_config_name_from_key(prefix, &walk.root);
     return walk;
 }
 
 /* Returns the prefix of the table keys to scan. For znodes it omits the trailing slash, because the
  * keys of direct children and of deeper descendants differ in that byte. */
-static struct bytes walk_range(const struct walk *walk)
+static struct bytes scan_key_prefix(const struct prefix_scan *walk)
 {
     return walk->table == TABLE_KV ? shared_config_key(&walk->root)
                                    : bytes_of(walk->root.path, walk->root.len);
@@ -75,19 +75,19 @@ static struct bytes walk_range(const struct walk *walk)
 
 /* Converts a table key to a shared name. Returns false if the row is not under the prefix, or if
  * its name is valid in only one of the two views. */
-static bool walk_name(const struct walk *walk, struct bytes row_key,
-                      struct shared_config_name *ret_name)
+static bool name_from_row_key(const struct prefix_scan *walk, struct bytes row_key,
+                              struct shared_config_name *ret_name)
 {
     TREE_TEXT(text);
     struct bytes key =
         walk->table == TABLE_KV ? row_key : bytes_from(tree_path_of_key(row_key, &text), 1);
     return bytes_has_prefix(key, shared_config_key(&walk->root)) &&
-           shared_config_name_of(key, ret_name);
+           shared_config_name_from_key(key, ret_name);
 }
 
-struct difference_visit {
+struct difference_visitor {
     struct table_txn *txn;
-    struct walk walk;
+    struct prefix_scan walk;
     shared_config_difference_fn *visit;
     void *context;
 };
@@ -96,62 +96,63 @@ struct difference_visit {
  * during the scan of TABLE_KV, so that it is not reported twice. */
 static enum err visit_difference(void *context, struct bytes key, struct bytes value)
 {
-    const struct difference_visit *all = context;
+    const struct difference_visitor *all = context;
     struct shared_config_difference difference;
     struct shared_config_name name;
     (void)value;
-    if (!walk_name(&all->walk, key, &name)) {
+    if (!name_from_row_key(&all->walk, key, &name)) {
         return ERR_OK;
     }
-    enum err err = compare_views(all->txn, &name, &difference);
-    bool is_told = err == ERR_OK && difference.gap != SHARED_CONFIG_NO_GAP &&
-                   difference.of_key.there == (all->walk.table == TABLE_KV);
-    return is_told ? all->visit(all->context, &difference) : err;
+    enum err err = compare_key_and_znode(all->txn, &name, &difference);
+    bool is_reported = err == ERR_OK && difference.kind != SHARED_CONFIG_SAME &&
+                       difference.of_key.exists == (all->walk.table == TABLE_KV);
+    return is_reported ? all->visit(all->context, &difference) : err;
 }
 
-enum err shared_config_differences(struct table_txn *txn, struct bytes prefix,
-                                   shared_config_difference_fn *visit, void *context)
+enum err shared_config_each_difference(struct table_txn *txn, struct bytes prefix,
+                                       shared_config_difference_fn *visit, void *context)
 {
-    struct difference_visit all = {txn, walk_of(TABLE_KV, prefix), visit, context};
-    TRY(table_each(txn, TABLE_KV, walk_range(&all.walk), visit_difference, &all));
+    struct difference_visitor all = {txn, make_prefix_scan(TABLE_KV, prefix), visit, context};
+    TRY(table_each(txn, TABLE_KV, scan_key_prefix(&all.walk), visit_difference, &all));
     all.walk.table = TABLE_ZNODES;
-    return table_each(txn, TABLE_ZNODES, walk_range(&all.walk), visit_difference, &all);
+    return table_each(txn, TABLE_ZNODES, scan_key_prefix(&all.walk), visit_difference, &all);
 }
 
 /* ---- the row that stores a join's progress --------------------------------------------------- */
 
-struct join {
+struct join_progress {
     enum shared_config_keep keep;
     enum table_id table;
     struct bytes prefix; /* empty if no join is in progress */
     struct bytes next;   /* table key at which the join resumes */
 };
 
-static bool join_decode(struct bytes row, struct join *ret_join)
+static bool join_progress_decode(struct bytes row, struct join_progress *ret_join)
 {
     struct reader r = shared_config_row_open(row);
     uint8_t keep = read_u8(&r);
     uint8_t table = read_u8(&r);
-    *ret_join = (struct join){.keep = (enum shared_config_keep)keep, .table = (enum table_id)table};
+    *ret_join = (struct join_progress){.keep = (enum shared_config_keep)keep,
+                                       .table = (enum table_id)table};
     ret_join->prefix = read_blob(&r, SHARED_CONFIG_PREFIX_MAX);
     ret_join->next = read_blob(&r, TABLE_KEY_MAX);
     return apply_body_whole(&r) && keep <= SHARED_CONFIG_KEEP_ZNODES &&
            (table == TABLE_KV || table == TABLE_ZNODES) &&
-           shared_config_prefix_may_be(ret_join->prefix);
+           shared_config_prefix_is_valid(ret_join->prefix);
 }
 
-static enum err join_get(struct table_txn *txn, struct join *ret_join)
+static enum err join_progress_get(struct table_txn *txn, struct join_progress *ret_join)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY, &row);
-    *ret_join = (struct join){.table = TABLE_KV};
+    *ret_join = (struct join_progress){.table = TABLE_KV};
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return join_decode(row, ret_join) ? ERR_OK : ERR_CORRUPT;
+    return join_progress_decode(row, ret_join) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err join_put(struct apply *a, const struct join *join)
+static enum err join_progress_put(struct apply *a, const struct join_progress *join)
 {
     struct writer w = writer_from_start(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
@@ -168,16 +169,17 @@ enum err shared_config_join_drop(struct apply *a)
     return table_delete(a->txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY);
 }
 
-enum err shared_config_join_again(struct apply *a, struct bytes row)
+enum err shared_config_join_restore(struct apply *a, struct bytes row)
 {
-    struct join join;
-    return join_decode(row, &join) ? join_put(a, &join) : shared_config_refuse_malformed(a);
+    struct join_progress join;
+    return join_progress_decode(row, &join) ? join_progress_put(a, &join)
+                                            : shared_config_reject_malformed(a);
 }
 
-enum err shared_config_joining(struct table_txn *txn, struct bytes *ret_prefix)
+enum err shared_config_get_joining_prefix(struct table_txn *txn, struct bytes *ret_prefix)
 {
-    struct join join;
-    enum err err = join_get(txn, &join);
+    struct join_progress join;
+    enum err err = join_progress_get(txn, &join);
     *ret_prefix = join.prefix;
     return err;
 }
@@ -185,7 +187,7 @@ enum err shared_config_joining(struct table_txn *txn, struct bytes *ret_prefix)
 enum err shared_config_is_joining(struct table_txn *txn, bool *ret_joining)
 {
     struct bytes prefix;
-    enum err err = shared_config_joining(txn, &prefix);
+    enum err err = shared_config_get_joining_prefix(txn, &prefix);
     *ret_joining = prefix.len > 0;
     return err;
 }
@@ -193,33 +195,36 @@ enum err shared_config_is_joining(struct table_txn *txn, bool *ret_joining)
 /* ---- steps of a join ------------------------------------------------------------------------- */
 
 /* Makes the key and the znode of one name equal. If the znode cannot be shared or a quota would be
- * exceeded, both stay unchanged, and shared_config_differences reports them. */
-static enum err join_name(struct shared_config_work *w, enum shared_config_keep keep,
-                          const struct shared_config_name *name, struct table_allowance *left)
+ * exceeded, both stay unchanged, and shared_config_each_difference reports them. */
+static enum err merge_key_and_znode(struct shared_config_update *w, enum shared_config_keep keep,
+                                    const struct shared_config_name *name,
+                                    struct table_allowance *left)
 {
     struct shared_config_difference difference;
-    TRY(compare_views(w->a->txn, name, &difference));
-    if (difference.gap == SHARED_CONFIG_NO_GAP || difference.gap == SHARED_CONFIG_IN_THE_WAY) {
+    TRY(compare_key_and_znode(w->a->txn, name, &difference));
+    if (difference.kind == SHARED_CONFIG_SAME || difference.kind == SHARED_CONFIG_CONFLICT) {
         return ERR_OK;
     }
     table_spend(left, 0, difference.of_key.data.len + difference.of_znode.data.len);
     bool of_znode = keep == SHARED_CONFIG_KEEP_NEWER ? difference.znode_is_newer
                                                      : keep != SHARED_CONFIG_KEEP_KEYS;
-    return of_znode ? shared_config_to_key(w, name, false) : shared_config_to_znode(w, name);
+    return of_znode ? shared_config_sync_to_key(w, name, false)
+                    : shared_config_sync_to_znode(w, name);
 }
 
 /* Merges rows of one table until the allowance is spent, and stores where to resume. Returns
  * ERR_NOT_FOUND if the table has no more rows. */
-static enum err join_rows(struct shared_config_work *w, const struct walk *walk, struct join *join,
-                          struct table_allowance *left)
+static enum err merge_table_rows(struct shared_config_update *w, const struct prefix_scan *walk,
+                                 struct join_progress *join, struct table_allowance *left)
 {
     struct table_scan scan;
-    enum err err = table_scan_from(&scan, w->a->txn, walk->table, walk_range(walk), join->next);
+    enum err err =
+        table_scan_from(&scan, w->a->txn, walk->table, scan_key_prefix(walk), join->next);
     while (err == ERR_OK && !table_is_spent(left)) {
         struct shared_config_name name;
         table_spend(left, 1, scan.key.len + scan.value.len);
-        if (walk_name(walk, scan.key, &name)) {
-            err = join_name(w, join->keep, &name, left);
+        if (name_from_row_key(walk, scan.key, &name)) {
+            err = merge_key_and_znode(w, join->keep, &name, left);
         }
         if (err == ERR_OK) {
             err = table_scan_next(&scan);
@@ -227,30 +232,30 @@ static enum err join_rows(struct shared_config_work *w, const struct walk *walk,
     }
     if (err == ERR_OK) {
         join->next = scan.key;
-        err = join_put(w->a, join);
+        err = join_progress_put(w->a, join);
     }
     table_scan_end(&scan);
     return err;
 }
 
-enum err shared_config_join_on(struct apply *a, struct table_allowance *left)
+enum err shared_config_join_step(struct apply *a, struct table_allowance *left)
 {
-    struct shared_config_work w;
-    struct join join;
-    enum err err = join_get(a->txn, &join);
+    struct shared_config_update w;
+    struct join_progress join;
+    enum err err = join_progress_get(a->txn, &join);
     if (err != ERR_OK || join.prefix.len == 0) {
         return err;
     }
-    struct walk walk = walk_of(join.table, join.prefix);
+    struct prefix_scan walk = make_prefix_scan(join.table, join.prefix);
     join.prefix = shared_config_key(&walk.root);
-    shared_config_work_begin(&w, a, SHARED_CONFIG_BY_JOIN);
-    err = join_rows(&w, &walk, &join, left);
+    shared_config_update_begin(&w, a, SHARED_CONFIG_BY_JOIN);
+    err = merge_table_rows(&w, &walk, &join, left);
     if (err == ERR_NOT_FOUND && join.table == TABLE_KV) {
         join.table = walk.table = TABLE_ZNODES;
         join.next = (struct bytes){NULL, 0};
-        err = join_rows(&w, &walk, &join, left);
+        err = merge_table_rows(&w, &walk, &join, left);
     }
-    return shared_config_work_end(&w, err == ERR_NOT_FOUND ? shared_config_join_drop(a) : err);
+    return shared_config_update_end(&w, err == ERR_NOT_FOUND ? shared_config_join_drop(a) : err);
 }
 
 enum err shared_config_join_begin(struct apply *a, struct bytes prefix,
@@ -258,9 +263,10 @@ enum err shared_config_join_begin(struct apply *a, struct bytes prefix,
 {
     struct table_allowance left = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES};
     bool is_joining = false;
-    enum err err = join_put(a, &(struct join){.keep = keep, .table = TABLE_KV, .prefix = prefix});
+    enum err err = join_progress_put(
+        a, &(struct join_progress){.keep = keep, .table = TABLE_KV, .prefix = prefix});
     if (err == ERR_OK) {
-        err = shared_config_join_on(a, &left);
+        err = shared_config_join_step(a, &left);
     }
     if (err == ERR_OK) {
         err = shared_config_is_joining(a->txn, &is_joining);

@@ -22,7 +22,7 @@ struct shared_config_name {
 
 /* Builds the znode path for `key`. Returns false if `key` is not a valid key or does not give a
  * valid path. */
-bool shared_config_name_of(struct bytes key, struct shared_config_name *ret_name);
+bool shared_config_name_from_key(struct bytes key, struct shared_config_name *ret_name);
 
 static inline struct bytes shared_config_key(const struct shared_config_name *name)
 {
@@ -34,32 +34,33 @@ static inline struct bytes shared_config_path(const struct shared_config_name *n
     return bytes_of(name->path, 1 + name->len);
 }
 
-static inline bool shared_config_overlap(struct bytes a, struct bytes b)
+static inline bool shared_config_prefixes_overlap(struct bytes a, struct bytes b)
 {
     return bytes_has_prefix(a, b) || bytes_has_prefix(b, a);
 }
 
-/* Find the length of the prefix that contains `key`, or 0 if there is none. shared_config_prefix_in
- * searches `list`, and shared_config_prefix_of searches the shared prefixes. */
-size_t shared_config_prefix_in(struct bytes list, struct bytes key);
-ERR_CHECKED enum err shared_config_prefix_of(struct table_txn *txn, struct bytes key,
-                                             size_t *ret_len);
+/* Find the length of the prefix that contains `key`, or 0 if there is none.
+ * shared_config_match_prefix_in searches `list`, and shared_config_match_prefix searches the shared
+ * prefixes. */
+size_t shared_config_match_prefix_in(struct bytes list, struct bytes key);
+ERR_CHECKED enum err shared_config_match_prefix(struct table_txn *txn, struct bytes key,
+                                                size_t *ret_len);
 /* True if the znode can be shown as a key: it is persistent or a container, and world-readable. */
-bool shared_config_shows(const struct tree_node *node);
+bool shared_config_is_shareable(const struct tree_node *node);
 
 void shared_config_value_write(struct writer *w, const struct shared_config_value *value);
 struct shared_config_value shared_config_value_read(struct reader *r);
 /* Returns a reader positioned after the row's version byte. If the version is unknown, the reader
  * is in its failed state. */
 struct reader shared_config_row_open(struct bytes row);
-enum err shared_config_refuse_malformed(struct apply *a);
+enum err shared_config_reject_malformed(struct apply *a);
 
 /* ---- the command being applied (shared_config_sync.c) -------------------------------------- */
 
 /* The state of one command that updates both views, keys and znodes. */
-struct shared_config_work {
+struct shared_config_update {
     struct apply *a;
-    enum shared_config_way way;
+    enum shared_config_origin origin;
     enum tree_refusal refused; /* why the tree rejected the last write, or TREE_OK */
     bool undoes;               /* `undo` is active */
     struct apply_undo undo;
@@ -68,21 +69,21 @@ struct shared_config_work {
     struct buf body;
 };
 
-void shared_config_work_begin(struct shared_config_work *w, struct apply *a,
-                              enum shared_config_way way);
+void shared_config_update_begin(struct shared_config_update *w, struct apply *a,
+                                enum shared_config_origin origin);
 /* Makes the command atomic: from now on, its writes are undone if it is rejected. */
-void shared_config_work_all_or_none(struct shared_config_work *w);
-ERR_CHECKED enum err shared_config_work_end(struct shared_config_work *w, enum err err);
+void shared_config_make_atomic(struct shared_config_update *w);
+ERR_CHECKED enum err shared_config_update_end(struct shared_config_update *w, enum err err);
 
 /* Updates the znode to match its key. Sets `w->refused` if the tree rejects the change. */
-ERR_CHECKED enum err shared_config_to_znode(struct shared_config_work *w,
-                                            const struct shared_config_name *name);
+ERR_CHECKED enum err shared_config_sync_to_znode(struct shared_config_update *w,
+                                                 const struct shared_config_name *name);
 /* Updates the key to match its znode. An empty znode creates a key only if `was_set` is true. */
-ERR_CHECKED enum err shared_config_to_key(struct shared_config_work *w,
-                                          const struct shared_config_name *name, bool was_set);
+ERR_CHECKED enum err shared_config_sync_to_key(struct shared_config_update *w,
+                                               const struct shared_config_name *name, bool was_set);
 /* Writes all `items` to both views, or rejects the command. `items` must not be borrowed from the
  * transaction. The result value is the latest history version. */
-ERR_CHECKED enum err shared_config_write_items(struct shared_config_work *w, struct bytes items);
+ERR_CHECKED enum err shared_config_write_items(struct shared_config_update *w, struct bytes items);
 
 /* ---- history, joins and releases ------------------------------------------------------------- */
 
@@ -105,22 +106,23 @@ bool shared_config_item_find(struct bytes items, struct bytes key,
 
 /* Records the last release revision that changed a key's released value or dropped the key. A mark
  * with an empty key stands for all keys whose own marks were discarded. */
-struct shared_config_mark {
+struct shared_config_revision_mark {
     struct bytes key;
     uint32_t revision;
     uint64_t index;
 };
 
-bool shared_config_mark_next(struct reader *list, struct shared_config_mark *ret_mark);
+bool shared_config_revision_mark_next(struct reader *list,
+                                      struct shared_config_revision_mark *ret_mark);
 bool shared_config_reader_find(struct bytes readers, struct bytes address,
                                struct shared_config_reader *ret_reader);
 ERR_CHECKED enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct reader *r);
 
 /* Each of these functions restores one row from a backup, or rejects the command. */
-ERR_CHECKED enum err shared_config_history_again(struct apply *a, struct bytes key,
-                                                 struct bytes row);
-ERR_CHECKED enum err shared_config_join_again(struct apply *a, struct bytes row);
-ERR_CHECKED enum err shared_config_release_again(struct apply *a, struct bytes prefix,
-                                                 struct bytes row);
+ERR_CHECKED enum err shared_config_history_restore(struct apply *a, struct bytes key,
+                                                   struct bytes row);
+ERR_CHECKED enum err shared_config_join_restore(struct apply *a, struct bytes row);
+ERR_CHECKED enum err shared_config_release_restore(struct apply *a, struct bytes prefix,
+                                                   struct bytes row);
 
 #endif

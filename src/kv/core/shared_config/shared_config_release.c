@@ -46,7 +46,7 @@ enum err shared_config_readers_encode(struct bytes prefix, uint32_t revision,
 
 /* ---- editing one release row ----------------------------------------------------------------- */
 
-struct edit {
+struct release_edit {
     struct apply *a;
     struct shared_config_release release; /* the new state of the release; borrows from `old` */
     struct buf old;                       /* copy of the existing row; empty if there is none */
@@ -56,12 +56,12 @@ struct edit {
     struct buf keys;                      /* the keys that change for those readers */
 };
 
-/* Starts editing the release row of `prefix`. Always call edit_end afterwards, even after an
- * error. */
-static enum err edit_begin(struct edit *edit, struct apply *a, struct bytes prefix)
+/* Starts editing the release row of `prefix`. Always call release_edit_end afterwards, even after
+ * an error. */
+static enum err release_edit_begin(struct release_edit *edit, struct apply *a, struct bytes prefix)
 {
     struct bytes row;
-    *edit = (struct edit){.a = a, .release = {.prefix = prefix}};
+    *edit = (struct release_edit){.a = a, .release = {.prefix = prefix}};
     buf_init(&edit->old, TABLE_VALUE_MAX);
     buf_init(&edit->readers, READERS_BYTES);
     buf_init(&edit->marks, MARKS_BYTES);
@@ -75,7 +75,7 @@ static enum err edit_begin(struct edit *edit, struct apply *a, struct bytes pref
     return shared_config_release_decode(prefix, buf_bytes(&edit->old), &edit->release);
 }
 
-static enum err edit_end(struct edit *edit, enum err err)
+static enum err release_edit_end(struct release_edit *edit, enum err err)
 {
     buf_done(&edit->old);
     buf_done(&edit->readers);
@@ -85,17 +85,18 @@ static enum err edit_end(struct edit *edit, enum err err)
     return err;
 }
 
-/* Appends a reader to the new list of readers. `is_news` means that this log entry changes the
+/* Appends a reader to the new list of readers. `view_changes` means that this log entry changes the
  * reader's view. */
-static void edit_reader(struct edit *edit, const struct shared_config_reader *reader, bool is_news)
+static void append_reader(struct release_edit *edit, const struct shared_config_reader *reader,
+                          bool view_changes)
 {
     struct writer readers = writer_of(&edit->readers);
     struct writer addresses = writer_of(&edit->addresses);
     write_blob(&readers, reader->address);
     write_u8(&readers, reader->reads ? 1 : 0);
     write_u64(&readers, reader->since);
-    write_u64(&readers, is_news ? edit->a->index : reader->index);
-    if (is_news) {
+    write_u64(&readers, view_changes ? edit->a->index : reader->index);
+    if (view_changes) {
         write_blob(&addresses, reader->address);
     }
     /* fits, since the number of readers is limited */
@@ -104,7 +105,7 @@ static void edit_reader(struct edit *edit, const struct shared_config_reader *re
 
 /* Appends the existing readers that are not in `addresses` as former readers. If `notifies` is
  * true, readers that leave now are notified of the change. */
-static void edit_former(struct edit *edit, struct bytes addresses, bool tells)
+static void append_former_readers(struct release_edit *edit, struct bytes addresses, bool notifies)
 {
     struct shared_config_reader reader;
     struct reader r = reader_of(edit->release.readers);
@@ -112,7 +113,7 @@ static void edit_former(struct edit *edit, struct bytes addresses, bool tells)
         if (!shared_config_list_has(addresses, reader.address)) {
             bool leaves = reader.reads;
             reader.reads = false;
-            edit_reader(edit, &reader, leaves && tells);
+            append_reader(edit, &reader, leaves && notifies);
             count++;
         }
     }
@@ -120,7 +121,8 @@ static void edit_former(struct edit *edit, struct bytes addresses, bool tells)
 
 /* Adds the keys of `items` that exist in the KV store to `edit->keys`. Skips keys that `unless`
  * contains with the same value or, if `any` is true, with any value. */
-static enum err edit_keys(struct edit *edit, struct bytes items, struct bytes unless, bool any)
+static enum err collect_changed_keys(struct release_edit *edit, struct bytes items,
+                                     struct bytes unless, bool any)
 {
     struct shared_config_item item;
     struct shared_config_item other;
@@ -132,7 +134,7 @@ static enum err edit_keys(struct edit *edit, struct bytes items, struct bytes un
         bool stays = shared_config_item_find(unless, item.key, &other) &&
                      (any || bytes_eq(other.value.data, item.value.data));
         err = shared_config_value_get(edit->a->txn, item.key, &value, &index);
-        if (value.there && !stays) {
+        if (value.exists && !stays) {
             write_blob(&w, item.key);
         }
     }
@@ -140,7 +142,8 @@ static enum err edit_keys(struct edit *edit, struct bytes items, struct bytes un
     return w.err;
 }
 
-static void add_mark(struct edit *edit, const struct shared_config_mark *mark)
+static void append_revision_mark(struct release_edit *edit,
+                                 const struct shared_config_revision_mark *mark)
 {
     struct writer w = writer_of(&edit->marks);
     write_blob(&w, mark->key);
@@ -152,24 +155,27 @@ static void add_mark(struct edit *edit, const struct shared_config_mark *mark)
 /* Builds the new list of marks: new marks for `edit->keys`, followed by the old marks. The first
  * old mark that exceeds FORMER_KEYS_MAX and all marks after it are merged into one mark with an
  * empty key. */
-static struct bytes edit_marks(struct edit *edit, const struct shared_config_release *release)
+static struct bytes build_revision_marks(struct release_edit *edit,
+                                         const struct shared_config_release *release)
 {
-    struct shared_config_mark mark = {.revision = release->revision, .index = edit->a->index};
+    struct shared_config_revision_mark mark = {.revision = release->revision,
+                                               .index = edit->a->index};
     struct shared_config_item item;
     uint32_t former = 0;
     for (struct reader r = reader_of(buf_bytes(&edit->keys));
          shared_config_next_name(&r, &mark.key);) {
         former += shared_config_item_find(release->items, mark.key, &item) ? 0 : 1;
-        add_mark(edit, &mark);
+        append_revision_mark(edit, &mark);
     }
-    for (struct reader r = reader_of(edit->release.marks); shared_config_mark_next(&r, &mark);) {
+    for (struct reader r = reader_of(edit->release.marks);
+         shared_config_revision_mark_next(&r, &mark);) {
         if (shared_config_list_has(buf_bytes(&edit->keys), mark.key)) {
             continue;
         }
         bool stays =
             shared_config_item_find(release->items, mark.key, &item) || former++ < FORMER_KEYS_MAX;
         mark.key.len = stays ? mark.key.len : 0;
-        add_mark(edit, &mark);
+        append_revision_mark(edit, &mark);
         if (mark.key.len == 0) {
             break;
         }
@@ -177,7 +183,7 @@ static struct bytes edit_marks(struct edit *edit, const struct shared_config_rel
     return buf_bytes(&edit->marks);
 }
 
-static enum err edit_store(struct edit *edit)
+static enum err store_release(struct release_edit *edit)
 {
     struct apply *a = edit->a;
     const struct shared_config_release *release = &edit->release;
@@ -208,7 +214,7 @@ static enum err edit_store(struct edit *edit)
 
 /* ---- scanning all releases ------------------------------------------------------------------- */
 
-struct survey {
+struct release_scan {
     struct bytes prefix;
     bool others;
     bool overlaps;
@@ -217,15 +223,15 @@ struct survey {
     struct shared_config_release oldest;
 };
 
-static enum err survey_release(void *context, const struct shared_config_release *release)
+static enum err scan_release(void *context, const struct shared_config_release *release)
 {
-    struct survey *survey = context;
-    bool counts = !survey->others || !bytes_eq(release->prefix, survey->prefix);
-    survey->count++;
+    struct release_scan *scan = context;
+    bool counts = !scan->others || !bytes_eq(release->prefix, scan->prefix);
+    scan->count++;
     if (release->items.len > 0) {
-        survey->overlaps |= counts && shared_config_overlap(release->prefix, survey->prefix);
-    } else if (survey->oldest.prefix.len == 0 || release->time_ms < survey->oldest.time_ms) {
-        survey->oldest = *release;
+        scan->overlaps |= counts && shared_config_prefixes_overlap(release->prefix, scan->prefix);
+    } else if (scan->oldest.prefix.len == 0 || release->time_ms < scan->oldest.time_ms) {
+        scan->oldest = *release;
     }
     return ERR_OK;
 }
@@ -233,28 +239,28 @@ static enum err survey_release(void *context, const struct shared_config_release
 enum err shared_config_release_overlaps(struct table_txn *txn, struct bytes prefix, bool others,
                                         bool *ret_overlaps)
 {
-    struct survey survey = {.prefix = prefix, .others = others};
-    enum err err = shared_config_releases(txn, survey_release, &survey);
-    *ret_overlaps = survey.overlaps;
+    struct release_scan scan = {.prefix = prefix, .others = others};
+    enum err err = shared_config_each_release(txn, scan_release, &scan);
+    *ret_overlaps = scan.overlaps;
     return err;
 }
 
 /* Frees a slot for one more release, if necessary by deleting the oldest ended release. Rejects the
  * command if all releases are open. */
-static enum err make_room(struct apply *a)
+static enum err free_release_slot(struct apply *a)
 {
-    struct survey survey = {.count = 0};
+    struct release_scan scan = {.count = 0};
     struct shared_config_name oldest;
-    enum err err = shared_config_releases(a->txn, survey_release, &survey);
-    if (err != ERR_OK || survey.count < SHARED_CONFIG_RELEASES_MAX) {
+    enum err err = shared_config_each_release(a->txn, scan_release, &scan);
+    if (err != ERR_OK || scan.count < SHARED_CONFIG_RELEASES_MAX) {
         return err;
     }
-    if (survey.oldest.prefix.len == 0) {
+    if (scan.oldest.prefix.len == 0) {
         return apply_refuse(a, ERR_TOO_LARGE,
                             "at most 32 releases can be open: promote or withdraw one first");
     }
     /* only copies the prefix, which need not be a valid path */
-    (void)shared_config_name_of(survey.oldest.prefix, &oldest);
+    (void)shared_config_name_from_key(scan.oldest.prefix, &oldest);
     return table_delete(a->txn, TABLE_RELEASES, shared_config_key(&oldest));
 }
 
@@ -262,14 +268,14 @@ static enum err make_room(struct apply *a)
 
 /* True if `items` is valid for a release: each item has a value, no CAS index and a unique key
  * under `prefix`, and the list is within the limits. */
-static bool items_may_be(struct bytes items, struct bytes prefix)
+static bool items_are_valid(struct bytes items, struct bytes prefix)
 {
     struct shared_config_item item;
     struct shared_config_item first;
     struct reader r = reader_of(items);
     uint32_t count = 0;
     while (shared_config_item_next(&r, &item)) {
-        if (!item.value.there || item.has_cas || !bytes_has_prefix(item.key, prefix) ||
+        if (!item.value.exists || item.has_cas || !bytes_has_prefix(item.key, prefix) ||
             ++count > SHARED_CONFIG_RELEASE_KEYS ||
             !shared_config_item_find(items, item.key, &first) || first.key.data != item.key.data) {
             return false;
@@ -282,7 +288,7 @@ static enum err check_released_keys(struct apply *a, const struct shared_config_
 {
     struct shared_config_item item;
     size_t prefix_len = 0;
-    TRY(shared_config_prefix_of(a->txn, release->prefix, &prefix_len));
+    TRY(shared_config_match_prefix(a->txn, release->prefix, &prefix_len));
     if (prefix_len == 0) {
         return apply_refuse_about(a, ERR_NOT_FOUND, "the path is not under a shared prefix",
                                   release->prefix);
@@ -292,7 +298,7 @@ static enum err check_released_keys(struct apply *a, const struct shared_config_
         struct shared_config_value value;
         uint64_t index = 0;
         TRY(shared_config_value_get(a->txn, item.key, &value, &index));
-        if (!value.there || !shared_config_name_of(item.key, &name)) {
+        if (!value.exists || !shared_config_name_from_key(item.key, &name)) {
             return apply_refuse_about(
                 a, ERR_NOT_FOUND,
                 "the shared key does not exist, so set its value for all instances first",
@@ -302,7 +308,8 @@ static enum err check_released_keys(struct apply *a, const struct shared_config_
     return ERR_OK;
 }
 
-static enum err check_release(struct edit *edit, const struct shared_config_release *release)
+static enum err validate_release(struct release_edit *edit,
+                                 const struct shared_config_release *release)
 {
     struct apply *a = edit->a;
     const struct shared_config_release *open = &edit->release;
@@ -319,52 +326,52 @@ static enum err check_release(struct edit *edit, const struct shared_config_rele
     }
     TRY(check_released_keys(a, release));
     if (a->result->err == ERR_OK && edit->old.len == 0) {
-        return make_room(a);
+        return free_release_slot(a);
     }
     return ERR_OK;
 }
 
-static enum err open_release(struct edit *edit, struct shared_config_release *release)
+static enum err open_release(struct release_edit *edit, struct shared_config_release *release)
 {
     struct shared_config_reader reader;
     const struct shared_config_release *old = &edit->release;
-    TRY(edit_keys(edit, release->items, old->items, false));
-    TRY(edit_keys(edit, old->items, release->items, true));
+    TRY(collect_changed_keys(edit, release->items, old->items, false));
+    TRY(collect_changed_keys(edit, old->items, release->items, true));
     if (bytes_eq(release->items, old->items)) {
         return ERR_OK;
     }
     for (struct reader r = reader_of(old->readers); shared_config_reader_next(&r, &reader);) {
-        edit_reader(edit, &reader, reader.reads && edit->keys.len > 0);
+        append_reader(edit, &reader, reader.reads && edit->keys.len > 0);
     }
     release->revision = old->revision + 1;
     release->has_readers = old->items.len > 0 && old->has_readers;
     release->time_ms = edit->a->time_ms;
     release->who = edit->a->principal;
-    release->marks = edit_marks(edit, release);
+    release->marks = build_revision_marks(edit, release);
     edit->release = *release;
-    return edit_store(edit);
+    return store_release(edit);
 }
 
-static enum err apply_release(struct edit *edit, struct reader *r)
+static enum err apply_open_release(struct release_edit *edit, struct reader *r)
 {
     struct shared_config_release release = {.prefix = edit->release.prefix};
     release.label = read_blob(r, SHARED_CONFIG_LABEL_MAX);
     release.service = read_blob(r, SHARED_CONFIG_LABEL_MAX);
     release.items = read_raw(r, reader_left(r));
     if (!reader_ok(r) || release.label.len == 0 || release.items.len == 0 ||
-        !items_may_be(release.items, release.prefix)) {
+        !items_are_valid(release.items, release.prefix)) {
         return apply_refuse(edit->a, ERR_BAD_INPUT,
                             "a release needs a label of 1 to 256 bytes and 1 to 256 values, at "
                             "most 1 MiB in total");
     }
-    TRY(check_release(edit, &release));
+    TRY(validate_release(edit, &release));
     if (edit->a->result->err == ERR_OK) {
         return open_release(edit, &release);
     }
     return ERR_OK;
 }
 
-static bool addresses_may_be(struct bytes addresses)
+static bool addresses_are_valid(struct bytes addresses)
 {
     struct bytes address;
     struct reader r = reader_of(addresses);
@@ -377,13 +384,13 @@ static bool addresses_may_be(struct bytes addresses)
     return reader_ok(&r);
 }
 
-static enum err apply_readers(struct edit *edit, struct reader *r)
+static enum err apply_set_readers(struct release_edit *edit, struct reader *r)
 {
     struct bytes address;
     uint32_t revision = read_u32(r);
     struct bytes addresses = read_raw(r, reader_left(r));
-    if (!reader_ok(r) || !addresses_may_be(addresses)) {
-        return shared_config_refuse_malformed(edit->a);
+    if (!reader_ok(r) || !addresses_are_valid(addresses)) {
+        return shared_config_reject_malformed(edit->a);
     }
     if (revision != edit->release.revision) {
         return apply_refuse(edit->a, ERR_NOT_FOUND, "the release was changed concurrently");
@@ -393,88 +400,89 @@ static enum err apply_readers(struct edit *edit, struct reader *r)
         bool did =
             shared_config_reader_find(edit->release.readers, address, &reader) && reader.reads;
         reader = did ? reader : (struct shared_config_reader){address, true, edit->a->index, 0};
-        edit_reader(edit, &reader, !did);
+        append_reader(edit, &reader, !did);
     }
-    edit_former(edit, addresses, true);
+    append_former_readers(edit, addresses, true);
     edit->release.has_readers = true;
-    TRY(edit_keys(edit, edit->release.items, (struct bytes){NULL, 0}, true));
-    return edit_store(edit);
+    TRY(collect_changed_keys(edit, edit->release.items, (struct bytes){NULL, 0}, true));
+    return store_release(edit);
 }
 
 /* ---- ending a release ------------------------------------------------------------------------ */
 
-static enum err end_release(struct edit *edit, bool tells)
+static enum err end_release(struct release_edit *edit, bool notifies)
 {
     const struct bytes none = {NULL, 0};
-    edit_former(edit, none, tells);
-    enum err err = tells ? edit_keys(edit, edit->release.items, none, true) : ERR_OK;
+    append_former_readers(edit, none, notifies);
+    enum err err = notifies ? collect_changed_keys(edit, edit->release.items, none, true) : ERR_OK;
     edit->release.items = none;
     edit->release.time_ms = edit->a->time_ms;
     TRY(err);
-    return edit_store(edit);
+    return store_release(edit);
 }
 
 /* Writes a release's values to the real keys and ends the release. Its readers need no separate
  * notification, because the key changes notify all clients. */
-static enum err promote_release(struct edit *edit)
+static enum err promote_release(struct release_edit *edit)
 {
-    struct shared_config_work w;
-    shared_config_work_begin(&w, edit->a, SHARED_CONFIG_BY_PROMOTE);
-    shared_config_work_all_or_none(&w);
+    struct shared_config_update w;
+    shared_config_update_begin(&w, edit->a, SHARED_CONFIG_BY_PROMOTE);
+    shared_config_make_atomic(&w);
     enum err err = shared_config_write_items(&w, edit->release.items);
     if (err == ERR_OK && edit->a->result->err == ERR_OK) {
         err = end_release(edit, false);
     }
-    return shared_config_work_end(&w, err);
+    return shared_config_update_end(&w, err);
 }
 
-static enum err apply_to_release(struct edit *edit, uint16_t kind, struct reader *r)
+static enum err dispatch_release_command(struct release_edit *edit, uint16_t kind, struct reader *r)
 {
     if (kind == SHARED_CONFIG_CMD_RELEASE) {
-        return apply_release(edit, r);
+        return apply_open_release(edit, r);
     }
     if (edit->release.items.len == 0) {
         return apply_refuse_about(edit->a, ERR_NOT_FOUND, "no release is open for this prefix",
                                   edit->release.prefix);
     }
     if (kind == SHARED_CONFIG_CMD_READERS) {
-        return apply_readers(edit, r);
+        return apply_set_readers(edit, r);
     }
     if (!apply_body_whole(r)) {
-        return shared_config_refuse_malformed(edit->a);
+        return shared_config_reject_malformed(edit->a);
     }
     return kind == SHARED_CONFIG_CMD_PROMOTE ? promote_release(edit) : end_release(edit, true);
 }
 
 enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct reader *r)
 {
-    struct edit edit;
+    struct release_edit edit;
     if (kind < SHARED_CONFIG_CMD_RELEASE || kind > SHARED_CONFIG_CMD_WITHDRAW) {
         return ERR_UNSUPPORTED;
     }
     struct bytes prefix = read_blob(r, KV_KEY_MAX);
     if (prefix.len == 0) {
-        return shared_config_refuse_malformed(a);
+        return shared_config_reject_malformed(a);
     }
-    enum err err = edit_begin(&edit, a, prefix);
+    enum err err = release_edit_begin(&edit, a, prefix);
     if (err == ERR_OK) {
-        err = apply_to_release(&edit, kind, r);
+        err = dispatch_release_command(&edit, kind, r);
     }
-    return edit_end(&edit, err);
+    return release_edit_end(&edit, err);
 }
 
 /* ---- restoring from a backup ----------------------------------------------------------------- */
 
 /* Stores a release from a backup. Its indexes refer to another Raft log, so they are all replaced
  * with the current index, as if every reader's view changed with the restore. */
-static enum err put_release_again(struct edit *edit)
+static enum err store_restored_release(struct release_edit *edit)
 {
     struct shared_config_reader reader;
-    struct shared_config_mark mark = {.revision = edit->release.revision, .index = edit->a->index};
+    struct shared_config_revision_mark mark = {.revision = edit->release.revision,
+                                               .index = edit->a->index};
     struct shared_config_item item;
     for (struct reader r = reader_of(edit->release.items); shared_config_item_next(&r, &item);) {
         mark.key = item.key;
-        add_mark(edit, &mark);
+        append_revision_mark(edit, &mark);
     }
     edit->release.marks = buf_bytes(&edit->marks);
     struct reader r = reader_of(edit->release.readers);
@@ -482,28 +490,28 @@ static enum err put_release_again(struct edit *edit)
          i++) {
         if (reader.reads) {
             reader.since = edit->a->index;
-            edit_reader(edit, &reader, true);
+            append_reader(edit, &reader, true);
         }
     }
-    TRY(make_room(edit->a));
+    TRY(free_release_slot(edit->a));
     if (edit->a->result->err == ERR_OK) {
-        return edit_store(edit);
+        return store_release(edit);
     }
     return ERR_OK;
 }
 
-enum err shared_config_release_again(struct apply *a, struct bytes prefix, struct bytes row)
+enum err shared_config_release_restore(struct apply *a, struct bytes prefix, struct bytes row)
 {
     struct shared_config_release release;
-    struct edit edit;
+    struct release_edit edit;
     if (shared_config_release_decode(prefix, row, &release) != ERR_OK ||
-        !items_may_be(release.items, prefix)) {
-        return shared_config_refuse_malformed(a);
+        !items_are_valid(release.items, prefix)) {
+        return shared_config_reject_malformed(a);
     }
-    enum err err = edit_begin(&edit, a, prefix);
+    enum err err = release_edit_begin(&edit, a, prefix);
     edit.release = release;
     if (err == ERR_OK) {
-        err = put_release_again(&edit);
+        err = store_restored_release(&edit);
     }
-    return edit_end(&edit, err);
+    return release_edit_end(&edit, err);
 }

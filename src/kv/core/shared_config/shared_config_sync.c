@@ -11,16 +11,16 @@ enum {
 
 /* ---- beginning and ending a command ---------------------------------------------------------- */
 
-void shared_config_work_begin(struct shared_config_work *w, struct apply *a,
-                              enum shared_config_way way)
+void shared_config_update_begin(struct shared_config_update *w, struct apply *a,
+                                enum shared_config_origin origin)
 {
-    *w = (struct shared_config_work){.a = a, .way = way};
+    *w = (struct shared_config_update){.a = a, .origin = origin};
     buf_init(&w->before, KV_VALUE_MAX);
     buf_init(&w->after, KV_VALUE_MAX);
     buf_init(&w->body, BODY_MAX);
 }
 
-void shared_config_work_all_or_none(struct shared_config_work *w)
+void shared_config_make_atomic(struct shared_config_update *w)
 {
     w->undoes = w->a->undo == NULL; /* otherwise an enclosing command already handles the undo */
     if (w->undoes) {
@@ -28,7 +28,7 @@ void shared_config_work_all_or_none(struct shared_config_work *w)
     }
 }
 
-enum err shared_config_work_end(struct shared_config_work *w, enum err err)
+enum err shared_config_update_end(struct shared_config_update *w, enum err err)
 {
     if (w->undoes) {
         if (err == ERR_FULL || (err == ERR_OK && w->undo.err != ERR_OK)) {
@@ -48,8 +48,8 @@ enum err shared_config_work_end(struct shared_config_work *w, enum err err)
 /* ---- keys ------------------------------------------------------------------------------------ */
 
 /* Reads a key's value into `*ret_value`, with the data copied into `copy`. */
-static enum err copy_value(struct shared_config_work *w, struct bytes key, struct buf *copy,
-                           struct shared_config_value *ret_value)
+static enum err read_value_copy(struct shared_config_update *w, struct bytes key, struct buf *copy,
+                                struct shared_config_value *ret_value)
 {
     uint64_t index = 0;
     enum err err = shared_config_value_get(w->a->txn, key, ret_value, &index);
@@ -62,56 +62,57 @@ static enum err copy_value(struct shared_config_work *w, struct bytes key, struc
 }
 
 /* Applies a KV command to `key`, and records the resulting change, if any, in the history. */
-static enum err run_on_key(struct shared_config_work *w, struct bytes key, uint16_t kind,
-                           struct bytes body, bool *ret_changed)
+static enum err apply_and_record_kv_command(struct shared_config_update *w, struct bytes key,
+                                            uint16_t kind, struct bytes body, bool *ret_changed)
 {
-    struct shared_config_event event = {.way = w->way, .key = key};
+    struct shared_config_event event = {.origin = w->origin, .key = key};
     *ret_changed = false;
-    TRY(copy_value(w, key, &w->before, &event.before));
+    TRY(read_value_copy(w, key, &w->before, &event.before));
     TRY(kv_apply(w->a, kind, body));
-    TRY(copy_value(w, key, &w->after, &event.after));
+    TRY(read_value_copy(w, key, &w->after, &event.after));
     *ret_changed = !shared_config_value_eq(&event.before, &event.after);
     return *ret_changed ? shared_config_history_add(w->a, &event) : ERR_OK;
 }
 
 /* Writes or deletes a key, without changing the enclosing command's result value. `value` may be
  * borrowed from the transaction. */
-static enum err write_key(struct shared_config_work *w, struct bytes key,
+static enum err write_key(struct shared_config_update *w, struct bytes key,
                           const struct shared_config_value *value, bool *ret_changed)
 {
     const struct kv_put put = {.key = key, .value = value->data, .flags = value->flags};
     uint64_t result = w->a->result->value;
     buf_clear(&w->body);
-    enum err err = value->there ? kv_put_encode(&put, &w->body)
-                                : kv_delete_encode(&(struct kv_delete){.key = key}, &w->body);
+    enum err err = value->exists ? kv_put_encode(&put, &w->body)
+                                 : kv_delete_encode(&(struct kv_delete){.key = key}, &w->body);
     if (err == ERR_OK) {
-        err = run_on_key(w, key, value->there ? KV_CMD_PUT : KV_CMD_DELETE, buf_bytes(&w->body),
-                         ret_changed);
+        err = apply_and_record_kv_command(w, key, value->exists ? KV_CMD_PUT : KV_CMD_DELETE,
+                                          buf_bytes(&w->body), ret_changed);
     }
     w->a->result->value = result;
     return err;
 }
 
-bool shared_config_shows(const struct tree_node *node)
+bool shared_config_is_shareable(const struct tree_node *node)
 {
     const struct tree_client anybody = {0};
     return tree_kind_lasts(node->kind) && tree_may(node->acl, &anybody, TREE_READ);
 }
 
-enum err shared_config_to_key(struct shared_config_work *w, const struct shared_config_name *name,
-                              bool was_set)
+enum err shared_config_sync_to_key(struct shared_config_update *w,
+                                   const struct shared_config_name *name, bool was_set)
 {
     struct tree_node node;
     struct shared_config_value value;
     uint64_t index = 0;
     bool changed = false;
     enum err err = tree_get(w->a->txn, shared_config_path(name), &node);
-    bool shown = err == ERR_OK && shared_config_shows(&node) && node.data.len <= KV_VALUE_MAX;
+    bool shown =
+        err == ERR_OK && shared_config_is_shareable(&node) && node.data.len <= KV_VALUE_MAX;
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = shared_config_value_get(w->a->txn, shared_config_key(name), &value, &index);
     }
     TRY(err);
-    value.there = shown && (node.data.len > 0 || value.there || was_set);
+    value.exists = shown && (node.data.len > 0 || value.exists || was_set);
     value.data = shown ? node.data : NO_DATA;
     return write_key(w, shared_config_key(name), &value, &changed);
 }
@@ -120,11 +121,11 @@ enum err shared_config_to_key(struct shared_config_work *w, const struct shared_
 
 /* Runs one znode operation. During a join it runs as the superuser, because the operator started
  * the join. */
-static enum err do_in_tree(struct shared_config_work *w, enum tree_op_kind kind, struct bytes path,
-                           struct bytes data)
+static enum err run_znode_op(struct shared_config_update *w, enum tree_op_kind kind,
+                             struct bytes path, struct bytes data)
 {
     const struct tree_id super = {BYTES_LITERAL("super"), NO_DATA};
-    const struct tree_client client = {.id_count = w->way == SHARED_CONFIG_BY_JOIN ? 1 : 0,
+    const struct tree_client client = {.id_count = w->origin == SHARED_CONFIG_BY_JOIN ? 1 : 0,
                                        .ids = &super};
     const struct tree_op op = {
         .kind = kind, .path = path, .data = data, .acl = tree_acl_open(), .version = -1};
@@ -132,7 +133,8 @@ static enum err do_in_tree(struct shared_config_work *w, enum tree_op_kind kind,
 }
 
 /* Creates a znode together with any missing ancestors. */
-static enum err make_znode(struct shared_config_work *w, struct bytes path, struct bytes data)
+static enum err create_znode_with_parents(struct shared_config_update *w, struct bytes path,
+                                          struct bytes data)
 {
     struct tree_node node;
     struct bytes there = tree_parent(path);
@@ -142,10 +144,10 @@ static enum err make_znode(struct shared_config_work *w, struct bytes path, stru
     }
     for (size_t end = there.len + 1; err == ERR_OK && w->refused == TREE_OK; end++) {
         if (end == path.len) {
-            return do_in_tree(w, TREE_OP_CREATE, path, data);
+            return run_znode_op(w, TREE_OP_CREATE, path, data);
         }
         if (path.data[end] == '/') {
-            err = do_in_tree(w, TREE_OP_CREATE, bytes_of(path.data, end), NO_DATA);
+            err = run_znode_op(w, TREE_OP_CREATE, bytes_of(path.data, end), NO_DATA);
         }
     }
     return err;
@@ -153,10 +155,10 @@ static enum err make_znode(struct shared_config_work *w, struct bytes path, stru
 
 /* Deletes the ancestors of `path` that have become empty, where that is permitted, because Spring
  * would read them as empty properties. The znode of the shared prefix itself is kept. */
-static enum err prune_above(struct shared_config_work *w, struct bytes path)
+static enum err delete_empty_ancestors(struct shared_config_update *w, struct bytes path)
 {
     size_t prefix_len = 0;
-    enum err err = shared_config_prefix_of(w->a->txn, bytes_from(path, 1), &prefix_len);
+    enum err err = shared_config_match_prefix(w->a->txn, bytes_from(path, 1), &prefix_len);
     while (err == ERR_OK && w->refused == TREE_OK && tree_parent(path).len > prefix_len) {
         struct tree_node node;
         struct shared_config_value value = {0};
@@ -166,53 +168,55 @@ static enum err prune_above(struct shared_config_work *w, struct bytes path)
         if (err == ERR_OK) {
             err = shared_config_value_get(w->a->txn, bytes_from(path, 1), &value, &index);
         }
-        if (err != ERR_OK || value.there || node.data.len > 0 || node.stat.children > 0 ||
-            !shared_config_shows(&node)) {
+        if (err != ERR_OK || value.exists || node.data.len > 0 || node.stat.children > 0 ||
+            !shared_config_is_shareable(&node)) {
             break;
         }
-        err = do_in_tree(w, TREE_OP_DELETE, path, NO_DATA);
+        err = run_znode_op(w, TREE_OP_DELETE, path, NO_DATA);
     }
     w->refused = TREE_OK;
     return err;
 }
 
-enum err shared_config_to_znode(struct shared_config_work *w, const struct shared_config_name *name)
+enum err shared_config_sync_to_znode(struct shared_config_update *w,
+                                     const struct shared_config_name *name)
 {
     struct bytes path = shared_config_path(name);
     struct shared_config_value value;
     struct tree_node node;
     w->refused = TREE_OK;
-    enum err err = copy_value(w, shared_config_key(name), &w->after, &value);
+    enum err err = read_value_copy(w, shared_config_key(name), &w->after, &value);
     if (err == ERR_OK) {
         err = tree_get(w->a->txn, path, &node);
     }
     if (err == ERR_NOT_FOUND) {
-        return value.there ? make_znode(w, path, value.data) : ERR_OK;
+        return value.exists ? create_znode_with_parents(w, path, value.data) : ERR_OK;
     }
-    if (err != ERR_OK || (!shared_config_shows(&node) && !value.there)) {
+    if (err != ERR_OK || (!shared_config_is_shareable(&node) && !value.exists)) {
         return err;
     }
-    if (!shared_config_shows(&node)) {
+    if (!shared_config_is_shareable(&node)) {
         w->refused = tree_kind_lasts(node.kind) ? TREE_NO_AUTH : TREE_NODE_EXISTS;
         return ERR_OK;
     }
-    if (value.there || node.stat.children > 0) {
+    if (value.exists || node.stat.children > 0) {
         return bytes_eq(node.data, value.data) ? ERR_OK
-                                               : do_in_tree(w, TREE_OP_SET, path, value.data);
+                                               : run_znode_op(w, TREE_OP_SET, path, value.data);
     }
-    TRY(do_in_tree(w, TREE_OP_DELETE, path, NO_DATA));
+    TRY(run_znode_op(w, TREE_OP_DELETE, path, NO_DATA));
     if (w->refused == TREE_OK) {
-        return prune_above(w, path);
+        return delete_empty_ancestors(w, path);
     }
     return ERR_OK;
 }
 
-/* Updates the znode to match its key, like shared_config_to_znode, and rejects the command if the
- * tree rejects the change. */
-static enum err tell_tree(struct shared_config_work *w, const struct shared_config_name *name)
+/* Updates the znode to match its key, like shared_config_sync_to_znode, and rejects the command if
+ * the tree rejects the change. */
+static enum err sync_znode_or_reject(struct shared_config_update *w,
+                                     const struct shared_config_name *name)
 {
     struct bytes path = shared_config_path(name);
-    enum err err = shared_config_to_znode(w, name);
+    enum err err = shared_config_sync_to_znode(w, name);
     if (err != ERR_OK || w->refused == TREE_OK) {
         return err;
     }
@@ -227,28 +231,29 @@ static enum err tell_tree(struct shared_config_work *w, const struct shared_conf
 
 /* ---- writing both views ---------------------------------------------------------------------- */
 
-static enum err write_both(struct shared_config_work *w, const struct shared_config_name *name,
-                           const struct shared_config_value *value)
+static enum err write_key_and_znode(struct shared_config_update *w,
+                                    const struct shared_config_name *name,
+                                    const struct shared_config_value *value)
 {
     bool changed = false;
     TRY(write_key(w, shared_config_key(name), value, &changed));
-    if (changed || value->there) {
-        return tell_tree(w, name);
+    if (changed || value->exists) {
+        return sync_znode_or_reject(w, name);
     }
     return ERR_OK;
 }
 
-static enum err write_item(struct shared_config_work *w, struct shared_config_item *item)
+static enum err write_item(struct shared_config_update *w, struct shared_config_item *item)
 {
     struct shared_config_name name;
     struct shared_config_value now;
     uint64_t index = 0;
     size_t prefix_len = 0;
-    if (!shared_config_name_of(item->key, &name)) {
+    if (!shared_config_name_from_key(item->key, &name)) {
         return apply_refuse_about(w->a, ERR_BAD_INPUT, "the name is not valid for a znode",
                                   item->key);
     }
-    TRY(shared_config_prefix_of(w->a->txn, item->key, &prefix_len));
+    TRY(shared_config_match_prefix(w->a->txn, item->key, &prefix_len));
     if (prefix_len == 0) {
         return apply_refuse_about(w->a, ERR_NOT_FOUND, "the key is not shared", item->key);
     }
@@ -258,10 +263,10 @@ static enum err write_item(struct shared_config_work *w, struct shared_config_it
                                   item->key);
     }
     item->value.flags = item->keeps_flags ? now.flags : item->value.flags;
-    return write_both(w, &name, &item->value);
+    return write_key_and_znode(w, &name, &item->value);
 }
 
-enum err shared_config_write_items(struct shared_config_work *w, struct bytes items)
+enum err shared_config_write_items(struct shared_config_update *w, struct bytes items)
 {
     struct shared_config_history history;
     struct shared_config_item item;
@@ -280,36 +285,38 @@ enum err shared_config_write_items(struct shared_config_work *w, struct bytes it
 /* ---- KV commands ----------------------------------------------------------------------------- */
 
 /* The shared keys of a subtree that one step removes. */
-struct doomed {
+struct deletion_batch {
     struct table_allowance left;
     bool more;
     /* each key is followed by its length (u16), so the list can be read backwards */
     struct buf keys;
 };
 
-static enum err doom_key(void *context, struct bytes key, const struct kv_record *record)
+static enum err add_key_to_batch(void *context, struct bytes key, const struct kv_record *record)
 {
-    struct doomed *doomed = context;
-    struct writer w = writer_of(&doomed->keys);
-    doomed->more = table_is_spent(&doomed->left);
-    if (doomed->more) {
+    struct deletion_batch *batch = context;
+    struct writer w = writer_of(&batch->keys);
+    batch->more = table_is_spent(&batch->left);
+    if (batch->more) {
         return ERR_CANCELED;
     }
-    table_spend(&doomed->left, 1, key.len + record->value.len);
+    table_spend(&batch->left, 1, key.len + record->value.len);
     write_raw(&w, key);
     write_u16(&w, (uint16_t)key.len);
     return w.err;
 }
 
-static enum err doom_keys(struct table_txn *txn, struct bytes subtree, struct doomed *doomed)
+static enum err collect_keys_to_delete(struct table_txn *txn, struct bytes subtree,
+                                       struct deletion_batch *batch)
 {
     struct bytes list;
     struct bytes prefix;
-    enum err err = shared_config_prefixes(txn, &list);
+    enum err err = shared_config_get_prefixes(txn, &list);
     for (struct reader r = reader_of(list);
          err == ERR_OK && shared_config_next_name(&r, &prefix);) {
-        if (shared_config_overlap(prefix, subtree)) {
-            err = kv_scan(txn, prefix.len > subtree.len ? prefix : subtree, doom_key, doomed);
+        if (shared_config_prefixes_overlap(prefix, subtree)) {
+            err =
+                kv_scan(txn, prefix.len > subtree.len ? prefix : subtree, add_key_to_batch, batch);
         }
     }
     return err == ERR_CANCELED ? ERR_OK : err;
@@ -318,10 +325,10 @@ static enum err doom_keys(struct table_txn *txn, struct bytes subtree, struct do
 /* Deletes the collected keys from both views. Children go before their parents, which would
  * otherwise turn into folders first. A subtree too large for one atomic change is deleted in short
  * steps of KV_AT_ONCE keys. */
-static enum err remove_doomed(struct shared_config_work *w, const struct doomed *doomed)
+static enum err delete_batch(struct shared_config_update *w, const struct deletion_batch *batch)
 {
-    struct bytes keys = buf_bytes(&doomed->keys);
-    uint32_t left = doomed->more ? KV_AT_ONCE : SHARED_CONFIG_STEP_KEYS;
+    struct bytes keys = buf_bytes(&batch->keys);
+    uint32_t left = batch->more ? KV_AT_ONCE : SHARED_CONFIG_STEP_KEYS;
     const struct shared_config_value none = {0};
     while (w->a->result->err == ERR_OK && keys.len > 0 && left > 0) {
         struct shared_config_name name;
@@ -329,8 +336,8 @@ static enum err remove_doomed(struct shared_config_work *w, const struct doomed 
         size_t len = get_u16(keys.data + keys.len - sizeof(uint16_t));
         keys.len -= len + sizeof(uint16_t);
         struct bytes key = bytes_of(keys.data + keys.len, len);
-        if (shared_config_name_of(key, &name)) {
-            TRY(write_both(w, &name, &none));
+        if (shared_config_name_from_key(key, &name)) {
+            TRY(write_key_and_znode(w, &name, &none));
         } else {
             buf_clear(&w->body);
             TRY(kv_delete_encode(&(struct kv_delete){.key = key}, &w->body));
@@ -345,32 +352,32 @@ static enum err remove_doomed(struct shared_config_work *w, const struct doomed 
 static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t kind,
                                struct bytes body)
 {
-    struct shared_config_work w;
-    struct doomed doomed = {.left = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES}};
-    buf_init(&doomed.keys, SHARED_CONFIG_STEP_KEYS * (KV_KEY_MAX + sizeof(uint16_t)));
-    enum err err = doom_keys(a->txn, subtree, &doomed);
-    if (err != ERR_OK || doomed.keys.len == 0) {
-        buf_done(&doomed.keys);
+    struct shared_config_update w;
+    struct deletion_batch batch = {.left = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES}};
+    buf_init(&batch.keys, SHARED_CONFIG_STEP_KEYS * (KV_KEY_MAX + sizeof(uint16_t)));
+    enum err err = collect_keys_to_delete(a->txn, subtree, &batch);
+    if (err != ERR_OK || batch.keys.len == 0) {
+        buf_done(&batch.keys);
         TRY(err);
         return kv_apply(a, kind, body);
     }
-    shared_config_work_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
-    shared_config_work_all_or_none(&w);
-    err = remove_doomed(&w, &doomed);
-    if (err == ERR_OK && a->result->err == ERR_OK && !doomed.more) {
+    shared_config_update_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
+    shared_config_make_atomic(&w);
+    err = delete_batch(&w, &batch);
+    if (err == ERR_OK && a->result->err == ERR_OK && !batch.more) {
         err = kv_apply(a, kind, body);
     }
     if (a->result->err == ERR_OK) {
-        a->result->value = doomed.more ? SHARED_CONFIG_UNFINISHED : KV_UNCOUNTED;
+        a->result->value = batch.more ? SHARED_CONFIG_UNFINISHED : KV_UNCOUNTED;
     }
-    buf_done(&doomed.keys);
-    return shared_config_work_end(&w, err);
+    buf_done(&batch.keys);
+    return shared_config_update_end(&w, err);
 }
 
 enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct shared_config_name name;
-    struct shared_config_work w;
+    struct shared_config_update w;
     struct bytes key;
     size_t prefix_len = 0;
     bool changed = false;
@@ -380,47 +387,49 @@ enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes bod
     if (kind == KV_CMD_DELETE_TREE || kind == KV_CMD_REMOVE_TREE) {
         return remove_subtree(a, key, kind, body);
     }
-    TRY(shared_config_prefix_of(a->txn, key, &prefix_len));
-    if (prefix_len == 0 || !shared_config_name_of(key, &name)) {
+    TRY(shared_config_match_prefix(a->txn, key, &prefix_len));
+    if (prefix_len == 0 || !shared_config_name_from_key(key, &name)) {
         return kv_apply(a, kind, body);
     }
-    shared_config_work_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
-    shared_config_work_all_or_none(&w);
-    enum err err = run_on_key(&w, key, kind, body, &changed);
+    shared_config_update_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
+    shared_config_make_atomic(&w);
+    enum err err = apply_and_record_kv_command(&w, key, kind, body, &changed);
     /* sync even an unchanged key: a join may not have reached it yet */
     bool is_put = kind == KV_CMD_PUT && a->result->value != 0;
     if (err == ERR_OK && (changed || is_put)) {
-        err = tell_tree(&w, &name);
+        err = sync_znode_or_reject(&w, &name);
     }
-    return shared_config_work_end(&w, err);
+    return shared_config_update_end(&w, err);
 }
 
 /* ---- znode commands -------------------------------------------------------------------------- */
 
-struct keys_twin {
+struct key_mirror {
     struct tree_twin twin;
     struct apply *a;
     bool by_client;
     struct bytes prefixes;
 };
 
-static bool twin_covers(const struct tree_twin *twin, struct bytes path)
+static bool mirror_covers_path(const struct tree_twin *twin, struct bytes path)
 {
-    const struct keys_twin *keys = CONTAINER_OF_CONST(twin, struct keys_twin, twin);
-    return shared_config_prefix_in(keys->prefixes, bytes_from(path, 1)) > 0;
+    const struct key_mirror *keys = CONTAINER_OF_CONST(twin, struct key_mirror, twin);
+    return shared_config_match_prefix_in(keys->prefixes, bytes_from(path, 1)) > 0;
 }
 
-static enum err twin_follow(struct tree_twin *twin, enum tree_event event, struct bytes path)
+static enum err mirror_znode_change(struct tree_twin *twin, enum tree_event event,
+                                    struct bytes path)
 {
-    const struct keys_twin *keys = CONTAINER_OF(twin, struct keys_twin, twin);
+    const struct key_mirror *keys = CONTAINER_OF(twin, struct key_mirror, twin);
     struct shared_config_name name;
-    struct shared_config_work w;
-    if (!twin_covers(twin, path) || !shared_config_name_of(bytes_from(path, 1), &name)) {
+    struct shared_config_update w;
+    if (!mirror_covers_path(twin, path) ||
+        !shared_config_name_from_key(bytes_from(path, 1), &name)) {
         return ERR_OK;
     }
-    shared_config_work_begin(&w, keys->a, SHARED_CONFIG_BY_ZOOKEEPER);
-    return shared_config_work_end(
-        &w, shared_config_to_key(&w, &name, keys->by_client && event == TREE_EVENT_DATA));
+    shared_config_update_begin(&w, keys->a, SHARED_CONFIG_BY_ZOOKEEPER);
+    return shared_config_update_end(
+        &w, shared_config_sync_to_key(&w, &name, keys->by_client && event == TREE_EVENT_DATA));
 }
 
 /* Applies a znode command and mirrors its changes to the shared keys. Commands that end a session
@@ -432,7 +441,7 @@ enum err shared_config_tree_apply(struct apply *a, uint16_t kind, struct bytes b
     bool follows = kind == TREE_CMD_CHANGE || kind == TREE_CMD_REAP || kind == TREE_CMD_AGAIN;
     follows = follows && table_may_have_rows(a->txn, TABLE_SHARED);
     if (follows) {
-        TRY(shared_config_prefixes(a->txn, &list));
+        TRY(shared_config_get_prefixes(a->txn, &list));
     }
     if (list.len == 0) {
         return tree_apply(a, kind, body);
@@ -441,10 +450,11 @@ enum err shared_config_tree_apply(struct apply *a, uint16_t kind, struct bytes b
         return ERR_CORRUPT;
     }
     memcpy(copy, list.data, list.len);
-    struct keys_twin keys = {.twin = {1 + KV_KEY_MAX, KV_VALUE_MAX, twin_covers, twin_follow},
-                             .a = a,
-                             .by_client = kind == TREE_CMD_CHANGE,
-                             .prefixes = bytes_of(copy, list.len)};
+    struct key_mirror keys = {
+        .twin = {1 + KV_KEY_MAX, KV_VALUE_MAX, mirror_covers_path, mirror_znode_change},
+        .a = a,
+        .by_client = kind == TREE_CMD_CHANGE,
+        .prefixes = bytes_of(copy, list.len)};
     a->twin = &keys.twin;
     enum err err = tree_apply(a, kind, body);
     a->twin = NULL;

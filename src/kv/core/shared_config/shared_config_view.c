@@ -31,23 +31,23 @@ enum err shared_config_release_decode(struct bytes prefix, struct bytes row,
     return ERR_OK;
 }
 
-struct release_visit {
+struct release_visitor {
     shared_config_release_fn *visit;
     void *context;
 };
 
 static enum err visit_release(void *context, struct bytes key, struct bytes row)
 {
-    const struct release_visit *all = context;
+    const struct release_visitor *all = context;
     struct shared_config_release release;
     TRY(shared_config_release_decode(key, row, &release));
     return all->visit(all->context, &release);
 }
 
-enum err shared_config_releases(struct table_txn *txn, shared_config_release_fn *visit,
-                                void *context)
+enum err shared_config_each_release(struct table_txn *txn, shared_config_release_fn *visit,
+                                    void *context)
 {
-    struct release_visit all = {visit, context};
+    struct release_visitor all = {visit, context};
     return table_may_have_rows(txn, TABLE_RELEASES)
                ? table_each(txn, TABLE_RELEASES, (struct bytes){NULL, 0}, visit_release, &all)
                : ERR_OK;
@@ -65,7 +65,8 @@ bool shared_config_reader_next(struct reader *list, struct shared_config_reader 
     return reader_ok(list);
 }
 
-bool shared_config_mark_next(struct reader *list, struct shared_config_mark *ret_mark)
+bool shared_config_revision_mark_next(struct reader *list,
+                                      struct shared_config_revision_mark *ret_mark)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -98,51 +99,52 @@ bool shared_config_item_find(struct bytes items, struct bytes key,
     return false;
 }
 
-struct shared_config_news shared_config_news(struct bytes more)
+struct shared_config_view_change shared_config_news(struct bytes more)
 {
     struct reader r = reader_of(more);
-    struct shared_config_news news = {.addresses = read_blob(&r, more.len)};
-    news.keys = read_blob(&r, more.len);
-    return news;
+    struct shared_config_view_change change = {.addresses = read_blob(&r, more.len)};
+    change.keys = read_blob(&r, more.len);
+    return change;
 }
 
 /* ---- views ----------------------------------------------------------------------------------- */
 
-bool shared_config_concerns(const struct shared_config_ask *ask, struct bytes prefix)
+bool shared_config_concerns(const struct shared_config_ask *query, struct bytes prefix)
 {
-    return ask->is_prefix ? shared_config_overlap(ask->name, prefix)
-                          : bytes_has_prefix(ask->name, prefix);
+    return query->is_prefix ? shared_config_prefixes_overlap(query->name, prefix)
+                            : bytes_has_prefix(query->name, prefix);
 }
 
-struct viewing {
-    const struct shared_config_ask *ask;
+struct view_builder {
+    const struct shared_config_ask *query;
     struct shared_config_view *view;
 };
 
 /* Finds the newest mark that applies to the key or prefix in `query`. Returns false if there is
  * none. */
-static bool find_mark(const struct shared_config_ask *ask, struct bytes marks,
-                      struct shared_config_mark *ret_mark)
+static bool find_revision_mark(const struct shared_config_ask *query, struct bytes marks,
+                               struct shared_config_revision_mark *ret_mark)
 {
-    for (struct reader r = reader_of(marks); shared_config_mark_next(&r, ret_mark);) {
-        if (ret_mark->key.len == 0 || (ask->is_prefix ? bytes_has_prefix(ret_mark->key, ask->name)
-                                                      : bytes_eq(ret_mark->key, ask->name))) {
+    for (struct reader r = reader_of(marks); shared_config_revision_mark_next(&r, ret_mark);) {
+        if (ret_mark->key.len == 0 ||
+            (query->is_prefix ? bytes_has_prefix(ret_mark->key, query->name)
+                              : bytes_eq(ret_mark->key, query->name))) {
             return true;
         }
     }
     return false;
 }
 
-static enum err view_release(void *context, const struct shared_config_release *release)
+static enum err add_release_to_view(void *context, const struct shared_config_release *release)
 {
-    const struct viewing *viewing = context;
-    const struct shared_config_ask *ask = viewing->ask;
-    struct shared_config_view *view = viewing->view;
+    const struct view_builder *builder = context;
+    const struct shared_config_ask *query = builder->query;
+    struct shared_config_view *view = builder->view;
     struct shared_config_reader reader;
-    struct shared_config_mark mark;
-    if (release->readers.len == 0 || !shared_config_concerns(ask, release->prefix) ||
-        !find_mark(ask, release->marks, &mark) ||
-        !shared_config_reader_find(release->readers, ask->address(ask->context), &reader)) {
+    struct shared_config_revision_mark mark;
+    if (release->readers.len == 0 || !shared_config_concerns(query, release->prefix) ||
+        !find_revision_mark(query, release->marks, &mark) ||
+        !shared_config_reader_find(release->readers, query->address(query->context), &reader)) {
         return ERR_OK;
     }
     if (view->count == SHARED_CONFIG_RELEASES_MAX) {
@@ -153,32 +155,33 @@ static enum err view_release(void *context, const struct shared_config_release *
                                                  : reader.since;
     view->index = index > view->index ? index : view->index;
     if (reader.reads) {
-        view->sights[view->count++] =
-            (struct shared_config_sight){release->prefix, release->items, index, mark.revision};
+        view->overlays[view->count++] =
+            (struct shared_config_overlay){release->prefix, release->items, index, mark.revision};
     }
     return ERR_OK;
 }
 
-enum err shared_config_view_get(struct table_txn *txn, const struct shared_config_ask *ask,
+enum err shared_config_view_get(struct table_txn *txn, const struct shared_config_ask *query,
                                 struct shared_config_view *ret_view)
 {
     ret_view->index = 0;
     ret_view->count = 0;
-    return shared_config_releases(txn, view_release, &(struct viewing){ask, ret_view});
+    return shared_config_each_release(txn, add_release_to_view,
+                                      &(struct view_builder){query, ret_view});
 }
 
 /* Returns the release in `view` that overrides `key`, and sets `*ret_data` to its value. Returns
  * NULL if the reader sees the normal value. */
-static const struct shared_config_sight *sight_of(const struct shared_config_view *view,
-                                                  struct bytes key, struct bytes *ret_data)
+static const struct shared_config_overlay *find_overlay(const struct shared_config_view *view,
+                                                        struct bytes key, struct bytes *ret_data)
 {
     for (size_t i = 0; i < view->count; i++) {
-        const struct shared_config_sight *sight = &view->sights[i];
+        const struct shared_config_overlay *overlay = &view->overlays[i];
         struct shared_config_item item;
-        if (bytes_has_prefix(key, sight->prefix) &&
-            shared_config_item_find(sight->items, key, &item)) {
+        if (bytes_has_prefix(key, overlay->prefix) &&
+            shared_config_item_find(overlay->items, key, &item)) {
             *ret_data = item.value.data;
-            return sight;
+            return overlay;
         }
     }
     return NULL;
@@ -187,17 +190,17 @@ static const struct shared_config_sight *sight_of(const struct shared_config_vie
 void shared_config_view_key(const struct shared_config_view *view, struct bytes key,
                             struct kv_record *record)
 {
-    const struct shared_config_sight *sight = sight_of(view, key, &record->value);
-    if (sight != NULL) {
-        record->modify_index = sight->index;
+    const struct shared_config_overlay *overlay = find_overlay(view, key, &record->value);
+    if (overlay != NULL) {
+        record->modify_index = overlay->index;
     }
 }
 
-enum err shared_config_view_node(struct table_txn *txn, const struct shared_config_ask *ask,
+enum err shared_config_view_node(struct table_txn *txn, const struct shared_config_ask *query,
                                  struct tree_node *node)
 {
-    const struct shared_config_ask of_key = {bytes_from(ask->name, 1), false, ask->address,
-                                             ask->context};
+    const struct shared_config_ask of_key = {bytes_from(query->name, 1), false, query->address,
+                                             query->context};
     struct shared_config_view view;
     struct shared_config_value value = {0};
     struct bytes data;
@@ -209,12 +212,12 @@ enum err shared_config_view_node(struct table_txn *txn, const struct shared_conf
     }
     err = tree_zxid(txn, view.index, &zxid);
     node->stat.mzxid = zxid > node->stat.mzxid ? zxid : node->stat.mzxid;
-    const struct shared_config_sight *sight = sight_of(&view, of_key.name, &data);
-    if (err == ERR_OK && sight != NULL) {
+    const struct shared_config_overlay *overlay = find_overlay(&view, of_key.name, &data);
+    if (err == ERR_OK && overlay != NULL) {
         err = shared_config_value_get(txn, of_key.name, &value, &index);
     }
-    if (sight != NULL && value.there) {
-        uint32_t higher = VERSION_STEP * (1 + sight->revision % VERSION_STEPS);
+    if (overlay != NULL && value.exists) {
+        uint32_t higher = VERSION_STEP * (1 + overlay->revision % VERSION_STEPS);
         node->data = data;
         node->stat.data_length = (uint32_t)data.len;
         node->stat.version = (int32_t)(((uint32_t)node->stat.version + higher) & INT32_MAX);

@@ -37,7 +37,7 @@ void api_config_write_value(struct json_out *out, const char *name,
 {
     bool fits = out->to->len + value->data.len < VALUES_SHOWN_MAX;
     json_out_key(out, name);
-    if (!value->there) {
+    if (!value->exists) {
         json_out_null(out);
     } else if (fits && is_plain_text(value->data)) {
         json_out_bytes(out, value->data);
@@ -191,8 +191,8 @@ static enum err render_config(struct api_read *read, struct json_out *out,
     struct bytes prefix;
     (void)index;
     TRY(shared_config_history_get(snapshot->txn, &history));
-    TRY(shared_config_prefixes(snapshot->txn, &list));
-    TRY(shared_config_joining(snapshot->txn, &joining));
+    TRY(shared_config_get_prefixes(snapshot->txn, &list));
+    TRY(shared_config_get_joining_prefix(snapshot->txn, &joining));
     json_out_object(out);
     json_out_field_u64(out, "version", history.last);
     json_out_field_array(out, "shares");
@@ -206,7 +206,7 @@ static enum err render_config(struct api_read *read, struct json_out *out,
     }
     json_out_array_end(out);
     json_out_field_array(out, "releases");
-    enum err err = shared_config_releases(snapshot->txn, write_release, read);
+    enum err err = shared_config_each_release(snapshot->txn, write_release, read);
     json_out_array_end(out);
     json_out_object_end(out);
     return err;
@@ -243,7 +243,7 @@ static enum err encode_value_item(struct bytes prefix, const char *name, const j
     }
     const struct shared_config_item item = {
         .key = bytes_of(scratch->data, key_len),
-        .value = {.there = !json_is_null(value), .data = bytes_from(buf_bytes(scratch), key_len)},
+        .value = {.exists = !json_is_null(value), .data = bytes_from(buf_bytes(scratch), key_len)},
         .keeps_flags = !json_is_null(value)};
     return shared_config_item_add(&item, items) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }

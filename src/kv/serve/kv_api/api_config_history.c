@@ -48,7 +48,7 @@ static enum err read_prefix_history(struct table_txn *txn, struct bytes prefix,
 {
     *ret_past = (struct prefix_history){.events = NULL};
     TRY(shared_config_history_get(txn, &ret_past->history));
-    return shared_config_events(txn, prefix, append_event, ret_past);
+    return shared_config_each_event(txn, prefix, append_event, ret_past);
 }
 
 /* ---- history --------------------------------------------------------------------------------- */
@@ -66,7 +66,7 @@ static void write_version(struct json_out *out, const struct shared_config_event
     json_out_field_u64(out, "version", events->version);
     json_out_field_str(out, "time", time);
     json_out_field_bytes(out, "who", events->who);
-    json_out_field_str(out, "by", ways[events->way]);
+    json_out_field_str(out, "by", ways[events->origin]);
     json_out_field_u64(out, "count", count);
     json_out_field_array(out, "changes");
     for (size_t i = 0; i < count && i < KEYS_SHOWN; i++) {
@@ -74,9 +74,9 @@ static void write_version(struct json_out *out, const struct shared_config_event
         json_out_object(out);
         json_out_field_bytes(out, "key", event->key);
         json_out_field_str(out, "what",
-                           !event->after.there   ? "deleted"
-                           : event->before.there ? "changed"
-                                                 : "added");
+                           !event->after.exists   ? "deleted"
+                           : event->before.exists ? "changed"
+                                                  : "added");
         json_out_object_end(out);
     }
     json_out_array_end(out);
@@ -296,12 +296,12 @@ static void plan_rollback_step(struct rollback_plan *plan, const struct prefix_h
 {
     struct table_allowance step = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES};
     for (size_t i = 0; i < past->count; i++) {
-        if (past->events[i].after.there) {
+        if (past->events[i].after.exists) {
             add_key_to_rollback(plan, &past->events[i], &step);
         }
     }
     for (size_t i = past->count; i > 0; i--) {
-        if (!past->events[i - 1].after.there) {
+        if (!past->events[i - 1].after.exists) {
             add_key_to_rollback(plan, &past->events[i - 1], &step);
         }
     }
@@ -319,7 +319,7 @@ static enum err build_rollback_command(struct api_config_task *task, struct tabl
     buf_init(&plan.items, SHARED_CONFIG_STEP_BYTES);
     plan_rollback_step(&plan, past);
     enum err err = plan.left > 0
-                       ? shared_config_events(txn, bytes_of(NULL, 0), add_cost_if_newer, &plan)
+                       ? shared_config_each_event(txn, bytes_of(NULL, 0), add_cost_if_newer, &plan)
                        : ERR_OK;
     if (plan.left > 0 &&
         (plan.rows > SHARED_CONFIG_HISTORY_ROWS || plan.bytes > SHARED_CONFIG_HISTORY_BYTES)) {

@@ -20,10 +20,10 @@ static enum err count_and_write_difference(void *context,
     static const char *const gaps[] = {[SHARED_CONFIG_ONLY_KEY] = "only_consul",
                                        [SHARED_CONFIG_ONLY_ZNODE] = "only_zookeeper",
                                        [SHARED_CONFIG_OTHER_VALUES] = "values",
-                                       [SHARED_CONFIG_IN_THE_WAY] = "in_the_way"};
+                                       [SHARED_CONFIG_CONFLICT] = "in_the_way"};
     struct difference_listing *listing = context;
     struct json_out *out = listing->out;
-    bool is_in_the_way = difference->gap == SHARED_CONFIG_IN_THE_WAY;
+    bool is_in_the_way = difference->kind == SHARED_CONFIG_CONFLICT;
     /* Conflicts that the operator must resolve have their own listing limit, so they appear even
      * after many other differences. */
     uint64_t before = is_in_the_way ? listing->in_the_way++ : listing->count;
@@ -33,7 +33,7 @@ static enum err count_and_write_difference(void *context,
     }
     json_out_object(out);
     json_out_field_bytes(out, "key", difference->key);
-    json_out_field_str(out, "differs", gaps[difference->gap]);
+    json_out_field_str(out, "differs", gaps[difference->kind]);
     api_config_write_value(out, "consul", &difference->of_key);
     api_config_write_value(out, "zookeeper", &difference->of_znode);
     json_out_object_end(out);
@@ -46,7 +46,7 @@ static enum err list_differences(struct api_look *base, struct table_txn *txn)
     struct difference_listing listing = {.out = out};
     json_out_field_array(out, "differences");
     enum err err =
-        shared_config_differences(txn, base->ask.rest, count_and_write_difference, &listing);
+        shared_config_each_difference(txn, base->ask.rest, count_and_write_difference, &listing);
     json_out_array_end(out);
     json_out_field_u64(out, "count", listing.count);
     return err;
@@ -62,7 +62,7 @@ static enum err plan_share(struct api_look *base, struct table_txn *txn)
     struct api_config_task *task = CONTAINER_OF(base, struct api_config_task, base);
     enum shared_config_keep keep = (enum shared_config_keep)task->numbers[0];
     struct difference_listing listing = {.out = NULL};
-    TRY(shared_config_differences(txn, base->ask.rest, count_and_write_difference, &listing));
+    TRY(shared_config_each_difference(txn, base->ask.rest, count_and_write_difference, &listing));
     if (listing.in_the_way > 0) {
         return err_note_set(
             &base->note, ERR_CONFLICT,
@@ -120,7 +120,7 @@ static bool reject_unless_may_share(const struct web_ask *request, bool writes)
 void api_config_share(const struct web_ask *request)
 {
     enum http1_method method = request->http->method;
-    if (!shared_config_prefix_may_be(request->rest)) {
+    if (!shared_config_prefix_is_valid(request->rest)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "the prefix must be a folder such as config/, at most %d bytes long, valid as a "
                    "znode name, and not zookeeper/",

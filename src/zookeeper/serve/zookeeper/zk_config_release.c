@@ -26,7 +26,7 @@ enum err zk_node_get(const struct zk_read *read, struct bytes path, struct tree_
 
 static bool is_among(void *context, const struct watcher *watcher)
 {
-    const struct shared_config_news *news = context;
+    const struct shared_config_view_change *news = context;
     struct who_reads who = {.conn = CONTAINER_OF_CONST(watcher, struct zk_conn, watcher)};
     return shared_config_list_has(news->addresses, address_of_client(&who));
 }
@@ -42,7 +42,7 @@ static void tell_released(void *context, struct watcher *watcher, const struct w
 void zk_release_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct zk_edge *edge = CONTAINER_OF(watch, struct zk_edge, releases_feed);
-    struct shared_config_news news = shared_config_news(change->more);
+    struct shared_config_view_change news = shared_config_news(change->more);
     struct watch_some some = {.is_meant = is_among, .tell = tell_released, .context = &news};
     uint8_t path[1 + KV_KEY_MAX] = {'/'};
     struct reader keys = reader_of(news.keys);

@@ -115,14 +115,14 @@ static enum err count_difference(void *context, const struct shared_config_diffe
 {
     size_t *counts = context;
     counts[0]++;
-    counts[difference->gap]++;
+    counts[difference->kind]++;
     return ERR_OK;
 }
 
-static size_t differences(struct world *w, enum shared_config_gap gap)
+static size_t differences(struct world *w, enum shared_config_diff_kind gap)
 {
-    size_t counts[SHARED_CONFIG_IN_THE_WAY + 1] = {0};
-    OK(shared_config_differences(&w->txn, str("c/"), count_difference, counts));
+    size_t counts[SHARED_CONFIG_CONFLICT + 1] = {0};
+    OK(shared_config_each_difference(&w->txn, str("c/"), count_difference, counts));
     return counts[gap];
 }
 
@@ -142,9 +142,9 @@ static enum err print_event(void *context, const struct shared_config_event *eve
 {
     struct bytes none = BYTES_LITERAL("-");
     return buf_printf(context, "%llu/%d %.*s %.*s>%.*s; ", (unsigned long long)event->version,
-                      (int)event->way, BYTES_PRINT(event->key),
-                      BYTES_PRINT(event->before.there ? event->before.data : none),
-                      BYTES_PRINT(event->after.there ? event->after.data : none));
+                      (int)event->origin, BYTES_PRINT(event->key),
+                      BYTES_PRINT(event->before.exists ? event->before.data : none),
+                      BYTES_PRINT(event->after.exists ? event->after.data : none));
 }
 
 static void assert_history(struct world *w, const char *expected)
@@ -152,7 +152,7 @@ static void assert_history(struct world *w, const char *expected)
     char text[512];
     struct buf seen;
     buf_init(&seen, sizeof(text) - 1);
-    OK(shared_config_events(&w->txn, str(""), print_event, &seen));
+    OK(shared_config_each_event(&w->txn, str(""), print_event, &seen));
     OK(bytes_to_cstr(buf_bytes(&seen), text, sizeof(text)));
     buf_done(&seen);
     assert_string_equal(text, expected);
@@ -378,7 +378,7 @@ static void nodes_have_the_limits_of_keys(void **state)
     assert_int_equal(do_op(w, op), TREE_TOO_LARGE);
     op.path.len--;
     assert_int_equal(do_op(w, op), TREE_OK);
-    assert_int_equal(differences(w, SHARED_CONFIG_NO_GAP), 0);
+    assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
 }
 
 /* ---- many keys ------------------------------------------------------------------------------- */
@@ -400,7 +400,7 @@ static void a_large_subtree_goes_in_steps_from_both_views(void **state)
     OK(put(w, "elsewhere", "1"));
     OK(remove_tree(w, ""));
     assert_int_equal(w->result.result.value, SHARED_CONFIG_UNFINISHED);
-    assert_int_equal(differences(w, SHARED_CONFIG_NO_GAP), 0);
+    assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
     assert_key(w, "elsewhere", "1");
     OK(remove_tree(w, ""));
     assert_int_not_equal(w->result.result.value, SHARED_CONFIG_UNFINISHED);
@@ -434,7 +434,7 @@ static void join(struct world *w, enum shared_config_keep keep)
     make(w, "/c/new", "meanwhile");
     while (tidy(w)) {
     }
-    assert_int_equal(differences(w, SHARED_CONFIG_NO_GAP), 0);
+    assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
     assert_data(w, "/c/app6/k6", "meanwhile");
     assert_key(w, "c/new", "meanwhile");
     assert_data(w, "/c2", "beside");
@@ -481,7 +481,7 @@ static void the_history_forgets_its_oldest(void **state)
         value[0] = (char)('A' + i);
         OK(put(w, "c/large", value));
     }
-    OK(shared_config_events(&w->txn, str(""), weigh_event, &bytes));
+    OK(shared_config_each_event(&w->txn, str(""), weigh_event, &bytes));
     OK(shared_config_history_get(&w->txn, &history));
     assert_in_range(bytes, SHARED_CONFIG_HISTORY_BYTES - 3 * KV_VALUE_MAX,
                     SHARED_CONFIG_HISTORY_BYTES);
@@ -663,9 +663,9 @@ static void the_views_never_differ(void **state)
             do_something(w, &rnd, &client);
             assert_true(w->result.result.err == ERR_OK || w->change_count == 0);
             assert_true(version(w) <= before + (world_changes(w, TABLE_KV) > 0 ? 1 : 0));
-            assert_int_equal(differences(w, SHARED_CONFIG_NO_GAP), 0);
+            assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
             OK(kv_scan(&w->txn, str("c/"), check_key_has_node, w));
-            OK(version(w) > before ? shared_config_events(&w->txn, str(""), check_event, w)
+            OK(version(w) > before ? shared_config_each_event(&w->txn, str(""), check_event, w)
                                    : ERR_OK);
         }
         assert_counts(w);
