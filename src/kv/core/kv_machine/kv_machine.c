@@ -89,7 +89,7 @@ static bool predict_written_row(uint16_t kind, struct bytes body, enum table_id 
 static const struct machine_hooks HOOKS = {
     .gc[0] = {shared_config_is_joining, shared_config_join_step},
     .gc[2] = {kv_needs_gc, kv_gc_step},
-    .gc[3] = {tree_is_untidy, tree_tidy},
+    .gc[3] = {tree_needs_gc, tree_gc_step},
     .expected_row = predict_written_row,
     .encode_start = encode_restored_zxid,
     .encode_row = encode_restored_row,

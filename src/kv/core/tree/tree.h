@@ -329,11 +329,11 @@ ERR_CHECKED enum err tree_keep_zxid(struct apply *a);
  * TABLE_ZNODES in the order of the operations, with an enum tree_event in apply_change.what. */
 ERR_CHECKED enum err tree_apply(struct apply *a, uint16_t kind, struct bytes body);
 
-/* Hooks for background cleanup (gc.h). tree_is_untidy reports whether there is work. tree_tidy
+/* Hooks for background cleanup (gc.h). tree_needs_gc reports whether there is work. tree_gc_step
  * deletes the rows that ended sessions left behind, within the allowance `left`; any allowance that
  * remains was not needed. */
-ERR_CHECKED enum err tree_is_untidy(struct table_txn *txn, bool *ret_untidy);
-ERR_CHECKED enum err tree_tidy(struct apply *a, struct table_allowance *left);
+ERR_CHECKED enum err tree_needs_gc(struct table_txn *txn, bool *ret_untidy);
+ERR_CHECKED enum err tree_gc_step(struct apply *a, struct table_allowance *left);
 
 /* Runs one znode operation as part of another module's command, without changing that command's
  * result or reply. The tree_twin is not notified. `op->data` must not be borrowed from the

@@ -274,7 +274,7 @@ ERR_CHECKED enum err quota_store(struct tree_work *w, struct bytes path,
 ERR_CHECKED enum err count_begin(struct tree_work *w, struct bytes path);
 /* Cancels the incremental count for `path`. Does nothing if none is in progress. */
 ERR_CHECKED enum err count_drop(struct tree_work *w, struct bytes path);
-ERR_CHECKED enum err counts_go_on(struct tree_work *w, struct table_allowance *left);
+ERR_CHECKED enum err continue_quota_counts(struct tree_work *w, struct table_allowance *left);
 /* Applies a change of the znode `path` to the incremental counts in progress. `quota` is the path
  * of the innermost quota that covers the znode, or empty. Sets `*ret_taken` if that quota is being
  * counted, in which case the caller need not update its stats. */

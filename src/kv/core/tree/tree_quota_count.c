@@ -1,7 +1,7 @@
 /* Counts all znodes in a subtree incrementally, to initialize the stats of a new quota.
  *
  * A subtree may have a million znodes, which is too many for one command. The command that creates
- * the stats counts the first COUNT_AT_ONCE, and tree_tidy counts as many again in each step.
+ * the stats counts the first COUNT_AT_ONCE, and tree_gc_step counts as many again in each step.
  * Meanwhile the stats show the partial count. The final result is the same as if everything had
  * been counted at once. To achieve that, a concurrent change of a znode is handled according to the
  * znode's position and to the quota it belongs to, which is the innermost one:
@@ -20,7 +20,7 @@ enum {
     NODES_PER_ROW = 16 /* znodes counted per row of a step's allowance, since they are only read */
 };
 
-struct counting {
+struct quota_count_progress {
     struct bytes path;
     struct quota_sum sum;
     struct bytes last; /* the last TABLE_ZNODES key counted; empty at the start */
@@ -28,27 +28,29 @@ struct counting {
 
 /* ---- the row that stores a count's progress -------------------------------------------------- */
 
-static enum err get(struct tree_work *w, struct bytes path, struct counting *ret_counting)
+static enum err load_count_progress(struct tree_work *w, struct bytes path,
+                                    struct quota_count_progress *ret_progress)
 {
     TREE_TEXT(key);
     struct bytes value;
     key_of_count(path, &key);
     TRY(table_get(w->a->txn, TABLE_INDEXES, tree_text_bytes(&key), &value));
     struct reader r = reader_of(value);
-    *ret_counting = (struct counting){.path = path, .sum.nodes = (int64_t)read_u64(&r)};
-    ret_counting->sum.bytes = (int64_t)read_u64(&r);
-    ret_counting->last = read_raw(&r, reader_left(&r));
+    *ret_progress = (struct quota_count_progress){.path = path, .sum.nodes = (int64_t)read_u64(&r)};
+    ret_progress->sum.bytes = (int64_t)read_u64(&r);
+    ret_progress->last = read_raw(&r, reader_left(&r));
     return reader_ok(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err put(struct tree_work *w, const struct counting *counting)
+static enum err store_count_progress(struct tree_work *w,
+                                     const struct quota_count_progress *progress)
 {
     TREE_TEXT(key);
-    key_of_count(counting->path, &key);
+    key_of_count(progress->path, &key);
     struct writer value = writer_from_start(w->a->record);
-    write_u64(&value, (uint64_t)counting->sum.nodes);
-    write_u64(&value, (uint64_t)counting->sum.bytes);
-    write_raw(&value, counting->last);
+    write_u64(&value, (uint64_t)progress->sum.nodes);
+    write_u64(&value, (uint64_t)progress->sum.bytes);
+    write_raw(&value, progress->last);
     TRY(value.err);
     return table_put(w->a->txn, TABLE_INDEXES, tree_text_bytes(&key), buf_bytes(w->a->record));
 }
@@ -73,7 +75,7 @@ enum err count_drop(struct tree_work *w, struct bytes path)
 
 /* True if `key` belongs to a descendant of `path` that is not a direct child. The keys below a path
  * form two ranges: first the children, then all deeper descendants. */
-static bool is_deep(struct bytes path, struct bytes key)
+static bool is_indirect_descendant(struct bytes path, struct bytes key)
 {
     CHECK(key.data != NULL);
     return key.data[path.len] != 0;
@@ -82,25 +84,26 @@ static bool is_deep(struct bytes path, struct bytes key)
 /* Continues counting one key range, the children or (if `deep`) the deeper descendants, for up to
  * `*budget` znodes. Returns ERR_NOT_FOUND at the end of the range. Otherwise `last` is the last key
  * counted. */
-static enum err count_stretch(struct tree_work *w, struct counting *counting, bool deep,
-                              uint32_t *room, struct tree_text *last)
+static enum err count_key_range(struct tree_work *w, struct quota_count_progress *progress,
+                                bool deep, uint32_t *budget, struct tree_text *last)
 {
     TREE_TEXT(prefix);
     struct table_scan scan;
     struct node_row row;
-    key_below(counting->path, deep ? '/' : 0, &prefix);
-    bool begun = counting->last.len > 0 && is_deep(counting->path, counting->last) == deep;
-    struct bytes from = begun ? counting->last : tree_text_bytes(&prefix);
+    key_below(progress->path, deep ? '/' : 0, &prefix);
+    bool begun =
+        progress->last.len > 0 && is_indirect_descendant(progress->path, progress->last) == deep;
+    struct bytes from = begun ? progress->last : tree_text_bytes(&prefix);
     enum err err = table_scan_from(&scan, w->a->txn, TABLE_ZNODES, tree_text_bytes(&prefix), from);
-    if (err == ERR_OK && begun && bytes_eq(scan.key, counting->last)) {
+    if (err == ERR_OK && begun && bytes_eq(scan.key, progress->last)) {
         err = table_scan_next(&scan);
     }
-    while (err == ERR_OK && *room > 0) {
+    while (err == ERR_OK && *budget > 0) {
         err = node_row_decode(scan.value, &row);
-        counting->sum.nodes++;
-        counting->sum.bytes += (int64_t)row.data.len;
-        *room -= 1;
-        if (*room == 0) {
+        progress->sum.nodes++;
+        progress->sum.bytes += (int64_t)row.data.len;
+        *budget -= 1;
+        if (*budget == 0) {
             memcpy(tree_text_room(last, scan.key.len), scan.key.data, scan.key.len);
         }
         if (err == ERR_OK) {
@@ -113,45 +116,45 @@ static enum err count_stretch(struct tree_work *w, struct counting *counting, bo
 
 /* Counts up to `*budget` more znodes, and updates the quota's stats and the row that stores the
  * count's progress. */
-static enum err count_more(struct tree_work *w, struct counting *counting, uint32_t *room,
-                           bool has_row)
+static enum err count_next_batch(struct tree_work *w, struct quota_count_progress *progress,
+                                 uint32_t *budget, bool has_row)
 {
     TREE_TEXT(last);
     enum err err = ERR_NOT_FOUND;
-    if (counting->last.len == 0 || !is_deep(counting->path, counting->last)) {
-        err = count_stretch(w, counting, false, room, &last);
+    if (progress->last.len == 0 || !is_indirect_descendant(progress->path, progress->last)) {
+        err = count_key_range(w, progress, false, budget, &last);
     }
     if (err == ERR_NOT_FOUND) {
-        err = count_stretch(w, counting, true, room, &last);
+        err = count_key_range(w, progress, true, budget, &last);
     }
     if (err == ERR_OK) {
-        counting->last = tree_text_bytes(&last);
+        progress->last = tree_text_bytes(&last);
         w->totals.counts += has_row ? 0 : 1;
         w->totals_changed = true;
-        err = put(w, counting);
+        err = store_count_progress(w, progress);
     } else if (err == ERR_NOT_FOUND) {
-        err = count_drop(w, counting->path);
+        err = count_drop(w, progress->path);
     }
     TRY(err);
-    return quota_store(w, counting->path, &counting->sum);
+    return quota_store(w, progress->path, &progress->sum);
 }
 
 enum err count_begin(struct tree_work *w, struct bytes path)
 {
     struct node_row row;
-    struct counting counting = {.path = path};
+    struct quota_count_progress progress = {.path = path};
     bool is_left = false;
-    uint32_t room = w->counts_later ? COUNT_AT_ONCE : UINT32_MAX;
+    uint32_t budget = w->counts_later ? COUNT_AT_ONCE : UINT32_MAX;
     enum err err = node_row_find(w->a->txn, path, &row, &is_left);
     if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? quota_store(w, path, &counting.sum) : err;
+        return err == ERR_NOT_FOUND ? quota_store(w, path, &progress.sum) : err;
     }
-    counting.sum = (struct quota_sum){1, (int64_t)row.data.len};
-    return count_more(w, &counting, &room, false);
+    progress.sum = (struct quota_sum){1, (int64_t)row.data.len};
+    return count_next_batch(w, &progress, &budget, false);
 }
 
 /* Gets the path of the first count in progress. Returns ERR_NOT_FOUND if there is none. */
-static enum err find_first(struct tree_work *w, struct tree_text *ret_path)
+static enum err find_first_pending_count(struct tree_work *w, struct tree_text *ret_path)
 {
     static const uint8_t prefix = APPLY_INDEX_COUNT;
     struct table_scan scan;
@@ -164,28 +167,28 @@ static enum err find_first(struct tree_work *w, struct tree_text *ret_path)
     return err;
 }
 
-enum err counts_go_on(struct tree_work *w, struct table_allowance *left)
+enum err continue_quota_counts(struct tree_work *w, struct table_allowance *left)
 {
     enum err err = ERR_OK;
     while (err == ERR_OK && w->totals.counts > 0 && !table_is_spent(left)) {
         TREE_TEXT(path);
         TREE_TEXT(last);
-        struct counting counting;
+        struct quota_count_progress progress;
         uint32_t all = left->rows * NODES_PER_ROW;
-        uint32_t room = all;
-        err = find_first(w, &path);
+        uint32_t budget = all;
+        err = find_first_pending_count(w, &path);
         if (err == ERR_OK) {
-            err = get(w, tree_text_bytes(&path), &counting);
+            err = load_count_progress(w, tree_text_bytes(&path), &progress);
         }
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
         }
-        if (counting.last.len > 0) {
-            memcpy(tree_text_room(&last, counting.last.len), counting.last.data, counting.last.len);
+        if (progress.last.len > 0) {
+            memcpy(tree_text_room(&last, progress.last.len), progress.last.data, progress.last.len);
         }
-        counting.last = tree_text_bytes(&last);
-        err = count_more(w, &counting, &room, true);
-        table_spend(left, (all - room) / NODES_PER_ROW + 1, 0);
+        progress.last = tree_text_bytes(&last);
+        err = count_next_batch(w, &progress, &budget, true);
+        table_spend(left, (all - budget) / NODES_PER_ROW + 1, 0);
     }
     return err;
 }
@@ -193,7 +196,7 @@ enum err counts_go_on(struct tree_work *w, struct table_allowance *left)
 /* ---- changes during a count ------------------------------------------------------------------ */
 
 /* Compares two keys in the table's storage order, which differs from byte order for long keys. */
-static int stored_cmp(struct bytes a, struct bytes b)
+static int compare_in_storage_order(struct bytes a, struct bytes b)
 {
     uint8_t stored[2][TABLE_STORED_KEY_MAX];
     size_t len[2];
@@ -203,16 +206,17 @@ static int stored_cmp(struct bytes a, struct bytes b)
     return bytes_cmp(bytes_of(stored[0], len[0]), bytes_of(stored[1], len[1]));
 }
 
-static bool is_counted(const struct counting *counting, struct bytes path)
+static bool is_already_counted(const struct quota_count_progress *progress, struct bytes path)
 {
     TREE_TEXT(key);
-    if (path.len == counting->path.len) {
+    if (path.len == progress->path.len) {
         return true;
     }
     key_of_node(path, &key);
-    bool deep = is_deep(counting->path, tree_text_bytes(&key));
-    bool last_deep = is_deep(counting->path, counting->last);
-    return deep == last_deep ? stored_cmp(tree_text_bytes(&key), counting->last) <= 0 : last_deep;
+    bool deep = is_indirect_descendant(progress->path, tree_text_bytes(&key));
+    bool last_deep = is_indirect_descendant(progress->path, progress->last);
+    return deep == last_deep ? compare_in_storage_order(tree_text_bytes(&key), progress->last) <= 0
+                             : last_deep;
 }
 
 enum err count_change(struct tree_work *w, struct bytes path, struct bytes quota,
@@ -221,17 +225,17 @@ enum err count_change(struct tree_work *w, struct bytes path, struct bytes quota
     *ret_taken = false;
     for (struct bytes at = quota_parts(path); w->totals.counts > 0 && at.len > 1;
          at = tree_parent(at)) {
-        struct counting counting;
-        enum err err = get(w, at, &counting);
+        struct quota_count_progress progress;
+        enum err err = load_count_progress(w, at, &progress);
         if (err == ERR_NOT_FOUND) {
             continue;
         }
         TRY(err);
         bool own = bytes_eq(at, quota);
-        if (is_counted(&counting, path) == own) {
-            counting.sum.nodes += own ? change->nodes : -change->nodes;
-            counting.sum.bytes += own ? change->bytes : -change->bytes;
-            TRY(put(w, &counting));
+        if (is_already_counted(&progress, path) == own) {
+            progress.sum.nodes += own ? change->nodes : -change->nodes;
+            progress.sum.bytes += own ? change->bytes : -change->bytes;
+            TRY(store_count_progress(w, &progress));
         }
         *ret_taken = *ret_taken || own;
     }

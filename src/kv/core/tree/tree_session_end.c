@@ -9,7 +9,7 @@
  *      which session. Readers see no change yet.
  *   2. When all znodes are marked, the session's row is deleted and the znodes' watchers are
  *      notified. Readers of a parent's row exclude the children of ended sessions.
- *   3. The znodes' rows are *left* behind until tree_tidy deletes them or a new znode replaces
+ *   3. The znodes' rows are *left* behind until tree_gc_step deletes them or a new znode replaces
  *      them.
  *
  * TABLE_INDEXES:
@@ -24,8 +24,8 @@ enum {
     MARKED = 1
 };
 
-static void key_of_session(enum apply_index_prefix prefix, uint64_t session,
-                           uint8_t dest[EPHEMERAL_HEAD])
+static void build_session_key(enum apply_index_prefix prefix, uint64_t session,
+                              uint8_t dest[EPHEMERAL_HEAD])
 {
     dest[0] = (uint8_t)prefix;
     put_u64_be(dest + 1, session);
@@ -33,7 +33,7 @@ static void key_of_session(enum apply_index_prefix prefix, uint64_t session,
 
 /* Gets the first ended session that still has rows to delete. Returns ERR_NOT_FOUND if there is
  * none. */
-static enum err first_ended(struct table_txn *txn, uint64_t *ret_session)
+static enum err find_first_ended_session(struct table_txn *txn, uint64_t *ret_session)
 {
     static const uint8_t prefix = APPLY_INDEX_ENDED;
     struct table_scan scan;
@@ -53,7 +53,7 @@ static enum err first_ended(struct table_txn *txn, uint64_t *ret_session)
 enum err leavings_look(struct leavings *leavings, struct table_txn *txn)
 {
     uint64_t session = 0;
-    enum err err = first_ended(txn, &session);
+    enum err err = find_first_ended_session(txn, &session);
     *leavings = (struct leavings){.txn = txn, .any = err == ERR_OK};
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -77,7 +77,7 @@ enum err leavings_has(struct leavings *leavings, uint64_t owner, bool *ret_left)
 
 /* Deletes the znode that a scan is positioned on. Copies `path` first, because the deletion
  * invalidates the scan's byte slices. */
-static enum err delete_scanned(struct tree_work *w, struct bytes path)
+static enum err delete_scanned_znode(struct tree_work *w, struct bytes path)
 {
     TREE_TEXT(copy);
     struct node_row row;
@@ -98,7 +98,7 @@ enum err work_end_session(struct tree_work *w, uint64_t session)
     key_of_ephemeral(session, (struct bytes){NULL, 0}, &prefix);
     enum err err = table_scan(&scan, w->a->txn, TABLE_INDEXES, tree_text_bytes(&prefix));
     while (err == ERR_OK) {
-        err = delete_scanned(w, bytes_from(scan.key, prefix.len));
+        err = delete_scanned_znode(w, bytes_from(scan.key, prefix.len));
         if (err == ERR_OK) {
             w->a->result->value++;
             err = table_scan_next(&scan);
@@ -111,11 +111,11 @@ enum err work_end_session(struct tree_work *w, uint64_t session)
 /* ---- marked children in a parent's row ------------------------------------------------------- */
 
 /* Gets the zxid at which a session ended. Returns ERR_NOT_FOUND if it has not ended. */
-static enum err zxid_of_end(struct table_txn *txn, uint64_t session, uint64_t *ret_zxid)
+static enum err get_session_end_zxid(struct table_txn *txn, uint64_t session, uint64_t *ret_zxid)
 {
     uint8_t key[EPHEMERAL_HEAD];
     struct bytes value;
-    key_of_session(APPLY_INDEX_ENDED, session, key);
+    build_session_key(APPLY_INDEX_ENDED, session, key);
     TRY(table_get(txn, TABLE_INDEXES, bytes_of(key, sizeof(key)), &value));
     if (value.len != sizeof(*ret_zxid)) {
         return ERR_CORRUPT;
@@ -131,7 +131,7 @@ enum err marked_leave_out(struct table_txn *txn, struct children_row *row)
         uint64_t zxid = 0;
         uint64_t session = read_u64(&r);
         uint32_t count = read_u32(&r);
-        enum err err = zxid_of_end(txn, session, &zxid);
+        enum err err = get_session_end_zxid(txn, session, &zxid);
         if (err == ERR_OK && (!reader_ok(&r) || count > row->count)) {
             err = ERR_CORRUPT;
         }
@@ -153,7 +153,7 @@ enum err marked_write(struct table_txn *txn, struct bytes marked, struct marks c
         uint64_t zxid = 0;
         struct marks marks = {.session = read_u64(&r)};
         marks.count = read_u32(&r);
-        enum err err = zxid_of_end(txn, marks.session, &zxid);
+        enum err err = get_session_end_zxid(txn, marks.session, &zxid);
         TRY(err_ignore(err, ERR_NOT_FOUND));
         if (marks.session == change.session) {
             marks.count += change.count;
@@ -181,7 +181,7 @@ enum err work_is_marked(struct tree_work *w, struct bytes index_key, bool *ret_m
 
 /* ---- marking znodes -------------------------------------------------------------------------- */
 
-static enum err mark(struct tree_work *w, uint64_t session, struct bytes path)
+static enum err mark_znode_for_deletion(struct tree_work *w, uint64_t session, struct bytes path)
 {
     TREE_TEXT(index);
     struct node_row row;
@@ -214,7 +214,7 @@ static enum err mark(struct tree_work *w, uint64_t session, struct bytes path)
 
 /* Ends a session whose znodes are all marked: reports their deletion and deletes the session's row.
  * The znodes' rows remain for later cleanup. */
-static enum err leave(struct tree_work *w, uint64_t session)
+static enum err finish_marked_session(struct tree_work *w, uint64_t session)
 {
     TREE_TEXT(prefix);
     TREE_TEXT(key);
@@ -234,58 +234,59 @@ static enum err leave(struct tree_work *w, uint64_t session)
         err = table_scan_next(&scan);
     }
     table_scan_end(&scan);
-    key_of_session(APPLY_INDEX_ENDING, session, row);
+    build_session_key(APPLY_INDEX_ENDING, session, row);
     if (err == ERR_NOT_FOUND) {
         err = table_delete(w->a->txn, TABLE_INDEXES, bytes_of(row, sizeof(row)));
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     put_u64(zxid, w->zxid);
-    key_of_session(APPLY_INDEX_ENDED, session, row);
+    build_session_key(APPLY_INDEX_ENDED, session, row);
     TRY(table_put(w->a->txn, TABLE_INDEXES, bytes_of(row, sizeof(row)),
                   bytes_of(zxid, sizeof(zxid))));
     return session_delete(w->a, session);
 }
 
 /* Gets the TABLE_INDEXES key at which marking the session's znodes resumes. */
-static enum err next_to_mark(struct tree_work *w, uint64_t session, struct tree_text *ret_key)
+static enum err load_marking_cursor(struct tree_work *w, uint64_t session,
+                                    struct tree_text *ret_key)
 {
     uint8_t key[EPHEMERAL_HEAD];
     struct bytes path = {NULL, 0};
-    key_of_session(APPLY_INDEX_ENDING, session, key);
+    build_session_key(APPLY_INDEX_ENDING, session, key);
     enum err err = table_get(w->a->txn, TABLE_INDEXES, bytes_of(key, sizeof(key)), &path);
     key_of_ephemeral(session, path, ret_key);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err stop_marking_at(struct tree_work *w, uint64_t session, struct bytes path)
+static enum err store_marking_cursor(struct tree_work *w, uint64_t session, struct bytes path)
 {
     TREE_TEXT(copy);
     uint8_t key[EPHEMERAL_HEAD];
-    key_of_session(APPLY_INDEX_ENDING, session, key);
+    build_session_key(APPLY_INDEX_ENDING, session, key);
     memcpy(tree_text_room(&copy, path.len), path.data, path.len);
     w->a->result->value = TREE_UNFINISHED;
     return table_put(w->a->txn, TABLE_INDEXES, bytes_of(key, sizeof(key)), tree_text_bytes(&copy));
 }
 
-static enum err mark_some(struct tree_work *w, uint64_t session, uint32_t count)
+static enum err mark_znode_batch(struct tree_work *w, uint64_t session, uint32_t count)
 {
     TREE_TEXT(prefix);
     TREE_TEXT(from);
     struct table_scan scan;
     key_of_ephemeral(session, (struct bytes){NULL, 0}, &prefix);
-    TRY(next_to_mark(w, session, &from));
+    TRY(load_marking_cursor(w, session, &from));
     enum err err = table_scan_from(&scan, w->a->txn, TABLE_INDEXES, tree_text_bytes(&prefix),
                                    tree_text_bytes(&from));
     for (uint32_t i = 0; err == ERR_OK && i < count; i++) {
-        err = mark(w, session, bytes_from(scan.key, EPHEMERAL_HEAD));
+        err = mark_znode_for_deletion(w, session, bytes_from(scan.key, EPHEMERAL_HEAD));
         if (err == ERR_OK) {
             err = table_scan_next(&scan);
         }
     }
     if (err == ERR_OK) {
-        err = stop_marking_at(w, session, bytes_from(scan.key, EPHEMERAL_HEAD));
+        err = store_marking_cursor(w, session, bytes_from(scan.key, EPHEMERAL_HEAD));
     } else if (err == ERR_NOT_FOUND) {
-        err = leave(w, session);
+        err = finish_marked_session(w, session);
     }
     table_scan_end(&scan);
     return err;
@@ -295,7 +296,8 @@ static enum err mark_some(struct tree_work *w, uint64_t session, uint32_t count)
 
 /* Sets `*ret_few` if the session has so few znodes that deleting them takes no longer than marking
  * `marks` znodes would. */
-static enum err has_few(struct tree_work *w, uint64_t session, uint32_t marks, bool *ret_few)
+static enum err session_has_few_znodes(struct tree_work *w, uint64_t session, uint32_t marks,
+                                       bool *ret_few)
 {
     TREE_TEXT(prefix);
     TREE_TEXT(key);
@@ -323,13 +325,13 @@ enum err work_close_session(struct tree_work *w, const struct session *session, 
 {
     bool few = false;
     if (session->epoch != SESSION_ENDING) {
-        TRY(has_few(w, session->id, at_once, &few));
+        TRY(session_has_few_znodes(w, session->id, at_once, &few));
         if (!few) {
             TRY(session_begin_end(w->a, session));
         }
     }
     return few ? work_end_session(w, session->id)
-               : mark_some(w, session->id, at_once > 0 ? at_once : 1);
+               : mark_znode_batch(w, session->id, at_once > 0 ? at_once : 1);
 }
 
 /* ---- deleting leftover rows ------------------------------------------------------------------ */
@@ -366,7 +368,8 @@ enum err work_bury(struct tree_work *w, struct bytes path, uint64_t session, siz
     return quota_count(w, path, -1, -(int64_t)bytes);
 }
 
-static enum err tidy_session(struct tree_work *w, uint64_t session, struct table_allowance *left)
+static enum err delete_leftover_rows(struct tree_work *w, uint64_t session,
+                                     struct table_allowance *left)
 {
     TREE_TEXT(prefix);
     struct table_scan scan;
@@ -388,15 +391,15 @@ static enum err tidy_session(struct tree_work *w, uint64_t session, struct table
         return err;
     }
     uint8_t key[EPHEMERAL_HEAD];
-    key_of_session(APPLY_INDEX_ENDED, session, key);
+    build_session_key(APPLY_INDEX_ENDED, session, key);
     return table_delete(w->a->txn, TABLE_INDEXES, bytes_of(key, sizeof(key)));
 }
 
-enum err tree_is_untidy(struct table_txn *txn, bool *ret_untidy)
+enum err tree_needs_gc(struct table_txn *txn, bool *ret_untidy)
 {
     uint64_t session = 0;
     struct totals_row totals = {0};
-    enum err err = first_ended(txn, &session);
+    enum err err = find_first_ended_session(txn, &session);
     *ret_untidy = err == ERR_OK;
     if (err == ERR_NOT_FOUND) {
         err = totals_get(txn, &totals);
@@ -405,20 +408,20 @@ enum err tree_is_untidy(struct table_txn *txn, bool *ret_untidy)
     return err;
 }
 
-enum err tree_tidy(struct apply *a, struct table_allowance *left)
+enum err tree_gc_step(struct apply *a, struct table_allowance *left)
 {
     struct tree_work w;
     struct tree_client nobody = {0};
     uint64_t session = 0;
     enum err err = work_begin(&w, a, &nobody);
     while (err == ERR_OK && !table_is_spent(left)) {
-        err = first_ended(a->txn, &session);
+        err = find_first_ended_session(a->txn, &session);
         if (err == ERR_OK) {
-            err = tidy_session(&w, session, left);
+            err = delete_leftover_rows(&w, session, left);
         }
     }
     if (err == ERR_NOT_FOUND) {
-        err = counts_go_on(&w, left);
+        err = continue_quota_counts(&w, left);
     }
     return work_end(&w, err, 0);
 }
