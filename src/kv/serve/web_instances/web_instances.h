@@ -26,17 +26,17 @@ struct web_change {
 
 /* Returns ERR_DENIED if the change affects an instance of a service that the caller may not
  * write. */
-ERR_CHECKED enum err web_check_instances(const struct web_ask *ask, const struct web_change *change,
-                                         struct err_note *note);
+ERR_CHECKED enum err web_check_instances(const struct web_ask *request,
+                                         const struct web_change *change, struct err_note *note);
 /* Like web_check_instances, but uses the caller's transaction on the replicated state. */
-ERR_CHECKED enum err web_check_instances_in(struct table_txn *txn, const struct web_ask *ask,
+ERR_CHECKED enum err web_check_instances_in(struct table_txn *txn, const struct web_ask *request,
                                             const struct web_change *change, struct err_note *note);
 /* Like web_check_instances, but rejects the request and returns true if the check fails. */
-bool web_refuse_instances(const struct web_ask *ask, const struct web_change *change);
+bool web_refuse_instances(const struct web_ask *request, const struct web_change *change);
 
-bool web_refuse_instance(const struct web_ask *ask, const struct tree_op *op);
+bool web_refuse_instance_op(const struct web_ask *request, const struct tree_op *op);
 /* Like web_refuse_instances, for a request that can change any znode whose path begins with
  * `prefix`. */
-bool web_refuse_instances_below(const struct web_ask *ask, struct bytes prefix);
+bool web_refuse_instances_below(const struct web_ask *request, struct bytes prefix);
 
 #endif

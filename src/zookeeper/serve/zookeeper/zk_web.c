@@ -328,8 +328,9 @@ static void on_tree_change(const struct web_ask *ask)
         return;
     }
     op.path = caller.path;
-    struct web_write *write =
-        web_refuse_instance(ask, &op) ? NULL : web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct web_write *write = web_refuse_instance_op(ask, &op)
+                                  ? NULL
+                                  : web_op_new(ask->frontend, ask->http, sizeof(*write));
     if (write == NULL) {
         return;
     }
