@@ -449,7 +449,7 @@ static size_t read_proxy_protocol(struct gw_client *client, struct bytes data)
     if (client->tcp_port != 0) {
         gw_on_tcp(begin_request(client), client->tcp_port);
     } else if (client->peer.by_tls) {
-        conn_secure(&client->net, new_tls_session(client->edge), bytes_from(data, len - before));
+        conn_start_tls(&client->net, new_tls_session(client->edge), bytes_from(data, len - before));
         return data.len;
     }
     return len - before;

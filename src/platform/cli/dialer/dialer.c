@@ -147,7 +147,7 @@ void dialer_drop(struct dialer *d)
 void dialer_secure(struct dialer *d, struct tls *tls)
 {
     d->taken = d->in.len;
-    conn_secure(&d->conn, tls, (struct bytes){NULL, 0});
+    conn_start_tls(&d->conn, tls, (struct bytes){NULL, 0});
 }
 
 const struct tls *dialer_tls(const struct dialer *d)

@@ -3,7 +3,7 @@
 
 #include "conn/conn_priv.h"
 
-static struct conn *conn_of(struct tcp_conn *tcp)
+static struct conn *conn_from_tcp(struct tcp_conn *tcp)
 {
     return CONTAINER_OF(tcp, struct conn, tcp);
 }
@@ -12,21 +12,21 @@ static struct conn *conn_of(struct tcp_conn *tcp)
 
 static void plain_on_connect(struct tcp_conn *tcp, enum err err)
 {
-    struct conn *conn = conn_of(tcp);
+    struct conn *conn = conn_from_tcp(tcp);
     conn->on_connect(conn, err);
 }
 
 static void plain_on_recv(struct tcp_conn *tcp, enum err err, struct bytes data)
 {
-    struct conn *conn = conn_of(tcp);
+    struct conn *conn = conn_from_tcp(tcp);
     conn->on_recv(conn, err, data);
 }
 
 static void plain_on_closed(struct tcp_conn *tcp)
 {
-    struct conn *conn = conn_of(tcp);
-    if (conn->sealed != NULL) {
-        sealed_free(conn);
+    struct conn *conn = conn_from_tcp(tcp);
+    if (conn->tls_state != NULL) {
+        conn_tls_free(conn);
     }
     conn->on_closed(conn);
 }
@@ -35,36 +35,36 @@ static void plain_on_closed(struct tcp_conn *tcp)
 
 void conn_open(struct conn *conn, struct loop *loop, int fd, struct tls *tls)
 {
-    conn->sealed = NULL;
+    conn->tls_state = NULL;
     tcp_open(&conn->tcp, loop, fd);
     if (tls != NULL) {
-        sealed_open(conn, tls);
+        conn_tls_open(conn, tls);
     }
 }
 
 void conn_connect(struct conn *conn, struct loop *loop, const struct net_addr *addr,
                   struct tls *tls, clk_ns timeout, conn_connect_fn on_connect)
 {
-    conn->sealed = NULL;
+    conn->tls_state = NULL;
     conn->on_connect = on_connect;
     if (tls != NULL) {
-        sealed_connect(conn, loop, addr, tls, timeout);
+        conn_tls_connect(conn, loop, addr, tls, timeout);
     } else {
         tcp_connect(&conn->tcp, loop, addr, timeout, plain_on_connect);
     }
 }
 
-void conn_secure(struct conn *conn, struct tls *tls, struct bytes rest)
+void conn_start_tls(struct conn *conn, struct tls *tls, struct bytes rest)
 {
-    CHECK(conn->sealed == NULL && tcp_unsent(&conn->tcp) == 0);
-    sealed_secure(conn, tls, rest);
+    CHECK(conn->tls_state == NULL && tcp_unsent(&conn->tcp) == 0);
+    conn_tls_upgrade(conn, tls, rest);
 }
 
 void conn_recv_start(struct conn *conn, conn_recv_fn on_recv)
 {
     conn->on_recv = on_recv;
-    if (conn->sealed != NULL) {
-        sealed_recv_start(conn);
+    if (conn->tls_state != NULL) {
+        conn_tls_recv_start(conn);
     } else {
         tcp_recv_start(&conn->tcp, plain_on_recv);
     }
@@ -72,8 +72,8 @@ void conn_recv_start(struct conn *conn, conn_recv_fn on_recv)
 
 void conn_recv_stop(struct conn *conn)
 {
-    if (conn->sealed != NULL) {
-        sealed_recv_stop(conn);
+    if (conn->tls_state != NULL) {
+        conn_tls_recv_stop(conn);
     } else {
         tcp_recv_stop(&conn->tcp);
     }
@@ -81,8 +81,8 @@ void conn_recv_stop(struct conn *conn)
 
 void conn_recv_awaits_more(struct conn *conn)
 {
-    if (conn->sealed != NULL) {
-        sealed_recv_awaits_more(conn);
+    if (conn->tls_state != NULL) {
+        conn_tls_recv_awaits_more(conn);
     } else {
         tcp_recv_awaits_more(&conn->tcp);
     }
@@ -90,13 +90,13 @@ void conn_recv_awaits_more(struct conn *conn)
 
 struct tcp_chunk *conn_recv_keep(struct conn *conn)
 {
-    return conn->sealed != NULL ? NULL : tcp_recv_keep(&conn->tcp);
+    return conn->tls_state != NULL ? NULL : tcp_recv_keep(&conn->tcp);
 }
 
 void conn_send(struct conn *conn, struct tcp_send_req *req, struct iovec *iov, int count,
                void (*on_sent)(struct tcp_send_req *req, enum err err))
 {
-    if (conn->sealed == NULL) {
+    if (conn->tls_state == NULL) {
         tcp_send(&conn->tcp, req, iov, count, on_sent);
         return;
     }
@@ -105,13 +105,13 @@ void conn_send(struct conn *conn, struct tcp_send_req *req, struct iovec *iov, i
     for (int i = 0; i < count; i++) {
         req->left += iov[i].iov_len;
     }
-    sealed_send(conn, req);
+    conn_tls_send(conn, req);
 }
 
 void conn_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain))
 {
-    if (conn->sealed != NULL) {
-        sealed_keep_apart(conn, first_len);
+    if (conn->tls_state != NULL) {
+        conn_tls_separate_records(conn, first_len);
     }
 }
 
@@ -122,8 +122,8 @@ bool conn_is_taken(struct conn *conn)
 
 void conn_shutdown(struct conn *conn)
 {
-    if (conn->sealed != NULL) {
-        sealed_shutdown(conn);
+    if (conn->tls_state != NULL) {
+        conn_tls_shutdown(conn);
     } else {
         tcp_shutdown(&conn->tcp);
     }
@@ -132,8 +132,8 @@ void conn_shutdown(struct conn *conn)
 void conn_close(struct conn *conn, conn_closed_fn on_closed)
 {
     conn->on_closed = on_closed;
-    if (conn->sealed != NULL) {
-        sealed_end(conn, true);
+    if (conn->tls_state != NULL) {
+        conn_tls_prepare_close(conn, true);
     }
     tcp_close(&conn->tcp, plain_on_closed);
 }
@@ -141,8 +141,8 @@ void conn_close(struct conn *conn, conn_closed_fn on_closed)
 void conn_abort(struct conn *conn, conn_closed_fn on_closed)
 {
     conn->on_closed = on_closed;
-    if (conn->sealed != NULL) {
-        sealed_end(conn, false);
+    if (conn->tls_state != NULL) {
+        conn_tls_prepare_close(conn, false);
     }
     tcp_abort(&conn->tcp, plain_on_closed);
 }
@@ -164,5 +164,5 @@ enum err conn_local_addr(const struct conn *conn, struct net_addr *ret_addr)
 
 const struct tls *conn_tls(const struct conn *conn)
 {
-    return conn->sealed == NULL ? NULL : sealed_tls(conn);
+    return conn->tls_state == NULL ? NULL : conn_tls_session(conn);
 }

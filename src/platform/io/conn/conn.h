@@ -21,7 +21,7 @@
 #include "tls/tls.h"
 
 struct conn;
-struct conn_sealed;
+struct conn_tls_state;
 
 typedef void (*conn_connect_fn)(struct conn *conn, enum err err);
 typedef void (*conn_recv_fn)(struct conn *conn, enum err err, struct bytes data);
@@ -30,7 +30,7 @@ typedef void (*conn_closed_fn)(struct conn *conn);
 /* A plain or TLS connection, embedded in the caller's object. All members are private. */
 struct conn {
     struct tcp_conn tcp;
-    struct conn_sealed *sealed; /* TLS state; NULL for a plain connection */
+    struct conn_tls_state *tls_state; /* TLS state; NULL for a plain connection */
     conn_recv_fn on_recv;
     conn_connect_fn on_connect;
     conn_closed_fn on_closed;
@@ -45,7 +45,7 @@ void conn_connect(struct conn *conn, struct loop *loop, const struct net_addr *a
 /* Upgrades a plain connection to TLS, for example after a PROXY protocol header or for STARTTLS.
  * The connection must be receiving and have no unsent data. `rest` holds bytes that were already
  * received and belong to the handshake; they are copied. May be called inside on_recv. */
-void conn_secure(struct conn *conn, struct tls *tls, struct bytes rest);
+void conn_start_tls(struct conn *conn, struct tls *tls, struct bytes rest);
 
 void conn_recv_start(struct conn *conn, conn_recv_fn on_recv);
 void conn_recv_stop(struct conn *conn);
@@ -62,11 +62,11 @@ void conn_send(struct conn *conn, struct tcp_send_req *req, struct iovec *iov, i
  * Does nothing without TLS. */
 void conn_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain));
 
-size_t conn_sealed_unsent(const struct conn *conn); /* private */
+size_t conn_tls_unsent(const struct conn *conn); /* private */
 
 static inline size_t conn_unsent(const struct conn *conn)
 {
-    return tcp_unsent(&conn->tcp) + (conn->sealed == NULL ? 0 : conn_sealed_unsent(conn));
+    return tcp_unsent(&conn->tcp) + (conn->tls_state == NULL ? 0 : conn_tls_unsent(conn));
 }
 
 bool conn_is_taken(struct conn *conn);

@@ -7,23 +7,23 @@
 
 /* Each conn_tls_* function is the TLS version of the conn_* function with the same purpose. It is
  * used if conn->tls_state is set. */
-void sealed_open(struct conn *conn, struct tls *tls);
-void sealed_secure(struct conn *conn, struct tls *tls, struct bytes rest);
-void sealed_connect(struct conn *conn, struct loop *loop, const struct net_addr *addr,
-                    struct tls *tls, clk_ns timeout);
-void sealed_recv_start(struct conn *conn);
-void sealed_recv_stop(struct conn *conn);
-void sealed_recv_awaits_more(struct conn *conn);
-void sealed_send(struct conn *conn, struct tcp_send_req *req);
-void sealed_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain));
-void sealed_shutdown(struct conn *conn);
-const struct tls *sealed_tls(const struct conn *conn);
+void conn_tls_open(struct conn *conn, struct tls *tls);
+void conn_tls_upgrade(struct conn *conn, struct tls *tls, struct bytes rest);
+void conn_tls_connect(struct conn *conn, struct loop *loop, const struct net_addr *addr,
+                      struct tls *tls, clk_ns timeout);
+void conn_tls_recv_start(struct conn *conn);
+void conn_tls_recv_stop(struct conn *conn);
+void conn_tls_recv_awaits_more(struct conn *conn);
+void conn_tls_send(struct conn *conn, struct tcp_send_req *req);
+void conn_tls_separate_records(struct conn *conn, size_t (*first_len)(struct bytes plain));
+void conn_tls_shutdown(struct conn *conn);
+const struct tls *conn_tls_session(const struct conn *conn);
 
 /* Prepares a TLS connection for closing; called before the TCP connection is closed. If
  * `sends_close_notify` is true, notifies the peer that no more data follows (close_notify). */
-void sealed_end(struct conn *conn, bool politely);
+void conn_tls_prepare_close(struct conn *conn, bool sends_close_notify);
 /* Cancels the pending connect and sends, and frees the TLS state. Called after the TCP connection
  * has closed. */
-void sealed_free(struct conn *conn);
+void conn_tls_free(struct conn *conn);
 
 #endif

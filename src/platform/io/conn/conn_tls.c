@@ -16,26 +16,26 @@
 #include "conn/conn_shutdown.h"
 #include "mem/mem.h"
 
-#define AGAIN_TIME CLK_MS(5)
+#define HANDSHAKE_RETRY_DELAY CLK_MS(5)
 
 enum {
-    TOGETHER_BYTES = 8 * 1024, /* slices shorter than this are combined into one TLS record */
-    PARCEL_BYTES = 128 * 1024  /* eight maximum-size TLS records (RFC 8446, section 5.1) */
+    COALESCE_BYTES = 8 * 1024, /* slices shorter than this are combined into one TLS record */
+    ENCRYPTED_SEND_BYTES = 128 * 1024 /* eight maximum-size TLS records (RFC 8446, section 5.1) */
 };
 
 /* The TLS state of one connection, from the start of the handshake until TCP has closed. */
-struct conn_sealed {
+struct conn_tls_state {
     struct conn *conn;
     struct tls *tls;
     struct list waiting; /* struct tcp_send_req that are not fully encrypted yet, oldest first */
     struct list refused; /* sends submitted after sending had become impossible */
-    size_t unsealed;     /* unencrypted bytes in `waiting` */
+    size_t unencrypted;  /* unencrypted bytes in `waiting` */
     size_t (*first_len)(struct bytes plain);
-    void (*on_said)(struct conn *conn); /* see conn_shutdown_then */
+    void (*on_shutdown_sent)(struct conn *conn); /* see conn_shutdown_then */
     struct buf held;
-    struct loop_call work;
+    struct loop_call deferred;
     struct loop_timer timer; /* handshake timeout, for outgoing connections */
-    struct loop_timer again; /* retries the start of the handshake while tls_waits is true */
+    struct loop_timer retry; /* retries the start of the handshake while tls_waits is true */
     enum err send_err;
     enum err recv_err; /* valid once recv_ended is set */
     bool connecting;   /* on_connect still has to be called */
@@ -44,26 +44,26 @@ struct conn_sealed {
     bool end_due;    /* the end of the stream has not been reported to the caller yet */
     bool delivering; /* true while TCP's on_recv callback is running */
     bool shut;       /* nothing more will be sent */
-    bool said_end;
+    bool sent_close_notify;
 };
 
 /* A block of encrypted bytes that is being sent over TCP. */
-struct parcel {
+struct encrypted_send {
     struct tcp_send_req req;
     struct iovec iov;
-    struct conn_sealed *sealed;
-    struct list ends; /* struct tcp_send_req whose last byte is in this block */
+    struct conn_tls_state *state;
+    struct list completed; /* struct tcp_send_req whose last byte is in this block */
     struct buf bytes;
     enum err err;
 };
 
-static void wire_on_recv(struct tcp_conn *tcp, enum err err, struct bytes wire);
-static void seal_all(struct conn_sealed *sealed);
-static void on_again(struct loop_timer *timer);
+static void on_ciphertext_received(struct tcp_conn *tcp, enum err err, struct bytes wire);
+static void flush_waiting_sends(struct conn_tls_state *state);
+static void on_handshake_retry(struct loop_timer *timer);
 
 /* ---- completing sends ------------------------------------------------------------------------ */
 
-static void tell_sent(struct list *sends, enum err err)
+static void complete_sends(struct list *sends, enum err err)
 {
     struct list batch;
     struct list *link = NULL;
@@ -76,30 +76,30 @@ static void tell_sent(struct list *sends, enum err err)
     }
 }
 
-static void fail_sends(struct conn_sealed *sealed, enum err err)
+static void fail_sends(struct conn_tls_state *state, enum err err)
 {
-    if (sealed->send_err == ERR_OK) {
-        sealed->send_err = err;
+    if (state->send_err == ERR_OK) {
+        state->send_err = err;
     }
-    sealed->unsealed = 0;
-    tell_sent(&sealed->waiting, err);
+    state->unencrypted = 0;
+    complete_sends(&state->waiting, err);
 }
 
-static void parcel_on_sent(struct tcp_send_req *req, enum err err)
+static void on_encrypted_sent(struct tcp_send_req *req, enum err err)
 {
-    struct parcel *parcel = CONTAINER_OF(req, struct parcel, req);
-    struct conn_sealed *sealed = parcel->sealed;
-    err = parcel->err != ERR_OK ? parcel->err : err;
-    buf_done(&parcel->bytes);
-    tell_sent(&parcel->ends, err);
-    mem_free(parcel);
+    struct encrypted_send *encrypted = CONTAINER_OF(req, struct encrypted_send, req);
+    struct conn_tls_state *state = encrypted->state;
+    err = encrypted->err != ERR_OK ? encrypted->err : err;
+    buf_done(&encrypted->bytes);
+    complete_sends(&encrypted->completed, err);
+    mem_free(encrypted);
     if (err != ERR_OK) {
-        fail_sends(sealed, err);
+        fail_sends(state, err);
     }
-    seal_all(sealed);
-    if (sealed->on_said != NULL && sealed->said_end && !conn_is_closing(sealed->conn) &&
-        conn_unsent(sealed->conn) == 0) {
-        sealed->on_said(sealed->conn);
+    flush_waiting_sends(state);
+    if (state->on_shutdown_sent != NULL && state->sent_close_notify &&
+        !conn_is_closing(state->conn) && conn_unsent(state->conn) == 0) {
+        state->on_shutdown_sent(state->conn);
     }
 }
 
@@ -107,411 +107,415 @@ static void parcel_on_sent(struct tcp_send_req *req, enum err err)
 
 /* Returns the plaintext for the next TLS records. A long slice is returned in place; short slices
  * are copied together into `scratch`. */
-static struct bytes next_plain(const struct conn_sealed *sealed, uint8_t room[TOGETHER_BYTES])
+static struct bytes next_plaintext(const struct conn_tls_state *state,
+                                   uint8_t scratch[COALESCE_BYTES])
 {
     size_t len = 0;
-    LIST_FOREACH_ENTRY (const struct tcp_send_req, req, &sealed->waiting, link) {
-        for (int i = 0; i < req->iov_count && len < TOGETHER_BYTES; i++) {
+    LIST_FOREACH_ENTRY (const struct tcp_send_req, req, &state->waiting, link) {
+        for (int i = 0; i < req->iov_count && len < COALESCE_BYTES; i++) {
             struct bytes slice = bytes_of(req->iov[i].iov_base, req->iov[i].iov_len);
-            if (len == 0 && slice.len > 0 && sealed->first_len != NULL) {
-                return bytes_of(slice.data, sealed->first_len(slice));
+            if (len == 0 && slice.len > 0 && state->first_len != NULL) {
+                return bytes_of(slice.data, state->first_len(slice));
             }
-            if (len == 0 && slice.len >= TOGETHER_BYTES) {
-                return bytes_of(slice.data, slice.len < PARCEL_BYTES ? slice.len : PARCEL_BYTES);
+            if (len == 0 && slice.len >= COALESCE_BYTES) {
+                return bytes_of(slice.data, slice.len < ENCRYPTED_SEND_BYTES
+                                                ? slice.len
+                                                : ENCRYPTED_SEND_BYTES);
             }
-            size_t part = slice.len < TOGETHER_BYTES - len ? slice.len : TOGETHER_BYTES - len;
-            bytes_copy(room + len, bytes_of(slice.data, part));
+            size_t part = slice.len < COALESCE_BYTES - len ? slice.len : COALESCE_BYTES - len;
+            bytes_copy(scratch + len, bytes_of(slice.data, part));
             len += part;
         }
     }
-    return bytes_of(room, len);
+    return bytes_of(scratch, len);
 }
 
 /* Advances the waiting sends by `count` bytes, which were just encrypted into one block. Sends that
  * are now fully encrypted move to the block's list. */
-static void move_ends(struct conn_sealed *sealed, size_t count, struct parcel *parcel)
+static void advance_waiting_sends(struct conn_tls_state *state, size_t count,
+                                  struct encrypted_send *encrypted)
 {
-    sealed->unsealed -= count;
-    while (!list_empty(&sealed->waiting)) {
-        struct tcp_send_req *req = CONTAINER_OF(sealed->waiting.next, struct tcp_send_req, link);
+    state->unencrypted -= count;
+    while (!list_empty(&state->waiting)) {
+        struct tcp_send_req *req = CONTAINER_OF(state->waiting.next, struct tcp_send_req, link);
         count -= tcp_send_advance(req, count);
         if (req->left > 0) {
             break;
         }
-        list_move_back(&parcel->ends, &req->link);
+        list_move_back(&encrypted->completed, &req->link);
     }
     CHECK(count == 0);
 }
 
-static void seal(struct conn_sealed *sealed)
+static void encrypt_and_send(struct conn_tls_state *state)
 {
-    uint8_t room[TOGETHER_BYTES];
-    struct parcel *parcel = mem_alloc(sizeof(*parcel));
-    parcel->sealed = sealed;
-    list_init(&parcel->ends);
-    buf_init(&parcel->bytes, SIZE_MAX / 2);
+    uint8_t scratch[COALESCE_BYTES];
+    struct encrypted_send *encrypted = mem_alloc(sizeof(*encrypted));
+    encrypted->state = state;
+    list_init(&encrypted->completed);
+    buf_init(&encrypted->bytes, SIZE_MAX / 2);
     do {
         struct bytes plain = {0};
-        if (tls_is_open(sealed->tls)) {
-            plain = next_plain(sealed, room);
+        if (tls_is_open(state->tls)) {
+            plain = next_plaintext(state, scratch);
         }
-        parcel->err = tls_write(sealed->tls, plain, &parcel->bytes);
-        move_ends(sealed, plain.len, parcel);
-    } while (parcel->err == ERR_OK && sealed->unsealed > 0 && tls_is_open(sealed->tls) &&
-             parcel->bytes.len < PARCEL_BYTES);
-    parcel->iov = (struct iovec){parcel->bytes.data, parcel->bytes.len};
-    tcp_send(&sealed->conn->tcp, &parcel->req, &parcel->iov, 1, parcel_on_sent);
+        encrypted->err = tls_write(state->tls, plain, &encrypted->bytes);
+        advance_waiting_sends(state, plain.len, encrypted);
+    } while (encrypted->err == ERR_OK && state->unencrypted > 0 && tls_is_open(state->tls) &&
+             encrypted->bytes.len < ENCRYPTED_SEND_BYTES);
+    encrypted->iov = (struct iovec){encrypted->bytes.data, encrypted->bytes.len};
+    tcp_send(&state->conn->tcp, &encrypted->req, &encrypted->iov, 1, on_encrypted_sent);
 }
 
-static bool may_seal(const struct conn_sealed *sealed)
+static bool can_encrypt_more(const struct conn_tls_state *state)
 {
-    return tls_has_pending(sealed->tls) ||
-           (tls_is_open(sealed->tls) && !list_empty(&sealed->waiting) &&
-            tcp_unsent(&sealed->conn->tcp) < PARCEL_BYTES);
+    return tls_has_pending(state->tls) ||
+           (tls_is_open(state->tls) && !list_empty(&state->waiting) &&
+            tcp_unsent(&state->conn->tcp) < ENCRYPTED_SEND_BYTES);
 }
 
-static void seal_all(struct conn_sealed *sealed)
+static void flush_waiting_sends(struct conn_tls_state *state)
 {
-    struct tcp_conn *tcp = &sealed->conn->tcp;
+    struct tcp_conn *tcp = &state->conn->tcp;
     if (tcp_is_closing(tcp)) {
         return;
     }
-    while (may_seal(sealed)) {
-        seal(sealed);
+    while (can_encrypt_more(state)) {
+        encrypt_and_send(state);
     }
-    if (sealed->shut && !sealed->said_end && list_empty(&sealed->waiting) &&
-        tls_is_open(sealed->tls)) {
-        sealed->said_end = true;
-        tls_end(sealed->tls);
-        seal(sealed);
+    if (state->shut && !state->sent_close_notify && list_empty(&state->waiting) &&
+        tls_is_open(state->tls)) {
+        state->sent_close_notify = true;
+        tls_end(state->tls);
+        encrypt_and_send(state);
         tcp_shutdown(tcp);
     }
 }
 
 /* Sends pending TLS protocol data directly, bypassing the send queue. The connection may be closed
  * at any moment, and a queued send that has not started would then be dropped. */
-static void say_at_once(struct conn_sealed *sealed)
+static void send_pending_records_now(struct conn_tls_state *state)
 {
-    struct tcp_conn *tcp = &sealed->conn->tcp;
-    if (tls_has_pending(sealed->tls) && tcp_unsent(tcp) == 0) {
-        struct buf word;
-        buf_init(&word, TLS_PENDING_BYTES_MAX);
-        if (tls_write(sealed->tls, (struct bytes){0}, &word) == ERR_OK) {
-            tcp_say_last(tcp, buf_bytes(&word));
+    struct tcp_conn *tcp = &state->conn->tcp;
+    if (tls_has_pending(state->tls) && tcp_unsent(tcp) == 0) {
+        struct buf record;
+        buf_init(&record, TLS_PENDING_BYTES_MAX);
+        if (tls_write(state->tls, (struct bytes){0}, &record) == ERR_OK) {
+            tcp_say_last(tcp, buf_bytes(&record));
         }
-        buf_done(&word);
+        buf_done(&record);
     }
 }
 
 /* ---- decrypting received data ---------------------------------------------------------------- */
 
-static void end_connect(struct conn_sealed *sealed, enum err err)
+static void complete_connect(struct conn_tls_state *state, enum err err)
 {
-    struct conn *conn = sealed->conn;
-    if (!sealed->connecting) {
+    struct conn *conn = state->conn;
+    if (!state->connecting) {
         return;
     }
-    sealed->connecting = false;
-    sealed->recv_ended |= err != ERR_OK;
-    loop_timer_cancel(conn->tcp.loop, &sealed->timer);
+    state->connecting = false;
+    state->recv_ended |= err != ERR_OK;
+    loop_timer_cancel(conn->tcp.loop, &state->timer);
     conn->on_connect(conn, err);
     if (err != ERR_OK) {
-        fail_sends(sealed, err);
+        fail_sends(state, err);
     }
 }
 
-static void tell_end(struct conn_sealed *sealed)
+static void report_end_of_stream(struct conn_tls_state *state)
 {
-    struct conn *conn = sealed->conn;
-    if (sealed->end_due && sealed->recv_on && !conn_is_closing(conn)) {
-        sealed->end_due = false;
-        sealed->recv_on = false;
-        conn->on_recv(conn, sealed->recv_err, (struct bytes){0});
+    struct conn *conn = state->conn;
+    if (state->end_due && state->recv_on && !conn_is_closing(conn)) {
+        state->end_due = false;
+        state->recv_on = false;
+        conn->on_recv(conn, state->recv_err, (struct bytes){0});
     }
 }
 
-static void end_recv(struct conn_sealed *sealed, enum err err)
+static void finish_receiving(struct conn_tls_state *state, enum err err)
 {
-    if (sealed->recv_ended) {
+    if (state->recv_ended) {
         return;
     }
-    sealed->recv_ended = true;
-    sealed->recv_err = err;
+    state->recv_ended = true;
+    state->recv_err = err;
     if (err != ERR_OK) {
-        say_at_once(sealed);
+        send_pending_records_now(state);
     }
-    if (sealed->connecting) {
-        end_connect(sealed, err);
+    if (state->connecting) {
+        complete_connect(state, err);
         return;
     }
-    sealed->end_due = true;
-    tell_end(sealed);
+    state->end_due = true;
+    report_end_of_stream(state);
 }
 
-static bool wants_wire(const struct conn_sealed *sealed)
+static bool needs_ciphertext(const struct conn_tls_state *state)
 {
-    return !conn_is_closing(sealed->conn) && !sealed->recv_ended &&
-           (sealed->recv_on || !tls_is_open(sealed->tls));
+    return !conn_is_closing(state->conn) && !state->recv_ended &&
+           (state->recv_on || !tls_is_open(state->tls));
 }
 
 /* Feeds `wire` to the TLS session, and continues the handshake or delivers plaintext for as long as
  * input is wanted. Returns the bytes that were not consumed. */
-static struct bytes open_wire(struct conn_sealed *sealed, struct bytes wire)
+static struct bytes decrypt_input(struct conn_tls_state *state, struct bytes wire)
 {
-    struct conn *conn = sealed->conn;
+    struct conn *conn = state->conn;
     struct err_note note;
     enum err err = ERR_OK;
-    tls_feed(sealed->tls, wire);
-    while (err == ERR_OK && wants_wire(sealed)) {
+    tls_feed(state->tls, wire);
+    while (err == ERR_OK && needs_ciphertext(state)) {
         struct bytes plain = {0};
-        if (tls_is_open(sealed->tls)) {
-            err = tls_read(sealed->tls, &plain, &note);
+        if (tls_is_open(state->tls)) {
+            err = tls_read(state->tls, &plain, &note);
             if (err == ERR_OK) {
                 conn->on_recv(conn, ERR_OK, plain);
             }
         } else {
-            err = tls_shake(sealed->tls, &note);
+            err = tls_shake(state->tls, &note);
             if (err == ERR_OK) {
-                end_connect(sealed, ERR_OK);
+                complete_connect(state, ERR_OK);
             }
         }
     }
-    struct bytes rest = tls_unread(sealed->tls);
+    struct bytes rest = tls_unread(state->tls);
     if (err == ERR_CLOSED) {
-        end_recv(sealed, ERR_OK);
+        finish_receiving(state, ERR_OK);
     } else if (err != ERR_OK && err != ERR_INCOMPLETE) {
-        end_recv(sealed, err);
+        finish_receiving(state, err);
     }
     return rest;
 }
 
 /* Encrypts what can be sent, and starts or stops receiving from TCP as needed. Call this after any
  * change of state. */
-static void settle(struct conn_sealed *sealed)
+static void update_io_state(struct conn_tls_state *state)
 {
-    struct tcp_conn *tcp = &sealed->conn->tcp;
+    struct tcp_conn *tcp = &state->conn->tcp;
     if (tcp_is_closing(tcp)) {
         return;
     }
-    seal_all(sealed);
-    if (wants_wire(sealed) && sealed->held.len == 0) {
-        tcp_recv_start(tcp, wire_on_recv);
+    flush_waiting_sends(state);
+    if (needs_ciphertext(state) && state->held.len == 0) {
+        tcp_recv_start(tcp, on_ciphertext_received);
     } else {
         tcp_recv_stop(tcp);
     }
 }
 
-static void wire_on_recv(struct tcp_conn *tcp, enum err err, struct bytes wire)
+static void on_ciphertext_received(struct tcp_conn *tcp, enum err err, struct bytes wire)
 {
-    struct conn_sealed *sealed = CONTAINER_OF(tcp, struct conn, tcp)->sealed;
+    struct conn_tls_state *state = CONTAINER_OF(tcp, struct conn, tcp)->tls_state;
     if (err != ERR_OK || wire.len == 0) {
-        end_recv(sealed, err == ERR_OK ? ERR_CLOSED : err);
+        finish_receiving(state, err == ERR_OK ? ERR_CLOSED : err);
     } else {
-        sealed->delivering = true;
-        err = buf_append(&sealed->held, open_wire(sealed, wire));
+        state->delivering = true;
+        err = buf_append(&state->held, decrypt_input(state, wire));
         CHECK(err == ERR_OK); /* `held` gets at most the bytes of one receive */
-        if (!tcp_is_closing(tcp) && tls_awaits_more(sealed->tls)) {
+        if (!tcp_is_closing(tcp) && tls_awaits_more(state->tls)) {
             tcp_recv_awaits_more(tcp);
         }
-        sealed->delivering = false;
+        state->delivering = false;
     }
-    settle(sealed);
+    update_io_state(state);
 }
 
-static void run_work(struct loop_call *call)
+static void run_deferred_callbacks(struct loop_call *call)
 {
-    struct conn_sealed *sealed = CONTAINER_OF(call, struct conn_sealed, work);
-    tell_sent(&sealed->refused, sealed->send_err == ERR_OK ? ERR_CLOSED : sealed->send_err);
-    if (sealed->held.len > 0 && wants_wire(sealed)) {
-        struct bytes rest = open_wire(sealed, buf_bytes(&sealed->held));
-        buf_consume(&sealed->held, sealed->held.len - rest.len);
-        if (sealed->held.len == 0) {
-            buf_recycle(&sealed->held, 0);
+    struct conn_tls_state *state = CONTAINER_OF(call, struct conn_tls_state, deferred);
+    complete_sends(&state->refused, state->send_err == ERR_OK ? ERR_CLOSED : state->send_err);
+    if (state->held.len > 0 && needs_ciphertext(state)) {
+        struct bytes rest = decrypt_input(state, buf_bytes(&state->held));
+        buf_consume(&state->held, state->held.len - rest.len);
+        if (state->held.len == 0) {
+            buf_recycle(&state->held, 0);
         }
     }
-    tell_end(sealed);
-    settle(sealed);
+    report_end_of_stream(state);
+    update_io_state(state);
 }
 
-static void work_soon(struct conn_sealed *sealed)
+static void schedule_callbacks(struct conn_tls_state *state)
 {
-    if (!conn_is_closing(sealed->conn)) {
-        loop_defer(sealed->conn->tcp.loop, &sealed->work, run_work);
+    if (!conn_is_closing(state->conn)) {
+        loop_defer(state->conn->tcp.loop, &state->deferred, run_deferred_callbacks);
     }
 }
 
 /* ---- functions called by conn.c -------------------------------------------------------------- */
 
-static struct conn_sealed *sealed_new(struct conn *conn, struct tls *tls)
+static struct conn_tls_state *conn_tls_new(struct conn *conn, struct tls *tls)
 {
-    struct conn_sealed *sealed = mem_alloc(sizeof(*sealed));
-    sealed->conn = conn;
-    sealed->tls = tls;
-    list_init(&sealed->waiting);
-    list_init(&sealed->refused);
-    list_init(&sealed->work.link);
-    buf_init(&sealed->held, SIZE_MAX / 2);
-    conn->sealed = sealed;
-    return sealed;
+    struct conn_tls_state *state = mem_alloc(sizeof(*state));
+    state->conn = conn;
+    state->tls = tls;
+    list_init(&state->waiting);
+    list_init(&state->refused);
+    list_init(&state->deferred.link);
+    buf_init(&state->held, SIZE_MAX / 2);
+    conn->tls_state = state;
+    return state;
 }
 
-void sealed_open(struct conn *conn, struct tls *tls)
+void conn_tls_open(struct conn *conn, struct tls *tls)
 {
-    (void)sealed_new(conn, tls);
-    tcp_recv_start(&conn->tcp, wire_on_recv);
+    (void)conn_tls_new(conn, tls);
+    tcp_recv_start(&conn->tcp, on_ciphertext_received);
 }
 
-static void on_timer(struct loop_timer *timer)
+static void on_handshake_timeout(struct loop_timer *timer)
 {
-    end_recv(CONTAINER_OF(timer, struct conn_sealed, timer), ERR_TIMEOUT);
+    finish_receiving(CONTAINER_OF(timer, struct conn_tls_state, timer), ERR_TIMEOUT);
 }
 
 /* Starts the handshake, in which the client sends first. Retries shortly if the session is still
  * waiting for the system's CA certificates. */
-static void begin(struct conn_sealed *sealed)
+static void start_handshake(struct conn_tls_state *state)
 {
-    struct loop *loop = sealed->conn->tcp.loop;
-    (void)open_wire(sealed, (struct bytes){0});
-    if (tls_waits(sealed->tls)) {
-        loop_timer_after(loop, &sealed->again, AGAIN_TIME, on_again);
+    struct loop *loop = state->conn->tcp.loop;
+    (void)decrypt_input(state, (struct bytes){0});
+    if (tls_waits(state->tls)) {
+        loop_timer_after(loop, &state->retry, HANDSHAKE_RETRY_DELAY, on_handshake_retry);
     }
-    settle(sealed);
+    update_io_state(state);
 }
 
-static void on_again(struct loop_timer *timer)
+static void on_handshake_retry(struct loop_timer *timer)
 {
-    struct conn_sealed *sealed = CONTAINER_OF(timer, struct conn_sealed, again);
-    begin(sealed);
-    work_soon(sealed); /* process data that arrived before the handshake could start */
+    struct conn_tls_state *state = CONTAINER_OF(timer, struct conn_tls_state, retry);
+    start_handshake(state);
+    schedule_callbacks(state); /* process data that arrived before the handshake could start */
 }
 
-void sealed_secure(struct conn *conn, struct tls *tls, struct bytes rest)
+void conn_tls_upgrade(struct conn *conn, struct tls *tls, struct bytes rest)
 {
-    struct conn_sealed *sealed = sealed_new(conn, tls);
+    struct conn_tls_state *state = conn_tls_new(conn, tls);
     /* `rest` has at most the bytes of one receive */
-    CHECK_OK(buf_append(&sealed->held, rest));
-    sealed->recv_on = true;
+    CHECK_OK(buf_append(&state->held, rest));
+    state->recv_on = true;
     if (rest.len == 0) {
-        begin(sealed);
+        start_handshake(state);
     } else {
-        settle(sealed);
+        update_io_state(state);
     }
-    work_soon(sealed);
+    schedule_callbacks(state);
 }
 
-static void wire_on_connect(struct tcp_conn *tcp, enum err err)
+static void on_tcp_connected(struct tcp_conn *tcp, enum err err)
 {
-    struct conn_sealed *sealed = CONTAINER_OF(tcp, struct conn, tcp)->sealed;
+    struct conn_tls_state *state = CONTAINER_OF(tcp, struct conn, tcp)->tls_state;
     if (err != ERR_OK) {
-        end_connect(sealed, err);
+        complete_connect(state, err);
         return;
     }
-    begin(sealed);
+    start_handshake(state);
 }
 
-void sealed_connect(struct conn *conn, struct loop *loop, const struct net_addr *addr,
-                    struct tls *tls, clk_ns timeout)
+void conn_tls_connect(struct conn *conn, struct loop *loop, const struct net_addr *addr,
+                      struct tls *tls, clk_ns timeout)
 {
-    struct conn_sealed *sealed = sealed_new(conn, tls);
-    sealed->connecting = true;
-    tcp_connect(&conn->tcp, loop, addr, timeout, wire_on_connect);
+    struct conn_tls_state *state = conn_tls_new(conn, tls);
+    state->connecting = true;
+    tcp_connect(&conn->tcp, loop, addr, timeout, on_tcp_connected);
     if (timeout < CLK_NEVER - loop_now(loop)) {
-        loop_timer_after(loop, &sealed->timer, timeout, on_timer);
+        loop_timer_after(loop, &state->timer, timeout, on_handshake_timeout);
     }
 }
 
-void sealed_recv_start(struct conn *conn)
+void conn_tls_recv_start(struct conn *conn)
 {
-    conn->sealed->recv_on = true;
-    work_soon(conn->sealed);
+    conn->tls_state->recv_on = true;
+    schedule_callbacks(conn->tls_state);
 }
 
-void sealed_recv_stop(struct conn *conn)
+void conn_tls_recv_stop(struct conn *conn)
 {
-    conn->sealed->recv_on = false;
-    if (tls_is_open(conn->sealed->tls)) {
+    conn->tls_state->recv_on = false;
+    if (tls_is_open(conn->tls_state->tls)) {
         tcp_recv_stop(&conn->tcp);
     }
 }
 
-void sealed_recv_awaits_more(struct conn *conn)
+void conn_tls_recv_awaits_more(struct conn *conn)
 {
-    if (conn->sealed->delivering) {
+    if (conn->tls_state->delivering) {
         tcp_recv_awaits_more(&conn->tcp);
     }
 }
 
-void sealed_send(struct conn *conn, struct tcp_send_req *req)
+void conn_tls_send(struct conn *conn, struct tcp_send_req *req)
 {
-    struct conn_sealed *sealed = conn->sealed;
-    if (sealed->shut || sealed->send_err != ERR_OK) {
-        list_push_back(&sealed->refused, &req->link);
-        work_soon(sealed);
+    struct conn_tls_state *state = conn->tls_state;
+    if (state->shut || state->send_err != ERR_OK) {
+        list_push_back(&state->refused, &req->link);
+        schedule_callbacks(state);
         return;
     }
-    list_push_back(&sealed->waiting, &req->link);
-    sealed->unsealed += req->left;
-    seal_all(sealed);
+    list_push_back(&state->waiting, &req->link);
+    state->unencrypted += req->left;
+    flush_waiting_sends(state);
 }
 
-void sealed_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain))
+void conn_tls_separate_records(struct conn *conn, size_t (*first_len)(struct bytes plain))
 {
-    conn->sealed->first_len = first_len;
+    conn->tls_state->first_len = first_len;
 }
 
-size_t conn_sealed_unsent(const struct conn *conn)
+size_t conn_tls_unsent(const struct conn *conn)
 {
-    return conn->sealed->unsealed;
+    return conn->tls_state->unencrypted;
 }
 
-void sealed_shutdown(struct conn *conn)
+void conn_tls_shutdown(struct conn *conn)
 {
-    conn->sealed->shut = true;
-    seal_all(conn->sealed);
+    conn->tls_state->shut = true;
+    flush_waiting_sends(conn->tls_state);
 }
 
-void conn_shutdown_then(struct conn *conn, void (*on_said)(struct conn *conn))
+void conn_shutdown_then(struct conn *conn, void (*on_shutdown_sent)(struct conn *conn))
 {
-    if (conn->sealed != NULL) {
-        conn->sealed->on_said = on_said;
+    if (conn->tls_state != NULL) {
+        conn->tls_state->on_shutdown_sent = on_shutdown_sent;
     }
     conn_shutdown(conn);
 }
 
-const struct tls *sealed_tls(const struct conn *conn)
+const struct tls *conn_tls_session(const struct conn *conn)
 {
-    return conn->sealed->tls;
+    return conn->tls_state->tls;
 }
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
-void sealed_end(struct conn *conn, bool politely)
+void conn_tls_prepare_close(struct conn *conn, bool sends_close_notify)
 {
-    struct conn_sealed *sealed = conn->sealed;
-    loop_timer_cancel(conn->tcp.loop, &sealed->timer);
-    loop_timer_cancel(conn->tcp.loop, &sealed->again);
-    loop_call_cancel(&sealed->work);
-    if (!politely) {
+    struct conn_tls_state *state = conn->tls_state;
+    loop_timer_cancel(conn->tcp.loop, &state->timer);
+    loop_timer_cancel(conn->tcp.loop, &state->retry);
+    loop_call_cancel(&state->deferred);
+    if (!sends_close_notify) {
         return;
     }
     /* Do not send close_notify after an error or if data is dropped, so that the peer can detect
      * the truncation. */
-    if (sealed->recv_err == ERR_OK && list_empty(&sealed->waiting)) {
-        tls_end(sealed->tls);
+    if (state->recv_err == ERR_OK && list_empty(&state->waiting)) {
+        tls_end(state->tls);
     }
-    say_at_once(sealed);
+    send_pending_records_now(state);
 }
 
-void sealed_free(struct conn *conn)
+void conn_tls_free(struct conn *conn)
 {
-    struct conn_sealed *sealed = conn->sealed;
-    end_connect(sealed, ERR_CANCELED);
-    while (!list_empty(&sealed->waiting) || !list_empty(&sealed->refused)) {
-        tell_sent(&sealed->waiting, ERR_CANCELED);
-        tell_sent(&sealed->refused, ERR_CANCELED);
+    struct conn_tls_state *state = conn->tls_state;
+    complete_connect(state, ERR_CANCELED);
+    while (!list_empty(&state->waiting) || !list_empty(&state->refused)) {
+        complete_sends(&state->waiting, ERR_CANCELED);
+        complete_sends(&state->refused, ERR_CANCELED);
     }
-    tls_free(sealed->tls);
-    buf_done(&sealed->held);
-    mem_free(sealed);
-    conn->sealed = NULL;
+    tls_free(state->tls);
+    buf_done(&state->held);
+    mem_free(state);
+    conn->tls_state = NULL;
 }

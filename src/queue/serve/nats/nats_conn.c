@@ -323,7 +323,7 @@ static void detect_tls_handshake(struct nats_conn *conn, struct bytes data)
     } else if (data.data[0] != TLS_HANDSHAKE) {
         process_input(conn, data);
     } else {
-        conn_secure(&conn->net, new_tls_session(conn->edge), data);
+        conn_start_tls(&conn->net, new_tls_session(conn->edge), data);
     }
 }
 
