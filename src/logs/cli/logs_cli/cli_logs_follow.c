@@ -263,7 +263,7 @@ static int connect_tail_websocket(struct log_follower *follow, const struct clie
         err = tls_dial(follow->tls, bytes_of_str(client->server_name), false, &tls);
     }
     if (tls != NULL) {
-        dialer_secure(follow->dialer, tls);
+        dialer_start_tls(follow->dialer, tls);
     }
     follow->connected = wall_clock_ns();
     if (err == ERR_OK) {

@@ -20,7 +20,7 @@ struct dialer {
     bool is_watching; /* `stop` is in use by the event loop */
     bool is_stopped;
     struct buf out;
-    struct buf leaving; /* data being sent; empty if no send is in progress */
+    struct buf sending; /* data being sent; empty if no send is in progress */
     struct iovec iov;
     struct tcp_send_req send;
     struct buf in;
@@ -51,7 +51,7 @@ static void dialer_on_recv(struct conn *conn, enum err err, struct bytes data)
 static void dialer_on_sent(struct tcp_send_req *req, enum err err)
 {
     (void)err;
-    buf_clear(&CONTAINER_OF(req, struct dialer, send)->leaving);
+    buf_clear(&CONTAINER_OF(req, struct dialer, send)->sending);
 }
 
 static void dialer_on_closed(struct conn *conn)
@@ -59,7 +59,7 @@ static void dialer_on_closed(struct conn *conn)
     CONTAINER_OF(conn, struct dialer, conn)->is_open = false;
 }
 
-static void dialer_on_stop(struct loop_watch *watch, enum err err)
+static void on_stop_fd_readable(struct loop_watch *watch, enum err err)
 {
     struct dialer *d = CONTAINER_OF(watch, struct dialer, stop);
     d->is_stopped = true;
@@ -70,7 +70,7 @@ struct dialer *dialer_new(size_t unread_max)
 {
     struct dialer *d = mem_alloc(sizeof(*d));
     buf_init(&d->out, OUT_MAX);
-    buf_init(&d->leaving, OUT_MAX);
+    buf_init(&d->sending, OUT_MAX);
     buf_init(&d->in, unread_max + IN_SLACK);
     return d;
 }
@@ -81,7 +81,7 @@ void dialer_free(struct dialer *d)
     dialer_stop_on(d, -1);
     loop_free(d->loop);
     buf_done(&d->out);
-    buf_done(&d->leaving);
+    buf_done(&d->sending);
     buf_done(&d->in);
     mem_free(d);
 }
@@ -98,7 +98,7 @@ void dialer_stop_on(struct dialer *d, int fd)
     if (fd >= 0) {
         CHECK(d->loop != NULL);
         d->is_watching = true;
-        loop_watch_start(d->loop, &d->stop, fd, dialer_on_stop);
+        loop_watch_start(d->loop, &d->stop, fd, on_stop_fd_readable);
     }
 }
 
@@ -144,7 +144,7 @@ void dialer_drop(struct dialer *d)
     buf_clear(&d->out);
 }
 
-void dialer_secure(struct dialer *d, struct tls *tls)
+void dialer_start_tls(struct dialer *d, struct tls *tls)
 {
     d->taken = d->in.len;
     conn_start_tls(&d->conn, tls, (struct bytes){NULL, 0});
@@ -183,11 +183,11 @@ enum err dialer_wait(struct dialer *d, clk_ns deadline)
     if (now >= deadline || d->loop == NULL) {
         return ERR_TIMEOUT;
     }
-    if (d->is_connected && d->out.len > 0 && d->leaving.len == 0) {
-        struct buf empty = d->leaving;
-        d->leaving = d->out;
+    if (d->is_connected && d->out.len > 0 && d->sending.len == 0) {
+        struct buf empty = d->sending;
+        d->sending = d->out;
         d->out = empty;
-        d->iov = (struct iovec){d->leaving.data, d->leaving.len};
+        d->iov = (struct iovec){d->sending.data, d->sending.len};
         conn_send(&d->conn, &d->send, &d->iov, 1, dialer_on_sent);
     }
     buf_consume(&d->in, d->taken);

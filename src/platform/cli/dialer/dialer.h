@@ -27,7 +27,7 @@ bool dialer_is_up(const struct dialer *dialer);
 void dialer_drop(struct dialer *dialer);
 /* Upgrades the connection to TLS, taking ownership of the session `tls`. Unread plaintext input is
  * discarded. */
-void dialer_secure(struct dialer *dialer, struct tls *tls);
+void dialer_start_tls(struct dialer *dialer, struct tls *tls);
 /* Returns the TLS session, or NULL if the connection is plaintext or closed. */
 const struct tls *dialer_tls(const struct dialer *dialer);
 

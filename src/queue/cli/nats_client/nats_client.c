@@ -190,7 +190,7 @@ static enum err start_tls_handshake(struct nats_client *c, struct err_note *note
         return nats_client_fail(c, note, ERR_DENIED,
                                 "the host name is not valid for TLS verification");
     }
-    dialer_secure(c->dialer, tls);
+    dialer_start_tls(c->dialer, tls);
     return ERR_OK;
 }
 
