@@ -38,17 +38,17 @@ static size_t by_dnsmsg(void)
 {
     struct dnsmsg_query query;
     struct dnsmsg_writer w;
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     uint8_t wire[DNSMSG_PLAIN_MAX];
     CHECK(dnsmsg_read_query(bytes_of(QUERY, sizeof(QUERY)), &query, &code));
     dnsmsg_write_begin(&w, wire, sizeof(wire), &query);
     for (uint32_t i = 0; i < ADDRESSES; i++) {
-        (void)dnsmsg_write_record(&w,
-                                  &(struct dnsmsg_out){.type = DNSMSG_A,
-                                                       .owner = dnsmsg_wire(&query.question.name),
-                                                       .before = bytes_of(&i, sizeof(i))});
+        (void)dnsmsg_write_record(
+            &w, &(struct dnsmsg_output_record){.type = DNSMSG_A,
+                                               .owner = dnsmsg_name_bytes(&query.question.name),
+                                               .before = bytes_of(&i, sizeof(i))});
     }
-    return dnsmsg_write_end(&w, &(struct dnsmsg_end){.flags = DNSMSG_QR});
+    return dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = DNSMSG_QR});
 }
 
 static void measure(const char *name, size_t (*answer)(void))

@@ -37,9 +37,10 @@ static void ask(struct udp_socket *udp, size_t count)
                                      .question = {.type = load.type, .class = DNSMSG_CLASS_IN}};
         (void)snprintf(text, sizeof(text), "svc%u.service.consul",
                        (unsigned)rnd_below(loop_rnd(load.loop), load.services));
-        (void)dnsmsg_name_of_text(bytes_of_str(text), &query.question.name);
+        (void)dnsmsg_name_from_text(bytes_of_str(text), &query.question.name);
         dnsmsg_write_begin(&w, udp_room(udp, DNSMSG_PLAIN_MAX), DNSMSG_PLAIN_MAX, &query);
-        udp_send(udp, &load.path, dnsmsg_write_end(&w, &(struct dnsmsg_end){.flags = 0}));
+        udp_send(udp, &load.path,
+                 dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = 0}));
     }
     load.heard = loop_now(load.loop);
 }

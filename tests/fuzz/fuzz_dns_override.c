@@ -12,7 +12,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static struct dns_agent_settings second;
     uint8_t dest[DNS_OVERRIDE_QUERY_MAX];
     struct dnsmsg_query query;
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     if (!dns_override_read(bytes_of(data, size), &base, &first) ||
         !dnsmsg_read_query(bytes_of(data, size), &query, &code) || code != DNSMSG_NOERROR) {
         return 0;
@@ -26,7 +26,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
           first.cfg.domain_count == second.cfg.domain_count &&
           strcmp(first.rules, second.rules) == 0);
     for (uint32_t i = 0; i < first.cfg.domain_count; i++) {
-        CHECK(bytes_eq(dnsmsg_wire(&first.cfg.domains[i]), dnsmsg_wire(&second.cfg.domains[i])));
+        CHECK(bytes_eq(dnsmsg_name_bytes(&first.cfg.domains[i]),
+                       dnsmsg_name_bytes(&second.cfg.domains[i])));
     }
     return 0;
 }

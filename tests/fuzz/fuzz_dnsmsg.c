@@ -12,10 +12,11 @@ static void check_query(struct bytes message)
     struct dnsmsg_query query;
     struct dnsmsg_writer w;
     uint8_t dest[DNSMSG_PLAIN_MAX];
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     if (dnsmsg_read_query(message, &query, &code)) {
         dnsmsg_write_begin(&w, dest, sizeof(dest), &query);
-        size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_end){.flags = DNSMSG_QR, .code = code});
+        size_t len = dnsmsg_write_end(
+            &w, &(struct dnsmsg_response_status){.flags = DNSMSG_QR, .code = code});
         CHECK(len <= message.len && !dnsmsg_read_query(bytes_of(dest, len), &query, &code));
     }
 }
@@ -23,11 +24,11 @@ static void check_query(struct bytes message)
 static void check_same(const struct dnsmsg_record *a, const struct dnsmsg_record *b)
 {
     CHECK(a->section == b->section && a->type == b->type && a->ttl_s == b->ttl_s);
-    CHECK(bytes_eq(dnsmsg_wire(&a->owner), dnsmsg_wire(&b->owner)));
+    CHECK(bytes_eq(dnsmsg_name_bytes(&a->owner), dnsmsg_name_bytes(&b->owner)));
     CHECK(bytes_eq(a->before, b->before) && bytes_eq(a->after, b->after));
     CHECK(a->name_count == b->name_count);
     for (size_t i = 0; i < a->name_count; i++) {
-        CHECK(bytes_eq(dnsmsg_wire(&a->names[i]), dnsmsg_wire(&b->names[i])));
+        CHECK(bytes_eq(dnsmsg_name_bytes(&a->names[i]), dnsmsg_name_bytes(&b->names[i])));
     }
 }
 
@@ -44,11 +45,11 @@ static void check_copy(struct bytes message, size_t max)
     }
     uint8_t *dest = mem_resize(NULL, max);
     dnsmsg_write_begin(&w, dest, max, &query);
-    for (again = first;
-         dnsmsg_read_record(&again, &records[0]) == ERR_OK && dnsmsg_write_copy(&w, &records[0]);) {
+    for (again = first; dnsmsg_read_record(&again, &records[0]) == ERR_OK &&
+                        dnsmsg_copy_record(&w, &records[0]);) {
         count++;
     }
-    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_end){.flags = DNSMSG_QR});
+    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = DNSMSG_QR});
     CHECK(len <= max && dnsmsg_read_begin(bytes_of(dest, len), &again, &query.question) == ERR_OK);
     for (size_t i = 0; i < count; i++) {
         CHECK(dnsmsg_read_record(&first, &records[0]) == ERR_OK);
@@ -64,8 +65,8 @@ static void check_text(struct bytes text)
     struct dnsmsg_name name;
     struct bytes labels[DNSMSG_LABELS_MAX];
     size_t count = 0;
-    if (dnsmsg_name_of_text(text, &name)) {
-        CHECK(dnsmsg_name_below(&name, bytes_of("", 1), labels, &count) && count > 0);
+    if (dnsmsg_name_from_text(text, &name)) {
+        CHECK(dnsmsg_name_is_in_zone(&name, bytes_of("", 1), labels, &count) && count > 0);
     }
 }
 

@@ -74,7 +74,7 @@ static void finish_lookup(struct dns_lookup *lookup, struct bytes answer)
     mem_free(lookup);
 }
 
-static void finish_lookup_with_code(struct dns_lookup *lookup, enum dnsmsg_code code,
+static void finish_lookup_with_code(struct dns_lookup *lookup, enum dnsmsg_rcode code,
                                     uint16_t flags)
 {
     uint8_t message[DNSMSG_PLAIN_MAX];
@@ -148,7 +148,7 @@ static bool handle_dns_query(struct agent *agent, struct bytes message,
     size_t capacity = agent->conf->has_dns_settings ? DNS_OVERRIDE_QUERY_MAX : message.len;
     struct dns_lookup *lookup = mem_alloc(sizeof(*lookup) + capacity);
     struct net_addr peer = path->peer;
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     net_addr_unmap(&peer);
     if (!dnsmsg_read_query(message, &lookup->query, &code)) {
         mem_free(lookup);

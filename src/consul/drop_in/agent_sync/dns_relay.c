@@ -27,11 +27,11 @@ struct dns_relay {
     struct loop_timer timer;
 };
 
-struct bytes dns_relay_empty_response(const struct dnsmsg_query *query, enum dnsmsg_code code,
+struct bytes dns_relay_empty_response(const struct dnsmsg_query *query, enum dnsmsg_rcode code,
                                       uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX])
 {
     struct dnsmsg_writer w;
-    const struct dnsmsg_end end = {.code = code, .flags = flags};
+    const struct dnsmsg_response_status end = {.code = code, .flags = flags};
     dnsmsg_write_begin(&w, dest, DNSMSG_PLAIN_MAX, query);
     return bytes_of(dest, dnsmsg_write_end(&w, &end));
 }
@@ -141,7 +141,7 @@ static void relay_on_connect(struct conn *conn, enum err err)
 
 static enum err relay_send(struct dns_relay *relay, struct net_addr frontend, struct bytes question)
 {
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     if (question.len > UDP_RECV_MAX || !dnsmsg_read_query(question, &relay->query, &code)) {
         return ERR_BAD_INPUT;
     }

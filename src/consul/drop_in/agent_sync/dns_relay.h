@@ -15,7 +15,7 @@
  * of this node's DNS listener, with len 0 if DNS is disabled. */
 void dns_relay_start(const struct web_ask *request, const struct net_addr *frontend);
 /* Builds a DNS response without records in `dest`, and returns its bytes. */
-struct bytes dns_relay_empty_response(const struct dnsmsg_query *query, enum dnsmsg_code code,
+struct bytes dns_relay_empty_response(const struct dnsmsg_query *query, enum dnsmsg_rcode code,
                                       uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX]);
 /* Appends a DNS message with its length prefix for TCP. `to` must have space for a message of the
  * maximum size. */

@@ -68,13 +68,15 @@ struct bytes dns_override_write(const struct dns_cfg *own, const struct dnsmsg_q
 
     struct dnsmsg_writer message;
     dnsmsg_write_begin(&message, dest, DNS_OVERRIDE_QUERY_MAX, query);
-    bool fits = dnsmsg_write_record(&message, &(struct dnsmsg_out){.section = DNSMSG_ADDITIONAL,
-                                                                   .type = OVERRIDE_TYPE,
-                                                                   .owner = bytes_of("", 1),
-                                                                   .before = buf_bytes(&data)});
+    bool fits =
+        dnsmsg_write_record(&message, &(struct dnsmsg_output_record){.section = DNSMSG_ADDITIONAL,
+                                                                     .type = OVERRIDE_TYPE,
+                                                                     .owner = bytes_of("", 1),
+                                                                     .before = buf_bytes(&data)});
     CHECK(fits && w.err == ERR_OK);
     size_t opt_at = message.len;
-    size_t len = dnsmsg_write_end(&message, &(struct dnsmsg_end){.code = DNSMSG_NOERROR});
+    size_t len =
+        dnsmsg_write_end(&message, &(struct dnsmsg_response_status){.code = DNSMSG_NOERROR});
     if (query->has_edns) {
         dnsmsg_put_u16(dest + opt_at + OPT_SIZE_AT, query->size); /* the client's size, not ours */
     }

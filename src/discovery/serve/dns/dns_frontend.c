@@ -97,7 +97,7 @@ static enum dns_outcome rate_limit_source(struct dns_thread_state *edge, struct 
 static void answer_datagram(struct dns_thread_state *edge, const struct udp_datagram *datagram)
 {
     struct dns_request request;
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     enum dns_outcome ration = DNS_DROPPED;
     request.edge = edge;
     request.conn = NULL;

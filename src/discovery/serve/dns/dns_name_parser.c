@@ -35,7 +35,7 @@ static bool parse_reverse_name(const struct dnsmsg_name *name, struct bytes *lab
                                struct dns_ip *ip)
 {
     size_t count = 0;
-    bool fits = dnsmsg_name_below(name, IN_ADDR_ARPA, labels, &count) && count == 4;
+    bool fits = dnsmsg_name_is_in_zone(name, IN_ADDR_ARPA, labels, &count) && count == 4;
     if (fits) {
         ip->len = 4;
         for (size_t i = 0; i < 4; i++) {
@@ -46,7 +46,7 @@ static bool parse_reverse_name(const struct dnsmsg_name *name, struct bytes *lab
         return fits;
     }
     uint8_t digits[32];
-    fits = dnsmsg_name_below(name, IP6_ARPA, labels, &count) && count == sizeof(digits);
+    fits = dnsmsg_name_is_in_zone(name, IP6_ARPA, labels, &count) && count == sizeof(digits);
     for (size_t i = 0; fits && i < sizeof(digits); i++) {
         digits[sizeof(digits) - 1 - i] = labels[i].data[0];
         fits = labels[i].len == 1;
@@ -149,10 +149,10 @@ void dns_parse_name(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
     dnsmsg_name_lower(name, &subject->text);
     /* Use the longest match, because one domain may be a subdomain of another. */
     for (uint32_t i = 0; i < cfg->domain_count; i++) {
-        struct bytes domain = dnsmsg_wire(&cfg->domains[i]);
+        struct bytes domain = dnsmsg_name_bytes(&cfg->domains[i]);
         size_t below = 0;
         if (domain.len > subject->domain.len &&
-            dnsmsg_name_below(&subject->text, domain, labels, &below)) {
+            dnsmsg_name_is_in_zone(&subject->text, domain, labels, &below)) {
             subject->domain = domain;
             count = below;
         }
@@ -160,7 +160,7 @@ void dns_parse_name(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
     if (subject->domain.len == 0) {
         subject->kind =
             parse_reverse_name(&subject->text, labels, &subject->ip) ? DNS_REVERSE : DNS_FOREIGN;
-        subject->domain = dnsmsg_wire(&cfg->domains[0]);
+        subject->domain = dnsmsg_name_bytes(&cfg->domains[0]);
     } else if (!parse_consul_name(labels, count, subject)) {
         subject->kind = DNS_NOTHING;
     }

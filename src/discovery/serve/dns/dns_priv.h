@@ -161,9 +161,9 @@ void dns_conns_close(struct dns_thread_state *edge);
 
 /* Responds to a query, now or later. `code` is the result of parsing `message`. Must be called from
  * the callback of dns_zone_with_snapshot. */
-void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_code code);
+void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code);
 /* Returns why a query is malformed or unsupported, or DNS_ANSWERED if it is neither. */
-enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_code code);
+enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_rcode code);
 /* Sends a response that reports `outcome` and contains no records. */
 void dns_respond_without_records(struct dns_request *request, enum dns_outcome outcome);
 /* Responds with the query's CNAME chain followed by the records of `message`, an already validated
@@ -176,7 +176,8 @@ struct dns_reply {
     struct dnsmsg_writer w;
     const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
     uint16_t flags;
-    bool is_for_subnet; /* true if the response depends on the client's subnet; see dnsmsg_end */
+    /* true if the response depends on the client's subnet; see dnsmsg_response_status */
+    bool is_for_subnet;
 };
 
 /* The owner name of the records being written, and the message section they go in. */

@@ -122,24 +122,25 @@ static void mark_response_truncated(const struct answer_builder *answer)
 static bool write_address_record(struct dns_reply *reply, const struct dns_record_owner *owner,
                                  const struct dns_ip *ip, uint32_t ttl_s)
 {
-    return dnsmsg_write_record(&reply->w,
-                               &(struct dnsmsg_out){.section = owner->section,
-                                                    .type = ip->len == 4 ? DNSMSG_A : DNSMSG_AAAA,
-                                                    .ttl_s = ttl_s,
-                                                    .owner = owner->name,
-                                                    .owner_at = owner->at,
-                                                    .before = bytes_of(ip->bytes, ip->len)});
+    return dnsmsg_write_record(
+        &reply->w, &(struct dnsmsg_output_record){.section = owner->section,
+                                                  .type = ip->len == 4 ? DNSMSG_A : DNSMSG_AAAA,
+                                                  .ttl_s = ttl_s,
+                                                  .owner = owner->name,
+                                                  .owner_at = owner->at,
+                                                  .before = bytes_of(ip->bytes, ip->len)});
 }
 
 static bool write_name_record(struct dns_reply *reply, const struct dns_record_owner *owner,
                               uint16_t type, const struct dns_cname *to)
 {
-    return dnsmsg_write_record(&reply->w, &(struct dnsmsg_out){.section = owner->section,
-                                                               .type = type,
-                                                               .ttl_s = to->ttl_s,
-                                                               .owner = owner->name,
-                                                               .owner_at = owner->at,
-                                                               .names = {dnsmsg_wire(&to->name)}});
+    return dnsmsg_write_record(
+        &reply->w, &(struct dnsmsg_output_record){.section = owner->section,
+                                                  .type = type,
+                                                  .ttl_s = to->ttl_s,
+                                                  .owner = owner->name,
+                                                  .owner_at = owner->at,
+                                                  .names = {dnsmsg_name_bytes(&to->name)}});
 }
 
 /* Builds the target's fully qualified name. Returns false if the name is too long once the domain
@@ -171,11 +172,11 @@ static bool write_metadata_txt_records(struct answer_builder *answer,
                                        const struct dns_record_owner *owner,
                                        const struct dns_target *target)
 {
-    struct dnsmsg_out text = {.section = owner->section,
-                              .type = DNSMSG_TXT,
-                              .ttl_s = answer->ttl_s,
-                              .owner = owner->name,
-                              .owner_at = owner->at};
+    struct dnsmsg_output_record text = {.section = owner->section,
+                                        .type = DNSMSG_TXT,
+                                        .ttl_s = answer->ttl_s,
+                                        .owner = owner->name,
+                                        .owner_at = owner->at};
     bool fits = true;
     for (struct reader r = reader_of(dns_set_text(answer->set, target->metas));
          fits && reader_left(&r) > 0;) {
@@ -196,7 +197,8 @@ static void write_glue_records(struct answer_builder *answer, const struct dns_s
     struct dns_parsed_name subject;
     struct dns_cname alias;
     (void)build_target_name(answer, target, &name);
-    const struct dns_record_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_wire(&name), picked->name_at};
+    const struct dns_record_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_name_bytes(&name),
+                                           picked->name_at};
     if (target->ip.len > 0) {
         (void)write_address_record(answer->reply, &owner, &target->ip, answer->ttl_s);
         return;
@@ -225,7 +227,7 @@ static void write_additional_section(struct answer_builder *answer, struct dns_s
         const struct dns_target *target = &answer->set->targets[picked[i].target];
         struct dnsmsg_name name;
         if (target->metas.len > 0 && build_target_name(answer, target, &name)) {
-            const struct dns_record_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_wire(&name),
+            const struct dns_record_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_name_bytes(&name),
                                                    picked[i].name_at};
             (void)write_metadata_txt_records(answer, &owner, target);
         }
@@ -239,14 +241,14 @@ static bool write_srv_record(struct answer_builder *answer, const struct dns_tar
     dnsmsg_put_u16(head, SRV_PRIORITY);
     dnsmsg_put_u16(head + 2, target->weight);
     dnsmsg_put_u16(head + 4, target->port);
-    return dnsmsg_write_record(&answer->reply->w,
-                               &(struct dnsmsg_out){.section = DNSMSG_ANSWER,
-                                                    .type = DNSMSG_SRV,
-                                                    .ttl_s = answer->ttl_s,
-                                                    .owner = answer->owner->name,
-                                                    .owner_at = answer->owner->at,
-                                                    .before = bytes_of(head, sizeof(head)),
-                                                    .names = {name}});
+    return dnsmsg_write_record(
+        &answer->reply->w, &(struct dnsmsg_output_record){.section = DNSMSG_ANSWER,
+                                                          .type = DNSMSG_SRV,
+                                                          .ttl_s = answer->ttl_s,
+                                                          .owner = answer->owner->name,
+                                                          .owner_at = answer->owner->at,
+                                                          .before = bytes_of(head, sizeof(head)),
+                                                          .names = {name}});
 }
 
 /* Writes SRV records and the address records of their targets. In a UDP response each SRV record
@@ -256,7 +258,7 @@ static void write_srv_records(struct answer_builder *answer)
     struct dnsmsg_writer *w = &answer->reply->w;
     struct dns_srv_target *picked = answer->reply->request->edge->picked;
     struct dns_target_list list = ordered_targets(answer, DNS_SRV_TARGETS);
-    size_t capacity = w->room;
+    size_t capacity = w->records_limit;
     size_t count = 0;
     while (list.count > 0 && count < DNS_PICKED_MAX) {
         uint32_t number = pop_next_target(answer, &list);
@@ -266,14 +268,14 @@ static void write_srv_records(struct answer_builder *answer)
             continue;
         }
         size_t glue = 2u + DNSMSG_RECORD_HEAD + target->ip.len;
-        w->room -= answer->reply->request->conn == NULL && target->ip.len > 0 ? glue : 0;
-        if (count == answer->left || !write_srv_record(answer, target, dnsmsg_wire(&name))) {
+        w->records_limit -= answer->reply->request->conn == NULL && target->ip.len > 0 ? glue : 0;
+        if (count == answer->left || !write_srv_record(answer, target, dnsmsg_name_bytes(&name))) {
             mark_response_truncated(answer);
             break;
         }
         picked[count++] = (struct dns_srv_target){number, (uint32_t)(w->len - name.len)};
     }
-    w->room = capacity;
+    w->records_limit = capacity;
     write_additional_section(answer, picked, count);
 }
 
@@ -485,11 +487,12 @@ void dns_records_write_soa(struct dns_reply *reply, enum dnsmsg_section section,
     put_u32_be(numbers + 4, SOA_REFRESH_S);
     put_u32_be(numbers + 8, SOA_RETRY_S);
     put_u32_be(numbers + 12, SOA_EXPIRE_S);
-    const struct dnsmsg_out soa = {.section = section,
-                                   .type = DNSMSG_SOA,
-                                   .owner = domain,
-                                   .names = {dnsmsg_wire(&server), dnsmsg_wire(&mailbox)},
-                                   .after = bytes_of(numbers, sizeof(numbers))};
+    const struct dnsmsg_output_record soa = {
+        .section = section,
+        .type = DNSMSG_SOA,
+        .owner = domain,
+        .names = {dnsmsg_name_bytes(&server), dnsmsg_name_bytes(&mailbox)},
+        .after = bytes_of(numbers, sizeof(numbers))};
     if (!dnsmsg_write_record(&reply->w, &soa)) {
         reply->flags |= DNSMSG_TC;
     }

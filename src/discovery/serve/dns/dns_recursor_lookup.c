@@ -119,7 +119,7 @@ static bool handle_recursor_response(struct recursor_lookup *lookup, struct byte
     if (dnsmsg_read_begin(message, &reader, &question) != ERR_OK || reader.id != lookup->query.id ||
         (reader.flags & (DNSMSG_QR | DNSMSG_OPCODE)) != DNSMSG_QR || question.type != sent->type ||
         question.class != sent->class ||
-        !bytes_eq_nocase(dnsmsg_wire(&question.name), dnsmsg_wire(&sent->name))) {
+        !bytes_eq_nocase(dnsmsg_name_bytes(&question.name), dnsmsg_name_bytes(&sent->name))) {
         return false;
     }
     unsigned code = reader.flags & DNSMSG_RCODE;
@@ -201,7 +201,7 @@ static enum err begin_attempt(struct recursor_lookup *lookup)
     struct dnsmsg_writer w;
     process_random(&lookup->query.id, sizeof(lookup->query.id));
     dnsmsg_write_begin(&w, question, DNSMSG_PLAIN_MAX, &lookup->query);
-    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_end){.code = DNSMSG_NOERROR});
+    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.code = DNSMSG_NOERROR});
     if (lookup->needs_tcp) {
         dnsmsg_put_u16(lookup->question, (uint16_t)len);
         lookup->iov = (struct iovec){lookup->question, LENGTH_BYTES + len};

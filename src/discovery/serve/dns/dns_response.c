@@ -19,7 +19,7 @@ enum {
 /* clang-format off */
 static const struct {
     const char *name;
-    enum dnsmsg_code code;
+    enum dnsmsg_rcode code;
     uint16_t why;
 } OUTCOMES[DNS_OUTCOMES] = {
     [DNS_ANSWERED] =         {"answered",         DNSMSG_NOERROR,  WHY_NOTHING},
@@ -65,11 +65,12 @@ static void reply_end(struct dns_reply *reply, enum dns_outcome outcome)
 {
     struct dns_stats *stats = &reply->request->edge->stats;
     uint16_t why = OUTCOMES[outcome].why;
-    const struct dnsmsg_end end = {.flags = reply->flags,
-                                   .code = OUTCOMES[outcome].code,
-                                   .why = why == WHY_NOTHING ? NULL : OUTCOMES[outcome].name,
-                                   .why_code = why,
-                                   .is_for_subnet = reply->is_for_subnet};
+    const struct dnsmsg_response_status end = {.flags = reply->flags,
+                                               .code = OUTCOMES[outcome].code,
+                                               .why = why == WHY_NOTHING ? NULL
+                                                                         : OUTCOMES[outcome].name,
+                                               .why_code = why,
+                                               .is_for_subnet = reply->is_for_subnet};
     metric_add(&stats->outcomes[outcome], 1);
     metric_add(&stats->truncated, (reply->flags & DNSMSG_TC) != 0 ? 1 : 0);
     dns_send_response(reply->request, dnsmsg_write_end(&reply->w, &end));
@@ -88,11 +89,12 @@ static void write_cname_record(struct dns_reply *reply, uint32_t number)
     const struct dns_request *request = reply->request;
     const struct dnsmsg_name *owner =
         number == 0 ? &request->query.question.name : &request->aliases[number - 1].name;
-    const struct dnsmsg_out alias = {.section = DNSMSG_ANSWER,
-                                     .type = DNSMSG_CNAME,
-                                     .ttl_s = request->aliases[number].ttl_s,
-                                     .owner = dnsmsg_wire(owner),
-                                     .names = {dnsmsg_wire(&request->aliases[number].name)}};
+    const struct dnsmsg_output_record alias = {
+        .section = DNSMSG_ANSWER,
+        .type = DNSMSG_CNAME,
+        .ttl_s = request->aliases[number].ttl_s,
+        .owner = dnsmsg_name_bytes(owner),
+        .names = {dnsmsg_name_bytes(&request->aliases[number].name)}};
     if (!dnsmsg_write_record(&reply->w, &alias)) {
         reply->flags |= DNSMSG_TC;
     }
@@ -108,7 +110,7 @@ static void copy_recursor_records(struct dns_reply *reply, struct dnsmsg_reader 
     while ((reply->flags & DNSMSG_TC) == 0 && dnsmsg_read_record(reader, &record) == ERR_OK) {
         uint32_t ttl_s = dns_cache_ttl_s(&record);
         record.ttl_s = ttl_s > age_s ? ttl_s - age_s : 0;
-        if (record.type != DNSMSG_OPT && !dnsmsg_write_copy(&reply->w, &record)) {
+        if (record.type != DNSMSG_OPT && !dnsmsg_copy_record(&reply->w, &record)) {
             reply->flags |= record.section == DNSMSG_ADDITIONAL ? 0 : DNSMSG_TC;
             return;
         }
@@ -208,7 +210,7 @@ static bool resolve_current_name(struct dns_reply *reply)
     struct dns_parsed_name subject;
     struct dns_cname alias;
     const struct dns_record_owner owner = {DNSMSG_ANSWER,
-                                           dnsmsg_wire(dns_request_current_name(request)),
+                                           dnsmsg_name_bytes(dns_request_current_name(request)),
                                            request->alias_count == 0 ? DNSMSG_HEADER : 0};
     dns_parse_name(reply->cfg, dns_request_current_name(request), &subject);
     enum dns_outcome hindrance =
@@ -247,7 +249,7 @@ static bool resolve_current_name(struct dns_reply *reply)
     return true;
 }
 
-enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_code code)
+enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_rcode code)
 {
     const struct dnsmsg_question *question = &query->question;
     if (code != DNSMSG_NOERROR) {
@@ -260,7 +262,7 @@ enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsms
     return is_built ? DNS_ANSWERED : DNS_NOT_IMPLEMENTED;
 }
 
-void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_code code)
+void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code)
 {
     struct dns_thread_state *edge = request->edge;
     struct dns_reply reply;

@@ -14,7 +14,7 @@ enum err dns_domains_parse(struct bytes text, struct dns_cfg *cfg, struct err_no
     for (struct bytes one; text_next_item(&text, &one);) {
         struct dnsmsg_name name;
         one = bytes_from(one, bytes_has_prefix(one, BYTES_LITERAL(".")) ? 1 : 0);
-        if (one.len > DNS_DOMAIN_MAX || !dnsmsg_name_of_text(one, &name) ||
+        if (one.len > DNS_DOMAIN_MAX || !dnsmsg_name_from_text(one, &name) ||
             !resolver_is_host(bytes_of(one.data, name.len - 2u))) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "\"%.*s\" is not a valid domain: use a name such as consul or "

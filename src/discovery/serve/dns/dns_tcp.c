@@ -153,7 +153,7 @@ static void answer_buffered_queries(void *self)
         }
         struct dns_request request = {
             .edge = conn->edge, .conn = conn, .path = conn->path, .max = DNSMSG_MESSAGE_MAX};
-        enum dnsmsg_code code = DNSMSG_NOERROR;
+        enum dnsmsg_rcode code = DNSMSG_NOERROR;
         if (len > QUESTION_MAX ||
             !dnsmsg_read_query(bytes_of(rest.data + PREFIX, len), &request.query, &code)) {
             metric_add(&conn->edge->stats.outcomes[DNS_DROPPED], 1);

@@ -75,11 +75,11 @@ static bool set_target_name(struct target_set_builder *builder, struct bytes nam
     struct dnsmsg_name wire;
     int len = snprintf(text, sizeof(text), "%.*s.%s.%s", BYTES_PRINT(name), kind,
                        node_config(node_edge_node(builder->zone->edge))->datacenter);
-    if (len >= (int)sizeof(text) || !dnsmsg_name_of_text(bytes_of(text, (size_t)len), &wire)) {
+    if (len >= (int)sizeof(text) || !dnsmsg_name_from_text(bytes_of(text, (size_t)len), &wire)) {
         return false;
     }
     dnsmsg_name_lower(&wire, &wire);
-    target->name = append_set_text(builder, dnsmsg_wire(&wire));
+    target->name = append_set_text(builder, dnsmsg_name_bytes(&wire));
     return true;
 }
 
@@ -93,8 +93,9 @@ static bool set_target_host(struct target_set_builder *builder, struct bytes hos
     char hex[2 * sizeof(target->ip.bytes)];
     target->ip = parse_host_ip(host);
     if (target->ip.len == 0) {
-        bool is_name = dnsmsg_name_of_text(host, &wire);
-        target->name = append_set_text(builder, is_name ? dnsmsg_wire(&wire) : bytes_of(NULL, 0));
+        bool is_name = dnsmsg_name_from_text(host, &wire);
+        target->name =
+            append_set_text(builder, is_name ? dnsmsg_name_bytes(&wire) : bytes_of(NULL, 0));
         return is_name;
     }
     if (node.len > 0 && set_target_name(builder, node, "node", target)) {
@@ -512,7 +513,7 @@ uint64_t dns_zone_hash_tag(const struct dns_zone *zone, struct bytes tag)
     CHECK(tag.len <= sizeof(text.wire));
     bytes_copy(text.wire, tag);
     dnsmsg_name_lower(&text, &text);
-    return hash_bytes(zone->sets.seed, dnsmsg_wire(&text));
+    return hash_bytes(zone->sets.seed, dnsmsg_name_bytes(&text));
 }
 
 /* ---- following catalog changes --------------------------------------------------------------- */

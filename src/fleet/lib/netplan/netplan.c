@@ -107,8 +107,8 @@ static uint32_t resolve_name_in_plan(struct bytes plan, const struct dnsmsg_name
     uint32_t aliased = 0;
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         struct dnsmsg_name name;
-        if (entry.kind > NETPLAN_ALIAS || !dnsmsg_name_of_text(entry.name, &name) ||
-            !bytes_eq_nocase(dnsmsg_wire(&name), dnsmsg_wire(wanted))) {
+        if (entry.kind > NETPLAN_ALIAS || !dnsmsg_name_from_text(entry.name, &name) ||
+            !bytes_eq_nocase(dnsmsg_name_bytes(&name), dnsmsg_name_bytes(wanted))) {
             continue;
         }
         if (entry.kind == NETPLAN_NAME) {
@@ -123,7 +123,7 @@ size_t netplan_resolve_dns(struct bytes plan, struct bytes query, bool must_resp
 {
     struct dnsmsg_query parsed_query;
     struct dnsmsg_writer w;
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     uint8_t data[sizeof(uint32_t)];
     if (!dnsmsg_read_query(query, &parsed_query, &code) || code != DNSMSG_NOERROR) {
         return 0;
@@ -136,14 +136,14 @@ size_t netplan_resolve_dns(struct bytes plan, struct bytes query, bool must_resp
     if (address != 0 &&
         (parsed_query.question.type == DNSMSG_A || parsed_query.question.type == DNSMSG_ANY)) {
         put_u32_be(data, address);
-        (void)dnsmsg_write_record(
-            &w, &(struct dnsmsg_out){.type = DNSMSG_A,
-                                     .ttl_s = NAME_TTL_S,
-                                     .owner_at = DNSMSG_HEADER,
-                                     .owner = dnsmsg_wire(&parsed_query.question.name),
-                                     .before = bytes_of(data, sizeof(data))});
+        (void)dnsmsg_write_record(&w, &(struct dnsmsg_output_record){
+                                          .type = DNSMSG_A,
+                                          .ttl_s = NAME_TTL_S,
+                                          .owner_at = DNSMSG_HEADER,
+                                          .owner = dnsmsg_name_bytes(&parsed_query.question.name),
+                                          .before = bytes_of(data, sizeof(data))});
     }
-    const struct dnsmsg_end end = {.flags = DNSMSG_QR | DNSMSG_RA,
-                                   .code = address != 0 ? DNSMSG_NOERROR : DNSMSG_SERVFAIL};
+    const struct dnsmsg_response_status end = {
+        .flags = DNSMSG_QR | DNSMSG_RA, .code = address != 0 ? DNSMSG_NOERROR : DNSMSG_SERVFAIL};
     return dnsmsg_write_end(&w, &end);
 }

@@ -59,7 +59,7 @@ enum {
     DNSMSG_RCODE = 0x000f
 };
 
-enum dnsmsg_code {
+enum dnsmsg_rcode {
     DNSMSG_NOERROR = 0,
     DNSMSG_FORMERR = 1,
     DNSMSG_SERVFAIL = 2,
@@ -93,14 +93,14 @@ struct dnsmsg_name {
     uint8_t wire[DNSMSG_NAME_MAX];
 };
 
-static inline struct bytes dnsmsg_wire(const struct dnsmsg_name *name)
+static inline struct bytes dnsmsg_name_bytes(const struct dnsmsg_name *name)
 {
     return bytes_of(name->wire, name->len);
 }
 
 /* Converts a name such as "db.example.com", with or without a trailing dot, to wire format. Returns
  * false if the name is empty, has an empty label, or is too long; *ret_name is then undefined. */
-bool dnsmsg_name_of_text(struct bytes text, struct dnsmsg_name *ret_name);
+bool dnsmsg_name_from_text(struct bytes text, struct dnsmsg_name *ret_name);
 /* Concatenates two wire-format names: the labels of `front`, then those of `back`. Returns false if
  * the result is too long. */
 bool dnsmsg_name_join(struct bytes front, struct bytes back, struct dnsmsg_name *ret_name);
@@ -109,8 +109,8 @@ void dnsmsg_name_lower(const struct dnsmsg_name *name, struct dnsmsg_name *ret_n
 /* True if `name` equals `zone` or is a subdomain of it; the comparison is case-sensitive. If true,
  * stores the labels that precede the zone in `ret_labels` (pointing into `name`) and their number
  * in `*ret_count`. */
-bool dnsmsg_name_below(const struct dnsmsg_name *name, struct bytes zone,
-                       struct bytes ret_labels[DNSMSG_LABELS_MAX], size_t *ret_count);
+bool dnsmsg_name_is_in_zone(const struct dnsmsg_name *name, struct bytes zone,
+                            struct bytes ret_labels[DNSMSG_LABELS_MAX], size_t *ret_count);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -170,7 +170,7 @@ struct dnsmsg_query {
  * header or is itself a response. Otherwise sets *ret_code to NOERROR, or to the error code to
  * respond with: FORMERR, NOTIMP or BADVERS. */
 bool dnsmsg_read_query(struct bytes message, struct dnsmsg_query *query,
-                       enum dnsmsg_code *ret_code);
+                       enum dnsmsg_rcode *ret_code);
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
@@ -183,7 +183,7 @@ struct dnsmsg_writer {
     uint8_t *data;
     size_t len;
     /* offset up to which records may be written; callers may lower it to reserve space */
-    size_t room;
+    size_t records_limit;
     uint16_t counts[DNSMSG_SECTIONS];
     /* Private. */
     const struct dnsmsg_query *query;
@@ -195,7 +195,7 @@ struct dnsmsg_writer {
 
 /* A record to write. Its data is split into `before`, `names` and `after`, as in struct
  * dnsmsg_record. */
-struct dnsmsg_out {
+struct dnsmsg_output_record {
     enum dnsmsg_section section;
     uint16_t type;
     uint16_t class; /* 0 means class IN */
@@ -214,13 +214,13 @@ void dnsmsg_write_begin(struct dnsmsg_writer *w, uint8_t *dest, size_t max,
                         const struct dnsmsg_query *query);
 /* Appends a record. Records must be written in section order. Returns false if the record does not
  * fit. */
-bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_out *record);
+bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_output_record *record);
 /* Like dnsmsg_write_record, but for a record that was read from another message. */
-bool dnsmsg_write_copy(struct dnsmsg_writer *w, const struct dnsmsg_record *record);
+bool dnsmsg_copy_record(struct dnsmsg_writer *w, const struct dnsmsg_record *record);
 
-struct dnsmsg_end {
+struct dnsmsg_response_status {
     uint16_t flags; /* header flags to set in addition to the query's opcode, RD and CD */
-    enum dnsmsg_code code;
+    enum dnsmsg_rcode code;
     /* The members below are sent only if the query used EDNS, and only if they fit. */
     const char *why; /* text of the extended DNS error; NULL for none */
     uint16_t why_code;
@@ -229,6 +229,6 @@ struct dnsmsg_end {
 
 /* Finishes the response, and adds an OPT record if the query had one. Returns the message's
  * length. */
-size_t dnsmsg_write_end(struct dnsmsg_writer *w, const struct dnsmsg_end *end);
+size_t dnsmsg_write_end(struct dnsmsg_writer *w, const struct dnsmsg_response_status *end);
 
 #endif

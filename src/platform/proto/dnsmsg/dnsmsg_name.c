@@ -1,7 +1,7 @@
 /* Converts, joins and compares DNS names in wire format. */
 #include "dnsmsg/dnsmsg.h"
 
-bool dnsmsg_name_of_text(struct bytes text, struct dnsmsg_name *ret_name)
+bool dnsmsg_name_from_text(struct bytes text, struct dnsmsg_name *ret_name)
 {
     text.len -= text.len > 0 && text.data[text.len - 1] == '.' ? 1 : 0;
     if (text.len == 0 || text.len + 2 > DNSMSG_NAME_MAX) {
@@ -45,8 +45,8 @@ void dnsmsg_name_lower(const struct dnsmsg_name *name, struct dnsmsg_name *ret_n
     ret_name->len = (uint8_t)len;
 }
 
-bool dnsmsg_name_below(const struct dnsmsg_name *name, struct bytes zone,
-                       struct bytes ret_labels[DNSMSG_LABELS_MAX], size_t *ret_count)
+bool dnsmsg_name_is_in_zone(const struct dnsmsg_name *name, struct bytes zone,
+                            struct bytes ret_labels[DNSMSG_LABELS_MAX], size_t *ret_count)
 {
     CHECK(zone.len > 0);
     size_t count = 0;

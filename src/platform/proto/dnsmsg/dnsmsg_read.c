@@ -11,7 +11,7 @@ enum {
 /* The data layout of the record types whose data may contain compressed names (RFC 3597 section
  * 4). */
 /* clang-format off */
-static const struct form {
+static const struct rdata_layout {
     uint8_t before; /* bytes of record data before the first name */
     uint8_t names;
 } FORMS[] = {
@@ -27,7 +27,7 @@ static const struct form {
 
 /* Reads the name at offset `*at`, following compression pointers, and advances `*at` past it.
  * Returns false if the name is malformed or extends beyond the end of `message`. */
-static bool take_wire_name(struct bytes message, size_t *at, struct dnsmsg_name *name)
+static bool read_compressed_name(struct bytes message, size_t *at, struct dnsmsg_name *name)
 {
     size_t from = *at;
     size_t floor = from;
@@ -67,7 +67,7 @@ enum err dnsmsg_read_begin(struct bytes message, struct dnsmsg_reader *reader,
     const uint8_t *p = message.data;
     size_t at = DNSMSG_HEADER;
     if (message.len < DNSMSG_HEADER || dnsmsg_get_u16(p + 4) != 1 ||
-        !take_wire_name(message, &at, &question->name) || message.len - at < 4) {
+        !read_compressed_name(message, &at, &question->name) || message.len - at < 4) {
         return ERR_BAD_INPUT;
     }
     question->type = dnsmsg_get_u16(p + at);
@@ -83,9 +83,9 @@ enum err dnsmsg_read_begin(struct bytes message, struct dnsmsg_reader *reader,
 
 /* Parses a record's data into `record`. `upto` is the message truncated at the end of that data,
  * and `at` is the offset where the data begins. */
-static bool take_record_data(struct bytes upto, size_t at, struct dnsmsg_record *record)
+static bool parse_record_data(struct bytes upto, size_t at, struct dnsmsg_record *record)
 {
-    struct form form = {0, 0};
+    struct rdata_layout form = {0, 0};
     if (record->type < COUNT_OF(FORMS)) {
         form = FORMS[record->type];
     }
@@ -100,7 +100,7 @@ static bool take_record_data(struct bytes upto, size_t at, struct dnsmsg_record 
     record->name_count = form.names;
     at += before;
     for (size_t i = 0; i < form.names; i++) {
-        if (!take_wire_name(upto, &at, &record->names[i])) {
+        if (!read_compressed_name(upto, &at, &record->names[i])) {
             return false;
         }
     }
@@ -119,7 +119,8 @@ enum err dnsmsg_read_record(struct dnsmsg_reader *reader, struct dnsmsg_record *
     if (section == DNSMSG_SECTIONS) {
         return ERR_NOT_FOUND;
     }
-    if (!take_wire_name(message, &at, &record->owner) || message.len - at < DNSMSG_RECORD_HEAD) {
+    if (!read_compressed_name(message, &at, &record->owner) ||
+        message.len - at < DNSMSG_RECORD_HEAD) {
         return ERR_BAD_INPUT;
     }
     record->section = (enum dnsmsg_section)section;
@@ -128,7 +129,8 @@ enum err dnsmsg_read_record(struct dnsmsg_reader *reader, struct dnsmsg_record *
     record->ttl_s = get_u32_be(message.data + at + 4);
     size_t len = dnsmsg_get_u16(message.data + at + 8);
     at += DNSMSG_RECORD_HEAD;
-    if (len > message.len - at || !take_record_data(bytes_of(message.data, at + len), at, record)) {
+    if (len > message.len - at ||
+        !parse_record_data(bytes_of(message.data, at + len), at, record)) {
         return ERR_BAD_INPUT;
     }
     reader->left[section]--;
@@ -140,7 +142,7 @@ enum err dnsmsg_read_record(struct dnsmsg_reader *reader, struct dnsmsg_record *
 
 /* Validates and stores an EDNS client subnet option (RFC 7871 section 6): address family, prefix
  * length, scope, and as many address bytes as the prefix needs. */
-static bool take_subnet(struct bytes option, struct dnsmsg_query *query)
+static bool parse_client_subnet(struct bytes option, struct dnsmsg_query *query)
 {
     if (option.len < 4) {
         return false;
@@ -156,7 +158,8 @@ static bool take_subnet(struct bytes option, struct dnsmsg_query *query)
     return true;
 }
 
-static enum dnsmsg_code take_edns(const struct dnsmsg_record *opt, struct dnsmsg_query *query)
+static enum dnsmsg_rcode parse_opt_record(const struct dnsmsg_record *opt,
+                                          struct dnsmsg_query *query)
 {
     if (query->has_edns || opt->owner.len != 1 || opt->section != DNSMSG_ADDITIONAL) {
         return DNSMSG_FORMERR;
@@ -170,28 +173,31 @@ static enum dnsmsg_code take_edns(const struct dnsmsg_record *opt, struct dnsmsg
     for (struct reader r = reader_of(opt->before); reader_left(&r) > 0;) {
         uint16_t code = __builtin_bswap16(read_u16(&r));
         struct bytes option = read_raw(&r, __builtin_bswap16(read_u16(&r)));
-        if (!reader_ok(&r) || (code == DNSMSG_OPTION_SUBNET && !take_subnet(option, query))) {
+        if (!reader_ok(&r) ||
+            (code == DNSMSG_OPTION_SUBNET && !parse_client_subnet(option, query))) {
             return DNSMSG_FORMERR;
         }
     }
     return DNSMSG_NOERROR;
 }
 
-static enum dnsmsg_code take_query_records(struct dnsmsg_reader *reader, struct dnsmsg_query *query)
+static enum dnsmsg_rcode parse_query_records(struct dnsmsg_reader *reader,
+                                             struct dnsmsg_query *query)
 {
     struct dnsmsg_record record;
-    enum dnsmsg_code code = DNSMSG_NOERROR;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
     for (int i = 0; i <= QUERY_RECORDS_MAX && code == DNSMSG_NOERROR; i++) {
         enum err err = dnsmsg_read_record(reader, &record);
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? DNSMSG_NOERROR : DNSMSG_FORMERR;
         }
-        code = record.type == DNSMSG_OPT ? take_edns(&record, query) : code;
+        code = record.type == DNSMSG_OPT ? parse_opt_record(&record, query) : code;
     }
     return code == DNSMSG_NOERROR ? DNSMSG_FORMERR : code;
 }
 
-bool dnsmsg_read_query(struct bytes message, struct dnsmsg_query *query, enum dnsmsg_code *ret_code)
+bool dnsmsg_read_query(struct bytes message, struct dnsmsg_query *query,
+                       enum dnsmsg_rcode *ret_code)
 {
     struct dnsmsg_reader reader;
     if (message.len < DNSMSG_HEADER || (dnsmsg_get_u16(message.data + 2) & DNSMSG_QR) != 0) {
@@ -204,7 +210,7 @@ bool dnsmsg_read_query(struct bytes message, struct dnsmsg_query *query, enum dn
     query->size = DNSMSG_PLAIN_MAX;
     query->subnet_len = 0;
     query->has_question = dnsmsg_read_begin(message, &reader, &query->question) == ERR_OK;
-    *ret_code = query->has_question ? take_query_records(&reader, query) : DNSMSG_FORMERR;
+    *ret_code = query->has_question ? parse_query_records(&reader, query) : DNSMSG_FORMERR;
     if ((query->flags & DNSMSG_OPCODE) != 0) {
         *ret_code = DNSMSG_NOTIMP;
     }

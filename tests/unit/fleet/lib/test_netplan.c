@@ -50,15 +50,15 @@ static struct bytes query_for(const char *text, uint16_t type)
 {
     static uint8_t query[DNSMSG_PLAIN_MAX] = {0x12, 0x34, 0x01, 0, 0, 1};
     struct dnsmsg_name name;
-    assert_true(dnsmsg_name_of_text(bytes_of_str(text), &name));
-    bytes_copy(query + DNSMSG_HEADER, dnsmsg_wire(&name));
+    assert_true(dnsmsg_name_from_text(bytes_of_str(text), &name));
+    bytes_copy(query + DNSMSG_HEADER, dnsmsg_name_bytes(&name));
     dnsmsg_put_u16(query + DNSMSG_HEADER + name.len, type);
     dnsmsg_put_u16(query + DNSMSG_HEADER + name.len + 2, 1);
     return bytes_of(query, DNSMSG_HEADER + (size_t)name.len + 4);
 }
 
 /* Checks the response to a query. `address` is 0 if the response must have no record. */
-static void check_response(struct bytes query, enum dnsmsg_code code, uint32_t address)
+static void check_response(struct bytes query, enum dnsmsg_rcode code, uint32_t address)
 {
     uint8_t response[DNSMSG_PLAIN_MAX];
     const size_t len =
