@@ -21,7 +21,7 @@ static uint64_t status_of(struct bytes fields, struct bytes more, size_t missing
         memcpy(message + GRPC_MESSAGE_HEAD, fields.data, fields.len);
     }
     memcpy(message + GRPC_MESSAGE_HEAD + fields.len, more.data, more.len);
-    enum err err = grpc_health_read(bytes_of(message, len), &status);
+    enum err err = grpc_health_decode_response(bytes_of(message, len), &status);
     CHECK(err == ERR_OK || (err == ERR_BAD_INPUT && status == REFUSED));
     mem_free(message);
     return status;
@@ -45,7 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct bytes fields = bytes_of(data, size);
     check_fields(fields);
     uint64_t status = 0;
-    if (grpc_health_read(fields, &status) == ERR_OK) {
+    if (grpc_health_decode_response(fields, &status) == ERR_OK) {
         CHECK(status_of(bytes_from(fields, GRPC_MESSAGE_HEAD), BYTES_LITERAL(""), 0) == status);
     }
     CHECK(status_of(fields, BYTES_LITERAL(""), 1) == REFUSED);

@@ -107,7 +107,7 @@ static void evaluate_grpc_response(struct h2_attempt *h2, uint32_t reset)
     } else if (!h2->has_grpc_status && reset != NGHTTP2_NO_ERROR) {
         (void)snprintf(why, sizeof(why), "the call was reset: %s", nghttp2_http2_strerror(reset));
     } else if (!h2->has_grpc_status || h2->http_status != 200 ||
-               grpc_health_read(buf_bytes(&h2->message), &serving) != ERR_OK) {
+               grpc_health_decode_response(buf_bytes(&h2->message), &serving) != ERR_OK) {
         (void)snprintf(why, sizeof(why), "the response (HTTP %u) is not a gRPC health response",
                        (unsigned)h2->http_status);
     } else if (serving != GRPC_SERVING) {
@@ -257,7 +257,8 @@ static bool submit_grpc_health_request(struct h2_attempt *h2)
     const struct registry_check_def *def = &h2->probe->def;
     struct bytes authority = bytes_of(def->target.data, bytes_find(def->target, '/'));
     struct bytes service = bytes_from(def->target, authority.len);
-    CHECK_OK(grpc_health_write(bytes_from(service, service.len > 0 ? 1 : 0), &h2->request));
+    CHECK_OK(
+        grpc_health_encode_request(bytes_from(service, service.len > 0 ? 1 : 0), &h2->request));
     const nghttp2_nv fields[] = {
         make_h2_header(":method", BYTES_LITERAL("POST")),
         make_h2_header(":scheme", bytes_of_str(def->tcp_tls ? "https" : "http")),

@@ -3,7 +3,7 @@
 
 #include "protobuf/protobuf.h"
 
-enum err grpc_health_write(struct bytes service, struct buf *to)
+enum err grpc_health_encode_request(struct bytes service, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, 0);
@@ -20,7 +20,7 @@ enum err grpc_health_write(struct bytes service, struct buf *to)
 
 /* A status with the default value, UNKNOWN, is omitted from the message. Unknown fields are
  * skipped. */
-enum err grpc_health_read(struct bytes message, uint64_t *ret_status)
+enum err grpc_health_decode_response(struct bytes message, uint64_t *ret_status)
 {
     struct grpc_message read;
     if (!grpc_message_read(message, &read) || read.is_compressed) {

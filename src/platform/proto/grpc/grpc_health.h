@@ -20,9 +20,9 @@ enum {
 
 /* Writes a health check request to `to`, which must be empty. An empty `service` checks the server
  * as a whole. Returns ERR_FULL if the request does not fit. */
-ERR_CHECKED enum err grpc_health_write(struct bytes service, struct buf *to);
+ERR_CHECKED enum err grpc_health_encode_request(struct bytes service, struct buf *to);
 /* Reads the status from a health check response. `message` is all the response data of the call.
  * Returns ERR_BAD_INPUT unless it is exactly one complete message. */
-ERR_CHECKED enum err grpc_health_read(struct bytes message, uint64_t *ret_status);
+ERR_CHECKED enum err grpc_health_decode_response(struct bytes message, uint64_t *ret_status);
 
 #endif
