@@ -51,8 +51,8 @@ static struct bytes basic_auth_password(const struct http_request *request)
  * on a WebSocket, and a token in the URL would be logged by proxies. */
 static struct bytes token_of_websocket(const struct http_request *request)
 {
-    struct bytes coded =
-        http_websocket_offer(request->head, request->head_data, BYTES_LITERAL("flotilla.token."));
+    struct bytes coded = http_websocket_find_protocol(request->head, request->head_data,
+                                                      BYTES_LITERAL("flotilla.token."));
     if (coded.len == 0) {
         return coded;
     }

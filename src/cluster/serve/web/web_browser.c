@@ -36,7 +36,7 @@ static bool is_private_host(struct bytes name)
  * slice unless the scheme is http or https. */
 static struct bytes origin_authority(struct bytes origin)
 {
-    struct http_origin parts = http_origin_of(origin);
+    struct http_origin parts = http_origin_parse(origin);
     bool is_secure = bytes_eq_str(parts.scheme, "https");
     const char *port = is_secure ? ":443" : ":80";
     parts.authority.len -= ends_with(parts.authority, port) ? strlen(port) : 0;
@@ -52,7 +52,7 @@ static bool is_in_http_names(const struct web *web, struct bytes name)
     for (struct bytes one; names != NULL && text_next_item(&rest, &one);) {
         struct bytes authority = origin_authority(one);
         if (bytes_eq_str(one, "*") ||
-            bytes_eq_nocase(http_authority_name(authority.len > 0 ? authority : one), name)) {
+            bytes_eq_nocase(http_authority_host(authority.len > 0 ? authority : one), name)) {
             return true;
         }
     }
@@ -68,7 +68,7 @@ static bool is_same_origin(const struct web *web, const struct http_request *req
         struct bytes host = http1_span_bytes(request->head->host, request->head_data);
         struct bytes authority = origin_authority(origin);
         return authority.len > 0 && (bytes_eq_nocase(authority, host) ||
-                                     is_in_http_names(web, http_authority_name(authority)));
+                                     is_in_http_names(web, http_authority_host(authority)));
     }
     if (site.len == 0 || bytes_eq_str(site, "same-origin") || bytes_eq_str(site, "none")) {
         return true;

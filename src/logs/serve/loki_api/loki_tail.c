@@ -248,7 +248,7 @@ void loki_handle_tail(const struct web_ask *request)
                                                       : encode_plain_tail_message,
         .begun = on_tail_begun,
         .more = on_tail_items_available};
-    if (!http_websocket_is_asked(request->http->head, request->http->head_data)) {
+    if (!http_websocket_is_upgrade(request->http->head, request->http->head_data)) {
         telemetry_params_fail(
             &params, "tail requires a WebSocket connection: open one, or use flotilla logs -f");
     }

@@ -53,7 +53,7 @@ struct http_grpc_call {
 
 /* ---- results --------------------------------------------------------------------------------- */
 
-static nghttp2_nv field_of(const char *name, struct bytes value)
+static nghttp2_nv make_header_field(const char *name, struct bytes value)
 {
     /* The casts are safe: nghttp2 copies the name and the value. */
     return (nghttp2_nv){.name = (uint8_t *)(uintptr_t)name,
@@ -63,7 +63,7 @@ static nghttp2_nv field_of(const char *name, struct bytes value)
 }
 
 /* Drops the received data, and lets the client send as much again. */
-static void consume_data(struct http_grpc_call *call)
+static void release_received_data(struct http_grpc_call *call)
 {
     if (call->data.len > 0) {
         check_allocated(nghttp2_session_consume(call->grpc->session, call->id, call->data.len) ==
@@ -82,8 +82,8 @@ static void release_exchange(struct http_grpc_call *call)
     http_conn_wake(conn);
 }
 
-static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *dest, size_t size,
-                             uint32_t *flags, nghttp2_data_source *source, void *self)
+static ssize_t read_response_data(nghttp2_session *session, int32_t id, uint8_t *dest, size_t size,
+                                  uint32_t *flags, nghttp2_data_source *source, void *self)
 {
     (void)self;
     struct buf *response = source->ptr;
@@ -91,7 +91,7 @@ static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *dest
     memcpy(dest, response->data, size);
     buf_consume(response, size);
     if (response->len == 0) {
-        const nghttp2_nv status = field_of("grpc-status", BYTES_LITERAL("0"));
+        const nghttp2_nv status = make_header_field("grpc-status", BYTES_LITERAL("0"));
         *flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
         check_allocated(nghttp2_submit_trailer(session, id, &status, 1) == 0);
     }
@@ -101,8 +101,8 @@ static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *dest
 /* Ends a call with `status`. `content` is the response message, or the text of a failure. */
 static void finish_call(struct http_grpc_call *call, enum grpc_status status, struct bytes content)
 {
-    uint8_t room[3 * STATUS_TEXT_MAX];
-    struct buf text = {room, 0, sizeof(room), sizeof(room)};
+    uint8_t scratch[3 * STATUS_TEXT_MAX];
+    struct buf text = {scratch, 0, sizeof(scratch), sizeof(scratch)};
     char digits[TEXT_U64_MAX];
     if (status == GRPC_OK) {
         struct writer out = writer_of(&call->response);
@@ -112,11 +112,12 @@ static void finish_call(struct http_grpc_call *call, enum grpc_status status, st
         content.len = content.len < STATUS_TEXT_MAX ? content.len : STATUS_TEXT_MAX;
         CHECK_OK(text_percent_encode(text_trim(content), " !\"'(),/:;=", &text));
     }
-    const nghttp2_nv fields[] = {field_of(":status", BYTES_LITERAL("200")),
-                                 field_of("content-type", BYTES_LITERAL("application/grpc")),
-                                 field_of("grpc-status", text_u64(status, digits)),
-                                 field_of("grpc-message", buf_bytes(&text))};
-    const nghttp2_data_provider body = {{.ptr = &call->response}, read_response};
+    const nghttp2_nv fields[] = {
+        make_header_field(":status", BYTES_LITERAL("200")),
+        make_header_field("content-type", BYTES_LITERAL("application/grpc")),
+        make_header_field("grpc-status", text_u64(status, digits)),
+        make_header_field("grpc-message", buf_bytes(&text))};
+    const nghttp2_data_provider body = {{.ptr = &call->response}, read_response_data};
     check_allocated(nghttp2_submit_response(call->grpc->session, call->id, fields,
                                             status == GRPC_OK ? 2 : COUNT_OF(fields),
                                             status == GRPC_OK ? &body : NULL) == 0);
@@ -220,8 +221,8 @@ static int on_frame_received(nghttp2_session *session, const nghttp2_frame *fram
     return 0;
 }
 
-static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
-                   size_t size, void *self)
+static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
+                         size_t size, void *self)
 {
     (void)flags;
     struct http_conn *conn = ((struct http_grpc *)self)->conn;
@@ -257,7 +258,7 @@ static int on_stream_closed(nghttp2_session *session, int32_t id, uint32_t code,
 
 /* ---- handing calls to the handler ------------------------------------------------------------ */
 
-static void begin_call(struct http_grpc_call *call)
+static void dispatch_call(struct http_grpc_call *call)
 {
     struct http_exchange *exchange = call->exchange;
     struct http_request *request = &exchange->request;
@@ -282,23 +283,23 @@ static void begin_call(struct http_grpc_call *call)
 static void advance_call(struct http_grpc_call *call)
 {
     if (call->has_head && call->exchange != NULL && !call->exchange->handed_out) {
-        begin_call(call);
+        dispatch_call(call);
     }
     struct http_exchange *exchange = call->exchange;
     if (exchange == NULL) {
-        consume_data(call);
+        release_received_data(call);
     } else if (exchange->on_piece != NULL && (call->data.len > 0 || call->has_ended)) {
         void (*on_piece)(struct http_request *, struct bytes) = exchange->on_piece;
         exchange->on_piece = NULL;
         exchange->request.in_pieces = !call->has_ended;
         on_piece(&exchange->request, buf_bytes(&call->data));
-        consume_data(call);
+        release_received_data(call);
     }
 }
 
 /* ---- the connection -------------------------------------------------------------------------- */
 
-static void on_sent(struct tcp_send_req *req, enum err err)
+static void on_frames_written(struct tcp_send_req *req, enum err err)
 {
     struct http_grpc *grpc = CONTAINER_OF(req, struct http_grpc, send);
     grpc->is_sending = false;
@@ -322,7 +323,7 @@ static bool send_frames(struct http_grpc *grpc)
     if (grpc->out.len > 0) {
         grpc->is_sending = true;
         grpc->iov = (struct iovec){grpc->out.data, grpc->out.len};
-        conn_send(&grpc->conn->net, &grpc->send, &grpc->iov, 1, on_sent);
+        conn_send(&grpc->conn->net, &grpc->send, &grpc->iov, 1, on_frames_written);
     }
     return true;
 }
@@ -372,7 +373,7 @@ struct http_grpc *http_grpc_open(struct http_conn *conn)
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame_received);
-    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data_chunk);
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
     nghttp2_option_set_no_auto_window_update(option, 1);

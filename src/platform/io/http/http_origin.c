@@ -1,7 +1,7 @@
 /* Splits the value of an Origin header into scheme, authority and host name. */
 #include "http/http_origin.h"
 
-struct http_origin http_origin_of(struct bytes text)
+struct http_origin http_origin_parse(struct bytes text)
 {
     size_t colon = bytes_find(text, ':');
     if (!bytes_has_prefix(bytes_from(text, colon), BYTES_LITERAL("://"))) {
@@ -11,7 +11,7 @@ struct http_origin http_origin_of(struct bytes text)
     return (struct http_origin){{text.data, colon}, {rest.data, bytes_find(rest, '/')}};
 }
 
-struct bytes http_authority_name(struct bytes authority)
+struct bytes http_authority_host(struct bytes authority)
 {
     size_t colon = authority.len;
     while (colon > 0 && authority.data[colon - 1] >= '0' && authority.data[colon - 1] <= '9') {

@@ -14,8 +14,8 @@ struct http_origin {
 
 /* Splits an origin into scheme and authority. Both are empty if `text` has no "://", such as the
  * origin "null" of a local file or a sandboxed page. */
-struct http_origin http_origin_of(struct bytes text);
+struct http_origin http_origin_parse(struct bytes text);
 /* Returns the host part of `authority`, without the port. An IPv6 address keeps its brackets. */
-struct bytes http_authority_name(struct bytes authority);
+struct bytes http_authority_host(struct bytes authority);
 
 #endif

@@ -274,7 +274,7 @@ void http_loan_recall(struct http_loan *loan);
  * writes are accepted and discarded. */
 void http_respond_begin(struct http_request *request, const struct http_answer *answer);
 /* Accepts a WebSocket upgrade. Call this instead of http_respond_begin, for a request for which
- * http_websocket_is_asked is true. Afterwards, written data is sent unchanged, and all data from
+ * http_websocket_is_upgrade is true. Afterwards, written data is sent unchanged, and all data from
  * the client is passed to `on_bytes` (valid only during the callback). Ending the request closes
  * the connection. */
 void http_respond_websocket(struct http_request *request,

@@ -12,7 +12,7 @@ enum {
     KEY_LEN = 24 /* length of Sec-WebSocket-Key: 16 bytes in base64 */
 };
 
-bool http_websocket_is_asked(const struct http1_head *head, const uint8_t *data)
+bool http_websocket_is_upgrade(const struct http1_head *head, const uint8_t *data)
 {
     return head->method == HTTP1_METHOD_GET && head->upgrade == HTTP1_UPGRADE_WEBSOCKET &&
            http1_head_value(head, data, HTTP1_HEADER_SEC_WEBSOCKET_KEY).len == KEY_LEN &&
@@ -24,8 +24,8 @@ static struct bytes offered_protocols(const struct http1_head *head, const uint8
     return http1_head_find(head, data, BYTES_LITERAL("Sec-WebSocket-Protocol"));
 }
 
-struct bytes http_websocket_offer(const struct http1_head *head, const uint8_t *data,
-                                  struct bytes prefix)
+struct bytes http_websocket_find_protocol(const struct http1_head *head, const uint8_t *data,
+                                          struct bytes prefix)
 {
     struct bytes rest = offered_protocols(head, data);
     for (struct bytes one; text_next_item(&rest, &one);) {

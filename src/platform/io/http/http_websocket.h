@@ -9,11 +9,11 @@
 
 /* True if the request is a WebSocket upgrade with the supported protocol version (13). `data` is
  * the buffer from which `head` was parsed. */
-bool http_websocket_is_asked(const struct http1_head *head, const uint8_t *data);
+bool http_websocket_is_upgrade(const struct http1_head *head, const uint8_t *data);
 /* Finds the first offered subprotocol that starts with `prefix`, and returns its text after the
  * prefix. Returns an empty slice if there is none. */
-struct bytes http_websocket_offer(const struct http1_head *head, const uint8_t *data,
-                                  struct bytes prefix);
+struct bytes http_websocket_find_protocol(const struct http1_head *head, const uint8_t *data,
+                                          struct bytes prefix);
 /* Appends the complete 101 response to a WebSocket upgrade request. Selects the subprotocol
  * "flotilla" if it is offered. That subprotocol has no effect, but a browser that offers
  * subprotocols requires the server to select one. Returns ERR_FULL if the response does not fit. */

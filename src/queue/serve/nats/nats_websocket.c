@@ -26,7 +26,7 @@ void nats_websocket_free(struct nats_websocket *websocket)
 static bool is_loopback_authority(struct bytes authority)
 {
     struct net_addr addr;
-    struct bytes host = http_authority_name(authority);
+    struct bytes host = http_authority_host(authority);
     return text_is_localhost(host) ||
            (net_addr_make(host, 0, &addr) == ERR_OK && net_addr_is_loopback(&addr));
 }
@@ -35,7 +35,7 @@ static bool is_loopback_authority(struct bytes authority)
  * address, including loopback, but they report the page's origin. */
 static bool is_origin_allowed(const char *origins, struct bytes origin, struct bytes host)
 {
-    struct bytes authority = http_origin_of(origin).authority;
+    struct bytes authority = http_origin_parse(origin).authority;
     if (origins == NULL) {
         return is_loopback_authority(authority);
     }
@@ -86,7 +86,7 @@ void nats_websocket_upgrade(struct nats_conn *conn)
         return;
     }
     struct bytes origin = http1_head_value(head, data, HTTP1_HEADER_ORIGIN);
-    if (!http_websocket_is_asked(head, data) || conn->in.len > head->head_len) {
+    if (!http_websocket_is_upgrade(head, data) || conn->in.len > head->head_len) {
         reject_upgrade(conn, 400, "this port accepts only NATS WebSocket connections");
     } else if (origin.len > 0 && !is_origin_allowed(conn->edge->nats->cfg.origins, origin,
                                                     http1_span_bytes(head->host, data))) {
