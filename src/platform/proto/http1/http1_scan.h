@@ -63,7 +63,7 @@ static inline size_t http1_scan_text_portable(const uint8_t *data, size_t at, si
 #if defined(__SSE2__)
 /* Returns a mask with a bit set for each of the 16 bytes that is not in the class HTTP1_C_TEXT:
  * bytes up to 0x1f except HTAB, and DEL. */
-static inline unsigned http1_no_text_sse2(const uint8_t *sixteen)
+static inline unsigned http1_non_text_mask_sse2(const uint8_t *sixteen)
 {
     __m128i block;
     memcpy(&block, sixteen, sizeof(block));
@@ -78,13 +78,13 @@ static inline unsigned http1_no_text_sse2(const uint8_t *sixteen)
 static inline size_t http1_scan_text_sse2(const uint8_t *data, size_t at, size_t end)
 {
     for (; at + 16 <= end; at += 16) {
-        unsigned bad = http1_no_text_sse2(data + at);
+        unsigned bad = http1_non_text_mask_sse2(data + at);
         if (bad != 0)
             return at + (size_t)__builtin_ctz(bad);
     }
     if (end < 16 || at >= end)
         return http1_scan_text_portable(data, at, end);
-    unsigned bad = http1_no_text_sse2(data + end - 16) >> (16 - (end - at));
+    unsigned bad = http1_non_text_mask_sse2(data + end - 16) >> (16 - (end - at));
     return bad != 0 ? at + (size_t)__builtin_ctz(bad) : end;
 }
 #endif
