@@ -19,7 +19,7 @@ enum {
 static struct {
     struct loop *loop;
     struct udp_socket udps[WINDOW];
-    struct udp_path path;
+    struct udp_addresses path;
     uint64_t services;
     uint16_t type;
     uint64_t good;
@@ -38,7 +38,7 @@ static void ask(struct udp_socket *udp, size_t count)
         (void)snprintf(text, sizeof(text), "svc%u.service.consul",
                        (unsigned)rnd_below(loop_rnd(load.loop), load.services));
         (void)dnsmsg_name_from_text(bytes_of_str(text), &query.question.name);
-        dnsmsg_write_begin(&w, udp_room(udp, DNSMSG_PLAIN_MAX), DNSMSG_PLAIN_MAX, &query);
+        dnsmsg_write_begin(&w, udp_reserve_send(udp, DNSMSG_PLAIN_MAX), DNSMSG_PLAIN_MAX, &query);
         udp_send(udp, &load.path,
                  dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = 0}));
     }
@@ -65,7 +65,7 @@ static void echo(struct udp_socket *udp, enum err err, const struct udp_datagram
     (void)err;
     for (size_t i = 0; i < count; i++) {
         struct bytes data = datagrams[i].data;
-        memcpy(udp_room(udp, data.len), data.data, data.len);
+        memcpy(udp_reserve_send(udp, data.len), data.data, data.len);
         udp_send(udp, &datagrams[i].path, data.len);
     }
 }

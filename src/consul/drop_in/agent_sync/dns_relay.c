@@ -158,7 +158,7 @@ static enum err relay_send(struct dns_relay *relay, struct net_addr frontend, st
         return ERR_OK;
     }
     TRY(udp_connect(&relay->udp, relay->loop, &frontend));
-    memcpy(udp_room(&relay->udp, question.len), question.data, question.len);
+    memcpy(udp_reserve_send(&relay->udp, question.len), question.data, question.len);
     udp_send(&relay->udp, NULL, question.len);
     udp_recv_start(&relay->udp, relay_on_datagram);
     return ERR_OK;

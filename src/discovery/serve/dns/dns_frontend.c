@@ -56,7 +56,7 @@ uint8_t *dns_response_buffer(struct dns_request *request)
         return request->edge->message;
     }
     return request->conn != NULL ? dns_conn_response_buffer(request->conn)
-                                 : udp_room(&request->edge->udp, request->max);
+                                 : udp_reserve_send(&request->edge->udp, request->max);
 }
 
 void dns_send_response(struct dns_request *request, size_t len)

@@ -211,7 +211,7 @@ static enum err begin_attempt(struct recursor_lookup *lookup)
         tcp_recv_start(&lookup->tcp, on_lookup_bytes);
     } else {
         TRY(udp_connect(&lookup->udp, loop, addr));
-        memcpy(udp_room(&lookup->udp, len), question, len);
+        memcpy(udp_reserve_send(&lookup->udp, len), question, len);
         udp_send(&lookup->udp, NULL, len);
         udp_recv_start(&lookup->udp, on_lookup_datagram);
     }

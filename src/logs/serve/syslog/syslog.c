@@ -81,7 +81,7 @@ static void on_syslog_datagrams(struct udp_socket *socket, enum err err,
                                 const struct udp_datagram *datagrams, size_t count)
 {
     struct syslog *frontend = CONTAINER_OF(socket, struct syslog, udp);
-    const uint32_t kernel_drops = udp_dropped(socket);
+    const uint32_t kernel_drops = udp_dropped_count(socket);
     uint64_t dropped = kernel_drops - frontend->kernel_drops;
     frontend->kernel_drops = kernel_drops;
     /* The socket's `err` can be overwritten, because an error arrives without datagrams. */
@@ -204,8 +204,8 @@ static void start_syslog_frontend(void *self)
     }
     if (frontend->has_udp) {
         frontend->sockets++;
-        udp_widen(&frontend->udp, SYSLOGMSG_MAX + 1, SYSLOG_UDP_QUEUE_LIMIT);
-        frontend->kernel_drops = udp_dropped(&frontend->udp);
+        udp_set_recv_sizes(&frontend->udp, SYSLOGMSG_MAX + 1, SYSLOG_UDP_QUEUE_LIMIT);
+        frontend->kernel_drops = udp_dropped_count(&frontend->udp);
         frontend->err = open_tcp_listener(frontend, &cfg->addr, NULL);
     }
     if (frontend->err == ERR_OK && cfg->secure.len > 0) {

@@ -5,8 +5,8 @@
 #include "loop/loop_priv.h"
 #include "mem/mem.h"
 
-#define REVIEW_CONTENDED CLK_MS(100)
-#define REVIEW_CALM      CLK_S(1)
+#define REVIEW_CONTENDED   CLK_MS(100)
+#define REVIEW_UNCONTENDED CLK_S(1)
 
 enum {
     LOOP_BYTES_MIN = 2 * 1024 * 1024,
@@ -26,7 +26,7 @@ struct inflow_budget {
     size_t reserved_bytes;
     struct loop_timer review;
     clk_ns review_at;
-    clk_ns next_patience_check;
+    clk_ns next_stall_check;
 };
 
 static _Atomic size_t budget_count;
@@ -34,13 +34,13 @@ static _Atomic uint64_t held_bytes;
 static _Atomic uint64_t evicted;
 
 /* Returns the size of each half (reserved and unreserved) of one loop's budget. */
-static size_t budget_bytes(void)
+static size_t budget_half_bytes(void)
 {
     size_t bytes = INFLOW_BYTES / budget_count;
     return bytes > LOOP_BYTES_MIN ? bytes : LOOP_BYTES_MIN;
 }
 
-static struct inflow_budget *budget_of(struct loop *loop)
+static struct inflow_budget *get_or_create_budget(struct loop *loop)
 {
     if (loop->inflow == NULL) {
         loop->inflow = mem_alloc(sizeof(*loop->inflow));
@@ -63,14 +63,14 @@ void inflow_budget_free(struct inflow_budget *budget)
     }
 }
 
-static void on_review(struct loop_timer *timer);
+static void on_review_timer(struct loop_timer *timer);
 
-static void review_within(struct inflow_budget *budget, clk_ns delay)
+static void schedule_review(struct inflow_budget *budget, clk_ns delay)
 {
     clk_ns at = loop_now(budget->loop) + delay;
     if (!loop_timer_is_set(&budget->review) || at < budget->review_at) {
         budget->review_at = at;
-        loop_timer_set(budget->loop, &budget->review, at, on_review);
+        loop_timer_set(budget->loop, &budget->review, at, on_review_timer);
     }
 }
 
@@ -78,18 +78,18 @@ static void review_within(struct inflow_budget *budget, clk_ns delay)
 
 /* True if `size` more bytes can be reserved. A request that is larger than the whole budget is
  * allowed if no other request has a reservation. */
-static bool has_room(const struct inflow_budget *budget, size_t size)
+static bool can_reserve(const struct inflow_budget *budget, size_t size)
 {
-    return budget->reserved_bytes == 0 || budget->reserved_bytes + size <= budget_bytes();
+    return budget->reserved_bytes == 0 || budget->reserved_bytes + size <= budget_half_bytes();
 }
 
-static void restart_window(struct inflow *flow)
+static void restart_stall_window(struct inflow *flow)
 {
     flow->window_since = loop_now(flow->loop);
     flow->window_held = flow->held;
 }
 
-static void reserve(struct inflow_budget *budget, struct inflow *flow, size_t size)
+static void grant_reservation(struct inflow_budget *budget, struct inflow *flow, size_t size)
 {
     heap_remove(&budget->waiting, &flow->waiting);
     list_move_back(&budget->reserved, &flow->link);
@@ -97,30 +97,30 @@ static void reserve(struct inflow_budget *budget, struct inflow *flow, size_t si
     budget->reserved_bytes += size;
     flow->reserved = size;
     flow->fast_until = loop_now(flow->loop) + INFLOW_GRACE;
-    restart_window(flow);
+    restart_stall_window(flow);
 }
 
 static void request_reservation(struct inflow_budget *budget, struct inflow *flow, size_t size)
 {
     const struct heap_node *first = heap_min(&budget->waiting);
-    if (has_room(budget, size) && (first == NULL || size < first->key)) {
-        reserve(budget, flow, size);
+    if (can_reserve(budget, size) && (first == NULL || size < first->key)) {
+        grant_reservation(budget, flow, size);
     } else {
         heap_set(&budget->waiting, &flow->waiting, size);
-        review_within(budget, REVIEW_CONTENDED);
+        schedule_review(budget, REVIEW_CONTENDED);
     }
 }
 
-static void note_progress(struct inflow *flow, size_t came)
+static void record_progress(struct inflow *flow, size_t received)
 {
     clk_ns now = loop_now(flow->loop);
     if (flow->fast_until + INFLOW_GRACE < now) {
         flow->fast_until = now - INFLOW_GRACE; /* a request can recover from an old stall */
     }
-    clk_ns earned = flow->fast_until + CLK_S(came) / INFLOW_RATE;
+    clk_ns earned = flow->fast_until + CLK_S(received) / INFLOW_RATE;
     flow->fast_until = earned < now + INFLOW_GRACE ? earned : now + INFLOW_GRACE;
     if (flow->held >= flow->window_held + SLOWEST_RATE * flow->ops->patience / CLK_S(1)) {
-        restart_window(flow);
+        restart_stall_window(flow);
     }
 }
 
@@ -138,23 +138,24 @@ void inflow_update(struct inflow *flow, size_t held, size_t size)
     if (held == 0) {
         return;
     }
-    struct inflow_budget *budget = budget_of(flow->loop);
-    size_t came = held - flow->held;
+    struct inflow_budget *budget = get_or_create_budget(flow->loop);
+    size_t received = held - flow->held;
     if (flow->held == 0) {
         list_push_back(&budget->unreserved, &flow->link);
         budget->unreserved_bytes += OVERHEAD_BYTES;
-        restart_window(flow);
+        restart_stall_window(flow);
     }
     flow->held = held;
-    held_bytes += came;
-    note_progress(flow, came);
+    held_bytes += received;
+    record_progress(flow, received);
     if (flow->reserved == 0) {
-        budget->unreserved_bytes += came;
+        budget->unreserved_bytes += received;
         if (held > INFLOW_SMALL_BYTES && size > held && !inflow_waits(flow)) {
             request_reservation(budget, flow, size);
         }
     }
-    review_within(budget, budget->unreserved_bytes > budget_bytes() ? 0 : REVIEW_CALM);
+    schedule_review(budget,
+                    budget->unreserved_bytes > budget_half_bytes() ? 0 : REVIEW_UNCONTENDED);
 }
 
 void inflow_release(struct inflow *flow)
@@ -168,7 +169,7 @@ void inflow_release(struct inflow *flow)
     if (flow->reserved == 0) {
         budget->unreserved_bytes -= flow->held + OVERHEAD_BYTES;
     } else if (budget->waiting.count > 0) {
-        review_within(budget, 0);
+        schedule_review(budget, 0);
     }
     budget->reserved_bytes -= flow->reserved;
     held_bytes -= flow->held;
@@ -178,19 +179,19 @@ void inflow_release(struct inflow *flow)
 
 /* ---- periodic review and eviction ------------------------------------------------------------ */
 
-static void evict(struct inflow *flow)
+static void evict_request(struct inflow *flow)
 {
     inflow_release(flow);
     evicted++;
     flow->ops->evict(flow);
 }
 
-static bool is_below_rate(const struct inflow *flow)
+static bool is_below_min_rate(const struct inflow *flow)
 {
     return flow->fast_until < loop_now(flow->loop);
 }
 
-static bool is_out_of_patience(const struct inflow *flow)
+static bool is_stalled(const struct inflow *flow)
 {
     return flow->ops->patience > 0 && !inflow_waits(flow) &&
            flow->window_since + flow->ops->patience < loop_now(flow->loop);
@@ -208,38 +209,38 @@ static void evict_if(struct list *flows, bool (*is_victim)(const struct inflow *
         }
     }
     while (!list_empty(&victims)) {
-        evict(CONTAINER_OF(victims.next, struct inflow, link));
+        evict_request(CONTAINER_OF(victims.next, struct inflow, link));
     }
 }
 
-static void serve_waiting(struct inflow_budget *budget)
+static void resume_waiting_requests(struct inflow_budget *budget)
 {
     struct heap_node *first;
-    while ((first = heap_min(&budget->waiting)) != NULL && has_room(budget, first->key)) {
+    while ((first = heap_min(&budget->waiting)) != NULL && can_reserve(budget, first->key)) {
         struct inflow *flow = CONTAINER_OF(first, struct inflow, waiting);
-        reserve(budget, flow, first->key);
+        grant_reservation(budget, flow, first->key);
         flow->ops->resume(flow);
     }
 }
 
-static void on_review(struct loop_timer *timer)
+static void on_review_timer(struct loop_timer *timer)
 {
     struct inflow_budget *budget = CONTAINER_OF(timer, struct inflow_budget, review);
-    if (loop_now(budget->loop) >= budget->next_patience_check) {
-        budget->next_patience_check = loop_now(budget->loop) + REVIEW_CALM;
-        evict_if(&budget->unreserved, is_out_of_patience);
-        evict_if(&budget->reserved, is_out_of_patience);
+    if (loop_now(budget->loop) >= budget->next_stall_check) {
+        budget->next_stall_check = loop_now(budget->loop) + REVIEW_UNCONTENDED;
+        evict_if(&budget->unreserved, is_stalled);
+        evict_if(&budget->reserved, is_stalled);
     }
-    serve_waiting(budget);
+    resume_waiting_requests(budget);
     if (budget->waiting.count > 0) {
-        evict_if(&budget->reserved, is_below_rate);
-        serve_waiting(budget);
+        evict_if(&budget->reserved, is_below_min_rate);
+        resume_waiting_requests(budget);
     }
-    while (budget->unreserved_bytes > budget_bytes()) {
-        evict(CONTAINER_OF(budget->unreserved.next, struct inflow, link));
+    while (budget->unreserved_bytes > budget_half_bytes()) {
+        evict_request(CONTAINER_OF(budget->unreserved.next, struct inflow, link));
     }
     if (budget->unreserved_bytes + budget->reserved_bytes > 0) {
-        review_within(budget, budget->waiting.count > 0 ? REVIEW_CONTENDED : REVIEW_CALM);
+        schedule_review(budget, budget->waiting.count > 0 ? REVIEW_CONTENDED : REVIEW_UNCONTENDED);
     }
 }
 

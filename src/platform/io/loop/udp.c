@@ -18,30 +18,30 @@ enum {
     SEGMENT_MAX = 1232
 };
 
-struct udp_slot {
+struct udp_message_slot {
     struct iovec iov;
-    struct udp_path path; /* addresses of an outgoing datagram */
+    struct udp_addresses path; /* addresses of an outgoing datagram */
     _Alignas(struct cmsghdr)
         uint8_t control[CMSG_SPACE(sizeof(struct in6_pktinfo)) + CMSG_SPACE(sizeof(uint16_t))];
 };
 
-struct udp_batches {
+struct udp_batch_buffers {
     unsigned size; /* datagrams per batch */
-    bool tells_local;
+    bool reports_local_addr;
     size_t recv_max;
     unsigned out_count;
     size_t out_len;
     size_t out_max;
     struct mmsghdr *in;
     struct mmsghdr *out;
-    struct udp_slot *slots; /* the slots for `in`, followed by the slots for `out` */
+    struct udp_message_slot *slots; /* the slots for `in`, followed by the slots for `out` */
     struct udp_datagram *datagrams;
     uint8_t *bytes; /* the receive buffers, followed by the send buffer */
 };
 
 static void udp_init(struct udp_socket *socket, struct loop *loop, int fd, unsigned size)
 {
-    struct udp_batches *b = mem_alloc(sizeof(*b));
+    struct udp_batch_buffers *b = mem_alloc(sizeof(*b));
     b->size = size;
     b->recv_max = UDP_RECV_MAX;
     b->out_max = size == 1 ? UDP_RECV_MAX : OUT_BYTES;
@@ -60,11 +60,11 @@ enum err udp_listen(struct udp_socket *socket, struct loop *loop, const struct n
     int fd = -1;
     TRY(net_udp_listen(addr, &fd, note));
     udp_init(socket, loop, fd, UDP_BATCH_MAX);
-    socket->batches->tells_local = net_addr_is_any(addr);
+    socket->batches->reports_local_addr = net_addr_is_any(addr);
     return ERR_OK;
 }
 
-static int connected_to(const struct net_addr *addr)
+static int open_connected_socket(const struct net_addr *addr)
 {
     int fd = socket(addr->sa.any.sa_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && connect(fd, &addr->sa.any, addr->len) != 0) {
@@ -78,7 +78,7 @@ static int connected_to(const struct net_addr *addr)
 
 enum err udp_connect(struct udp_socket *socket, struct loop *loop, const struct net_addr *addr)
 {
-    int fd = connected_to(addr);
+    int fd = open_connected_socket(addr);
     if (fd < 0) {
         return net_err_from_errno(errno);
     }
@@ -88,7 +88,7 @@ enum err udp_connect(struct udp_socket *socket, struct loop *loop, const struct 
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static void add_control(struct msghdr *head, int level, int type, struct bytes data)
+static void add_control_message(struct msghdr *head, int level, int type, struct bytes data)
 {
     const struct cmsghdr control = {
         .cmsg_level = level, .cmsg_type = type, .cmsg_len = CMSG_LEN(data.len)};
@@ -101,7 +101,7 @@ static void add_control(struct msghdr *head, int level, int type, struct bytes d
 /* Builds the msghdr for the slot's datagram. If `count` is above 1, the message holds that many
  * datagrams of the same size and path, which the kernel splits as late as possible
  * (UDP_SEGMENT). */
-static struct msghdr head_for(struct udp_slot *slot, struct iovec *iov, size_t count)
+static struct msghdr build_msghdr(struct udp_message_slot *slot, struct iovec *iov, size_t count)
 {
     const struct net_addr *local = &slot->path.local;
     const struct in_pktinfo v4 = {.ipi_spec_dst = local->sa.v4.sin_addr};
@@ -113,46 +113,46 @@ static struct msghdr head_for(struct udp_slot *slot, struct iovec *iov, size_t c
                           .msg_iovlen = count,
                           .msg_control = slot->control};
     if (local->len > 0 && local->sa.any.sa_family == AF_INET) {
-        add_control(&head, IPPROTO_IP, IP_PKTINFO, bytes_of(&v4, sizeof(v4)));
+        add_control_message(&head, IPPROTO_IP, IP_PKTINFO, bytes_of(&v4, sizeof(v4)));
     } else if (local->len > 0) {
-        add_control(&head, IPPROTO_IPV6, IPV6_PKTINFO, bytes_of(&v6, sizeof(v6)));
+        add_control_message(&head, IPPROTO_IPV6, IPV6_PKTINFO, bytes_of(&v6, sizeof(v6)));
     }
     if (count > 1) {
-        add_control(&head, IPPROTO_UDP, UDP_SEGMENT, bytes_of(&each, sizeof(each)));
+        add_control_message(&head, IPPROTO_UDP, UDP_SEGMENT, bytes_of(&each, sizeof(each)));
     }
     return head;
 }
 
-static bool same_end(const struct net_addr *a, const struct net_addr *b)
+static bool is_same_address(const struct net_addr *a, const struct net_addr *b)
 {
     return a->len == b->len && a->sa.v4.sin_port == b->sa.v4.sin_port &&
            memcmp(&a->sa, &b->sa, a->len) == 0;
 }
 
-static bool go_together(const struct udp_slot *a, const struct udp_slot *b)
+static bool can_share_message(const struct udp_message_slot *a, const struct udp_message_slot *b)
 {
     return a->iov.iov_len == b->iov.iov_len && a->iov.iov_len > 0 &&
-           a->iov.iov_len <= SEGMENT_MAX && same_end(&a->path.peer, &b->path.peer) &&
-           same_end(&a->path.local, &b->path.local);
+           a->iov.iov_len <= SEGMENT_MAX && is_same_address(&a->path.peer, &b->path.peer) &&
+           is_same_address(&a->path.local, &b->path.local);
 }
 
 /* Fills b->out with the queued datagrams, combining those with the same size and path into one
  * message. Returns the number of messages. */
-static unsigned bundle_datagrams(struct udp_batches *b, struct iovec iovs[UDP_BATCH_MAX])
+static unsigned bundle_datagrams(struct udp_batch_buffers *b, struct iovec iovs[UDP_BATCH_MAX])
 {
-    struct udp_slot *slots = b->slots + b->size;
+    struct udp_message_slot *slots = b->slots + b->size;
     bool is_taken[UDP_BATCH_MAX] = {false};
     unsigned count = 0;
     for (unsigned i = 0; i < b->out_count; i++) {
         size_t together = 0;
         for (unsigned k = i; k < b->out_count && !is_taken[i]; k++) {
-            if (k == i || (!is_taken[k] && go_together(&slots[i], &slots[k]))) {
+            if (k == i || (!is_taken[k] && can_share_message(&slots[i], &slots[k]))) {
                 iovs[together++] = slots[k].iov;
                 is_taken[k] = k != i;
             }
         }
         if (together > 0) {
-            b->out[count++].msg_hdr = head_for(&slots[i], iovs, together);
+            b->out[count++].msg_hdr = build_msghdr(&slots[i], iovs, together);
             iovs += together;
         }
     }
@@ -161,7 +161,7 @@ static unsigned bundle_datagrams(struct udp_batches *b, struct iovec iovs[UDP_BA
 
 /* Sends the datagrams of a combined message one by one. Some routes do not support UDP_SEGMENT,
  * such as tunnels and devices without checksum offload. */
-static void send_apart(struct udp_socket *socket, struct msghdr head)
+static void send_segments_separately(struct udp_socket *socket, struct msghdr head)
 {
     size_t count = head.msg_iovlen;
     head.msg_controllen -= CMSG_SPACE(sizeof(uint16_t));
@@ -173,14 +173,14 @@ static void send_apart(struct udp_socket *socket, struct msghdr head)
 
 static void udp_flush(struct udp_socket *socket)
 {
-    struct udp_batches *b = socket->batches;
+    struct udp_batch_buffers *b = socket->batches;
     struct iovec iovs[UDP_BATCH_MAX];
     unsigned count = bundle_datagrams(b, iovs);
     for (unsigned done = 0; done < count;) {
         int sent = sendmmsg(socket->fd, b->out + done, count - done, MSG_NOSIGNAL);
         socket->loop->stats.syscalls++;
         if (sent <= 0 && errno != EAGAIN && b->out[done].msg_hdr.msg_iovlen > 1) {
-            send_apart(socket, b->out[done].msg_hdr);
+            send_segments_separately(socket, b->out[done].msg_hdr);
         }
         /* skip a message that fails, so that it does not block the rest */
         done += sent > 0 ? (unsigned)sent : 1;
@@ -195,35 +195,35 @@ static void on_udp_flush(struct loop_call *call)
     udp_flush(CONTAINER_OF(call, struct udp_socket, flush));
 }
 
-static uint8_t *next_out(const struct udp_batches *b)
+static uint8_t *next_send_buffer(const struct udp_batch_buffers *b)
 {
     return b->bytes + b->size * b->recv_max + b->out_len;
 }
 
-uint8_t *udp_room(struct udp_socket *socket, size_t max)
+uint8_t *udp_reserve_send(struct udp_socket *socket, size_t max)
 {
-    struct udp_batches *b = socket->batches;
+    struct udp_batch_buffers *b = socket->batches;
     CHECK(max <= b->out_max && socket->on_closed == NULL);
     if (b->out_count == b->size || max > b->out_max - b->out_len) {
         udp_flush(socket);
     }
-    return next_out(b);
+    return next_send_buffer(b);
 }
 
-void udp_send(struct udp_socket *socket, const struct udp_path *path, size_t len)
+void udp_send(struct udp_socket *socket, const struct udp_addresses *path, size_t len)
 {
-    struct udp_batches *b = socket->batches;
+    struct udp_batch_buffers *b = socket->batches;
     CHECK(b->out_count < b->size && len <= b->out_max - b->out_len);
-    struct udp_slot *slot = &b->slots[b->size + b->out_count++];
-    slot->iov = (struct iovec){next_out(b), len};
-    slot->path = path != NULL ? *path : (struct udp_path){.peer = {.len = 0}};
+    struct udp_message_slot *slot = &b->slots[b->size + b->out_count++];
+    slot->iov = (struct iovec){next_send_buffer(b), len};
+    slot->path = path != NULL ? *path : (struct udp_addresses){.peer = {.len = 0}};
     b->out_len += len;
     loop_defer(socket->loop, &socket->flush, on_udp_flush);
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-static struct net_addr destination_of(struct msghdr *head)
+static struct net_addr parse_local_address(struct msghdr *head)
 {
     struct net_addr local = {.len = 0};
     const struct cmsghdr *control = CMSG_FIRSTHDR(head);
@@ -241,11 +241,11 @@ static struct net_addr destination_of(struct msghdr *head)
 }
 
 /* Receives one batch of datagrams. Returns their number, or -1 with errno set. */
-static int take_datagrams(struct udp_socket *socket)
+static int receive_batch(struct udp_socket *socket)
 {
-    struct udp_batches *b = socket->batches;
+    struct udp_batch_buffers *b = socket->batches;
     for (unsigned i = 0; i < b->size; i++) {
-        struct udp_slot *slot = &b->slots[i];
+        struct udp_message_slot *slot = &b->slots[i];
         slot->iov = (struct iovec){b->bytes + i * b->recv_max, b->recv_max};
         b->in[i].msg_hdr =
             (struct msghdr){.msg_name = &b->datagrams[i].path.peer.sa,
@@ -253,24 +253,24 @@ static int take_datagrams(struct udp_socket *socket)
                             .msg_iov = &slot->iov,
                             .msg_iovlen = 1,
                             .msg_control = slot->control,
-                            .msg_controllen = b->tells_local ? sizeof(slot->control) : 0};
+                            .msg_controllen = b->reports_local_addr ? sizeof(slot->control) : 0};
     }
     int count = recvmmsg(socket->fd, b->in, b->size, 0, NULL);
     socket->loop->stats.syscalls++;
     for (int i = 0; i < count; i++) {
         struct udp_datagram *datagram = &b->datagrams[i];
         datagram->path.peer.len = b->in[i].msg_hdr.msg_namelen;
-        datagram->path.local = destination_of(&b->in[i].msg_hdr);
+        datagram->path.local = parse_local_address(&b->in[i].msg_hdr);
         datagram->data = bytes_of(b->slots[i].iov.iov_base, b->in[i].msg_len);
     }
     return count;
 }
 
-static void udp_drain(struct loop_timer *timer)
+static void drain_socket(struct loop_timer *timer)
 {
     struct udp_socket *socket = CONTAINER_OF(timer, struct udp_socket, more);
     for (int i = 0; i < BATCHES_PER_TURN; i++) {
-        int count = take_datagrams(socket);
+        int count = receive_batch(socket);
         if (count < 0 && errno == EAGAIN) {
             return;
         }
@@ -284,13 +284,13 @@ static void udp_drain(struct loop_timer *timer)
             return; /* a partial batch drained the socket; later datagrams trigger a new event */
         }
     }
-    loop_timer_after(socket->loop, &socket->more, 1, udp_drain);
+    loop_timer_after(socket->loop, &socket->more, 1, drain_socket);
 }
 
-static void udp_end(struct loop_call *call)
+static void finish_close(struct loop_call *call)
 {
     struct udp_socket *socket = CONTAINER_OF(call, struct udp_socket, flush);
-    struct udp_batches *b = socket->batches;
+    struct udp_batch_buffers *b = socket->batches;
     (void)close(socket->fd);
     mem_free(b->in);
     mem_free(b->slots);
@@ -306,19 +306,19 @@ static void on_udp_ready(struct loop_watch *watch, enum err err)
     struct udp_socket *socket = CONTAINER_OF(watch, struct udp_socket, watch);
     socket->is_watched = err == ERR_OK;
     if (socket->on_closed != NULL && err != ERR_OK) {
-        udp_end(&socket->flush);
+        finish_close(&socket->flush);
     } else if (err != ERR_OK) {
         socket->on_recv(socket, err, NULL, 0);
     } else if (socket->on_closed == NULL && !loop_timer_is_set(&socket->more)) {
         /* The timer drains the socket once per loop iteration, however often the kernel reports
          * readiness. */
-        loop_timer_set(socket->loop, &socket->more, 0, udp_drain);
+        loop_timer_set(socket->loop, &socket->more, 0, drain_socket);
     }
 }
 
-void udp_widen(struct udp_socket *socket, size_t recv_max, int kept_bytes)
+void udp_set_recv_sizes(struct udp_socket *socket, size_t recv_max, int kept_bytes)
 {
-    struct udp_batches *b = socket->batches;
+    struct udp_batch_buffers *b = socket->batches;
     CHECK(socket->on_recv == NULL && b->out_count == 0);
     b->recv_max = recv_max;
     mem_free(b->bytes);
@@ -326,7 +326,7 @@ void udp_widen(struct udp_socket *socket, size_t recv_max, int kept_bytes)
     (void)setsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &kept_bytes, sizeof(kept_bytes));
 }
 
-uint32_t udp_dropped(const struct udp_socket *socket)
+uint32_t udp_dropped_count(const struct udp_socket *socket)
 {
     uint32_t numbers[SK_MEMINFO_VARS] = {0};
     socklen_t len = sizeof(numbers);
@@ -350,7 +350,7 @@ void udp_close(struct udp_socket *socket, void (*on_closed)(struct udp_socket *s
     socket->on_closed = on_closed;
     loop_timer_cancel(socket->loop, &socket->more);
     if (!socket->is_watched) {
-        loop_defer(socket->loop, &socket->flush, udp_end);
+        loop_defer(socket->loop, &socket->flush, finish_close);
     } else if (!socket->watch.ended) {
         loop_watch_stop(&socket->watch);
     }

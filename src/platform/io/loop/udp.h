@@ -26,18 +26,18 @@ enum {
 
 /* The remote and local addresses of a datagram, as the socket reports them. They may be
  * IPv4-mapped; see net_addr_unmap. */
-struct udp_path {
+struct udp_addresses {
     struct net_addr peer;
     struct net_addr local; /* set only if the socket listens on all addresses */
 };
 
 struct udp_datagram {
-    struct udp_path path;
+    struct udp_addresses path;
     struct bytes data;
 };
 
 struct udp_socket;
-struct udp_batches;
+struct udp_batch_buffers;
 
 /* Receive callback. With ERR_OK it gets datagrams, which are valid only during the call. Otherwise
  * it gets none, and `err` is ERR_REFUSED (nothing listens at the address of a connected socket),
@@ -51,7 +51,7 @@ struct udp_socket {
     struct loop_watch watch;
     struct loop_timer more;
     struct loop_call flush;
-    struct udp_batches *batches;
+    struct udp_batch_buffers *batches;
     int fd;
     bool is_watched;
     udp_recv_fn *on_recv;
@@ -70,18 +70,18 @@ ERR_CHECKED enum err udp_connect(struct udp_socket *socket, struct loop *loop,
 /* Sets the size at which received datagrams are truncated to `recv_max`, and requests a kernel
  * receive buffer of `kept_bytes` (the kernel caps it at net.core.rmem_max). Call this before
  * udp_recv_start. */
-void udp_widen(struct udp_socket *socket, size_t recv_max, int kept_bytes);
+void udp_set_recv_sizes(struct udp_socket *socket, size_t recv_max, int kept_bytes);
 /* Returns how many datagrams the kernel has dropped for lack of buffer space since the socket was
  * created, modulo 2^32. Costs a system call. */
-uint32_t udp_dropped(const struct udp_socket *socket);
+uint32_t udp_dropped_count(const struct udp_socket *socket);
 /* Starts receiving; until then, datagrams stay queued in the kernel. Call this only once. */
 void udp_recv_start(struct udp_socket *socket, udp_recv_fn *on_recv);
 /* Returns a buffer of `max` bytes for the next outgoing datagram. The buffer is valid until
  * udp_send. */
-uint8_t *udp_room(struct udp_socket *socket, size_t max);
-/* Sends the first `len` bytes of the buffer from udp_room, within the current loop iteration. Pass
- * NULL as `path` for a connected socket. */
-void udp_send(struct udp_socket *socket, const struct udp_path *path, size_t len);
+uint8_t *udp_reserve_send(struct udp_socket *socket, size_t max);
+/* Sends the first `len` bytes of the buffer from udp_reserve_send, within the current loop
+ * iteration. Pass NULL as `path` for a connected socket. */
+void udp_send(struct udp_socket *socket, const struct udp_addresses *path, size_t len);
 /* Closes the socket. Datagrams already passed to udp_send are still sent, and on_recv is not called
  * again. Call this only once. */
 void udp_close(struct udp_socket *socket, void (*on_closed)(struct udp_socket *socket));
