@@ -45,7 +45,7 @@ static void on_pressure_timer(struct loop_timer *timer)
 {
     struct pressure *pressure = CONTAINER_OF(timer, struct pressure, timer);
     clk_ns now = loop_now(pressure->loop);
-    uint64_t limit = fd_shares_enforce(pressure->per_connection);
+    uint64_t limit = fd_shares_set_limits(pressure->per_connection);
     struct fd_share_stats shares[FD_SHARES_MAX];
     size_t count = fd_shares_stats(shares);
     for (size_t i = 0; i < count; i++) {
@@ -69,7 +69,7 @@ static void on_pressure_timer(struct loop_timer *timer)
 void pressure_start(struct pressure *pressure, struct loop *loop, uint32_t per_connection)
 {
     *pressure = (struct pressure){.loop = loop, .per_connection = per_connection};
-    (void)fd_shares_enforce(per_connection);
+    (void)fd_shares_set_limits(per_connection);
     loop_timer_after(loop, &pressure->timer, CHECK_EVERY, on_pressure_timer);
 }
 

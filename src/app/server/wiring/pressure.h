@@ -26,7 +26,7 @@ struct pressure {
 };
 
 /* Starts the timer. `per_connection` is the number of file descriptors that one connection needs
- * (see fd_shares_enforce). */
+ * (see fd_shares_set_limits). */
 void pressure_start(struct pressure *pressure, struct loop *loop, uint32_t per_connection);
 /* Stops the timer. Does nothing if the timer was not started. */
 void pressure_stop(struct pressure *pressure);

@@ -153,7 +153,7 @@ enum err rlimits_prepare(enum rlimits_role role, struct err_note *note)
     int cause = 0;
     (void)signal(SIGXFSZ, SIG_IGN); /* a write beyond ulimit -f fails with EFBIG instead */
     process_lift_files();
-    (void)fd_shares_enforce(1);
+    (void)fd_shares_set_limits(1);
     set_thread_stack_size();
     enum err err = check_minimum_limits(role, note);
     if (err == ERR_OK) {

@@ -46,7 +46,7 @@ static int64_t clamp(int64_t value, int64_t least, int64_t most)
     return value > most ? most : value;
 }
 
-uint64_t fd_shares_enforce(uint32_t per_connection)
+uint64_t fd_shares_set_limits(uint32_t per_connection)
 {
     struct rlimit files = {.rlim_cur = INT32_MAX};
     (void)getrlimit(RLIMIT_NOFILE, &files);
@@ -58,7 +58,7 @@ uint64_t fd_shares_enforce(uint32_t per_connection)
     return (uint64_t)limit;
 }
 
-static struct fd_share *share_named(const char *name)
+static struct fd_share *find_or_create_share(const char *name)
 {
     mutex_lock(&all.lock);
     size_t at = 0;
@@ -79,13 +79,13 @@ static struct fd_share *share_named(const char *name)
 struct fd_share *fd_share_of(const struct net_addr *addr)
 {
     char name[NET_ADDR_TEXT_MAX];
-    return share_named(net_addr_format(addr, name));
+    return find_or_create_share(net_addr_format(addr, name));
 }
 
 struct fd_share *fd_share_upstream(void)
 {
     if (all.upstream == NULL) {
-        all.upstream = share_named("upstream");
+        all.upstream = find_or_create_share("upstream");
     }
     return all.upstream;
 }

@@ -2,7 +2,7 @@
  * a quota of file descriptors.
  *
  * Descriptors belong to the process, so this state is global; every function may be called from any
- * thread. Nothing is limited before fd_shares_enforce(). ADR 0061 has the reasons.
+ * thread. Nothing is limited before fd_shares_set_limits(). ADR 0061 has the reasons.
  *
  *   RLIMIT_NOFILE = reserve (storage, peers, checks) + a minimum for each share + a common pool
  *
@@ -32,7 +32,7 @@ struct fd_share_stats {
  * has changed. `per_connection` is the number of descriptors that one connection needs: 2 in a
  * process that forwards each request over a connection that has no share. Returns the RLIMIT_NOFILE
  * value. */
-uint64_t fd_shares_enforce(uint32_t per_connection);
+uint64_t fd_shares_set_limits(uint32_t per_connection);
 
 /* Returns the share (descriptor quota) of all sockets that listen on `addr`, and creates it on the
  * first call. The share lives as long as the process. Once FD_SHARES_MAX shares exist, further
