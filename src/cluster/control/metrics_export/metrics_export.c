@@ -77,8 +77,8 @@ static void write_process_metrics(struct metrics_page *page)
 
 static void write_machine_metrics(struct metrics_page *page)
 {
-    struct process_machine machine;
-    process_machine_get("/", &machine);
+    struct machine_resources machine;
+    process_machine_resources("/", &machine);
     write_seconds_metric(page, METRIC_MACHINE_CPU, machine.cpu_ms);
     write_metric(page, METRIC_MACHINE_CORES, machine.processors);
     write_metric(page, METRIC_MACHINE_MEMORY_USED, machine.memory_used_bytes);

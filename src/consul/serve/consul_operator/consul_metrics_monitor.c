@@ -349,10 +349,10 @@ static void write_usage_fields(struct json_out *out, uint64_t total, uint64_t fr
 
 void consul_agent_host(const struct web_ask *request)
 {
-    struct process_machine machine;
+    struct machine_resources machine;
     struct json_out out;
     clk_ms now_ms = loop_wall_ms(request->frontend->web->loop);
-    process_machine_get(consul_cfg(request)->data_dir, &machine);
+    process_machine_resources(consul_cfg(request)->data_dir, &machine);
     web_object_begin(request, &out);
     json_out_field_object(&out, "Memory");
     write_usage_fields(&out, machine.memory_bytes, machine.memory_free_bytes,

@@ -11,7 +11,7 @@
 static void evaluate_script_result(void *self)
 {
     struct probe *probe = self;
-    const struct capture *script = probe->attempt;
+    const struct captured_process *script = probe->attempt;
     const struct bytes kept = capture_output(script, probe_output_max(probe));
     char text[PROBE_TEXT_MAX];
     size_t len = 0;
@@ -65,7 +65,7 @@ static void start_script_attempt(struct probe *probe)
                                       .timeout = CLK_MS(probe->def.timeout_ms),
                                       .done = evaluate_script_result,
                                       .self = probe};
-    probe->attempt = mem_alloc(sizeof(struct capture));
+    probe->attempt = mem_alloc(sizeof(struct captured_process));
     const enum err err = capture_start(probe->attempt, loop, &spec, &note);
     mem_free(argv);
     if (err != ERR_OK) {

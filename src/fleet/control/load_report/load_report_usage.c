@@ -70,8 +70,8 @@ void load_report_usage_receive(struct load_report *reporter, raft_node_id from, 
 /* The CPU use is the average since the previous call, or since boot for the first call. */
 static void write_machine_usage(struct load_report *reporter, struct writer *w)
 {
-    struct process_machine machine;
-    process_machine_get("/", &machine);
+    struct machine_resources machine;
+    process_machine_resources("/", &machine);
     const uint64_t now_ms = (uint64_t)clk_uptime_us() / 1000;
     const uint64_t busy_ms = machine.cpu_ms - min_u64(reporter->machine_cpu_ms, machine.cpu_ms);
     const uint64_t cpu = busy_ms * 1000 / max_u64(now_ms - reporter->machine_measured_ms, 1);

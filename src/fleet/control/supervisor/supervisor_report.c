@@ -220,8 +220,8 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
     const struct node_cfg *cfg = node_config(s->controller.node);
     const uint32_t ports = (uint32_t)(s->cfg.port_last - s->cfg.port_first) + 1;
     char labels[FLEET_TEXT_MAX];
-    struct process_machine machine;
-    process_machine_get(cfg->data_dir, &machine);
+    struct machine_resources machine;
+    process_machine_resources(cfg->data_dir, &machine);
     /* Round down to a multiple of 64 MiB, because the memory size that a machine reports varies
      * from boot to boot. */
     const uint64_t mib = machine.memory_bytes >> 26 << 6;

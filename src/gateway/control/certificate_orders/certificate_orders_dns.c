@@ -21,7 +21,7 @@ static const char *dns_command_action(const struct orders_dns *dns)
 }
 
 /* Appends the end of the command's output as one printable line. */
-static void append_command_output(const struct capture *capture, struct buf *to)
+static void append_command_output(const struct captured_process *capture, struct buf *to)
 {
     const struct bytes output = text_trim(capture_output(capture, CAPTURE_OUTPUT_KEPT));
     if (capture->written > CAPTURE_OUTPUT_KEPT) {
@@ -37,7 +37,7 @@ static void append_command_output(const struct capture *capture, struct buf *to)
 
 /* Reports the end of a run. `cause` is NULL after a success. `capture` is NULL if nothing ran. */
 static void finish_dns_command(struct orders_dns *dns, const char *cause,
-                               const struct capture *capture)
+                               const struct captured_process *capture)
 {
     struct buf error;
     buf_init(&error, CERTIFICATE_ERROR_MAX);
@@ -68,7 +68,7 @@ static void finish_dns_command(struct orders_dns *dns, const char *cause,
 static void on_command_ended(void *self)
 {
     struct orders_dns *dns = self;
-    const struct capture *capture = &dns->capture;
+    const struct captured_process *capture = &dns->capture;
     char cause[TEXT_MAX];
     dns->is_running = false;
     if (capture->timed_out && dns->is_closing) {

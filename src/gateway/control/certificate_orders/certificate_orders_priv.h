@@ -68,7 +68,7 @@ struct orders_dns {
     void *self;
     char host[CERTIFICATE_NAME_MAX + 1];
     char value[ACME_THUMBPRINT_LEN + 1];
-    struct capture capture;
+    struct captured_process capture;
 };
 
 struct orders_attempt;

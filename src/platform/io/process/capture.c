@@ -15,7 +15,7 @@ enum {
 
 #define FLOOD_PAUSE CLK_MS(5)
 
-static void finish_capture(struct capture *capture)
+static void finish_capture(struct captured_process *capture)
 {
     loop_timer_cancel(capture->loop, &capture->read_on);
     (void)close(capture->fd);
@@ -24,7 +24,7 @@ static void finish_capture(struct capture *capture)
 
 static void read_output(struct loop_timer *timer)
 {
-    struct capture *capture = CONTAINER_OF(timer, struct capture, read_on);
+    struct captured_process *capture = CONTAINER_OF(timer, struct captured_process, read_on);
     for (int i = 0; i < READS_AT_ONCE; i++) {
         if (capture->len > CAPTURE_OUTPUT_KEPT) {
             memmove(capture->tail, capture->tail + capture->len - CAPTURE_OUTPUT_KEPT,
@@ -41,9 +41,9 @@ static void read_output(struct loop_timer *timer)
     loop_timer_after(capture->loop, &capture->read_on, FLOOD_PAUSE, read_output);
 }
 
-static void on_output(struct loop_watch *watch, enum err err)
+static void on_output_readable(struct loop_watch *watch, enum err err)
 {
-    struct capture *capture = CONTAINER_OF(watch, struct capture, watch);
+    struct captured_process *capture = CONTAINER_OF(watch, struct captured_process, watch);
     if (err != ERR_OK) {
         capture->is_watched = false;
         if (capture->has_exited) {
@@ -56,7 +56,7 @@ static void on_output(struct loop_watch *watch, enum err err)
 
 static void on_program_exit(struct process *process, int exit_code, int signal)
 {
-    struct capture *capture = CONTAINER_OF(process, struct capture, process);
+    struct captured_process *capture = CONTAINER_OF(process, struct captured_process, process);
     capture->exit_code = exit_code;
     capture->signal = signal;
     capture->has_exited = true;
@@ -69,7 +69,7 @@ static void on_program_exit(struct process *process, int exit_code, int signal)
     }
 }
 
-void capture_kill(struct capture *capture)
+void capture_kill(struct captured_process *capture)
 {
     process_signal_group(&capture->process, SIGKILL);
     process_signal(&capture->process, SIGKILL); /* The process may have left its process group. */
@@ -77,12 +77,12 @@ void capture_kill(struct capture *capture)
 
 static void on_capture_timeout(struct loop_timer *timer)
 {
-    struct capture *capture = CONTAINER_OF(timer, struct capture, timeout);
+    struct captured_process *capture = CONTAINER_OF(timer, struct captured_process, timeout);
     capture->timed_out = true;
     capture_kill(capture);
 }
 
-void capture_set_timeout(struct capture *capture, clk_ns timeout)
+void capture_set_timeout(struct captured_process *capture, clk_ns timeout)
 {
     if (!capture->has_exited) {
         loop_timer_after(capture->loop, &capture->timeout, timeout, on_capture_timeout);
@@ -90,7 +90,7 @@ void capture_set_timeout(struct capture *capture, clk_ns timeout)
 }
 
 /* Returns the program's environment. The caller must free the array, but not the strings. */
-static const char **environment_with(const char *const *variables)
+static const char **build_environment(const char *const *variables)
 {
     size_t inherited = 0;
     size_t added = 0;
@@ -113,16 +113,16 @@ static const char **environment_with(const char *const *variables)
     return envp;
 }
 
-enum err capture_start(struct capture *capture, struct loop *loop, const struct capture_spec *spec,
-                       struct err_note *note)
+enum err capture_start(struct captured_process *capture, struct loop *loop,
+                       const struct capture_spec *spec, struct err_note *note)
 {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return err_note_set(note, ERR_FULL, "cannot create a pipe: %s", strerrordesc_np(errno));
     }
-    *capture =
-        (struct capture){.done = spec->done, .self = spec->self, .loop = loop, .fd = ends[0]};
-    const char **envp = environment_with(spec->variables);
+    *capture = (struct captured_process){
+        .done = spec->done, .self = spec->self, .loop = loop, .fd = ends[0]};
+    const char **envp = build_environment(spec->variables);
     const struct process_spec child = {.argv = spec->argv,
                                        .envp = envp,
                                        .output_fd = ends[1],
@@ -137,12 +137,12 @@ enum err capture_start(struct capture *capture, struct loop *loop, const struct 
     }
     (void)fcntl(capture->fd, F_SETFL, O_NONBLOCK);
     capture->is_watched = true;
-    loop_watch_start(loop, &capture->watch, capture->fd, on_output);
+    loop_watch_start(loop, &capture->watch, capture->fd, on_output_readable);
     capture_set_timeout(capture, spec->timeout);
     return ERR_OK;
 }
 
-struct bytes capture_output(const struct capture *capture, size_t max)
+struct bytes capture_output(const struct captured_process *capture, size_t max)
 {
     const size_t kept = min_u64(capture->len, max);
     return bytes_of(capture->tail + capture->len - kept, kept);

@@ -21,7 +21,7 @@ struct capture_spec {
     void *self;
 };
 
-struct capture {
+struct captured_process {
     /* The results. `exit_code` and `signal` are those of process_spawn. */
     int exit_code;
     int signal;
@@ -43,13 +43,13 @@ struct capture {
 };
 
 /* Starts the program. `spec` is needed only during the call. Errors are those of process_spawn. */
-ERR_CHECKED enum err capture_start(struct capture *capture, struct loop *loop,
+ERR_CHECKED enum err capture_start(struct captured_process *capture, struct loop *loop,
                                    const struct capture_spec *spec, struct err_note *note);
 /* Replaces the timeout of a running program; the new one counts from now. */
-void capture_set_timeout(struct capture *capture, clk_ns timeout);
+void capture_set_timeout(struct captured_process *capture, clk_ns timeout);
 /* Kills a running program and its children. `done` is still called. */
-void capture_kill(struct capture *capture);
+void capture_kill(struct captured_process *capture);
 /* Returns the last `max` bytes of the output, or fewer. `max` is at most CAPTURE_OUTPUT_KEPT. */
-struct bytes capture_output(const struct capture *capture, size_t max);
+struct bytes capture_output(const struct captured_process *capture, size_t max);
 
 #endif

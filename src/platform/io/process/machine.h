@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <sys/utsname.h>
 
-struct process_machine {
+struct machine_resources {
     struct utsname system;
     uint64_t uptime_s;
     uint64_t processors; /* number of online processors */
@@ -22,6 +22,6 @@ struct process_machine {
 
 /* Fills `*ret_machine`. The disk figures are for the file system that contains `directory`. Unknown
  * values are 0. */
-void process_machine_get(const char *directory, struct process_machine *ret_machine);
+void process_machine_resources(const char *directory, struct machine_resources *ret_machine);
 
 #endif

@@ -22,7 +22,7 @@ enum {
 
 /* Finds a line such as "Name: 123 kB" in `status` and returns its value in bytes, or 0 if the line
  * is missing. */
-static uint64_t kib_of(struct bytes status, const char *name)
+static uint64_t parse_kib_field_bytes(struct bytes status, const char *name)
 {
     const uint8_t *at = memmem(status.data, status.len, name, strlen(name));
     struct bytes rest = at == NULL ? (struct bytes){NULL, 0}
@@ -33,7 +33,7 @@ static uint64_t kib_of(struct bytes status, const char *name)
 }
 
 /* Returns the process's start time from the text of /proc/self/stat, in clock ticks since boot. */
-static uint64_t start_of(struct bytes stat)
+static uint64_t parse_start_ticks(struct bytes stat)
 {
     uint64_t ticks = 0;
     const uint8_t *name_end = memrchr(stat.data, ')', stat.len);
@@ -47,14 +47,14 @@ static uint64_t start_of(struct bytes stat)
     return text_parse_u64(rest, &ticks) == ERR_OK ? ticks : 0;
 }
 
-static uint64_t clock_ms(clockid_t clock)
+static uint64_t read_clock_ms(clockid_t clock)
 {
     struct timespec now = {0};
     (void)clock_gettime(clock, &now);
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
-static uint64_t time_ms(const struct timeval *time)
+static uint64_t timeval_to_ms(const struct timeval *time)
 {
     return (uint64_t)time->tv_sec * 1000 + (uint64_t)time->tv_usec / 1000;
 }
@@ -67,17 +67,20 @@ void process_usage_get(struct process_usage *ret_usage)
     *ret_usage = (struct process_usage){.resident_bytes = 0};
     if (file_read("/proc/self/status", &text, NULL) == ERR_OK) {
         struct bytes status = buf_bytes(&text);
-        ret_usage->resident_bytes = kib_of(status, "VmRSS:");
-        ret_usage->private_bytes = kib_of(status, "RssAnon:") + kib_of(status, "RssShmem:");
+        ret_usage->resident_bytes = parse_kib_field_bytes(status, "VmRSS:");
+        ret_usage->private_bytes =
+            parse_kib_field_bytes(status, "RssAnon:") + parse_kib_field_bytes(status, "RssShmem:");
     }
     buf_clear(&text);
     if (file_read("/proc/self/stat", &text, NULL) == ERR_OK) {
-        uint64_t after_boot = start_of(buf_bytes(&text)) * 1000 / (uint64_t)sysconf(_SC_CLK_TCK);
-        ret_usage->start_ms = clock_ms(CLOCK_REALTIME) - clock_ms(CLOCK_BOOTTIME) + after_boot;
+        uint64_t after_boot =
+            parse_start_ticks(buf_bytes(&text)) * 1000 / (uint64_t)sysconf(_SC_CLK_TCK);
+        ret_usage->start_ms =
+            read_clock_ms(CLOCK_REALTIME) - read_clock_ms(CLOCK_BOOTTIME) + after_boot;
     }
     buf_done(&text);
     if (getrusage(RUSAGE_SELF, &usage) == 0) {
-        ret_usage->cpu_ms = time_ms(&usage.ru_utime) + time_ms(&usage.ru_stime);
+        ret_usage->cpu_ms = timeval_to_ms(&usage.ru_utime) + timeval_to_ms(&usage.ru_stime);
     }
 }
 
@@ -101,21 +104,22 @@ static uint64_t machine_cpu_ms(void)
     return ticks * 1000 / (uint64_t)sysconf(_SC_CLK_TCK);
 }
 
-void process_machine_get(const char *directory, struct process_machine *ret_machine)
+void process_machine_resources(const char *directory, struct machine_resources *ret_machine)
 {
     struct buf text;
     struct statvfs disk;
     long processors = sysconf(_SC_NPROCESSORS_ONLN);
     *ret_machine =
-        (struct process_machine){.uptime_s = clock_ms(CLOCK_BOOTTIME) / 1000,
-                                 .cpu_ms = machine_cpu_ms(),
-                                 .processors = processors > 0 ? (uint64_t)processors : 0};
+        (struct machine_resources){.uptime_s = read_clock_ms(CLOCK_BOOTTIME) / 1000,
+                                   .cpu_ms = machine_cpu_ms(),
+                                   .processors = processors > 0 ? (uint64_t)processors : 0};
     (void)uname(&ret_machine->system);
     buf_init(&text, PROC_BYTES_MAX);
     if (file_read("/proc/meminfo", &text, NULL) == ERR_OK) {
-        ret_machine->memory_bytes = kib_of(buf_bytes(&text), "MemTotal:");
-        ret_machine->memory_free_bytes = kib_of(buf_bytes(&text), "MemFree:");
-        ret_machine->memory_available_bytes = kib_of(buf_bytes(&text), "MemAvailable:");
+        ret_machine->memory_bytes = parse_kib_field_bytes(buf_bytes(&text), "MemTotal:");
+        ret_machine->memory_free_bytes = parse_kib_field_bytes(buf_bytes(&text), "MemFree:");
+        ret_machine->memory_available_bytes =
+            parse_kib_field_bytes(buf_bytes(&text), "MemAvailable:");
     }
     buf_done(&text);
     ret_machine->memory_used_bytes =
