@@ -63,7 +63,7 @@ enum err config_local_address(const char *host, uint16_t port, struct net_addr *
     for (size_t i = 0; i < count; i++) {
         bool is_better =
             best == NULL || (net_addr_is_loopback(best) && !net_addr_is_loopback(&addrs[i]));
-        best = is_better && reach_is_local(&addrs[i]) ? &addrs[i] : best;
+        best = is_better && reach_is_local_addr(&addrs[i]) ? &addrs[i] : best;
     }
     if (best == NULL) {
         return err_note_set(note, ERR_NOT_FOUND, "%s resolves to %s, which is not on this machine",
@@ -74,7 +74,7 @@ enum err config_local_address(const char *host, uint16_t port, struct net_addr *
 }
 
 /* Finds a replacement for the lost address `former`: the first address of that family on a running
- * interface that is not loopback or IPv6 link-local and that reach_may_replace accepts. */
+ * interface that is not loopback or IPv6 link-local and that reach_may_replace_addr accepts. */
 static bool find_interface(const struct net_addr *former, struct net_addr *ret_addr)
 {
     const int family = former->len > 0 ? former->sa.any.sa_family : AF_INET;
@@ -91,7 +91,7 @@ static bool find_interface(const struct net_addr *former, struct net_addr *ret_a
         struct net_addr addr = {.len = family == AF_INET ? sizeof(addr.sa.v4) : sizeof(addr.sa.v6)};
         memcpy(&addr.sa, at->ifa_addr, addr.len);
         found = (family == AF_INET || !IN6_IS_ADDR_LINKLOCAL(&addr.sa.v6.sin6_addr)) &&
-                reach_may_replace(former, &addr);
+                reach_may_replace_addr(former, &addr);
         *ret_addr = found ? addr : *ret_addr;
     }
     freeifaddrs(all);
@@ -117,7 +117,7 @@ static bool local_address_to_peers(const char *others, struct net_addr *ret_addr
             err = resolver_resolve(host, port, addrs, &count, &unused);
         }
         for (size_t i = 0; err == ERR_OK && i < count; i++) {
-            if (!reach_is_local(&addrs[i]) && net_addr_toward(&addrs[i], ret_addr) == ERR_OK) {
+            if (!reach_is_local_addr(&addrs[i]) && net_addr_toward(&addrs[i], ret_addr) == ERR_OK) {
                 return true;
             }
         }
@@ -131,7 +131,8 @@ static bool local_address_to_stored(const struct node_peers *stored, const struc
     for (uint32_t i = 0; i < stored->count; i++) {
         struct net_addr addr;
         if (net_addr_parse(bytes_of_str(stored->list[i].peer_addr), &addr) == ERR_OK &&
-            net_addr_toward(&addr, ret_addr) == ERR_OK && reach_may_replace(former, ret_addr)) {
+            net_addr_toward(&addr, ret_addr) == ERR_OK &&
+            reach_may_replace_addr(former, ret_addr)) {
             return true;
         }
     }
@@ -151,9 +152,9 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
             former = addr;
         }
     }
-    bool has_former = reach_is_local(&former);
+    bool has_former = reach_is_local_addr(&former);
     bool found = id != 0 && !(has_former && !net_addr_is_loopback(&former)) &&
-                 local_address_to_peers(others, &addr) && reach_may_replace(&former, &addr);
+                 local_address_to_peers(others, &addr) && reach_may_replace_addr(&former, &addr);
     if (!found && id != 0) {
         addr = former;
         found = has_former || local_address_to_stored(stored, &former, &addr) ||
@@ -347,7 +348,8 @@ enum err config_resolve_self(struct cluster_settings *config, char own[NODE_HOST
                                 flag, why.text);
         }
     } else if (text == NULL || config->peer_everywhere ||
-               net_addr_parse(bytes_of_str(text), &given) != ERR_OK || reach_is_local(&given) ||
+               net_addr_parse(bytes_of_str(text), &given) != ERR_OK ||
+               reach_is_local_addr(&given) ||
                !replace_address(config, text, net_addr_port(&given), &addr)) {
         return ERR_OK;
     } else {

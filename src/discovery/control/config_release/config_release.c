@@ -26,7 +26,7 @@ enum {
 struct resolved_host {
     struct list link;
     struct config_release *releases;
-    struct resolver_ask lookup;
+    struct resolver_lookup lookup;
     bool is_resolving;
     bool has_result; /* a lookup has returned a result */
     clk_ns lookup_started_at;
@@ -66,8 +66,8 @@ static void schedule_reader_scan(struct config_release *releases, clk_ns time)
 
 /* ---- addresses ------------------------------------------------------------------------------- */
 
-static void on_host_resolved(struct resolver_ask *lookup, enum err err,
-                             const struct resolver_found *found)
+static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
+                             const struct resolver_result *found)
 {
     struct resolved_host *host = CONTAINER_OF(lookup, struct resolved_host, lookup);
     struct writer w = writer_of(&host->addresses);
@@ -113,7 +113,7 @@ static struct resolved_host *get_or_resolve_host(struct config_release *releases
                                                         : resolver_new(releases->controller.loop);
         host->is_resolving = true;
         host->lookup_started_at = now;
-        resolver_look_up(releases->resolver, host->name, &host->lookup, on_host_resolved);
+        resolver_start_lookup(releases->resolver, host->name, &host->lookup, on_host_resolved);
     }
     host->needed_at = now;
     schedule_reader_scan(releases, kept);

@@ -92,7 +92,7 @@ void prober_close(struct prober *prober, void (*on_closed)(void *self), void *se
     prober->on_closed = on_closed;
     prober->on_closed_self = self;
     if (prober->resolver != NULL) {
-        resolver_give_up(prober->resolver);
+        resolver_cancel_all(prober->resolver);
     }
     close_prober_if_idle(prober);
 }
@@ -138,17 +138,17 @@ static void set_probe_addrs(struct probe *probe, struct net_addr *addrs, size_t 
     probe->untried = probe->other_count;
 }
 
-static void on_host_resolved(struct resolver_ask *lookup, enum err err,
-                             const struct resolver_found *found)
+static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
+                             const struct resolver_result *found)
 {
     struct probe *probe = CONTAINER_OF(lookup, struct probe, lookup);
     if (probe->is_stopped || err != ERR_OK) {
         probe_fail(probe, probe_error_text(err));
         return;
     }
-    clk_ns valid = found->valid < LOOKUP_VALID ? found->valid : LOOKUP_VALID;
+    clk_ns valid = found->ttl < LOOKUP_VALID ? found->ttl : LOOKUP_VALID;
     struct net_addr addrs[RESOLVER_TRIED_MAX];
-    set_probe_addrs(probe, addrs, resolver_list(found, probe->port, addrs));
+    set_probe_addrs(probe, addrs, resolver_order_addrs(found, probe->port, addrs));
     probe->known_until = loop_now(probe->prober->loop) + valid;
     probe_current_address(probe);
 }
@@ -196,7 +196,7 @@ static void start_attempt(struct probe *probe)
     } else {
         prober->resolver = prober->resolver != NULL ? prober->resolver : resolver_new(prober->loop);
         probe->state = PROBE_RESOLVING;
-        resolver_look_up(prober->resolver, probe->host, &probe->lookup, on_host_resolved);
+        resolver_start_lookup(prober->resolver, probe->host, &probe->lookup, on_host_resolved);
     }
 }
 

@@ -82,7 +82,7 @@ struct probe {
     enum probe_state state;
     struct loop_timer timer;
     struct list wait_link;
-    struct resolver_ask lookup;
+    struct resolver_lookup lookup;
     void *attempt; /* type-specific state of the current attempt; freed when the attempt ends */
     char *host;    /* owned; "" if the definition has no host */
     struct net_addr addr;    /* the address to probe, with the port from the definition */

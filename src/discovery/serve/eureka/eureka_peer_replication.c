@@ -52,7 +52,7 @@ struct replication_peer {
     struct list sent; /* tasks of the batch in flight, in batch order */
     struct buf batch;
     struct loop_timer timer;
-    struct resolver_ask lookup;
+    struct resolver_lookup lookup;
     struct http_field fields[4];
     struct http_fetch fetch;
     bool busy; /* true while a batch is in progress */
@@ -303,12 +303,12 @@ static void send_batch(struct replication_peer *peer, size_t addr_count)
     http_fetch_start(&peer->all->client, &peer->fetch);
 }
 
-static void on_peer_resolved(struct resolver_ask *lookup, enum err err,
-                             const struct resolver_found *found)
+static void on_peer_resolved(struct resolver_lookup *lookup, enum err err,
+                             const struct resolver_result *found)
 {
     struct replication_peer *peer = CONTAINER_OF(lookup, struct replication_peer, lookup);
     if (err == ERR_OK) {
-        send_batch(peer, resolver_list(found, peer->server.port, peer->addrs));
+        send_batch(peer, resolver_order_addrs(found, peer->server.port, peer->addrs));
     } else {
         end_batch(peer, "the host name did not resolve");
     }
@@ -327,7 +327,7 @@ static void on_peer_timer(struct loop_timer *timer)
         peer->addrs[1] = net_addr_other(host, peer->server.port);
         send_batch(peer, peer->addrs[1].len > 0 ? 2 : 1);
     } else {
-        resolver_look_up(peer->all->names, peer->server.host, &peer->lookup, on_peer_resolved);
+        resolver_start_lookup(peer->all->names, peer->server.host, &peer->lookup, on_peer_resolved);
     }
 }
 

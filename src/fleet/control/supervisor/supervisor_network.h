@@ -30,7 +30,7 @@ struct resolved_host {
     struct supervisor *supervisor;
     char name[RESOLVER_HOST_MAX + 1];
     uint32_t address; /* 0 if unknown */
-    struct resolver_ask lookup;
+    struct resolver_lookup lookup;
     clk_ns lookup_at; /* CLK_NEVER during a lookup */
 };
 

@@ -106,8 +106,8 @@ static void plan_instance(struct plan_builder *p, const struct supervised_instan
 
 /* ---- the instances of a service -------------------------------------------------------------- */
 
-static void on_host_resolved(struct resolver_ask *lookup, enum err err,
-                             const struct resolver_found *found)
+static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
+                             const struct resolver_result *found)
 {
     struct resolved_host *host = CONTAINER_OF(lookup, struct resolved_host, lookup);
     const uint32_t address = err == ERR_OK ? supervisor_ipv4_of(&found->addrs[0]) : host->address;
@@ -146,7 +146,7 @@ static uint32_t resolve_host_ipv4(struct supervisor *s, struct bytes name)
     }
     if (loop_now(s->controller.loop) >= host->lookup_at) {
         host->lookup_at = CLK_NEVER;
-        resolver_look_up(network->resolver, host->name, &host->lookup, on_host_resolved);
+        resolver_start_lookup(network->resolver, host->name, &host->lookup, on_host_resolved);
     }
     return host->address;
 }

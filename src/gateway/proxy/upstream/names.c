@@ -41,7 +41,7 @@ struct gw_resolved_host {
     struct map_node by_host;
     struct gateway_edge *edge;
     struct list users; /* instances with this host name (struct gw_instance) */
-    struct resolver_ask query;
+    struct resolver_lookup query;
     struct loop_timer refresh_timer;
     clk_ns due;         /* when the refresh timer fires */
     clk_ns resolved_at; /* when the name was last looked up */
@@ -141,7 +141,7 @@ static void schedule_resolve_in(struct gw_resolved_host *name, clk_ns pause)
 
 /* Returns the addresses for endpoint `i` of a name. IPv4 and IPv6 addresses are paired so that
  * every address belongs to an endpoint. */
-static struct gw_address_pair address_pair_at(const struct resolver_found *found, size_t i)
+static struct gw_address_pair address_pair_at(const struct resolver_result *found, size_t i)
 {
     CHECK(found->count > 0);
     if (i >= found->count) {
@@ -152,7 +152,7 @@ static struct gw_address_pair address_pair_at(const struct resolver_found *found
                : (struct gw_address_pair){.addr = found->addrs[i]};
 }
 
-static void set_host_addresses(struct gw_resolved_host *name, const struct resolver_found *found)
+static void set_host_addresses(struct gw_resolved_host *name, const struct resolver_result *found)
 {
     size_t count = found->count > found->other_count ? found->count : found->other_count;
     bool same = name->count == count;
@@ -185,12 +185,12 @@ static void on_resolve_failed(struct gw_resolved_host *name, enum err err)
     }
     name->lost = true;
     if (loop_now(name->edge->loop) - name->found_at >= kept) {
-        set_host_addresses(name, &(struct resolver_found){.count = 0});
+        set_host_addresses(name, &(struct resolver_result){.count = 0});
     }
 }
 
-static void on_host_resolved(struct resolver_ask *query, enum err err,
-                             const struct resolver_found *found)
+static void on_host_resolved(struct resolver_lookup *query, enum err err,
+                             const struct resolver_result *found)
 {
     struct gw_resolved_host *name = CONTAINER_OF(query, struct gw_resolved_host, query);
     if (err != ERR_OK) {
@@ -205,7 +205,7 @@ static void on_host_resolved(struct resolver_ask *query, enum err err,
     }
     name->lost = false;
     name->found_at = loop_now(name->edge->loop);
-    schedule_resolve_in(name, found->valid);
+    schedule_resolve_in(name, found->ttl);
     set_host_addresses(name, found);
 }
 
@@ -219,7 +219,7 @@ static void resolve_host(struct gw_resolved_host *name)
         edge->resolver = resolver_new(edge->loop);
     }
     name->resolved_at = loop_now(edge->loop);
-    resolver_look_up(edge->resolver, name->text, &name->query, on_host_resolved);
+    resolver_start_lookup(edge->resolver, name->text, &name->query, on_host_resolved);
 }
 
 static bool host_eq(const struct map_node *node, const void *key)

@@ -17,7 +17,7 @@ enum {
 
 /* Starts a non-blocking connect to `addr`. Returns the socket, or -1 if the attempt failed
  * immediately. */
-static int start_attempt(const struct net_addr *addr)
+static int start_connect_attempt(const struct net_addr *addr)
 {
     int fd = -1;
     if (net_socket(addr, &fd) != ERR_OK) {
@@ -32,8 +32,8 @@ static int start_attempt(const struct net_addr *addr)
 
 /* Checks the poll results and closes the attempts that have failed. Returns true and sets
  * *ret_index if an attempt has connected. */
-static bool collect_attempts(struct pollfd *attempts, size_t count, size_t *pending,
-                             size_t *ret_index)
+static bool check_connect_attempts(struct pollfd *attempts, size_t count, size_t *pending,
+                                   size_t *ret_index)
 {
     for (size_t i = 0; i < count; i++) {
         if (attempts[i].fd < 0 || attempts[i].revents == 0) {
@@ -52,7 +52,7 @@ static bool collect_attempts(struct pollfd *attempts, size_t count, size_t *pend
 
 /* Returns the index of the first address that accepts a connection, or 0 if none does within
  * `timeout`. */
-static size_t first_reachable(const struct reach *reach, clk_ns timeout)
+static size_t find_first_reachable(const struct reach *reach, clk_ns timeout)
 {
     struct pollfd attempts[REACH_ADDRS_MAX];
     size_t started = 0;
@@ -60,13 +60,13 @@ static size_t first_reachable(const struct reach *reach, clk_ns timeout)
     size_t index = 0;
     for (clk_ns waited = 0; waited < timeout && (pending > 0 || started < reach->count);) {
         if (started < reach->count) {
-            int fd = start_attempt(&reach->addrs[started]);
+            int fd = start_connect_attempt(&reach->addrs[started]);
             attempts[started++] = (struct pollfd){.fd = fd, .events = POLLOUT};
             pending += fd >= 0 ? 1 : 0;
         }
         if (pending > 0 && poll(attempts, started, ATTEMPT_DELAY_MS) <= 0) {
             waited += CLK_MS(ATTEMPT_DELAY_MS);
-        } else if (collect_attempts(attempts, started, &pending, &index)) {
+        } else if (check_connect_attempts(attempts, started, &pending, &index)) {
             break;
         }
     }
@@ -78,7 +78,7 @@ static size_t first_reachable(const struct reach *reach, clk_ns timeout)
     return index;
 }
 
-bool reach_is_local(const struct net_addr *addr)
+bool reach_is_local_addr(const struct net_addr *addr)
 {
     const struct net_addr any_port = net_addr_with_port(addr, 0);
     struct err_note unused = {{0}};
@@ -100,7 +100,7 @@ static bool is_private_address(const struct net_addr *addr)
     return is_private;
 }
 
-bool reach_may_replace(const struct net_addr *former, const struct net_addr *addr)
+bool reach_may_replace_addr(const struct net_addr *former, const struct net_addr *addr)
 {
     return former->len == 0 || !is_private_address(former) || is_private_address(addr);
 }
@@ -117,7 +117,7 @@ enum err reach_find(const char *host, uint16_t port, clk_ns timeout, struct reac
         err = net_resolve(host, port, reach.addrs, REACH_ADDRS_MAX, &reach.count, note);
     }
     TRY(err);
-    size_t index = reach.count > 1 ? first_reachable(&reach, timeout) : 0;
+    size_t index = reach.count > 1 ? find_first_reachable(&reach, timeout) : 0;
     *ret_reach = reach;
     ret_reach->addrs[0] = reach.addrs[index];
     ret_reach->addrs[index] = reach.addrs[0];

@@ -26,9 +26,9 @@ ERR_CHECKED enum err reach_find(const char *host, uint16_t port, clk_ns timeout,
                                 struct reach *ret_reach, struct err_note *note);
 
 /* True if `addr` is an address of this machine, or is 0.0.0.0 or ::. Does not block. */
-bool reach_is_local(const struct net_addr *addr);
+bool reach_is_local_addr(const struct net_addr *addr);
 /* True if a node that has lost the address `former` (which may be empty) may use `addr` instead. A
  * VPN outage must not move the node from a private address to a public one. */
-bool reach_may_replace(const struct net_addr *former, const struct net_addr *addr);
+bool reach_may_replace_addr(const struct net_addr *former, const struct net_addr *addr);
 
 #endif

@@ -34,24 +34,25 @@ enum {
 /* One c-ares channel with its sockets and queries. */
 struct resolver {
     struct loop *loop;
-    ares_channel channel; /* NULL if not opened yet, or if opening failed */
-    struct timespec read; /* modification time of resolv.conf when the channel was opened */
+    ares_channel channel;         /* NULL if not opened yet, or if opening failed */
+    struct timespec config_mtime; /* modification time of resolv.conf when the channel was opened */
     struct loop_timer timer;
-    struct loop_call tell;
-    struct list told; /* struct resolver_query that have finished but whose callback has not run */
+    struct loop_call deliver;
+    /* struct resolver_query that have finished but whose callback has not run */
+    struct list finished;
     struct list sockets;
-    size_t asked; /* queries in progress in c-ares */
+    size_t in_flight; /* queries in progress in c-ares */
     bool closing;
     void (*on_closed)(void *self);
     void *on_closed_self;
 };
 
 struct resolver_query {
-    struct resolver *names;
-    struct resolver_ask *ask; /* NULL if the lookup was cancelled */
+    struct resolver *resolver;
+    struct resolver_lookup *lookup; /* NULL if the lookup was cancelled */
     struct list link;
     enum err err;
-    clk_ns valid;
+    clk_ns ttl;
     size_t count;
     struct net_addr *addrs; /* owned; also holds `others` */
     size_t other_count;
@@ -61,20 +62,20 @@ struct resolver_query {
 struct resolver_socket {
     struct loop_watch watch;
     struct list link;
-    struct resolver *names;
+    struct resolver *resolver;
     int fd;
     bool watched;
     bool unsent; /* a TCP socket to which nothing has been written yet */
 };
 
-static void set_timer(struct resolver *names);
-static void tell(struct loop_call *call);
+static void schedule_query_timer(struct resolver *resolver);
+static void deliver_results(struct loop_call *call);
 
 /* --- sockets ---------------------------------------------------------------------------------- */
 
-static struct resolver_socket *find_socket(const struct resolver *names, int fd)
+static struct resolver_socket *find_socket(const struct resolver *resolver, int fd)
 {
-    LIST_FOREACH_ENTRY (struct resolver_socket, sock, &names->sockets, link) {
+    LIST_FOREACH_ENTRY (struct resolver_socket, sock, &resolver->sockets, link) {
         if (sock->fd == fd) {
             return sock;
         }
@@ -84,27 +85,27 @@ static struct resolver_socket *find_socket(const struct resolver *names, int fd)
 
 static void drop_socket(struct resolver_socket *sock)
 {
-    struct resolver *names = sock->names;
+    struct resolver *resolver = sock->resolver;
     list_remove(&sock->link);
     (void)close(sock->fd);
     mem_free(sock);
-    if (names->closing) {
-        loop_defer(names->loop, &names->tell, tell);
+    if (resolver->closing) {
+        loop_defer(resolver->loop, &resolver->deliver, deliver_results);
     }
 }
 
 /* True if the socket has unread data. Needed because c-ares reads only one piece of TCP input per
  * call. */
-static bool has_more(int fd)
+static bool has_unread_data(int fd)
 {
     uint8_t byte;
     return recv(fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) > 0;
 }
 
-static void on_ready(struct loop_watch *watch, enum err err)
+static void on_socket_readable(struct loop_watch *watch, enum err err)
 {
     struct resolver_socket *sock = CONTAINER_OF(watch, struct resolver_socket, watch);
-    struct resolver *names = sock->names;
+    struct resolver *resolver = sock->resolver;
     if (err != ERR_OK) {
         sock->watched = false;
         if (err == ERR_CANCELED) {
@@ -113,23 +114,23 @@ static void on_ready(struct loop_watch *watch, enum err err)
         return; /* if the watch failed, the timer drives c-ares, which later closes the socket */
     }
     do {
-        ares_process_fd(names->channel, sock->fd, ARES_SOCKET_BAD);
-    } while (!watch->stopping && has_more(sock->fd));
-    set_timer(names);
+        ares_process_fd(resolver->channel, sock->fd, ARES_SOCKET_BAD);
+    } while (!watch->stopping && has_unread_data(sock->fd));
+    schedule_query_timer(resolver);
 }
 
 static ares_socket_t open_socket(int domain, int type, int protocol, void *self)
 {
-    struct resolver *names = self;
+    struct resolver *resolver = self;
     int fd = socket(domain, type | SOCK_NONBLOCK | SOCK_CLOEXEC, protocol);
     if (fd < 0) {
         return ARES_SOCKET_BAD;
     }
     struct resolver_socket *sock = mem_alloc(sizeof(*sock));
-    sock->names = names;
+    sock->resolver = resolver;
     sock->fd = fd;
     sock->unsent = type == SOCK_STREAM;
-    list_push_back(&names->sockets, &sock->link);
+    list_push_back(&resolver->sockets, &sock->link);
     return fd;
 }
 
@@ -151,27 +152,28 @@ static int close_socket(ares_socket_t fd, void *self)
 static int connect_socket(ares_socket_t fd, const struct sockaddr *addr, ares_socklen_t len,
                           void *self)
 {
-    struct resolver *names = self;
+    struct resolver *resolver = self;
     int rc = connect(fd, addr, len);
     int errno_value = errno;
     if (rc == 0 || errno_value == EINPROGRESS) {
-        struct resolver_socket *sock = find_socket(names, fd);
+        struct resolver_socket *sock = find_socket(resolver, fd);
         CHECK(sock != NULL && !sock->watched);
         sock->watched = true;
-        loop_watch_start(names->loop, &sock->watch, fd, on_ready);
+        loop_watch_start(resolver->loop, &sock->watch, fd, on_socket_readable);
     }
     errno = errno_value;
     return rc;
 }
 
-static ares_ssize_t receive(ares_socket_t fd, void *data, size_t len, int flags,
-                            struct sockaddr *from, ares_socklen_t *from_len, void *self)
+static ares_ssize_t receive_from_socket(ares_socket_t fd, void *data, size_t len, int flags,
+                                        struct sockaddr *from, ares_socklen_t *from_len, void *self)
 {
     (void)self;
     return recvfrom(fd, data, len, flags, from, from_len);
 }
 
-static ares_ssize_t send_pieces(ares_socket_t fd, const struct iovec *pieces, int count, void *self)
+static ares_ssize_t send_to_socket(ares_socket_t fd, const struct iovec *pieces, int count,
+                                   void *self)
 {
     struct msghdr message = {.msg_iovlen = (size_t)count};
     struct resolver_socket *sock = find_socket(self, fd);
@@ -185,36 +187,36 @@ static ares_ssize_t send_pieces(ares_socket_t fd, const struct iovec *pieces, in
 static const struct ares_socket_functions SOCKETS = {.asocket = open_socket,
                                                      .aclose = close_socket,
                                                      .aconnect = connect_socket,
-                                                     .arecvfrom = receive,
-                                                     .asendv = send_pieces};
+                                                     .arecvfrom = receive_from_socket,
+                                                     .asendv = send_to_socket};
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
-static void on_time(struct loop_timer *timer)
+static void on_query_timer(struct loop_timer *timer)
 {
-    struct resolver *names = CONTAINER_OF(timer, struct resolver, timer);
+    struct resolver *resolver = CONTAINER_OF(timer, struct resolver, timer);
     int writes = ARES_SOCKET_BAD;
-    LIST_FOREACH_ENTRY (const struct resolver_socket, sock, &names->sockets, link) {
+    LIST_FOREACH_ENTRY (const struct resolver_socket, sock, &resolver->sockets, link) {
         writes = sock->unsent ? sock->fd : writes;
     }
-    ares_process_fd(names->channel, ARES_SOCKET_BAD, writes);
-    set_timer(names);
+    ares_process_fd(resolver->channel, ARES_SOCKET_BAD, writes);
+    schedule_query_timer(resolver);
 }
 
-static void set_timer(struct resolver *names)
+static void schedule_query_timer(struct resolver *resolver)
 {
     struct timeval left;
-    if (names->asked == 0 || ares_timeout(names->channel, NULL, &left) == NULL) {
-        loop_timer_cancel(names->loop, &names->timer);
+    if (resolver->in_flight == 0 || ares_timeout(resolver->channel, NULL, &left) == NULL) {
+        loop_timer_cancel(resolver->loop, &resolver->timer);
         return;
     }
     clk_ns pause = CLK_S((clk_ns)left.tv_sec) + CLK_US((clk_ns)left.tv_usec) + CLK_MS(1);
-    LIST_FOREACH (link, &names->sockets) {
+    LIST_FOREACH (link, &resolver->sockets) {
         if (CONTAINER_OF(link, struct resolver_socket, link)->unsent && pause > WRITE_AGAIN) {
             pause = WRITE_AGAIN;
         }
     }
-    loop_timer_after(names->loop, &names->timer, pause, on_time);
+    loop_timer_after(resolver->loop, &resolver->timer, pause, on_query_timer);
 }
 
 /* ---- results --------------------------------------------------------------------------------- */
@@ -227,7 +229,7 @@ static int compare_addrs(const void *a, const void *b)
                                   : memcmp(&one->sa, &other->sa, one->len);
 }
 
-static struct net_addr addr_of(const struct ares_addrinfo_node *node)
+static struct net_addr addr_from_addrinfo(const struct ares_addrinfo_node *node)
 {
     struct net_addr addr = {.len = node->ai_addrlen};
     CHECK(node->ai_addrlen <= sizeof(addr.sa));
@@ -237,8 +239,8 @@ static struct net_addr addr_of(const struct ares_addrinfo_node *node)
 
 /* Copies the distinct addresses of `family` from `info` into `addrs`, sorted, and lowers
  * query->ttl to their shortest TTL. Returns their number. */
-static size_t take_addrs(struct resolver_query *query, const struct ares_addrinfo *info, int family,
-                         struct net_addr *addrs)
+static size_t collect_addrs(struct resolver_query *query, const struct ares_addrinfo *info,
+                            int family, struct net_addr *addrs)
 {
     size_t count = 0;
     for (const struct ares_addrinfo_node *at = info->nodes; at != NULL; at = at->ai_next) {
@@ -246,8 +248,8 @@ static size_t take_addrs(struct resolver_query *query, const struct ares_addrinf
             continue;
         }
         clk_ns valid = at->ai_ttl > 0 ? CLK_S((clk_ns)at->ai_ttl) : 0;
-        query->valid = valid < query->valid ? valid : query->valid;
-        addrs[count++] = addr_of(at);
+        query->ttl = valid < query->ttl ? valid : query->ttl;
+        addrs[count++] = addr_from_addrinfo(at);
     }
     qsort(addrs, count, sizeof(addrs[0]), compare_addrs);
     size_t distinct = 0;
@@ -259,8 +261,8 @@ static size_t take_addrs(struct resolver_query *query, const struct ares_addrinf
     return distinct;
 }
 
-size_t resolver_list(const struct resolver_found *found, uint16_t port,
-                     struct net_addr ret_addrs[RESOLVER_TRIED_MAX])
+size_t resolver_order_addrs(const struct resolver_result *found, uint16_t port,
+                            struct net_addr ret_addrs[RESOLVER_TRIED_MAX])
 {
     size_t count = 0;
     for (size_t i = 0; i < RESOLVER_TRIED_MAX; i++) {
@@ -274,7 +276,7 @@ size_t resolver_list(const struct resolver_found *found, uint16_t port,
     return count;
 }
 
-static enum err err_of(int status)
+static enum err err_from_ares_status(int status)
 {
     switch (status) {
     case ARES_SUCCESS:
@@ -293,61 +295,61 @@ static enum err err_of(int status)
     }
 }
 
-static void answer(struct resolver_query *query)
+static void queue_result(struct resolver_query *query)
 {
-    struct resolver *names = query->names;
-    list_push_back(&names->told, &query->link);
-    loop_defer(names->loop, &names->tell, tell);
+    struct resolver *resolver = query->resolver;
+    list_push_back(&resolver->finished, &query->link);
+    loop_defer(resolver->loop, &resolver->deliver, deliver_results);
 }
 
-static void on_answer(void *self, int status, int timeouts, struct ares_addrinfo *info)
+static void on_ares_result(void *self, int status, int timeouts, struct ares_addrinfo *info)
 {
     struct resolver_query *query = self;
     (void)timeouts;
-    query->names->asked--;
-    query->err = err_of(status);
+    query->resolver->in_flight--;
+    query->err = err_from_ares_status(status);
     if (query->err == ERR_OK) {
         size_t total = 0;
         for (const struct ares_addrinfo_node *at = info->nodes; at != NULL; at = at->ai_next) {
             total++;
         }
         query->addrs = mem_alloc_array(total, sizeof(*query->addrs));
-        query->valid = CLK_NEVER;
-        query->count = take_addrs(query, info, AF_INET, query->addrs);
+        query->ttl = CLK_NEVER;
+        query->count = collect_addrs(query, info, AF_INET, query->addrs);
         if (query->count == 0) {
-            query->count = take_addrs(query, info, AF_INET6, query->addrs);
+            query->count = collect_addrs(query, info, AF_INET6, query->addrs);
         } else {
             query->others = query->addrs + query->count;
-            query->other_count = take_addrs(query, info, AF_INET6, query->others);
+            query->other_count = collect_addrs(query, info, AF_INET6, query->others);
         }
         query->err = query->count > 0 ? ERR_OK : ERR_NOT_FOUND;
     }
     ares_freeaddrinfo(info);
-    answer(query);
+    queue_result(query);
 }
 
 /* Runs the callbacks of finished lookups. If the resolver is closing and all its sockets are
  * closed, also frees it; no caller is waiting for a result then. */
-static void tell(struct loop_call *call)
+static void deliver_results(struct loop_call *call)
 {
-    struct resolver *names = CONTAINER_OF(call, struct resolver, tell);
-    LIST_FOREACH_ENTRY_SAFE (struct resolver_query, query, &names->told, link) {
-        struct resolver_ask *ask = query->ask;
+    struct resolver *resolver = CONTAINER_OF(call, struct resolver, deliver);
+    LIST_FOREACH_ENTRY_SAFE (struct resolver_query, query, &resolver->finished, link) {
+        struct resolver_lookup *lookup = query->lookup;
         list_remove(&query->link);
-        if (ask != NULL) {
-            const struct resolver_found found = {query->addrs, query->count, query->valid,
-                                                 query->others, query->other_count};
-            ask->query = NULL;
-            ask->on_found(ask, query->err, &found);
+        if (lookup != NULL) {
+            const struct resolver_result found = {query->addrs, query->count, query->ttl,
+                                                  query->others, query->other_count};
+            lookup->query = NULL;
+            lookup->on_found(lookup, query->err, &found);
         }
         mem_free(query->addrs);
         mem_free(query);
     }
-    if (names->closing && list_empty(&names->sockets)) {
-        void (*on_closed)(void *self) = names->on_closed;
-        void *self = names->on_closed_self;
-        loop_call_cancel(&names->tell);
-        mem_free(names);
+    if (resolver->closing && list_empty(&resolver->sockets)) {
+        void (*on_closed)(void *self) = resolver->on_closed;
+        void *self = resolver->on_closed_self;
+        loop_call_cancel(&resolver->deliver);
+        mem_free(resolver);
         on_closed(self);
     }
 }
@@ -375,97 +377,98 @@ bool resolver_is_host(struct bytes text)
 
 /* ---- lookups --------------------------------------------------------------------------------- */
 
-static void open_library(void)
+static void init_ares_library(void)
 {
     CHECK(ares_library_init(ARES_LIB_INIT_ALL) == ARES_SUCCESS);
 }
 
 /* Opens the c-ares channel, or reopens it if resolv.conf has changed, because c-ares reads that
  * file only on opening. Does nothing while queries are in progress. */
-static void renew_channel(struct resolver *names)
+static void reopen_channel_if_stale(struct resolver *resolver)
 {
     struct stat conf = {.st_size = 0};
     (void)stat("/etc/resolv.conf", &conf);
-    bool same =
-        conf.st_mtim.tv_sec == names->read.tv_sec && conf.st_mtim.tv_nsec == names->read.tv_nsec;
-    if (names->asked > 0 || (names->channel != NULL && same)) {
+    bool same = conf.st_mtim.tv_sec == resolver->config_mtime.tv_sec &&
+                conf.st_mtim.tv_nsec == resolver->config_mtime.tv_nsec;
+    if (resolver->in_flight > 0 || (resolver->channel != NULL && same)) {
         return;
     }
-    if (names->channel != NULL) {
-        ares_destroy(names->channel);
-        names->channel = NULL;
+    if (resolver->channel != NULL) {
+        ares_destroy(resolver->channel);
+        resolver->channel = NULL;
     }
     struct ares_options options = {.timeout = ANSWER_TIMEOUT_MS, .tries = TRIES};
-    if (ares_init_options(&names->channel, &options, ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES) ==
+    if (ares_init_options(&resolver->channel, &options, ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES) ==
         ARES_SUCCESS) {
-        ares_set_socket_functions(names->channel, &SOCKETS, names);
-        names->read = conf.st_mtim;
+        ares_set_socket_functions(resolver->channel, &SOCKETS, resolver);
+        resolver->config_mtime = conf.st_mtim;
     } else {
-        names->channel = NULL;
+        resolver->channel = NULL;
     }
 }
 
 struct resolver *resolver_new(struct loop *loop)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    CHECK(pthread_once(&once, open_library) == 0);
-    struct resolver *names = mem_alloc(sizeof(*names));
-    names->loop = loop;
-    list_init(&names->tell.link);
-    list_init(&names->told);
-    list_init(&names->sockets);
-    return names;
+    CHECK(pthread_once(&once, init_ares_library) == 0);
+    struct resolver *resolver = mem_alloc(sizeof(*resolver));
+    resolver->loop = loop;
+    list_init(&resolver->deliver.link);
+    list_init(&resolver->finished);
+    list_init(&resolver->sockets);
+    return resolver;
 }
 
-void resolver_close(struct resolver *names, void (*on_closed)(void *self), void *self)
+void resolver_close(struct resolver *resolver, void (*on_closed)(void *self), void *self)
 {
-    CHECK(!names->closing);
-    names->closing = true;
-    names->on_closed = on_closed;
-    names->on_closed_self = self;
-    loop_timer_cancel(names->loop, &names->timer);
-    if (names->channel != NULL) {
-        ares_destroy(names->channel); /* completes every query and closes every socket */
-        names->channel = NULL;
+    CHECK(!resolver->closing);
+    resolver->closing = true;
+    resolver->on_closed = on_closed;
+    resolver->on_closed_self = self;
+    loop_timer_cancel(resolver->loop, &resolver->timer);
+    if (resolver->channel != NULL) {
+        ares_destroy(resolver->channel); /* completes every query and closes every socket */
+        resolver->channel = NULL;
     }
-    CHECK(names->asked == 0);
-    loop_defer(names->loop, &names->tell, tell);
+    CHECK(resolver->in_flight == 0);
+    loop_defer(resolver->loop, &resolver->deliver, deliver_results);
 }
 
-void resolver_look_up(struct resolver *names, const char *host, struct resolver_ask *ask,
-                      void (*on_found)(struct resolver_ask *ask, enum err err,
-                                       const struct resolver_found *found))
+void resolver_start_lookup(struct resolver *resolver, const char *host,
+                           struct resolver_lookup *lookup,
+                           void (*on_found)(struct resolver_lookup *lookup, enum err err,
+                                            const struct resolver_result *found))
 {
     static const struct ares_addrinfo_hints hints = {
         .ai_family = AF_UNSPEC, .ai_flags = ARES_AI_NOSORT, .ai_socktype = SOCK_STREAM};
-    CHECK(ask->query == NULL && !names->closing);
+    CHECK(lookup->query == NULL && !resolver->closing);
     struct resolver_query *query = mem_alloc(sizeof(*query));
-    query->names = names;
-    query->ask = ask;
-    ask->query = query;
-    ask->on_found = on_found;
-    renew_channel(names);
-    if (names->channel == NULL || names->asked == RESOLVER_ASKED_MAX) {
+    query->resolver = resolver;
+    query->lookup = lookup;
+    lookup->query = query;
+    lookup->on_found = on_found;
+    reopen_channel_if_stale(resolver);
+    if (resolver->channel == NULL || resolver->in_flight == RESOLVER_LOOKUPS_MAX) {
         query->err = ERR_FULL;
-        answer(query);
+        queue_result(query);
         return;
     }
-    names->asked++;
-    ares_getaddrinfo(names->channel, host, NULL, &hints, on_answer, query);
-    set_timer(names);
+    resolver->in_flight++;
+    ares_getaddrinfo(resolver->channel, host, NULL, &hints, on_ares_result, query);
+    schedule_query_timer(resolver);
 }
 
-void resolver_give_up(struct resolver *names)
+void resolver_cancel_all(struct resolver *resolver)
 {
-    if (names->channel != NULL) {
-        ares_cancel(names->channel);
+    if (resolver->channel != NULL) {
+        ares_cancel(resolver->channel);
     }
 }
 
-void resolver_cancel(struct resolver_ask *ask)
+void resolver_cancel(struct resolver_lookup *lookup)
 {
-    if (ask->query != NULL) {
-        ask->query->ask = NULL;
-        ask->query = NULL;
+    if (lookup->query != NULL) {
+        lookup->query->lookup = NULL;
+        lookup->query = NULL;
     }
 }

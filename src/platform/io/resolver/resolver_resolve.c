@@ -6,10 +6,10 @@
 #include "resolver/resolver.h"
 
 /* allows for one retry: c-ares repeats a lost query after 2 s */
-#define RESOLVE_PATIENCE CLK_MS(2500)
+#define RESOLVE_TIMEOUT CLK_MS(2500)
 
-struct resolving {
-    struct resolver_ask ask;
+struct blocking_lookup {
+    struct resolver_lookup lookup;
     uint16_t port;
     struct net_addr *addrs;
     size_t count;
@@ -17,16 +17,18 @@ struct resolving {
     bool closed;
 };
 
-static void on_resolved(struct resolver_ask *ask, enum err err, const struct resolver_found *found)
+static void on_resolved(struct resolver_lookup *lookup, enum err err,
+                        const struct resolver_result *found)
 {
-    struct resolving *resolving = CONTAINER_OF(ask, struct resolving, ask);
+    struct blocking_lookup *resolving = CONTAINER_OF(lookup, struct blocking_lookup, lookup);
     resolving->answered = true;
-    resolving->count = err == ERR_OK ? resolver_list(found, resolving->port, resolving->addrs) : 0;
+    resolving->count =
+        err == ERR_OK ? resolver_order_addrs(found, resolving->port, resolving->addrs) : 0;
 }
 
-static void on_resolving_closed(void *self)
+static void on_resolver_closed(void *self)
 {
-    ((struct resolving *)self)->closed = true;
+    ((struct blocking_lookup *)self)->closed = true;
 }
 
 enum err resolver_resolve(const char *host, uint16_t port,
@@ -34,21 +36,21 @@ enum err resolver_resolve(const char *host, uint16_t port,
                           struct err_note *note)
 {
     const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 2};
-    struct resolving resolving = {.port = port, .addrs = ret_addrs};
+    struct blocking_lookup resolving = {.port = port, .addrs = ret_addrs};
     struct loop *loop = NULL;
     if (net_addr_make(bytes_of_str(host), port, &ret_addrs[0]) == ERR_OK) {
         *ret_count = 1;
         return ERR_OK;
     }
     TRY(loop_new(&config, &loop, note));
-    struct resolver *names = resolver_new(loop);
-    clk_ns until = loop_now(loop) + RESOLVE_PATIENCE;
-    resolver_look_up(names, host, &resolving.ask, on_resolved);
+    struct resolver *resolver = resolver_new(loop);
+    clk_ns until = loop_now(loop) + RESOLVE_TIMEOUT;
+    resolver_start_lookup(resolver, host, &resolving.lookup, on_resolved);
     while (!resolving.answered && loop_now(loop) < until) {
         loop_turn(loop, until - loop_now(loop));
     }
-    resolver_cancel(&resolving.ask);
-    resolver_close(names, on_resolving_closed, &resolving);
+    resolver_cancel(&resolving.lookup);
+    resolver_close(resolver, on_resolver_closed, &resolving);
     while (!resolving.closed) {
         loop_turn(loop, CLK_NEVER);
     }

@@ -35,7 +35,7 @@ struct trip {
     struct text_url url;
     char host[RESOLVER_HOST_MAX + 1];
     uint16_t port;
-    struct resolver_ask lookup;
+    struct resolver_lookup lookup;
     struct net_addr addrs[RESOLVER_TRIED_MAX];
     bool fetches;
     struct http_field fields[4];
@@ -210,13 +210,13 @@ static void fetch_visited(struct trip *trip, size_t addr_count)
     http_fetch_start(&trip->visitor->client, &trip->fetch);
 }
 
-static void on_visited_found(struct resolver_ask *ask, enum err err,
-                             const struct resolver_found *found)
+static void on_visited_found(struct resolver_lookup *ask, enum err err,
+                             const struct resolver_result *found)
 {
     struct trip *trip = CONTAINER_OF(ask, struct trip, lookup);
     struct err_note note = {.text = "the server's name does not resolve"};
     if (err == ERR_OK) {
-        fetch_visited(trip, resolver_list(found, trip->port, trip->addrs));
+        fetch_visited(trip, resolver_order_addrs(found, trip->port, trip->addrs));
     } else {
         end_trip(trip, err, bytes_of(NULL, 0), &note);
     }
@@ -282,6 +282,6 @@ void url_fetch_start(struct url_fetcher *visitor, struct url_fetch *visit,
         fetch_visited(trip, trip->addrs[1].len > 0 ? 2 : 1);
     } else {
         visitor->names = visitor->names != NULL ? visitor->names : resolver_new(visitor->loop);
-        resolver_look_up(visitor->names, trip->host, &trip->lookup, on_visited_found);
+        resolver_start_lookup(visitor->names, trip->host, &trip->lookup, on_visited_found);
     }
 }

@@ -42,7 +42,8 @@ void peers_move_to(struct peers *peers, const struct net_addr *addr)
     const struct net_addr first = peers_listen_addr(peers);
     const struct net_addr current =
         peers->moved != NULL ? tcp_listener_addr(&peers->moved->listener) : first;
-    if (net_addr_is_loopback(addr) || reach_is_local(&first) || reach_is_local(&current)) {
+    if (net_addr_is_loopback(addr) || reach_is_local_addr(&first) ||
+        reach_is_local_addr(&current)) {
         return;
     }
     char former[NET_ADDR_TEXT_MAX];
@@ -66,14 +67,14 @@ void peers_move_to(struct peers *peers, const struct net_addr *addr)
 void peers_move_by_route(struct peers *peers)
 {
     const struct net_addr first = peers_listen_addr(peers);
-    if (peers->tls == NULL || reach_is_local(&first)) {
+    if (peers->tls == NULL || reach_is_local_addr(&first)) {
         return;
     }
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         const struct peers_peer *peer = &peers->peers[i];
         struct net_addr addr;
         if (peer->addr.len > 0 && net_addr_toward(&peer->addr, &addr) == ERR_OK &&
-            reach_may_replace(&first, &addr)) {
+            reach_may_replace_addr(&first, &addr)) {
             addr = net_addr_with_port(&addr, net_addr_port(&first));
             peers_move_to(peers, &addr);
         }
@@ -83,7 +84,7 @@ void peers_move_by_route(struct peers *peers)
 struct net_addr peers_moved_addr(const struct peers *peers)
 {
     const struct net_addr first = peers_listen_addr(peers);
-    return peers->moved != NULL && !reach_is_local(&first)
+    return peers->moved != NULL && !reach_is_local_addr(&first)
                ? tcp_listener_addr(&peers->moved->listener)
                : (struct net_addr){.len = 0};
 }

@@ -19,7 +19,7 @@ struct peers_seed {
     struct peers *peers;
     raft_node_id id; /* the node expected at this seed; 0 for any member */
     uint16_t port;   /* 0 means to try the ports of the disconnected peers */
-    struct resolver_ask ask;
+    struct resolver_lookup ask;
     bool resolving;
     bool failed; /* the last lookup failed, and this has been logged */
     char host[RESOLVER_HOST_MAX + 1];
@@ -146,8 +146,8 @@ static void try_seed_at(const struct peers_seed *seed, const struct net_addr *ho
     }
 }
 
-static void on_seed_resolved(struct resolver_ask *ask, enum err err,
-                             const struct resolver_found *found)
+static void on_seed_resolved(struct resolver_lookup *ask, enum err err,
+                             const struct resolver_result *found)
 {
     struct peers_seed *seed = CONTAINER_OF(ask, struct peers_seed, ask);
     struct net_addr addrs[RESOLVER_TRIED_MAX];
@@ -157,7 +157,7 @@ static void on_seed_resolved(struct resolver_ask *ask, enum err err,
     }
     seed->resolving = false;
     seed->failed = err != ERR_OK;
-    size_t count = err == ERR_OK ? resolver_list(found, 0, addrs) : 0;
+    size_t count = err == ERR_OK ? resolver_order_addrs(found, 0, addrs) : 0;
     for (size_t i = 0; i < count; i++) {
         try_seed_at(seed, &addrs[i]);
     }
@@ -172,7 +172,7 @@ static void try_seed(struct peers_seed *seed)
     } else if (!seed->resolving) {
         peers->names = peers->names != NULL ? peers->names : resolver_new(peers->loop);
         seed->resolving = true;
-        resolver_look_up(peers->names, seed->host, &seed->ask, on_seed_resolved);
+        resolver_start_lookup(peers->names, seed->host, &seed->ask, on_seed_resolved);
     }
 }
 

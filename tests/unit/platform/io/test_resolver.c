@@ -9,7 +9,7 @@ enum {
 };
 
 static struct {
-    struct resolver_ask asks[ASKS];
+    struct resolver_lookup asks[ASKS];
     size_t answered;
     size_t found;
     enum err err;
@@ -17,7 +17,7 @@ static struct {
     bool closed;
 } seen;
 
-static void on_found(struct resolver_ask *ask, enum err err, const struct resolver_found *found)
+static void on_found(struct resolver_lookup *ask, enum err err, const struct resolver_result *found)
 {
     assert_true(ask >= seen.asks && ask < seen.asks + ASKS);
     seen.answered++;
@@ -61,7 +61,7 @@ static void this_machine_is_found_without_asking_anybody(void **state)
     struct loop *loop = test_loop();
     struct resolver *names = resolver_new(loop);
     memset(&seen, 0, sizeof(seen));
-    resolver_look_up(names, "localhost", &seen.asks[0], on_found);
+    resolver_start_lookup(names, "localhost", &seen.asks[0], on_found);
     assert_int_equal(seen.answered, 0); /* never at once */
     LOOP_UNTIL(loop, seen.answered == 1);
     assert_int_equal(seen.err, ERR_OK);
@@ -79,7 +79,7 @@ static void each_look_up_ends_once_or_is_cancelled(void **state)
     for (size_t i = 0; i < ASKS; i++) {
         char host[32];
         (void)snprintf(host, sizeof(host), "name-%zu.invalid", i);
-        resolver_look_up(names, host, &seen.asks[i], on_found);
+        resolver_start_lookup(names, host, &seen.asks[i], on_found);
     }
     loop_turn(loop, 0);
     size_t cancelled = 0;
@@ -87,10 +87,10 @@ static void each_look_up_ends_once_or_is_cancelled(void **state)
         cancelled += seen.asks[i].query != NULL ? 1 : 0;
         resolver_cancel(&seen.asks[i]);
     }
-    resolver_give_up(names);
+    resolver_cancel_all(names);
     LOOP_UNTIL(loop, seen.answered == ASKS - cancelled);
     assert_int_equal(seen.found, 0);
-    resolver_look_up(names, "late.invalid", &seen.asks[0], on_found);
+    resolver_start_lookup(names, "late.invalid", &seen.asks[0], on_found);
     resolver_cancel(&seen.asks[0]);
     end(loop, names);
     assert_int_equal(seen.answered, ASKS - cancelled);
