@@ -248,7 +248,7 @@ static void measure_certificates(struct measurement_context *e)
         struct doctor_certificate *certificate = &facts->certificates[facts->certificate_count++];
         (void)snprintf(path, sizeof(path), "%.*s", BYTES_PRINT(one));
         COPY_TEXT(certificate->path, path);
-        certificate->err = tls_expiry(path, &certificate->left_s, &certificate->why);
+        certificate->err = tls_seconds_to_expiry(path, &certificate->left_s, &certificate->why);
     }
 }
 

@@ -316,13 +316,13 @@ static int upload_for_all_names(const struct cli_work *work, struct bytes pem)
     if (tls_identity_parse(pem, pem, &identity, &note) != ERR_OK) {
         return client_fail(&work->client, CLIENT_FAILED, "%s", note.text);
     }
-    int code = tls_identity_name(identity, 0).len > 0
+    int code = tls_identity_dns_name(identity, 0).len > 0
                    ? CLIENT_OK
                    : client_fail(&work->client, CLIENT_FAILED,
                                  "the certificate has no DNS name among its subject alternative "
                                  "names: issue it again with the host's name");
-    for (size_t i = 0; code == CLIENT_OK && tls_identity_name(identity, i).len > 0; i++) {
-        code = upload_for_name(work, tls_identity_name(identity, i), pem);
+    for (size_t i = 0; code == CLIENT_OK && tls_identity_dns_name(identity, i).len > 0; i++) {
+        code = upload_for_name(work, tls_identity_dns_name(identity, i), pem);
     }
     tls_identity_free(identity);
     return code;

@@ -14,7 +14,7 @@
 void gw_certificates_reload(struct gw_auth *auth)
 {
     for (size_t i = 0; i < auth->authority_count; i++) {
-        tls_authorities_free(auth->authorities[i]);
+        tls_ca_list_free(auth->authorities[i]);
     }
     mem_free(auth->authorities);
     mem_free(auth->certificate_rules);
@@ -26,7 +26,7 @@ void gw_certificates_reload(struct gw_auth *auth)
     }
     const struct traffic_table *table = gateway_edge_traffic(auth->edge);
     auth->authority_count = auth->edge->auth_set->count;
-    auth->authorities = mem_alloc_array(auth->authority_count, sizeof(struct tls_authorities *));
+    auth->authorities = mem_alloc_array(auth->authority_count, sizeof(struct tls_ca_list *));
     auth->certificate_rules =
         mem_alloc_array(traffic_table_rules(table), sizeof(struct traffic_rule *));
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
@@ -38,13 +38,13 @@ void gw_certificates_reload(struct gw_auth *auth)
 }
 
 /* `policy` is one of the newest table. Returns NULL if its CAs are malformed. */
-static const struct tls_authorities *get_policy_cas(struct gw_auth *auth,
-                                                    const struct auth_policy *policy)
+static const struct tls_ca_list *get_policy_cas(struct gw_auth *auth,
+                                                const struct auth_policy *policy)
 {
     const size_t index = (size_t)(policy - auth->edge->auth_set->policies);
     CHECK(index < auth->authority_count);
     if (auth->authorities[index] == NULL) {
-        auth->authorities[index] = tls_authorities_new(policy->certificate.authorities);
+        auth->authorities[index] = tls_ca_list_parse(policy->certificate.authorities);
     }
     return auth->authorities[index];
 }
@@ -86,12 +86,12 @@ void gw_auth_on_hello(void *self, struct tls *tls, struct bytes name)
         const uint64_t bit = UINT64_C(1) << (index % 64);
         for (uint32_t k = 0; k < rule->route.match.count && (requested[index / 64] & bit) == 0;
              k++) {
-            const struct tls_authorities *authorities =
-                server_name_matches(name, rule->places[k].host) ? get_policy_cas(auth, rule->auth)
-                                                                : NULL;
+            const struct tls_ca_list *authorities = server_name_matches(name, rule->places[k].host)
+                                                        ? get_policy_cas(auth, rule->auth)
+                                                        : NULL;
             if (authorities != NULL) {
                 requested[index / 64] |= bit;
-                tls_peer_request(tls, authorities);
+                tls_peer_request_certificate(tls, authorities);
             }
         }
     }
@@ -167,7 +167,7 @@ static struct gw_identity *identity_from_certificate(const struct gw_auth_reques
 }
 
 static struct gw_identity *verify_chain(const struct gw_auth_request *request,
-                                        const struct tls_authorities *authorities)
+                                        const struct tls_ca_list *authorities)
 {
     struct err_note note = {{0}};
     uint64_t valid_s = 0;
@@ -188,7 +188,7 @@ static struct gw_identity *verify_chain(const struct gw_auth_request *request,
 struct gw_identity *gw_certificate_verify(const struct gw_auth_request *request)
 {
     const struct tls *session = request->ex->downstream->peer->session;
-    const struct tls_authorities *authorities =
+    const struct tls_ca_list *authorities =
         get_policy_cas(request->ex->edge->auth, request->policy);
     uint8_t digest[TLS_PEER_DIGEST_BYTES];
     if (authorities == NULL) {
@@ -200,7 +200,7 @@ struct gw_identity *gw_certificate_verify(const struct gw_auth_request *request)
         gw_auth_reject(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
         return NULL;
     }
-    if (!tls_peer_digest(session, digest)) {
+    if (!tls_peer_chain_digest(session, digest)) {
         reject_or_misdirect(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
         return NULL;
     }

@@ -29,7 +29,7 @@ struct gw_auth {
     const struct traffic_rule **certificate_rules;
     size_t certificate_rule_count;
     /* The CAs of that table's policies, by the policies' positions. Each is parsed on first use. */
-    struct tls_authorities **authorities;
+    struct tls_ca_list **authorities;
     size_t authority_count;
     struct url_fetcher *fetcher;       /* for the issuers */
     struct http_client client;         /* for forward auth */

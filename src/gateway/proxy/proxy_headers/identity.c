@@ -52,7 +52,7 @@ struct gw_identity *gw_identity_of_session(const struct tls *tls)
     const size_t len = lines.len - begin;
     write_raw(&w, BYTES_LITERAL("\r\n" AUTH_CERTIFICATE_HEADER ": :"));
     if (w.err == ERR_OK) {
-        w.err = tls_peer_base64(tls, &lines);
+        w.err = tls_peer_certificate_base64(tls, &lines);
     }
     write_raw(&w, BYTES_LITERAL(":\r\n"));
     struct gw_identity *identity =

@@ -80,7 +80,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
     host->state = (uint8_t)certificate_state(row, clk_wall_ms());
     const bool is_known = old != NULL && old->chain_hash == host->chain_hash;
     if (is_known && old->identity != NULL) {
-        host->identity = tls_identity_share(old->identity);
+        host->identity = tls_identity_ref(old->identity);
     } else if (load_tls_identity(build->all->keys, row, &host->identity, &note) != ERR_OK) {
         build->all->again_in = min_u64(build->all->again_in, RETRY_UNUSABLE);
         if (!is_known) {

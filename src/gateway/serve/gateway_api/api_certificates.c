@@ -127,7 +127,7 @@ static enum err check_uploaded_certificate(const struct tls_identity *identity, 
     const clk_ms now_ms = clk_wall_ms();
     bool covers = false;
     struct bytes has;
-    for (size_t i = 0; !covers && (has = tls_identity_name(identity, i)).len > 0; i++) {
+    for (size_t i = 0; !covers && (has = tls_identity_dns_name(identity, i)).len > 0; i++) {
         covers = bytes_eq_nocase(has, name) || bytes_eq_nocase(has, wildcard);
     }
     if (!covers) {
@@ -161,7 +161,7 @@ static enum err encode_certificate_put(const struct web_ask *request, struct byt
     buf_init(&pem, limits.key);
     buf_init(&boxes, CERTIFICATE_BOXES_MAX);
     enum err err = ERR_OK;
-    if (tls_identity_write(identity, &chain, &pem) != ERR_OK) {
+    if (tls_identity_write_pem(identity, &chain, &pem) != ERR_OK) {
         err = err_note_set(note, ERR_TOO_LARGE,
                            "a chain may have at most %zu KiB, and a private key at most %zu KiB%s",
                            limits.chain / 1024, limits.key / 1024,

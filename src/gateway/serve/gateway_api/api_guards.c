@@ -60,9 +60,9 @@ static void write_header_warnings(const struct auth_set *set, const struct route
 
 static bool is_malformed_ca_pem(struct bytes pem)
 {
-    struct tls_authorities *authorities = pem.len > 0 ? tls_authorities_new(pem) : NULL;
+    struct tls_ca_list *authorities = pem.len > 0 ? tls_ca_list_parse(pem) : NULL;
     const bool has_failed = pem.len > 0 && authorities == NULL;
-    tls_authorities_free(authorities);
+    tls_ca_list_free(authorities);
     return has_failed;
 }
 

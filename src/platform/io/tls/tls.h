@@ -170,7 +170,7 @@ void tls_end(struct tls *tls);
 const char *tls_reason(const struct tls *tls);
 /* Returns the protocol negotiated with ALPN, or an empty slice if there is none. The session owns
  * the bytes. */
-struct bytes tls_protocol(const struct tls *tls);
+struct bytes tls_alpn_protocol(const struct tls *tls);
 
 /* The kinds of names in a verified certificate. */
 enum tls_name {

@@ -11,7 +11,7 @@ enum {
     DAY_S = 86400
 };
 
-enum err tls_expiry(const char *path, int64_t *ret_left_s, struct err_note *note)
+enum err tls_seconds_to_expiry(const char *path, int64_t *ret_left_s, struct err_note *note)
 {
     FILE *file = fopen(path, "re");
     if (file == NULL) {

@@ -22,7 +22,7 @@ struct tls_identity {
 };
 
 /* Without this callback, OpenSSL would prompt on the terminal for the passphrase of a key. */
-static int no_passphrase(char *dest, int size, int writes, void *self)
+static int reject_passphrase_prompt(char *dest, int size, int writes, void *self)
 {
     (void)dest;
     (void)size;
@@ -33,7 +33,7 @@ static int no_passphrase(char *dest, int size, int writes, void *self)
 
 /* Returns the length of the first line of `text` with its line end. A boundary also ends a line if
  * another boundary follows at once, as after concatenating files without a final newline. */
-static size_t line_len(struct bytes text)
+static size_t pem_line_len(struct bytes text)
 {
     size_t len = 0;
     while (len < text.len && text.data[len] != '\n' && text.data[len] != '\r') {
@@ -57,7 +57,7 @@ BIO *tls_pem_reader(struct bytes text)
     (void)BIO_set_mem_eof_return(bio, 0);
     while (text.len > 0) {
         text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
-        const size_t len = line_len(text);
+        const size_t len = pem_line_len(text);
         const struct bytes line = text_trim(bytes_of(text.data, len));
         check_allocated(line.len == 0 || (BIO_write(bio, line.data, (int)line.len) > 0 &&
                                           BIO_write(bio, "\n", 1) > 0));
@@ -67,19 +67,19 @@ BIO *tls_pem_reader(struct bytes text)
 }
 
 /* Returns 0 for a malformed date and for a date before 1970. */
-static clk_ms date_ms(const ASN1_TIME *date)
+static clk_ms asn1_time_to_ms(const ASN1_TIME *date)
 {
     struct tm parts;
     const time_t seconds = ASN1_TIME_to_tm(date, &parts) == 1 ? timegm(&parts) : 0;
     return seconds > 0 ? (clk_ms)seconds * 1000 : 0;
 }
 
-static const char *read_chain(struct tls_identity *identity, struct bytes pem)
+static const char *parse_certificate_chain(struct tls_identity *identity, struct bytes pem)
 {
     BIO *bio = tls_pem_reader(pem);
     identity->issuers = sk_X509_new_null();
     check_allocated(identity->issuers != NULL);
-    for (X509 *one; (one = PEM_read_bio_X509(bio, NULL, no_passphrase, NULL)) != NULL;) {
+    for (X509 *one; (one = PEM_read_bio_X509(bio, NULL, reject_passphrase_prompt, NULL)) != NULL;) {
         check_allocated(sk_X509_push(identity->issuers, one) > 0);
     }
     (void)BIO_free(bio);
@@ -91,15 +91,15 @@ static const char *read_chain(struct tls_identity *identity, struct bytes pem)
         return "there is no certificate (PEM: -----BEGIN CERTIFICATE-----)";
     }
     identity->names = X509_get_ext_d2i(identity->leaf, NID_subject_alt_name, NULL, NULL);
-    identity->not_before_ms = date_ms(X509_get0_notBefore(identity->leaf));
-    identity->not_after_ms = date_ms(X509_get0_notAfter(identity->leaf));
+    identity->not_before_ms = asn1_time_to_ms(X509_get0_notBefore(identity->leaf));
+    identity->not_after_ms = asn1_time_to_ms(X509_get0_notAfter(identity->leaf));
     return NULL;
 }
 
-static const char *read_key(struct tls_identity *identity, struct bytes pem)
+static const char *parse_private_key(struct tls_identity *identity, struct bytes pem)
 {
     BIO *bio = tls_pem_reader(pem);
-    identity->key = PEM_read_bio_PrivateKey(bio, NULL, no_passphrase, NULL);
+    identity->key = PEM_read_bio_PrivateKey(bio, NULL, reject_passphrase_prompt, NULL);
     (void)BIO_free(bio);
     if (identity->key == NULL) {
         return "there is no private key (PEM), or the key has a passphrase: remove the passphrase "
@@ -118,8 +118,8 @@ enum err tls_identity_parse(struct bytes chain, struct bytes key,
     /* As in tls_context_make: the machine's openssl.cnf has no effect. */
     check_allocated(OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL) == 1);
     ERR_clear_error();
-    const char *fault = read_chain(identity, chain);
-    fault = fault == NULL ? read_key(identity, key) : fault;
+    const char *fault = parse_certificate_chain(identity, chain);
+    fault = fault == NULL ? parse_private_key(identity, key) : fault;
     ERR_clear_error();
     if (fault != NULL) {
         tls_identity_free(identity);
@@ -129,7 +129,7 @@ enum err tls_identity_parse(struct bytes chain, struct bytes key,
     return ERR_OK;
 }
 
-struct tls_identity *tls_identity_share(struct tls_identity *identity)
+struct tls_identity *tls_identity_ref(struct tls_identity *identity)
 {
     (void)atomic_fetch_add(&identity->refs, 1);
     return identity;
@@ -156,7 +156,7 @@ clk_ms tls_identity_not_after(const struct tls_identity *identity)
     return identity->not_after_ms;
 }
 
-struct bytes tls_identity_name(const struct tls_identity *identity, size_t index)
+struct bytes tls_identity_dns_name(const struct tls_identity *identity, size_t index)
 {
     for (int i = 0; i < sk_GENERAL_NAME_num(identity->names); i++) {
         int type = 0;
@@ -188,7 +188,7 @@ enum err tls_identity_check(const struct tls_identity *identity, struct err_note
 }
 
 /* Moves the contents of a memory BIO to `to`, and frees the BIO, which wipes its memory. */
-static enum err take_pem(BIO *bio, struct buf *to)
+static enum err move_bio_to_buf(BIO *bio, struct buf *to)
 {
     char *data = NULL;
     const long len = BIO_get_mem_data(bio, &data);
@@ -197,18 +197,19 @@ static enum err take_pem(BIO *bio, struct buf *to)
     return err;
 }
 
-enum err tls_identity_write(const struct tls_identity *identity, struct buf *chain, struct buf *key)
+enum err tls_identity_write_pem(const struct tls_identity *identity, struct buf *chain,
+                                struct buf *key)
 {
     BIO *bio = BIO_new(BIO_s_mem());
     check_allocated(bio != NULL && PEM_write_bio_X509(bio, identity->leaf) == 1);
     for (int i = 0; i < sk_X509_num(identity->issuers); i++) {
         check_allocated(PEM_write_bio_X509(bio, sk_X509_value(identity->issuers, i)) == 1);
     }
-    TRY(take_pem(bio, chain));
+    TRY(move_bio_to_buf(bio, chain));
     bio = BIO_new(BIO_s_mem());
     check_allocated(bio != NULL &&
                     PEM_write_bio_PrivateKey(bio, identity->key, NULL, NULL, 0, NULL, NULL) == 1);
-    return take_pem(bio, key);
+    return move_bio_to_buf(bio, key);
 }
 
 void tls_context_find_with(struct tls_context *context, tls_identity_find_fn *find, void *self)

@@ -16,7 +16,7 @@ struct tls_identity;
 ERR_CHECKED enum err tls_identity_parse(struct bytes chain, struct bytes key,
                                         struct tls_identity **ret_identity, struct err_note *note);
 /* Takes another reference, and returns `identity`. */
-struct tls_identity *tls_identity_share(struct tls_identity *identity);
+struct tls_identity *tls_identity_ref(struct tls_identity *identity);
 /* Drops a reference. Accepts NULL. */
 void tls_identity_free(struct tls_identity *identity);
 
@@ -25,13 +25,13 @@ clk_ms tls_identity_not_before(const struct tls_identity *identity);
 clk_ms tls_identity_not_after(const struct tls_identity *identity);
 /* Returns the leaf's DNS name at `index`, or an empty slice after the last name. The identity owns
  * the bytes. */
-struct bytes tls_identity_name(const struct tls_identity *identity, size_t index);
+struct bytes tls_identity_dns_name(const struct tls_identity *identity, size_t index);
 /* Returns ERR_BAD_INPUT with a note if a server could not present the identity, for example because
  * its key is too short. */
 ERR_CHECKED enum err tls_identity_check(const struct tls_identity *identity, struct err_note *note);
 /* Appends the chain and the key as PEM. Returns ERR_FULL if either does not fit. */
-ERR_CHECKED enum err tls_identity_write(const struct tls_identity *identity, struct buf *chain,
-                                        struct buf *key);
+ERR_CHECKED enum err tls_identity_write_pem(const struct tls_identity *identity, struct buf *chain,
+                                            struct buf *key);
 
 /* What a handshake needs an identity for. */
 enum tls_identity_need {

@@ -13,11 +13,11 @@ enum {
     CA_NAMES_BYTES_MAX = 16 * 1024 /* with more, a request names no CA, which means any */
 };
 
-struct tls_authorities {
+struct tls_ca_list {
     STACK_OF(X509) * certificates;
 };
 
-enum err tls_peer_base64(const struct tls *tls, struct buf *to)
+enum err tls_peer_certificate_base64(const struct tls *tls, struct buf *to)
 {
     X509 *certificate = SSL_get0_peer_certificate(tls->ssl);
     if (certificate == NULL || SSL_get_verify_mode(tls->ssl) == SSL_VERIFY_NONE ||
@@ -33,9 +33,9 @@ enum err tls_peer_base64(const struct tls *tls, struct buf *to)
 
 /* ---- CAs ------------------------------------------------------------------------------------- */
 
-struct tls_authorities *tls_authorities_new(struct bytes pem)
+struct tls_ca_list *tls_ca_list_parse(struct bytes pem)
 {
-    struct tls_authorities *authorities = mem_alloc(sizeof(*authorities));
+    struct tls_ca_list *authorities = mem_alloc(sizeof(*authorities));
     BIO *text = tls_pem_reader(pem);
     char no_passphrase[] = "";
     authorities->certificates = sk_X509_new_null();
@@ -48,13 +48,13 @@ struct tls_authorities *tls_authorities_new(struct bytes pem)
     ERR_clear_error();
     (void)BIO_free(text);
     if (!is_complete || sk_X509_num(authorities->certificates) == 0) {
-        tls_authorities_free(authorities);
+        tls_ca_list_free(authorities);
         return NULL;
     }
     return authorities;
 }
 
-void tls_authorities_free(struct tls_authorities *authorities)
+void tls_ca_list_free(struct tls_ca_list *authorities)
 {
     if (authorities != NULL) {
         sk_X509_pop_free(authorities->certificates, X509_free);
@@ -101,7 +101,7 @@ static int accept_any_chain(int is_valid, X509_STORE_CTX *store)
 }
 
 /* Browsers offer only the certificates from the CAs that the request names. */
-static void name_authorities(struct tls *tls, const struct tls_authorities *authorities)
+static void advertise_client_cas(struct tls *tls, const struct tls_ca_list *authorities)
 {
     for (int i = 0; i < sk_X509_num(authorities->certificates); i++) {
         X509 *authority = sk_X509_value(authorities->certificates, i);
@@ -114,7 +114,7 @@ static void name_authorities(struct tls *tls, const struct tls_authorities *auth
     }
 }
 
-void tls_peer_request(struct tls *tls, const struct tls_authorities *authorities)
+void tls_peer_request_certificate(struct tls *tls, const struct tls_ca_list *authorities)
 {
     tls->peer_requested = true;
     (void)SSL_set_options(tls->ssl, SSL_OP_NO_TICKET);
@@ -122,7 +122,7 @@ void tls_peer_request(struct tls *tls, const struct tls_authorities *authorities
     if ((SSL_get_verify_mode(tls->ssl) & SSL_VERIFY_FAIL_IF_NO_PEER_CERT) == 0) {
         tls->peer_unverified = true;
         SSL_set_verify(tls->ssl, SSL_VERIFY_PEER, accept_any_chain);
-        name_authorities(tls, authorities);
+        advertise_client_cas(tls, authorities);
     }
 }
 
@@ -144,7 +144,7 @@ struct bytes tls_peer_server_name(const struct tls *tls)
     return name != NULL ? bytes_of_str(name) : bytes_of(NULL, 0);
 }
 
-bool tls_peer_digest(const struct tls *tls, uint8_t dest[TLS_PEER_DIGEST_BYTES])
+bool tls_peer_chain_digest(const struct tls *tls, uint8_t dest[TLS_PEER_DIGEST_BYTES])
 {
     const X509 *leaf = SSL_get0_peer_certificate(tls->ssl);
     const STACK_OF(X509) *others = SSL_get_peer_cert_chain(tls->ssl);
@@ -158,7 +158,7 @@ bool tls_peer_digest(const struct tls *tls, uint8_t dest[TLS_PEER_DIGEST_BYTES])
     return ok;
 }
 
-static uint64_t seconds_left(const STACK_OF(X509) * chain)
+static uint64_t seconds_to_chain_expiry(const STACK_OF(X509) * chain)
 {
     uint64_t least = UINT32_MAX;
     for (int i = 0; i < sk_X509_num(chain); i++) {
@@ -172,7 +172,7 @@ static uint64_t seconds_left(const STACK_OF(X509) * chain)
     return least;
 }
 
-enum err tls_peer_verify(const struct tls *tls, const struct tls_authorities *authorities,
+enum err tls_peer_verify(const struct tls *tls, const struct tls_ca_list *authorities,
                          uint64_t *ret_valid_s, struct err_note *note)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
@@ -187,7 +187,7 @@ enum err tls_peer_verify(const struct tls *tls, const struct tls_authorities *au
                                      SSL_get_security_level(tls->ssl));
     enum err err = ERR_OK;
     if (X509_verify_cert(store) == 1) {
-        *ret_valid_s = seconds_left(X509_STORE_CTX_get0_chain(store));
+        *ret_valid_s = seconds_to_chain_expiry(X509_STORE_CTX_get0_chain(store));
     } else {
         err = err_note_set(note, ERR_DENIED, "%s",
                            X509_verify_cert_error_string(X509_STORE_CTX_get_error(store)));

@@ -21,7 +21,7 @@ enum tls_kind {
 };
 
 /* The system's CA certificates. A background thread loads them when they are first needed. */
-struct tls_system {
+struct tls_system_cas {
     pthread_t reader;
     X509_STORE *store; /* owned by the reader thread until `read` is set */
     atomic_bool read;
@@ -44,7 +44,7 @@ struct tls_context {
     bool unused;       /* released by its owner; freed together with its last session */
     enum tls_kind kind;
     bool believes_system;
-    struct tls_system system;
+    struct tls_system_cas system;
     /* plaintext of the most recently read record; shared by all sessions */
     uint8_t plain[16 * 1024];
 };
@@ -57,7 +57,7 @@ struct tls {
     struct buf *to;      /* where OpenSSL writes: pending, or tls_write's buffer */
     struct bytes offer;  /* see tls_offer */
     uint64_t records;    /* number of records written with the current key (a lower bound) */
-    size_t ca_names_len; /* bytes of the CA names that tls_peer_request has added */
+    size_t ca_names_len; /* bytes of the CA names that tls_peer_request_certificate has added */
     bool peer_requested;
     bool peer_unverified; /* the handshake accepted any certificate; see tls_peer.h */
     bool dials;
@@ -106,7 +106,7 @@ int tls_on_client_hello(SSL *ssl, int *ret_alert, void *self);
 bool tls_believe_system(struct tls *tls);
 /* Discards the system's CA certificates, so that they are loaded again on next use. Waits for the
  * reader thread if it is still running. */
-void tls_forget_system(struct tls_system *system);
+void tls_forget_system(struct tls_system_cas *system);
 
 /* Enables session resumption with tickets. Call this after loading the CA certificates for client
  * authentication. Implemented in tls_tickets.c. */

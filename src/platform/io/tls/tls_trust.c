@@ -13,7 +13,7 @@ enum {
 
 /* Returns the context's SSL_CTX, and creates it on first use. The first SSL_CTX in a process costs
  * a third of a MiB, and many nodes never make an outgoing TLS connection. */
-static SSL_CTX *handshakes_of(struct tls_context *context)
+static SSL_CTX *get_or_create_ssl_ctx(struct tls_context *context)
 {
     if (context->ssl_ctx == NULL) {
         context->ssl_ctx = tls_handshakes_new();
@@ -30,11 +30,12 @@ enum err tls_context_trust(const struct tls_trust *trust, struct tls_context **r
     ERR_clear_error();
     if (trust->authorities == NULL) {
         context->believes_system = true;
-    } else if (SSL_CTX_load_verify_file(handshakes_of(context), trust->authorities) != 1) {
+    } else if (SSL_CTX_load_verify_file(get_or_create_ssl_ctx(context), trust->authorities) != 1) {
         err = tls_refuse_file(note, trust->authorities);
     }
     if (err == ERR_OK && trust->certificate != NULL) {
-        err = tls_load_certificate(handshakes_of(context), trust->certificate, trust->key, note);
+        err = tls_load_certificate(get_or_create_ssl_ctx(context), trust->certificate, trust->key,
+                                   note);
     }
     if (err != ERR_OK) {
         tls_context_free(context);
@@ -48,9 +49,9 @@ enum err tls_context_trust(const struct tls_trust *trust, struct tls_context **r
 
 /* Thread function that loads the system's CA certificates. They are loaded on demand, because they
  * take 2 MiB and 0.2 s, and most nodes never need them. */
-static void *read_system(void *self)
+static void *load_system_cas(void *self)
 {
-    struct tls_system *system = self;
+    struct tls_system_cas *system = self;
     system->store = X509_STORE_new();
     check_allocated(system->store != NULL);
     /* it is not an error if the system has no CA certificates */
@@ -62,10 +63,10 @@ static void *read_system(void *self)
 
 bool tls_believe_system(struct tls *tls)
 {
-    struct tls_system *system = &tls->context->system;
+    struct tls_system_cas *system = &tls->context->system;
     if (!system->begun) {
         system->begun = true;
-        check_resource(pthread_create(&system->reader, NULL, read_system, system),
+        check_resource(pthread_create(&system->reader, NULL, load_system_cas, system),
                        "create a thread");
     }
     if (!atomic_load(&system->read)) {
@@ -76,12 +77,12 @@ bool tls_believe_system(struct tls *tls)
     return true;
 }
 
-void tls_forget_system(struct tls_system *system)
+void tls_forget_system(struct tls_system_cas *system)
 {
     if (system->begun) {
         (void)pthread_join(system->reader, NULL);
         X509_STORE_free(system->store);
-        *system = (struct tls_system){0};
+        *system = (struct tls_system_cas){0};
     }
 }
 
@@ -90,7 +91,7 @@ void tls_forget_system(struct tls_system *system)
 /* Sets the name that the server's certificate must match. A host name is also sent as SNI. An IP
  * address is matched against the certificate's IP addresses and is never sent (RFC 6066, section
  * 3). */
-static bool ask_for(SSL *ssl, const char *name)
+static bool set_expected_server_name(SSL *ssl, const char *name)
 {
     X509_VERIFY_PARAM *wanted = SSL_get0_param(ssl);
     if (X509_VERIFY_PARAM_set1_ip_asc(wanted, name) == 1) {
@@ -113,9 +114,9 @@ enum err tls_dial(struct tls_context *context, struct bytes name, bool unverifie
     }
     memcpy(text, name.data, name.len);
     text[name.len] = '\0';
-    (void)handshakes_of(context);
+    (void)get_or_create_ssl_ctx(context);
     struct tls *tls = tls_new(context, true);
-    if (!ask_for(tls->ssl, text)) {
+    if (!set_expected_server_name(tls->ssl, text)) {
         tls_free(tls);
         ERR_clear_error();
         return ERR_BAD_INPUT;
@@ -164,7 +165,7 @@ void tls_offer(struct tls *tls, struct bytes protocols)
     }
 }
 
-struct bytes tls_protocol(const struct tls *tls)
+struct bytes tls_alpn_protocol(const struct tls *tls)
 {
     const unsigned char *name = NULL;
     unsigned len = 0;

@@ -556,8 +556,8 @@ static void both_sides_agree_on_a_protocol(void **state)
     conn_open(&pair.server.conn, pair.loop, pair.accepted_fd, serves);
     LOOP_UNTIL(pair.loop, pair.client.connected);
     assert_int_equal(pair.client.connect_err, ERR_OK);
-    assert_true(bytes_eq_str(tls_protocol(conn_tls(&pair.client.conn)), "http/1.1"));
-    assert_true(bytes_eq_str(tls_protocol(conn_tls(&pair.server.conn)), "http/1.1"));
+    assert_true(bytes_eq_str(tls_alpn_protocol(conn_tls(&pair.client.conn)), "http/1.1"));
+    assert_true(bytes_eq_str(tls_alpn_protocol(conn_tls(&pair.server.conn)), "http/1.1"));
     pair_done(&pair);
 }
 
