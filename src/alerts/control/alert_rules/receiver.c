@@ -77,7 +77,7 @@ static enum err read_receiver_format(struct bytes name, enum receiver_format *re
 
 enum err receiver_validate(struct receiver *receiver, struct bytes format, struct err_note *note)
 {
-    if (!url_fetch_takes(receiver->url)) {
+    if (!url_fetch_is_valid_url(receiver->url)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "the URL must be an http or https URL without credentials, of at most "
                             "%d bytes",

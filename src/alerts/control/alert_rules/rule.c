@@ -87,7 +87,7 @@ static enum err check_rule(const struct rule *rule, struct err_note *note)
                             RULE_QUERY_MAX, RULE_ALERTNAME_MAX);
     }
     TRY(rule_check_durations(rule->for_ms, rule->every_ms, note));
-    if (rule->webhook.len > 0 && !url_fetch_takes(rule->webhook)) {
+    if (rule->webhook.len > 0 && !url_fetch_is_valid_url(rule->webhook)) {
         return err_note_set(
             note, ERR_BAD_INPUT,
             "the webhook must be an http or https URL without credentials, of at most "

@@ -77,7 +77,7 @@ static enum err watch_check_http(json_t *http, struct err_note *note)
 {
     struct bytes timeout = watch_string_field(http, "timeout");
     uint64_t ms = HANDLER_TIMEOUT_MS;
-    if (!url_fetch_takes(watch_string_field(http, "path"))) {
+    if (!url_fetch_is_valid_url(watch_string_field(http, "path"))) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "http_handler_config.path must be an http or https URL of at most %d "
                             "bytes without a password; put credentials in \"header\"",

@@ -130,7 +130,7 @@ static void webhook_start(struct agent_watch *watch, const json_t *http)
 {
     size_t field_count = build_webhook_headers(watch, json_object_get(http, "header"));
     uint64_t timeout_ms = (uint64_t)json_integer_value(json_object_get(http, "timeout_ms"));
-    watch->custom = (struct url_fetch_custom){
+    watch->custom = (struct url_fetch_overrides){
         .method = http1_method_of(json_in_text(json_object_get(http, "method"))),
         .fields = watch->fields,
         .field_count = field_count,

@@ -25,7 +25,7 @@ struct agent_watch {
     struct loop_timer pause;
     struct url_fetcher *fetcher; /* NULL once it has closed */
     struct url_fetch fetch;
-    struct url_fetch_custom custom;
+    struct url_fetch_overrides custom;
     struct http_field *fields;
     struct process script;
     bool is_fetching;

@@ -109,10 +109,10 @@ static void start_blocking_query(struct loop_timer *timer)
     watch->fields = mem_resize(watch->fields, sizeof(*watch->fields));
     watch->fields[0] = (struct http_field){BYTES_LITERAL("X-Consul-Token"), token};
     /* The listener is this process's own, and its certificate rarely names the address. */
-    watch->custom = (struct url_fetch_custom){.method = HTTP1_METHOD_GET,
-                                              .fields = watch->fields,
-                                              .field_count = token.len > 0 ? 1 : 0,
-                                              .unverified = true};
+    watch->custom = (struct url_fetch_overrides){.method = HTTP1_METHOD_GET,
+                                                 .fields = watch->fields,
+                                                 .field_count = token.len > 0 ? 1 : 0,
+                                                 .unverified = true};
     watch->fetch.done = watch_on_response;
     watch->is_fetching = true;
     url_fetch_start(watch->fetcher, &watch->fetch,

@@ -257,7 +257,7 @@ static const char *jwt_config_fault(const struct consul_auth_method *method)
         return "error parsing public key JWTValidationPubKeys: expected at most 16 PEM keys of "
                "type RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519";
     }
-    if (method->url.len > 0 && !url_fetch_takes(method->url)) {
+    if (method->url.len > 0 && !url_fetch_is_valid_url(method->url)) {
         return "the URL must use http or https, must not contain credentials, and must not exceed "
                "2048 bytes";
     }
@@ -281,7 +281,8 @@ static const char *kubernetes_config_fault(const struct consul_auth_method *meth
     struct jwt account;
     struct buf url;
     buf_init(&url, URL_FETCH_URL_MAX);
-    bool is_url = consul_method_url(method, &url) == ERR_OK && url_fetch_takes(buf_bytes(&url));
+    bool is_url =
+        consul_method_url(method, &url) == ERR_OK && url_fetch_is_valid_url(buf_bytes(&url));
     bool is_token = jwt_parse(method->account, &account, &unused) == ERR_OK;
     buf_done(&url);
     jwt_done(&account);

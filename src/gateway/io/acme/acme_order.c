@@ -211,8 +211,8 @@ static bool copy_checked_url(struct acme_order *order, struct bytes url, char de
     struct text_url directory = {.tls = true};
     struct text_url parts;
     (void)text_url_split(bytes_of_str(order->cfg.directory), &directory);
-    if (url_fetch_takes(url) && text_url_split(url, &parts) && (parts.tls || !directory.tls) &&
-        bytes_to_cstr(url, dest, ACME_URL_MAX) == ERR_OK) {
+    if (url_fetch_is_valid_url(url) && text_url_split(url, &parts) &&
+        (parts.tls || !directory.tls) && bytes_to_cstr(url, dest, ACME_URL_MAX) == ERR_OK) {
         return true;
     }
     fail_bad_response(order, "lacks a valid https URL");

@@ -139,7 +139,7 @@ static void on_discovery_fetched(struct url_fetch *fetch, enum err err, struct b
     }
     if (!bytes_eq(json_in_text(json_object_get(document, "issuer")), issuer->name)) {
         end_fetch(issuer, "the discovery document names another issuer; the names must be equal");
-    } else if (!url_fetch_takes(url) ||
+    } else if (!url_fetch_is_valid_url(url) ||
                (bytes_has_prefix(issuer->name, https) && !bytes_has_prefix(url, https))) {
         end_fetch(issuer, "the discovery document has no usable jwks_uri of at most 2048 bytes; "
                           "set \"jwks\"");

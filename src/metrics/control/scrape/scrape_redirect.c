@@ -44,7 +44,7 @@ enum err scrape_resolve_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes l
         write_raw(&out, bytes_of_str(needs_slash ? "/" : ""));
         write_raw(&out, location);
     }
-    if (out.err != ERR_OK || !url_fetch_takes(buf_bytes(&next)) ||
+    if (out.err != ERR_OK || !url_fetch_is_valid_url(buf_bytes(&next)) ||
         !text_url_split(buf_bytes(&next), &to)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "the redirect does not name an HTTP or HTTPS URL without credentials");

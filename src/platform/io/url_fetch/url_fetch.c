@@ -17,19 +17,19 @@ enum {
 struct url_fetcher {
     struct loop *loop;
     struct http_client client;
-    struct resolver *names;    /* the resolver; NULL until the first DNS lookup */
+    struct resolver *resolver; /* the resolver; NULL until the first DNS lookup */
     struct tls_context *trust; /* the TLS context; NULL until the first HTTPS request */
-    uint32_t under_way;
+    uint32_t in_flight;
     void (*on_closed)(void *self); /* NULL unless the client is closing */
     void *on_closed_self;
 };
 
 /* The internal state of a request in progress. It outlives the caller's struct if the request is
  * cancelled. */
-struct trip {
-    struct url_fetcher *visitor;
-    struct url_fetch *visit; /* NULL if the request was cancelled */
-    struct buf texts;        /* storage for the copied strings of the request */
+struct fetch_operation {
+    struct url_fetcher *fetcher;
+    struct url_fetch *handle; /* NULL if the request was cancelled */
+    struct buf texts;         /* storage for the copied strings of the request */
     struct url_fetch_request request;
     struct bytes target;
     struct text_url url;
@@ -37,13 +37,13 @@ struct trip {
     uint16_t port;
     struct resolver_lookup lookup;
     struct net_addr addrs[RESOLVER_TRIED_MAX];
-    bool fetches;
+    bool has_http_started;
     struct http_field fields[4];
     struct http_fetch fetch;
 };
 
-static bool split_visited(struct bytes text, struct text_url *url, char host[RESOLVER_HOST_MAX + 1],
-                          uint16_t *ret_port)
+static bool parse_fetch_url(struct bytes text, struct text_url *url,
+                            char host[RESOLVER_HOST_MAX + 1], uint16_t *ret_port)
 {
     struct net_addr addr;
     for (size_t i = 0; i < text.len; i++) {
@@ -66,91 +66,92 @@ static bool split_visited(struct bytes text, struct text_url *url, char host[RES
             net_addr_make(bytes_of_str(host), *ret_port, &addr) == ERR_OK);
 }
 
-bool url_fetch_takes(struct bytes url)
+bool url_fetch_is_valid_url(struct bytes url)
 {
     struct text_url parts;
     char host[RESOLVER_HOST_MAX + 1];
     uint16_t port = 0;
-    return split_visited(url, &parts, host, &port);
+    return parse_fetch_url(url, &parts, host, &port);
 }
 
 /* ---- creating and closing the client --------------------------------------------------------- */
 
 struct url_fetcher *url_fetcher_new(struct loop *loop)
 {
-    struct url_fetcher *visitor = mem_alloc(sizeof(*visitor));
-    visitor->loop = loop;
-    http_client_init(&visitor->client, loop, &HTTP_CLIENT_LIMITS_DEFAULT);
-    return visitor;
+    struct url_fetcher *fetcher = mem_alloc(sizeof(*fetcher));
+    fetcher->loop = loop;
+    http_client_init(&fetcher->client, loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    return fetcher;
 }
 
-static void free_visitor(void *self)
+static void free_fetcher(void *self)
 {
-    struct url_fetcher *visitor = self;
-    void (*on_closed)(void *self) = visitor->on_closed;
-    self = visitor->on_closed_self;
-    tls_context_free(visitor->trust);
-    mem_free(visitor);
+    struct url_fetcher *fetcher = self;
+    void (*on_closed)(void *self) = fetcher->on_closed;
+    self = fetcher->on_closed_self;
+    tls_context_free(fetcher->trust);
+    mem_free(fetcher);
     on_closed(self);
 }
 
-static void on_visitor_closed(struct http_client *client)
+static void on_http_client_closed(struct http_client *client)
 {
-    struct url_fetcher *visitor = CONTAINER_OF(client, struct url_fetcher, client);
-    if (visitor->names != NULL) {
-        resolver_close(visitor->names, free_visitor, visitor);
+    struct url_fetcher *fetcher = CONTAINER_OF(client, struct url_fetcher, client);
+    if (fetcher->resolver != NULL) {
+        resolver_close(fetcher->resolver, free_fetcher, fetcher);
     } else {
-        free_visitor(visitor);
+        free_fetcher(fetcher);
     }
 }
 
-static void close_when_all_are_back(struct url_fetcher *visitor)
+static void close_if_idle(struct url_fetcher *fetcher)
 {
-    if (visitor->on_closed != NULL && visitor->under_way == 0) {
-        http_client_close(&visitor->client, on_visitor_closed);
+    if (fetcher->on_closed != NULL && fetcher->in_flight == 0) {
+        http_client_close(&fetcher->client, on_http_client_closed);
     }
 }
 
-void url_fetcher_close(struct url_fetcher *visitor, void (*on_closed)(void *self), void *self)
+void url_fetcher_close(struct url_fetcher *fetcher, void (*on_closed)(void *self), void *self)
 {
-    visitor->on_closed = on_closed;
-    visitor->on_closed_self = self;
-    close_when_all_are_back(visitor);
+    fetcher->on_closed = on_closed;
+    fetcher->on_closed_self = self;
+    close_if_idle(fetcher);
 }
 
 /* ---- running a request ----------------------------------------------------------------------- */
 
-static void end_trip(struct trip *trip, enum err err, struct bytes answer, struct err_note *note)
+static void finish_fetch(struct fetch_operation *operation, enum err err, struct bytes answer,
+                         struct err_note *note)
 {
-    struct url_fetcher *visitor = trip->visitor;
-    if (trip->visit != NULL) {
-        trip->visit->request = &trip->request;
-        trip->visit->done(trip->visit, err, answer, note);
+    struct url_fetcher *fetcher = operation->fetcher;
+    if (operation->handle != NULL) {
+        operation->handle->request = &operation->request;
+        operation->handle->done(operation->handle, err, answer, note);
     }
-    buf_done(&trip->texts);
-    mem_free(trip);
-    visitor->under_way--;
-    close_when_all_are_back(visitor);
+    buf_done(&operation->texts);
+    mem_free(operation);
+    fetcher->in_flight--;
+    close_if_idle(fetcher);
 }
 
-void url_fetch_cancel(struct url_fetch *visit)
+void url_fetch_cancel(struct url_fetch *handle)
 {
-    struct trip *trip = visit->trip;
-    trip->visit = NULL;
-    if (trip->fetches) {
-        http_fetch_cancel(&trip->fetch);
+    struct fetch_operation *operation = handle->operation;
+    operation->handle = NULL;
+    if (operation->has_http_started) {
+        http_fetch_cancel(&operation->fetch);
     } else {
-        resolver_cancel(&trip->lookup);
-        end_trip(trip, ERR_CANCELED, bytes_of(NULL, 0), NULL);
+        resolver_cancel(&operation->lookup);
+        finish_fetch(operation, ERR_CANCELED, bytes_of(NULL, 0), NULL);
     }
 }
 
-static void on_visited(struct http_fetch *fetch, enum err err)
+static void on_http_response(struct http_fetch *fetch, enum err err)
 {
-    struct trip *trip = CONTAINER_OF(fetch, struct trip, fetch);
+    struct fetch_operation *operation = CONTAINER_OF(fetch, struct fetch_operation, fetch);
     struct err_note note = {{0}};
-    if (err == ERR_OK && trip->visit != NULL) {
-        trip->visit->response = fetch;
+    if (err == ERR_OK && operation->handle != NULL) {
+        operation->handle->response = fetch;
     }
     if (err != ERR_OK) {
         (void)err_note_set(&note, err, "%s",
@@ -158,76 +159,78 @@ static void on_visited(struct http_fetch *fetch, enum err err)
     } else if (fetch->status / 100 != 2) {
         err = err_note_set(&note, ERR_DENIED, "the server responded with status %u", fetch->status);
     }
-    end_trip(trip, err, err == ERR_OK ? fetch->answer : bytes_of(NULL, 0), &note);
+    finish_fetch(operation, err, err == ERR_OK ? fetch->answer : bytes_of(NULL, 0), &note);
 }
 
-static void fetch_visited(struct trip *trip, size_t addr_count)
+static void start_http_request(struct fetch_operation *operation, size_t addr_count)
 {
     const struct bytes agent = BYTES_LITERAL("flotilla");
-    const struct url_fetch_request *request = &trip->request;
+    const struct url_fetch_request *request = &operation->request;
     size_t count = 0;
-    trip->fields[count++] = (struct http_field){BYTES_LITERAL("User-Agent"), agent};
-    trip->fields[count++] = (struct http_field){BYTES_LITERAL("Accept"), request->accept};
+    operation->fields[count++] = (struct http_field){BYTES_LITERAL("User-Agent"), agent};
+    operation->fields[count++] = (struct http_field){BYTES_LITERAL("Accept"), request->accept};
     if (request->body.len > 0) {
-        trip->fields[count++] = (struct http_field){BYTES_LITERAL("Content-Type"), request->type};
+        operation->fields[count++] =
+            (struct http_field){BYTES_LITERAL("Content-Type"), request->type};
     }
     if (request->bearer.len > 0) {
-        trip->fields[count++] =
+        operation->fields[count++] =
             (struct http_field){BYTES_LITERAL("Authorization"), request->bearer};
     }
-    if (trip->url.tls && trip->visitor->trust == NULL) {
+    if (operation->url.tls && operation->fetcher->trust == NULL) {
         /* cannot fail, because there is no file to read */
-        CHECK_OK(
-            tls_context_trust(&(struct tls_trust){NULL, NULL, NULL}, &trip->visitor->trust, NULL));
+        CHECK_OK(tls_context_trust(&(struct tls_trust){NULL, NULL, NULL},
+                                   &operation->fetcher->trust, NULL));
     }
-    trip->fetches = true;
-    trip->fetch = (struct http_fetch){
-        .addr = trip->addrs[0],
-        .others = &trip->addrs[1],
+    operation->has_http_started = true;
+    operation->fetch = (struct http_fetch){
+        .addr = operation->addrs[0],
+        .others = &operation->addrs[1],
         .other_count = addr_count - 1,
         .method = request->body.len > 0 ? HTTP1_METHOD_POST : HTTP1_METHOD_GET,
-        .target = trip->target,
-        .host = trip->url.authority,
-        .fields = trip->fields,
+        .target = operation->target,
+        .host = operation->url.authority,
+        .fields = operation->fields,
         .field_count = count,
         .body = request->body,
         .timeout = request->timeout,
         .body_max = request->answer_max,
         .fresh = true,
-        .tls = trip->url.tls ? trip->visitor->trust : NULL,
-        .server_name = bytes_of_str(trip->host),
+        .tls = operation->url.tls ? operation->fetcher->trust : NULL,
+        .server_name = bytes_of_str(operation->host),
         .authorities = request->authorities,
-        .on_done = on_visited,
+        .on_done = on_http_response,
     };
     if (request->custom != NULL) {
-        trip->fetch.method = request->custom->method;
-        trip->fetch.fields = request->custom->fields;
-        trip->fetch.field_count = request->custom->field_count;
-        trip->fetch.body = request->custom->body;
-        trip->fetch.unverified = request->custom->unverified;
-        trip->fetch.cut_body = request->custom->cut_body;
+        operation->fetch.method = request->custom->method;
+        operation->fetch.fields = request->custom->fields;
+        operation->fetch.field_count = request->custom->field_count;
+        operation->fetch.body = request->custom->body;
+        operation->fetch.unverified = request->custom->unverified;
+        operation->fetch.cut_body = request->custom->cut_body;
     }
-    http_fetch_start(&trip->visitor->client, &trip->fetch);
+    http_fetch_start(&operation->fetcher->client, &operation->fetch);
 }
 
-static void on_visited_found(struct resolver_lookup *ask, enum err err,
+static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
                              const struct resolver_result *found)
 {
-    struct trip *trip = CONTAINER_OF(ask, struct trip, lookup);
+    struct fetch_operation *operation = CONTAINER_OF(lookup, struct fetch_operation, lookup);
     struct err_note note = {.text = "the server's name does not resolve"};
     if (err == ERR_OK) {
-        fetch_visited(trip, resolver_order_addrs(found, trip->port, trip->addrs));
+        start_http_request(operation,
+                           resolver_order_addrs(found, operation->port, operation->addrs));
     } else {
-        end_trip(trip, err, bytes_of(NULL, 0), &note);
+        finish_fetch(operation, err, bytes_of(NULL, 0), &note);
     }
 }
 
 /* Copies the request into `operation`. The copy's `bearer` is the complete header value, including
  * "Bearer ". Returns false if the URL is invalid or the request is too large. */
-static bool copy_request(struct trip *trip, const struct url_fetch_request *request)
+static bool copy_request(struct fetch_operation *operation, const struct url_fetch_request *request)
 {
     struct text_url url;
-    if (!split_visited(request->url, &url, trip->host, &trip->port)) {
+    if (!parse_fetch_url(request->url, &url, operation->host, &operation->port)) {
         return false;
     }
 
@@ -236,52 +239,55 @@ static bool copy_request(struct trip *trip, const struct url_fetch_request *requ
         struct bytes text;
         struct bytes *to;
     } parts[] = {
-        {"", request->url, &trip->request.url},
-        {"", request->authorities, &trip->request.authorities},
-        {request->bearer.len > 0 ? "Bearer " : "", request->bearer, &trip->request.bearer},
-        {"", request->accept, &trip->request.accept},
-        {"", request->body, &trip->request.body},
-        {request->type.len > 0 ? "" : "application/json", request->type, &trip->request.type},
-        {bytes_has_prefix(url.path, BYTES_LITERAL("/")) ? "" : "/", url.path, &trip->target},
+        {"", request->url, &operation->request.url},
+        {"", request->authorities, &operation->request.authorities},
+        {request->bearer.len > 0 ? "Bearer " : "", request->bearer, &operation->request.bearer},
+        {"", request->accept, &operation->request.accept},
+        {"", request->body, &operation->request.body},
+        {request->type.len > 0 ? "" : "application/json", request->type, &operation->request.type},
+        {bytes_has_prefix(url.path, BYTES_LITERAL("/")) ? "" : "/", url.path, &operation->target},
     };
-    struct writer w = writer_of(&trip->texts);
+    struct writer w = writer_of(&operation->texts);
     for (size_t i = 0; i < COUNT_OF(parts); i++) {
         write_raw(&w, bytes_of_str(parts[i].before));
         write_raw(&w, parts[i].text);
     }
-    const uint8_t *at = trip->texts.data;
+    const uint8_t *at = operation->texts.data;
     for (size_t i = 0; w.err == ERR_OK && i < COUNT_OF(parts); i++) {
         *parts[i].to = bytes_of(at, strlen(parts[i].before) + parts[i].text.len);
         at += parts[i].to->len;
     }
-    trip->request.answer_max = request->answer_max;
-    trip->request.timeout = request->timeout;
-    trip->request.custom = request->custom;
-    return w.err == ERR_OK && text_url_split(trip->request.url, &trip->url);
+    operation->request.answer_max = request->answer_max;
+    operation->request.timeout = request->timeout;
+    operation->request.custom = request->custom;
+    return w.err == ERR_OK && text_url_split(operation->request.url, &operation->url);
 }
 
-void url_fetch_start(struct url_fetcher *visitor, struct url_fetch *visit,
+void url_fetch_start(struct url_fetcher *fetcher, struct url_fetch *handle,
                      const struct url_fetch_request *request)
 {
-    visit->response = NULL;
-    if (visitor->under_way >= URL_FETCHES_MAX) {
-        visit->done(visit, ERR_FULL, bytes_of(NULL, 0), &(struct err_note){""});
+    handle->response = NULL;
+    if (fetcher->in_flight >= URL_FETCHES_MAX) {
+        handle->done(handle, ERR_FULL, bytes_of(NULL, 0), &(struct err_note){""});
         return;
     }
-    struct trip *trip = mem_alloc(sizeof(*trip));
+    struct fetch_operation *operation = mem_alloc(sizeof(*operation));
     struct err_note note = {.text = "the URL is invalid or unsupported"};
-    trip->visitor = visitor;
-    trip->visit = visit;
-    buf_init(&trip->texts, URL_FETCH_REQUEST_MAX);
-    visitor->under_way++;
-    visit->trip = trip;
-    if (!copy_request(trip, request)) {
-        end_trip(trip, ERR_BAD_INPUT, bytes_of(NULL, 0), &note);
-    } else if (net_addr_make(bytes_of_str(trip->host), trip->port, trip->addrs) == ERR_OK) {
-        trip->addrs[1] = net_addr_other(bytes_of_str(trip->host), trip->port);
-        fetch_visited(trip, trip->addrs[1].len > 0 ? 2 : 1);
+    operation->fetcher = fetcher;
+    operation->handle = handle;
+    buf_init(&operation->texts, URL_FETCH_REQUEST_MAX);
+    fetcher->in_flight++;
+    handle->operation = operation;
+    if (!copy_request(operation, request)) {
+        finish_fetch(operation, ERR_BAD_INPUT, bytes_of(NULL, 0), &note);
+    } else if (net_addr_make(bytes_of_str(operation->host), operation->port, operation->addrs) ==
+               ERR_OK) {
+        operation->addrs[1] = net_addr_other(bytes_of_str(operation->host), operation->port);
+        start_http_request(operation, operation->addrs[1].len > 0 ? 2 : 1);
     } else {
-        visitor->names = visitor->names != NULL ? visitor->names : resolver_new(visitor->loop);
-        resolver_start_lookup(visitor->names, trip->host, &trip->lookup, on_visited_found);
+        fetcher->resolver =
+            fetcher->resolver != NULL ? fetcher->resolver : resolver_new(fetcher->loop);
+        resolver_start_lookup(fetcher->resolver, operation->host, &operation->lookup,
+                              on_host_resolved);
     }
 }

@@ -28,7 +28,7 @@ struct url_fetcher;
 
 /* The parts of a request that its caller chooses freely. They mean the same as in struct
  * http_fetch. */
-struct url_fetch_custom {
+struct url_fetch_overrides {
     enum http1_method method;
     const struct http_field *fields;
     size_t field_count;
@@ -48,35 +48,36 @@ struct url_fetch_request {
     clk_ns timeout;
     /* If not NULL, replaces the method, the headers and the body. It is not copied: it must stay
      * valid until done() is called or, after a cancellation, until the client has closed. */
-    const struct url_fetch_custom *custom;
+    const struct url_fetch_overrides *custom;
 };
 
 struct url_fetch {
     /* Completion callback. With ERR_OK, `answer` is the body of a 2xx response, valid only during
      * the callback. ERR_FULL means that too many requests are in progress. `note` never contains
      * data from the request or the response body. */
-    void (*done)(struct url_fetch *visit, enum err err, struct bytes answer, struct err_note *note);
+    void (*done)(struct url_fetch *handle, enum err err, struct bytes answer,
+                 struct err_note *note);
     /* the internal copy of the request; valid only inside done() with ERR_OK */
     const struct url_fetch_request *request;
     /* the response, whatever its status, or NULL if there was none; valid only inside done() */
     const struct http_fetch *response;
     /* Private. */
-    struct trip *trip;
+    struct fetch_operation *operation;
 };
 
 /* Creates a client for fetching URLs on `loop`. The caller owns it. */
 struct url_fetcher *url_fetcher_new(struct loop *loop);
 /* Closes and frees the client. Every request must have finished or been cancelled. `on_closed` is
  * called later from the loop. */
-void url_fetcher_close(struct url_fetcher *visitor, void (*on_closed)(void *self), void *self);
+void url_fetcher_close(struct url_fetcher *fetcher, void (*on_closed)(void *self), void *self);
 
 /* True if `url` can be fetched: it uses http or https, has a host, and contains no credentials. */
-bool url_fetch_takes(struct bytes url);
+bool url_fetch_is_valid_url(struct bytes url);
 /* Starts a request; its parameters are copied. done() is called once, possibly before this function
  * returns. */
-void url_fetch_start(struct url_fetcher *visitor, struct url_fetch *visit,
+void url_fetch_start(struct url_fetcher *fetcher, struct url_fetch *handle,
                      const struct url_fetch_request *request);
 /* Cancels a request, so that done() is not called. Allowed only before done() has run. */
-void url_fetch_cancel(struct url_fetch *visit);
+void url_fetch_cancel(struct url_fetch *handle);
 
 #endif
