@@ -17,14 +17,14 @@ enum {
     MASK_BYTES = 4
 };
 
-static size_t length_bytes(const uint8_t *head)
+static size_t extended_length_size(const uint8_t *head)
 {
     return (head[1] & LENGTH) == LENGTH_64 ? 8 : (head[1] & LENGTH) == LENGTH_16 ? 2 : 0;
 }
 
 /* True if the first two bytes of the frame header are valid for a client frame at this point in the
  * stream. */
-static bool may_come(const struct websocket_reader *reader)
+static bool is_valid_frame_start(const struct websocket_reader *reader)
 {
     const uint8_t *head = reader->head;
     int opcode = head[0] & OPCODE;
@@ -32,24 +32,25 @@ static bool may_come(const struct websocket_reader *reader)
         return false;
     }
     if ((opcode & CONTROL) != 0) {
-        return opcode <= WEBSOCKET_PONG && (head[0] & FINAL) != 0 && length_bytes(head) == 0;
+        return opcode <= WEBSOCKET_PONG && (head[0] & FINAL) != 0 &&
+               extended_length_size(head) == 0;
     }
     return opcode <= WEBSOCKET_BINARY &&
            (opcode == WEBSOCKET_CONTINUATION) == reader->is_in_message;
 }
 
-static enum err take_head_byte(struct websocket_reader *reader, uint8_t byte)
+static enum err parse_header_byte(struct websocket_reader *reader, uint8_t byte)
 {
     const uint8_t *head = reader->head;
     reader->head[reader->head_len++] = byte;
-    if (reader->head_len == 2 && !may_come(reader)) {
+    if (reader->head_len == 2 && !is_valid_frame_start(reader)) {
         return ERR_BAD_INPUT;
     }
-    if (reader->head_len < 2 + length_bytes(head) + MASK_BYTES) {
+    if (reader->head_len < 2 + extended_length_size(head) + MASK_BYTES) {
         return ERR_OK;
     }
-    reader->len = length_bytes(head) == 0 ? head[1] & LENGTH : 0;
-    for (size_t i = 0; i < length_bytes(head); i++) {
+    reader->len = extended_length_size(head) == 0 ? head[1] & LENGTH : 0;
+    for (size_t i = 0; i < extended_length_size(head); i++) {
         reader->len = reader->len << 8 | head[2 + i];
     }
     reader->at = 0;
@@ -57,7 +58,7 @@ static enum err take_head_byte(struct websocket_reader *reader, uint8_t byte)
     return reader->len > INT64_MAX ? ERR_BAD_INPUT : ERR_OK;
 }
 
-static void take_payload(struct websocket_reader *reader, struct bytes part, struct buf *to)
+static void unmask_payload(struct websocket_reader *reader, struct bytes part, struct buf *to)
 {
     const uint8_t *mask = reader->head + reader->head_len - MASK_BYTES;
     struct writer w = writer_of(to);
@@ -92,8 +93,8 @@ enum err websocket_read(struct websocket_reader *reader, struct bytes input, str
         if (reader->is_in_frame) {
             uint64_t left = reader->len - reader->at;
             used = left < input.len ? (size_t)left : input.len;
-            take_payload(reader, bytes_of(input.data, used), to);
-        } else if (take_head_byte(reader, input.data[0]) != ERR_OK) {
+            unmask_payload(reader, bytes_of(input.data, used), to);
+        } else if (parse_header_byte(reader, input.data[0]) != ERR_OK) {
             return ERR_BAD_INPUT;
         }
         input = bytes_from(input, used);
@@ -109,7 +110,7 @@ size_t websocket_write_head(enum websocket_opcode opcode, uint64_t len,
 {
     head[0] = (uint8_t)(FINAL | opcode);
     head[1] = len < LENGTH_16 ? (uint8_t)len : len <= UINT16_MAX ? LENGTH_16 : LENGTH_64;
-    size_t count = length_bytes(head);
+    size_t count = extended_length_size(head);
     for (size_t i = 0; i < count; i++) {
         head[2 + i] = (uint8_t)(len >> 8 * (count - 1 - i));
     }
@@ -117,10 +118,10 @@ size_t websocket_write_head(enum websocket_opcode opcode, uint64_t len,
 }
 
 struct bytes websocket_control_frame(enum websocket_opcode opcode, struct bytes payload,
-                                     uint8_t room[WEBSOCKET_CONTROL_FRAME_MAX])
+                                     uint8_t buffer[WEBSOCKET_CONTROL_FRAME_MAX])
 {
     CHECK(payload.len <= WEBSOCKET_CONTROL_MAX);
-    size_t len = websocket_write_head(opcode, payload.len, room);
-    bytes_copy(room + len, payload);
-    return bytes_of(room, len + payload.len);
+    size_t len = websocket_write_head(opcode, payload.len, buffer);
+    bytes_copy(buffer + len, payload);
+    return bytes_of(buffer, len + payload.len);
 }

@@ -30,7 +30,7 @@ enum websocket_opcode {
     WEBSOCKET_PONG = 10
 };
 
-struct websocket_control {
+struct websocket_control_payload {
     uint8_t len;
     uint8_t data[WEBSOCKET_CONTROL_MAX];
 };
@@ -41,9 +41,9 @@ struct websocket_reader {
     /* A Ping frame arrived. The caller clears this flag and sends a Pong with the payload in
      * `ping`, which is from the latest Ping (RFC 6455 section 5.5.3). */
     bool is_pinged;
-    struct websocket_control ping;
+    struct websocket_control_payload ping;
     /* private: */
-    struct websocket_control control;
+    struct websocket_control_payload control;
     uint8_t head[WEBSOCKET_HEAD_MAX];
     uint8_t head_len;
     bool is_in_frame;
@@ -63,6 +63,6 @@ size_t websocket_write_head(enum websocket_opcode opcode, uint64_t len,
                             uint8_t head[WEBSOCKET_HEAD_MAX]);
 /* Builds a complete control frame in `buffer`, and returns the frame. */
 struct bytes websocket_control_frame(enum websocket_opcode opcode, struct bytes payload,
-                                     uint8_t room[WEBSOCKET_CONTROL_FRAME_MAX]);
+                                     uint8_t buffer[WEBSOCKET_CONTROL_FRAME_MAX]);
 
 #endif
