@@ -115,7 +115,7 @@ static enum err run_ops(struct txn_execution *run)
     struct txn_op op;
     enum err err = ERR_OK;
     for (; err == ERR_OK && txn_op_next(&r, &op); run->at++) {
-        if (run->a.undo != NULL && undo_changes(run->a.undo) > TXN_CHANGES_MAX) {
+        if (run->a.undo != NULL && undo_change_count(run->a.undo) > TXN_CHANGES_MAX) {
             return ERR_FULL;
         }
         run->verdict = (struct apply_result){.err = ERR_OK};

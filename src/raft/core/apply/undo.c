@@ -34,12 +34,12 @@ void undo_hold(struct apply_undo *undo, const struct apply_change *change)
     }
 }
 
-size_t undo_changes(const struct apply_undo *undo)
+size_t undo_change_count(const struct apply_undo *undo)
 {
     return undo->tables.len / 2;
 }
 
-static void tell(struct apply_undo *undo, struct apply *a)
+static void report_held_changes(struct apply_undo *undo, struct apply *a)
 {
     struct reader tables = reader_of(buf_bytes(&undo->tables));
     struct reader r = reader_of(buf_bytes(&undo->changes));
@@ -63,7 +63,7 @@ enum err undo_end(struct apply_undo *undo, struct apply *a, bool keep)
     if (keep) {
         CHECK(undo->err == ERR_OK);
         table_note_replaced(a->txn, NULL);
-        tell(undo, a);
+        report_held_changes(undo, a);
     } else {
         err = table_undo(a->txn);
     }

@@ -35,7 +35,7 @@ void undo_begin(struct apply_undo *undo, struct apply *a);
 ERR_CHECKED enum err undo_end(struct apply_undo *undo, struct apply *a, bool keep);
 
 /* Returns the number of held-back change notifications. */
-size_t undo_changes(const struct apply_undo *undo);
+size_t undo_change_count(const struct apply_undo *undo);
 
 /* Holds back a change notification until undo_end. Called by apply_report. */
 void undo_hold(struct apply_undo *undo, const struct apply_change *change);
