@@ -35,14 +35,14 @@ clk_ms sim_clock_lead_ms(void *self, raft_group_id group, clk_ms last_ms)
 {
     const struct sim_node *node = self;
     const int64_t ahead_ms = (int64_t)(last_ms - sim_clock_cluster_ms(node));
-    const clk_ms lead_ms = clocks_lead_needed(node->clock.clocks, group, ahead_ms);
-    clocks_lead_set(node->clock.clocks, group, lead_ms);
+    const clk_ms lead_ms = clocks_group_lead_needed(node->clock.clocks, group, ahead_ms);
+    clocks_set_group_lead(node->clock.clocks, group, lead_ms);
     return lead_ms;
 }
 
 clk_ms sim_clock_group_ms(const struct sim_node *node, uint32_t group)
 {
-    return sim_clock_cluster_ms(node) + clocks_lead_ms(node->clock.clocks, group + 1);
+    return sim_clock_cluster_ms(node) + clocks_group_lead_ms(node->clock.clocks, group + 1);
 }
 
 /* ---- exchanging ------------------------------------------------------------------------------ */
@@ -55,14 +55,16 @@ static void sample_peer(struct sim_node *node, struct sim_node *peer)
     uint8_t response[CLOCKS_MESSAGE_BYTES];
     bool responds = false;
     if (!link->open || !peer->running) {
-        clocks_forget(node->clock.clocks, peer->id);
+        clocks_forget_peer(node->clock.clocks, peer->id);
     } else if (!sim->cut[node->id][peer->id] && !sim->cut[peer->id][node->id] &&
                !sim_node_paused(peer)) {
-        clocks_request(read_machine(node), request);
-        CHECK(clocks_receive(peer->clock.clocks, read_machine(peer), node->id,
-                             bytes_of(request, sizeof(request)), response, &responds) == ERR_OK);
-        CHECK(clocks_receive(node->clock.clocks, read_machine(node), peer->id,
-                             bytes_of(response, sizeof(response)), request, &responds) == ERR_OK);
+        clocks_encode_request(read_machine(node), request);
+        CHECK(clocks_handle_message(peer->clock.clocks, read_machine(peer), node->id,
+                                    bytes_of(request, sizeof(request)), response,
+                                    &responds) == ERR_OK);
+        CHECK(clocks_handle_message(node->clock.clocks, read_machine(node), peer->id,
+                                    bytes_of(response, sizeof(response)), request,
+                                    &responds) == ERR_OK);
     }
 }
 

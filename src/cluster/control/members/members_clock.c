@@ -22,15 +22,15 @@ void members_clock_tick(struct members *members)
     const int64_t offset_ms = clk_cluster_offset_ms();
     int64_t recorded_ms = 0;
     if (members->records_offset || !node_is_leader(members->node) ||
-        node_peek(members->edge, 0, clocks_row_read, &recorded_ms) != ERR_OK ||
-        llabs(offset_ms - recorded_ms) <= CLOCKS_APART_MS) {
+        node_peek(members->edge, 0, clocks_offset_read, &recorded_ms) != ERR_OK ||
+        llabs(offset_ms - recorded_ms) <= CLOCKS_STEP_THRESHOLD_MS) {
         return;
     }
     struct node_call call = members_call(members);
     struct buf body;
     buf_init(&body, MEMBERS_BODY_MAX);
     members->offset.done = on_offset_recorded;
-    members->records_offset = clocks_row_encode(offset_ms, &body) == ERR_OK &&
+    members->records_offset = clocks_offset_encode(offset_ms, &body) == ERR_OK &&
                               node_propose(members->edge, &call, SETTING_CMD_PUT, buf_bytes(&body),
                                            &members->offset) == ERR_OK;
     buf_done(&body);

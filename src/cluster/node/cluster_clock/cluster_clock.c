@@ -171,7 +171,7 @@ static void publish_clocks(struct cluster_clock *self)
         &(struct clk_cluster_bases){.wall_base = clocks->wall_base,
                                     .cluster_base = clocks->cluster_base,
                                     .offset_ms = clocks->offset_ms,
-                                    .meta_lead_ms = clocks_lead_ms(clocks, META_GROUP)});
+                                    .meta_lead_ms = clocks_group_lead_ms(clocks, META_GROUP)});
     atomic_store(&self->has_leads, clocks->lead_count > 0);
     atomic_store(&self->is_usable, clocks_are_usable(clocks));
 }
@@ -179,7 +179,7 @@ static void publish_clocks(struct cluster_clock *self)
 static void set_group_time_lead(struct cluster_clock *self, raft_group_id group, clk_ms lead_ms)
 {
     mutex_lock(&self->lock);
-    clocks_lead_set(&self->clocks, group, lead_ms);
+    clocks_set_group_lead(&self->clocks, group, lead_ms);
     mutex_unlock(&self->lock);
     self->save_at = 0;
     publish_clocks(self);
@@ -258,7 +258,7 @@ static void update_clocks(struct cluster_clock *self, struct clocks_reading now)
 static void request_peer_clocks(struct cluster_clock *self, raft_node_id peer)
 {
     uint8_t request[CLOCKS_MESSAGE_BYTES];
-    clocks_request(read_machine_clocks(), request);
+    clocks_encode_request(read_machine_clocks(), request);
     /* if sending fails, the next tick retries */
     (void)peers_send(self->env.peers, peer, PEERS_LOG, PEERS_FRAME_CLOCK,
                      bytes_of(request, sizeof(request)));
@@ -275,13 +275,13 @@ static void on_clock_tick(struct loop_timer *timer)
     update_clocks(self, now);
     report_clocks(self);
     save_if_due(self, now);
-    const bool samples_all = self->ticks++ % CLOCKS_CALM_TICKS == 0;
+    const bool samples_all = self->ticks++ % CLOCKS_SLOW_POLL_TICKS == 0;
     for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
         if (self->is_connected[id] && (samples_all || clocks_need_sample(&self->clocks, id))) {
             request_peer_clocks(self, id);
         }
     }
-    const clk_ms pause_ms = clocks_are_usable(&self->clocks) ? CLOCKS_TICK_MS : CLOCKS_HURRY_MS;
+    const clk_ms pause_ms = clocks_are_usable(&self->clocks) ? CLOCKS_TICK_MS : CLOCKS_FAST_POLL_MS;
     loop_timer_after(loop, timer, CLK_MS(pause_ms), on_clock_tick);
 }
 
@@ -315,7 +315,7 @@ void cluster_clock_start(struct cluster_clock *self, const struct cluster_clock_
     self->env = *env;
     int64_t offset_ms = 0;
     if (!self->is_from_file &&
-        store_look(self->env.store, META_GROUP, clocks_row_read, &offset_ms) == ERR_OK) {
+        store_look(self->env.store, META_GROUP, clocks_offset_read, &offset_ms) == ERR_OK) {
         mutex_lock(&self->lock);
         clocks_assume_offset(&self->clocks, offset_ms);
         mutex_unlock(&self->lock);
@@ -342,7 +342,7 @@ void cluster_clock_close(struct cluster_clock *self)
 void cluster_clock_peer_up(struct cluster_clock *self, raft_node_id peer, uint32_t level)
 {
     mutex_lock(&self->lock);
-    clocks_forget(&self->clocks, peer);
+    clocks_forget_peer(&self->clocks, peer);
     self->clocks.nodes[peer].is_silent = level < LEVEL_THIRD;
     mutex_unlock(&self->lock);
     self->is_connected[peer] = level >= LEVEL_THIRD;
@@ -354,7 +354,7 @@ void cluster_clock_peer_up(struct cluster_clock *self, raft_node_id peer, uint32
 void cluster_clock_peer_down(struct cluster_clock *self, raft_node_id peer)
 {
     mutex_lock(&self->lock);
-    clocks_forget(&self->clocks, peer);
+    clocks_forget_peer(&self->clocks, peer);
     mutex_unlock(&self->lock);
     self->is_connected[peer] = false;
 }
@@ -365,7 +365,7 @@ enum err cluster_clock_frame(struct cluster_clock *self, raft_node_id from, stru
     uint8_t response[CLOCKS_MESSAGE_BYTES];
     bool responds = false;
     mutex_lock(&self->lock);
-    const enum err err = clocks_receive(&self->clocks, now, from, body, response, &responds);
+    const enum err err = clocks_handle_message(&self->clocks, now, from, body, response, &responds);
     mutex_unlock(&self->lock);
     if (err == ERR_OK && responds) {
         /* if sending fails, the peer repeats its request */
@@ -386,8 +386,9 @@ clk_ms cluster_clock_entry_ms(struct cluster_clock *self)
 clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, clk_ms last_ms)
 {
     const clk_ms now_ms = clocks_cluster_ms(&self->clocks, clk_uptime_us());
-    const clk_ms lead_ms = clocks_lead_needed(&self->clocks, group, (int64_t)(last_ms - now_ms));
-    if (lead_ms != clocks_lead_ms(&self->clocks, group)) {
+    const clk_ms lead_ms =
+        clocks_group_lead_needed(&self->clocks, group, (int64_t)(last_ms - now_ms));
+    if (lead_ms != clocks_group_lead_ms(&self->clocks, group)) {
         log_event(LOG_CLOCK_GROUP_AHEAD, "group=%u lead_ms=%llu", group,
                   (unsigned long long)lead_ms);
         set_group_time_lead(self, group, lead_ms);
@@ -397,7 +398,7 @@ clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, cl
 
 void cluster_clock_group_closed(struct cluster_clock *self, raft_group_id group)
 {
-    if (clocks_lead_ms(&self->clocks, group) > 0) {
+    if (clocks_group_lead_ms(&self->clocks, group) > 0) {
         set_group_time_lead(self, group, 0);
     }
 }
@@ -410,7 +411,7 @@ static clk_ms group_time_lead(struct cluster_clock *self, raft_group_id group)
         return 0;
     }
     mutex_lock(&self->lock);
-    const clk_ms lead_ms = clocks_lead_ms(&self->clocks, group);
+    const clk_ms lead_ms = clocks_group_lead_ms(&self->clocks, group);
     mutex_unlock(&self->lock);
     return lead_ms;
 }

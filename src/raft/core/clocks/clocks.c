@@ -5,21 +5,21 @@
 
 #include <string.h>
 
-#define US_PER_MS INT64_C(1000)
-#define SECOND_US INT64_C(1000000)
-#define APART_US  (CLOCKS_APART_MS * US_PER_MS)
+#define US_PER_MS         INT64_C(1000)
+#define SECOND_US         INT64_C(1000000)
+#define STEP_THRESHOLD_US (CLOCKS_STEP_THRESHOLD_MS * US_PER_MS)
 
 enum {
     SLEW_PART = 500 /* cluster time runs at most 0.2 % fast or slow */
 };
 
 /* The bases (clock value minus local uptime) of one clock on several nodes, in ascending order. */
-struct bases {
+struct sorted_clock_bases {
     size_t count;
     int64_t at[CLOCKS_NODES];
 };
 
-static int64_t distance(int64_t a, int64_t b)
+static int64_t abs_difference(int64_t a, int64_t b)
 {
     return a > b ? a - b : b - a;
 }
@@ -27,9 +27,10 @@ static int64_t distance(int64_t a, int64_t b)
 /* Inserts a sample in sorted order. A sample within its measurement error of this node's own clock
  * counts as equal to that clock. Synchronized clocks therefore give exactly the machine's time,
  * without network jitter. */
-static void add_base(struct bases *bases, int64_t base, int64_t error_us, int64_t own)
+static void insert_clock_base(struct sorted_clock_bases *bases, int64_t base, int64_t error_us,
+                              int64_t own)
 {
-    base = distance(base, own) <= error_us ? own : base;
+    base = abs_difference(base, own) <= error_us ? own : base;
     size_t place = bases->count++;
     for (; place > 0 && bases->at[place - 1] > base; place--) {
         bases->at[place] = bases->at[place - 1];
@@ -56,7 +57,7 @@ static bool has_silent_peer(const struct clocks *clocks)
     return false;
 }
 
-static void sample_self(struct clocks *clocks, struct clocks_reading now)
+static void sample_own_clocks(struct clocks *clocks, struct clocks_reading now)
 {
     struct clocks_peer *self = &clocks->nodes[clocks->self];
     self->has_sample = true;
@@ -82,13 +83,14 @@ static void follow_own_wall_clock(struct clocks *clocks, struct clocks_reading n
     move_estimate(clocks, base > clocks->estimate_floor_base ? base : clocks->estimate_floor_base);
 }
 
-static void gather_confirmed(const struct clocks *clocks, struct bases *ret_bases)
+static void collect_confirmed_bases(const struct clocks *clocks,
+                                    struct sorted_clock_bases *ret_bases)
 {
     ret_bases->count = 0;
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *node = &clocks->nodes[id];
         if (node->has_sample && node->is_confirmed) {
-            add_base(ret_bases, node->cluster_base, node->error_us, clocks->cluster_base);
+            insert_clock_base(ret_bases, node->cluster_base, node->error_us, clocks->cluster_base);
         }
     }
 }
@@ -100,12 +102,12 @@ static void confirm_by_quorum(struct clocks *clocks, struct clocks_reading now)
 {
     const size_t voters = count_voters(clocks);
     const size_t quorum = voters / 2 + 1;
-    struct bases estimates = {0};
+    struct sorted_clock_bases estimates = {0};
     int64_t floor = INT64_MIN;
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *node = &clocks->nodes[id];
         if (node->has_sample && node->is_voter) {
-            add_base(&estimates, node->cluster_base, node->error_us, clocks->cluster_base);
+            insert_clock_base(&estimates, node->cluster_base, node->error_us, clocks->cluster_base);
             floor = node->floor_base > floor ? node->floor_base : floor;
         }
     }
@@ -114,21 +116,21 @@ static void confirm_by_quorum(struct clocks *clocks, struct clocks_reading now)
         return;
     }
     const int64_t reached = estimates.at[estimates.count - quorum];
-    const bool agree = estimates.at[quorum - 1] - reached <= APART_US;
+    const bool agree = estimates.at[quorum - 1] - reached <= STEP_THRESHOLD_US;
     if (clocks->quorum_since_us == 0 || has_silent_peer(clocks)) {
         clocks->quorum_since_us = now.uptime_us;
     }
     if (agree || estimates.count == voters ||
-        now.uptime_us - clocks->quorum_since_us >= CLOCKS_PATIENCE_MS * US_PER_MS) {
-        move_estimate(clocks, floor - reached > APART_US ? floor : reached);
+        now.uptime_us - clocks->quorum_since_us >= CLOCKS_QUORUM_WAIT_MS * US_PER_MS) {
+        move_estimate(clocks, floor - reached > STEP_THRESHOLD_US ? floor : reached);
         clocks->is_confirmed = true;
     }
 }
 
-static void confirm(struct clocks *clocks, struct clocks_reading now)
+static void confirm_cluster_time(struct clocks *clocks, struct clocks_reading now)
 {
-    struct bases confirmed;
-    gather_confirmed(clocks, &confirmed);
+    struct sorted_clock_bases confirmed;
+    collect_confirmed_bases(clocks, &confirmed);
     if (confirmed.count == 0) {
         confirm_by_quorum(clocks, now);
         return;
@@ -139,18 +141,19 @@ static void confirm(struct clocks *clocks, struct clocks_reading now)
 
 /* Steps cluster time to `base`. A forward step reduces each group's lead by the same amount,
  * because the group only seemed that far ahead while this node was behind. */
-static void step(struct clocks *clocks, int64_t base)
+static void step_cluster_time(struct clocks *clocks, int64_t base)
 {
     const int64_t forward_ms = (base - clocks->cluster_base) / US_PER_MS;
     for (size_t i = clocks->lead_count; forward_ms > 0 && i-- > 0;) {
-        const struct clocks_lead lead = clocks->leads[i];
+        const struct clocks_group_lead lead = clocks->leads[i];
         const int64_t left_ms = (int64_t)lead.lead_ms - forward_ms;
-        clocks_lead_set(clocks, lead.group, left_ms > CLOCKS_APART_MS ? (clk_ms)left_ms : 0);
+        clocks_set_group_lead(clocks, lead.group,
+                              left_ms > CLOCKS_STEP_THRESHOLD_MS ? (clk_ms)left_ms : 0);
     }
     clocks->cluster_base = base;
 }
 
-static void slew(struct clocks *clocks, int64_t goal, int64_t elapsed_us)
+static void slew_cluster_time(struct clocks *clocks, int64_t goal, int64_t elapsed_us)
 {
     const int64_t most = elapsed_us / SLEW_PART;
     const int64_t wanted = goal - clocks->cluster_base;
@@ -159,35 +162,37 @@ static void slew(struct clocks *clocks, int64_t goal, int64_t elapsed_us)
 
 /* Keeps cluster time close to the median of the confirmed nodes. This is needed because uptime
  * clocks drift, and stop while a virtual machine is paused. */
-static void keep_with_others(struct clocks *clocks, int64_t elapsed_us)
+static void sync_to_median_time(struct clocks *clocks, int64_t elapsed_us)
 {
-    struct bases confirmed;
-    gather_confirmed(clocks, &confirmed);
+    struct sorted_clock_bases confirmed;
+    collect_confirmed_bases(clocks, &confirmed);
     const int64_t median = confirmed.at[(confirmed.count - 1) / 2];
     size_t near = 0;
     for (size_t i = 0; i < confirmed.count; i++) {
-        near += distance(confirmed.at[i], median) <= APART_US ? 1 : 0;
+        near += abs_difference(confirmed.at[i], median) <= STEP_THRESHOLD_US ? 1 : 0;
     }
-    if (distance(median, clocks->cluster_base) > APART_US) {
+    if (abs_difference(median, clocks->cluster_base) > STEP_THRESHOLD_US) {
         if (2 * near > confirmed.count) {
-            step(clocks, median);
+            step_cluster_time(clocks, median);
         }
         return;
     }
-    slew(clocks, distance(clocks->wall_base, median) <= APART_US ? clocks->wall_base : median,
-         elapsed_us);
+    slew_cluster_time(
+        clocks,
+        abs_difference(clocks->wall_base, median) <= STEP_THRESHOLD_US ? clocks->wall_base : median,
+        elapsed_us);
 }
 
 /* ---- wall time ------------------------------------------------------------------------------- */
 
-static void follow_majority(struct clocks *clocks)
+static void update_wall_time(struct clocks *clocks)
 {
     const int64_t own = clocks->nodes[clocks->self].wall_base;
-    struct bases walls = {0};
+    struct sorted_clock_bases walls = {0};
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *node = &clocks->nodes[id];
         if (node->has_sample && node->is_voter) {
-            add_base(&walls, node->wall_base, node->error_us, own);
+            insert_clock_base(&walls, node->wall_base, node->error_us, own);
         }
     }
     if (2 * walls.count > count_voters(clocks)) {
@@ -195,19 +200,20 @@ static void follow_majority(struct clocks *clocks)
          * clock has not stepped. */
         const int64_t low = walls.at[(walls.count - 1) / 2];
         const int64_t high = walls.at[walls.count / 2];
-        const bool is_low = distance(low, clocks->wall_base) <= distance(high, clocks->wall_base);
+        const bool is_low =
+            abs_difference(low, clocks->wall_base) <= abs_difference(high, clocks->wall_base);
         clocks->wall_base = is_low ? low : high;
     } else if (has_silent_peer(clocks) && !clocks->is_confirmed) {
         clocks->wall_base = own;
     }
 }
 
-static void follow_offset(struct clocks *clocks)
+static void update_wall_offset(struct clocks *clocks)
 {
     const int64_t offset_us = clocks->wall_base - clocks->cluster_base;
-    if (distance(offset_us, 0) <= APART_US) {
+    if (abs_difference(offset_us, 0) <= STEP_THRESHOLD_US) {
         clocks->offset_ms = 0;
-    } else if (distance(offset_us, clocks->offset_ms * US_PER_MS) > SECOND_US) {
+    } else if (abs_difference(offset_us, clocks->offset_ms * US_PER_MS) > SECOND_US) {
         const int64_t half = offset_us > 0 ? SECOND_US / 2 : -SECOND_US / 2;
         clocks->offset_ms = (offset_us + half) / SECOND_US * (SECOND_US / US_PER_MS);
     }
@@ -224,7 +230,7 @@ void clocks_init(struct clocks *clocks, uint32_t self, uint64_t boot_id, struct 
     clocks->cluster_base = clocks->wall_base = now.wall_us - now.uptime_us;
     clocks->estimate_floor_base = -now.uptime_us;
     clocks->updated_us = now.uptime_us;
-    sample_self(clocks, now);
+    sample_own_clocks(clocks, now);
 }
 
 void clocks_assume_offset(struct clocks *clocks, int64_t offset_ms)
@@ -241,30 +247,30 @@ void clocks_update(struct clocks *clocks, struct clocks_reading now)
     if (!was_confirmed) {
         follow_own_wall_clock(clocks, now);
     }
-    sample_self(clocks, now);
+    sample_own_clocks(clocks, now);
     if (!was_confirmed) {
-        confirm(clocks, now);
+        confirm_cluster_time(clocks, now);
     }
-    follow_majority(clocks);
+    update_wall_time(clocks);
     if (was_confirmed) {
-        keep_with_others(clocks, now.uptime_us - clocks->updated_us);
+        sync_to_median_time(clocks, now.uptime_us - clocks->updated_us);
     }
-    follow_offset(clocks);
+    update_wall_offset(clocks);
     clocks->updated_us = now.uptime_us;
 }
 
-void clocks_forget(struct clocks *clocks, uint32_t node)
+void clocks_forget_peer(struct clocks *clocks, uint32_t node)
 {
     CHECK(node < CLOCKS_NODES && node != clocks->self);
     clocks->nodes[node] = (struct clocks_peer){.is_voter = clocks->nodes[node].is_voter};
 }
 
-static bool is_in_step(const struct clocks *clocks, const struct clocks_peer *node)
+static bool is_peer_synchronized(const struct clocks *clocks, const struct clocks_peer *node)
 {
     const int64_t most_us = CLOCKS_SKEW_MS * US_PER_MS / 2;
     return node->has_sample && node->is_confirmed &&
-           distance(node->cluster_base, clocks->cluster_base) < most_us &&
-           distance(node->wall_base, clocks->wall_base) < most_us;
+           abs_difference(node->cluster_base, clocks->cluster_base) < most_us &&
+           abs_difference(node->wall_base, clocks->wall_base) < most_us;
 }
 
 /* An old sample stays valid unless this machine's uptime has stopped. The voters' samples reveal
@@ -273,13 +279,14 @@ bool clocks_need_sample(const struct clocks *clocks, uint32_t node)
 {
     CHECK(node < CLOCKS_NODES);
     if (clocks->nodes[node].is_voter || !clocks->is_confirmed ||
-        !is_in_step(clocks, &clocks->nodes[node])) {
+        !is_peer_synchronized(clocks, &clocks->nodes[node])) {
         return true;
     }
     size_t agreeing = 0;
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *other = &clocks->nodes[id];
-        agreeing += other->is_voter && id != clocks->self && is_in_step(clocks, other) ? 1 : 0;
+        agreeing +=
+            other->is_voter && id != clocks->self && is_peer_synchronized(clocks, other) ? 1 : 0;
     }
     return 2 * agreeing <= count_voters(clocks);
 }
@@ -303,13 +310,13 @@ bool clocks_skew_ms(const struct clocks *clocks, uint32_t node, int64_t *ret_ske
         return false;
     }
     const int64_t skew_us = peer->wall_base - clocks->wall_base;
-    *ret_skew_ms = distance(skew_us, 0) <= peer->error_us ? 0 : skew_us / US_PER_MS;
+    *ret_skew_ms = abs_difference(skew_us, 0) <= peer->error_us ? 0 : skew_us / US_PER_MS;
     return true;
 }
 
 /* ---- groups that are ahead ------------------------------------------------------------------- */
 
-static size_t find_lead(const struct clocks *clocks, uint32_t group)
+static size_t find_group_lead(const struct clocks *clocks, uint32_t group)
 {
     size_t at = 0;
     while (at < clocks->lead_count && clocks->leads[at].group != group) {
@@ -318,26 +325,27 @@ static size_t find_lead(const struct clocks *clocks, uint32_t group)
     return at;
 }
 
-clk_ms clocks_lead_ms(const struct clocks *clocks, uint32_t group)
+clk_ms clocks_group_lead_ms(const struct clocks *clocks, uint32_t group)
 {
-    const size_t at = find_lead(clocks, group);
+    const size_t at = find_group_lead(clocks, group);
     return at < clocks->lead_count ? clocks->leads[at].lead_ms : 0;
 }
 
-clk_ms clocks_lead_needed(const struct clocks *clocks, uint32_t group, int64_t ahead_ms)
+clk_ms clocks_group_lead_needed(const struct clocks *clocks, uint32_t group, int64_t ahead_ms)
 {
-    const clk_ms lead_ms = clocks_lead_ms(clocks, group);
-    const bool grows = clocks->is_confirmed && ahead_ms > (int64_t)lead_ms + CLOCKS_APART_MS;
+    const clk_ms lead_ms = clocks_group_lead_ms(clocks, group);
+    const bool grows =
+        clocks->is_confirmed && ahead_ms > (int64_t)lead_ms + CLOCKS_STEP_THRESHOLD_MS;
     return grows ? (clk_ms)ahead_ms : lead_ms;
 }
 
-void clocks_lead_set(struct clocks *clocks, uint32_t group, clk_ms lead_ms)
+void clocks_set_group_lead(struct clocks *clocks, uint32_t group, clk_ms lead_ms)
 {
-    const size_t at = find_lead(clocks, group);
+    const size_t at = find_group_lead(clocks, group);
     if (lead_ms == 0 && at < clocks->lead_count) {
         clocks->leads[at] = clocks->leads[--clocks->lead_count];
     } else if (lead_ms > 0 && at < CLOCKS_LEADS_MAX) {
-        clocks->leads[at] = (struct clocks_lead){group, lead_ms};
+        clocks->leads[at] = (struct clocks_group_lead){group, lead_ms};
         clocks->lead_count += at == clocks->lead_count ? 1 : 0;
     }
 }

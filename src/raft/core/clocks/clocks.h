@@ -35,12 +35,14 @@ enum {
     CLOCKS_LEADS_MAX = 4096,
     CLOCKS_MESSAGE_BYTES = 34,
     CLOCKS_FILE_BYTES_MAX = 64 + 12 * CLOCKS_LEADS_MAX,
-    CLOCKS_TICK_MS = 500,   /* how often to poll the peers and call clocks_update */
-    CLOCKS_CALM_TICKS = 10, /* a non-voter whose clocks agree is polled once in this many ticks */
-    CLOCKS_HURRY_MS = 50,   /* the polling interval while the clocks are not usable */
-    CLOCKS_SKEW_MS = 1000,  /* a wall clock this far from the majority's is reported */
-    CLOCKS_APART_MS = 2000, /* a smaller clock difference is corrected gradually, never by a step */
-    CLOCKS_PATIENCE_MS = 3000 /* how long a quorum that disagrees waits for the other voters */
+    CLOCKS_TICK_MS = 500, /* how often to poll the peers and call clocks_update */
+    /* a non-voter whose clocks agree is polled once in this many ticks */
+    CLOCKS_SLOW_POLL_TICKS = 10,
+    CLOCKS_FAST_POLL_MS = 50, /* the polling interval while the clocks are not usable */
+    CLOCKS_SKEW_MS = 1000,    /* a wall clock this far from the majority's is reported */
+    /* a smaller clock difference is corrected gradually, never by a step */
+    CLOCKS_STEP_THRESHOLD_MS = 2000,
+    CLOCKS_QUORUM_WAIT_MS = 3000 /* how long a quorum that disagrees waits for the other voters */
 };
 
 /* The clocks of one machine at one moment. */
@@ -61,7 +63,7 @@ struct clocks_peer {
     int64_t error_us;  /* measurement error of cluster_base and wall_base */
 };
 
-struct clocks_lead {
+struct clocks_group_lead {
     uint32_t group;
     clk_ms lead_ms;
 };
@@ -79,7 +81,7 @@ struct clocks {
     struct clocks_peer nodes[CLOCKS_NODES]; /* by id, this node included */
 
     size_t lead_count;
-    struct clocks_lead leads[CLOCKS_LEADS_MAX];
+    struct clocks_group_lead leads[CLOCKS_LEADS_MAX];
 
     /* Until cluster time is confirmed, its estimate is the machine's wall clock plus this shift,
      * but no earlier than the floor. */
@@ -96,9 +98,9 @@ void clocks_assume_offset(struct clocks *clocks, int64_t offset_ms);
 /* Combines the machine's clocks with the peers' newest samples. */
 void clocks_update(struct clocks *clocks, struct clocks_reading now);
 /* Forgets the samples of a peer whose connection has ended. */
-void clocks_forget(struct clocks *clocks, uint32_t node);
+void clocks_forget_peer(struct clocks *clocks, uint32_t node);
 
-/* True if `node` must be polled at every tick, and not only once in CLOCKS_CALM_TICKS. */
+/* True if `node` must be polled at every tick, and not only once in CLOCKS_SLOW_POLL_TICKS. */
 bool clocks_need_sample(const struct clocks *clocks, uint32_t node);
 
 /* True if log entries may be timestamped: either cluster time is confirmed, or peers of an older
@@ -111,21 +113,22 @@ bool clocks_skew_ms(const struct clocks *clocks, uint32_t node, int64_t *ret_ske
 
 /* ---- groups that are ahead ------------------------------------------------------------------- */
 
-clk_ms clocks_lead_ms(const struct clocks *clocks, uint32_t group);
+clk_ms clocks_group_lead_ms(const struct clocks *clocks, uint32_t group);
 /* Returns the lead (offset from cluster time) that a group needs if its log has an entry ahead_ms
  * later than cluster time. The result is never below the group's current lead. */
-clk_ms clocks_lead_needed(const struct clocks *clocks, uint32_t group, int64_t ahead_ms);
+clk_ms clocks_group_lead_needed(const struct clocks *clocks, uint32_t group, int64_t ahead_ms);
 /* Sets how far the group's time is ahead of cluster time. 0 removes the lead. */
-void clocks_lead_set(struct clocks *clocks, uint32_t group, clk_ms lead_ms);
+void clocks_set_group_lead(struct clocks *clocks, uint32_t group, clk_ms lead_ms);
 
 /* ---- messages and the file (clocks_codec.c) -------------------------------------------------- */
 
-void clocks_request(struct clocks_reading now, uint8_t dest[CLOCKS_MESSAGE_BYTES]);
+void clocks_encode_request(struct clocks_reading now, uint8_t dest[CLOCKS_MESSAGE_BYTES]);
 /* Handles a clock message from a peer. For a request, *ret_responds is true and the caller must
  * send `response` back. Returns ERR_BAD_INPUT if the message is malformed. */
-ERR_CHECKED enum err clocks_receive(struct clocks *clocks, struct clocks_reading now, uint32_t from,
-                                    struct bytes message, uint8_t response[CLOCKS_MESSAGE_BYTES],
-                                    bool *ret_responds);
+ERR_CHECKED enum err clocks_handle_message(struct clocks *clocks, struct clocks_reading now,
+                                           uint32_t from, struct bytes message,
+                                           uint8_t response[CLOCKS_MESSAGE_BYTES],
+                                           bool *ret_responds);
 
 /* Encodes the clocks for the file `clock`. The clocks must be confirmed. ERR_FULL if the buffer is
  * full. */
@@ -140,9 +143,9 @@ ERR_CHECKED enum err clocks_load(struct clocks *clocks, struct clocks_reading no
 
 /* Encodes the body of the SETTING_CMD_PUT that stores the clock offset. ERR_FULL if the buffer is
  * full. */
-ERR_CHECKED enum err clocks_row_encode(int64_t offset_ms, struct buf *to);
+ERR_CHECKED enum err clocks_offset_encode(int64_t offset_ms, struct buf *to);
 /* Reads the stored clock offset into the int64_t at ret_offset_ms; 0 if none is recorded. Errors:
  * ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err clocks_row_read(void *ret_offset_ms, struct table_txn *txn);
+ERR_CHECKED enum err clocks_offset_read(void *ret_offset_ms, struct table_txn *txn);
 
 #endif

@@ -35,40 +35,40 @@ static int64_t read_time(struct reader *r, bool *is_valid)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-void clocks_request(struct clocks_reading now, uint8_t dest[CLOCKS_MESSAGE_BYTES])
+void clocks_encode_request(struct clocks_reading now, uint8_t dest[CLOCKS_MESSAGE_BYTES])
 {
     memset(dest, 0, CLOCKS_MESSAGE_BYTES);
     dest[0] = REQUEST;
     put_u64(dest + 2, (uint64_t)now.uptime_us);
 }
 
-enum err clocks_receive(struct clocks *clocks, struct clocks_reading now, uint32_t from,
-                        struct bytes message, uint8_t response[CLOCKS_MESSAGE_BYTES],
-                        bool *ret_responds)
+enum err clocks_handle_message(struct clocks *clocks, struct clocks_reading now, uint32_t from,
+                               struct bytes message, uint8_t response[CLOCKS_MESSAGE_BYTES],
+                               bool *ret_responds)
 {
     CHECK(from < CLOCKS_NODES && from != clocks->self);
     struct reader r = reader_of(message);
     bool is_valid = true;
     const uint8_t kind = read_u8(&r);
     const bool is_confirmed = read_u8(&r) != 0;
-    const int64_t asked_us = read_time(&r, &is_valid);
+    const int64_t requested_us = read_time(&r, &is_valid);
     const int64_t cluster_us = read_time(&r, &is_valid);
     const int64_t wall_us = read_time(&r, &is_valid);
     const int64_t floor_us = read_time(&r, &is_valid);
     if (!reader_ok(&r) || !is_valid || (kind != REQUEST && kind != RESPONSE)) {
         return ERR_BAD_INPUT;
     }
-    const int64_t round_trip_us = now.uptime_us - asked_us;
+    const int64_t round_trip_us = now.uptime_us - requested_us;
     *ret_responds = kind == REQUEST;
     if (kind == REQUEST) {
         response[0] = RESPONSE;
         response[1] = clocks->is_confirmed ? 1 : 0;
-        put_u64(response + 2, (uint64_t)asked_us);
+        put_u64(response + 2, (uint64_t)requested_us);
         put_u64(response + 10, (uint64_t)(now.uptime_us + clocks->cluster_base));
         put_u64(response + 18, (uint64_t)now.wall_us);
         put_u64(response + 26, (uint64_t)(now.uptime_us + clocks->estimate_floor_base));
     } else if (round_trip_us >= 0 && round_trip_us <= ROUND_TRIP_MAX_US) {
-        const int64_t read_at_us = asked_us + round_trip_us / 2;
+        const int64_t read_at_us = requested_us + round_trip_us / 2;
         struct clocks_peer *peer = &clocks->nodes[from];
         peer->has_sample = true;
         peer->is_confirmed = is_confirmed;
@@ -136,7 +136,7 @@ enum err clocks_load(struct clocks *clocks, struct clocks_reading now, struct by
     clocks->offset_ms = offset_ms;
     while (reader_left(&r) > 0) {
         const uint32_t group = read_u32(&r);
-        clocks_lead_set(clocks, group, read_u64(&r));
+        clocks_set_group_lead(clocks, group, read_u64(&r));
     }
     return ERR_OK;
 }

@@ -9,14 +9,14 @@
 #define OFFSET_ROW    SETTING_OF_CLUSTER "clock_offset_ms"
 #define OFFSET_MAX_MS (UINT64_C(1) << 48)
 
-enum err clocks_row_encode(int64_t offset_ms, struct buf *to)
+enum err clocks_offset_encode(int64_t offset_ms, struct buf *to)
 {
     struct err_note value = {{0}};
     (void)err_note_set(&value, ERR_OK, "%lld", (long long)offset_ms);
     return setting_put_encode(BYTES_LITERAL(OFFSET_ROW), bytes_of_str(value.text), to);
 }
 
-enum err clocks_row_read(void *ret_offset_ms, struct table_txn *txn)
+enum err clocks_offset_read(void *ret_offset_ms, struct table_txn *txn)
 {
     struct bytes text = {0};
     uint64_t size_ms = 0;

@@ -63,7 +63,7 @@ static void stop(uint32_t id)
     world->at[id].runs = false;
     for (uint32_t other = 1; other <= MACHINES; other++) {
         if (other != id) {
-            clocks_forget(clocks_of(other), id);
+            clocks_forget_peer(clocks_of(other), id);
         }
     }
 }
@@ -80,14 +80,15 @@ static void exchange(uint32_t asker, uint32_t peer)
     uint8_t request[CLOCKS_MESSAGE_BYTES];
     uint8_t response[CLOCKS_MESSAGE_BYTES];
     bool responds = false;
-    clocks_request(reading_of(asker), request);
-    assert_int_equal(clocks_receive(clocks_of(peer), reading_of(peer), asker,
-                                    bytes_of(request, sizeof(request)), response, &responds),
+    clocks_encode_request(reading_of(asker), request);
+    assert_int_equal(clocks_handle_message(clocks_of(peer), reading_of(peer), asker,
+                                           bytes_of(request, sizeof(request)), response, &responds),
                      ERR_OK);
     assert_true(responds);
     world->now_us += world->delay_us;
-    assert_int_equal(clocks_receive(clocks_of(asker), reading_of(asker), peer,
-                                    bytes_of(response, sizeof(response)), request, &responds),
+    assert_int_equal(clocks_handle_message(clocks_of(asker), reading_of(asker), peer,
+                                           bytes_of(response, sizeof(response)), request,
+                                           &responds),
                      ERR_OK);
     assert_false(responds);
     clocks_update(clocks_of(asker), reading_of(asker));
@@ -302,26 +303,28 @@ static void a_paused_machine_catches_up_and_loses_its_false_leads(void **state)
     (void)state;
     world->at[3].booted_us += HOUR / 2;
     world->now_us += HOUR;
-    clocks_lead_set(clocks_of(3), 7, clocks_lead_needed(clocks_of(3), 7, HOUR / 2 / 1000));
-    assert_int_equal(clocks_lead_ms(clocks_of(3), 7), HOUR / 2 / 1000);
+    clocks_set_group_lead(clocks_of(3), 7,
+                          clocks_group_lead_needed(clocks_of(3), 7, HOUR / 2 / 1000));
+    assert_int_equal(clocks_group_lead_ms(clocks_of(3), 7), HOUR / 2 / 1000);
     run_for(5 * SECOND);
     assert_times(0, 0);
-    assert_int_equal(clocks_lead_ms(clocks_of(3), 7), 0);
+    assert_int_equal(clocks_group_lead_ms(clocks_of(3), 7), 0);
 }
 
 static void a_lead_grows_only_by_more_than_clocks_differ_and_is_saved(void **state)
 {
     (void)state;
-    assert_int_equal(clocks_lead_needed(clocks_of(1), 7, CLOCKS_APART_MS), 0);
-    clocks_lead_set(clocks_of(1), 7, 60000);
-    assert_int_equal(clocks_lead_needed(clocks_of(1), 7, -1), 60000);
-    assert_int_equal(clocks_lead_needed(clocks_of(1), 7, 61000), 60000);
-    assert_int_equal(clocks_lead_needed(clocks_of(1), 7, 70000), 70000);
+    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, CLOCKS_STEP_THRESHOLD_MS), 0);
+    clocks_set_group_lead(clocks_of(1), 7, 60000);
+    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, -1), 60000);
+    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, 61000), 60000);
+    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, 70000), 70000);
     run_for(SECOND);
     power_off(1);
     start(1);
-    assert_int_equal(clocks_lead_ms(clocks_of(1), 7), 60000);
-    assert_int_equal(clocks_lead_needed(clocks_of(1), 8, 70000), 0); /* an estimate makes none */
+    assert_int_equal(clocks_group_lead_ms(clocks_of(1), 7), 60000);
+    /* an estimate makes none */
+    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 8, 70000), 0);
 }
 
 static void peers_of_a_released_version_leave_a_node_to_its_own_clock(void **state)
@@ -349,10 +352,10 @@ static void corrupt_files_and_messages_are_rejected(void **state)
         assert_int_equal(clocks_load(clocks_of(1), reading_of(1), bytes_of(file->data, at)),
                          ERR_CORRUPT);
     }
-    clocks_request((struct clocks_reading){INT64_MAX, 0}, message);
+    clocks_encode_request((struct clocks_reading){INT64_MAX, 0}, message);
     for (size_t size = 0; size <= sizeof(message); size++) {
-        assert_int_equal(clocks_receive(clocks_of(1), reading_of(1), 2, bytes_of(message, size),
-                                        message, &responds),
+        assert_int_equal(clocks_handle_message(clocks_of(1), reading_of(1), 2,
+                                               bytes_of(message, size), message, &responds),
                          ERR_BAD_INPUT);
     }
 }
