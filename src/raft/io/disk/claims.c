@@ -13,7 +13,8 @@ enum {
     CLAIMS_BYTES = AT_CHECKSUM + 4
 };
 
-static enum err claims_write(struct disk *disk, const struct claims *claims, struct err_note *note)
+static enum err write_claims_file(struct disk *disk, const struct claims *claims,
+                                  struct err_note *note)
 {
     uint8_t image[CLAIMS_BYTES];
     put_u64(image, claims->since);
@@ -27,7 +28,7 @@ static enum err claims_write(struct disk *disk, const struct claims *claims, str
 /* Lowers the claims to the values in the file, or to 0 if the file is corrupt. The file is ignored
  * if a version that keeps no claims has started since it was written, because that version reported
  * its full sequence to all peers. */
-static void claims_lower(struct claims *claims, struct bytes image)
+static void lower_to_saved_claims(struct claims *claims, struct bytes image)
 {
     bool is_whole = image.len == CLAIMS_BYTES &&
                     get_u32(image.data + AT_CHECKSUM) == crc32c(0, image.data, AT_CHECKSUM);
@@ -53,13 +54,13 @@ enum err claims_start(struct disk *disk, const struct identity *identity, uint64
     struct err_note why = {""};
     enum err err = disk_read_all(disk, CLAIMS_NAME, &image, &why);
     if (err == ERR_OK || err == ERR_FULL) {
-        claims_lower(&claims, err == ERR_OK ? buf_bytes(&image) : bytes_of(NULL, 0));
+        lower_to_saved_claims(&claims, err == ERR_OK ? buf_bytes(&image) : bytes_of(NULL, 0));
     }
     buf_done(&image);
     if (err != ERR_OK && err != ERR_FULL && err != ERR_NOT_FOUND) {
         return err_note_set(note, err, "%s", why.text);
     }
-    TRY(claims_write(disk, &claims, note));
+    TRY(write_claims_file(disk, &claims, note));
     *ret_claims = claims;
     return ERR_OK;
 }
@@ -69,7 +70,7 @@ enum err claims_lift(struct disk *disk, struct claims *claims, uint32_t node, st
     CHECK(node < CLAIMS_NODES);
     struct claims next = *claims;
     next.seq[node] = CLAIMS_LIFTED;
-    TRY(claims_write(disk, &next, note));
+    TRY(write_claims_file(disk, &next, note));
     *claims = next;
     return ERR_OK;
 }
