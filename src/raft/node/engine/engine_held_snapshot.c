@@ -13,15 +13,15 @@
 #include "mem/mem.h"
 #include "terms/terms.h"
 
-struct arrival {
+struct held_snapshot {
     struct raft_snapshot_meta meta;
     struct terms terms;
     raft_index synced; /* messages up to this index are synced, once `ticket` is 0 */
     uint64_t ticket;   /* identifies the sync in progress; 0 if there is none */
 };
 
-static void take_arrival(struct engine *engine, struct engine_group *group,
-                         const struct raft_snapshot_meta *meta)
+static void pass_snapshot_to_raft(struct engine *engine, struct engine_group *group,
+                                  const struct raft_snapshot_meta *meta)
 {
     struct raft_fed fed = {0};
     struct raft_input input = {
@@ -40,59 +40,60 @@ static void take_arrival(struct engine *engine, struct engine_group *group,
     engine_digest_received(group, meta->index, fed.truncated_from > 0);
 }
 
-static void tell_committed(struct engine *engine, raft_group_id group, struct raft_position entry)
+static void report_committed_entry(struct engine *engine, raft_group_id group,
+                                   struct raft_position entry)
 {
     engine_feed(engine, &(struct raft_input){
                             .kind = RAFT_IN_COMMITTED, .group = group, .committed = entry});
 }
 
 /* Returns the index of the last entry that is both in the local log and covered by the snapshot. */
-static raft_index last_in_common(struct engine *engine, const struct engine_group *group)
+static raft_index last_common_index(struct engine *engine, const struct engine_group *group)
 {
-    const struct arrival *arrival = group->arrival;
-    const struct raft_snapshot_meta *meta = &arrival->meta;
+    const struct held_snapshot *held = group->held_snapshot;
+    const struct raft_snapshot_meta *meta = &held->meta;
     struct raft_view view;
-    for (uint32_t i = 0; i < arrival->terms.count; i++) {
-        tell_committed(engine, group->id, arrival->terms.ends[i]);
+    for (uint32_t i = 0; i < held->terms.count; i++) {
+        report_committed_entry(engine, group->id, held->terms.ends[i]);
     }
-    tell_committed(engine, group->id, (struct raft_position){meta->index, meta->term});
+    report_committed_entry(engine, group->id, (struct raft_position){meta->index, meta->term});
     CHECK_OK(raft_view(engine->raft, group->id, &view));
     return view.commit < meta->index ? view.commit : meta->index;
 }
 
 /* Returns true while the snapshot must wait for the log's messages to be saved, and starts the sync
  * when it is due. The messages of a diverged state are not worth saving. */
-static bool saves_messages(struct engine *engine, struct engine_group *group)
+static bool must_wait_for_messages(struct engine *engine, struct engine_group *group)
 {
-    struct arrival *arrival = group->arrival;
+    struct held_snapshot *held = group->held_snapshot;
     if (engine_digest_diverged(group)) {
         return false;
     }
-    if (arrival->ticket != 0) {
+    if (held->ticket != 0) {
         return true;
     }
-    raft_index common = last_in_common(engine, group);
-    if (common <= arrival->synced) {
+    raft_index common = last_common_index(engine, group);
+    if (common <= held->synced) {
         return false;
     }
     if (group->applied < common) {
         return true;
     }
-    arrival->synced = group->applied;
-    arrival->ticket = ++engine->sync_tickets;
-    return engine->env.messages_sync(engine->env.self, group->id, arrival->ticket);
+    held->synced = group->applied;
+    held->ticket = ++engine->sync_tickets;
+    return engine->env.messages_sync(engine->env.self, group->id, held->ticket);
 }
 
 void engine_arrival_forget(struct engine_group *group)
 {
-    mem_free(group->arrival);
-    group->arrival = NULL;
+    mem_free(group->held_snapshot);
+    group->held_snapshot = NULL;
 }
 
 void engine_arrival_turn(struct engine *engine, struct engine_group *group)
 {
-    if (group->arrival != NULL && !saves_messages(engine, group)) {
-        take_arrival(engine, group, &group->arrival->meta);
+    if (group->held_snapshot != NULL && !must_wait_for_messages(engine, group)) {
+        pass_snapshot_to_raft(engine, group, &group->held_snapshot->meta);
         engine_arrival_forget(group);
     }
 }
@@ -108,28 +109,28 @@ void engine_snapshot_received(struct engine *engine, clk_ns now, raft_group_id g
     engine_group_touch(engine, g);
     if (!terms->has_streams) {
         engine_arrival_forget(g);
-        take_arrival(engine, g, meta);
+        pass_snapshot_to_raft(engine, g, meta);
         return;
     }
-    if (g->arrival == NULL) {
-        g->arrival = mem_alloc(sizeof(*g->arrival));
+    if (g->held_snapshot == NULL) {
+        g->held_snapshot = mem_alloc(sizeof(*g->held_snapshot));
     }
-    g->arrival->meta = *meta;
-    g->arrival->terms = *terms;
+    g->held_snapshot->meta = *meta;
+    g->held_snapshot->terms = *terms;
 }
 
 bool engine_snapshot_is_held(const struct engine *engine, raft_group_id group)
 {
     const struct engine_group *g = engine_group_of(engine, group);
-    return g != NULL && g->arrival != NULL;
+    return g != NULL && g->held_snapshot != NULL;
 }
 
 void engine_messages_synced(struct engine *engine, clk_ns now, raft_group_id group, uint64_t ticket)
 {
     engine->now = now;
     struct engine_group *g = engine_group_of(engine, group);
-    if (g != NULL && g->arrival != NULL && g->arrival->ticket == ticket) {
-        g->arrival->ticket = 0;
+    if (g != NULL && g->held_snapshot != NULL && g->held_snapshot->ticket == ticket) {
+        g->held_snapshot->ticket = 0;
         engine_group_touch(engine, g);
     }
 }

@@ -15,7 +15,7 @@ void engine_rise(struct engine *engine, uint32_t level)
         return;
     }
     engine->level = level;
-    engine->level_news = true;
+    engine->level_changed = true;
     if (level > engine->cfg.program_level) {
         char text[ERR_NOTE_MAX];
         (void)snprintf(text, sizeof(text),
@@ -38,8 +38,8 @@ uint32_t engine_peer_level(const struct engine *engine, raft_node_id node)
 
 void engine_level_turn(struct engine *engine)
 {
-    if (engine->level_news) {
-        engine->level_news = false;
+    if (engine->level_changed) {
+        engine->level_changed = false;
         engine->env.level_rose(engine->env.self, engine->level);
     }
 }

@@ -158,7 +158,8 @@ struct engine_group {
     raft_index damaged;
     raft_index installing; /* index of the snapshot passed to env->snapshot_install; 0 if none */
     bool replaced; /* a snapshot was installed, and may contain proposals still pending here */
-    struct arrival *arrival; /* a received snapshot that waits to be installed, or NULL */
+    /* a received snapshot that waits to be installed, or NULL */
+    struct held_snapshot *held_snapshot;
     struct marks *marks;
     struct mark newest; /* this node's newest digest */
     raft_index agreed;  /* the highest index at which a majority had this node's digest */
@@ -254,8 +255,8 @@ struct engine {
     /* Group 1 has a committed entry, so the first configuration no longer needs to be sent to
      * peers. */
     bool is_born;
-    uint32_t level;  /* the feature level that the log or the state has reached */
-    bool level_news; /* env->level_rose has not yet been called for `level` */
+    uint32_t level;     /* the feature level that the log or the state has reached */
+    bool level_changed; /* env->level_rose has not yet been called for `level` */
     /* A peer has reported, since this start, that the local disk was rolled back, and all groups
      * were marked for repair. */
     bool went_back;
