@@ -65,7 +65,7 @@ struct edge {
     struct loop *loop;
     struct lanes *lanes;
     pthread_t thread;
-    struct lanes_at to; /* node 0: it sends nothing by itself */
+    struct lanes_address to; /* node 0: it sends nothing by itself */
     bool echoes;
     bool one_by_one;
     _Atomic uint64_t heard;
@@ -73,12 +73,12 @@ struct edge {
 
 static uint8_t message[BYTES_MAX];
 
-static enum err send_one(struct edge *edge, struct lanes_at to)
+static enum err send_one(struct edge *edge, struct lanes_address to)
 {
     return lanes_send(edge->lanes, to, LANES_LEASE, bytes_of(message, message_bytes));
 }
 
-static void on_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_message(struct lanes_handler *handler, struct lanes_address from, struct bytes body)
 {
     struct edge *edge = CONTAINER_OF(handler, struct edge, handler);
     (void)body;
@@ -145,7 +145,7 @@ static void open_nodes(struct edge edges[2][EDGES])
                 .loop = edge->loop, .node = node + 1, .edge = i, .lost = on_lost};
             edge->lanes = all[i] = lanes_new(&cfg);
             edge->handler.message = on_message;
-            lanes_handle(edge->lanes, LANES_LEASE, &edge->handler);
+            lanes_set_handler(edge->lanes, LANES_LEASE, &edge->handler);
         }
         lanes_meet(all, EDGES);
         for (uint32_t i = 0; i < EDGES; i++) {
@@ -160,7 +160,7 @@ static void open_nodes(struct edge edges[2][EDGES])
 }
 
 /* Messages per second that reach the edge `to`. */
-static double measure(struct lanes_at to, bool one_by_one)
+static double measure(struct lanes_address to, bool one_by_one)
 {
     static struct edge edges[2][EDGES];
     memset(edges, 0, sizeof(edges));
@@ -263,9 +263,11 @@ int main(int argc, char **argv)
     size_t together = (16384 / message_bytes + 1) * message_bytes;
     row("bare socket, 16 KiB a call", measure_bare(together, false),
         measure_bare(message_bytes, true));
-    row("ring", measure((struct lanes_at){1, 1}, false), measure((struct lanes_at){1, 1}, true));
-    row("lane", measure((struct lanes_at){2, 0}, false), measure((struct lanes_at){2, 0}, true));
-    row("lane, ring", measure((struct lanes_at){2, 1}, false),
-        measure((struct lanes_at){2, 1}, true));
+    row("ring", measure((struct lanes_address){1, 1}, false),
+        measure((struct lanes_address){1, 1}, true));
+    row("lane", measure((struct lanes_address){2, 0}, false),
+        measure((struct lanes_address){2, 0}, true));
+    row("lane, ring", measure((struct lanes_address){2, 1}, false),
+        measure((struct lanes_address){2, 1}, true));
     return 0;
 }

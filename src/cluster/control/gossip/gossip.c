@@ -43,8 +43,8 @@ void gossip_publish_record(struct gossip *gossip, struct bytes key)
 static bool send_by_lane(void *self, uint32_t to, struct bytes message)
 {
     struct gossip *gossip = self;
-    const struct lanes_at at = {to, LANES_CONTROLLER_THREAD};
-    enum err err = lanes_send(node_lanes(gossip->controller.edge), at, LANES_SOFT, message);
+    const struct lanes_address at = {to, LANES_CONTROLLER_THREAD};
+    enum err err = lanes_send(node_lanes(gossip->controller.edge), at, LANES_AP, message);
     gossip->unsent += err == ERR_FULL;
     return err == ERR_OK;
 }
@@ -74,7 +74,8 @@ static bool may_log_warning(struct gossip *gossip)
     return true;
 }
 
-static void on_ap_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_ap_message(struct lanes_handler *handler, struct lanes_address from,
+                          struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);
     ap_store_set_busy(gossip->store, ap_queue_is_behind(gossip->queue));
@@ -186,7 +187,7 @@ static void start_gossip_rounds(struct gossip *gossip)
 {
     node_unlisten(gossip->controller.edge, &gossip->listener);
     gossip->messages.message = on_ap_message;
-    lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT, &gossip->messages);
+    lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP, &gossip->messages);
     gossip_members_start(gossip);
     gossip_waits_start(gossip);
     loop_hook_add(gossip->controller.loop, &gossip->hook, on_gossip_turn);
@@ -255,7 +256,7 @@ static void close_gossip(struct controller *controller)
     gossip->is_stopping = true;
     gossip_waits_stop(gossip);
     (void)ap_store_run_due_work(gossip->store, gossip_now(gossip));
-    lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT, NULL);
+    lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP, NULL);
     loop_hook_remove(&gossip->hook);
     loop_timer_cancel(gossip->controller.loop, &gossip->timer);
     loop_timer_cancel(gossip->controller.loop, &gossip->round);

@@ -30,7 +30,7 @@ static bool send_wait_message(struct gossip *gossip, uint32_t to, uint8_t type, 
     put_u64(message + 1, dot.incarnation);
     put_u64(message + 9, dot.counter);
     return lanes_send(node_lanes(gossip->controller.edge),
-                      (struct lanes_at){to, LANES_CONTROLLER_THREAD}, LANES_SOFT_WAIT,
+                      (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_AP_WAIT,
                       bytes_of(message, sizeof(message))) == ERR_OK;
 }
 
@@ -81,7 +81,8 @@ static void record_peer_ack(struct gossip *gossip, struct gossip_peer *peer, uin
     }
 }
 
-static void on_wait_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_wait_message(struct lanes_handler *handler, struct lanes_address from,
+                            struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
     if (body.len != WAIT_MESSAGE_BYTES || !ap_store_is_member(gossip->store, from.node)) {
@@ -215,7 +216,7 @@ void gossip_waits_start(struct gossip *gossip)
     list_init(&gossip->waits);
     gossip->waits_handler =
         (struct lanes_handler){.message = on_wait_message, .lost = on_lane_lost};
-    lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT_WAIT, &gossip->waits_handler);
+    lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP_WAIT, &gossip->waits_handler);
 }
 
 void gossip_waits_stop(struct gossip *gossip)
@@ -223,7 +224,7 @@ void gossip_waits_stop(struct gossip *gossip)
     LIST_DRAIN (struct gossip_wait, wait, &gossip->waits, link) {
         wait->done(wait);
     }
-    lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT_WAIT, NULL);
+    lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP_WAIT, NULL);
     loop_timer_cancel(gossip->controller.loop, &gossip->wait_timer);
     for (uint32_t node = 1; node <= NODE_ID_MAX; node++) {
         mem_free(gossip->peers[node]);

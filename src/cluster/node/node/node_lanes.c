@@ -74,10 +74,10 @@ bool node_lane_lost(void *self, raft_node_id peer, uint64_t ticket)
 /* ---- frames ---------------------------------------------------------------------------------- */
 
 /* The frame kind that each lane message kind carries; 0 if it carries no frames. */
-static const uint8_t FRAMES[LANES_KINDS] = {[LANES_NEWS] = PEERS_FRAME_NEWS,
+static const uint8_t FRAMES[LANES_KINDS] = {[LANES_BROADCAST] = PEERS_FRAME_NEWS,
                                             [LANES_LEASE] = PEERS_FRAME_LEASE,
-                                            [LANES_ASK] = PEERS_FRAME_ASK,
-                                            [LANES_ANSWER] = PEERS_FRAME_ANSWER,
+                                            [LANES_REQUEST] = PEERS_FRAME_ASK,
+                                            [LANES_RESPONSE] = PEERS_FRAME_ANSWER,
                                             [LANES_PROPOSE] = PEERS_FRAME_PROPOSE};
 
 /* Returns the destination edge of a frame. A response goes to the edge that sent the request, and
@@ -91,9 +91,9 @@ static uint32_t destination_edge(uint8_t kind, struct bytes body)
 enum err node_frame_send_by_lane(struct node_edge *edge, raft_node_id to, uint8_t kind,
                                  struct bytes body)
 {
-    for (uint32_t lane = LANES_OWN + 1; lane < LANES_KINDS; lane++) {
+    for (uint32_t lane = LANES_INTERNAL + 1; lane < LANES_KINDS; lane++) {
         if (FRAMES[lane] == kind) {
-            const struct lanes_at at = {to, destination_edge(kind, body)};
+            const struct lanes_address at = {to, destination_edge(kind, body)};
             return lanes_send(edge->lanes, at, (enum lanes_kind)lane, body);
         }
     }
@@ -141,7 +141,8 @@ void node_frame_told(struct node *node, raft_node_id from, uint8_t kind, struct 
     }
 }
 
-static void on_lane_frame(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_lane_frame(struct lanes_handler *handler, struct lanes_address from,
+                          struct bytes body)
 {
     struct node_frame_lane *lane = CONTAINER_OF(handler, struct node_frame_lane, handler);
     if (lane->frame != PEERS_FRAME_ANSWER) {
@@ -160,7 +161,7 @@ static void on_lane_lost(struct lanes_handler *handler, raft_node_id peer)
 void node_frames_init(struct node_edge *edge)
 {
     bool controller_thread = edge == node_duties(edge->node);
-    for (uint32_t i = LANES_OWN + 1; i < LANES_KINDS; i++) {
+    for (uint32_t i = LANES_INTERNAL + 1; i < LANES_KINDS; i++) {
         struct node_frame_lane *lane = &edge->frame_lanes[i];
         bool answers = FRAMES[i] == PEERS_FRAME_ANSWER;
         *lane = (struct node_frame_lane){
@@ -170,7 +171,7 @@ void node_frames_init(struct node_edge *edge)
         /* Every edge handles responses; all other frames are handled only on the controller
          * thread. */
         if (FRAMES[i] != 0 && (controller_thread || answers)) {
-            lanes_handle(edge->lanes, (enum lanes_kind)i, &lane->handler);
+            lanes_set_handler(edge->lanes, (enum lanes_kind)i, &lane->handler);
         }
     }
 }

@@ -143,7 +143,7 @@ static bool may_end_session(struct sessions_keep *keep, uint64_t number)
 /* Handles a renewal request on the lease manager. A session without a lease needs no action: either
  * it has not been examined yet and will get a full lease later, or the requester's consistent read
  * will not find it. */
-static void on_renewal_request(struct lanes_handler *handler, struct lanes_at from,
+static void on_renewal_request(struct lanes_handler *handler, struct lanes_address from,
                                struct bytes body)
 {
     struct lock_expiry *locks = CONTAINER_OF(handler, struct lock_expiry, renewals);
@@ -158,7 +158,7 @@ static void on_renewal_request(struct lanes_handler *handler, struct lanes_at fr
     put_u64(answer, tag);
     put_u64(answer + sizeof(tag), locks->epoch);
     answer[sizeof(answer) - 1] = is_ending ? 1 : 0;
-    enum err sent = lanes_send(node_lanes(locks->controller.edge), from, LANES_KEPT,
+    enum err sent = lanes_send(node_lanes(locks->controller.edge), from, LANES_LOCK_RENEWED,
                                bytes_of(answer, sizeof(answer)));
     (void)sent; /* if sending fails, the requester retries */
 }
@@ -388,7 +388,7 @@ static void open_lock_expiry(struct controller *controller)
     controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, on_check_change);
     controller_watch(controller, CATALOG_GROUP, TABLE_MEMBERS, all, on_member_change);
     locks->renewals.message = on_renewal_request;
-    lanes_handle(node_lanes(controller->edge), LANES_KEEP, &locks->renewals);
+    lanes_set_handler(node_lanes(controller->edge), LANES_LOCK_RENEW, &locks->renewals);
     schedule_session_scan(locks, 0);
 }
 
@@ -396,7 +396,7 @@ static void close_lock_expiry(struct controller *controller)
 {
     struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
     loop_timer_cancel(controller->loop, &locks->timer);
-    lanes_handle(node_lanes(controller->edge), LANES_KEEP, NULL);
+    lanes_set_handler(node_lanes(controller->edge), LANES_LOCK_RENEW, NULL);
     sessions_keep_close(&locks->keep);
     buf_done(&locks->queued);
     buf_done(&locks->due);

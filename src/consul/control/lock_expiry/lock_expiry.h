@@ -6,8 +6,8 @@
  * manager*: the node that holds all leases. A new lease manager gives each session a full lease of
  * twice its TTL, so no session ends only because the previous lease manager died.
  *
- *   edge thread --LANES_KEEP: number--> the lease manager, which restarts the lease
- *               <--LANES_KEPT: epoch--
+ *   edge thread --LANES_LOCK_RENEW: number--> the lease manager, which restarts the lease
+ *               <--LANES_LOCK_RENEWED: epoch--
  *
  * Invariant: a renewal is successful only if a consistent read, started after the lease manager's
  * response, shows the session and a lease manager with the same epoch. Any later lease manager

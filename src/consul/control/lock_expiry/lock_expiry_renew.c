@@ -1,14 +1,15 @@
 /* Sends a session renewal from an edge thread to the lease manager (the node that holds the
  * leases), and handles the response.
  *
- *   LANES_KEEP:  tag u64 | number u64
- *   LANES_KEPT:  tag u64 | epoch u64 | is ending u8 */
+ *   LANES_LOCK_RENEW:  tag u64 | number u64
+ *   LANES_LOCK_RENEWED:  tag u64 | epoch u64 | is ending u8 */
 #include "lock_expiry/lock_expiry.h"
 #include "node/node_ext.h"
 
 /* timeout for the lease manager's response; by then there may be a new leader */
 #define RESPONSE_TIMEOUT CLK_S(1)
-#define PAUSE            CLK_MS(50) /* delay before reporting that there is currently no lease manager */
+/* delay before reporting that there is currently no lease manager */
+#define PAUSE CLK_MS(50)
 
 void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
 {
@@ -17,7 +18,7 @@ void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
     request_table_remove(&renewals->waiting, &renewal->request);
     if (request_table_count(&renewals->waiting) == 0) {
         request_table_clear(&renewals->waiting);
-        lanes_handle(node_lanes(renewals->edge), LANES_KEPT, NULL);
+        lanes_set_handler(node_lanes(renewals->edge), LANES_LOCK_RENEWED, NULL);
     }
 }
 
@@ -35,7 +36,7 @@ static void set_renewal_timeout(struct lock_expiry_renewal *renewal, clk_ns time
 }
 
 /* Handles the lease manager's response to a renewal. */
-static void on_renewal_response(struct lanes_handler *handler, struct lanes_at from,
+static void on_renewal_response(struct lanes_handler *handler, struct lanes_address from,
                                 struct bytes body)
 {
     struct lock_expiry_renewals *renewals =
@@ -86,11 +87,11 @@ void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t manager, 
     uint8_t body[2 * sizeof(uint64_t)];
     CHECK(renewal->done != NULL);
     renewal->renewals = renewals;
-    lanes_handle(lanes, LANES_KEPT, &renewals->handler);
+    lanes_set_handler(lanes, LANES_LOCK_RENEWED, &renewals->handler);
     put_u64(body, request_table_add(&renewals->waiting, &renewal->request, manager));
     put_u64(body + sizeof(uint64_t), number);
     bool sent = manager != 0 && manager <= NODE_ID_MAX &&
-                lanes_send(lanes, (struct lanes_at){manager, LANES_CONTROLLER_THREAD}, LANES_KEEP,
-                           bytes_of(body, sizeof(body))) == ERR_OK;
+                lanes_send(lanes, (struct lanes_address){manager, LANES_CONTROLLER_THREAD},
+                           LANES_LOCK_RENEW, bytes_of(body, sizeof(body))) == ERR_OK;
     set_renewal_timeout(renewal, sent ? RESPONSE_TIMEOUT : PAUSE);
 }

@@ -49,9 +49,9 @@ static void send_ping(struct coordinate_controller *c, raft_node_id to, uint8_t 
     write_u8(&w, what);
     write_u64(&w, sent_at);
     coordinate_write(&w, &c->own.now);
-    enum err err =
-        lanes_send(node_lanes(c->controller.edge), (struct lanes_at){to, LANES_CONTROLLER_THREAD},
-                   LANES_PING, buf_bytes(&body));
+    enum err err = lanes_send(node_lanes(c->controller.edge),
+                              (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_PING,
+                              buf_bytes(&body));
     (void)err; /* A failed send only loses one sample. */
     buf_done(&body);
 }
@@ -71,7 +71,7 @@ static void record_rtt_sample(struct coordinate_controller *c, raft_node_id from
                            &c->own.now);
 }
 
-static void on_ping(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_ping(struct lanes_handler *handler, struct lanes_address from, struct bytes body)
 {
     struct coordinate_controller *c = CONTAINER_OF(handler, struct coordinate_controller, handler);
     struct reader r = reader_of(body);
@@ -112,7 +112,7 @@ static void open_coordinate_controller(struct controller *controller)
 {
     struct coordinate_controller *c =
         CONTAINER_OF(controller, struct coordinate_controller, controller);
-    lanes_handle(node_lanes(controller->edge), LANES_PING, &c->handler);
+    lanes_set_handler(node_lanes(controller->edge), LANES_PING, &c->handler);
     on_ping_round(&c->timer);
 }
 
@@ -120,7 +120,7 @@ static void close_coordinate_controller(struct controller *controller)
 {
     loop_timer_cancel(controller->loop,
                       &CONTAINER_OF(controller, struct coordinate_controller, controller)->timer);
-    lanes_handle(node_lanes(controller->edge), LANES_PING, NULL);
+    lanes_set_handler(node_lanes(controller->edge), LANES_PING, NULL);
     controller_end(controller);
 }
 

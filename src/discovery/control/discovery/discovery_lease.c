@@ -316,8 +316,8 @@ enum err discovery_renew_lease(struct node_edge *edge, const struct registry_ins
     uint8_t buffer[HEARTBEAT_MAX];
     struct buf message = {.data = buffer, .cap = sizeof(buffer), .max = sizeof(buffer)};
     struct writer w = writer_of(&message);
-    const struct lanes_at controller_thread = {node_config(node_edge_node(edge))->id,
-                                               LANES_CONTROLLER_THREAD};
+    const struct lanes_address controller_thread = {node_config(node_edge_node(edge))->id,
+                                                    LANES_CONTROLLER_THREAD};
     CHECK(instance->origin == REGISTRY_ORIGIN_EUREKA);
     write_u32(&w, instance->node);
     write_u64(&w, instance->create_index);
@@ -328,7 +328,8 @@ enum err discovery_renew_lease(struct node_edge *edge, const struct registry_ins
     return lanes_send(node_lanes(edge), controller_thread, LANES_RENEW, buf_bytes(&message));
 }
 
-static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_heartbeat(struct lanes_handler *handler, struct lanes_address from,
+                         struct bytes body)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);
@@ -364,7 +365,7 @@ void discovery_leases_open(struct discovery *d)
     buf_init(&d->expired_keys, ENDED_MAX);
     list_init(&d->remove_expired.link);
     d->renewals.message = on_heartbeat;
-    lanes_handle(node_lanes(d->edge), LANES_RENEW, &d->renewals);
+    lanes_set_handler(node_lanes(d->edge), LANES_RENEW, &d->renewals);
     while ((record = ap_store_next_record(gossip_ap_store(d->gossip), &cursor)) != NULL) {
         struct catalog_about record_key;
         if (catalog_key_parse(record->key, &record_key) &&
@@ -383,7 +384,7 @@ void discovery_leases_tick(struct discovery *d)
 
 void discovery_leases_close(struct discovery *d)
 {
-    lanes_handle(node_lanes(d->edge), LANES_RENEW, NULL);
+    lanes_set_handler(node_lanes(d->edge), LANES_RENEW, NULL);
     loop_call_cancel(&d->remove_expired);
     buf_done(&d->expired_keys);
     free_unused_lease_counts(d, true);

@@ -27,7 +27,7 @@ bool artifact_sync_decode_message(struct bytes body, struct artifact_sync_messag
     return true;
 }
 
-enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_at to,
+enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_address to,
                                     const struct artifact_sync_message *message)
 {
     uint8_t body[1 + ARTIFACT_HASH_BYTES + ERR_NOTE_MAX] = {message->kind};
@@ -38,7 +38,7 @@ enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_at to,
                       bytes_of(body, 1 + ARTIFACT_HASH_BYTES + len));
 }
 
-static void send_empty_message(struct artifact_sync *artifacts, struct lanes_at to,
+static void send_empty_message(struct artifact_sync *artifacts, struct lanes_address to,
                                enum artifact_sync_message_kind kind,
                                const struct artifact_hash *hash)
 {
@@ -80,7 +80,7 @@ void artifact_sync_fetch_piece(struct artifact_sync_operation *op)
     for (; op->tried + 1 < op->sources.count; op->tried++) {
         if (artifact_sync_send_message(
                 controller->edge,
-                (struct lanes_at){artifact_sync_source_node(op), LANES_CONTROLLER_THREAD},
+                (struct lanes_address){artifact_sync_source_node(op), LANES_CONTROLLER_THREAD},
                 &request) == ERR_OK) {
             loop_timer_after(controller->loop, &op->source_timeout, ARTIFACT_SYNC_PEER_TIMEOUT,
                              on_source_timeout);
@@ -98,7 +98,7 @@ void artifact_sync_report_corruption(struct artifact_sync_operation *op)
 {
     for (size_t i = 0; i < op->sources.count; i++) {
         send_empty_message(op->item->artifacts,
-                           (struct lanes_at){op->sources.ids[i], LANES_CONTROLLER_THREAD},
+                           (struct lanes_address){op->sources.ids[i], LANES_CONTROLLER_THREAD},
                            ARTIFACT_MSG_VERIFY, &op->task.hash);
     }
 }
@@ -143,7 +143,7 @@ struct piece_read_job {
     struct job job;
     struct list link;
     struct artifact_sync *artifacts;
-    struct lanes_at to;
+    struct lanes_address to;
     struct artifact_task task;
     uint64_t offset;
     struct buf message; /* the response to send; empty if this node does not have the artifact */
@@ -190,7 +190,7 @@ static void send_piece(struct job *job)
 
 /* Handles another node's request for a piece. Reads the disk instead of checking the in-memory
  * item, because an uploaded file exists before the controller thread learns of it. */
-static void on_piece_requested(struct artifact_sync *artifacts, struct lanes_at from,
+static void on_piece_requested(struct artifact_sync *artifacts, struct lanes_address from,
                                const struct artifact_sync_message *request)
 {
     if (request->payload.len != sizeof(uint64_t) || artifacts->reading_count == READINGS_MAX) {
@@ -224,7 +224,7 @@ void artifact_sync_reply_to_requesters(struct artifact_sync_item *item,
     item->requester_count = 0;
 }
 
-static void on_store_request(struct artifact_sync_item *item, struct lanes_at from)
+static void on_store_request(struct artifact_sync_item *item, struct lanes_address from)
 {
     uint32_t at = 0;
     while (at < item->requester_count &&
@@ -242,7 +242,8 @@ static void on_store_request(struct artifact_sync_item *item, struct lanes_at fr
 
 /* ---- lane callbacks -------------------------------------------------------------------------- */
 
-static void on_copy_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_copy_message(struct lanes_handler *handler, struct lanes_address from,
+                            struct bytes body)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(handler, struct artifact_sync, handler);
     struct artifact_sync_message message;
@@ -289,13 +290,13 @@ static void on_node_reachable(struct lanes_handler *handler, raft_node_id node)
 void artifact_sync_copy_open(struct artifact_sync *artifacts)
 {
     artifacts->handler = (struct lanes_handler){
-        .message = on_copy_message, .lost = on_node_unreachable, .found = on_node_reachable};
-    lanes_handle(node_lanes(artifacts->controller.edge), LANES_ARTIFACT, &artifacts->handler);
+        .message = on_copy_message, .lost = on_node_unreachable, .connected = on_node_reachable};
+    lanes_set_handler(node_lanes(artifacts->controller.edge), LANES_ARTIFACT, &artifacts->handler);
 }
 
 void artifact_sync_copy_close(struct artifact_sync *artifacts)
 {
-    lanes_handle(node_lanes(artifacts->controller.edge), LANES_ARTIFACT, NULL);
+    lanes_set_handler(node_lanes(artifacts->controller.edge), LANES_ARTIFACT, NULL);
     LIST_FOREACH_SAFE (link, after, &artifacts->readings) {
         free_piece_read_job(CONTAINER_OF(link, struct piece_read_job, link));
     }

@@ -80,7 +80,7 @@ struct artifact_sync_item {
     struct list waiting;
     struct list holding; /* list of struct artifact_sync_want that have received their result */
     /* senders of STORE requests that are waiting for a final response */
-    struct lanes_at requesters[ARTIFACT_SYNC_REQUESTERS_MAX];
+    struct lanes_address requesters[ARTIFACT_SYNC_REQUESTERS_MAX];
     uint32_t requester_count;
 
     struct artifact_sync_operation *op; /* the operation in progress; NULL if the item is idle */
@@ -202,7 +202,7 @@ ERR_CHECKED enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_o
 
 bool artifact_sync_decode_message(struct bytes body, struct artifact_sync_message *ret_message);
 /* Sends a message to another node. The payload is truncated to ERR_NOTE_MAX bytes. */
-enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_at to,
+enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_address to,
                                     const struct artifact_sync_message *message);
 /* Requests the piece at `op->offset` from the current source node. */
 void artifact_sync_fetch_piece(struct artifact_sync_operation *op);

@@ -78,7 +78,7 @@ void artifact_sync_put_cancel(struct artifact_sync_put *put)
     loop_timer_cancel(node_edge_loop(upload->edge), &upload->timer);
     list_remove(&upload->link);
     if (--upload->thread->count == 0) {
-        lanes_handle(node_lanes(upload->edge), LANES_ARTIFACT, NULL);
+        lanes_set_handler(node_lanes(upload->edge), LANES_ARTIFACT, NULL);
     }
     upload->put = NULL;
     put->upload = NULL;
@@ -167,7 +167,7 @@ static void send_store_requests(struct loop_timer *timer)
                                 BYTES_LITERAL("the node does not respond (see flotilla status)"));
         } else if (replica->state == ERR_INCOMPLETE) {
             (void)artifact_sync_send_message(
-                upload->edge, (struct lanes_at){replica->id, LANES_CONTROLLER_THREAD}, &keep);
+                upload->edge, (struct lanes_address){replica->id, LANES_CONTROLLER_THREAD}, &keep);
         }
     }
     if (!finish_upload_if_decided(upload)) {
@@ -195,7 +195,7 @@ static void apply_replica_response(struct artifact_sync_upload *upload,
     }
 }
 
-static void on_replica_message(struct lanes_handler *handler, struct lanes_at from,
+static void on_replica_message(struct lanes_handler *handler, struct lanes_address from,
                                struct bytes body)
 {
     struct artifact_sync_message answer;
@@ -371,7 +371,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
     if (thread->count++ == 0) {
         list_init(&thread->uploads);
         thread->handler.message = on_replica_message;
-        lanes_handle(node_lanes(edge), LANES_ARTIFACT, &thread->handler);
+        lanes_set_handler(node_lanes(edge), LANES_ARTIFACT, &thread->handler);
     }
     list_push_back(&thread->uploads, &upload->link);
     put->upload = upload;

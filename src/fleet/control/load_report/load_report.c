@@ -62,13 +62,13 @@ void load_report_send_message(struct load_report *reporter, raft_node_id to,
 {
     if (message->err == ERR_OK && !reporter->closing) {
         enum err err = lanes_send(node_lanes(reporter->controller.edge),
-                                  (struct lanes_at){to, LANES_CONTROLLER_THREAD}, LANES_GAUGES,
+                                  (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_GAUGES,
                                   buf_bytes(message->to));
         (void)err;
     }
 }
 
-static void on_load_report_message(struct lanes_handler *handler, struct lanes_at from,
+static void on_load_report_message(struct lanes_handler *handler, struct lanes_address from,
                                    struct bytes body)
 {
     struct load_report *reporter = CONTAINER_OF(handler, struct load_report, handler);
@@ -116,7 +116,7 @@ static void open_load_report(struct controller *controller)
     struct rnd *rnd = loop_rnd(controller->loop);
     reporter->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
     request_table_init(&reporter->waits, rnd);
-    lanes_handle(node_lanes(controller->edge), LANES_GAUGES, &reporter->handler);
+    lanes_set_handler(node_lanes(controller->edge), LANES_GAUGES, &reporter->handler);
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(&prefix, 1), on_deployment_changed);
     load_report_start_timer(reporter);
 }
@@ -125,7 +125,7 @@ static void close_load_report(struct controller *controller)
 {
     struct load_report *reporter = CONTAINER_OF(controller, struct load_report, controller);
     reporter->closing = true;
-    lanes_handle(node_lanes(controller->edge), LANES_GAUGES, NULL);
+    lanes_set_handler(node_lanes(controller->edge), LANES_GAUGES, NULL);
     load_report_collect_close(reporter);
     load_report_drain_close(reporter);
     load_report_usage_close(reporter);

@@ -88,7 +88,7 @@ void load_report_usage_publish(struct load_report *reporter, const struct instan
 {
     struct controller_live_nodes live_nodes;
     struct buf body;
-    buf_init(&body, lanes_row(LANES_GAUGES)->max);
+    buf_init(&body, lanes_kind_info(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_USAGE);
     write_machine_usage(reporter, &w);

@@ -15,7 +15,7 @@ enum {
 
 /* The sender of a request, and the tag that its response must carry. */
 struct tunnel_caller {
-    struct lanes_at at; /* the node is 0 if no request is pending */
+    struct lanes_address at; /* the node is 0 if no request is pending */
     uint64_t tag;
 };
 
@@ -283,7 +283,8 @@ static struct tunnel *find_tunnel(struct tunnel_controller *tunnels, uint64_t id
     return NULL;
 }
 
-static void on_tunnel_request(struct lanes_handler *lane, struct lanes_at from, struct bytes body)
+static void on_tunnel_request(struct lanes_handler *lane, struct lanes_address from,
+                              struct bytes body)
 {
     struct tunnel_controller *tunnels = CONTAINER_OF(lane, struct tunnel_controller, lane);
     struct reader r = reader_of(body);
@@ -369,15 +370,15 @@ void tunnel_set_result(struct tunnel *tunnel, enum err err, const char *text)
 
 static void open_tunnels(struct controller *controller)
 {
-    lanes_handle(node_lanes(controller->edge), LANES_TUNNEL,
-                 &CONTAINER_OF(controller, struct tunnel_controller, controller)->lane);
+    lanes_set_handler(node_lanes(controller->edge), LANES_TUNNEL,
+                      &CONTAINER_OF(controller, struct tunnel_controller, controller)->lane);
 }
 
 static void close_tunnels(struct controller *controller)
 {
     struct tunnel_controller *tunnels =
         CONTAINER_OF(controller, struct tunnel_controller, controller);
-    lanes_handle(node_lanes(controller->edge), LANES_TUNNEL, NULL);
+    lanes_set_handler(node_lanes(controller->edge), LANES_TUNNEL, NULL);
     tunnels->is_stopping = true;
     if (tunnels->count == 0) {
         controller_end(tunnels);
@@ -389,7 +390,7 @@ enum err tunnels_start(struct node *node, struct tunnel_controller **ret_tunnels
     static const struct controller_kind kind = {open_tunnels, NULL, close_tunnels};
     struct tunnel_controller *tunnels = mem_alloc(sizeof(*tunnels));
     tunnels->lane = (struct lanes_handler){
-        .message = on_tunnel_request, .room = on_lane_writable, .lost = on_lane_lost};
+        .message = on_tunnel_request, .writable = on_lane_writable, .lost = on_lane_lost};
     list_init(&tunnels->handlers);
     list_init(&tunnels->open);
     TRY(controller_start(&tunnels->controller, node, &kind));

@@ -43,11 +43,11 @@ static enum err send_to_target(const struct forwarded_tunnel_request *own,
         write_blob(&w, web_call(own->request.http).principal);
     }
     write_raw(&w, body);
-    const enum err err = w.err != ERR_OK
-                             ? ERR_TOO_LARGE
-                             : lanes_send(node_lanes(own->op.frontend->web->edge),
-                                          (struct lanes_at){own->node, LANES_CONTROLLER_THREAD},
-                                          LANES_TUNNEL, buf_bytes(&message));
+    const enum err err =
+        w.err != ERR_OK ? ERR_TOO_LARGE
+                        : lanes_send(node_lanes(own->op.frontend->web->edge),
+                                     (struct lanes_address){own->node, LANES_CONTROLLER_THREAD},
+                                     LANES_TUNNEL, buf_bytes(&message));
     buf_done(&message);
     return err;
 }
@@ -58,7 +58,7 @@ static void remove_pending_request(struct forwarded_tunnel_request *own)
     request_table_remove(&api->tunnel_requests.table, &own->pending);
     if (request_table_count(&api->tunnel_requests.table) == 0) {
         request_table_clear(&api->tunnel_requests.table);
-        lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, NULL);
+        lanes_set_handler(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, NULL);
     }
 }
 
@@ -89,7 +89,8 @@ static void finish_tunnel_request(struct forwarded_tunnel_request *own, enum err
     }
 }
 
-static void on_target_response(struct lanes_handler *lane, struct lanes_at from, struct bytes body)
+static void on_target_response(struct lanes_handler *lane, struct lanes_address from,
+                               struct bytes body)
 {
     struct reader r = reader_of(body);
     const uint8_t err = read_u8(&r);
@@ -121,7 +122,8 @@ static void add_pending_request(struct forwarded_tunnel_request *own)
     struct fleet_api *api = api_context(&own->request);
     api->tunnel_requests.lane =
         (struct lanes_handler){.message = on_target_response, .lost = on_target_lost};
-    lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, &api->tunnel_requests.lane);
+    lanes_set_handler(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL,
+                      &api->tunnel_requests.lane);
     (void)request_table_add(&api->tunnel_requests.table, &own->pending, own->node);
 }
 

@@ -27,7 +27,7 @@ static struct tails_peer *find_or_add_peer(struct tails *tails, raft_node_id nod
 static enum err send_to_peer(struct tails *tails, const struct tails_peer *peer,
                              struct bytes message)
 {
-    return lanes_send(tails->lanes, (struct lanes_at){peer->node, LANES_CONTROLLER_THREAD},
+    return lanes_send(tails->lanes, (struct lanes_address){peer->node, LANES_CONTROLLER_THREAD},
                       LANES_TAIL, message);
 }
 
@@ -260,7 +260,8 @@ void tails_peers_tick(struct tails *tails)
     }
 }
 
-static void on_peer_message(struct lanes_handler *handler, struct lanes_at at, struct bytes body)
+static void on_peer_message(struct lanes_handler *handler, struct lanes_address at,
+                            struct bytes body)
 {
     struct tails *tails = CONTAINER_OF(handler, struct tails, handler);
     struct tails_peer *peer = find_or_add_peer(tails, at.node);
@@ -303,13 +304,13 @@ void tails_peers_open(struct tails *tails)
 {
     tails->lanes = node_lanes(tails->controller.edge);
     tails->handler = (struct lanes_handler){
-        .message = on_peer_message, .room = on_peer_writable, .lost = on_peer_disconnected};
-    lanes_handle(tails->lanes, LANES_TAIL, &tails->handler);
+        .message = on_peer_message, .writable = on_peer_writable, .lost = on_peer_disconnected};
+    lanes_set_handler(tails->lanes, LANES_TAIL, &tails->handler);
 }
 
 void tails_peers_close(struct tails *tails)
 {
-    lanes_handle(tails->lanes, LANES_TAIL, NULL);
+    lanes_set_handler(tails->lanes, LANES_TAIL, NULL);
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         if (tails->peers[node] != NULL) {
             set_peer_subscription(tails, tails->peers[node], 0, bytes_of(NULL, 0));

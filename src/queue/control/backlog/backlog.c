@@ -122,7 +122,7 @@ static enum err send_backlog_message(struct backlog_service *backlogs, raft_node
 {
     return w->err != ERR_OK ? w->err
                             : lanes_send(node_lanes(backlogs->edge),
-                                         (struct lanes_at){to, LANES_CONTROLLER_THREAD},
+                                         (struct lanes_address){to, LANES_CONTROLLER_THREAD},
                                          LANES_BACKLOG, buf_bytes(&backlogs->message));
 }
 
@@ -145,7 +145,7 @@ static enum err serve_backlog_request(struct backlog_service *backlogs, raft_nod
     return send_backlog_message(backlogs, to, &w);
 }
 
-static void on_backlog_message(struct lanes_handler *handler, struct lanes_at from,
+static void on_backlog_message(struct lanes_handler *handler, struct lanes_address from,
                                struct bytes body)
 {
     struct backlog_service *backlogs = CONTAINER_OF(handler, struct backlog_service, handler);
@@ -208,13 +208,13 @@ struct backlog_service *backlog_service_open(struct node_edge *edge,
                                          .on_response = on_response,
                                          .self = self};
     buf_init(&backlogs->message, BACKLOG_MESSAGE_MAX);
-    lanes_handle(node_lanes(edge), LANES_BACKLOG, &backlogs->handler);
+    lanes_set_handler(node_lanes(edge), LANES_BACKLOG, &backlogs->handler);
     return backlogs;
 }
 
 void backlog_service_close(struct backlog_service *backlogs)
 {
-    lanes_handle(node_lanes(backlogs->edge), LANES_BACKLOG, NULL);
+    lanes_set_handler(node_lanes(backlogs->edge), LANES_BACKLOG, NULL);
     buf_done(&backlogs->message);
     mem_free(backlogs->tallies);
     mem_free(backlogs);

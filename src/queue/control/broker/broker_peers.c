@@ -462,7 +462,7 @@ static void end_peer_hold(struct broker *broker, struct broker_peer *peer)
 
 /* ---- peers ----------------------------------------------------------------------------------- */
 
-static struct broker_peer *get_or_create_peer(struct broker *broker, struct lanes_at at)
+static struct broker_peer *get_or_create_peer(struct broker *broker, struct lanes_address at)
 {
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
         if (peer->at.node == at.node && peer->at.edge == at.edge) {
@@ -486,7 +486,8 @@ static void send_hello_to_node(struct broker *broker, raft_node_id node, uint32_
 {
     for (uint32_t edge = 0; edge < edges; edge++) {
         if (node != broker->self.node || edge != broker->self.edge) {
-            struct broker_peer *peer = get_or_create_peer(broker, (struct lanes_at){node, edge});
+            struct broker_peer *peer =
+                get_or_create_peer(broker, (struct lanes_address){node, edge});
             if (!peer->hello_sent) {
                 send_hello(broker, peer, true);
             }
@@ -663,7 +664,8 @@ static void on_seen_record(struct broker *broker, struct broker_peer *peer, uint
     }
 }
 
-static void on_peer_batch(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_peer_batch(struct lanes_handler *handler, struct lanes_address from,
+                          struct bytes body)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
     struct broker_peer *peer = get_or_create_peer(broker, from);
@@ -710,14 +712,14 @@ void broker_peers_open(struct broker *broker)
     list_init(&broker->peers);
     list_init(&broker->waiting);
     broker->handler = (struct lanes_handler){.message = on_peer_batch,
-                                             .room = on_lane_writable,
+                                             .writable = on_lane_writable,
                                              .lost = on_lane_lost,
-                                             .found = on_lane_found};
-    lanes_handle(broker->lanes, LANES_BROKER, &broker->handler);
+                                             .connected = on_lane_found};
+    lanes_set_handler(broker->lanes, LANES_BROKER, &broker->handler);
     send_hello_to_node(broker, broker->self.node, broker->edge_count);
     for (raft_node_id node = 1; node <= RAFT_NODE_ID_MAX; node++) {
         /* An empty batch has no effect, but sending it shows whether a lane to the node exists. */
-        if (node != broker->self.node && lanes_send(broker->lanes, (struct lanes_at){node, 0},
+        if (node != broker->self.node && lanes_send(broker->lanes, (struct lanes_address){node, 0},
                                                     LANES_BROKER, (struct bytes){0}) == ERR_OK) {
             send_hello_to_node(broker, node, 1);
         }
@@ -727,7 +729,7 @@ void broker_peers_open(struct broker *broker)
 void broker_peers_close(struct broker *broker)
 {
     CHECK(list_empty(&broker->waiting));
-    lanes_handle(broker->lanes, LANES_BROKER, NULL);
+    lanes_set_handler(broker->lanes, LANES_BROKER, NULL);
     LIST_DRAIN (struct broker_peer, peer, &broker->peers, link) {
         flush_batch(broker, peer); /* announces that the last subscriptions have ended */
         reset_peer(broker, peer);

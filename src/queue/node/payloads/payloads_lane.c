@@ -18,7 +18,7 @@ enum {
 enum err payloads_request_from_peer(const struct payloads_read_state *state, raft_node_id to)
 {
     struct buf body;
-    buf_init(&body, lanes_row(LANES_PAYLOAD)->max);
+    buf_init(&body, lanes_kind_info(LANES_PAYLOAD)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, PAYLOADS_MSG_READ);
     write_u64(&w, state->request.id);
@@ -32,7 +32,7 @@ enum err payloads_request_from_peer(const struct payloads_read_state *state, raf
     }
     CHECK(w.err == ERR_OK);
     enum err err =
-        lanes_send(node_lanes(state->at->edge), (struct lanes_at){to, LANES_CONTROLLER_THREAD},
+        lanes_send(node_lanes(state->at->edge), (struct lanes_address){to, LANES_CONTROLLER_THREAD},
                    LANES_PAYLOAD, buf_bytes(&body));
     buf_done(&body);
     return err;
@@ -48,7 +48,7 @@ bool payloads_next_response_item(struct reader *response, bool *ret_has, struct 
 struct peer_read_request {
     struct list link;
     struct payloads_edge *at;
-    struct lanes_at to;
+    struct lanes_address to;
     uint64_t ticket;
     struct payloads_read read;
     struct payloads_read_item items[];
@@ -65,7 +65,7 @@ static void peer_read_free(struct peer_read_request *request)
 static bool send_read_response(const struct peer_read_request *request, uint32_t count)
 {
     struct buf body;
-    buf_init(&body, lanes_row(LANES_PAYLOAD)->max);
+    buf_init(&body, lanes_kind_info(LANES_PAYLOAD)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, PAYLOADS_MSG_READ_REPLY);
     write_u64(&w, request->ticket);
@@ -93,7 +93,8 @@ static void on_peer_read_done(struct payloads_read *read)
     peer_read_free(request);
 }
 
-static void on_peer_read_request(struct payloads_edge *at, struct lanes_at from, struct reader *r)
+static void on_peer_read_request(struct payloads_edge *at, struct lanes_address from,
+                                 struct reader *r)
 {
     uint64_t ticket = read_u64(r);
     struct payloads_read read = {.done = on_peer_read_done, .group = read_u32(r)};
@@ -124,7 +125,7 @@ static bool is_controller_thread(const struct payloads_edge *at)
     return at->edge == node_duties(at->payloads->node);
 }
 
-static void on_payload_message(struct lanes_handler *handler, struct lanes_at from,
+static void on_payload_message(struct lanes_handler *handler, struct lanes_address from,
                                struct bytes body)
 {
     struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
@@ -162,13 +163,13 @@ void payloads_lane_start(struct payloads_edge *at)
 {
     at->lane = (struct lanes_handler){.message = on_payload_message,
                                       .lost = on_payload_lane_lost,
-                                      .found = on_payload_lane_found};
-    lanes_handle(node_lanes(at->edge), LANES_PAYLOAD, &at->lane);
+                                      .connected = on_payload_lane_found};
+    lanes_set_handler(node_lanes(at->edge), LANES_PAYLOAD, &at->lane);
 }
 
 void payloads_lane_stop(struct payloads_edge *at)
 {
-    lanes_handle(node_lanes(at->edge), LANES_PAYLOAD, NULL);
+    lanes_set_handler(node_lanes(at->edge), LANES_PAYLOAD, NULL);
     LIST_FOREACH_SAFE (link, after, &at->peer_reads) {
         peer_read_free(CONTAINER_OF(link, struct peer_read_request, link));
     }

@@ -45,7 +45,7 @@ static struct broker_pause_gate *barrier_begin(struct broker_barrier_source *sou
     struct edge_delivery_state *deliver = CONTAINER_OF(source, struct edge_delivery_state, source);
     struct js_edge *edge = deliver->edge;
     const struct js_stream *stream = js_stream_by_id(edge, stream_id);
-    struct lanes_at home;
+    struct lanes_address home;
     if (stream == NULL || request_table_count(&deliver->barriers) >= BARRIERS_MAX ||
         !js_home_locate(edge, stream->group, &home) ||
         (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
@@ -96,14 +96,14 @@ void barriers_close(struct edge_delivery_state *deliver)
 
 struct home_barrier {
     struct list link; /* in push->barriers */
-    struct lanes_at from;
+    struct lanes_address from;
     uint64_t id;
     uint64_t fence;  /* number of the home->data_fence read that must succeed first */
     uint64_t rounds; /* the value of dispatcher->rounds_ended to wait for; 0 before that read */
     bool is_sent;    /* the deliveries were sent, and only their confirmation is missing */
 };
 
-static void send_barrier_passed(struct edge_delivery_state *deliver, struct lanes_at to,
+static void send_barrier_passed(struct edge_delivery_state *deliver, struct lanes_address to,
                                 uint64_t id)
 {
     const struct writer w = pull_frame_begin(deliver, PULL_BARRIER_PASSED, id);
@@ -119,7 +119,7 @@ static void home_barrier_pass(struct edge_delivery_state *deliver, struct home_b
     mem_free(barrier);
 }
 
-void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_at from, uint64_t id,
+void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_address from, uint64_t id,
                         struct reader *r)
 {
     const struct js_group_home *home = js_local_home(deliver->edge, (raft_group_id)read_varint(r));

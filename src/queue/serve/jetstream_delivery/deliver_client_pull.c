@@ -42,7 +42,7 @@ struct client_pull {
     struct edge_delivery_state *deliver;
     bool is_sent;
     bool is_parked;
-    struct lanes_at home;
+    struct lanes_address home;
     struct pull_remainder remaining;
     clk_ns expires_at; /* CLK_NEVER if the pull does not expire */
     clk_ns no_home_since;
@@ -125,7 +125,8 @@ static void send_pull_end_status(struct edge_delivery_state *deliver, struct byt
 
 /* ---- sending a pull to its home edge --------------------------------------------------------- */
 
-static void send_pull_cancel(struct edge_delivery_state *deliver, struct lanes_at home, uint64_t id)
+static void send_pull_cancel(struct edge_delivery_state *deliver, struct lanes_address home,
+                             uint64_t id)
 {
     struct writer w = pull_frame_begin(deliver, PULL_CANCEL, id);
     enum err err = pull_frame_send(deliver, home, &w);
@@ -254,7 +255,7 @@ void deliver_homes_changed(struct js_edge *edge)
 {
     struct edge_delivery_state *deliver = edge->deliver;
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
-        struct lanes_at home;
+        struct lanes_address home;
         if (js_home_locate(edge, pull->group, &home) && home.node != pull->home.node) {
             send_pull_cancel(deliver, pull->home, pull->request.id);
             client_pull_queue_resend(pull);
@@ -395,7 +396,7 @@ static bool client_pull_on_message(struct edge_delivery_state *deliver, struct c
     return true;
 }
 
-void client_pull_on_frame(struct edge_delivery_state *deliver, struct lanes_at from,
+void client_pull_on_frame(struct edge_delivery_state *deliver, struct lanes_address from,
                           enum pull_frame_kind kind, uint64_t id, struct reader *r)
 {
     struct pending_request *request = request_table_find(&deliver->sent, from.node, id);

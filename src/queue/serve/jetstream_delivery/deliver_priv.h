@@ -448,7 +448,7 @@ struct waiting_pull {
     struct list link; /* in a list of its dispatcher, or in deliver->ended */
     struct edge_delivery_state *deliver;
     struct consumer_dispatcher *dispatcher; /* NULL once the pull has ended */
-    struct lanes_at from;
+    struct lanes_address from;
     uint64_t id;
     struct pull_remainder remaining;
     clk_ns expires_at;   /* CLK_NEVER if the pull does not expire */
@@ -468,7 +468,7 @@ void pulls_close(struct edge_delivery_state *deliver);
 /* Starts a LANES_PULL frame in deliver->frame. */
 struct writer pull_frame_begin(struct edge_delivery_state *deliver, enum pull_frame_kind kind,
                                uint64_t id);
-ERR_CHECKED enum err pull_frame_send(struct edge_delivery_state *deliver, struct lanes_at to,
+ERR_CHECKED enum err pull_frame_send(struct edge_delivery_state *deliver, struct lanes_address to,
                                      const struct writer *frame);
 /* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
 void pulls_admit(struct consumer_dispatcher *dispatcher);
@@ -482,7 +482,7 @@ enum send_result pull_send_message(struct waiting_pull *pull, const struct js_ms
 void pull_leave_round(struct waiting_pull *pull, bool is_too_small);
 
 void client_pulls_close(struct edge_delivery_state *deliver);
-void client_pull_on_frame(struct edge_delivery_state *deliver, struct lanes_at from,
+void client_pull_on_frame(struct edge_delivery_state *deliver, struct lanes_address from,
                           enum pull_frame_kind kind, uint64_t id, struct reader *r);
 /* Resends the pull requests that were sent to `node`, after the lane to it was lost. */
 void client_pulls_on_lane_lost(struct edge_delivery_state *deliver, raft_node_id node);
@@ -507,7 +507,7 @@ enum send_result push_send_message(struct consumer_dispatcher *dispatcher,
 void barriers_open(struct edge_delivery_state *deliver);
 void barriers_close(struct edge_delivery_state *deliver);
 /* Handle the frames PULL_BARRIER and PULL_BARRIER_PASSED. */
-void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_at from, uint64_t id,
+void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_address from, uint64_t id,
                         struct reader *r);
 void barrier_on_passed(struct edge_delivery_state *deliver, raft_node_id from, uint64_t id);
 /* Call at the start of a step, before the dispatcher reads the tables. */

@@ -27,7 +27,7 @@ struct writer pull_frame_begin(struct edge_delivery_state *deliver, enum pull_fr
     return w;
 }
 
-enum err pull_frame_send(struct edge_delivery_state *deliver, struct lanes_at to,
+enum err pull_frame_send(struct edge_delivery_state *deliver, struct lanes_address to,
                          const struct writer *frame)
 {
     if (frame->err != ERR_OK) {
@@ -238,7 +238,7 @@ static bool pull_has_id(const struct map_node *node, const void *key)
            pull->from.edge == wanted->from.edge;
 }
 
-static void pull_on_request_frame(struct edge_delivery_state *deliver, struct lanes_at from,
+static void pull_on_request_frame(struct edge_delivery_state *deliver, struct lanes_address from,
                                   uint64_t id, struct reader *r)
 {
     raft_group_id group = (raft_group_id)read_varint(r);
@@ -275,7 +275,8 @@ static void pull_on_request_frame(struct edge_delivery_state *deliver, struct la
     dispatcher_wake(pull->dispatcher);
 }
 
-static void pulls_on_frame(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void pulls_on_frame(struct lanes_handler *handler, struct lanes_address from,
+                           struct bytes body)
 {
     struct edge_delivery_state *deliver =
         CONTAINER_OF(handler, struct edge_delivery_state, handler);
@@ -329,13 +330,13 @@ static void pulls_on_lane_lost(struct lanes_handler *handler, raft_node_id node)
 void pulls_open(struct edge_delivery_state *deliver)
 {
     deliver->handler = (struct lanes_handler){
-        .message = pulls_on_frame, .room = pulls_on_lane_writable, .lost = pulls_on_lane_lost};
-    lanes_handle(deliver->lanes, LANES_PULL, &deliver->handler);
+        .message = pulls_on_frame, .writable = pulls_on_lane_writable, .lost = pulls_on_lane_lost};
+    lanes_set_handler(deliver->lanes, LANES_PULL, &deliver->handler);
 }
 
 void pulls_close(struct edge_delivery_state *deliver)
 {
-    lanes_handle(deliver->lanes, LANES_PULL, NULL);
+    lanes_set_handler(deliver->lanes, LANES_PULL, NULL);
     LIST_FOREACH_SAFE (link, after, &deliver->ended) {
         pull_free(CONTAINER_OF(link, struct waiting_pull, link));
     }

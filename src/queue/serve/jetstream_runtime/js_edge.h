@@ -141,7 +141,7 @@ struct js_edge {
     struct broker *broker;
     /* broker client whose messages are also stored in matching streams */
     struct broker_client client;
-    struct lanes_at self;
+    struct lanes_address self;
     struct hash_seed seed;
     struct js_counters counts;
 

@@ -21,14 +21,14 @@ enum {
 
 #define FORWARD_RETRY_DELAY CLK_MS(20)
 
-static bool is_this_edge(const struct js_edge *edge, struct lanes_at at)
+static bool is_this_edge(const struct js_edge *edge, struct lanes_address at)
 {
     return at.node == edge->self.node && at.edge == edge->self.edge;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static enum err send_forward_frame(struct js_edge *edge, struct lanes_at to, struct writer *w,
+static enum err send_forward_frame(struct js_edge *edge, struct lanes_address to, struct writer *w,
                                    const struct js_msg *msg)
 {
     write_blob(w, msg->subject);
@@ -57,7 +57,7 @@ void js_publish_to_subscribers(struct js_edge *edge, struct bytes to, const stru
     }
 }
 
-enum err js_publish_via_edge(struct js_edge *edge, struct lanes_at via, struct bytes to,
+enum err js_publish_via_edge(struct js_edge *edge, struct lanes_address via, struct bytes to,
                              const struct js_msg *msg)
 {
     if (is_this_edge(edge, via)) {
@@ -70,7 +70,7 @@ enum err js_publish_via_edge(struct js_edge *edge, struct lanes_at via, struct b
     return send_forward_frame(edge, via, &w, msg);
 }
 
-bool js_forward_to_edge(const struct js_request *request, struct lanes_at to)
+bool js_forward_to_edge(const struct js_request *request, struct lanes_address to)
 {
     struct js_edge *edge = request->edge;
     if (is_this_edge(edge, to)) {
@@ -88,7 +88,7 @@ bool js_forward_to_edge(const struct js_request *request, struct lanes_at to)
 
 static bool send_to_remote_home(const struct js_request *request, const struct js_group *group)
 {
-    struct lanes_at to;
+    struct lanes_address to;
     return request->hops < FORWARD_HOPS_MAX && js_home_locate(request->edge, group->id, &to) &&
            js_forward_to_edge(request, to);
 }
@@ -247,7 +247,7 @@ static bool decode_forwarded_message(struct reader *r, struct js_msg *ret_msg)
 
 static void handle_forwarded_request(struct js_edge *edge, struct reader *r)
 {
-    struct lanes_at from = {.node = read_u32(r)};
+    struct lanes_address from = {.node = read_u32(r)};
     from.edge = read_u8(r);
     uint8_t hops = read_u8(r);
     uint64_t memo = read_u64(r);
@@ -269,7 +269,8 @@ static void handle_forwarded_request(struct js_edge *edge, struct reader *r)
     }
 }
 
-static void on_forward_frame(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_forward_frame(struct lanes_handler *handler, struct lanes_address from,
+                             struct bytes body)
 {
     struct js_edge *edge = CONTAINER_OF(handler, struct js_edge, lane);
     struct reader r = reader_of(body);
@@ -289,10 +290,10 @@ static void on_forward_frame(struct lanes_handler *handler, struct lanes_at from
 void js_forward_open(struct js_edge *edge)
 {
     edge->lane.message = on_forward_frame;
-    lanes_handle(node_lanes(edge->node_edge), LANES_STREAM, &edge->lane);
+    lanes_set_handler(node_lanes(edge->node_edge), LANES_STREAM, &edge->lane);
 }
 
 void js_forward_close(struct js_edge *edge)
 {
-    lanes_handle(node_lanes(edge->node_edge), LANES_STREAM, NULL);
+    lanes_set_handler(node_lanes(edge->node_edge), LANES_STREAM, NULL);
 }

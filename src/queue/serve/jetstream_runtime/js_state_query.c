@@ -117,7 +117,7 @@ static void send_query_to_home(struct js_state_query *query, const struct js_str
     }
 }
 
-static void request_edge_sync(struct js_state_query *query, struct lanes_at at, uint32_t index)
+static void request_edge_sync(struct js_state_query *query, struct lanes_address at, uint32_t index)
 {
     uint8_t reply[QUERY_REPLY_BYTES];
     const struct js_msg msg = {.subject = BYTES_LITERAL(JS_CATCH_UP_SUBJECT),
@@ -137,7 +137,7 @@ static void on_first_edge_synced(struct js_state_query *query, struct bytes data
         return; /* the response is an error */
     }
     for (uint32_t i = 1; i < edges; i++) {
-        request_edge_sync(query, (struct lanes_at){node, i}, OTHER_EDGE);
+        request_edge_sync(query, (struct lanes_address){node, i}, OTHER_EDGE);
     }
 }
 
@@ -266,11 +266,11 @@ static void request_all_edges_sync(struct js_state_query *query)
 {
     struct js_edge *edge = query->edge;
     for (uint32_t i = 0; i < node_edge_count(edge->node); i++) {
-        request_edge_sync(query, (struct lanes_at){edge->self.node, i}, OTHER_EDGE);
+        request_edge_sync(query, (struct lanes_address){edge->self.node, i}, OTHER_EDGE);
     }
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         if (node != edge->self.node && node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS) {
-            request_edge_sync(query, (struct lanes_at){node, 0}, FIRST_EDGE);
+            request_edge_sync(query, (struct lanes_address){node, 0}, FIRST_EDGE);
         }
     }
 }

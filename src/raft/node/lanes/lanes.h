@@ -45,17 +45,17 @@ enum {
 
 /* The kinds of messages. These numbers are sent on the wire, so never change their meaning. */
 enum lanes_kind {
-    LANES_OWN, /* consumed by this module */
-    LANES_NEWS,
+    LANES_INTERNAL, /* consumed by this module */
+    LANES_BROADCAST,
     LANES_LEASE,
-    LANES_ASK,
-    LANES_ANSWER,
+    LANES_REQUEST,
+    LANES_RESPONSE,
     LANES_PROPOSE,
-    LANES_SOFT,
-    LANES_SOFT_WAIT,
+    LANES_AP,
+    LANES_AP_WAIT,
     LANES_RENEW, /* only sent within a node */
-    LANES_KEEP,
-    LANES_KEPT,
+    LANES_LOCK_RENEW,
+    LANES_LOCK_RENEWED,
     LANES_PING,
     LANES_BROKER,
     LANES_STREAM,
@@ -71,7 +71,7 @@ enum lanes_kind {
     LANES_KINDS
 };
 
-struct lanes_row {
+struct lanes_kind_info {
     const char *name;
     uint32_t level;  /* the feature level that introduced this kind */
     uint32_t max;    /* maximum size of a message, in bytes */
@@ -79,24 +79,24 @@ struct lanes_row {
 };
 
 /* Returns the static description of a message kind: its name, feature level and limits. */
-const struct lanes_row *lanes_row(enum lanes_kind kind);
+const struct lanes_kind_info *lanes_kind_info(enum lanes_kind kind);
 
-struct lanes_at {
+struct lanes_address {
     raft_node_id node;
     uint32_t edge;
 };
 
 struct lanes_handler {
     /* Called for each received message. `body` is borrowed during the call and may be unaligned. */
-    void (*message)(struct lanes_handler *handler, struct lanes_at from, struct bytes body);
+    void (*message)(struct lanes_handler *handler, struct lanes_address from, struct bytes body);
     /* Called after ERR_FULL, when messages of this kind can be sent to `node` again. May be NULL if
      * the sender retries on its own. */
-    void (*room)(struct lanes_handler *handler, raft_node_id node);
+    void (*writable)(struct lanes_handler *handler, raft_node_id node);
     /* Called when the connection to `node` has ended. Messages sent to it may or may not have
      * arrived. May be NULL. */
     void (*lost)(struct lanes_handler *handler, raft_node_id node);
     /* Called when a connection to `node` has been established. May be NULL. */
-    void (*found)(struct lanes_handler *handler, raft_node_id node);
+    void (*connected)(struct lanes_handler *handler, raft_node_id node);
 };
 
 struct lanes_cfg {
@@ -132,7 +132,7 @@ void lanes_drop(struct lanes *lanes, raft_node_id node);
 
 /* Sets the handler for messages of `kind` that arrive at this edge thread. With NULL, such messages
  * are dropped. */
-void lanes_handle(struct lanes *lanes, enum lanes_kind kind, struct lanes_handler *handler);
+void lanes_set_handler(struct lanes *lanes, enum lanes_kind kind, struct lanes_handler *handler);
 
 /* Delivers the messages from other edge threads of this node now, instead of at the end of the loop
  * turn. */
@@ -141,7 +141,7 @@ void lanes_read(struct lanes *lanes);
 /* Sends a message, which is copied. Errors: ERR_FULL (the window or ring is full; retry after the
  * handler's `writable` callback), ERR_CLOSED (there is currently no connection to that node, or its
  * version has no lanes), ERR_UNSUPPORTED (its version does not know this kind), ERR_TOO_LARGE. */
-ERR_CHECKED enum err lanes_send(struct lanes *lanes, struct lanes_at to, enum lanes_kind kind,
+ERR_CHECKED enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
                                 struct bytes body);
 /* Runs `fn` on another edge thread of this node, or later on this thread. Returns ERR_FULL if the
  * ring to that thread is full. */

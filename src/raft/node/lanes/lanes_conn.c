@@ -18,8 +18,9 @@
  *        7    1 flags: 1 = the message continues in the next slice of this kind
  *        8      the data
  *
- * A message of the kind LANES_OWN grants flow-control credit. It holds a kind (u8) and the total
- * bytes of that kind consumed from this connection so far (u64). An empty frame is a keepalive.
+ * A message of the kind LANES_INTERNAL grants flow-control credit. It holds a kind (u8) and the
+ * total bytes of that kind consumed from this connection so far (u64). An empty frame is a
+ * keepalive.
  *
  * Small messages are copied once, directly into the frames that are sent at the end of the loop
  * turn, or when the previous write has completed. Each such write also carries one slice per kind
@@ -46,11 +47,11 @@ enum {
     OUT_MAX = 256 * 1024 * 1024 /* more than all windows together */
 };
 
-#define ALIVE_EVERY CLK_S(1)
-#define SILENCE     CLK_S(5)
+#define KEEPALIVE_INTERVAL CLK_S(1)
+#define SILENCE_TIMEOUT    CLK_S(5)
 
 /* A queued message that is sent in slices, or that waits behind such a message. */
-struct late {
+struct sliced_message {
     struct list link;
     uint8_t to;
     size_t len;
@@ -59,14 +60,14 @@ struct late {
 };
 
 /* The flow-control state of one message kind on one connection. */
-struct flow {
+struct flow_control {
     uint64_t sent;   /* total bytes sent, including message headers */
     uint64_t credit; /* bytes of `sent` that the other side has consumed */
     bool refused;
-    struct list late;
-    uint64_t taken;   /* total bytes received and consumed */
-    uint64_t told;    /* the value of `consumed` last reported to the other side */
-    struct buf parts; /* the slices received so far of an incomplete message */
+    struct list sliced;
+    uint64_t consumed; /* total bytes received and consumed */
+    uint64_t reported; /* the value of `consumed` last reported to the other side */
+    struct buf parts;  /* the slices received so far of an incomplete message */
 };
 
 /* One connection of an edge thread to another node, owned by that thread. It is open, then
@@ -80,17 +81,17 @@ struct lanes_conn {
     bool closing;
     bool closed;
     bool sending;
-    bool listens;   /* must not send until the other side has sent its first frame */
-    bool has_frame; /* `out` has an unfinished frame, starting at frame_at */
+    bool awaits_first_frame; /* must not send until the other side has sent its first frame */
+    bool has_frame;          /* `out` has an unfinished frame, starting at frame_at */
     size_t frame_at;
     struct buf out;
     struct buf wire; /* the data that the event loop is sending */
     struct iovec iov;
     struct tcp_send_req req;
     struct buf in; /* a partly received frame */
-    clk_ns heard_at;
+    clk_ns received_at;
     clk_ns sent_at;
-    struct flow flows[LANES_KINDS];
+    struct flow_control flows[LANES_KINDS];
 };
 
 /* ---- closing --------------------------------------------------------------------------------- */
@@ -106,8 +107,8 @@ static bool free_conn(struct lanes_conn *conn)
     }
     for (int i = 0; i < LANES_KINDS; i++) {
         struct list *link = NULL;
-        while ((link = list_pop_front(&conn->flows[i].late)) != NULL) {
-            mem_free(CONTAINER_OF(link, struct late, link));
+        while ((link = list_pop_front(&conn->flows[i].sliced)) != NULL) {
+            mem_free(CONTAINER_OF(link, struct sliced_message, link));
         }
         buf_done(&conn->flows[i].parts);
     }
@@ -117,7 +118,7 @@ static bool free_conn(struct lanes_conn *conn)
     list_remove(&conn->link);
     list_remove(&conn->busy);
     mem_free(conn);
-    lanes_maybe_closed(lanes);
+    lanes_finish_close_if_idle(lanes);
     return true;
 }
 
@@ -129,7 +130,7 @@ static void on_closed(struct conn *net)
     (void)free_conn(conn);
 }
 
-static void drop(struct lanes_conn *conn)
+static void close_lane(struct lanes_conn *conn)
 {
     if (conn->closing) {
         return;
@@ -139,15 +140,15 @@ static void drop(struct lanes_conn *conn)
     conn_close(&conn->net, on_closed);
     if (lanes->to[conn->lane.node] == conn) {
         lanes->to[conn->lane.node] = NULL;
-        lanes_tell_lost(lanes, conn->lane.node);
+        lanes_notify_lost(lanes, conn->lane.node);
     }
 }
 
-static void fail(struct lanes_conn *conn, const char *reason)
+static void fail_lane(struct lanes_conn *conn, const char *reason)
 {
     log_event(LOG_LANE_FAILED, "node=%u lane=%u reason=%s", conn->lane.node, conn->lane.number,
               reason);
-    drop(conn);
+    close_lane(conn);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
@@ -179,13 +180,13 @@ static void end_frame(struct lanes_conn *conn)
     }
 }
 
-struct head {
+struct message_header {
     uint8_t kind;
     uint8_t to;
     uint8_t flags;
 };
 
-static void append(struct lanes_conn *conn, struct head head, struct bytes body)
+static void append_message(struct lanes_conn *conn, struct message_header head, struct bytes body)
 {
     size_t need = HEAD + body.len;
     if (conn->has_frame && conn->out.len - conn->frame_at + need > FRAME_MAX) {
@@ -209,8 +210,8 @@ static void append(struct lanes_conn *conn, struct head head, struct bytes body)
 enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind kind,
                          struct bytes body)
 {
-    struct flow *flow = &conn->flows[kind];
-    const struct lanes_row *row = lanes_row(kind);
+    struct flow_control *flow = &conn->flows[kind];
+    const struct lanes_kind_info *row = lanes_kind_info(kind);
     if (row->level > conn->lane.level) {
         return ERR_UNSUPPORTED;
     }
@@ -221,32 +222,33 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind k
     flow->sent += HEAD + body.len;
     mark_busy(conn);
     /* the lanes' end-of-turn hook may already have run in this turn */
-    lanes_turn_again(conn->lanes);
-    if (body.len <= SLICE && list_empty(&flow->late)) {
-        append(conn, (struct head){.kind = (uint8_t)kind, .to = (uint8_t)to}, body);
+    lanes_schedule_turn(conn->lanes);
+    if (body.len <= SLICE && list_empty(&flow->sliced)) {
+        append_message(conn, (struct message_header){.kind = (uint8_t)kind, .to = (uint8_t)to},
+                       body);
         return ERR_OK;
     }
-    struct late *late = mem_resize(NULL, sizeof(*late) + body.len);
-    *late = (struct late){.to = (uint8_t)to, .len = body.len};
-    bytes_copy(late->data, body);
-    list_push_back(&flow->late, &late->link);
+    struct sliced_message *message = mem_resize(NULL, sizeof(*message) + body.len);
+    *message = (struct sliced_message){.to = (uint8_t)to, .len = body.len};
+    bytes_copy(message->data, body);
+    list_push_back(&flow->sliced, &message->link);
     return ERR_OK;
 }
 
 /* Appends up to `budget` bytes of the first queued message of this kind. Returns the number of
  * bytes appended. */
-static size_t append_part(struct lanes_conn *conn, uint8_t kind, size_t room)
+static size_t append_next_slice(struct lanes_conn *conn, uint8_t kind, size_t budget)
 {
-    struct list *late_ones = &conn->flows[kind].late;
-    struct late *late = CONTAINER_OF(late_ones->next, struct late, link);
-    size_t left = late->len - late->sent;
-    struct bytes part = bytes_of(late->data + late->sent, left < room ? left : room);
+    struct list *queue = &conn->flows[kind].sliced;
+    struct sliced_message *message = CONTAINER_OF(queue->next, struct sliced_message, link);
+    size_t left = message->len - message->sent;
+    struct bytes part = bytes_of(message->data + message->sent, left < budget ? left : budget);
     bool more = part.len < left;
-    append(conn, (struct head){kind, late->to, more ? MORE : 0}, part);
-    late->sent += part.len;
+    append_message(conn, (struct message_header){kind, message->to, more ? MORE : 0}, part);
+    message->sent += part.len;
     if (!more) {
-        list_remove(&late->link);
-        mem_free(late);
+        list_remove(&message->link);
+        mem_free(message);
     }
     return part.len;
 }
@@ -255,11 +257,11 @@ static size_t append_part(struct lanes_conn *conn, uint8_t kind, size_t room)
  * longer than that. */
 static void append_slices(struct lanes_conn *conn)
 {
-    for (uint8_t kind = LANES_OWN + 1; kind < (uint8_t)LANES_KINDS; kind++) {
-        size_t room = kind == LANES_LOGS ? LOGS_SLICES * SLICE : SLICE;
-        while (room > 0 && !list_empty(&conn->flows[kind].late)) {
-            size_t used = append_part(conn, kind, min_u64(room, SLICE));
-            room -= used + HEAD < room ? used + HEAD : room;
+    for (uint8_t kind = LANES_INTERNAL + 1; kind < (uint8_t)LANES_KINDS; kind++) {
+        size_t budget = kind == LANES_LOGS ? LOGS_SLICES * SLICE : SLICE;
+        while (budget > 0 && !list_empty(&conn->flows[kind].sliced)) {
+            size_t used = append_next_slice(conn, kind, min_u64(budget, SLICE));
+            budget -= used + HEAD < budget ? used + HEAD : budget;
         }
     }
 }
@@ -268,15 +270,16 @@ static void append_slices(struct lanes_conn *conn)
  * received messages still wait for an edge thread of this node. */
 static void append_credit(struct lanes_conn *conn)
 {
-    for (uint8_t kind = LANES_OWN + 1; kind < LANES_KINDS && !lanes_are_behind(conn->lanes);
-         kind++) {
-        struct flow *flow = &conn->flows[kind];
-        if (flow->taken - flow->told >= lanes_row(kind)->window / 4) {
+    for (uint8_t kind = LANES_INTERNAL + 1;
+         kind < LANES_KINDS && !lanes_have_queued_messages(conn->lanes); kind++) {
+        struct flow_control *flow = &conn->flows[kind];
+        if (flow->consumed - flow->reported >= lanes_kind_info(kind)->window / 4) {
             uint8_t body[CREDIT_BYTES];
             body[0] = kind;
-            put_u64(body + 1, flow->taken);
-            append(conn, (struct head){.kind = LANES_OWN}, bytes_of(body, sizeof(body)));
-            flow->told = flow->taken;
+            put_u64(body + 1, flow->consumed);
+            append_message(conn, (struct message_header){.kind = LANES_INTERNAL},
+                           bytes_of(body, sizeof(body)));
+            flow->reported = flow->consumed;
         }
     }
 }
@@ -287,11 +290,11 @@ static void on_sent(struct tcp_send_req *req, enum err err)
     conn->sending = false;
     buf_recycle(&conn->wire, KEEP);
     if (err != ERR_OK) {
-        drop(conn);
+        close_lane(conn);
     }
 }
 
-static void send_wire(struct lanes_conn *conn)
+static void start_write(struct lanes_conn *conn)
 {
     conn->sending = true;
     conn->sent_at = loop_now(conn->lanes->cfg.loop);
@@ -299,17 +302,17 @@ static void send_wire(struct lanes_conn *conn)
     conn_send(&conn->net, &conn->req, &conn->iov, 1, on_sent);
 }
 
-static void flush(struct lanes_conn *conn)
+static void flush_lane(struct lanes_conn *conn)
 {
     const struct lanes_cfg *cfg = &conn->lanes->cfg;
-    if (conn->closing || conn->sending || conn->listens ||
+    if (conn->closing || conn->sending || conn->awaits_first_frame ||
         peers_are_cut(cfg->sides, cfg->node, conn->lane.node)) {
         return;
     }
     append_credit(conn);
     append_slices(conn);
     if (conn->out.len == 0) {
-        if (!lanes_are_behind(conn->lanes)) {
+        if (!lanes_have_queued_messages(conn->lanes)) {
             list_remove(&conn->busy);
         }
         return;
@@ -318,48 +321,48 @@ static void flush(struct lanes_conn *conn)
     struct buf empty = conn->wire;
     conn->wire = conn->out;
     conn->out = empty;
-    send_wire(conn);
+    start_write(conn);
 }
 
 void lanes_conns_flush(struct lanes *lanes)
 {
     LIST_FOREACH_SAFE (link, after, &lanes->busy) {
-        flush(CONTAINER_OF(link, struct lanes_conn, busy));
+        flush_lane(CONTAINER_OF(link, struct lanes_conn, busy));
     }
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-static bool take_credit(struct lanes_conn *conn, struct bytes body)
+static bool handle_credit(struct lanes_conn *conn, struct bytes body)
 {
-    if (body.len != CREDIT_BYTES || body.data[0] <= LANES_OWN || body.data[0] >= LANES_KINDS) {
+    if (body.len != CREDIT_BYTES || body.data[0] <= LANES_INTERNAL || body.data[0] >= LANES_KINDS) {
         return false;
     }
     uint8_t kind = body.data[0];
-    struct flow *flow = &conn->flows[kind];
+    struct flow_control *flow = &conn->flows[kind];
     uint64_t credit = get_u64(body.data + 1);
     if (credit < flow->credit || credit > flow->sent) {
         return false;
     }
     flow->credit = credit;
-    if (flow->refused && flow->sent - flow->credit <= lanes_row(kind)->window / 2) {
+    if (flow->refused && flow->sent - flow->credit <= lanes_kind_info(kind)->window / 2) {
         flow->refused = false;
-        lanes_tell_room(conn->lanes, conn->lane.node, 1u << kind);
+        lanes_notify_writable(conn->lanes, conn->lane.node, 1u << kind);
     }
     return true;
 }
 
-static bool take_message(struct lanes_conn *conn, const uint8_t *head, struct bytes body)
+static bool handle_message(struct lanes_conn *conn, const uint8_t *head, struct bytes body)
 {
     uint8_t kind = head[4];
-    if (kind == LANES_OWN) {
-        return take_credit(conn, body);
+    if (kind == LANES_INTERNAL) {
+        return handle_credit(conn, body);
     }
     if (kind >= LANES_KINDS) {
         return false;
     }
-    struct flow *flow = &conn->flows[kind];
-    const struct lanes_row *row = lanes_row(kind);
+    struct flow_control *flow = &conn->flows[kind];
+    const struct lanes_kind_info *row = lanes_kind_info(kind);
     struct buf *parts = &flow->parts;
     if (body.len > row->max - parts->len) {
         return false;
@@ -372,30 +375,31 @@ static bool take_message(struct lanes_conn *conn, const uint8_t *head, struct by
     if (more) {
         return true;
     }
-    flow->taken += HEAD + body.len;
+    flow->consumed += HEAD + body.len;
     mark_busy(conn);
-    bool allowed = flow->taken - flow->told <= row->window;
+    bool allowed = flow->consumed - flow->reported <= row->window;
     if (allowed) {
-        const struct lanes_head from = {.node = conn->lane.node, .from = head[6], .kind = kind};
-        lanes_arrived(conn->lanes, head[5], &from, body);
+        const struct lanes_record_header from = {
+            .node = conn->lane.node, .from = head[6], .kind = kind};
+        lanes_route_received(conn->lanes, head[5], &from, body);
     }
     buf_recycle(parts, 0);
     return allowed;
 }
 
 /* Verifies the checksum of a complete frame and delivers its messages. */
-static void take_frame(struct lanes_conn *conn, const uint8_t *frame, size_t len)
+static void handle_frame(struct lanes_conn *conn, const uint8_t *frame, size_t len)
 {
     struct reader in = reader_of(bytes_of(frame + FRAME_HEAD, len));
     if (crc32c(crc32c(0, frame, 4), frame + FRAME_HEAD, len) != get_u32(frame + 4)) {
-        fail(conn, "received a frame with a wrong checksum");
+        fail_lane(conn, "received a frame with a wrong checksum");
         return;
     }
     while (reader_left(&in) > 0 && !conn->closing) {
         const uint8_t *head = reader_take(&in, HEAD);
         struct bytes body = read_raw(&in, head != NULL ? get_u32(head) : 0);
-        if (!reader_ok(&in) || !take_message(conn, head, body)) {
-            fail(conn, "received a malformed message, or too many messages are in flight");
+        if (!reader_ok(&in) || !handle_message(conn, head, body)) {
+            fail_lane(conn, "received a malformed message, or too many messages are in flight");
             return;
         }
     }
@@ -412,23 +416,23 @@ static size_t frame_size(const uint8_t *data, size_t len)
     return body <= FRAME_MAX - FRAME_HEAD ? FRAME_HEAD + (size_t)body : 0;
 }
 
-static struct bytes take_some(struct lanes_conn *conn, struct bytes data)
+static struct bytes consume_input(struct lanes_conn *conn, struct bytes data)
 {
     struct buf *in = &conn->in;
     bool partial = in->len > 0;
     size_t size = partial ? frame_size(in->data, in->len) : frame_size(data.data, data.len);
     if (size == 0) {
-        fail(conn, "received a frame over the size limit");
+        fail_lane(conn, "received a frame over the size limit");
         return data;
     }
     if (!partial && data.len >= FRAME_HEAD && size <= data.len) {
-        take_frame(conn, data.data, size - FRAME_HEAD);
+        handle_frame(conn, data.data, size - FRAME_HEAD);
         return bytes_from(data, size);
     }
     size_t part = size - in->len < data.len ? size - in->len : data.len;
     CHECK_OK(buf_append(in, bytes_of(data.data, part)));
     if (in->len >= FRAME_HEAD && in->len == frame_size(in->data, in->len)) {
-        take_frame(conn, in->data, in->len - FRAME_HEAD);
+        handle_frame(conn, in->data, in->len - FRAME_HEAD);
         buf_clear(in);
     }
     return bytes_from(data, part);
@@ -438,13 +442,13 @@ static void on_recv(struct conn *net, enum err err, struct bytes data)
 {
     struct lanes_conn *conn = CONTAINER_OF(net, struct lanes_conn, net);
     if (err != ERR_OK || data.len == 0) {
-        drop(conn);
+        close_lane(conn);
         return;
     }
-    conn->heard_at = loop_now(conn->lanes->cfg.loop);
-    conn->listens = false;
+    conn->received_at = loop_now(conn->lanes->cfg.loop);
+    conn->awaits_first_frame = false;
     while (data.len > 0 && !conn->closing) {
-        data = take_some(conn, data);
+        data = consume_input(conn, data);
     }
 }
 
@@ -456,9 +460,9 @@ void lanes_conns_tick(struct lanes *lanes)
     LIST_FOREACH_ENTRY_SAFE (struct lanes_conn, conn, &lanes->conns, link) {
         if (conn->closed) {
             (void)free_conn(conn);
-        } else if (!conn->closing && now - conn->heard_at >= SILENCE) {
-            fail(conn, "no heartbeat for 5 s");
-        } else if (conn->out.len == 0 && now - conn->sent_at >= ALIVE_EVERY / 4 * 3) {
+        } else if (!conn->closing && now - conn->received_at >= SILENCE_TIMEOUT) {
+            fail_lane(conn, "no heartbeat for 5 s");
+        } else if (conn->out.len == 0 && now - conn->sent_at >= KEEPALIVE_INTERVAL / 4 * 3) {
             begin_frame(conn);
         }
     }
@@ -466,11 +470,11 @@ void lanes_conns_tick(struct lanes *lanes)
 
 /* Closes any older connection for the same node and lane number. That connection is dead, although
  * this node has not noticed yet. */
-static void drop_older(struct lanes *lanes, const struct peers_lane *lane)
+static void close_older_lanes(struct lanes *lanes, const struct peers_lane *lane)
 {
     LIST_FOREACH_ENTRY_SAFE (struct lanes_conn, conn, &lanes->conns, link) {
         if (conn->lane.node == lane->node && conn->lane.number == lane->number) {
-            drop(conn);
+            close_lane(conn);
         }
     }
 }
@@ -481,20 +485,20 @@ void lanes_take(struct lanes *lanes, const struct peers_lane *lane)
         peers_lane_free(lane);
         return;
     }
-    drop_older(lanes, lane);
+    close_older_lanes(lanes, lane);
     struct lanes_conn *conn = mem_alloc(sizeof(*conn));
     clk_ns now = loop_now(lanes->cfg.loop);
     conn->lanes = lanes;
     conn->lane = *lane;
     conn->lane.first = (struct bytes){0};
-    conn->heard_at = now;
+    conn->received_at = now;
     conn->sent_at = now;
     buf_init(&conn->out, OUT_MAX);
     buf_init(&conn->wire, OUT_MAX);
     buf_init(&conn->in, FRAME_MAX);
     for (enum lanes_kind kind = 0; kind < LANES_KINDS; kind++) {
-        list_init(&conn->flows[kind].late);
-        buf_init(&conn->flows[kind].parts, lanes_row(kind)->max);
+        list_init(&conn->flows[kind].sliced);
+        buf_init(&conn->flows[kind].parts, lanes_kind_info(kind)->max);
     }
     list_push_back(&lanes->conns, &conn->link);
     list_push_back(&lanes->busy, &conn->busy);
@@ -503,16 +507,16 @@ void lanes_take(struct lanes *lanes, const struct peers_lane *lane)
     if (lane->number == lanes->cfg.edge) {
         lanes->to[lane->node] = conn;
     }
-    conn->listens = !lane->dialled;
-    if (conn->listens) {
+    conn->awaits_first_frame = !lane->dialled;
+    if (conn->awaits_first_frame) {
         CHECK_OK(buf_append(&conn->wire, lane->first));
-        send_wire(conn);
+        start_write(conn);
     } else {
         begin_frame(conn); /* the other side waits for a first frame before it sends */
-        lanes_turn_again(lanes);
+        lanes_schedule_turn(lanes);
     }
     if (lanes->to[lane->node] == conn) {
-        lanes_tell_found(lanes, lane->node);
+        lanes_notify_connected(lanes, lane->node);
     }
 }
 
@@ -520,7 +524,7 @@ void lanes_drop(struct lanes *lanes, raft_node_id node)
 {
     LIST_FOREACH_ENTRY_SAFE (struct lanes_conn, conn, &lanes->conns, link) {
         if (conn->lane.node == node) {
-            drop(conn);
+            close_lane(conn);
         }
     }
 }
@@ -531,7 +535,7 @@ void lanes_conns_close(struct lanes *lanes)
         if (conn->closed) {
             (void)free_conn(conn);
         } else {
-            drop(conn);
+            close_lane(conn);
         }
     }
 }

@@ -15,41 +15,41 @@ enum {
     LANES_RING_BYTES = 256 * 1024,
     LANES_INLINE_MAX = 16 * 1024, /* longer messages are allocated outside the ring */
     /* bytes allocated outside one ring above which a sender gets ERR_FULL */
-    LANES_BESIDE_MAX = 16 * 1024 * 1024,
-    LANES_TAKE_MAX = 4096 /* maximum messages read from one ring per loop turn */
+    LANES_HEAP_BYTES_MAX = 16 * 1024 * 1024,
+    LANES_READ_MAX = 4096 /* maximum messages read from one ring per loop turn */
 };
 
 /* The ring from one edge thread to another, allocated when the first message is sent. */
 struct lanes_ring {
     struct ring ring;
-    _Atomic size_t beside;
+    _Atomic size_t heap_bytes;
 };
 
 /* The header of each record in a ring. */
-struct lanes_head {
+struct lanes_record_header {
     uint32_t node; /* the sending node */
     uint8_t from;  /* the sending edge thread */
     uint8_t kind;
-    bool beside; /* the body is outside the ring, and a struct lanes_beside follows */
+    bool is_on_heap; /* the body is outside the ring, and a struct lanes_heap_body follows */
     uint8_t unused;
 };
 
-struct lanes_beside {
+struct lanes_heap_body {
     uint8_t *data; /* owned by the reader, which frees it */
     size_t len;
 };
 
-/* The body of a LANES_OWN record in a ring: a function call from lanes_call. */
-struct lanes_run {
+/* The body of a LANES_INTERNAL record in a ring: a function call from lanes_call. */
+struct lanes_function_call {
     void (*fn)(void *self);
     void *self;
 };
 
 /* A message from another node that is queued because the ring to its destination edge thread is
  * full. */
-struct lanes_behind {
+struct lanes_queued_message {
     struct list link;
-    struct lanes_head head;
+    struct lanes_record_header head;
     size_t len;
     uint8_t data[];
 };
@@ -66,8 +66,9 @@ struct lanes {
     uint32_t written; /* one bit per edge thread whose ring has unpublished records */
     /* per destination, one bit per kind that found the ring full */
     uint32_t refused[LANES_EDGES_MAX];
-    struct list behind[LANES_EDGES_MAX]; /* per destination, a list of struct lanes_behind */
-    uint32_t behind_count;
+    /* per destination, a list of struct lanes_queued_message */
+    struct list queued[LANES_EDGES_MAX];
+    uint32_t queued_count;
     struct lanes_handler *handlers[LANES_KINDS];
     struct list conns;
     struct list busy; /* the connections that may have something to send */
@@ -80,20 +81,20 @@ struct lanes {
 
 /* lanes.c */
 /* Schedules another turn of the event loop, so that the lanes are processed again. */
-void lanes_turn_again(struct lanes *lanes);
+void lanes_schedule_turn(struct lanes *lanes);
 /* Delivers a message from another node to this edge thread, or forwards it to its destination edge
  * thread. */
-void lanes_arrived(struct lanes *lanes, uint32_t edge, const struct lanes_head *head,
-                   struct bytes body);
+void lanes_route_received(struct lanes *lanes, uint32_t edge,
+                          const struct lanes_record_header *head, struct bytes body);
 /* True if any message from another node is waiting for space in a ring. */
-bool lanes_are_behind(const struct lanes *lanes);
+bool lanes_have_queued_messages(const struct lanes *lanes);
 /* Calls the `writable` callback for `node` on the handler of each kind in the bit mask `kinds`. */
-void lanes_tell_room(struct lanes *lanes, raft_node_id node, uint32_t kinds);
-void lanes_tell_lost(struct lanes *lanes, raft_node_id node);
-void lanes_tell_found(struct lanes *lanes, raft_node_id node);
+void lanes_notify_writable(struct lanes *lanes, raft_node_id node, uint32_t kinds);
+void lanes_notify_lost(struct lanes *lanes, raft_node_id node);
+void lanes_notify_connected(struct lanes *lanes, raft_node_id node);
 /* Calls on_closed if lanes_close was called and no connection is left. Call it after a connection
  * was freed. */
-void lanes_maybe_closed(struct lanes *lanes);
+void lanes_finish_close_if_idle(struct lanes *lanes);
 
 /* lanes_conn.c */
 ERR_CHECKED enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind kind,

@@ -169,7 +169,7 @@ static void env_wake_store(void *self)
 static bool env_send_message(void *self, raft_node_id to, struct bytes message)
 {
     const struct logstore_controller *logs = self;
-    const struct lanes_at at = {to, LANES_CONTROLLER_THREAD};
+    const struct lanes_address at = {to, LANES_CONTROLLER_THREAD};
     return lanes_send(node_lanes(logs->controller.edge), at, LANES_LOGS, message) == ERR_OK;
 }
 
@@ -192,7 +192,8 @@ static enum err make_logs_directory(void *self, struct disk **ret_disk, struct e
 
 /* ---- notifying the store --------------------------------------------------------------------- */
 
-static void on_logs_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_logs_message(struct lanes_handler *handler, struct lanes_address from,
+                            struct bytes body)
 {
     logstore_receive(CONTAINER_OF(handler, struct logstore_controller, handler)->store, from.node,
                      body);
@@ -358,7 +359,7 @@ static void on_controller_open(struct controller *controller)
         CONTAINER_OF(controller, struct logstore_controller, controller);
     logs->handler =
         (struct lanes_handler){on_logs_message, on_peer_writable, on_peer_lost, on_peer_writable};
-    lanes_handle(node_lanes(controller->edge), LANES_LOGS, &logs->handler);
+    lanes_set_handler(node_lanes(controller->edge), LANES_LOGS, &logs->handler);
     logs->watch.changed = on_logs_members_changed;
     /* Cannot fail, because this is among the first watches of this thread. */
     CHECK_OK(
@@ -370,7 +371,7 @@ static void on_controller_close(struct controller *controller)
 {
     struct logstore_controller *logs =
         CONTAINER_OF(controller, struct logstore_controller, controller);
-    lanes_handle(node_lanes(controller->edge), LANES_LOGS, NULL);
+    lanes_set_handler(node_lanes(controller->edge), LANES_LOGS, NULL);
     node_watch_remove(controller->edge, &logs->watch);
     loop_timer_cancel(controller->loop, &logs->round);
     logstore_stop(logs->store);

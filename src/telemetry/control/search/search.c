@@ -46,7 +46,7 @@ void searches_start_ticking(struct search_service *searches)
     loop_timer_ensure(loop, &searches->tick, WIRE_TICK, searches_on_tick);
 }
 
-static void searches_on_message(struct lanes_handler *handler, struct lanes_at from,
+static void searches_on_message(struct lanes_handler *handler, struct lanes_address from,
                                 struct bytes body)
 {
     struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
@@ -233,10 +233,10 @@ static void searches_open(struct controller *controller)
     list_init(&searches->queued);
     list_init(&searches->running);
     searches->handler = (struct lanes_handler){.message = searches_on_message,
-                                               .room = searches_on_writable,
+                                               .writable = searches_on_writable,
                                                .lost = searches_on_peer_lost,
-                                               .found = searches_on_writable};
-    lanes_handle(searches->calls.lanes, LANES_SEARCH, &searches->handler);
+                                               .connected = searches_on_writable};
+    lanes_set_handler(searches->calls.lanes, LANES_SEARCH, &searches->handler);
 }
 
 static void searches_fail_all(struct list *runs)
@@ -251,7 +251,7 @@ static void searches_close(struct controller *controller)
 {
     struct search_service *searches = CONTAINER_OF(controller, struct search_service, controller);
     searches->is_closing = true;
-    lanes_handle(searches->calls.lanes, LANES_SEARCH, NULL);
+    lanes_set_handler(searches->calls.lanes, LANES_SEARCH, NULL);
     searches_fail_all(&searches->queued);
     searches_fail_all(&searches->running);
     replies_drop_for_node(&searches->replies, 0);

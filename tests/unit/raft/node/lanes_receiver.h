@@ -11,7 +11,7 @@
 
 struct ear {
     struct lanes_handler handler;
-    struct lanes_at from;
+    struct lanes_address from;
     uint32_t next; /* number of the next message */
     size_t len;    /* of the last one */
     uint8_t last;  /* its last byte */
@@ -20,7 +20,7 @@ struct ear {
     uint32_t losses;
 };
 
-static inline void ear_message(struct lanes_handler *handler, struct lanes_at from,
+static inline void ear_message(struct lanes_handler *handler, struct lanes_address from,
                                struct bytes body)
 {
     struct ear *ear = CONTAINER_OF(handler, struct ear, handler);
@@ -48,11 +48,11 @@ static inline void ear_lost(struct lanes_handler *handler, raft_node_id node)
 static inline void ear_open(struct ear *ear, struct lanes *lanes, enum lanes_kind kind)
 {
     *ear = (struct ear){.handler = {ear_message, ear_room, ear_lost}};
-    lanes_handle(lanes, kind, &ear->handler);
+    lanes_set_handler(lanes, kind, &ear->handler);
 }
 
 /* Sends a numbered message. `len` is from 4 to the kind's maximum. */
-static inline enum err ear_tell(struct lanes *lanes, struct lanes_at to, enum lanes_kind kind,
+static inline enum err ear_tell(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
                                 uint32_t number, size_t len)
 {
     uint8_t small[256] = {0};

@@ -49,7 +49,7 @@ static void edges_free(struct edge edges[EDGES])
 
 static enum err send_number(struct lanes *lanes, uint32_t edge, uint32_t number, size_t len)
 {
-    return ear_tell(lanes, (struct lanes_at){SELF, edge}, LANES_LEASE, number, len);
+    return ear_tell(lanes, (struct lanes_address){SELF, edge}, LANES_LEASE, number, len);
 }
 
 static void messages_reach_every_edge_with_their_sender(void **state)
@@ -75,7 +75,7 @@ static void what_nobody_hedges_is_dropped(void **state)
     (void)state;
     struct edge edges[EDGES];
     edges_new(edges, true);
-    lanes_handle(edges[1].lanes, LANES_LEASE, NULL);
+    lanes_set_handler(edges[1].lanes, LANES_LEASE, NULL);
     assert_int_equal(send_number(edges[0].lanes, 1, 0, 4), ERR_OK);
     assert_int_equal(send_number(edges[0].lanes, 0, 0, 4), ERR_OK);
     LOOP_UNTIL(edges[0].loop, edges[0].ear.next == 1);
@@ -88,15 +88,15 @@ static void the_table_bounds_a_message(void **state)
     (void)state;
     struct edge edges[EDGES];
     edges_new(edges, true);
-    size_t max = lanes_row(LANES_ANSWER)->max;
+    size_t max = lanes_kind_info(LANES_RESPONSE)->max;
     uint8_t *body = calloc(1, max + 1);
     assert_non_null(body);
-    const struct lanes_at to = {SELF, 1};
-    lanes_handle(edges[1].lanes, LANES_ANSWER, &edges[1].ear.handler);
-    assert_int_equal(lanes_send(edges[0].lanes, to, LANES_ANSWER, bytes_of(body, max + 1)),
+    const struct lanes_address to = {SELF, 1};
+    lanes_set_handler(edges[1].lanes, LANES_RESPONSE, &edges[1].ear.handler);
+    assert_int_equal(lanes_send(edges[0].lanes, to, LANES_RESPONSE, bytes_of(body, max + 1)),
                      ERR_TOO_LARGE);
     body[max - 1] = 9;
-    assert_int_equal(lanes_send(edges[0].lanes, to, LANES_ANSWER, bytes_of(body, max)), ERR_OK);
+    assert_int_equal(lanes_send(edges[0].lanes, to, LANES_RESPONSE, bytes_of(body, max)), ERR_OK);
     LOOP_UNTIL(edges[0].loop, edges[1].ear.next == 1);
     assert_int_equal(edges[1].ear.len, max);
     assert_int_equal(edges[1].ear.last, 9);
@@ -136,21 +136,21 @@ static void long_messages_are_bounded_too(void **state)
     (void)state;
     struct edge edges[EDGES];
     edges_new(edges, true);
-    lanes_handle(edges[0].lanes, LANES_ANSWER, &edges[0].ear.handler);
-    lanes_handle(edges[1].lanes, LANES_ANSWER, &edges[1].ear.handler);
+    lanes_set_handler(edges[0].lanes, LANES_RESPONSE, &edges[0].ear.handler);
+    lanes_set_handler(edges[1].lanes, LANES_RESPONSE, &edges[1].ear.handler);
     size_t len = 1024 * 1024;
     uint8_t *body = calloc(1, len);
     assert_non_null(body);
     uint32_t count = 0;
-    const struct lanes_at to = {SELF, 1};
-    while (lanes_send(edges[0].lanes, to, LANES_ANSWER, bytes_of(body, len)) == ERR_OK) {
+    const struct lanes_address to = {SELF, 1};
+    while (lanes_send(edges[0].lanes, to, LANES_RESPONSE, bytes_of(body, len)) == ERR_OK) {
         put_u32(body, ++count);
         assert_true(count < 100);
     }
     assert_true(count >= 4);
     LOOP_UNTIL(edges[0].loop, edges[0].ear.rooms == 1);
     assert_int_equal(edges[1].ear.next, count);
-    assert_int_equal(lanes_send(edges[0].lanes, to, LANES_ANSWER, bytes_of(body, len)), ERR_OK);
+    assert_int_equal(lanes_send(edges[0].lanes, to, LANES_RESPONSE, bytes_of(body, len)), ERR_OK);
     free(body);
     edges_free(edges); /* with a long one that was not read */
 }

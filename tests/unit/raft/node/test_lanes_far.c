@@ -21,7 +21,7 @@ static struct lanes *edge_of(const struct net *net, raft_node_id node, uint32_t 
 /* Whether the edge can send there; tells nobody anything, for nobody hears news. */
 static bool can_send(const struct net *net, raft_node_id node, uint32_t edge, raft_node_id to)
 {
-    return lanes_send(edge_of(net, node, edge), (struct lanes_at){to, 0}, LANES_NEWS,
+    return lanes_send(edge_of(net, node, edge), (struct lanes_address){to, 0}, LANES_BROADCAST,
                       (struct bytes){0}) == ERR_OK;
 }
 
@@ -43,7 +43,7 @@ static void every_edge_reaches_every_edge(void **state)
     }
     for (uint32_t i = 0; i < 8; i++) {
         raft_node_id from = i / 4 + 1;
-        const struct lanes_at to = {3 - from, i % 2};
+        const struct lanes_address to = {3 - from, i % 2};
         struct ear *ear = &ears[to.node - 1][to.edge];
         uint32_t next = ear->next;
         assert_int_equal(ear_tell(edge_of(net, from, i / 2 % 2), to, LANES_LEASE, next, 100),
@@ -53,9 +53,9 @@ static void every_edge_reaches_every_edge(void **state)
         assert_int_equal(ear->from.edge, i / 2 % 2);
         assert_int_equal(ear->len, 100);
     }
-    const struct lanes_at controller_thread = {2, LANES_CONTROLLER_THREAD};
+    const struct lanes_address controller_thread = {2, LANES_CONTROLLER_THREAD};
     assert_int_equal(ear_tell(edge_of(net, 1, 0), controller_thread, LANES_LEASE, 2, 5), ERR_OK);
-    const struct lanes_at nobody = {2, 9};
+    const struct lanes_address nobody = {2, 9};
     assert_int_equal(ear_tell(edge_of(net, 1, 0), nobody, LANES_LEASE, 9, 5), ERR_OK);
     LOOP_UNTIL(net->loop, ears[1][1].next == 3);
     net_free(net);
@@ -76,12 +76,12 @@ static void nodes_may_have_different_numbers_of_edges(void **state)
         LOOP_UNTIL(net->loop, can_send(net, 2, i, 1));
     }
     struct ear ears[2];
-    ear_open(&ears[0], edge_of(net, 1, 0), LANES_ASK);
-    ear_open(&ears[1], edge_of(net, 2, 2), LANES_ASK);
-    const struct lanes_at there = {2, 2};
-    const struct lanes_at here = {1, 0};
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), there, LANES_ASK, 0, 4), ERR_OK);
-    assert_int_equal(ear_tell(edge_of(net, 2, 2), here, LANES_ASK, 0, 4), ERR_OK);
+    ear_open(&ears[0], edge_of(net, 1, 0), LANES_REQUEST);
+    ear_open(&ears[1], edge_of(net, 2, 2), LANES_REQUEST);
+    const struct lanes_address there = {2, 2};
+    const struct lanes_address here = {1, 0};
+    assert_int_equal(ear_tell(edge_of(net, 1, 0), there, LANES_REQUEST, 0, 4), ERR_OK);
+    assert_int_equal(ear_tell(edge_of(net, 2, 2), here, LANES_REQUEST, 0, 4), ERR_OK);
     LOOP_UNTIL(net->loop, ears[0].next == 1 && ears[1].next == 1);
     assert_int_equal(ears[0].from.edge, 2);
     net_free(net);
@@ -99,9 +99,9 @@ static void one_without_lanes_is_left_alone(void **state)
     LOOP_UNTIL(net->loop, both_up(net, 1, 2));
     LOOP_UNTIL(net->loop, send_bulk(net->ends[1], 2, (struct bytes){0}));
     LOOP_UNTIL(net->loop, net->ends[2]->frames[PEERS_BULK] == 1);
-    assert_int_equal(
-        lanes_send(edge_of(net, 1, 0), (struct lanes_at){2, 0}, LANES_NEWS, (struct bytes){0}),
-        ERR_CLOSED);
+    assert_int_equal(lanes_send(edge_of(net, 1, 0), (struct lanes_address){2, 0}, LANES_BROADCAST,
+                                (struct bytes){0}),
+                     ERR_CLOSED);
     struct peers_status status;
     assert_int_equal(peers_status_get(net->ends[2]->peers, 1, &status), ERR_OK);
     assert_string_equal(status.refused, "");
@@ -110,8 +110,8 @@ static void one_without_lanes_is_left_alone(void **state)
 
 /* --- back-pressure --- */
 
-static uint32_t fill(struct lanes *lanes, struct lanes_at to, enum lanes_kind kind, uint32_t first,
-                     size_t len)
+static uint32_t fill(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
+                     uint32_t first, size_t len)
 {
     uint32_t next = first;
     while (ear_tell(lanes, to, kind, next, len) == ERR_OK) {
@@ -130,7 +130,7 @@ static void a_full_lane_refuses_and_tells_of_room(void **state)
     struct ear receiver;
     ear_open(&sender, edge_of(net, 1, 0), LANES_LEASE);
     for (uint32_t edge = 0; edge < 2; edge++) { /* edge 1 is reached over a ring that is shorter */
-        const struct lanes_at to = {2, edge};
+        const struct lanes_address to = {2, edge};
         ear_open(&receiver, edge_of(net, 2, edge), LANES_LEASE);
         uint32_t next = 0;
         for (uint32_t round = 0; round < 3; round++) {
@@ -152,12 +152,12 @@ static void large_messages_arrive_whole_and_hold_nobody_up(void **state)
     struct ear large;
     struct ear small;
     for (uint32_t edge = 0; edge < 2; edge++) {
-        const struct lanes_at to = {2, edge};
-        size_t len = lanes_row(LANES_ANSWER)->max;
-        ear_open(&large, edge_of(net, 2, edge), LANES_ANSWER);
+        const struct lanes_address to = {2, edge};
+        size_t len = lanes_kind_info(LANES_RESPONSE)->max;
+        ear_open(&large, edge_of(net, 2, edge), LANES_RESPONSE);
         ear_open(&small, edge_of(net, 2, edge), LANES_LEASE);
-        assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_ANSWER, 0, len), ERR_OK);
-        assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_ANSWER, 1, 10), ERR_OK);
+        assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, len), ERR_OK);
+        assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 1, 10), ERR_OK);
         for (uint32_t i = 0; i < 20; i++) {
             assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_LEASE, i, 100), ERR_OK);
             LOOP_UNTIL(net->loop, small.next == i + 1);
@@ -185,7 +185,7 @@ static void both_directions_are_busy_at_once(void **state)
     uint32_t sent[2] = {0};
     for (uint32_t round = 0; round < ROUNDS; round++) {
         for (uint32_t i = 0; i < 2 * BURST; i++) {
-            const struct lanes_at to = {2 - i % 2, 0};
+            const struct lanes_address to = {2 - i % 2, 0};
             enum err err = ear_tell(edge_of(net, 1 + i % 2, 0), to, LANES_LEASE, sent[i % 2],
                                     4 + i * 37 % 900);
             assert_true(err == ERR_OK || err == ERR_FULL);
@@ -206,17 +206,17 @@ static void who_sends_is_told_when_a_node_has_gone(void **state)
     struct net *net = net_with_lanes();
     struct ear sender;
     struct ear receiver;
-    const struct lanes_at to = {2, 0};
-    ear_open(&sender, edge_of(net, 1, 0), LANES_ANSWER);
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_ANSWER, 0, 1024 * 1024), ERR_OK);
+    const struct lanes_address to = {2, 0};
+    ear_open(&sender, edge_of(net, 1, 0), LANES_RESPONSE);
+    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 1024 * 1024), ERR_OK);
     loop_turn(net->loop, 0);
     end_stop(net->ends[2]);
     LOOP_UNTIL(net->loop, sender.losses == 1);
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_ANSWER, 0, 10), ERR_CLOSED);
+    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 10), ERR_CLOSED);
     end_start(net->ends[2], &TWO_EDGES);
-    ear_open(&receiver, edge_of(net, 2, 0), LANES_ANSWER);
+    ear_open(&receiver, edge_of(net, 2, 0), LANES_RESPONSE);
     LOOP_UNTIL(net->loop, can_send(net, 1, 0, 2));
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_ANSWER, 0, 10), ERR_OK);
+    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 10), ERR_OK);
     LOOP_UNTIL(net->loop, receiver.next == 1);
     assert_int_equal(receiver.len, 10);
     assert_int_equal(sender.losses, 1);
@@ -230,12 +230,12 @@ static void a_lane_that_ends_alone_is_made_anew(void **state)
     struct net *net = net_with_lanes();
     for (raft_node_id node = 1; node <= 2; node++) {
         struct ear ear;
-        ear_open(&ear, edge_of(net, 3 - node, 0), LANES_ASK);
+        ear_open(&ear, edge_of(net, 3 - node, 0), LANES_REQUEST);
         lanes_drop(edge_of(net, node, 0), 3 - node);
         assert_false(can_send(net, node, 0, 3 - node));
         LOOP_UNTIL(net->loop, ear.losses == 1);
         LOOP_UNTIL(net->loop, can_send(net, 1, 0, 2) && can_send(net, 2, 0, 1));
-        lanes_handle(edge_of(net, 3 - node, 0), LANES_ASK, NULL);
+        lanes_set_handler(edge_of(net, 3 - node, 0), LANES_REQUEST, NULL);
     }
     assert_int_equal(net->ends[1]->downs[2], 0);
     net_free(net);
@@ -335,7 +335,7 @@ static void what_is_malformed_ends_the_lane(void **state)
     put_u32(frame + 4, crc32c(crc32c(0, frame, 4), frame + 8, 12));
     say(frame, len, true, 0);
     const uint8_t credit[9] = {LANES_LEASE, 1}; /* for a byte that nobody has sent */
-    len = frame_of(frame, LANES_OWN, 0, credit, sizeof(credit));
+    len = frame_of(frame, LANES_INTERNAL, 0, credit, sizeof(credit));
     say(frame, len, true, 0);
 }
 
@@ -343,7 +343,7 @@ static void what_is_malformed_ends_the_lane(void **state)
 static void more_than_may_be_under_way_ends_the_lane(void **state)
 {
     (void)state;
-    size_t max = lanes_row(LANES_LEASE)->max;
+    size_t max = lanes_kind_info(LANES_LEASE)->max;
     static uint8_t frames[64 * 1024];
     const uint8_t part[1024] = {0};
     size_t len = 0;
@@ -368,7 +368,7 @@ static void send_late(struct loop_hook *hook)
 {
     struct late *late = CONTAINER_OF(hook, struct late, hook);
     if (late->due) {
-        const struct lanes_at to = {5, 0};
+        const struct lanes_address to = {5, 0};
         late->due = false;
         assert_int_equal(ear_tell(late->edge->lanes, to, LANES_LEASE, late->next++, 100), ERR_OK);
     }

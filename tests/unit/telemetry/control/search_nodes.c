@@ -331,7 +331,7 @@ static void player_answer(raft_node_id node, uint64_t tag, struct bytes answer, 
 }
 
 /* It says that it is the origin of one unit. */
-static void player_hear(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void player_hear(struct lanes_handler *handler, struct lanes_address from, struct bytes body)
 {
     (void)handler;
     uint64_t tag = get_u64(body.data + 1);
@@ -355,7 +355,7 @@ static void player_hear(struct lanes_handler *handler, struct lanes_at from, str
 static void do_play(void *self)
 {
     player.handler.message = player_hear;
-    lanes_handle(player_lanes(), LANES_SEARCH, self);
+    lanes_set_handler(player_lanes(), LANES_SEARCH, self);
 }
 
 static int play_begin(void **state)
