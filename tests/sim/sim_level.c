@@ -50,7 +50,7 @@ static uint32_t level_of_state(struct sim_node *node)
 {
     struct table_txn txn = sim_state_txn(node, 0, true);
     uint32_t level = 0;
-    CHECK(level_in_force(&txn, &level) == ERR_OK);
+    CHECK(level_read_active(&txn, &level) == ERR_OK);
     return level;
 }
 

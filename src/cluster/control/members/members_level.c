@@ -12,7 +12,7 @@
 struct level_scan {
     struct node_reading reading;
     struct members *members;
-    struct level_view view;
+    struct level_raise_inputs view;
     /* lowest feature level of any binary that has run on a member's data directory */
     uint32_t lowest;
     /* the node that supports the lowest feature level or has not reported one; 0 if none */
@@ -74,7 +74,7 @@ static void on_level_snapshot(struct node_reading *reading, enum err err,
     struct level_scan *scan = CONTAINER_OF(reading, struct level_scan, reading);
     const struct raft_view *meta = &scan->members->status.meta;
     if (err == ERR_OK) {
-        err = level_view_read(snapshot->txn, &scan->view);
+        err = level_raise_inputs_read(snapshot->txn, &scan->view);
     }
     scan->err = err;
     scan->view.known = LEVEL_NEWEST;
@@ -96,22 +96,22 @@ static void on_level_snapshot(struct node_reading *reading, enum err err,
 static void publish_level_wait(struct members *members, const struct level_scan *scan, clk_ns now)
 {
     struct node_rise rise = {.known = scan->view.known};
-    const struct level_view *view = &scan->view;
+    const struct level_raise_inputs *view = &scan->view;
     if (view->known == 0) {
         (void)snprintf(rise.wait, sizeof(rise.wait),
                        "node %u has not reported its feature version: start or remove it",
                        scan->behind);
-    } else if (view->known <= view->in_force) {
+    } else if (view->known <= view->active) {
         (void)snprintf(rise.wait, sizeof(rise.wait), "node %u supports no higher feature version",
                        scan->behind);
-    } else if (view->kept) {
+    } else if (view->is_held) {
         (void)snprintf(rise.wait, sizeof(rise.wait), "it is pinned until you raise it");
     } else if (view->is_new) {
         (void)snprintf(rise.wait, sizeof(rise.wait),
                        "the cluster is new, so it is being raised now");
     } else {
         clk_ns waited = now - view->known_since;
-        clk_ns left = waited < LEVEL_PATIENCE ? LEVEL_PATIENCE - waited : 0;
+        clk_ns left = waited < LEVEL_RAISE_DELAY ? LEVEL_RAISE_DELAY - waited : 0;
         (void)snprintf(rise.wait, sizeof(rise.wait), "it will be raised automatically in %llu min",
                        (unsigned long long)(left / CLK_S(60)) + 1);
     }
@@ -147,10 +147,10 @@ void members_level_tick(struct members *members)
     if (err != ERR_OK || scan.err != ERR_OK) {
         return;
     }
-    level_known_update(&members->all_know, scan.view.known, now);
+    level_supported_update(&members->all_know, scan.view.known, now);
     scan.view.known_since = members->all_know.since;
     publish_level_wait(members, &scan, now);
-    if (!members->raising && node_is_leader(members->node) && level_is_due(&scan.view, now)) {
+    if (!members->raising && node_is_leader(members->node) && level_raise_is_due(&scan.view, now)) {
         propose_level_raise(members, scan.view.known);
     }
 }

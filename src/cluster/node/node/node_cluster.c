@@ -16,7 +16,7 @@ uint16_t node_kind(const struct node *node, uint16_t newer, uint16_t older)
 
 static enum err read_level(void *context, struct table_txn *txn)
 {
-    return level_in_force(txn, context);
+    return level_read_active(txn, context);
 }
 
 enum err node_level_look(struct node *node, struct err_note *note)

@@ -277,7 +277,7 @@ static enum err read_settings(struct catalog *c)
     static const enum setting_id ids[] = {SETTING_INSTANCES_ROOT, SETTING_PROVIDERS_ROOT};
 
     uint32_t level = 0;
-    enum err err = level_in_force(c->replicated, &level);
+    enum err err = level_read_active(c->replicated, &level);
     if (err == ERR_OK && level != c->level) {
         c->level = level;
         c->is_new_level = true;

@@ -397,7 +397,7 @@ static enum err make_environment(void *context, struct table_txn *txn)
     TRY(add_role_variables(launch, txn));
     add_identity_variables(launch);
     uint32_t level = 0;
-    TRY(level_in_force(txn, &level));
+    TRY(level_read_active(txn, &level));
     add_dependency_urls(launch, level);
     add_image_variables(launch);
     add_telemetry_variables(launch);

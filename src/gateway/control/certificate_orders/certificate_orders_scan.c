@@ -118,7 +118,7 @@ static enum err read_settings(struct orders_scan *scan, struct table_txn *txn)
 {
     struct orders_settings *settings = &scan->settings;
     struct certificate account;
-    TRY(level_in_force(txn, &scan->rules.level));
+    TRY(level_read_active(txn, &scan->rules.level));
     TRY(read_acme_section(scan, txn));
     enum err err = certificate_get(txn, CERTIFICATE_ACCOUNT, &account);
     TRY(err_ignore(err, ERR_NOT_FOUND));

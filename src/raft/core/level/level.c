@@ -15,7 +15,7 @@ enum err level_raise_encode(uint32_t level, struct buf *to)
     return setting_put_encode(bytes_of_str(name.text), BYTES_LITERAL("1"), to);
 }
 
-enum err level_keep_encode(uint32_t level, struct buf *to)
+enum err level_hold_encode(uint32_t level, struct buf *to)
 {
     struct err_note value = {{0}};
     (void)err_note_set(&value, ERR_OK, "%u", level);
@@ -24,7 +24,7 @@ enum err level_keep_encode(uint32_t level, struct buf *to)
 
 /* Returns the feature level that the setting with this name activates, or 0 for an unrelated
  * setting. */
-static uint32_t level_of(struct bytes setting)
+static uint32_t level_of_setting(struct bytes setting)
 {
     struct bytes prefix = bytes_of_str(ROW_PREFIX);
     uint64_t level = 0;
@@ -37,49 +37,49 @@ static uint32_t level_of(struct bytes setting)
 
 bool level_is_row(struct bytes setting)
 {
-    return level_of(setting) != 0;
+    return level_of_setting(setting) != 0;
 }
 
-static enum err keep_highest(void *context, struct bytes key, struct bytes value)
+static enum err update_highest_level(void *context, struct bytes key, struct bytes value)
 {
     uint32_t *highest = context;
     (void)value;
-    if (level_of(key) > *highest) {
-        *highest = level_of(key);
+    if (level_of_setting(key) > *highest) {
+        *highest = level_of_setting(key);
     }
     return ERR_OK;
 }
 
-enum err level_in_force(struct table_txn *txn, uint32_t *ret_level)
+enum err level_read_active(struct table_txn *txn, uint32_t *ret_level)
 {
     uint32_t highest = LEVEL_FIRST;
-    TRY(table_each(txn, TABLE_SETTINGS, bytes_of_str(ROW_PREFIX), keep_highest, &highest));
+    TRY(table_each(txn, TABLE_SETTINGS, bytes_of_str(ROW_PREFIX), update_highest_level, &highest));
     *ret_level = highest;
     return ERR_OK;
 }
 
-enum err level_view_read(struct table_txn *txn, struct level_view *ret_view)
+enum err level_raise_inputs_read(struct table_txn *txn, struct level_raise_inputs *ret_view)
 {
     uint64_t kept = 0;
     struct bytes text;
-    struct level_view view = {0};
-    TRY(level_in_force(txn, &view.in_force));
+    struct level_raise_inputs view = {0};
+    TRY(level_read_active(txn, &view.active));
     enum err err = setting_text(txn, BYTES_LITERAL(KEEP_ROW), &text);
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    view.kept = err == ERR_OK && text_parse_u64(text, &kept) == ERR_OK && kept == view.in_force;
+    view.is_held = err == ERR_OK && text_parse_u64(text, &kept) == ERR_OK && kept == view.active;
     *ret_view = view;
     return ERR_OK;
 }
 
-void level_known_update(struct level_known *known, uint32_t level, clk_ns now)
+void level_supported_update(struct level_supported *known, uint32_t level, clk_ns now)
 {
     if (level != known->level) {
-        *known = (struct level_known){.level = level, .since = now};
+        *known = (struct level_supported){.level = level, .since = now};
     }
 }
 
-bool level_is_due(const struct level_view *view, clk_ns now)
+bool level_raise_is_due(const struct level_raise_inputs *view, clk_ns now)
 {
-    return view->known > view->in_force && !view->kept &&
-           (view->is_new || now - view->known_since >= LEVEL_PATIENCE);
+    return view->known > view->active && !view->is_held &&
+           (view->is_new || now - view->known_since >= LEVEL_RAISE_DELAY);
 }

@@ -29,40 +29,41 @@ enum {
 ERR_CHECKED enum err level_raise_encode(uint32_t level, struct buf *to);
 /* Encodes the body of the SETTING_CMD_PUT that stops automatic raises above this feature level. A
  * `level` of 0 allows automatic raises again. */
-ERR_CHECKED enum err level_keep_encode(uint32_t level, struct buf *to);
+ERR_CHECKED enum err level_hold_encode(uint32_t level, struct buf *to);
 /* True if a change of this setting can change the active feature level. */
 bool level_is_row(struct bytes setting);
 /* Reads the active feature level from the state. It may be above LEVEL_NEWEST. Errors: ERR_CORRUPT,
  * ERR_IO. */
-ERR_CHECKED enum err level_in_force(struct table_txn *txn, uint32_t *ret_level);
+ERR_CHECKED enum err level_read_active(struct table_txn *txn, uint32_t *ret_level);
 
 /* The inputs from which the leader decides whether to raise the feature level. */
-struct level_view {
-    uint32_t in_force;
+struct level_raise_inputs {
+    uint32_t active;
     uint32_t known; /* the highest feature level that all members support; 0 if unknown */
-    bool kept;      /* an operator has disabled automatic raises */
+    bool is_held;   /* an operator has disabled automatic raises */
     bool is_new;    /* no binary with a level below `known` was ever in the cluster */
     /* Since when all members support `known`. Only used if `known` is above the active level. */
     clk_ns known_since;
 };
 
 /* Delay before the feature level rises automatically. Until then, an upgrade can be rolled back. */
-#define LEVEL_PATIENCE CLK_S(3600)
+#define LEVEL_RAISE_DELAY CLK_S(3600)
 
 /* Reads the fields `active` and `is_held` from the replicated state. Errors: ERR_CORRUPT,
  * ERR_IO. */
-ERR_CHECKED enum err level_view_read(struct table_txn *txn, struct level_view *ret_view);
+ERR_CHECKED enum err level_raise_inputs_read(struct table_txn *txn,
+                                             struct level_raise_inputs *ret_view);
 
 /* The highest feature level that all members support, and since when. Zero-initialize it. */
-struct level_known {
+struct level_supported {
     uint32_t level;
     clk_ns since;
 };
 
 /* Records the feature level that all members support now. The waiting period restarts whenever that
  * level changes, so each upgrade can be rolled back for the whole period. */
-void level_known_update(struct level_known *known, uint32_t level, clk_ns now);
+void level_supported_update(struct level_supported *known, uint32_t level, clk_ns now);
 /* True if it is time to raise the feature level to the highest level that all members support. */
-bool level_is_due(const struct level_view *view, clk_ns now);
+bool level_raise_is_due(const struct level_raise_inputs *view, clk_ns now);
 
 #endif

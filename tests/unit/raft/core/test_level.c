@@ -7,7 +7,7 @@
 static uint32_t level_of(struct world *w)
 {
     uint32_t level = 0;
-    assert_int_equal(level_in_force(&w->txn, &level), ERR_OK);
+    assert_int_equal(level_read_active(&w->txn, &level), ERR_OK);
     return level;
 }
 
@@ -94,50 +94,50 @@ static void a_replacement_needs_the_previous_value(void **state)
     assert_true(bytes_eq(stored, second));
 }
 
-static struct level_view view_of(struct world *w)
+static struct level_raise_inputs view_of(struct world *w)
 {
-    struct level_view view;
-    assert_int_equal(level_view_read(&w->txn, &view), ERR_OK);
+    struct level_raise_inputs view;
+    assert_int_equal(level_raise_inputs_read(&w->txn, &view), ERR_OK);
     view.known = LEVEL_NEWEST;
     return view;
 }
 
 static void it_rises_an_hour_after_all_know_it_or_at_once_when_it_is_new(void **state)
 {
-    struct level_view view = view_of(*state);
+    struct level_raise_inputs view = view_of(*state);
     view.known_since = CLK_S(10);
-    assert_false(level_is_due(&view, CLK_S(10) + LEVEL_PATIENCE - 1));
-    assert_true(level_is_due(&view, CLK_S(10) + LEVEL_PATIENCE));
+    assert_false(level_raise_is_due(&view, CLK_S(10) + LEVEL_RAISE_DELAY - 1));
+    assert_true(level_raise_is_due(&view, CLK_S(10) + LEVEL_RAISE_DELAY));
     view.is_new = true;
-    assert_true(level_is_due(&view, CLK_S(10)));
+    assert_true(level_raise_is_due(&view, CLK_S(10)));
     view.known = LEVEL_FIRST; /* of one member */
-    assert_false(level_is_due(&view, CLK_S(10) + LEVEL_PATIENCE));
+    assert_false(level_raise_is_due(&view, CLK_S(10) + LEVEL_RAISE_DELAY));
 }
 
 static void a_second_upgrade_starts_the_waiting_period_again(void **state)
 {
-    struct level_view view = view_of(*state);
-    struct level_known known = {0};
-    level_known_update(&known, LEVEL_SECOND, CLK_S(10));
-    level_known_update(&known, LEVEL_SECOND, CLK_S(20));
+    struct level_raise_inputs view = view_of(*state);
+    struct level_supported known = {0};
+    level_supported_update(&known, LEVEL_SECOND, CLK_S(10));
+    level_supported_update(&known, LEVEL_SECOND, CLK_S(20));
     assert_int_equal(known.since, CLK_S(10));
-    level_known_update(&known, LEVEL_THIRD, LEVEL_PATIENCE);
+    level_supported_update(&known, LEVEL_THIRD, LEVEL_RAISE_DELAY);
     view.known_since = known.since;
-    assert_false(level_is_due(&view, 2 * LEVEL_PATIENCE - 1));
-    assert_true(level_is_due(&view, 2 * LEVEL_PATIENCE));
+    assert_false(level_raise_is_due(&view, 2 * LEVEL_RAISE_DELAY - 1));
+    assert_true(level_raise_is_due(&view, 2 * LEVEL_RAISE_DELAY));
 }
 
 static void it_is_kept_at_the_level_that_was_said(void **state)
 {
     struct world *w = *state;
-    assert_int_equal(level_keep_encode(LEVEL_FIRST, &w->body), ERR_OK);
+    assert_int_equal(level_hold_encode(LEVEL_FIRST, &w->body), ERR_OK);
     assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_OK);
-    struct level_view view = view_of(w);
-    assert_true(view.kept);
-    assert_false(level_is_due(&view, 2 * LEVEL_PATIENCE));
+    struct level_raise_inputs view = view_of(w);
+    assert_true(view.is_held);
+    assert_false(level_raise_is_due(&view, 2 * LEVEL_RAISE_DELAY));
     assert_int_equal(level_raise_encode(2, &w->body), ERR_OK);
     assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_OK);
-    assert_false(view_of(w).kept); /* the next upgrade is another matter */
+    assert_false(view_of(w).is_held); /* the next upgrade is another matter */
 }
 
 int main(void)
