@@ -31,7 +31,7 @@ struct machine_kind {
     machine_apply_fn *restore;
 };
 
-struct machine_family {
+struct machine_command_family {
     const struct machine_kind *kinds; /* in the order of their numbers */
     size_t count;
 };
@@ -39,7 +39,7 @@ struct machine_family {
 struct machine_hooks;
 
 struct machine_subsystem {
-    struct machine_family families[MACHINE_FAMILIES]; /* indexed by family */
+    struct machine_command_family families[MACHINE_FAMILIES]; /* indexed by family */
     /* Callbacks for the cluster subsystem, which defines their type. May be NULL. */
     const struct machine_hooks *hooks;
 };

@@ -12,7 +12,8 @@ static void every_row_is_found_under_its_kind(void **state)
     (void)state;
     for (size_t i = 0; APP_MACHINE.subsystems[i] != NULL; i++) {
         for (size_t number = 0; number < MACHINE_FAMILIES; number++) {
-            const struct machine_family *family = &APP_MACHINE.subsystems[i]->families[number];
+            const struct machine_command_family *family =
+                &APP_MACHINE.subsystems[i]->families[number];
             for (size_t k = 0; k < family->count; k++) {
                 const struct machine_kind *row = &family->kinds[k];
                 assert_ptr_equal(machine_kind_find(&APP_MACHINE, row->kind), row);
