@@ -81,11 +81,11 @@ enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *me
 {
     const struct cluster_settings *cluster = &conf->config.cluster;
     struct mesh_wait wait = {.mesh = mesh};
-    const struct peers_lobby_cfg lobby = {.secret = &wait.ring,
-                                          .listen = mesh->listen,
-                                          .duration = CLK_MS(LISTEN_MS),
-                                          .looked = on_server_query,
-                                          .self = &wait};
+    const struct peers_bootstrap_cfg lobby = {.secret = &wait.ring,
+                                              .listen = mesh->listen,
+                                              .duration = CLK_MS(LISTEN_MS),
+                                              .on_probe = on_server_query,
+                                              .self = &wait};
     if (cluster->secret_file != NULL) {
         TRY(secret_file_read(cluster->secret_file, &wait.ring, note));
     }
@@ -106,7 +106,7 @@ enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *me
         if (process_is_told_to_stop()) {
             err = err_note_set(note, ERR_TIMEOUT, "stopped while waiting for the routes");
         } else if (mesh->own == 0) {
-            err = peers_lobby_run(&lobby, note);
+            err = peers_bootstrap_listen(&lobby, note);
         } else {
             (void)poll(NULL, 0, QUERY_PAUSE_MS);
         }

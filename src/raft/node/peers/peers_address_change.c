@@ -10,19 +10,21 @@
 #include "mem/mem.h"
 #include "resolver/reach.h"
 
-struct peers_moved {
+struct peers_second_listener {
     struct tcp_listener listener;
     struct peers *peers;
 };
 
-static void on_moved_accept(struct tcp_listener *listener, int fd)
+static void on_second_listener_accept(struct tcp_listener *listener, int fd)
 {
-    peers_accept(CONTAINER_OF(listener, struct peers_moved, listener)->peers, listener, fd);
+    peers_accept(CONTAINER_OF(listener, struct peers_second_listener, listener)->peers, listener,
+                 fd);
 }
 
-static void on_moved_closed(struct tcp_listener *listener)
+static void on_second_listener_closed(struct tcp_listener *listener)
 {
-    struct peers_moved *moved = CONTAINER_OF(listener, struct peers_moved, listener);
+    struct peers_second_listener *moved =
+        CONTAINER_OF(listener, struct peers_second_listener, listener);
     struct peers *peers = moved->peers;
     mem_free(moved);
     peers->moved_count--;
@@ -31,17 +33,18 @@ static void on_moved_closed(struct tcp_listener *listener)
 
 void peers_move_end(struct peers *peers)
 {
-    if (peers->moved != NULL) {
-        tcp_listener_close(&peers->moved->listener, on_moved_closed);
-        peers->moved = NULL;
+    if (peers->second_listener != NULL) {
+        tcp_listener_close(&peers->second_listener->listener, on_second_listener_closed);
+        peers->second_listener = NULL;
     }
 }
 
-void peers_move_to(struct peers *peers, const struct net_addr *addr)
+void peers_listen_on_new_address(struct peers *peers, const struct net_addr *addr)
 {
     const struct net_addr first = peers_listen_addr(peers);
-    const struct net_addr current =
-        peers->moved != NULL ? tcp_listener_addr(&peers->moved->listener) : first;
+    const struct net_addr current = peers->second_listener != NULL
+                                        ? tcp_listener_addr(&peers->second_listener->listener)
+                                        : first;
     if (net_addr_is_loopback(addr) || reach_is_local_addr(&first) ||
         reach_is_local_addr(&current)) {
         return;
@@ -49,22 +52,22 @@ void peers_move_to(struct peers *peers, const struct net_addr *addr)
     char former[NET_ADDR_TEXT_MAX];
     char text[NET_ADDR_TEXT_MAX];
     struct err_note unused = {{0}};
-    struct peers_moved *moved = mem_alloc(sizeof(*moved));
+    struct peers_second_listener *moved = mem_alloc(sizeof(*moved));
     moved->peers = peers;
-    if (tcp_listen(&moved->listener, peers->loop, addr, false, on_moved_accept, &unused) !=
-        ERR_OK) {
+    if (tcp_listen(&moved->listener, peers->loop, addr, false, on_second_listener_accept,
+                   &unused) != ERR_OK) {
         mem_free(moved); /* the name still points elsewhere; the next lookup tries again */
         return;
     }
     tcp_listener_use_reserve(&moved->listener);
     peers_move_end(peers);
-    peers->moved = moved;
+    peers->second_listener = moved;
     peers->moved_count++;
     log_event(LOG_ADDRESS_REPLACED, "configured=%s addr=%s", net_addr_format(&first, former),
               net_addr_format(addr, text));
 }
 
-void peers_move_by_route(struct peers *peers)
+void peers_listen_on_routed_address(struct peers *peers)
 {
     const struct net_addr first = peers_listen_addr(peers);
     if (peers->tls == NULL || reach_is_local_addr(&first)) {
@@ -76,7 +79,7 @@ void peers_move_by_route(struct peers *peers)
         if (peer->addr.len > 0 && net_addr_toward(&peer->addr, &addr) == ERR_OK &&
             reach_may_replace_addr(&first, &addr)) {
             addr = net_addr_with_port(&addr, net_addr_port(&first));
-            peers_move_to(peers, &addr);
+            peers_listen_on_new_address(peers, &addr);
         }
     }
 }
@@ -84,7 +87,7 @@ void peers_move_by_route(struct peers *peers)
 struct net_addr peers_moved_addr(const struct peers *peers)
 {
     const struct net_addr first = peers_listen_addr(peers);
-    return peers->moved != NULL && !reach_is_local_addr(&first)
-               ? tcp_listener_addr(&peers->moved->listener)
+    return peers->second_listener != NULL && !reach_is_local_addr(&first)
+               ? tcp_listener_addr(&peers->second_listener->listener)
                : (struct net_addr){.len = 0};
 }

@@ -22,7 +22,7 @@ void peers_lane_free(const struct peers_lane *lane)
     }
 }
 
-static struct peers_link *link_of(struct peers_peer *peer, uint32_t number)
+static struct peers_link *lane_link(struct peers_peer *peer, uint32_t number)
 {
     CHECK(number < PEERS_LANES_MAX);
     return &peer->lanes[number];
@@ -30,18 +30,18 @@ static struct peers_link *link_of(struct peers_peer *peer, uint32_t number)
 
 void peers_lanes_begin(struct peers_peer *peer)
 {
-    uint32_t mine = peer->peers->lanes;
-    uint32_t theirs = peer->lane_count;
-    uint32_t count = mine > theirs ? mine : theirs;
-    for (uint32_t i = 0; i < count && mine > 0 && theirs > 0; i++) {
-        peers_dial_soon(link_of(peer, i), 0);
+    uint32_t own_count = peer->peers->lanes;
+    uint32_t peer_count = peer->lane_count;
+    uint32_t count = own_count > peer_count ? own_count : peer_count;
+    for (uint32_t i = 0; i < count && own_count > 0 && peer_count > 0; i++) {
+        peers_dial_soon(lane_link(peer, i), 0);
     }
 }
 
 void peers_lanes_end(struct peers_peer *peer, const char *reason)
 {
     for (uint32_t i = 0; i < PEERS_LANES_MAX; i++) {
-        struct peers_link *link = link_of(peer, i);
+        struct peers_link *link = lane_link(peer, i);
         loop_timer_cancel(peer->peers->loop, &link->redial);
         link->ticket = 0;
         link->backoff = 0;
@@ -53,7 +53,7 @@ void peers_lanes_end(struct peers_peer *peer, const char *reason)
 
 /* Passes the lane to its new owner once the core thread's side is fully closed. Discards the lane
  * if the peer has gone or restarted meanwhile. */
-static void on_left(struct tcp_conn *tcp)
+static void on_handover_closed(struct tcp_conn *tcp)
 {
     struct peers_conn *conn = CONTAINER_OF(tcp, struct peers_conn, tcp);
     struct peers *peers = conn->peers;
@@ -71,7 +71,7 @@ static void on_left(struct tcp_conn *tcp)
     peers_conn_free(conn);
 }
 
-static struct tls *take_tls(struct peers_conn *conn)
+static struct tls *detach_tls(struct peers_conn *conn)
 {
     struct tls *tls = conn->tls;
     conn->tls = NULL;
@@ -88,12 +88,12 @@ void peers_lane_leave(struct peers_conn *conn)
         return;
     }
     lane->first = buf_bytes(&conn->out[conn->filling]);
-    lane->tls = take_tls(conn);
+    lane->tls = detach_tls(conn);
     lane->fd = tcp_dup(&conn->tcp);
     conn->closing = true;
     conn->link->conn = NULL;
     conn->link = NULL;
-    tcp_close(&conn->tcp, on_left);
+    tcp_close(&conn->tcp, on_handover_closed);
 }
 
 void peers_lane_give(struct peers_conn *conn, const struct engine_hello *hello)
@@ -122,7 +122,7 @@ void peers_lane_lost(struct peers *peers, raft_node_id node, uint64_t ticket)
 {
     struct peers_peer *peer = peers->closing ? NULL : peers_find(peers, node);
     for (uint32_t i = 0; i < PEERS_LANES_MAX && peer != NULL; i++) {
-        struct peers_link *link = link_of(peer, i);
+        struct peers_link *link = lane_link(peer, i);
         if (link->ticket == ticket && ticket != 0) {
             bool lived = loop_now(peers->loop) - link->given_at >= CLK_S(1);
             link->backoff = lived ? 0 : link->backoff;

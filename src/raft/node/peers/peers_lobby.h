@@ -8,16 +8,17 @@
 
 #include "peers/peers.h"
 
-struct peers_lobby_cfg {
+struct peers_bootstrap_cfg {
     const struct secret_ring *secret; /* the cluster secret, as in peers_cfg */
     struct net_addr listen;
     clk_ns duration;
     /* Called for each probe. Returning true closes the listener early. */
-    bool (*looked)(void *self, uint64_t number);
+    bool (*on_probe)(void *self, uint64_t number);
     void *self;
 };
 
 /* Listens for `duration`, and closes the port again. Blocks. Errors are as for peers_new. */
-ERR_CHECKED enum err peers_lobby_run(const struct peers_lobby_cfg *cfg, struct err_note *note);
+ERR_CHECKED enum err peers_bootstrap_listen(const struct peers_bootstrap_cfg *cfg,
+                                            struct err_note *note);
 
 #endif

@@ -68,7 +68,7 @@ enum peers_conn_state {
 };
 
 struct resolver;
-struct peers_moved;
+struct peers_second_listener;
 struct peers_peer;
 
 struct peers_link {
@@ -158,8 +158,8 @@ struct peers {
     uint32_t lanes;
     const volatile uint8_t *sides;
     struct tcp_listener listener;
-    struct peers_moved *moved; /* a second listener, or NULL */
-    uint32_t moved_count;      /* number of second listeners that are not fully closed yet */
+    struct peers_second_listener *second_listener; /* a second listener, or NULL */
+    uint32_t moved_count; /* number of second listeners that are not fully closed yet */
     bool listener_closed;
     bool closing;
     bool close_reported;
@@ -270,10 +270,10 @@ void peers_join_lost(struct peers_conn *conn, const char *reason);
 /* peers_address_change.c */
 /* Starts listening on `addr`, to which this node's host name now resolves, if the machine has lost
  * its former address. */
-void peers_move_to(struct peers *peers, const struct net_addr *addr);
-/* Like peers_move_to, for a node without a host name: uses the machine's address on the route to a
- * peer. */
-void peers_move_by_route(struct peers *peers);
+void peers_listen_on_new_address(struct peers *peers, const struct net_addr *addr);
+/* Like peers_listen_on_new_address, for a node without a host name: uses the machine's address on
+ * the route to a peer. */
+void peers_listen_on_routed_address(struct peers *peers);
 void peers_move_end(struct peers *peers);
 
 /* peers_search.c */

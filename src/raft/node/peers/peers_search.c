@@ -19,7 +19,7 @@ struct peers_seed {
     struct peers *peers;
     raft_node_id id; /* the node expected at this seed; 0 for any member */
     uint16_t port;   /* 0 means to try the ports of the disconnected peers */
-    struct resolver_lookup ask;
+    struct resolver_lookup lookup;
     bool resolving;
     bool failed; /* the last lookup failed, and this has been logged */
     char host[RESOLVER_HOST_MAX + 1];
@@ -66,7 +66,7 @@ static void probe_address(struct peers *peers, const struct net_addr *addr)
     peers_conn_dial(conn, addr);
 }
 
-static void dial_at(struct peers_peer *peer, const struct net_addr *addr)
+static void redial_at_address(struct peers_peer *peer, const struct net_addr *addr)
 {
     struct peers_link *link = &peer->links[PEERS_LOG];
     peer->addr = *addr;
@@ -97,7 +97,7 @@ void peers_search_rejected(struct peers_conn *conn, struct bytes reason)
         return;
     }
     if (!peer->up && !net_addr_eq(&peer->addr, &conn->addr)) {
-        dial_at(peer, &conn->addr);
+        redial_at_address(peer, &conn->addr);
     } else if (peer->up && !peer->verified) {
         peer->addr = conn->addr;
         peer->verified = true;
@@ -111,7 +111,7 @@ void peers_suggest(struct peers *peers, const struct peers_addr *hint)
         return;
     }
     if (peer->addr.len == 0 && !peer->up) {
-        dial_at(peer, &hint->addr);
+        redial_at_address(peer, &hint->addr);
     } else {
         probe_address(peers, &hint->addr);
     }
@@ -119,26 +119,26 @@ void peers_suggest(struct peers *peers, const struct peers_addr *hint)
 
 /* ---- seeds ----------------------------------------------------------------------------------- */
 
-static bool is_missing(const struct peers_peer *peer)
+static bool is_disconnected(const struct peers_peer *peer)
 {
     return peer->id != 0 && !peer->up;
 }
 
-static void try_seed_at(const struct peers_seed *seed, const struct net_addr *host)
+static void probe_seed_address(const struct peers_seed *seed, const struct net_addr *host)
 {
     struct peers *peers = seed->peers;
     struct net_addr addr = net_addr_with_port(host, seed->port);
     struct peers_peer *peer = seed->id != 0 ? peers_find(peers, seed->id) : NULL;
     if (seed->id == peers->self && may_dial(peers, &addr)) {
-        peers_move_to(peers, &addr);
-    } else if (peer != NULL && is_missing(peer) && !may_dial(peers, &addr)) {
+        peers_listen_on_new_address(peers, &addr);
+    } else if (peer != NULL && is_disconnected(peer) && !may_dial(peers, &addr)) {
         peers_note_refusal(peer, "its name resolves to a non-loopback address, which requires a "
                                  "cluster secret: set --secret-file FILE");
     } else if (peer != NULL) {
         peers_suggest(peers, &(struct peers_addr){.id = seed->id, .addr = addr});
     }
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
-        if (is_missing(&peers->peers[i])) {
+        if (is_disconnected(&peers->peers[i])) {
             uint16_t port = seed->port != 0 ? seed->port : net_addr_port(&peers->peers[i].addr);
             addr = net_addr_with_port(host, port);
             probe_address(peers, &addr);
@@ -146,10 +146,10 @@ static void try_seed_at(const struct peers_seed *seed, const struct net_addr *ho
     }
 }
 
-static void on_seed_resolved(struct resolver_lookup *ask, enum err err,
+static void on_seed_resolved(struct resolver_lookup *lookup, enum err err,
                              const struct resolver_result *found)
 {
-    struct peers_seed *seed = CONTAINER_OF(ask, struct peers_seed, ask);
+    struct peers_seed *seed = CONTAINER_OF(lookup, struct peers_seed, lookup);
     struct net_addr addrs[RESOLVER_TRIED_MAX];
     if (err != ERR_OK && !seed->failed) {
         log_event(LOG_PEER_UNRESOLVED, "name=%s reason=%s", seed->host,
@@ -159,20 +159,20 @@ static void on_seed_resolved(struct resolver_lookup *ask, enum err err,
     seed->failed = err != ERR_OK;
     size_t count = err == ERR_OK ? resolver_order_addrs(found, 0, addrs) : 0;
     for (size_t i = 0; i < count; i++) {
-        try_seed_at(seed, &addrs[i]);
+        probe_seed_address(seed, &addrs[i]);
     }
 }
 
-static void try_seed(struct peers_seed *seed)
+static void resolve_and_probe_seed(struct peers_seed *seed)
 {
     struct peers *peers = seed->peers;
     struct net_addr addr;
     if (net_addr_make(bytes_of_str(seed->host), 0, &addr) == ERR_OK) {
-        try_seed_at(seed, &addr);
+        probe_seed_address(seed, &addr);
     } else if (!seed->resolving) {
         peers->names = peers->names != NULL ? peers->names : resolver_new(peers->loop);
         seed->resolving = true;
-        resolver_start_lookup(peers->names, seed->host, &seed->ask, on_seed_resolved);
+        resolver_start_lookup(peers->names, seed->host, &seed->lookup, on_seed_resolved);
     }
 }
 
@@ -191,13 +191,13 @@ void peers_add_seed(struct peers *peers, raft_node_id id, struct bytes text)
 
 /* ---- the search ------------------------------------------------------------------------------ */
 
-static void on_search(struct loop_timer *timer)
+static void on_search_timer(struct loop_timer *timer)
 {
     struct peers *peers = CONTAINER_OF(timer, struct peers, search);
     bool any_missing = false;
-    loop_timer_after(peers->loop, timer, CLK_MS(PEERS_SEARCH_MS), on_search);
+    loop_timer_after(peers->loop, timer, CLK_MS(PEERS_SEARCH_MS), on_search_timer);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
-        any_missing = any_missing || is_missing(&peers->peers[i]);
+        any_missing = any_missing || is_disconnected(&peers->peers[i]);
     }
     if (!any_missing) {
         return;
@@ -205,10 +205,10 @@ static void on_search(struct loop_timer *timer)
     bool has_name = false;
     LIST_FOREACH_ENTRY (struct peers_seed, seed, &peers->seeds, link) {
         has_name = has_name || (seed->id == peers->self && !seed->failed);
-        try_seed(seed);
+        resolve_and_probe_seed(seed);
     }
     if (!has_name) {
-        peers_move_by_route(peers);
+        peers_listen_on_routed_address(peers);
     }
     /* Also probe the former addresses of this node and of connected peers, because two nodes may
      * have swapped addresses. */
@@ -222,7 +222,7 @@ static void on_search(struct loop_timer *timer)
 
 void peers_search_start(struct peers *peers)
 {
-    loop_timer_set(peers->loop, &peers->search, loop_now(peers->loop), on_search);
+    loop_timer_set(peers->loop, &peers->search, loop_now(peers->loop), on_search_timer);
 }
 
 static void on_resolver_closed(void *self)
@@ -238,7 +238,7 @@ void peers_search_stop(struct peers *peers)
     while (!list_empty(&peers->seeds)) {
         struct peers_seed *seed =
             CONTAINER_OF(list_pop_front(&peers->seeds), struct peers_seed, link);
-        resolver_cancel(&seed->ask);
+        resolver_cancel(&seed->lookup);
         mem_free(seed);
     }
     if (peers->names != NULL) {
