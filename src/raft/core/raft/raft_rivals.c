@@ -29,14 +29,14 @@ void raft_rivals_disable(struct raft_host *host)
 }
 
 /* Differs by group and term, so that one node does not win the ties of all groups. */
-static uint64_t tie_break(const struct raft_group *g, raft_node_id node)
+static uint64_t tie_break_rank(const struct raft_group *g, raft_node_id node)
 {
     return hash_u64(hash_u64(g->id ^ hash_u64(g->term)) ^ node);
 }
 
 /* True if the sender of `request` ranks above this node: its log is more up to date, or the logs
  * are equal and it wins the tie-break. */
-static bool outranks(const struct raft_group *g, const struct raft_msg *request)
+static bool candidate_outranks_self(const struct raft_group *g, const struct raft_msg *request)
 {
     raft_term last_term = raft_log_last_term(&g->log);
     if (request->log_term != last_term) {
@@ -45,7 +45,7 @@ static bool outranks(const struct raft_group *g, const struct raft_msg *request)
     if (request->index != g->log.last) {
         return request->index > g->log.last;
     }
-    return tie_break(g, request->from) > tie_break(g, g->host->cfg.self);
+    return tie_break_rank(g, request->from) > tie_break_rank(g, g->host->cfg.self);
 }
 
 void raft_rival_prevote(struct raft_group *g, clk_ns now, const struct raft_msg *request,
@@ -56,7 +56,7 @@ void raft_rival_prevote(struct raft_group *g, clk_ns now, const struct raft_msg 
         p == NULL) {
         return;
     }
-    if (outranks(g, request)) {
+    if (candidate_outranks_self(g, request)) {
         if (granted) {
             raft_become_follower(g, now, g->term, 0);
         }
