@@ -350,7 +350,7 @@ enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
     struct alert_rules *rules = mem_alloc(sizeof(*rules));
     rules->searches = searches;
     rules->ingest = ingest;
-    secret_box_keys_take(&rules->keys, ring);
+    secret_box_derive_keys(&rules->keys, ring);
     list_init(&rules->runtimes);
     CHECK(pthread_mutex_init(&rules->lock, NULL) == 0);
     enum err err = controller_start(&rules->controller, node, &kind);

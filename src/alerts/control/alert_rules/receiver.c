@@ -107,7 +107,7 @@ static struct secret_box_name receiver_secret_box_name(const struct receiver *re
 void receiver_encode(const struct receiver *receiver, const struct secret_box_keys *keys,
                      struct buf *ret_value)
 {
-    const bool encrypts = keys->sealing > 0;
+    const bool encrypts = keys->encrypting > 0;
     struct text_url url = {0};
     struct buf plain;
     struct buf boxes;
@@ -121,8 +121,8 @@ void receiver_encode(const struct receiver *receiver, const struct secret_box_ke
     write_blob(&writer, receiver->secret);
     CHECK(writer.err == ERR_OK);
     if (encrypts) {
-        CHECK_OK(
-            secret_box_close(keys, receiver_secret_box_name(receiver), buf_bytes(&plain), &boxes));
+        CHECK_OK(secret_box_encrypt(keys, receiver_secret_box_name(receiver), buf_bytes(&plain),
+                                    &boxes));
     }
     writer = writer_of(ret_value);
     write_u8(&writer, ALERT_STORE_VERSION);
@@ -143,8 +143,8 @@ enum err receiver_decrypt(struct receiver *receiver, const struct secret_box_key
         return ERR_OK; /* the webhook of a rule */
     }
     if (receiver->is_encrypted) {
-        TRY(secret_box_open(keys, receiver_secret_box_name(receiver), receiver->credentials,
-                            plain));
+        TRY(secret_box_decrypt(keys, receiver_secret_box_name(receiver), receiver->credentials,
+                               plain));
     }
     struct reader from =
         reader_of(receiver->is_encrypted ? buf_bytes(plain) : receiver->credentials);

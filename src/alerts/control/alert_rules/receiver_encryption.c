@@ -40,11 +40,11 @@ const char *alert_rules_decrypt_receiver(struct alert_rules *rules, struct recei
 const char *alert_rules_receiver_problem(struct alert_rules *rules, const struct receiver *receiver)
 {
     mutex_lock(&rules->lock);
-    const bool has_secret = rules->keys.sealing > 0;
-    const enum secret_box_fit fit = receiver->is_encrypted
-                                        ? secret_box_fit(&rules->keys, receiver->credentials)
-                                    : has_secret ? SECRET_BOX_OUTDATED
-                                                 : SECRET_BOX_CURRENT;
+    const bool has_secret = rules->keys.encrypting > 0;
+    const enum secret_box_key_status fit =
+        receiver->is_encrypted ? secret_box_check_keys(&rules->keys, receiver->credentials)
+        : has_secret           ? SECRET_BOX_OUTDATED
+                               : SECRET_BOX_CURRENT;
     mutex_unlock(&rules->lock);
     if (fit == SECRET_BOX_FOREIGN) {
         return has_secret ? RECEIVER_FOREIGN : RECEIVER_KEYLESS;
@@ -82,7 +82,7 @@ static void on_cluster_secrets_changed(void *self)
 void alert_rules_set_key_ring(struct alert_rules *rules, const struct secret_ring *ring)
 {
     mutex_lock(&rules->lock);
-    secret_box_keys_take(&rules->keys, ring);
+    secret_box_derive_keys(&rules->keys, ring);
     alert_rules_unlock_and_publish(rules);
     NODE_EDGE_MUST_POST(rules->controller.edge, on_cluster_secrets_changed, rules);
 }

@@ -67,7 +67,7 @@ static enum err decrypt_secret(struct secret_manager *secrets,
                                const struct encrypted_secret *stored, struct buf *to)
 {
     mutex_lock(&secrets->lock);
-    enum err err = secret_box_open(&secrets->keys, box_name_of(stored->name), stored->boxes, to);
+    enum err err = secret_box_decrypt(&secrets->keys, box_name_of(stored->name), stored->boxes, to);
     mutex_unlock(&secrets->lock);
     return err;
 }
@@ -76,16 +76,16 @@ static enum err encrypt_secret(struct secret_manager *secrets, struct secret_ref
                                struct bytes value, struct buf *to)
 {
     mutex_lock(&secrets->lock);
-    enum err err = secret_box_close(&secrets->keys, box_name_of(name), value, to);
+    enum err err = secret_box_encrypt(&secrets->keys, box_name_of(name), value, to);
     mutex_unlock(&secrets->lock);
     return err;
 }
 
-static enum secret_box_fit check_encryption_keys(struct secret_manager *secrets,
-                                                 const struct encrypted_secret *stored)
+static enum secret_box_key_status check_encryption_keys(struct secret_manager *secrets,
+                                                        const struct encrypted_secret *stored)
 {
     mutex_lock(&secrets->lock);
-    const enum secret_box_fit fit = secret_box_fit(&secrets->keys, stored->boxes);
+    const enum secret_box_key_status fit = secret_box_check_keys(&secrets->keys, stored->boxes);
     mutex_unlock(&secrets->lock);
     return fit;
 }
@@ -101,7 +101,7 @@ static const char *missing_key_message(struct secret_manager *secrets)
 const char *secret_manager_key_problem(struct secret_manager *secrets,
                                        const struct encrypted_secret *stored)
 {
-    const enum secret_box_fit fit = check_encryption_keys(secrets, stored);
+    const enum secret_box_key_status fit = check_encryption_keys(secrets, stored);
     return fit == SECRET_BOX_FOREIGN    ? missing_key_message(secrets)
            : fit == SECRET_BOX_OUTDATED ? SECRET_MANAGER_OUTDATED
                                         : NULL;
@@ -309,7 +309,7 @@ static void start_reencryption_read(struct loop_timer *timer)
 void secret_manager_set_ring(struct secret_manager *secrets, const struct secret_ring *ring)
 {
     mutex_lock(&secrets->lock);
-    secret_box_keys_take(&secrets->keys, ring);
+    secret_box_derive_keys(&secrets->keys, ring);
     mutex_unlock(&secrets->lock);
     NODE_EDGE_MUST_POST(secrets->controller.edge, request_reencryption, secrets);
 }
@@ -353,7 +353,7 @@ enum err secret_manager_start(struct node *node, const struct secret_ring *ring,
     struct secret_manager *secrets = mem_alloc(sizeof(*secrets));
     *secrets = (struct secret_manager){.lock = PTHREAD_MUTEX_INITIALIZER,
                                        .reading.done = on_secrets_snapshot};
-    secret_box_keys_take(&secrets->keys, ring);
+    secret_box_derive_keys(&secrets->keys, ring);
     buf_init(&secrets->command, REENCRYPT_BYTES + SECRET_STORE_COMMAND_MAX);
     enum err err = controller_start(&secrets->controller, node, &kind);
     *ret_secrets = err == ERR_OK ? secrets : NULL;

@@ -55,7 +55,7 @@ enum err certificate_keys_encrypt(struct certificate_keys *keys, struct bytes na
                                   struct bytes pem, struct buf *to)
 {
     mutex_lock(&keys->lock);
-    const enum err err = secret_box_close(&keys->keys, secret_box_name_of(name), pem, to);
+    const enum err err = secret_box_encrypt(&keys->keys, secret_box_name_of(name), pem, to);
     mutex_unlock(&keys->lock);
     return err;
 }
@@ -64,7 +64,8 @@ enum err certificate_keys_decrypt(struct certificate_keys *keys, const struct ce
                                   struct buf *to)
 {
     mutex_lock(&keys->lock);
-    const enum err err = secret_box_open(&keys->keys, secret_box_name_of(row->name), row->key, to);
+    const enum err err =
+        secret_box_decrypt(&keys->keys, secret_box_name_of(row->name), row->key, to);
     mutex_unlock(&keys->lock);
     return err;
 }
@@ -72,7 +73,7 @@ enum err certificate_keys_decrypt(struct certificate_keys *keys, const struct ce
 const char *certificate_keys_fault(struct certificate_keys *keys, const struct certificate *row)
 {
     mutex_lock(&keys->lock);
-    const enum secret_box_fit fit = secret_box_fit(&keys->keys, row->key);
+    const enum secret_box_key_status fit = secret_box_check_keys(&keys->keys, row->key);
     const bool has_secret = keys->keys.count > 0;
     mutex_unlock(&keys->lock);
     if (row->key.len == 0 || fit == SECRET_BOX_CURRENT) {
@@ -182,7 +183,7 @@ static void begin_rekey(struct loop_timer *timer)
 void certificate_keys_set_ring(struct certificate_keys *keys, const struct secret_ring *ring)
 {
     mutex_lock(&keys->lock);
-    secret_box_keys_take(&keys->keys, ring);
+    secret_box_derive_keys(&keys->keys, ring);
     mutex_unlock(&keys->lock);
     NODE_EDGE_MUST_POST(keys->controller.edge, schedule_rekey_soon, keys);
 }
@@ -226,7 +227,7 @@ enum err certificate_keys_start(struct node *node, const struct secret_ring *rin
     struct certificate_keys *keys = mem_alloc(sizeof(*keys));
     *keys = (struct certificate_keys){.lock = PTHREAD_MUTEX_INITIALIZER,
                                       .reading.done = on_certificates_read};
-    secret_box_keys_take(&keys->keys, ring);
+    secret_box_derive_keys(&keys->keys, ring);
     buf_init(&keys->command, REKEY_BYTES + CERTIFICATE_COMMAND_MAX);
     const enum err err = controller_start(&keys->controller, node, &kind);
     *ret_keys = err == ERR_OK ? keys : NULL;

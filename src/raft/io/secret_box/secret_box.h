@@ -37,36 +37,37 @@ struct secret_box_key {
 struct secret_box_keys {
     /* number of keys at the start of `at` that come from the current key ring and encrypt new
      * values */
-    uint32_t sealing;
+    uint32_t encrypting;
     /* total number of keys; those after the first `encrypting` come from earlier key rings and only
      * decrypt */
     uint32_t count;
     struct secret_box_key at[SECRET_BOX_KEYS_MAX];
 };
 
-void secret_box_keys_take(struct secret_box_keys *keys, const struct secret_ring *ring);
+void secret_box_derive_keys(struct secret_box_keys *keys, const struct secret_ring *ring);
 
 /* Encrypts `value`, at most SECRET_BOX_VALUE_MAX bytes, with each current key, and appends the
  * encrypted copies (boxes) to `to`. Errors: ERR_DENIED if there is no key, ERR_FULL. */
-ERR_CHECKED enum err secret_box_close(const struct secret_box_keys *keys,
-                                      struct secret_box_name name, struct bytes value,
-                                      struct buf *to);
+ERR_CHECKED enum err secret_box_encrypt(const struct secret_box_keys *keys,
+                                        struct secret_box_name name, struct bytes value,
+                                        struct buf *to);
 /* Decrypts a stored secret and appends its value to `to`. Errors: ERR_DENIED if it was not
  * encrypted with any of `keys`, ERR_CORRUPT, ERR_FULL. */
-ERR_CHECKED enum err secret_box_open(const struct secret_box_keys *keys,
-                                     struct secret_box_name name, struct bytes boxes,
-                                     struct buf *to);
+ERR_CHECKED enum err secret_box_decrypt(const struct secret_box_keys *keys,
+                                        struct secret_box_name name, struct bytes boxes,
+                                        struct buf *to);
 /* Overwrites and frees a buffer that holds a decrypted value. */
 void secret_box_wipe(struct buf *value);
 
-enum secret_box_fit {
-    SECRET_BOX_FOREIGN, /* not encrypted with any known key, so secret_box_open would fail */
+enum secret_box_key_status {
+    SECRET_BOX_FOREIGN, /* not encrypted with any known key, so secret_box_decrypt would fail */
     SECRET_BOX_OUTDATED,
     SECRET_BOX_CURRENT /* encrypted with exactly the keys of the current key ring */
 };
 
 /* Returns whether `boxes` was encrypted with current, outdated or unknown keys. Compares only the
  * key IDs and decrypts nothing. */
-enum secret_box_fit secret_box_fit(const struct secret_box_keys *keys, struct bytes boxes);
+enum secret_box_key_status secret_box_check_keys(const struct secret_box_keys *keys,
+                                                 struct bytes boxes);
 
 #endif

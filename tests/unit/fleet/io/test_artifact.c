@@ -433,34 +433,35 @@ static void boxes_open_by_a_key_of_their_ring_and_under_their_name_alone(void **
     struct buf value;
     buf_init(&boxes, 1024);
     buf_init(&value, SECRET_BOX_VALUE_MAX);
-    assert_int_equal(secret_box_close(&keys, name, BYTES_LITERAL("hush"), &boxes), ERR_DENIED);
-    secret_box_keys_take(&keys, &first);
-    secret_box_keys_take(&other, &second);
-    OK(secret_box_close(&keys, name, BYTES_LITERAL("hush"), &boxes));
+    assert_int_equal(secret_box_encrypt(&keys, name, BYTES_LITERAL("hush"), &boxes), ERR_DENIED);
+    secret_box_derive_keys(&keys, &first);
+    secret_box_derive_keys(&other, &second);
+    OK(secret_box_encrypt(&keys, name, BYTES_LITERAL("hush"), &boxes));
     assert_null(memmem(boxes.data, boxes.len, "hush", 4));
-    assert_int_equal(secret_box_fit(&keys, buf_bytes(&boxes)), SECRET_BOX_CURRENT);
-    assert_int_equal(secret_box_fit(&other, buf_bytes(&boxes)), SECRET_BOX_FOREIGN);
-    assert_int_equal(secret_box_open(&other, name, buf_bytes(&boxes), &value), ERR_DENIED);
+    assert_int_equal(secret_box_check_keys(&keys, buf_bytes(&boxes)), SECRET_BOX_CURRENT);
+    assert_int_equal(secret_box_check_keys(&other, buf_bytes(&boxes)), SECRET_BOX_FOREIGN);
+    assert_int_equal(secret_box_decrypt(&other, name, buf_bytes(&boxes), &value), ERR_DENIED);
     for (size_t i = 0; i < boxes.len; i++) {
         boxes.data[i] ^= 1;
-        assert_int_not_equal(secret_box_open(&keys, name, buf_bytes(&boxes), &value), ERR_OK);
+        assert_int_not_equal(secret_box_decrypt(&keys, name, buf_bytes(&boxes), &value), ERR_OK);
         boxes.data[i] ^= 1;
     }
-    assert_int_equal(
-        secret_box_open(&keys, (struct secret_box_name){name.path, 4}, buf_bytes(&boxes), &value),
-        ERR_CORRUPT);
-    assert_int_equal(secret_box_open(&keys, (struct secret_box_name){BYTES_LITERAL("shop/dc"), 3},
-                                     buf_bytes(&boxes), &value),
+    assert_int_equal(secret_box_decrypt(&keys, (struct secret_box_name){name.path, 4},
+                                        buf_bytes(&boxes), &value),
+                     ERR_CORRUPT);
+    assert_int_equal(secret_box_decrypt(&keys,
+                                        (struct secret_box_name){BYTES_LITERAL("shop/dc"), 3},
+                                        buf_bytes(&boxes), &value),
                      ERR_CORRUPT);
 
-    secret_box_keys_take(&keys, &second); /* all steps at once */
-    assert_int_equal(secret_box_fit(&keys, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
-    OK(secret_box_open(&keys, name, buf_bytes(&boxes), &value));
-    secret_box_keys_take(&keys, &both);
+    secret_box_derive_keys(&keys, &second); /* all steps at once */
+    assert_int_equal(secret_box_check_keys(&keys, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
+    OK(secret_box_decrypt(&keys, name, buf_bytes(&boxes), &value));
+    secret_box_derive_keys(&keys, &both);
     buf_clear(&boxes);
-    OK(secret_box_close(&keys, name, buf_bytes(&value), &boxes));
-    assert_int_equal(secret_box_fit(&other, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
-    OK(secret_box_open(&other, name, buf_bytes(&boxes), &value));
+    OK(secret_box_encrypt(&keys, name, buf_bytes(&value), &boxes));
+    assert_int_equal(secret_box_check_keys(&other, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
+    OK(secret_box_decrypt(&other, name, buf_bytes(&boxes), &value));
     assert_true(bytes_eq_str(buf_bytes(&value), "hushhush"));
     buf_done(&boxes);
     buf_done(&value);
