@@ -9,8 +9,9 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
-static enum err chain_note(const struct snapshot_chain *chain, const struct snapshot_input *in,
-                           enum err err, struct err_note *note)
+static enum err describe_chain_error(const struct snapshot_chain *chain,
+                                     const struct snapshot_input *in, enum err err,
+                                     struct err_note *note)
 {
     if (err == ERR_OK) {
         return ERR_OK;
@@ -31,8 +32,8 @@ static enum err chain_note(const struct snapshot_chain *chain, const struct snap
 
 /* Adds a file to the chain and takes ownership of `fd`. If `fd` is -1, returns the error in
  * errno. */
-static enum err chain_add(struct snapshot_chain *chain, int fd, const char *name,
-                          const struct snapshot_part *part, struct err_note *note)
+static enum err add_chain_file(struct snapshot_chain *chain, int fd, const char *name,
+                               const struct snapshot_part *part, struct err_note *note)
 {
     if (fd < 0) {
         return err_note_set(note, err_from_errno(errno), "%s/%s: %s",
@@ -41,7 +42,7 @@ static enum err chain_add(struct snapshot_chain *chain, int fd, const char *name
     }
     chain->is_taken[chain->count] = true;
     struct snapshot_input *in = &chain->files[chain->count++];
-    return chain_note(chain, in, snapshot_input_open(in, fd, name, part), note);
+    return describe_chain_error(chain, in, snapshot_input_open(in, fd, name, part), note);
 }
 
 static bool was_pruned(const struct snapshot_input *in)
@@ -50,14 +51,14 @@ static bool was_pruned(const struct snapshot_input *in)
     return fstat(in->fd, &st) == 0 && st.st_nlink == 0;
 }
 
-static bool is_base(const struct snapshot_input *in, const struct snapshot_header *of)
+static bool is_expected_base(const struct snapshot_input *in, const struct snapshot_header *of)
 {
     return in->header.group == of->group && in->header.meta.index == of->base.index &&
            in->header.meta.term == of->base.term &&
            table_digest_eq(&in->trailer.digest, &of->base.digest);
 }
 
-static enum err chain_add_base(struct snapshot_chain *chain, struct err_note *note)
+static enum err open_base_file(struct snapshot_chain *chain, struct err_note *note)
 {
     struct snapshot_input *above = &chain->files[chain->count - 1];
     const struct snapshot_header *header = &above->header;
@@ -70,17 +71,18 @@ static enum err chain_add_base(struct snapshot_chain *chain, struct err_note *no
                             above->name, name);
     }
     if (chain->count == SNAPSHOT_CHAIN_MAX) {
-        enum err err = snapshot_input_corrupt(&chain->files[0],
-                                              "its chain of incremental snapshots is too long");
-        return chain_note(chain, &chain->files[0], err, note);
+        enum err err = snapshot_input_set_corrupt(&chain->files[0],
+                                                  "its chain of incremental snapshots is too long");
+        return describe_chain_error(chain, &chain->files[0], err, note);
     }
     int fd = openat(chain->dir->fd, name, O_RDONLY | O_CLOEXEC);
-    enum err err = chain_add(chain, fd, name, NULL, note);
+    enum err err = add_chain_file(chain, fd, name, NULL, note);
     struct snapshot_input *base = &chain->files[chain->count - 1];
     if (err == ERR_OK) {
-        err = chain_note(chain, base, snapshot_input_peek(base), note);
+        err = describe_chain_error(chain, base, snapshot_input_read_trailer(base), note);
     }
-    if ((err == ERR_NOT_FOUND && !was_pruned(above)) || (err == ERR_OK && !is_base(base, header))) {
+    if ((err == ERR_NOT_FOUND && !was_pruned(above)) ||
+        (err == ERR_OK && !is_expected_base(base, header))) {
         return err_note_set(
             note, ERR_CORRUPT, "%s/%s is an incremental snapshot based on %s, which %s",
             chain->dir->path, above->name, name,
@@ -89,7 +91,7 @@ static enum err chain_add_base(struct snapshot_chain *chain, struct err_note *no
     return err;
 }
 
-static void chain_describe(struct snapshot_chain *chain)
+static void fill_chain_info(struct snapshot_chain *chain)
 {
     const struct snapshot_input *top = &chain->files[0];
     struct snapshot_info *info = &chain->info;
@@ -101,7 +103,7 @@ static void chain_describe(struct snapshot_chain *chain)
     info->file_bytes = top->end - top->begin;
     info->size_bytes = info->base != 0 ? top->header.size_bytes : info->file_bytes;
     if (info->base != 0) { /* only the declared size of an incremental snapshot needs verifying */
-        chain->size = snapshot_size_of(&info->meta);
+        chain->size = snapshot_empty_size(&info->meta);
     }
 }
 
@@ -114,20 +116,20 @@ static enum err chain_new(const struct snapshot_dir *dir, int fd, const char *na
     chain->dir = dir;
     chain->verifies = true;
     errno = cause;
-    enum err err = chain_add(chain, fd, name, part, note);
+    enum err err = add_chain_file(chain, fd, name, part, note);
     while (err == ERR_OK && chain->files[chain->count - 1].header.base.index != 0) {
-        err = chain_add_base(chain, note);
+        err = open_base_file(chain, note);
     }
     if (err != ERR_OK) {
         snapshot_chain_close(chain);
         return err;
     }
-    chain_describe(chain);
+    fill_chain_info(chain);
     *ret_chain = chain;
     return ERR_OK;
 }
 
-static void chain_cut(struct snapshot_chain *chain, uint32_t count)
+static void truncate_chain(struct snapshot_chain *chain, uint32_t count)
 {
     while (chain->count > count) {
         snapshot_input_close(&chain->files[--chain->count]);
@@ -135,7 +137,7 @@ static void chain_cut(struct snapshot_chain *chain, uint32_t count)
 }
 
 enum err snapshot_chain_open(const struct snapshot_dir *dir, const char *name,
-                             const struct snapshot_part *part, enum snapshot_reading reading,
+                             const struct snapshot_part *part, enum snapshot_read_mode reading,
                              struct snapshot_chain **ret_chain, struct err_note *note)
 {
     int fd = openat(dir->fd, name, O_RDONLY | O_CLOEXEC);
@@ -149,7 +151,7 @@ enum err snapshot_chain_open(const struct snapshot_dir *dir, const char *name,
     }
     if (err == ERR_OK && reading == SNAPSHOT_READ_FILE) {
         (*ret_chain)->verifies = (*ret_chain)->count == 1;
-        chain_cut(*ret_chain, 1);
+        truncate_chain(*ret_chain, 1);
     }
     return err;
 }
@@ -165,14 +167,14 @@ enum err snapshot_chain_of_upload(const struct snapshot_upload *upload,
 void snapshot_chain_close(struct snapshot_chain *chain)
 {
     if (chain != NULL) {
-        chain_cut(chain, 0);
+        truncate_chain(chain, 0);
         mem_free(chain);
     }
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-static void take_trailer(struct snapshot_chain *chain)
+static void copy_trailer_info(struct snapshot_chain *chain)
 {
     const struct snapshot_input *top = &chain->files[0];
     chain->info.digest = top->trailer.digest;
@@ -181,47 +183,47 @@ static void take_trailer(struct snapshot_chain *chain)
 
 enum err snapshot_chain_peek(struct snapshot_chain *chain, struct err_note *note)
 {
-    enum err err = snapshot_input_peek(&chain->files[0]);
-    take_trailer(chain);
-    return chain_note(chain, &chain->files[0], err, note);
+    enum err err = snapshot_input_read_trailer(&chain->files[0]);
+    copy_trailer_info(chain);
+    return describe_chain_error(chain, &chain->files[0], err, note);
 }
 
-static enum err chain_end(struct snapshot_chain *chain, struct err_note *note)
+static enum err verify_chain_end(struct snapshot_chain *chain, struct err_note *note)
 {
     struct snapshot_input *top = &chain->files[0];
     const struct snapshot_info *info = &chain->info;
     enum err err = ERR_OK;
-    take_trailer(chain);
+    copy_trailer_info(chain);
     chain->has_ended = true;
     if (chain->verifies && !table_digest_eq(&chain->digest, &info->digest)) {
-        err = snapshot_input_corrupt(top, "its rows do not match its digest");
+        err = snapshot_input_set_corrupt(top, "its rows do not match its digest");
     } else if (chain->verifies && info->base != 0 &&
                (chain->size.rows != info->rows || chain->size.bytes != info->size_bytes)) {
-        err = snapshot_input_corrupt(top, "its counts are wrong");
+        err = snapshot_input_set_corrupt(top, "its counts are wrong");
     }
-    return chain_note(chain, top, err, note);
+    return describe_chain_error(chain, top, err, note);
 }
 
-static struct bytes key_in(const struct snapshot_input *in)
+static struct bytes current_key(const struct snapshot_input *in)
 {
     return bytes_of(in->key, in->key_len);
 }
 
 /* Advances to the next key. *ret_newest is the newest file that has this key, or NULL at the
  * end. */
-static enum err chain_step(struct snapshot_chain *chain, struct snapshot_input **ret_newest,
-                           struct err_note *note)
+static enum err advance_to_next_key(struct snapshot_chain *chain,
+                                    struct snapshot_input **ret_newest, struct err_note *note)
 {
     struct snapshot_input *least = NULL;
     for (uint32_t i = 0; i < chain->count; i++) {
         struct snapshot_input *in = &chain->files[i];
-        enum err err = chain->is_taken[i] ? snapshot_input_next(in) : ERR_OK;
+        enum err err = chain->is_taken[i] ? snapshot_input_next_row(in) : ERR_OK;
         if (err != ERR_OK) {
-            return chain_note(chain, in, err, note);
+            return describe_chain_error(chain, in, err, note);
         }
         int order = 1;
         if (!in->has_ended) {
-            order = least != NULL ? bytes_cmp(key_in(in), key_in(least)) : -1;
+            order = least != NULL ? bytes_cmp(current_key(in), current_key(least)) : -1;
         }
         if (order < 0) {
             memset(chain->is_taken, 0, i * sizeof(chain->is_taken[0]));
@@ -238,22 +240,22 @@ enum err snapshot_chain_next(struct snapshot_chain *chain, struct err_note *note
     CHECK(!chain->has_ended);
     struct snapshot_input *in = NULL;
     do {
-        TRY(chain_step(chain, &in, note));
+        TRY(advance_to_next_key(chain, &in, note));
     } while (in != NULL && in->is_removed);
     if (in == NULL) {
-        return chain_end(chain, note);
+        return verify_chain_end(chain, note);
     }
-    chain->key = key_in(in);
+    chain->key = current_key(in);
     chain->value = in->value;
     if (!chain->verifies) {
         return ERR_OK;
     }
     if (chain->info.base != 0) {
-        snapshot_size_add(&chain->size, chain->key, chain->value);
+        snapshot_size_add_row(&chain->size, chain->key, chain->value);
     }
     if (table_digest_add_stored(&chain->digest, chain->key, chain->value) != ERR_OK) {
-        enum err err = snapshot_input_corrupt(in, "a row does not belong to any table");
-        return chain_note(chain, in, err, note);
+        enum err err = snapshot_input_set_corrupt(in, "a row does not belong to any table");
+        return describe_chain_error(chain, in, err, note);
     }
     return ERR_OK;
 }

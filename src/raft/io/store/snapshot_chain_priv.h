@@ -7,7 +7,7 @@
 
 #include "store/snapshot_input_priv.h"
 
-enum snapshot_reading {
+enum snapshot_read_mode {
     SNAPSHOT_READ_STATE, /* verify that the rows are the state that the newest file declares */
     SNAPSHOT_READ_ROWS, /* verify only the checksums; the consumer does not trust the rows anyway */
     /* read only the newest file, so that any corruption found is in that file */
@@ -38,7 +38,7 @@ struct snapshot_chain {
  * The note names the affected file. */
 ERR_CHECKED enum err snapshot_chain_open(const struct snapshot_dir *dir, const char *name,
                                          const struct snapshot_part *part,
-                                         enum snapshot_reading reading,
+                                         enum snapshot_read_mode reading,
                                          struct snapshot_chain **ret_chain, struct err_note *note);
 /* Like snapshot_chain_open, for an uploaded file. */
 ERR_CHECKED enum err snapshot_chain_of_upload(const struct snapshot_upload *upload,

@@ -4,7 +4,7 @@
 
 /* ---- comparing ------------------------------------------------------------------------------- */
 
-struct diff_row {
+struct diff_cursor {
     bool has_ended;
     struct bytes key;
     struct bytes value;
@@ -12,7 +12,7 @@ struct diff_row {
 
 /* Moves `row` to the group's first row in the current state if `first` is true, and otherwise to
  * the next row. */
-static enum err diff_move_now(struct table_txn *view, bool first, struct diff_row *row)
+static enum err advance_state_cursor(struct table_txn *view, bool first, struct diff_cursor *row)
 {
     uint8_t raw[TABLE_GROUP_BYTES];
     put_u32_be(raw, view->group);
@@ -23,19 +23,20 @@ static enum err diff_move_now(struct table_txn *view, bool first, struct diff_ro
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err diff_move_before(struct snapshot_chain *chain, struct diff_row *row)
+static enum err advance_snapshot_cursor(struct snapshot_chain *chain, struct diff_cursor *row)
 {
     if (chain != NULL && snapshot_chain_next(chain, NULL) != ERR_OK) {
         return ERR_IO;
     }
-    *row = chain != NULL ? (struct diff_row){chain->has_ended, chain->key, chain->value}
-                         : (struct diff_row){.has_ended = true};
+    *row = chain != NULL ? (struct diff_cursor){chain->has_ended, chain->key, chain->value}
+                         : (struct diff_cursor){.has_ended = true};
     return ERR_OK;
 }
 
 /* Returns the pair of values for the smaller of the two current keys. At least one side must have
  * rows left. */
-static struct snapshot_pair diff_pair(const struct diff_row *now, const struct diff_row *before)
+static struct snapshot_pair make_row_pair(const struct diff_cursor *now,
+                                          const struct diff_cursor *before)
 {
     int order = now->has_ended ? 1 : -1;
     if (!now->has_ended && !before->has_ended) {
@@ -49,21 +50,21 @@ static struct snapshot_pair diff_pair(const struct diff_row *now, const struct d
 
 enum err snapshot_diff_run(const struct snapshot_diff *diff)
 {
-    struct diff_row now = {0};
-    struct diff_row before = {0};
-    TRY(diff_move_now(diff->view, true, &now));
-    TRY(diff_move_before(diff->before, &before));
+    struct diff_cursor now = {0};
+    struct diff_cursor before = {0};
+    TRY(advance_state_cursor(diff->view, true, &now));
+    TRY(advance_snapshot_cursor(diff->before, &before));
     while (!(now.has_ended && before.has_ended)) {
-        const struct snapshot_pair pair = diff_pair(&now, &before);
+        const struct snapshot_pair pair = make_row_pair(&now, &before);
         if (progress_is_canceled(diff->progress)) {
             return ERR_CANCELED;
         }
         TRY(diff->each(diff->context, &pair));
         if (pair.now != NULL) {
-            TRY(diff_move_now(diff->view, false, &now));
+            TRY(advance_state_cursor(diff->view, false, &now));
         }
         if (pair.before != NULL) {
-            TRY(diff_move_before(diff->before, &before));
+            TRY(advance_snapshot_cursor(diff->before, &before));
         }
     }
     return ERR_OK;
@@ -80,18 +81,18 @@ enum {
     WASTE_PART_SHORT = 32
 };
 
-struct diff_weight {
+struct diff_size_estimate {
     struct snapshot_size whole;
     uint64_t waste;
     /* limit derived from the base's size; above it the comparison stops early */
     uint64_t waste_max;
 };
 
-static enum err diff_weigh_pair(void *context, const struct snapshot_pair *pair)
+static enum err add_pair_to_estimate(void *context, const struct snapshot_pair *pair)
 {
-    struct diff_weight *weight = context;
+    struct diff_size_estimate *weight = context;
     if (pair->now != NULL) {
-        snapshot_size_add(&weight->whole, pair->key, *pair->now);
+        snapshot_size_add_row(&weight->whole, pair->key, *pair->now);
     } else {
         weight->waste += snapshot_row_size(pair->key, (struct bytes){NULL, 0});
     }
@@ -104,7 +105,7 @@ static enum err diff_weigh_pair(void *context, const struct snapshot_pair *pair)
 /* Returns whether an incremental snapshot on this base is worthwhile, and if so records the base in
  * `header`. This is a dry run that reads every byte of the base chain, so corruption there leads to
  * a full snapshot. */
-static bool diff_pays(struct snapshot_diff diff, struct snapshot_header *header)
+static bool is_incremental_worthwhile(struct snapshot_diff diff, struct snapshot_header *header)
 {
     const struct snapshot_chain *chain = diff.before;
     uint64_t on_disk = 0;
@@ -113,10 +114,10 @@ static bool diff_pays(struct snapshot_diff diff, struct snapshot_header *header)
     }
     uint64_t size = chain->info.size_bytes;
     uint64_t part = chain->dir->is_short ? WASTE_PART_SHORT : WASTE_PART;
-    struct diff_weight weight = {.whole = snapshot_size_of(&header->meta),
-                                 .waste = on_disk > size ? on_disk - size : 0,
-                                 .waste_max = size / part};
-    diff.each = diff_weigh_pair;
+    struct diff_size_estimate weight = {.whole = snapshot_empty_size(&header->meta),
+                                        .waste = on_disk > size ? on_disk - size : 0,
+                                        .waste_max = size / part};
+    diff.each = add_pair_to_estimate;
     diff.context = &weight;
     /* A file smaller than one chunk is as cheap to write in full as incrementally. */
     if (size < SNAPSHOT_CHUNK_BYTES || chain->count == SNAPSHOT_CHAIN_MAX ||
@@ -133,8 +134,10 @@ static bool diff_pays(struct snapshot_diff diff, struct snapshot_header *header)
 
 /* Tries the snapshot `name` as the base. Returns it opened, or NULL if it is unsuitable. Overwrites
  * `name` with the full file at the end of its chain, or with "" if it is itself a full file. */
-static struct snapshot_chain *diff_try(struct snapshot_dir *dir, char name[SNAPSHOT_NAME_MAX],
-                                       struct snapshot_diff *diff, struct snapshot_header *header)
+static struct snapshot_chain *try_snapshot_as_base(struct snapshot_dir *dir,
+                                                   char name[SNAPSHOT_NAME_MAX],
+                                                   struct snapshot_diff *diff,
+                                                   struct snapshot_header *header)
 {
     struct snapshot_chain *again = NULL;
     diff->before = NULL;
@@ -146,7 +149,7 @@ static struct snapshot_chain *diff_try(struct snapshot_dir *dir, char name[SNAPS
     if (err == ERR_OK && again->count > 1) {
         memcpy(name, again->files[again->count - 1].name, SNAPSHOT_NAME_MAX);
     }
-    if (err != ERR_OK || !diff_pays(*diff, header)) {
+    if (err != ERR_OK || !is_incremental_worthwhile(*diff, header)) {
         snapshot_chain_close(again);
         again = NULL;
     }
@@ -172,7 +175,7 @@ struct snapshot_chain *snapshot_diff_choose(struct snapshot_dir *dir, struct tab
     struct snapshot_diff diff = {.view = view, .progress = progress};
     struct snapshot_chain *base = NULL;
     while (base == NULL && newest.name[0] != '\0') {
-        base = diff_try(dir, newest.name, &diff, header);
+        base = try_snapshot_as_base(dir, newest.name, &diff, header);
     }
     return base;
 }

@@ -10,25 +10,25 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum err snapshot_input_corrupt(struct snapshot_input *in, const char *problem)
+enum err snapshot_input_set_corrupt(struct snapshot_input *in, const char *problem)
 {
     in->problem = problem;
     return ERR_CORRUPT;
 }
 
-static enum err input_read(struct snapshot_input *in, uint64_t at, void *dest, size_t len)
+static enum err read_exactly(struct snapshot_input *in, uint64_t at, void *dest, size_t len)
 {
     size_t got = 0;
     if (len <= in->end - at) {
         TRY(fs_read_at(in->fd, dest, len, at, &got));
     }
     if (got < len) {
-        return snapshot_input_corrupt(in, "the file is truncated");
+        return snapshot_input_set_corrupt(in, "the file is truncated");
     }
     return ERR_OK;
 }
 
-static enum err input_header(struct snapshot_input *in)
+static enum err read_file_header(struct snapshot_input *in)
 {
     uint8_t raw[SNAPSHOT_HEADER_MAX];
     size_t got = 0;
@@ -43,7 +43,7 @@ static enum err input_header(struct snapshot_input *in)
     in->at = in->begin + len;
     in->seen.file_crc = crc32c(0, raw, len);
     if (in->end - in->begin < len + SNAPSHOT_TRAILER) {
-        return snapshot_input_corrupt(in, "the file is truncated");
+        return snapshot_input_set_corrupt(in, "the file is truncated");
     }
     return ERR_OK;
 }
@@ -60,7 +60,7 @@ enum err snapshot_input_open(struct snapshot_input *in, int fd, const char *name
     }
     in->begin = part != NULL ? part->offset : 0;
     in->end = part != NULL ? part->offset + part->size : (uint64_t)st.st_size;
-    return input_header(in);
+    return read_file_header(in);
 }
 
 void snapshot_input_close(struct snapshot_input *in)
@@ -69,67 +69,67 @@ void snapshot_input_close(struct snapshot_input *in)
     (void)close(in->fd);
 }
 
-enum err snapshot_input_peek(struct snapshot_input *in)
+enum err snapshot_input_read_trailer(struct snapshot_input *in)
 {
     uint8_t raw[SNAPSHOT_TRAILER];
     in->piece = in->end - SNAPSHOT_TRAILER;
-    enum err err = input_read(in, in->piece, raw, sizeof(raw));
+    enum err err = read_exactly(in, in->piece, raw, sizeof(raw));
     if (err == ERR_OK && snapshot_trailer_decode(raw, &in->trailer) != ERR_OK) {
-        return snapshot_input_corrupt(in, "its trailer is corrupt");
+        return snapshot_input_set_corrupt(in, "its trailer is corrupt");
     }
     return err;
 }
 
-static enum err input_end(struct snapshot_input *in)
+static enum err verify_trailer(struct snapshot_input *in)
 {
     if (in->end - in->at < SNAPSHOT_TRAILER) {
         in->piece = in->at;
-        return snapshot_input_corrupt(in, "the file is truncated");
+        return snapshot_input_set_corrupt(in, "the file is truncated");
     }
-    TRY(snapshot_input_peek(in));
+    TRY(snapshot_input_read_trailer(in));
     if (in->trailer.chunks != in->seen.chunks || in->trailer.rows != in->seen.rows ||
         in->trailer.payload_bytes != in->seen.payload_bytes) {
-        return snapshot_input_corrupt(in, "its counts are wrong");
+        return snapshot_input_set_corrupt(in, "its counts are wrong");
     }
     if (in->trailer.file_crc != in->seen.file_crc) {
-        return snapshot_input_corrupt(in, "its checksum is wrong");
+        return snapshot_input_set_corrupt(in, "its checksum is wrong");
     }
     in->at = in->end;
     in->has_ended = true;
     return ERR_OK;
 }
 
-static enum err input_payload(struct snapshot_input *in, const struct snapshot_chunk *chunk)
+static enum err read_chunk_payload(struct snapshot_input *in, const struct snapshot_chunk *chunk)
 {
     if (chunk->payload_len > in->end - in->at) {
-        return snapshot_input_corrupt(in, "the file is truncated");
+        return snapshot_input_set_corrupt(in, "the file is truncated");
     }
     buf_clear(&in->payload);
     TRY(buf_reserve(&in->payload, chunk->payload_len));
-    TRY(input_read(in, in->at, in->payload.data, chunk->payload_len));
+    TRY(read_exactly(in, in->at, in->payload.data, chunk->payload_len));
     in->at += chunk->payload_len;
     in->payload.len = chunk->payload_len;
     if (crc32c(0, in->payload.data, in->payload.len) != chunk->payload_crc) {
-        return snapshot_input_corrupt(in, "a chunk's rows are corrupt");
+        return snapshot_input_set_corrupt(in, "a chunk's rows are corrupt");
     }
     return ERR_OK;
 }
 
-static enum err input_chunk(struct snapshot_input *in)
+static enum err read_next_chunk(struct snapshot_input *in)
 {
     uint8_t raw[SNAPSHOT_CHUNK_HEADER];
     struct snapshot_chunk chunk;
     in->piece = in->at;
-    TRY(input_read(in, in->at, raw, sizeof(raw)));
+    TRY(read_exactly(in, in->at, raw, sizeof(raw)));
     if (snapshot_chunk_decode(raw, &chunk) != ERR_OK) {
-        return snapshot_input_corrupt(in, "a chunk's header is corrupt");
+        return snapshot_input_set_corrupt(in, "a chunk's header is corrupt");
     }
     if (chunk.number != in->seen.chunks || chunk.rows == 0) {
-        return snapshot_input_corrupt(in, "a chunk is missing or out of place");
+        return snapshot_input_set_corrupt(in, "a chunk is missing or out of place");
     }
     in->at += sizeof(raw);
-    TRY(input_payload(in, &chunk));
-    snapshot_trailer_count(&in->seen, &chunk, raw, buf_bytes(&in->payload));
+    TRY(read_chunk_payload(in, &chunk));
+    snapshot_trailer_add_chunk(&in->seen, &chunk, raw, buf_bytes(&in->payload));
     in->rest = reader_of(buf_bytes(&in->payload));
     in->rows_left = chunk.rows;
     return ERR_OK;
@@ -137,7 +137,7 @@ static enum err input_chunk(struct snapshot_input *in)
 
 /* Decodes the next row of the chunk. Keys must be strictly ascending, which also guarantees that
  * they are unique. */
-static enum err input_row(struct snapshot_input *in)
+static enum err decode_next_row(struct snapshot_input *in)
 {
     struct reader *r = &in->rest;
     struct bytes key = read_blob(r, TABLE_STORED_KEY_MAX - TABLE_GROUP_BYTES);
@@ -145,17 +145,17 @@ static enum err input_row(struct snapshot_input *in)
     in->is_removed = kind == SNAPSHOT_ROW_REMOVED;
     in->value = in->is_removed ? (struct bytes){NULL, 0} : read_blob(r, SNAPSHOT_ROW_MAX);
     if (!reader_ok(r) || key.len == 0 || kind > SNAPSHOT_ROW_PUT) {
-        return snapshot_input_corrupt(in, "a row is malformed");
+        return snapshot_input_set_corrupt(in, "a row is malformed");
     }
     struct bytes last = bytes_of(in->key, in->key_len);
     if (in->key_len > 0 && bytes_cmp(bytes_from(last, TABLE_GROUP_BYTES), key) >= 0) {
-        return snapshot_input_corrupt(in, "its rows are out of order");
+        return snapshot_input_set_corrupt(in, "its rows are out of order");
     }
     put_u32_be(in->key, in->header.group);
     memcpy(in->key + TABLE_GROUP_BYTES, key.data, key.len);
     in->key_len = TABLE_GROUP_BYTES + key.len;
     if (--in->rows_left == 0 && reader_left(r) > 0) {
-        return snapshot_input_corrupt(in, "a chunk has extra bytes after its rows");
+        return snapshot_input_set_corrupt(in, "a chunk has extra bytes after its rows");
     }
     return ERR_OK;
 }
@@ -166,11 +166,11 @@ bool snapshot_input_is_before_chunk(const struct snapshot_input *in)
     return in->rows_left == 0 && in->end - in->at > SNAPSHOT_TRAILER;
 }
 
-enum err snapshot_input_next(struct snapshot_input *in)
+enum err snapshot_input_next_row(struct snapshot_input *in)
 {
     CHECK(!in->has_ended);
     if (snapshot_input_is_before_chunk(in)) {
-        TRY(input_chunk(in));
+        TRY(read_next_chunk(in));
     }
-    return in->rows_left > 0 ? input_row(in) : input_end(in);
+    return in->rows_left > 0 ? decode_next_row(in) : verify_trailer(in);
 }

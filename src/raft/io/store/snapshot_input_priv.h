@@ -15,7 +15,7 @@ struct snapshot_input {
     uint64_t end;
     uint64_t at;
     struct snapshot_header header;
-    /* valid at the end of the file, or after snapshot_input_peek */
+    /* valid at the end of the file, or after snapshot_input_read_trailer */
     struct snapshot_trailer trailer;
     /* the totals of what was read so far, which the trailer must match */
     struct snapshot_trailer seen;
@@ -42,12 +42,12 @@ ERR_CHECKED enum err snapshot_input_open(struct snapshot_input *in, int fd, cons
 void snapshot_input_close(struct snapshot_input *in);
 /* Advances to the next row, or sets has_ended. Reaching the end without an error means that all
  * rows were intact. Errors: ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err snapshot_input_next(struct snapshot_input *in);
+ERR_CHECKED enum err snapshot_input_next_row(struct snapshot_input *in);
 /* Reads the trailer without reading the rows before it. Errors: ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err snapshot_input_peek(struct snapshot_input *in);
+ERR_CHECKED enum err snapshot_input_read_trailer(struct snapshot_input *in);
 /* Whether the next row is the first of a chunk. */
 bool snapshot_input_is_before_chunk(const struct snapshot_input *in);
 /* Records `problem` as the description of the error, and returns ERR_CORRUPT. */
-enum err snapshot_input_corrupt(struct snapshot_input *in, const char *problem);
+enum err snapshot_input_set_corrupt(struct snapshot_input *in, const char *problem);
 
 #endif

@@ -5,8 +5,9 @@
 #include "check/check.h"
 #include "crc/crc32c.h"
 
-void snapshot_trailer_count(struct snapshot_trailer *trailer, const struct snapshot_chunk *chunk,
-                            const uint8_t raw[SNAPSHOT_CHUNK_HEADER], struct bytes payload)
+void snapshot_trailer_add_chunk(struct snapshot_trailer *trailer,
+                                const struct snapshot_chunk *chunk,
+                                const uint8_t raw[SNAPSHOT_CHUNK_HEADER], struct bytes payload)
 {
     trailer->file_crc = crc32c(trailer->file_crc, raw, SNAPSHOT_CHUNK_HEADER);
     trailer->file_crc = crc32c(trailer->file_crc, payload.data, payload.len);
@@ -34,7 +35,7 @@ struct bytes snapshot_pack_ready(const struct snapshot_pack *pack)
     return pack->rows == 0 ? buf_bytes(&pack->piece) : (struct bytes){NULL, 0};
 }
 
-static void pack_close_chunk(struct snapshot_pack *pack)
+static void finish_chunk(struct snapshot_pack *pack)
 {
     struct bytes payload = bytes_from(buf_bytes(&pack->piece), SNAPSHOT_CHUNK_HEADER);
     const struct snapshot_chunk chunk = {.number = pack->trailer.chunks,
@@ -42,20 +43,20 @@ static void pack_close_chunk(struct snapshot_pack *pack)
                                          .payload_len = (uint32_t)payload.len,
                                          .payload_crc = crc32c(0, payload.data, payload.len)};
     snapshot_chunk_encode(&chunk, pack->piece.data);
-    snapshot_trailer_count(&pack->trailer, &chunk, pack->piece.data, payload);
+    snapshot_trailer_add_chunk(&pack->trailer, &chunk, pack->piece.data, payload);
     pack->rows = 0;
 }
 
 enum err snapshot_pack_row(struct snapshot_pack *pack, struct bytes key, const struct bytes *value)
 {
-    static const uint8_t room[SNAPSHOT_CHUNK_HEADER];
+    static const uint8_t blank_header[SNAPSHOT_CHUNK_HEADER];
     CHECK(value != NULL || pack->has_base);
     if (pack->rows == 0) {
         buf_clear(&pack->piece);
     }
     struct writer w = writer_of(&pack->piece);
     if (pack->rows++ == 0) {
-        write_raw(&w, bytes_of(room, sizeof(room)));
+        write_raw(&w, bytes_of(blank_header, sizeof(blank_header)));
     }
     write_blob(&w, bytes_from(key, TABLE_GROUP_BYTES));
     if (pack->has_base) {
@@ -69,7 +70,7 @@ enum err snapshot_pack_row(struct snapshot_pack *pack, struct bytes key, const s
         return ERR_CORRUPT;
     }
     if (w.err == ERR_OK && pack->piece.len >= SNAPSHOT_CHUNK_BYTES) {
-        pack_close_chunk(pack);
+        finish_chunk(pack);
     }
     return w.err;
 }
@@ -78,7 +79,7 @@ enum err snapshot_pack_end(struct snapshot_pack *pack, const struct table_digest
 {
     uint8_t raw[SNAPSHOT_TRAILER];
     if (pack->rows > 0) {
-        pack_close_chunk(pack);
+        finish_chunk(pack);
     } else {
         buf_clear(&pack->piece);
     }
@@ -89,7 +90,7 @@ enum err snapshot_pack_end(struct snapshot_pack *pack, const struct table_digest
 
 /* ---- sizes ----------------------------------------------------------------------------------- */
 
-static uint64_t blob_size(size_t len)
+static uint64_t encoded_blob_size(size_t len)
 {
     uint64_t size = len + 1;
     for (size_t left = len >> 7; left > 0; left >>= 7) {
@@ -100,10 +101,10 @@ static uint64_t blob_size(size_t len)
 
 uint64_t snapshot_row_size(struct bytes key, struct bytes value)
 {
-    return blob_size(key.len - TABLE_GROUP_BYTES) + blob_size(value.len);
+    return encoded_blob_size(key.len - TABLE_GROUP_BYTES) + encoded_blob_size(value.len);
 }
 
-struct snapshot_size snapshot_size_of(const struct raft_snapshot_meta *meta)
+struct snapshot_size snapshot_empty_size(const struct raft_snapshot_meta *meta)
 {
     struct buf header;
     buf_init(&header, SNAPSHOT_HEADER_MAX);
@@ -114,7 +115,7 @@ struct snapshot_size snapshot_size_of(const struct raft_snapshot_meta *meta)
     return size;
 }
 
-void snapshot_size_add(struct snapshot_size *size, struct bytes key, struct bytes value)
+void snapshot_size_add_row(struct snapshot_size *size, struct bytes key, struct bytes value)
 {
     uint64_t more = snapshot_row_size(key, value) + (size->chunk == 0 ? SNAPSHOT_CHUNK_HEADER : 0);
     size->rows++;

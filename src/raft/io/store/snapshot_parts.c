@@ -55,7 +55,7 @@ void snapshot_parts_done(struct snapshot_parts *parts)
 
 /* Builds the list of parts from `sizes`, whose checksum is already verified. Returns false unless
  * the sizes add up to exactly `all` bytes. */
-static bool read_sizes(struct bytes sizes, uint64_t all, struct snapshot_parts *parts)
+static bool parse_part_sizes(struct bytes sizes, uint64_t all, struct snapshot_parts *parts)
 {
     uint64_t left = all;
     for (size_t at = 0; at < sizes.len; at += sizeof(uint64_t)) {
@@ -70,7 +70,7 @@ static bool read_sizes(struct bytes sizes, uint64_t all, struct snapshot_parts *
 }
 
 /* Merges each part that holds stream messages into the entry of the snapshot that precedes it. */
-static enum err join_messages(int fd, struct snapshot_parts *parts)
+static enum err merge_message_parts(int fd, struct snapshot_parts *parts)
 {
     uint32_t count = 1;
     enum err err = ERR_OK;
@@ -91,7 +91,7 @@ static enum err join_messages(int fd, struct snapshot_parts *parts)
     return err;
 }
 
-static enum err parts_of(int fd, struct snapshot_parts *ret_parts)
+static enum err read_part_list(int fd, struct snapshot_parts *ret_parts)
 {
     uint8_t end[END_BYTES];
     struct stat st;
@@ -119,9 +119,9 @@ static enum err parts_of(int fd, struct snapshot_parts *ret_parts)
     enum err err = fs_read_at(fd, bytes, list + sizeof(uint32_t), at, &got);
     bool whole = err == ERR_OK && got == list + sizeof(uint32_t) &&
                  crc32c(0, bytes, got) == get_u32(end + 4) &&
-                 read_sizes(bytes_of(bytes, list), at, &parts);
+                 parse_part_sizes(bytes_of(bytes, list), at, &parts);
     mem_free(bytes);
-    err = whole ? join_messages(fd, &parts) : err;
+    err = whole ? merge_message_parts(fd, &parts) : err;
     if (!whole || err != ERR_OK) {
         snapshot_parts_done(&parts);
         return err == ERR_OK ? ERR_CORRUPT : err;
@@ -130,7 +130,7 @@ static enum err parts_of(int fd, struct snapshot_parts *ret_parts)
     return ERR_OK;
 }
 
-static enum err note_parts(enum err err, const char *name, struct err_note *note)
+static enum err describe_parts_error(enum err err, const char *name, struct err_note *note)
 {
     if (err == ERR_OK) {
         return ERR_OK;
@@ -147,13 +147,13 @@ enum err snapshot_parts_get(struct snapshot_dir *dir, const char *name,
     if (fd < 0) {
         return err_note_set(note, err_from_errno(errno), "%s: %s", name, strerrordesc_np(errno));
     }
-    enum err err = parts_of(fd, ret_parts);
+    enum err err = read_part_list(fd, ret_parts);
     (void)close(fd);
-    return note_parts(err, name, note);
+    return describe_parts_error(err, name, note);
 }
 
 enum err snapshot_upload_parts(struct snapshot_upload *upload, struct snapshot_parts *ret_parts,
                                struct err_note *note)
 {
-    return note_parts(parts_of(upload->fd, ret_parts), "the backup", note);
+    return describe_parts_error(read_part_list(upload->fd, ret_parts), "the backup", note);
 }

@@ -151,8 +151,9 @@ ERR_CHECKED enum err snapshot_pack_end(struct snapshot_pack *pack,
 struct bytes snapshot_pack_ready(const struct snapshot_pack *pack);
 void snapshot_pack_done(struct snapshot_pack *pack);
 /* Adds a chunk to the trailer's totals and checksum. `raw` is the chunk's encoded header. */
-void snapshot_trailer_count(struct snapshot_trailer *trailer, const struct snapshot_chunk *chunk,
-                            const uint8_t raw[SNAPSHOT_CHUNK_HEADER], struct bytes payload);
+void snapshot_trailer_add_chunk(struct snapshot_trailer *trailer,
+                                const struct snapshot_chunk *chunk,
+                                const uint8_t raw[SNAPSHOT_CHUNK_HEADER], struct bytes payload);
 
 /* Accumulates the size that a full snapshot file of some rows would have. */
 struct snapshot_size {
@@ -162,8 +163,8 @@ struct snapshot_size {
 };
 
 /* Returns the size of a snapshot file that has no rows yet. */
-struct snapshot_size snapshot_size_of(const struct raft_snapshot_meta *meta);
-void snapshot_size_add(struct snapshot_size *size, struct bytes key, struct bytes value);
+struct snapshot_size snapshot_empty_size(const struct raft_snapshot_meta *meta);
+void snapshot_size_add_row(struct snapshot_size *size, struct bytes key, struct bytes value);
 uint64_t snapshot_row_size(struct bytes key, struct bytes value);
 
 /* ---- the directory (snapshot_dir.c) ---------------------------------------------------------- */

@@ -17,8 +17,8 @@ struct snapshot_source {
     uint64_t piece_at;
 };
 
-static enum err source_begin(struct snapshot_source *source, const struct snapshot_dir *dir,
-                             const char *name)
+static enum err restart_source(struct snapshot_source *source, const struct snapshot_dir *dir,
+                               const char *name)
 {
     struct snapshot_chain *chain = NULL;
     TRY(snapshot_chain_open(dir, name, NULL, SNAPSHOT_READ_ROWS, &chain, NULL));
@@ -34,7 +34,7 @@ enum err snapshot_source_open(struct snapshot_dir *dir, const char *name,
                               struct snapshot_source **ret_source)
 {
     struct snapshot_source *source = mem_alloc(sizeof(*source));
-    enum err err = source_begin(source, dir, name);
+    enum err err = restart_source(source, dir, name);
     if (err != ERR_OK) {
         snapshot_source_close(source);
         return err;
@@ -48,7 +48,7 @@ uint64_t snapshot_source_size(const struct snapshot_source *source)
     return source->chain->info.size_bytes;
 }
 
-static enum err source_next_piece(struct snapshot_source *source)
+static enum err generate_next_piece(struct snapshot_source *source)
 {
     struct snapshot_chain *chain = source->chain;
     enum err err = ERR_OK;
@@ -64,11 +64,11 @@ static enum err source_next_piece(struct snapshot_source *source)
 }
 
 /* Generates pieces until the current piece contains `offset` or is the last piece. */
-static enum err source_reach(struct snapshot_source *source, uint64_t offset)
+static enum err generate_until_offset(struct snapshot_source *source, uint64_t offset)
 {
     while (!source->chain->has_ended &&
            offset - source->piece_at >= snapshot_pack_ready(&source->pack).len) {
-        TRY(source_next_piece(source));
+        TRY(generate_next_piece(source));
     }
     return ERR_OK;
 }
@@ -78,14 +78,14 @@ enum err snapshot_source_read(struct snapshot_source *source, uint64_t offset, u
 {
     enum err err = ERR_OK;
     if (offset < source->piece_at) {
-        err = source_begin(source, source->chain->dir, source->chain->info.name);
+        err = restart_source(source, source->chain->dir, source->chain->info.name);
     }
     if (err == ERR_OK && source->chain->count == 1) {
         return fs_read_at(source->chain->files[0].fd, dest, len, offset, ret_len);
     }
     size_t done = 0;
     while (err == ERR_OK) {
-        err = source_reach(source, offset + done);
+        err = generate_until_offset(source, offset + done);
         struct bytes piece = snapshot_pack_ready(&source->pack);
         uint64_t at = offset + done - source->piece_at;
         if (err != ERR_OK || at >= piece.len) {

@@ -31,7 +31,7 @@ enum {
 
 /* Derives the address of the map from the first or last leaf, or returns NULL. A key lies inside
  * its leaf, and a page begins with its number. */
-static const uint8_t *map_by_leaf(struct store *store, MDB_cursor_op which)
+static const uint8_t *map_address_from_leaf(struct store *store, MDB_cursor_op which)
 {
     MDB_val key = {0};
     MDB_val value = {0};
@@ -46,7 +46,7 @@ static const uint8_t *map_by_leaf(struct store *store, MDB_cursor_op which)
 
 /* Returns the address of the map, which LMDB does not reveal, or NULL. Two leaves must agree,
  * because a corrupt page number would move every later read. */
-static const uint8_t *find_map(struct store *store)
+static const uint8_t *find_map_address(struct store *store)
 {
     int major = 0;
     int minor = 0;
@@ -54,8 +54,8 @@ static const uint8_t *find_map(struct store *store)
     if (major != 0 || minor != 9 || sizeof(size_t) != sizeof(uint64_t)) {
         return NULL;
     }
-    const uint8_t *map = map_by_leaf(store, MDB_FIRST);
-    return map == map_by_leaf(store, MDB_LAST) ? map : NULL;
+    const uint8_t *map = map_address_from_leaf(store, MDB_FIRST);
+    return map == map_address_from_leaf(store, MDB_LAST) ? map : NULL;
 }
 
 void prefetch_begin(struct store *store, const MDB_stat *stat)
@@ -66,7 +66,7 @@ void prefetch_begin(struct store *store, const MDB_stat *stat)
         return;
     }
     if (prefetch->map == NULL) {
-        prefetch->map = find_map(store);
+        prefetch->map = find_map_address(store);
     }
     if (prefetch->map == NULL) {
         return;
@@ -97,7 +97,8 @@ static const uint8_t *node_at(const struct store *store, const uint8_t *page, si
 }
 
 /* Returns the child of a branch page that covers `key`, or NULL. The first node has no key. */
-static const uint8_t *child_for(const struct store *store, const uint8_t *page, struct bytes key)
+static const uint8_t *find_child_page(const struct store *store, const uint8_t *page,
+                                      struct bytes key)
 {
     size_t lower = get_u16(page + PAGE_LOWER_AT);
     if ((get_u16(page + PAGE_FLAGS_AT) & PAGE_BRANCH) == 0 || lower <= PAGE_HEADER ||
@@ -117,11 +118,11 @@ static const uint8_t *child_for(const struct store *store, const uint8_t *page, 
     return node == NULL ? NULL : page_at(store, get_u32(node) | (uint64_t)get_u16(node + 4) << 32);
 }
 
-static const uint8_t *find_leaf(const struct store *store, struct bytes key)
+static const uint8_t *find_leaf_page(const struct store *store, struct bytes key)
 {
     const uint8_t *page = page_at(store, store->prefetch.root);
     for (uint32_t level = 1; page != NULL && level < store->prefetch.depth; level++) {
-        page = child_for(store, page, key);
+        page = find_child_page(store, page, key);
     }
     return page;
 }
@@ -139,7 +140,7 @@ const void *store_write_prefetch(struct store *store, const struct table_txn *tx
         return NULL;
     }
     const uint8_t *previous = store->prefetch.leaf;
-    store->prefetch.leaf = find_leaf(store, bytes_of(stored, len));
+    store->prefetch.leaf = find_leaf_page(store, bytes_of(stored, len));
     __builtin_prefetch(store->prefetch.leaf);
     if (previous != NULL) {
         /* Its header has arrived by now. LMDB copies all of its nodes before it changes one. */
