@@ -11,7 +11,7 @@
 
 enum {
     /* the most nodes that one step of a scan returns */
-    PAGE_NODES_MAX = TABLE_PART_ROWS + MEMBER_COUNT_MAX
+    PAGE_NODES_MAX = TABLE_CHUNK_ROWS + MEMBER_COUNT_MAX
 };
 
 /* ---- a service's health on this node --------------------------------------------------------- */

@@ -17,7 +17,7 @@ void undo_begin(struct apply_undo *undo, struct apply *a)
     buf_init(&undo->tables, UNDO_CHANGES_MAX);
     buf_init(&undo->changes, UNDO_CHANGES_MAX);
     a->undo = undo;
-    table_note_replaced(a->txn, &undo->replaced);
+    table_set_undo_log(a->txn, &undo->replaced);
 }
 
 void undo_hold(struct apply_undo *undo, const struct apply_change *change)
@@ -62,7 +62,7 @@ enum err undo_end(struct apply_undo *undo, struct apply *a, bool keep)
     a->undo = NULL;
     if (keep) {
         CHECK(undo->err == ERR_OK);
-        table_note_replaced(a->txn, NULL);
+        table_set_undo_log(a->txn, NULL);
         report_held_changes(undo, a);
     } else {
         err = table_undo(a->txn);

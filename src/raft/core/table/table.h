@@ -204,12 +204,12 @@ ERR_CHECKED enum err table_delete(struct table_txn *txn, enum table_id table, st
 /* Starts an undo log in `replaced`, which is needed because the store cannot nest transactions.
  * From now on each write records the row that it replaces. If the buffer is full, the write returns
  * ERR_FULL and changes nothing. Passing NULL stops the recording and keeps all writes. */
-static inline void table_note_replaced(struct table_txn *txn, struct buf *replaced)
+static inline void table_set_undo_log(struct table_txn *txn, struct buf *replaced)
 {
     txn->replaced = replaced;
 }
 
-/* Rolls back all writes since table_note_replaced and stops recording. Errors: ERR_NO_SPACE,
+/* Rolls back all writes since table_set_undo_log and stops recording. Errors: ERR_NO_SPACE,
  * ERR_IO. */
 ERR_CHECKED enum err table_undo(struct table_txn *txn);
 
@@ -249,7 +249,7 @@ ERR_CHECKED enum err table_each(struct table_txn *txn, enum table_id table, stru
  * except the first of a chunk, and is then given that row again. */
 enum {
     /* Rows per chunk. This takes well under a millisecond, even with many lookups per row. */
-    TABLE_PART_ROWS = 64,
+    TABLE_CHUNK_ROWS = 64,
     TABLE_MARK_KEY_MAX = 4096 /* a chunk never ends at a key longer than this */
 };
 

@@ -19,7 +19,7 @@ void table_mark_set(struct table_mark *mark, struct bytes key)
 
 bool table_mark_is_due(struct table_mark *mark, struct bytes key)
 {
-    return mark->rows++ >= TABLE_PART_ROWS && key.len <= sizeof(mark->key);
+    return mark->rows++ >= TABLE_CHUNK_ROWS && key.len <= sizeof(mark->key);
 }
 
 struct table_mark *table_mark_of(const struct table_txn *txn, enum table_id table)

@@ -34,7 +34,7 @@ enum err table_note(struct table_txn *txn, enum table_id number, struct bytes ke
     return out.err;
 }
 
-static enum err put_back(struct table_txn *txn, struct bytes note)
+static enum err restore_row(struct table_txn *txn, struct bytes note)
 {
     struct reader r = reader_of(note);
     enum table_id table = (enum table_id)read_u8(&r);
@@ -60,7 +60,7 @@ enum err table_undo(struct table_txn *txn)
     while (notes->len > 0 && err == ERR_OK) {
         size_t end = notes->len - sizeof(uint32_t);
         size_t begin = end - get_u32(notes->data + end);
-        err = put_back(txn, bytes_of(notes->data + begin, end - begin));
+        err = restore_row(txn, bytes_of(notes->data + begin, end - begin));
         notes->len = begin;
     }
     return err;

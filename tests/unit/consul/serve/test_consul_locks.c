@@ -159,7 +159,7 @@ static void a_session_ends_with_its_check(void **state)
 static void many_sessions_end_with_one_check(void **state)
 {
     (void)state;
-    struct session_id ids[3 * TABLE_PART_ROWS];
+    struct session_id ids[3 * TABLE_CHUNK_ROWS];
     expect(0, say("PUT /v1/agent/check/register {'Name':'all','TTL':'1h','Status':'passing'}"), 200,
            "");
     for (size_t i = 0; i < sizeof(ids) / sizeof(ids[0]); i++) {
