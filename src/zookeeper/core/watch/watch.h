@@ -94,7 +94,8 @@ struct watch_news {
 
 /* The callback that watches_tell calls, in order, for each client that gets an event. It must not
  * add or remove watches. */
-typedef void watch_tell_fn(void *context, struct watcher *who, const struct watch_news *news);
+typedef void watch_tell_fn(void *context, struct watcher *who,
+                           const struct watch_news *notification);
 void watches_tell(struct watches *all, const struct apply_change *change, watch_tell_fn *tell,
                   void *context);
 
