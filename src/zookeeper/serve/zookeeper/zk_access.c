@@ -12,7 +12,7 @@
 
 /* Stores a credential hash as the client's token. The latest credential that matches a token wins.
  * If none has matched, the first credential is kept, because its token may be created later. */
-static void keep(struct zk_conn *conn, const uint8_t hash[ACCESS_HASH_BYTES])
+static void store_token_hash(struct zk_conn *conn, const uint8_t hash[ACCESS_HASH_BYTES])
 {
     const struct access_table *table = token_cache_table_unconfirmed(conn->edge->node);
     clk_ms now_ms = clk_cluster_ms();
@@ -28,7 +28,7 @@ void zk_token_shown(struct zk_conn *conn, struct bytes secret)
     uint8_t hash[ACCESS_HASH_BYTES];
     if (secret.len > 0 && secret.data[0] != 0) {
         token_cache_hash(secret, hash);
-        keep(conn, hash);
+        store_token_hash(conn, hash);
     }
 }
 
@@ -37,13 +37,13 @@ void zk_token_named(struct zk_conn *conn, struct bytes name)
     uint8_t hash[ACCESS_HASH_BYTES];
     if (name.len <= ACCESS_NAME_MAX) { /* no token has a longer name */
         token_cache_hash_name(name, hash);
-        keep(conn, hash);
+        store_token_hash(conn, hash);
     }
 }
 
 /* Returns the client's token, or the anonymous token if it has no valid token. Returns NULL if ACLs
  * are disabled. */
-static const struct access_holder *caller(const struct zk_conn *conn)
+static const struct access_holder *client_token(const struct zk_conn *conn)
 {
     const struct access_table *table = token_cache_table_unconfirmed(conn->edge->node);
     const struct access_holder *who = NULL;
@@ -58,18 +58,18 @@ static const struct access_holder *caller(const struct zk_conn *conn)
 
 struct bytes zk_principal(const struct zk_conn *conn)
 {
-    const struct access_holder *who = caller(conn);
+    const struct access_holder *who = client_token(conn);
     return who == NULL ? BYTES_LITERAL("anonymous") : bytes_of_str(who->text);
 }
 
 bool zk_may_read(const struct zk_conn *conn, struct bytes path)
 {
-    const struct access_holder *who = caller(conn);
+    const struct access_holder *who = client_token(conn);
     return who == NULL || access_may(who, ACCESS_ZNODE, ACCESS_READ, path);
 }
 
 /* Returns whether the request is a read of a single path. */
-static bool reads_path(const struct jute_request *request)
+static bool is_single_path_read(const struct jute_request *request)
 {
     switch (request->op) {
     case JUTE_EXISTS:
@@ -86,28 +86,28 @@ static bool reads_path(const struct jute_request *request)
     }
 }
 
-struct write_check {
+struct write_access_query {
     const struct access_holder *who;
     struct tree_op op;
 };
 
-static enum err check_instance(void *context, struct table_txn *txn)
+static enum err check_instance_access(void *context, struct table_txn *txn)
 {
-    const struct write_check *check = context;
+    const struct write_access_query *check = context;
     return instance_access_check(txn, check->who, &check->op, NULL);
 }
 
 static bool may_write(const struct zk_conn *conn, const struct access_holder *who,
                       const struct jute_request *request)
 {
-    struct write_check check = {who, zk_tree_op(conn->edge, request)};
+    struct write_access_query check = {who, zk_tree_op(conn->edge, request)};
     return access_may(who, ACCESS_ZNODE, ACCESS_WRITE, request->path) &&
-           node_peek(conn->edge->node, 0, check_instance, &check) == ERR_OK;
+           node_peek(conn->edge->node, 0, check_instance_access, &check) == ERR_OK;
 }
 
 bool zk_may(const struct zk_conn *conn, const struct jute_request *request)
 {
-    const struct access_holder *who = caller(conn);
+    const struct access_holder *who = client_token(conn);
     struct reader r = reader_of(request->multi);
     struct jute_request part;
     if (who == NULL) {
@@ -128,5 +128,6 @@ bool zk_may(const struct zk_conn *conn, const struct jute_request *request)
     if (zk_is_write(request->op)) {
         return may_write(conn, who, request);
     }
-    return !reads_path(request) || access_may(who, ACCESS_ZNODE, ACCESS_READ, request->path);
+    return !is_single_path_read(request) ||
+           access_may(who, ACCESS_ZNODE, ACCESS_READ, request->path);
 }

@@ -3,51 +3,55 @@
 #include "config_release/config_release.h"
 #include "zookeeper/zk_priv.h"
 
-struct who_reads {
+struct release_reader {
     const struct zk_conn *conn;
-    char room[CONFIG_RELEASE_NODE_MAX];
+    char scratch[CONFIG_RELEASE_NODE_MAX];
 };
 
 static struct bytes address_of_client(void *context)
 {
-    struct who_reads *who = context;
-    return config_release_reader(node_edge_node(who->conn->edge->node), who->conn->ip, who->room);
+    struct release_reader *who = context;
+    return config_release_reader(node_edge_node(who->conn->edge->node), who->conn->ip,
+                                 who->scratch);
 }
 
 enum err zk_node_get(const struct zk_read *read, struct bytes path, struct tree_node *ret_node)
 {
-    struct who_reads who = {.conn = read->conn};
-    const struct shared_config_ask ask = {
+    struct release_reader who = {.conn = read->conn};
+    const struct shared_config_ask query = {
         .name = path, .address = address_of_client, .context = &who};
     TRY(tree_get(read->txn, path, ret_node));
-    return tree_kind_lasts(ret_node->kind) ? shared_config_view_node(read->txn, &ask, ret_node)
+    return tree_kind_lasts(ret_node->kind) ? shared_config_view_node(read->txn, &query, ret_node)
                                            : ERR_OK;
 }
 
-static bool is_among(void *context, const struct watcher *watcher)
+static bool is_affected_watcher(void *context, const struct watcher *watcher)
 {
-    const struct shared_config_view_change *news = context;
-    struct who_reads who = {.conn = CONTAINER_OF_CONST(watcher, struct zk_conn, watcher)};
-    return shared_config_list_has(news->addresses, address_of_client(&who));
+    const struct shared_config_view_change *notification = context;
+    struct release_reader who = {.conn = CONTAINER_OF_CONST(watcher, struct zk_conn, watcher)};
+    return shared_config_list_has(notification->addresses, address_of_client(&who));
 }
 
 /* Sends a watch event without checking the znode's ACL, because all clients may read shared
  * znodes. */
-static void tell_released(void *context, struct watcher *watcher, const struct watch_news *news)
+static void send_release_event(void *context, struct watcher *watcher,
+                               const struct watch_news *notification)
 {
     (void)context;
-    zk_watch_event(CONTAINER_OF(watcher, struct zk_conn, watcher), news->event, news->path);
+    zk_watch_event(CONTAINER_OF(watcher, struct zk_conn, watcher), notification->event,
+                   notification->path);
 }
 
 void zk_release_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct zk_edge *edge = CONTAINER_OF(watch, struct zk_edge, releases_feed);
-    struct shared_config_view_change news = shared_config_news(change->more);
-    struct watch_some some = {.is_meant = is_among, .tell = tell_released, .context = &news};
+    struct shared_config_view_change notification = shared_config_news(change->more);
+    struct watch_some some = {
+        .is_meant = is_affected_watcher, .tell = send_release_event, .context = &notification};
     uint8_t path[1 + KV_KEY_MAX] = {'/'};
-    struct reader keys = reader_of(news.keys);
+    struct reader keys = reader_of(notification.keys);
     struct bytes key;
-    while (news.addresses.len > 0 && shared_config_next_name(&keys, &key)) {
+    while (notification.addresses.len > 0 && shared_config_next_name(&keys, &key)) {
         /* the keys were verified to exist when the command was applied */
         CHECK(key.len > 0 && key.len <= KV_KEY_MAX);
         memcpy(path + 1, key.data, key.len);

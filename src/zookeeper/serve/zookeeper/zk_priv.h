@@ -608,7 +608,7 @@ struct zk_tour {
     struct zk_edge *home;
     enum zk_rows rows;
     uint32_t percent; /* percentage of connections to close, for ZK_ROWS_SHED */
-    void (*tell)(struct zk_tour *tour);
+    void (*tell)(struct zk_tour *scan);
     void *asker;         /* the requester, for the `tell` callback; NULL if it has gone */
     const void *subject; /* extra context for the `tell` callback */
     uint32_t next;       /* number of the next edge thread to visit */
@@ -627,7 +627,7 @@ struct zk_tour {
  * called while the frontend is stopping. `percent` (0 to 100) is the share of connections to close
  * for ZK_ROWS_SHED. `tell` is called later on this edge thread, and then the tour is freed. */
 struct zk_tour *zk_tour_start(struct zk_edge *home, enum zk_rows rows, uint32_t percent,
-                              void (*tell)(struct zk_tour *tour), void *asker);
+                              void (*tell)(struct zk_tour *scan), void *asker);
 /* Cancels the callback of the connection's tour, if it has one, because the connection is
  * closing. */
 void zk_tour_leave(struct zk_conn *conn);

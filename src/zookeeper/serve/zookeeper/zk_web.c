@@ -62,36 +62,36 @@ static enum err add_caller_digest(struct tree_caller *caller, struct bytes coded
 
 /* Parses the path and the caller's identity, and checks the caller's token. Returns false after
  * sending an error response. */
-static bool read_tree_caller(const struct web_ask *ask, enum access_level need,
-                             struct tree_caller *caller)
+static bool parse_path_and_caller(const struct web_ask *request, enum access_level need,
+                                  struct tree_caller *caller)
 {
     const struct zookeeper_tree *tree =
-        CONTAINER_OF(ask->frontend, struct zookeeper_tree, frontend);
-    struct bytes coded = http_request_header(ask->http, BYTES_LITERAL("X-Flotilla-Digest"));
-    if (!web_params_text(ask, "path", TREE_PATH_MAX, &caller->path)) {
+        CONTAINER_OF(request->frontend, struct zookeeper_tree, frontend);
+    struct bytes coded = http_request_header(request->http, BYTES_LITERAL("X-Flotilla-Digest"));
+    if (!web_params_text(request, "path", TREE_PATH_MAX, &caller->path)) {
         return false;
     }
     if (!tree_path_is_valid(caller->path, false)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "path must look like /app/config: UTF-8 without control characters, and without "
                    "empty, . or .. segments");
         return false;
     }
     caller->client.ids = caller->ids;
     if (coded.len > 0 && add_caller_digest(caller, coded, tree->super_digest) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "X-Flotilla-Digest must be USER:PASSWORD in base64");
         return false;
     }
-    return !web_refuse_access(ask, ACCESS_ZNODE, need, caller->path);
+    return !web_refuse_access(request, ACCESS_ZNODE, need, caller->path);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
 /* State of one HTTP request that reads a znode. Allocated by web_op_new. */
-struct tree_look {
+struct znode_read {
     struct web_read read; /* must be the first member */
-    struct web_ask ask;
+    struct web_ask request;
     struct tree_caller caller;
     struct bytes from;
     uint64_t left;
@@ -100,14 +100,14 @@ struct tree_look {
     struct bytes next;
 };
 
-static void out_tree_hex(struct json_out *out, const char *key, uint64_t value)
+static void write_hex_field(struct json_out *out, const char *key, uint64_t value)
 {
     char text[24];
     (void)snprintf(text, sizeof(text), "0x%llx", (unsigned long long)value);
     json_out_field_str(out, key, text);
 }
 
-static void out_tree_facts(struct json_out *out, const struct tree_node *node)
+static void write_znode_summary(struct json_out *out, const struct tree_node *node)
 {
     json_out_field_u64(out, "size", node->stat.data_length);
     json_out_field_u64(out, "child_count", node->stat.children);
@@ -120,24 +120,24 @@ static void out_tree_facts(struct json_out *out, const struct tree_node *node)
                                                       : "ttl");
 }
 
-static void out_tree_stat(struct json_out *out, const struct tree_node *node)
+static void write_znode_stat(struct json_out *out, const struct tree_node *node)
 {
-    out_tree_facts(out, node);
+    write_znode_summary(out, node);
     json_out_field_u64(out, "ctime_ms", clk_meta_date(node->stat.ctime_ms));
     json_out_field_i64(out, "cversion", node->stat.cversion);
     json_out_field_i64(out, "aversion", node->stat.aversion);
-    out_tree_hex(out, "czxid", node->stat.czxid);
-    out_tree_hex(out, "mzxid", node->stat.mzxid);
-    out_tree_hex(out, "pzxid", node->stat.pzxid);
+    write_hex_field(out, "czxid", node->stat.czxid);
+    write_hex_field(out, "mzxid", node->stat.mzxid);
+    write_hex_field(out, "pzxid", node->stat.pzxid);
     if (node->kind == TREE_EPHEMERAL) {
-        out_tree_hex(out, "owner", node->stat.owner);
+        write_hex_field(out, "owner", node->stat.owner);
         json_out_field_bool(out, "mirrored", tree_is_mirrored(node->stat.owner));
     } else if (node->kind == TREE_TTL) {
         json_out_field_u64(out, "ttl_ms", node->ttl_ms);
     }
 }
 
-static void out_tree_acl(struct json_out *out, struct bytes acl, bool may_change)
+static void write_znode_acl(struct json_out *out, struct bytes acl, bool may_change)
 {
     struct reader list = reader_of(acl);
     uint32_t perms = 0;
@@ -163,12 +163,12 @@ static void out_tree_acl(struct json_out *out, struct bytes acl, bool may_change
  * other fields need the same permission as an `exists` request. */
 static enum err list_one_child(void *context, struct bytes name)
 {
-    struct tree_look *look = context;
-    struct bytes parent = look->caller.path;
+    struct znode_read *znode_read = context;
+    struct bytes parent = znode_read->caller.path;
     struct tree_node node;
     TREE_TEXT(path);
-    if (look->left-- == 0) {
-        look->next = name;
+    if (znode_read->left-- == 0) {
+        znode_read->next = name;
         return ERR_CANCELED;
     }
     size_t at = parent.len > 1 ? parent.len : 0;
@@ -176,20 +176,20 @@ static enum err list_one_child(void *context, struct bytes name)
     memcpy(text, parent.data, at);
     text[at] = '/';
     memcpy(text + at + 1, name.data, name.len);
-    bool may = web_may(&look->ask, ACCESS_ZNODE, ACCESS_READ, tree_text_bytes(&path));
-    enum err err = may ? tree_get(look->txn, tree_text_bytes(&path), &node) : ERR_OK;
-    json_out_object(&look->out);
-    json_out_field_bytes(&look->out, "name", name);
+    bool may = web_may(&znode_read->request, ACCESS_ZNODE, ACCESS_READ, tree_text_bytes(&path));
+    enum err err = may ? tree_get(znode_read->txn, tree_text_bytes(&path), &node) : ERR_OK;
+    json_out_object(&znode_read->out);
+    json_out_field_bytes(&znode_read->out, "name", name);
     if (may && err == ERR_OK) {
-        out_tree_facts(&look->out, &node);
+        write_znode_summary(&znode_read->out, &node);
     }
-    json_out_object_end(&look->out);
+    json_out_object_end(&znode_read->out);
     return err;
 }
 
-static enum err out_tree_contents(struct tree_look *look, const struct tree_node *node)
+static enum err write_data_and_children(struct znode_read *znode_read, const struct tree_node *node)
 {
-    struct json_out *out = &look->out;
+    struct json_out *out = &znode_read->out;
     json_out_key(out, "data");
     if (node->data.data == NULL) {
         json_out_null(out);
@@ -197,70 +197,72 @@ static enum err out_tree_contents(struct tree_look *look, const struct tree_node
         json_out_base64(out, node->data);
     }
     json_out_field_array(out, "children");
-    enum err err =
-        tree_children_from(look->txn, look->caller.path, look->from, list_one_child, look);
+    enum err err = tree_children_from(znode_read->txn, znode_read->caller.path, znode_read->from,
+                                      list_one_child, znode_read);
     json_out_array_end(out);
-    if (look->next.len > 0) {
-        json_out_field_bytes(out, "next", look->next);
+    if (znode_read->next.len > 0) {
+        json_out_field_bytes(out, "next", znode_read->next);
         return ERR_OK;
     }
     return err;
 }
 
-static void answer_tree_look(struct web_read *read, const struct node_snapshot *snapshot,
-                             uint64_t index)
+static void respond_with_znode(struct web_read *read, const struct node_snapshot *snapshot,
+                               uint64_t index)
 {
-    struct tree_look *look = CONTAINER_OF(read, struct tree_look, read);
-    const struct tree_client *client = &look->caller.client;
-    struct json_out *out = &look->out;
+    struct znode_read *znode_read = CONTAINER_OF(read, struct znode_read, read);
+    const struct tree_client *client = &znode_read->caller.client;
+    struct json_out *out = &znode_read->out;
     struct tree_node node;
     (void)index;
-    look->txn = snapshot->txn;
-    enum err err = tree_get(look->txn, look->caller.path, &node);
+    znode_read->txn = snapshot->txn;
+    enum err err = tree_get(znode_read->txn, znode_read->caller.path, &node);
     if (err == ERR_OK) {
-        web_object_begin(&look->ask, out);
-        json_out_field_bytes(out, "path", look->caller.path);
-        out_tree_stat(out, &node);
+        web_object_begin(&znode_read->request, out);
+        json_out_field_bytes(out, "path", znode_read->caller.path);
+        write_znode_stat(out, &node);
         if (tree_may(node.acl, client, TREE_READ | TREE_ADMIN)) {
-            out_tree_acl(out, node.acl, tree_may(node.acl, client, TREE_ADMIN));
+            write_znode_acl(out, node.acl, tree_may(node.acl, client, TREE_ADMIN));
         }
-        err = tree_may(node.acl, client, TREE_READ) ? out_tree_contents(look, &node) : ERR_OK;
+        err = tree_may(node.acl, client, TREE_READ) ? write_data_and_children(znode_read, &node)
+                                                    : ERR_OK;
         json_out_object_end(out);
     }
     if (err == ERR_OK) {
-        web_answer_json(&look->ask, out, NULL, 0);
+        web_answer_json(&znode_read->request, out, NULL, 0);
     } else {
-        web_refuse(look->ask.frontend, look->ask.http, err, "%s",
+        web_refuse(znode_read->request.frontend, znode_read->request.http, err, "%s",
                    err == ERR_NOT_FOUND ? "the znode does not exist" : err_text(err));
     }
 }
 
-static void on_tree_look(const struct web_ask *ask)
+static void handle_znode_read(const struct web_ask *request)
 {
-    struct tree_look *look = web_op_new(ask->frontend, ask->http, sizeof(*look));
-    if (look == NULL) {
+    struct znode_read *znode_read =
+        web_op_new(request->frontend, request->http, sizeof(*znode_read));
+    if (znode_read == NULL) {
         return;
     }
-    look->left = CHILDREN_LISTED_DEFAULT;
-    if (read_tree_caller(ask, ACCESS_READ, &look->caller) &&
-        web_params_text(ask, "from", TREE_PATH_MAX, &look->from) &&
-        web_params_count(ask, "limit", CHILDREN_LISTED_MAX, &look->left)) {
-        look->ask = *ask;
-        look->read.consistency = web_flag(ask, "stale") ? NODE_STALE : NODE_CONSISTENT;
-        look->read.answer = answer_tree_look;
-        web_read_start(&look->read);
+    znode_read->left = CHILDREN_LISTED_DEFAULT;
+    if (parse_path_and_caller(request, ACCESS_READ, &znode_read->caller) &&
+        web_params_text(request, "from", TREE_PATH_MAX, &znode_read->from) &&
+        web_params_count(request, "limit", CHILDREN_LISTED_MAX, &znode_read->left)) {
+        znode_read->request = *request;
+        znode_read->read.consistency = web_flag(request, "stale") ? NODE_STALE : NODE_CONSISTENT;
+        znode_read->read.answer = respond_with_znode;
+        web_read_start(&znode_read->read);
     }
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void on_tree_refused(struct web_write *write, const struct node_result *result)
+static void on_znode_write_rejected(struct web_write *write, const struct node_result *result)
 {
     static const struct {
         uint16_t status;
         const char *reason;
         const char *text;
-    } WORDS[TREE_TOO_LARGE + 1] = {
+    } ERRORS[TREE_TOO_LARGE + 1] = {
         [TREE_BAD_ARGUMENTS] = {400, "bad_input", "this operation is not allowed on this path"},
         [TREE_NO_NODE] = {404, "not_found", "the znode or its parent does not exist"},
         [TREE_NODE_EXISTS] = {409, "exists", "the znode already exists: set its data instead"},
@@ -275,25 +277,25 @@ static void on_tree_refused(struct web_write *write, const struct node_result *r
         [TREE_TOO_LARGE] = {413, "too_large", "the path or the data is too large for this znode"}};
 
     enum tree_refusal why = tree_refused_why(result->verdict.value);
-    if (why > TREE_TOO_LARGE || WORDS[why].status == 0) {
+    if (why > TREE_TOO_LARGE || ERRORS[why].status == 0) {
         web_refuse(write->op.frontend, write->op.request, result->verdict.err, NULL);
     } else {
-        web_refuse_status(write->op.frontend, write->op.request, WORDS[why].status,
-                          WORDS[why].reason, "%s", WORDS[why].text);
+        web_refuse_status(write->op.frontend, write->op.request, ERRORS[why].status,
+                          ERRORS[why].reason, "%s", ERRORS[why].text);
     }
 }
 
 /* Parses the required `version` parameter, where -1 means any version. Returns false after sending
  * an error response. */
-static bool read_tree_version(const struct web_ask *ask, int32_t *ret_version)
+static bool parse_version_param(const struct web_ask *request, int32_t *ret_version)
 {
     struct bytes text = {NULL, 0};
     uint64_t version = 0;
-    (void)web_param(ask, "version", &text);
+    (void)web_param(request, "version", &text);
     bool is_any = bytes_eq_str(text, "-1");
     if (!is_any && (text_parse_u64(text, &version) != ERR_OK || version > INT32_MAX)) {
         web_refuse(
-            ask->frontend, ask->http, ERR_BAD_INPUT,
+            request->frontend, request->http, ERR_BAD_INPUT,
             "version is required: pass version=N as last read, or version=-1 for any version");
         return false;
     }
@@ -313,42 +315,43 @@ static enum err encode_tree_op(const struct node *node, const struct tree_client
     return tree_change_end(&change);
 }
 
-static void on_tree_change(const struct web_ask *ask)
+static void handle_znode_write(const struct web_ask *request)
 {
-    enum http1_method method = ask->http->method;
+    enum http1_method method = request->http->method;
     struct tree_caller caller = {.path = {NULL, 0}};
     struct tree_op op = {.kind = method == HTTP1_METHOD_POST  ? TREE_OP_CREATE
                                  : method == HTTP1_METHOD_PUT ? TREE_OP_SET
                                                               : TREE_OP_DELETE,
-                         .data = ask->http->body.len > 0 ? ask->http->body : BYTES_LITERAL(""),
+                         .data =
+                             request->http->body.len > 0 ? request->http->body : BYTES_LITERAL(""),
                          .acl = tree_acl_open()};
-    if (!read_tree_caller(ask, ACCESS_WRITE, &caller) ||
-        (op.kind != TREE_OP_CREATE && !read_tree_version(ask, &op.version)) ||
-        (op.kind != TREE_OP_DELETE && op.data.len > 0 && web_refuse_data(ask))) {
+    if (!parse_path_and_caller(request, ACCESS_WRITE, &caller) ||
+        (op.kind != TREE_OP_CREATE && !parse_version_param(request, &op.version)) ||
+        (op.kind != TREE_OP_DELETE && op.data.len > 0 && web_refuse_data(request))) {
         return;
     }
     op.path = caller.path;
-    struct web_write *write = web_refuse_instance_op(ask, &op)
+    struct web_write *write = web_refuse_instance_op(request, &op)
                                   ? NULL
-                                  : web_op_new(ask->frontend, ask->http, sizeof(*write));
+                                  : web_op_new(request->frontend, request->http, sizeof(*write));
     if (write == NULL) {
         return;
     }
     struct buf body;
     buf_init(&body, 2 * (size_t)TREE_DATA_MAX);
     write->done = web_answer_index;
-    write->refused = on_tree_refused;
-    enum err err = encode_tree_op(ask->frontend->web->node, &caller.client, &op, &body);
+    write->refused = on_znode_write_rejected;
+    enum err err = encode_tree_op(request->frontend->web->node, &caller.client, &op, &body);
     web_write_start(write, err, TREE_CMD_CHANGE, buf_bytes(&body));
     buf_done(&body);
 }
 
-static void on_tree(const struct web_ask *ask)
+static void handle_tree_request(const struct web_ask *request)
 {
-    if (ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD) {
-        on_tree_look(ask);
+    if (request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD) {
+        handle_znode_read(request);
     } else {
-        on_tree_change(ask);
+        handle_znode_write(request);
     }
 }
 
@@ -356,7 +359,7 @@ void zookeeper_mount_tree(struct zookeeper_tree *tree, struct web *web, const ch
 {
     static const struct web_route routes[] = {{"/v1/flotilla/tree",
                                                WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE,
-                                               ACCESS_ZNODE, WEB_ASKS, on_tree}};
+                                               ACCESS_ZNODE, WEB_ASKS, handle_tree_request}};
     *tree = (struct zookeeper_tree){
         .frontend = {.errors = WEB_ERRORS_JSON, .routes = routes, .route_count = 1},
         .super_digest = super_digest};
