@@ -52,32 +52,32 @@ ERR_CHECKED enum err keeper_open(const struct keeper_cfg *cfg, struct keeper **r
 /* Reconnects after ERR_CLOSED or ERR_TIMEOUT, trying for up to `cfg->patience`. Resumes the session
  * on any server, or opens a new session if the old one has ended. Pending requests are dropped.
  * Returns the same errors as keeper_open. */
-ERR_CHECKED enum err keeper_open_again(struct keeper *keeper, bool *ret_same_session,
+ERR_CHECKED enum err keeper_open_again(struct keeper *client, bool *ret_same_session,
                                        struct err_note *note);
 /* Closes the session, which deletes its ephemeral znodes, and frees the client. Accepts NULL. */
-void keeper_close(struct keeper *keeper);
+void keeper_close(struct keeper *client);
 
 /* Makes every later wait fail with ERR_CANCELED as soon as `fd` is readable. `fd` is borrowed. */
-void keeper_stop_on(struct keeper *keeper, int fd);
+void keeper_stop_on(struct keeper *client, int fd);
 
-const struct net_addr *keeper_server(const struct keeper *keeper);
-uint64_t keeper_session(const struct keeper *keeper);
+const struct net_addr *keeper_server(const struct keeper *client);
+uint64_t keeper_session(const struct keeper *client);
 /* Returns the highest zxid seen in any response. */
-uint64_t keeper_zxid(const struct keeper *keeper);
+uint64_t keeper_zxid(const struct keeper *client);
 
 /* Queues a request without waiting for its response. The caller must bound the queue by limiting
  * the number of outstanding requests. */
-void keeper_ask(struct keeper *keeper, const struct jute_request *request);
+void keeper_ask(struct keeper *client, const struct jute_request *request);
 /* Waits for the next response. Its slices are valid until the next call. Errors: ERR_CLOSED,
  * ERR_TIMEOUT, ERR_CANCELED, ERR_BAD_INPUT (the server uses another protocol), ERR_TOO_LARGE. */
-ERR_CHECKED enum err keeper_hear(struct keeper *keeper, struct jute_answer *ret_answer,
+ERR_CHECKED enum err keeper_hear(struct keeper *client, struct jute_answer *ret_answer,
                                  struct err_note *note);
 /* Sends a request and waits for its response: keeper_ask followed by keeper_hear. */
-ERR_CHECKED enum err keeper_do(struct keeper *keeper, const struct jute_request *request,
+ERR_CHECKED enum err keeper_do(struct keeper *client, const struct jute_request *request,
                                struct jute_answer *ret_answer, struct err_note *note);
 /* Waits without a timeout for the next watch event, and keeps the session alive meanwhile. No
  * request may be outstanding. Returns the same errors as keeper_hear. */
-ERR_CHECKED enum err keeper_watch(struct keeper *keeper, struct jute_notice *ret_notice,
+ERR_CHECKED enum err keeper_watch(struct keeper *client, struct jute_notice *ret_notice,
                                   struct err_note *note);
 
 /* ---- walking the znode tree ------------------------------------------------------------------ */
