@@ -24,7 +24,7 @@ static void set_defaults(void *settings)
         (struct zookeeper_settings){.clients = 60, .tick = 2000};
 }
 
-static enum err check_zookeeper(const void *settings, void *dest, struct planner *p)
+static enum err plan_zookeeper_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct zookeeper_settings *given = settings;
     struct zookeeper_plan *plan = dest;
@@ -58,7 +58,7 @@ static enum err check_zookeeper(const void *settings, void *dest, struct planner
                                    : ERR_OK;
 }
 
-static enum err check_tls(const void *settings, void *plan, struct planner *p)
+static enum err plan_tls_listener(const void *settings, void *plan, struct planner *p)
 {
     return planner_listen_tls(p, "zookeeper-tls",
                               ((const struct zookeeper_settings *)settings)->tls,
@@ -115,8 +115,8 @@ static const struct flag FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {300, check_zookeeper, FLAG_TABLE(FLAGS)},
-    {420, .check = check_tls},
+    {300, plan_zookeeper_settings, FLAG_TABLE(FLAGS)},
+    {420, .check = plan_tls_listener},
 };
 
 static const struct listener LISTENERS[] = {
