@@ -28,7 +28,7 @@ static const char REQUEST[] =
     "Check\r\nAccept: text/plain, text/*, */*\r\n\r\n";
 static const char ANSWER[] = "HTTP/1.1 200 OK\r\nContent-Length: 15\r\n\r\n{\"status\":\"UP\"}";
 
-static void must(bool holds, const char *what)
+static void exit_if_failed(bool holds, const char *what)
 {
     if (!holds) {
         perror(what);
@@ -36,13 +36,13 @@ static void must(bool holds, const char *what)
     }
 }
 
-static void watch(int poll, int fd, uint32_t events, uint64_t mark)
+static void add_to_epoll(int poll, int fd, uint32_t events, uint64_t mark)
 {
     struct epoll_event event = {.events = events, .data.u64 = (uint64_t)fd | mark};
-    must(epoll_ctl(poll, EPOLL_CTL_ADD, fd, &event) == 0, "epoll_ctl");
+    exit_if_failed(epoll_ctl(poll, EPOLL_CTL_ADD, fd, &event) == 0, "epoll_ctl");
 }
 
-static struct sockaddr_in target(long port, long number)
+static struct sockaddr_in run_target_server(long port, long number)
 {
     return (struct sockaddr_in){.sin_family = AF_INET,
                                 .sin_port = htons((uint16_t)port),
@@ -52,7 +52,7 @@ static struct sockaddr_in target(long port, long number)
 static void accept_all(int poll, int listener)
 {
     for (int fd; (fd = accept(listener, NULL, NULL)) >= 0;) {
-        watch(poll, fd, EPOLLIN, 0);
+        add_to_epoll(poll, fd, EPOLLIN, 0);
     }
 }
 
@@ -62,14 +62,15 @@ static void serve(int poll, long port, long targets)
     unsigned long answered = 0;
     const int on = 1;
     for (long i = 0; i < targets; i++) {
-        struct sockaddr_in at = target(port, i);
+        struct sockaddr_in at = run_target_server(port, i);
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
-        must(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
-                 bind(fd, (struct sockaddr *)&at, sizeof(at)) == 0 && listen(fd, 4096) == 0,
-             "listen");
-        watch(poll, fd, EPOLLIN, LISTENS);
+        exit_if_failed(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
+                           bind(fd, (struct sockaddr *)&at, sizeof(at)) == 0 &&
+                           listen(fd, 4096) == 0,
+                       "listen");
+        add_to_epoll(poll, fd, EPOLLIN, LISTENS);
     }
-    watch(poll, STDIN_FILENO, EPOLLIN, 0);
+    add_to_epoll(poll, STDIN_FILENO, EPOLLIN, 0);
     for (;;) {
         struct epoll_event events[EVENTS];
         int count = epoll_wait(poll, events, EVENTS, -1);
@@ -96,31 +97,32 @@ static long now_ms(void)
 }
 
 /* On the loopback a connection is made before connect() returns. */
-static int dial(int poll, long port, long number)
+static int connect_to_target(int poll, long port, long number)
 {
-    struct sockaddr_in at = target(port, number);
+    struct sockaddr_in at = run_target_server(port, number);
     int fd = socket(AF_INET, SOCK_STREAM, 0);
-    must(connect(fd, (struct sockaddr *)&at, sizeof(at)) == 0, "connect");
-    watch(poll, fd, EPOLLIN, 0);
+    exit_if_failed(connect(fd, (struct sockaddr *)&at, sizeof(at)) == 0, "connect");
+    add_to_epoll(poll, fd, EPOLLIN, 0);
     return fd;
 }
 
-static void ask(int poll, long port, long targets, long count, long every_ms)
+static void run_checks(int poll, long port, long targets, long count, long every_ms)
 {
     static int idle[IDLE_MAX];
     char bytes[4096];
     size_t idle_count = 0;
     long began = now_ms();
-    for (long asked = 0;;) {
-        for (; asked < (now_ms() - began) * count / every_ms; asked++) {
-            int fd = idle_count > 0 ? idle[--idle_count] : dial(poll, port, asked % targets);
-            must(write(fd, REQUEST, sizeof(REQUEST) - 1) > 0, "write");
+    for (long sent = 0;;) {
+        for (; sent < (now_ms() - began) * count / every_ms; sent++) {
+            int fd =
+                idle_count > 0 ? idle[--idle_count] : connect_to_target(poll, port, sent % targets);
+            exit_if_failed(write(fd, REQUEST, sizeof(REQUEST) - 1) > 0, "write");
         }
         struct epoll_event events[EVENTS];
         int ready = epoll_wait(poll, events, EVENTS, 1);
         for (int i = 0; i < ready; i++) {
             int fd = (int)events[i].data.u64;
-            must(read(fd, bytes, sizeof(bytes)) > 0, "read");
+            exit_if_failed(read(fd, bytes, sizeof(bytes)) > 0, "read");
             if (targets == 1 && idle_count < IDLE_MAX) {
                 idle[idle_count++] = fd;
             } else {
@@ -139,7 +141,7 @@ int main(int argc, char **argv)
     if (argc == 4 && strcmp(argv[1], "serve") == 0) {
         serve(epoll_create1(0), numbers[0], numbers[1]);
     } else if (argc == 6 && strcmp(argv[1], "ask") == 0 && numbers[1] > 0 && numbers[3] > 0) {
-        ask(epoll_create1(0), numbers[0], numbers[1], numbers[2], numbers[3]);
+        run_checks(epoll_create1(0), numbers[0], numbers[1], numbers[2], numbers[3]);
     }
     (void)fputs("usage: check_floor serve PORT TARGETS | ask PORT TARGETS COUNT MS\n", stderr);
     return 2;

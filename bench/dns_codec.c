@@ -13,7 +13,7 @@ enum {
 static const uint8_t QUERY[] = "\0\1\1\0\0\1\0\0\0\0\0\1\3web\7service\6consul\0\0\1\0\1"
                                "\0\0\x29\4\xd0\0\0\0\0\0";
 
-static size_t by_ldns(void)
+static size_t respond_with_ldns(void)
 {
     ldns_pkt *packet = NULL;
     uint8_t *wire = NULL;
@@ -34,7 +34,7 @@ static size_t by_ldns(void)
     return len;
 }
 
-static size_t by_dnsmsg(void)
+static size_t respond_with_dnsmsg(void)
 {
     struct dnsmsg_query query;
     struct dnsmsg_writer w;
@@ -64,7 +64,7 @@ static void measure(const char *name, size_t (*answer)(void))
 
 int main(void)
 {
-    measure("ldns", by_ldns);
-    measure("dnsmsg", by_dnsmsg);
+    measure("ldns", respond_with_ldns);
+    measure("dnsmsg", respond_with_dnsmsg);
     return 0;
 }

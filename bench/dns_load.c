@@ -24,10 +24,10 @@ static struct {
     uint16_t type;
     uint64_t good;
     uint64_t bad;
-    clk_ns heard;
+    clk_ns received;
 } load;
 
-static void ask(struct udp_socket *udp, size_t count)
+static void send_query(struct udp_socket *udp, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         char text[64];
@@ -42,7 +42,7 @@ static void ask(struct udp_socket *udp, size_t count)
         udp_send(udp, &load.path,
                  dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = 0}));
     }
-    load.heard = loop_now(load.loop);
+    load.received = loop_now(load.loop);
 }
 
 static void on_answers(struct udp_socket *udp, enum err err, const struct udp_datagram *datagrams,
@@ -56,7 +56,7 @@ static void on_answers(struct udp_socket *udp, enum err err, const struct udp_da
                        ((reader.flags & DNSMSG_QR) == 0 || reader.left[DNSMSG_ANSWER] > 0);
         *(is_good ? &load.good : &load.bad) += 1;
     }
-    ask(udp, count);
+    send_query(udp, count);
 }
 
 static void echo(struct udp_socket *udp, enum err err, const struct udp_datagram *datagrams,
@@ -100,9 +100,9 @@ int main(int argc, char **argv)
     load.services = strtoul(argv[3], NULL, 10);
     load.type = (uint16_t)strtoul(argv[4], NULL, 10);
     for (clk_ns end = loop_clock() + CLK_S(strtoul(argv[2], NULL, 10)); loop_clock() < end;) {
-        bool is_lost = loop_now(load.loop) - load.heard > LOST_AFTER;
+        bool is_lost = loop_now(load.loop) - load.received > LOST_AFTER;
         for (size_t i = 0; i < ports && is_lost; i++) {
-            ask(&load.udps[i], WINDOW / ports);
+            send_query(&load.udps[i], WINDOW / ports);
         }
         loop_turn(load.loop, LOST_AFTER);
     }

@@ -17,12 +17,12 @@ enum {
     LINES_BYTES_MAX = 1024
 };
 
-struct lines_stream {
+struct generated_stream {
     struct label labels[LINES_LABELS];
     unsigned service;
     unsigned host;
     int64_t now_ns;
-    const char *const *story; /* the lines that the present request has yet to write */
+    const char *const *pending_lines; /* the lines that the present request has yet to write */
     uint64_t order;
     uint64_t user;
     char trace[33];
@@ -31,16 +31,16 @@ struct lines_stream {
     char access_time[21];
 };
 
-struct lines_source {
+struct line_generator {
     struct rnd rnd;
-    struct lines_stream streams[LINES_HOSTS][LINES_SERVICES];
+    struct generated_stream streams[LINES_HOSTS][LINES_SERVICES];
     uint8_t text[LINES_BYTES_MAX];
 };
 
 /* All streams together write about 1 GB in an hour from then on. */
-void lines_source_init(struct lines_source *source, uint64_t seed, int64_t from_ns);
+void lines_source_init(struct line_generator *source, uint64_t seed, int64_t from_ns);
 /* Its text is borrowed until the next call. */
-struct log_entry lines_next(struct lines_source *source, struct lines_stream *stream);
+struct log_entry lines_next(struct line_generator *source, struct generated_stream *stream);
 
 /* Each returns the end of what it has written. */
 uint8_t *lines_put_text(uint8_t *to, const char *text);

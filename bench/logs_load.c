@@ -21,7 +21,7 @@ enum {
 };
 
 static struct {
-    struct lines_source source;
+    struct line_generator source;
     uint16_t port;
     int fd;
     uint64_t goal;
@@ -34,7 +34,7 @@ static struct {
     uint8_t packed[2 * BODY_BYTES];
 } load = {.fd = -1};
 
-static struct log_entry next_line(struct lines_stream *stream)
+static struct log_entry next_line(struct generated_stream *stream)
 {
     const struct log_entry line = lines_next(&load.source, stream);
     load.bytes += line.text.len;
@@ -48,7 +48,7 @@ static struct log_entry next_line(struct lines_stream *stream)
 }
 
 /* {a="b",c="d"} or {"a":"b","c":"d"} */
-static uint8_t *put_labels(uint8_t *to, const struct lines_stream *stream, bool is_json)
+static uint8_t *put_labels(uint8_t *to, const struct generated_stream *stream, bool is_json)
 {
     for (size_t i = 0; i < LINES_LABELS; i++) {
         to = lines_put_text(to, i == 0 ? "{" : ",");
@@ -73,7 +73,7 @@ static uint8_t *put_escaped(uint8_t *to, struct bytes text)
     return to;
 }
 
-static struct bytes json_push(struct lines_stream *streams)
+static struct bytes encode_json_push(struct generated_stream *streams)
 {
     uint8_t *to = lines_put_text(load.body, "{\"streams\":[");
     for (size_t service = 0; service < LINES_SERVICES; service++) {
@@ -105,7 +105,7 @@ static uint8_t *put_message(uint8_t *to, uint8_t field, const uint8_t *start, co
     return mempcpy(put_field(to, (uint8_t)(field << 3 | 2), size), start, size);
 }
 
-static struct bytes protobuf_push(struct lines_stream *streams)
+static struct bytes encode_protobuf_push(struct generated_stream *streams)
 {
     uint8_t *to = load.body;
     for (size_t service = 0; service < LINES_SERVICES; service++) {
@@ -129,7 +129,7 @@ static struct bytes protobuf_push(struct lines_stream *streams)
     return bytes_of(load.packed, size);
 }
 
-static void give_up(const char *why)
+static void exit_with_error(const char *why)
 {
     (void)fprintf(stderr, "logs_load: %s\n", why);
     exit(1);
@@ -142,12 +142,12 @@ static void connect_to_node(void)
     load.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (load.fd < 0 || connect(load.fd, (const struct sockaddr *)&address, sizeof(address)) != 0 ||
         setsockopt(load.fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0) {
-        give_up("no connection");
+        exit_with_error("no connection");
     }
 }
 
 /* Whether it was taken. A refusal has a body, which goes with its connection. */
-static bool push(const char *type, struct bytes body)
+static bool send_push(const char *type, struct bytes body)
 {
     if (load.fd < 0) {
         connect_to_node();
@@ -163,7 +163,7 @@ static bool push(const char *type, struct bytes body)
     do {
         const ssize_t got = recv(load.fd, text + len, sizeof(text) - 1 - len, 0);
         if (got <= 0) {
-            give_up("no answer");
+            exit_with_error("no answer");
         }
         len += (size_t)got;
         text[len] = '\0';
@@ -173,7 +173,7 @@ static bool push(const char *type, struct bytes body)
         (void)close(load.fd);
         load.fd = -1;
     } else if (status != 204) {
-        give_up(text);
+        exit_with_error(text);
     }
     return status == 204;
 }
@@ -182,7 +182,7 @@ int main(int argc, char **argv)
 {
     const unsigned long senders = argc == 7 ? strtoul(argv[5], NULL, 10) : 0;
     if (senders == 0 || LINES_HOSTS % senders != 0) {
-        give_up("usage: logs_load json|protobuf BYTES FROM_NS SENDER 1|2|4|8 PORT");
+        exit_with_error("usage: logs_load json|protobuf BYTES FROM_NS SENDER 1|2|4|8 PORT");
     }
     const bool is_json = strcmp(argv[1], "json") == 0;
     const int64_t from_ns = strtoll(argv[3], NULL, 10);
@@ -191,9 +191,10 @@ int main(int argc, char **argv)
     load.port = (uint16_t)strtoul(argv[6], NULL, 10);
     lines_source_init(&load.source, (uint64_t)from_ns + sender, from_ns);
     for (unsigned long host = sender; load.bytes < load.goal; host += senders) {
-        struct lines_stream *streams = load.source.streams[host % LINES_HOSTS];
-        const struct bytes body = is_json ? json_push(streams) : protobuf_push(streams);
-        for (; !push(is_json ? "json" : "x-protobuf", body); load.again++) {
+        struct generated_stream *streams = load.source.streams[host % LINES_HOSTS];
+        const struct bytes body =
+            is_json ? encode_json_push(streams) : encode_protobuf_push(streams);
+        for (; !send_push(is_json ? "json" : "x-protobuf", body); load.again++) {
             (void)nanosleep(&(struct timespec){.tv_nsec = AGAIN_NS}, NULL);
         }
     }

@@ -36,7 +36,7 @@ static struct {
     uint64_t size;
     struct buf record;
     struct batch_writer writer;
-    struct lines_source source;
+    struct line_generator source;
     struct buf block; /* these two for `bare` */
     struct buf packed;
 } bench;
@@ -67,7 +67,7 @@ static void write_services(bool is_single)
 {
     for (unsigned push = 0; bench.size < SEGMENT_FULL_BYTES; push++) {
         for (unsigned i = 0; i < LINES_SERVICES * LINES_PER_STREAM; i++) {
-            struct lines_stream *stream =
+            struct generated_stream *stream =
                 &bench.source.streams[push % LINES_HOSTS][i / LINES_PER_STREAM];
             if (is_single || i % LINES_PER_STREAM == 0) {
                 batch_begin_stream(&bench.writer, stream->labels, LINES_LABELS);
@@ -118,7 +118,7 @@ static void write_file(const char *path)
     end_batch();
 }
 
-static bool every_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool select_every_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     (void)scan;
     (void)stream;
@@ -137,9 +137,9 @@ static enum err pack_line(struct part_scan *scan, const struct part_line *line)
     (void)scan;
     enum err err = buf_append(&bench.block, line->line.text);
     if (err == ERR_OK && bench.block.len >= BLOCK_BYTES) {
-        const size_t room = ZSTD_compressBound(bench.block.len);
-        CHECK(buf_reserve(&bench.packed, room) == ERR_OK);
-        bench.packed.len += ZSTD_compress(bench.packed.data + bench.packed.len, room,
+        const size_t scratch = ZSTD_compressBound(bench.block.len);
+        CHECK(buf_reserve(&bench.packed, scratch) == ERR_OK);
+        bench.packed.len += ZSTD_compress(bench.packed.data + bench.packed.len, scratch,
                                           bench.block.data, bench.block.len, 1);
         buf_clear(&bench.block);
     }
@@ -152,7 +152,7 @@ static double time_scan(const struct part_file *file, struct part_scan *scan, in
     double least = 1e18;
     for (int round = 0; round < rounds; round++) {
         scan->to = INT64_MAX;
-        scan->stream = every_stream;
+        scan->stream = select_every_stream;
         scan->blocks_read = scan->blocks_skipped = 0;
         const double start = cpu_ns();
         CHECK(part_scan(reader, file, scan, NULL) == ERR_OK);
@@ -164,7 +164,7 @@ static double time_scan(const struct part_file *file, struct part_scan *scan, in
 }
 
 /* For each byte. */
-static double time_bare(const struct part_file *part)
+static double time_plain_zstd(const struct part_file *part)
 {
     (void)time_scan(part, &(struct part_scan){.line = pack_line}, 1);
     ZSTD_DCtx *zstd = ZSTD_createDCtx();
@@ -219,7 +219,7 @@ static void seal_and_scan(struct disk_file *part)
            least / (double)bench.size);
     print_scans("segment", &(struct part_file){bench.segment, false, bench.size}, bytes);
     print_scans("part", &(struct part_file){part, true, 0}, bytes);
-    const double bare = time_bare(&(struct part_file){part, true, 0});
+    const double bare = time_plain_zstd(&(struct part_file){part, true, 0});
     printf(", \"bare\": %.3f, \"bare_bytes\": %zu}\n", bare, bench.packed.len);
 }
 

@@ -46,12 +46,12 @@ struct link {
     bool is_ready; /* its subscription is known */
     struct buf in;
     struct buf out;
-    size_t written; /* of out */
-    size_t each;    /* bytes of a message to a subscriber: they are counted, not parsed */
-    uint64_t bytes; /* of those */
-    uint64_t asked; /* requests, or messages by pulls */
+    size_t written;     /* of out */
+    size_t each;        /* bytes of a message to a subscriber: they are counted, not parsed */
+    uint64_t bytes;     /* of those */
+    uint64_t requested; /* requests, or messages by pulls */
     uint64_t answered;
-    double *asked_at; /* by the request's number */
+    double *requested_at; /* by the request's number */
 };
 
 static struct {
@@ -68,7 +68,7 @@ static struct {
     struct metric_hist latency;
 } load;
 
-static void insist(bool holds, const char *what)
+static void require(bool holds, const char *what)
 {
     if (!holds) {
         (void)fprintf(stderr, "queue_load: %s\n", what);
@@ -80,7 +80,7 @@ static void put_op(struct link *link, const struct natsmsg_op *op)
 {
     struct writer out = writer_of(&link->out);
     natsmsg_write(&out, op);
-    insist(out.err == ERR_OK, "the server does not read");
+    require(out.err == ERR_OK, "the server does not read");
 }
 
 static void put_publish(struct link *link, struct bytes subject, struct bytes reply,
@@ -92,7 +92,7 @@ static void put_publish(struct link *link, struct bytes subject, struct bytes re
 
 static void open_link(enum role role, const char *port)
 {
-    insist(load.count < LINKS_MAX, "too many connections");
+    require(load.count < LINKS_MAX, "too many connections");
     size_t number = load.count++;
     struct link *link = &load.links[number];
     *link = (struct link){.fd = socket(AF_INET, SOCK_STREAM, 0), .role = role};
@@ -100,11 +100,11 @@ static void open_link(enum role role, const char *port)
                                    .sin_port = htons((uint16_t)strtoul(port, NULL, 10)),
                                    .sin_addr = {htonl(INADDR_LOOPBACK)}};
     const int on = 1;
-    insist(connect(link->fd, (const struct sockaddr *)&to, sizeof(to)) == 0, "no connection");
+    require(connect(link->fd, (const struct sockaddr *)&to, sizeof(to)) == 0, "no connection");
     (void)setsockopt(link->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
     buf_init(&link->in, IN_BYTES);
     buf_init(&link->out, 256 << 20);
-    link->asked_at = mem_alloc_array(FLIGHT_MAX, sizeof(double));
+    link->requested_at = mem_alloc_array(FLIGHT_MAX, sizeof(double));
     char filter[32];
     (void)snprintf(filter, sizeof(filter), "_INBOX.%02zu.*", number);
     enum err err = buf_printf(&link->out,
@@ -112,7 +112,7 @@ static void open_link(enum role role, const char *port)
                               "\"headers\":true,\"no_responders\":true}"
                               "\r\nSUB %s 1\r\nPING\r\n",
                               role == SUBSCRIBER || role == RESPONDER ? "load" : filter);
-    insist(err == ERR_OK, "no room");
+    require(err == ERR_OK, "no room");
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
@@ -124,7 +124,7 @@ static struct bytes inbox_of(const struct link *link, char text[static 16])
     size_t number = (size_t)(link - load.links);
     text[7] = (char)('0' + number / 10);
     text[8] = (char)('0' + number % 10);
-    for (uint64_t at = 14, rest = link->asked % FLIGHT_MAX; rest > 0; at--, rest /= 10) {
+    for (uint64_t at = 14, rest = link->requested % FLIGHT_MAX; rest > 0; at--, rest /= 10) {
         text[at] = (char)('0' + rest % 10);
     }
     return bytes_of(text, 15);
@@ -133,36 +133,37 @@ static struct bytes inbox_of(const struct link *link, char text[static 16])
 /* The same burst again and again. */
 static void fill_publisher(struct link *link)
 {
-    if (link->asked == 0) {
+    if (link->requested == 0) {
         while (link->out.len < BURST_BYTES) {
             put_publish(link, BYTES_LITERAL("load"), (struct bytes){0}, load.payload);
-            link->asked++;
+            link->requested++;
         }
         link->written = link->out.len;
     }
     uint64_t ahead = load.published - load.received / load.subscribers;
     if (link->written == link->out.len && ahead * (load.payload.len + 16) < AHEAD_BYTES) {
         link->written = 0;
-        load.published += link->asked;
+        load.published += link->requested;
     }
 }
 
-static void fill(struct link *link)
+static void fill_send_buffer(struct link *link)
 {
     char inbox[16];
     if (link->role == PUBLISHER) {
         fill_publisher(link);
     }
-    for (; link->role == REQUESTER && link->asked - link->answered < load.flight; link->asked++) {
-        link->asked_at[link->asked % FLIGHT_MAX] = load.now;
+    for (; link->role == REQUESTER && link->requested - link->answered < load.flight;
+         link->requested++) {
+        link->requested_at[link->requested % FLIGHT_MAX] = load.now;
         put_publish(link, BYTES_LITERAL("load"), inbox_of(link, inbox), load.payload);
     }
-    if (link->role == WORKER && link->asked - link->answered <= load.flight / 2) {
+    if (link->role == WORKER && link->requested - link->answered <= load.flight / 2) {
         char batch[24];
         (void)snprintf(batch, sizeof(batch), "%llu", (unsigned long long)load.flight);
         put_publish(link, BYTES_LITERAL("$JS.API.CONSUMER.MSG.NEXT.load.w"), inbox_of(link, inbox),
                     bytes_of_str(batch));
-        link->asked += load.flight;
+        link->requested += load.flight;
     }
 }
 
@@ -171,10 +172,10 @@ static void write_link(struct link *link)
     if (link->written < link->out.len) {
         ssize_t sent = send(link->fd, link->out.data + link->written, link->out.len - link->written,
                             MSG_DONTWAIT | MSG_NOSIGNAL);
-        insist(sent >= 0 || errno == EAGAIN, "the server has closed a connection");
+        require(sent >= 0 || errno == EAGAIN, "the server has closed a connection");
         link->written += sent > 0 ? (size_t)sent : 0;
     }
-    if (link->written == link->out.len && (link->role != PUBLISHER || link->asked == 0)) {
+    if (link->written == link->out.len && (link->role != PUBLISHER || link->requested == 0)) {
         link->written = 0;
         buf_clear(&link->out);
     }
@@ -182,22 +183,22 @@ static void write_link(struct link *link)
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-static void take_answer(struct link *link, const struct natsmsg_op *op)
+static void handle_response(struct link *link, const struct natsmsg_op *op)
 {
     uint64_t number = 0;
     for (size_t i = 10; i < op->subject.len; i++) {
         number = number * 10 + (op->subject.data[i] - '0');
     }
     metric_hist_add(&load.latency,
-                    (uint64_t)((load.now - link->asked_at[number % FLIGHT_MAX]) * 1e6));
+                    (uint64_t)((load.now - link->requested_at[number % FLIGHT_MAX]) * 1e6));
     bool bad = op->has_headers || bytes_has_prefix(op->data, BYTES_LITERAL("{\"error\""));
     load.bad += bad;
     load.received += !bad;
 }
 
-static void take_op(struct link *link, const struct natsmsg_op *op, size_t size)
+static void handle_op(struct link *link, const struct natsmsg_op *op, size_t size)
 {
-    insist(op->verb != NATSMSG_ERR, "the server says -ERR");
+    require(op->verb != NATSMSG_ERR, "the server says -ERR");
     link->is_ready |= op->verb == NATSMSG_PONG;
     if (op->verb == NATSMSG_PING && link->role != PUBLISHER) { /* no run is as long as two */
         put_op(link, &(struct natsmsg_op){.verb = NATSMSG_PONG});
@@ -207,7 +208,7 @@ static void take_op(struct link *link, const struct natsmsg_op *op, size_t size)
     }
     link->answered++;
     if (link->role == REQUESTER) {
-        take_answer(link, op);
+        handle_response(link, op);
     } else if (link->role == RESPONDER) {
         put_publish(link, op->reply, (struct bytes){0}, op->data);
     } else if (link->role == SUBSCRIBER) {
@@ -225,9 +226,9 @@ static void take_op(struct link *link, const struct natsmsg_op *op, size_t size)
 static void read_link(struct link *link)
 {
     static const struct natsmsg_limits limits = {IN_BYTES / 4, IN_BYTES / 2};
-    insist(buf_reserve(&link->in, READ_BYTES) == ERR_OK, "a message is too long");
+    require(buf_reserve(&link->in, READ_BYTES) == ERR_OK, "a message is too long");
     ssize_t got = recv(link->fd, link->in.data + link->in.len, READ_BYTES, MSG_DONTWAIT);
-    insist(got > 0 || (got < 0 && errno == EAGAIN), "the server has closed a connection");
+    require(got > 0 || (got < 0 && errno == EAGAIN), "the server has closed a connection");
     link->in.len += got > 0 ? (size_t)got : 0;
     struct bytes rest = buf_bytes(&link->in);
     while (rest.len > 0) {
@@ -241,8 +242,8 @@ static void read_link(struct link *link)
             if (result == NATSMSG_MORE) {
                 break;
             }
-            insist(result == NATSMSG_WHOLE, "the server does not speak NATS");
-            take_op(link, &op, size);
+            require(result == NATSMSG_WHOLE, "the server does not speak NATS");
+            handle_op(link, &op, size);
         }
         rest = bytes_from(rest, size);
     }
@@ -251,18 +252,18 @@ static void read_link(struct link *link)
 
 /* ---- the run --------------------------------------------------------------------------------- */
 
-static void turn(bool loading, int wait_ms)
+static void poll_links(bool loading, int wait_ms)
 {
     struct pollfd waits[LINKS_MAX];
     for (size_t i = 0; i < load.count; i++) {
         struct link *link = &load.links[i];
         if (loading) {
             load.now = measure_seconds(CLOCK_MONOTONIC);
-            fill(link);
+            fill_send_buffer(link);
         }
         write_link(link);
         if (loading && link->role == PUBLISHER) {
-            fill(link);
+            fill_send_buffer(link);
         }
         bool has_more = link->written < link->out.len;
         waits[i] = (struct pollfd){.fd = link->fd, .events = POLLIN | (has_more ? POLLOUT : 0)};
@@ -288,27 +289,27 @@ static void open_links(const char *mode, size_t a, size_t b, char **ports, size_
     }
     for (size_t i = 0; i < load.count; i++) {
         while (!load.links[i].is_ready) {
-            turn(false, 100);
+            poll_links(false, 100);
         }
     }
     /* nats-server's PONG does not say that its other nodes know. */
     for (double end = load.now + (port_count > 1 ? 0.2 : 0); load.now < end;) {
-        turn(false, 10);
+        poll_links(false, 10);
     }
 }
 
 int main(int argc, char **argv)
 {
-    insist(argc >= 7, "usage: queue_load core|request|stream|pull SECONDS BYTES A B PORT...");
+    require(argc >= 7, "usage: queue_load core|request|stream|pull SECONDS BYTES A B PORT...");
     size_t size = strtoul(argv[3], NULL, 10);
     size_t b = strtoul(argv[5], NULL, 10);
-    insist(b > 0 && b <= FLIGHT_MAX, "B is from 1 to 16384");
+    require(b > 0 && b <= FLIGHT_MAX, "B is from 1 to 16384");
     load.payload = bytes_of(memset(mem_alloc(size + 1), 'x', size), size);
     open_links(argv[1], strtoul(argv[4], NULL, 10), b, argv + 6, (size_t)argc - 6);
     double start = load.now;
     double cpu = measure_seconds(CLOCK_PROCESS_CPUTIME_ID);
     for (double end = start + strtod(argv[2], NULL); load.now < end && !load.is_dry;) {
-        turn(true, 100);
+        poll_links(true, 100);
     }
     (void)printf("{\"count\":%llu,\"per_s\":%.0f,\"bad\":%llu,\"p50_us\":%llu,\"p99_us\":%llu,"
                  "\"cpu_s\":%.3f}\n",

@@ -28,16 +28,16 @@ enum {
     PATIENCE_MS = 120 * 1000
 };
 
-struct link {
+struct connection {
     int fd;
     long got;
     long size; /* of the whole answer; 0: it comes in chunks */
 };
 
-static struct link links[COUNT_MAX + 1]; /* the one behind the watchers' makes the change */
+static struct connection links[COUNT_MAX + 1]; /* the one behind the watchers' makes the change */
 static char data[BYTES_MAX + 1];
 
-static void must(bool holds, const char *what)
+static void require(bool holds, const char *what)
 {
     if (!holds) {
         perror(what);
@@ -54,7 +54,7 @@ static double now_ms(void)
 
 static void send_whole(int fd, const char *text, size_t len)
 {
-    must(send(fd, text, len, MSG_NOSIGNAL) == (ssize_t)len, "send");
+    require(send(fd, text, len, MSG_NOSIGNAL) == (ssize_t)len, "send");
 }
 
 /* False: the input has ended. */
@@ -68,16 +68,16 @@ static bool read_request(const char *method, char dest[TEXT_MAX])
 }
 
 /* Whether its answer is whole now. */
-static bool receive(struct link *link)
+static bool receive_response(struct connection *link)
 {
     static const char field[] = "Content-Length: ";
     static const char last_chunk[] = "0\r\n\r\n";
     ssize_t len = recv(link->fd, data, BYTES_MAX, 0);
-    must(len > 0, "recv");
+    require(len > 0, "recv");
     data[len] = '\0';
     if (link->got == 0) {
         const char *body = strstr(data, "\r\n\r\n");
-        must(body != NULL && strncmp(data, "HTTP/1.1 200", 12) == 0, data);
+        require(body != NULL && strncmp(data, "HTTP/1.1 200", 12) == 0, data);
         const char *length = memmem(data, (size_t)(body - data), field, strlen(field));
         link->size =
             length == NULL ? 0 : body + 4 - data + strtol(length + strlen(field), NULL, 10);
@@ -89,54 +89,54 @@ static bool receive(struct link *link)
     return len >= 5 && strcmp(data + len - 5, last_chunk) == 0;
 }
 
-static void collect(int epoll, int count)
+static void await_all_responses(int epoll, int count)
 {
     struct epoll_event events[EVENTS];
     for (int left = count + 1; left > 0;) {
         int ready = epoll_wait(epoll, events, EVENTS, PATIENCE_MS);
-        must(ready > 0, "no answer");
+        require(ready > 0, "no answer");
         for (int i = 0; i < ready; i++) {
-            left -= receive(events[i].data.ptr) ? 1 : 0;
+            left -= receive_response(events[i].data.ptr) ? 1 : 0;
         }
     }
 }
 
-static void ask(const struct sockaddr_in *address, int count)
+static void run_watchers(const struct sockaddr_in *address, int count)
 {
     char request[TEXT_MAX];
     int epoll = epoll_create1(0);
     for (int i = 0; i <= count; i++) {
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = &links[i]};
         links[i].fd = socket(AF_INET, SOCK_STREAM, 0);
-        must(connect(links[i].fd, (const void *)address, sizeof(*address)) == 0, "connect");
-        must(epoll_ctl(epoll, EPOLL_CTL_ADD, links[i].fd, &event) == 0, "epoll");
+        require(connect(links[i].fd, (const void *)address, sizeof(*address)) == 0, "connect");
+        require(epoll_ctl(epoll, EPOLL_CTL_ADD, links[i].fd, &event) == 0, "epoll");
     }
     while (read_request("GET", request)) {
         for (int i = 0; i < count; i++) {
             links[i].got = 0;
             send_whole(links[i].fd, request, strlen(request));
         }
-        must(puts("asked") > 0 && fflush(stdout) == 0 && read_request("PUT", request), "input");
+        require(puts("asked") > 0 && fflush(stdout) == 0 && read_request("PUT", request), "input");
         double since = now_ms();
         links[count].got = 0;
         send_whole(links[count].fd, request, strlen(request));
-        collect(epoll, count);
+        await_all_responses(epoll, count);
         (void)printf("{\"ms\": %.2f, \"bytes\": %ld}\n", now_ms() - since, links[0].got);
         (void)fflush(stdout);
     }
 }
 
-static void serve(const struct sockaddr_in *address, int count)
+static void run_baseline_server(const struct sockaddr_in *address, int count)
 {
     static const char head[] = "HTTP/1.1 200 OK\r\nContent-Length: %06zu\r\n\r\n";
     const size_t head_len = sizeof(head); /* the number is one byte longer than its format */
     const int on = 1;
     int listener = socket(AF_INET, SOCK_STREAM, 0);
-    must(setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
-             setsockopt(listener, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)) == 0 &&
-             bind(listener, (const void *)address, sizeof(*address)) == 0 &&
-             listen(listener, COUNT_MAX) == 0 && puts("listens") > 0 && fflush(stdout) == 0,
-         "listen");
+    require(setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
+                setsockopt(listener, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)) == 0 &&
+                bind(listener, (const void *)address, sizeof(*address)) == 0 &&
+                listen(listener, COUNT_MAX) == 0 && puts("listens") > 0 && fflush(stdout) == 0,
+            "listen");
     for (int i = 0; i <= count; i++) {
         links[i].fd = accept(listener, NULL, NULL);
     }
@@ -147,7 +147,7 @@ static void serve(const struct sockaddr_in *address, int count)
             }
         }
         size_t size = strtoul(data + strlen("PUT /"), NULL, 10);
-        must(size >= head_len && size <= BYTES_MAX, "size");
+        require(size >= head_len && size <= BYTES_MAX, "size");
         memset(data, 'x', size);
         (void)snprintf(data, head_len + 1, head, size - head_len);
         for (int i = 0; i <= count; i++) {
@@ -168,9 +168,9 @@ int main(int argc, char **argv)
                                         .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (strcmp(argv[1], "bare") == 0) {
-        serve(&address, (int)count);
+        run_baseline_server(&address, (int)count);
     } else {
-        ask(&address, (int)count);
+        run_watchers(&address, (int)count);
     }
     return 0;
 }
