@@ -36,7 +36,7 @@ struct client {
     pthread_t thread;
 };
 
-static void must(natsStatus status, const char *what)
+static void require_ok(natsStatus status, const char *what)
 {
     if (status != NATS_OK) {
         (void)fprintf(stderr, "%s: %s\n", what, nats_GetLastError(NULL));
@@ -53,13 +53,14 @@ static void on_stored(jsCtx *js, natsMsg *msg, jsPubAck *ack, jsPubAckErr *error
     natsMsg_Destroy(msg);
 }
 
-static void on_trouble(natsConnection *connection, natsSubscription *sub, natsStatus s, void *self)
+static void on_async_error(natsConnection *connection, natsSubscription *sub, natsStatus s,
+                           void *self)
 {
     (void)connection, (void)sub, (void)s, (void)self;
 }
 
 /* Each begins at another node. */
-static void join(struct client *client, int number)
+static void connect_client(struct client *client, int number)
 {
     const char *turned[8];
     natsOptions *options = NULL;
@@ -68,22 +69,22 @@ static void join(struct client *client, int number)
         turned[i] = urls[(i + number) % url_count];
     }
     client->number = number;
-    must(natsOptions_Create(&options), "options");
-    must(natsOptions_SetServers(options, turned, url_count), "servers");
-    must(natsOptions_SetNoRandomize(options, true), "order");
-    must(natsOptions_SetMaxReconnect(options, -1), "reconnects");
-    must(natsOptions_SetReconnectWait(options, 100), "wait");
-    must(natsOptions_SetErrorHandler(options, on_trouble, NULL), "handler");
-    must(natsConnection_Connect(&client->connection, options), "connect");
+    require_ok(natsOptions_Create(&options), "options");
+    require_ok(natsOptions_SetServers(options, turned, url_count), "servers");
+    require_ok(natsOptions_SetNoRandomize(options, true), "order");
+    require_ok(natsOptions_SetMaxReconnect(options, -1), "reconnects");
+    require_ok(natsOptions_SetReconnectWait(options, 100), "wait");
+    require_ok(natsOptions_SetErrorHandler(options, on_async_error, NULL), "handler");
+    require_ok(natsConnection_Connect(&client->connection, options), "connect");
     natsOptions_Destroy(options);
-    must(jsOptions_Init(&js), "options");
+    require_ok(jsOptions_Init(&js), "options");
     js.Wait = WAIT_MS;
     js.PublishAsync.AckHandler = on_stored;
-    must(natsConnection_JetStream(&client->js, client->connection, &js), "JetStream");
+    require_ok(natsConnection_JetStream(&client->js, client->connection, &js), "JetStream");
 }
 
 /* Says each until it is acknowledged: its id lets it be stored once. */
-static void *publish_patiently(void *self)
+static void *publish_sync(void *self)
 {
     struct client *client = self;
     for (unsigned number = 1; publishing;) {
@@ -102,7 +103,7 @@ static void *publish_patiently(void *self)
 }
 
 /* Says each once, and waits for no answer. */
-static void *publish_hastily(void *self)
+static void *publish_async(void *self)
 {
     struct client *client = self;
     for (unsigned number = 1; publishing; number++) {
@@ -117,10 +118,10 @@ static void *publish_hastily(void *self)
 }
 
 /* Its sequence when the ack was confirmed, else 0. */
-static uint64_t work_on(natsMsg *msg, bool confirmed)
+static uint64_t process_message(natsMsg *msg, bool confirmed)
 {
     jsMsgMetaData *about = NULL;
-    must(natsMsg_GetMetaData(&about, msg), "a delivery's subject");
+    require_ok(natsMsg_GetMetaData(&about, msg), "a delivery's subject");
     uint64_t seq = about->Sequence.Stream;
     printf("got %" PRIu64 " %s %" PRIu64 "\n", seq, natsMsg_GetData(msg), about->Sequence.Consumer);
     jsMsgMetaData_Destroy(about);
@@ -135,7 +136,7 @@ static uint64_t work_on(natsMsg *msg, bool confirmed)
     return natsMsg_AckSync(msg, NULL, NULL) == NATS_OK ? seq : 0;
 }
 
-static void *work(void *self)
+static void *run_worker(void *self)
 {
     struct client *client = self;
     natsSubscription *sub = NULL;
@@ -152,7 +153,7 @@ static void *work(void *self)
             continue;
         }
         for (int i = 0; i < list.Count; i++) {
-            settled = work_on(list.Msgs[i], i == list.Count - 1);
+            settled = process_message(list.Msgs[i], i == list.Count - 1);
         }
         natsMsgList_Destroy(&list);
         if (settled != 0 &&
@@ -173,7 +174,7 @@ static void *read_in_order(void *self)
         natsSubscription *sub = NULL;
         natsMsg *msg = NULL;
         jsSubOptions options;
-        must(jsSubOptions_Init(&options), "options");
+        require_ok(jsSubOptions_Init(&options), "options");
         options.Ordered = true;
         options.Config.DeliverPolicy = js_DeliverByStartSequence;
         options.Config.OptStartSeq = last_read + 1;
@@ -183,7 +184,7 @@ static void *read_in_order(void *self)
         }
         while (natsSubscription_NextMsg(&msg, sub, 2 * (int64_t)WAIT_MS) == NATS_OK) {
             jsMsgMetaData *about = NULL;
-            must(natsMsg_GetMetaData(&about, msg), "a delivery's subject");
+            require_ok(natsMsg_GetMetaData(&about, msg), "a delivery's subject");
             printf("read %" PRIu64 " %s\n", about->Sequence.Stream, natsMsg_GetData(msg));
             last_read = about->Sequence.Stream;
             jsMsgMetaData_Destroy(about);
@@ -218,15 +219,16 @@ int main(int argc, char **argv)
     urls = argv + 1;
     url_count = argc - 1;
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
-    join(&own, 0);
+    connect_client(&own, 0);
     for (int i = 0; i < count; i++) {
-        void *(*role)(void *) = i < PATIENT     ? publish_patiently
-                                : i == PATIENT  ? publish_hastily
-                                : i < count - 1 ? work
+        void *(*role)(void *) = i < PATIENT     ? publish_sync
+                                : i == PATIENT  ? publish_async
+                                : i < count - 1 ? run_worker
                                                 : read_in_order;
-        join(&clients[i], i);
-        must(pthread_create(&clients[i].thread, NULL, role, &clients[i]) == 0 ? NATS_OK : NATS_ERR,
-             "thread");
+        connect_client(&clients[i], i);
+        require_ok(pthread_create(&clients[i].thread, NULL, role, &clients[i]) == 0 ? NATS_OK
+                                                                                    : NATS_ERR,
+                   "thread");
     }
     while (getchar() != EOF) {
     }
