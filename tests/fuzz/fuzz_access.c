@@ -17,7 +17,7 @@ struct rules {
     size_t count;
 };
 
-static enum err collect(void *context, const struct access_rule *rule)
+static enum err collect_rule(void *context, const struct access_rule *rule)
 {
     struct rules *rules = context;
     if (rules->count == RULES_MAX) {
@@ -27,7 +27,8 @@ static enum err collect(void *context, const struct access_rule *rule)
     return ERR_OK;
 }
 
-static bool fits(const struct access_rule *rule, enum access_resource resource, struct bytes name)
+static bool rule_matches(const struct access_rule *rule, enum access_resource resource,
+                         struct bytes name)
 {
     if (rule->resource != resource || name.len < rule->name.len ||
         (!rule->is_prefix && name.len != rule->name.len)) {
@@ -38,7 +39,7 @@ static bool fits(const struct access_rule *rule, enum access_resource resource, 
                                         : bytes_eq(begin, rule->name);
 }
 
-static bool goes_before(const struct access_rule *a, const struct access_rule *b)
+static bool has_precedence(const struct access_rule *a, const struct access_rule *b)
 {
     if (a->is_prefix != b->is_prefix) {
         return b->is_prefix;
@@ -46,20 +47,20 @@ static bool goes_before(const struct access_rule *a, const struct access_rule *b
     return a->name.len != b->name.len ? a->name.len > b->name.len : a->level > b->level;
 }
 
-static bool may_by_looking(const struct rules *rules, enum access_resource resource,
-                           enum access_level need, struct bytes name)
+static bool may_by_linear_scan(const struct rules *rules, enum access_resource resource,
+                               enum access_level need, struct bytes name)
 {
     const struct access_rule *best = NULL;
     for (size_t i = 0; i < rules->count; i++) {
         const struct access_rule *rule = &rules->list[i];
-        if (fits(rule, resource, name) && (best == NULL || goes_before(rule, best))) {
+        if (rule_matches(rule, resource, name) && (best == NULL || has_precedence(rule, best))) {
             best = rule;
         }
     }
     return best != NULL && best->level != ACCESS_DENY && best->level >= need;
 }
 
-static void compare(const struct rules *rules, const struct access_table *table)
+static void compare_with_linear_scan(const struct rules *rules, const struct access_table *table)
 {
     const struct access_holder *who = access_anonymous(table);
     for (size_t i = 0; i < rules->count; i++) {
@@ -69,13 +70,14 @@ static void compare(const struct rules *rules, const struct access_table *table)
                 struct bytes part = bytes_of(name.data, len);
                 enum access_resource resource = rules->list[i].resource;
                 CHECK(access_may(who, resource, (enum access_level)need, part) ==
-                      may_by_looking(rules, resource, (enum access_level)need, part));
+                      may_by_linear_scan(rules, resource, (enum access_level)need, part));
             }
         }
     }
 }
 
-static void run(struct table_txn *txn, struct machine *machine, uint16_t kind, struct buf *body)
+static void apply_command(struct table_txn *txn, struct machine *machine, uint16_t kind,
+                          struct buf *body)
 {
     static const uint32_t node = 1;
     uint64_t applied = 0;
@@ -94,7 +96,7 @@ static void run(struct table_txn *txn, struct machine *machine, uint16_t kind, s
 }
 
 /* The text as the policy of whoever shows no token. */
-static void decide(const struct rules *rules, struct bytes text)
+static void check_anonymous_policy(const struct rules *rules, struct bytes text)
 {
     struct table_mem *mem = table_mem_new();
     struct access_table *table = NULL;
@@ -112,15 +114,15 @@ static void decide(const struct rules *rules, struct bytes text)
     machine_init(&machine, &APP_MACHINE);
     table_txn_init(&txn, table_mem_backend(), mem, GROUP, false);
     CHECK(access_begin_encode(&first, false, 0, &body) == ERR_OK);
-    run(&txn, &machine, ACCESS_CMD_BEGIN, &body);
+    apply_command(&txn, &machine, ACCESS_CMD_BEGIN, &body);
     CHECK(access_put_encode(ACCESS_CREATE, &policy, &body) == ERR_OK);
-    run(&txn, &machine, ACCESS_CMD_PUT, &body);
+    apply_command(&txn, &machine, ACCESS_CMD_PUT, &body);
     CHECK(access_grant_add(&grants, &grant) == ERR_OK);
     anonymous.grants = buf_bytes(&grants);
     CHECK(access_put_encode(ACCESS_UPDATE, &anonymous, &body) == ERR_OK);
-    run(&txn, &machine, ACCESS_CMD_PUT, &body);
+    apply_command(&txn, &machine, ACCESS_CMD_PUT, &body);
     CHECK(access_table_build(&txn, "dc1", &table) == ERR_OK);
-    compare(rules, table);
+    compare_with_linear_scan(rules, table);
     access_table_free(table);
     machine_done(&machine);
     buf_done(&grants);
@@ -138,10 +140,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     arena_init(&arena, 4096, 4 * ACCESS_RULES_MAX);
-    enum err err = access_rules_read(text, &arena, collect, &rules, &note);
+    enum err err = access_rules_read(text, &arena, collect_rule, &rules, &note);
     CHECK(err == ERR_OK || err == ERR_FULL || note.text[0] != '\0');
     if (err == ERR_OK) {
-        decide(&rules, text);
+        check_anonymous_policy(&rules, text);
     }
     arena_done(&arena);
     return 0;

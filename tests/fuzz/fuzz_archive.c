@@ -15,7 +15,7 @@ enum {
     BLOCK = 512,
     SUM_AT = 148,
     MAGIC_AT = 257,
-    ROOM = 128 * 1024 * 1024
+    BUFFER_BYTES = 128 * 1024 * 1024
 };
 
 static enum err read_archive(struct bytes packed, size_t step, struct buf *state)
@@ -41,7 +41,7 @@ static void pack_tar(struct bytes given, struct buf *packed)
 {
     struct buf tar;
     z_stream zip = {.total_in = 0};
-    buf_init(&tar, ROOM);
+    buf_init(&tar, BUFFER_BYTES);
     CHECK(buf_append(&tar, given) == ERR_OK && buf_reserve(packed, given.len + BLOCK) == ERR_OK);
     for (size_t at = 0; at + BLOCK <= tar.len; at += BLOCK) {
         uint8_t *head = tar.data + at;
@@ -74,9 +74,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf packed;
     struct buf whole;
     struct buf cut;
-    buf_init(&packed, ROOM);
-    buf_init(&whole, ROOM);
-    buf_init(&cut, ROOM);
+    buf_init(&packed, BUFFER_BYTES);
+    buf_init(&whole, BUFFER_BYTES);
+    buf_init(&cut, BUFFER_BYTES);
     if (!archive_begins(given)) {
         pack_tar(given, &packed);
     }

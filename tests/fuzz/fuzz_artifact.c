@@ -32,7 +32,7 @@ enum {
 static char inside[PATH_MAX];
 
 /* A slash that could begin a name, and each ".." beyond the first few. */
-static void bend(uint8_t *tar, size_t size)
+static void sanitize_archive_paths(uint8_t *tar, size_t size)
 {
     unsigned climbs = 0;
     for (size_t i = 0; i < size; i++) {
@@ -49,7 +49,7 @@ static int packed_file(const uint8_t *data, size_t size)
 {
     uint8_t *tar = mem_alloc(size + (size_t)2 * TAR_BLOCK);
     memcpy(tar, data, size);
-    bend(tar, size);
+    sanitize_archive_paths(tar, size);
     for (uint8_t *head = tar; head + TAR_BLOCK <= tar + size; head += TAR_BLOCK) {
         unsigned sum = 0;
         if (memcmp(head + MAGIC_AT, "ustar", 5) == 0) {
@@ -70,7 +70,7 @@ static int packed_file(const uint8_t *data, size_t size)
     return fd;
 }
 
-static enum err allow(void *self, uint64_t bytes, struct err_note *note)
+static enum err allow_write(void *self, uint64_t bytes, struct err_note *note)
 {
     (void)self;
     (void)bytes;
@@ -78,7 +78,8 @@ static enum err allow(void *self, uint64_t bytes, struct err_note *note)
     return ERR_OK;
 }
 
-static int judge_and_remove(const char *path, const struct stat *seen, int kind, struct FTW *at)
+static int check_and_remove_entry(const char *path, const struct stat *seen, int kind,
+                                  struct FTW *at)
 {
     (void)kind;
     (void)at;
@@ -103,12 +104,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)snprintf(inside, sizeof(inside), "%s%.*s", root, len, INSIDE);
         CHECK(mkdir(inside, 0700) == 0);
     }
-    const struct artifact_unpack_options sink = {open(inside, O_RDONLY), allow, NULL, 0};
+    const struct artifact_unpack_options sink = {open(inside, O_RDONLY), allow_write, NULL, 0};
     const int fd = packed_file(data, size);
     enum err err = artifact_unpack(fd, &sink, &entries, &note);
     CHECK(err == ERR_OK ||
           ((err == ERR_BAD_INPUT || err == ERR_TOO_LARGE) && note.text[0] != '\0'));
     CHECK(close(fd) == 0 && close(sink.dir_fd) == 0);
-    CHECK(nftw(root, judge_and_remove, 16, FTW_DEPTH | FTW_PHYS) == 0);
+    CHECK(nftw(root, check_and_remove_entry, 16, FTW_DEPTH | FTW_PHYS) == 0);
     return 0;
 }

@@ -29,14 +29,14 @@ static size_t read_address(struct bytes text, uint8_t dest[16])
     return inet_pton(AF_INET6, copy, dest) == 1 ? 128 : 0;
 }
 
-static bool is_mapped(struct bytes text)
+static bool is_ipv4_mapped(struct bytes text)
 {
     struct in6_addr address;
     return read_address(bytes_of(text.data, bytes_find(text, '/')), address.s6_addr) == 128 &&
            IN6_IS_ADDR_V4MAPPED(&address);
 }
 
-static bool bit_of(const uint8_t address[16], size_t bit)
+static bool address_bit(const uint8_t address[16], size_t bit)
 {
     return (address[bit / 8] & 0x80 >> bit % 8) != 0;
 }
@@ -55,7 +55,7 @@ static void read_as_network(struct bytes network, struct bytes ip)
                 (digits.len == 1 || digits.data[0] != '0');
     }
     for (size_t bit = prefix; valid && bit < width; bit++) {
-        valid = !bit_of(base, bit);
+        valid = !address_bit(base, bit);
     }
     CHECK(valid == (route_network_fault(network) == NULL));
     if (!valid || bytes_find(ip, '/') < ip.len) {
@@ -63,7 +63,7 @@ static void read_as_network(struct bytes network, struct bytes ip)
     }
     bool inside = read_address(ip, address) == width;
     for (size_t bit = 0; inside && bit < prefix; bit++) {
-        inside = bit_of(base, bit) == bit_of(address, bit);
+        inside = address_bit(base, bit) == address_bit(address, bit);
     }
     const struct shape_item item = {.name = network};
     struct ip_set set;
@@ -71,7 +71,8 @@ static void read_as_network(struct bytes network, struct bytes ip)
     arena_init(&arena, 4096, ARENA_MAX);
     CHECK_OK(route_networks_compile(&(struct shape_list){&item, 1}, &arena, &set));
     /* An IPv4-mapped address counts as the IPv4 address, which the loop above does not model. */
-    CHECK(inside == route_networks_contain(&set, ip) || is_mapped(network) || is_mapped(ip));
+    CHECK(inside == route_networks_contain(&set, ip) || is_ipv4_mapped(network) ||
+          is_ipv4_mapped(ip));
     arena_done(&arena);
 }
 

@@ -27,7 +27,7 @@ enum step {
     STEP_SYNC,
     STEP_START,
     STEP_READ,
-    STEP_TIDY,
+    STEP_COMPACT,
     STEP_FLIP, /* this and the rest: of file a, at byte b */
     STEP_RUBBISH,
     STEP_ZEROES,
@@ -40,30 +40,30 @@ enum step {
 
 static const struct blocks_stream_key KEY = {.group = 2, .stream = 1, .born = 5};
 
-struct run {
+struct fuzz_state {
     struct mem_disk *disk;
     struct blocks *blocks;
     struct blocks_reader reader;
-    struct blocks_liveness judge;
+    struct blocks_liveness liveness;
     bool damaged;
     bool appended[SEQS + 1];
     bool found[SEQS + 1]; /* by the last read */
 };
 
 /* None ends with a zero: a file that has lost only such reads as before until the next start. */
-static struct bytes message_of(uint64_t seq, uint8_t room[MESSAGE_MAX])
+static struct bytes message_of(uint64_t seq, uint8_t buffer[MESSAGE_MAX])
 {
     size_t len = hash_u64(seq) % MESSAGE_MAX;
     for (size_t i = 0; i < len; i++) {
-        room[i] = (uint8_t)(seq % 3 == 0 ? 0 : seq * 31 + i);
+        buffer[i] = (uint8_t)(seq % 3 == 0 ? 0 : seq * 31 + i);
     }
-    room[len] = 1;
-    return bytes_of(room, len + 1);
+    buffer[len] = 1;
+    return bytes_of(buffer, len + 1);
 }
 
 /* ---- what a node does ------------------------------------------------------------------------ */
 
-static void start(struct run *run)
+static void start(struct fuzz_state *run)
 {
     blocks_close(run->blocks);
     /* As a node's random leap: the number of a file that was lost is not given again. */
@@ -72,31 +72,31 @@ static void start(struct run *run)
     CHECK(err == ERR_OK);
 }
 
-static void expect(const struct run *run, enum err err)
+static void expect(const struct fuzz_state *run, enum err err)
 {
     CHECK(err == ERR_OK || run->damaged);
 }
 
-static enum err append(struct run *run, uint64_t seq, enum blocks_age_class age)
+static enum err append(struct fuzz_state *run, uint64_t seq, enum blocks_age_class age)
 {
-    uint8_t room[MESSAGE_MAX];
-    const struct blocks_message message = {seq, message_of(seq, room)};
+    uint8_t buffer[MESSAGE_MAX];
+    const struct blocks_message message = {seq, message_of(seq, buffer)};
     run->appended[seq] = true;
     return blocks_append(run->blocks, &KEY, age, &message, 1, NULL);
 }
 
 static bool take(struct blocks_reader *reader, size_t at, const struct bytes *message)
 {
-    struct run *run = CONTAINER_OF(reader, struct run, reader);
-    uint8_t room[MESSAGE_MAX];
+    struct fuzz_state *run = CONTAINER_OF(reader, struct fuzz_state, reader);
+    uint8_t buffer[MESSAGE_MAX];
     uint64_t seq = reader->seqs[at];
-    CHECK(message == NULL || (run->appended[seq] && bytes_eq(*message, message_of(seq, room))));
+    CHECK(message == NULL || (run->appended[seq] && bytes_eq(*message, message_of(seq, buffer))));
     CHECK(message != NULL || !run->appended[seq] || run->damaged);
     run->found[seq] = message != NULL;
     return true;
 }
 
-static void read_all(struct run *run)
+static void read_all(struct fuzz_state *run)
 {
     static uint64_t seqs[SEQS];
     for (size_t i = 0; i < SEQS; i++) {
@@ -107,20 +107,21 @@ static void read_all(struct run *run)
     CHECK(err == ERR_OK);
 }
 
-static bool want_all(struct blocks_liveness *judge, uint64_t from, struct blocks_seq_mask *ret_span)
+static bool want_all(struct blocks_liveness *liveness, uint64_t from,
+                     struct blocks_seq_mask *ret_span)
 {
-    (void)judge;
+    (void)liveness;
     *ret_span = (struct blocks_seq_mask){from, UINT64_MAX};
     return true;
 }
 
-static void tidy(struct run *run, bool whole)
+static void compact_blocks(struct fuzz_state *run, bool whole)
 {
-    run->judge = (struct blocks_liveness){.next = want_all, .is_complete = whole};
-    expect(run, blocks_compact(run->blocks, &KEY, &run->judge, NULL));
+    run->liveness = (struct blocks_liveness){.next = want_all, .is_complete = whole};
+    expect(run, blocks_compact(run->blocks, &KEY, &run->liveness, NULL));
 }
 
-static void mend(struct run *run)
+static void repair_missing(struct fuzz_state *run)
 {
     struct blocks_seq_mask spans[SEQS / BLOCKS_SPAN];
     for (struct blocks_scrub_cursor scrub = {.is_finished = false}; !scrub.is_finished;) {
@@ -134,9 +135,9 @@ static void mend(struct run *run)
     CHECK(err == ERR_OK);
     read_all(run);
     for (uint64_t seq = 1; seq <= SEQS; seq++) {
-        bool lacks = (blocks_seq_mask_at(spans[(seq - 1) / BLOCKS_SPAN], seq) & 1) != 0;
-        CHECK(lacks || run->found[seq]);
-        err = lacks && run->appended[seq] ? append(run, seq, BLOCKS_OLD) : ERR_OK;
+        bool missing = (blocks_seq_mask_at(spans[(seq - 1) / BLOCKS_SPAN], seq) & 1) != 0;
+        CHECK(missing || run->found[seq]);
+        err = missing && run->appended[seq] ? append(run, seq, BLOCKS_OLD) : ERR_OK;
         CHECK(err == ERR_OK);
     }
 }
@@ -144,7 +145,7 @@ static void mend(struct run *run)
 /* ---- what a disk does ------------------------------------------------------------------------ */
 
 /* NULL: there are no files. */
-static const char *file_at(const struct run *run, size_t number)
+static const char *file_at(const struct fuzz_state *run, size_t number)
 {
     size_t count = 0;
     while (mem_disk_name(run->disk, count) != NULL) {
@@ -153,7 +154,7 @@ static const char *file_at(const struct run *run, size_t number)
     return count > 0 ? mem_disk_name(run->disk, number % count) : NULL;
 }
 
-static void damage(struct run *run, enum step what, uint8_t a, uint16_t b)
+static void damage(struct fuzz_state *run, enum step what, uint8_t a, uint16_t b)
 {
     char name[DISK_NAME_MAX];
     uint8_t with[UINT8_MAX] = {0};
@@ -180,7 +181,7 @@ static void damage(struct run *run, enum step what, uint8_t a, uint16_t b)
 
 /* ---- a run ----------------------------------------------------------------------------------- */
 
-static void do_step(struct run *run, enum step what, uint8_t a, uint16_t b)
+static void do_step(struct fuzz_state *run, enum step what, uint8_t a, uint16_t b)
 {
     if (what == STEP_APPEND) {
         for (uint64_t i = 0; i <= a % 32u; i++) {
@@ -192,8 +193,8 @@ static void do_step(struct run *run, enum step what, uint8_t a, uint16_t b)
         start(run);
     } else if (what == STEP_READ) {
         read_all(run);
-    } else if (what == STEP_TIDY) {
-        tidy(run, a % 2 == 1);
+    } else if (what == STEP_COMPACT) {
+        compact_blocks(run, a % 2 == 1);
     } else {
         damage(run, what, a, b);
     }
@@ -201,7 +202,7 @@ static void do_step(struct run *run, enum step what, uint8_t a, uint16_t b)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct run run = {.disk = mem_disk_new(1)};
+    struct fuzz_state run = {.disk = mem_disk_new(1)};
     struct reader r = reader_of(bytes_of(data, size));
     start(&run);
     for (int i = 0; i < STEPS_MAX && reader_left(&r) >= 4; i++) {
@@ -213,10 +214,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CHECK(run.damaged);
         start(&run);
     }
-    mend(&run);
+    repair_missing(&run);
     run.damaged = false;
     while (blocks_stats(run.blocks).damaged_files > 0) {
-        tidy(&run, true);
+        compact_blocks(&run, true);
     }
     expect(&run, blocks_sync(run.blocks, 0, NULL));
     start(&run);

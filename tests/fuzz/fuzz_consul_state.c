@@ -14,11 +14,11 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum {
-    ROOM = 8 * 1024 * 1024,
+    CAPACITY = 8 * 1024 * 1024,
     PIECE = 700 /* items lie across them */
 };
 
-struct run {
+struct test_machine {
     struct table_txn txn;
     struct machine machine;
     struct buf body;
@@ -34,7 +34,7 @@ static void on_left_out(struct migration_report *report, const char *what, struc
     CHECK(what != NULL && why.len > 0);
 }
 
-static enum err translate(struct bytes state, size_t step, struct buf *list)
+static enum err convert_snapshot(struct bytes state, size_t step, struct buf *list)
 {
     struct migration_report report = {.left_out = on_left_out};
     struct migration_items *items =
@@ -53,7 +53,7 @@ static enum err translate(struct bytes state, size_t step, struct buf *list)
 }
 
 /* Its body was encoded with that result; it is not refused. */
-static uint64_t say(struct run *run, enum err encoded, uint16_t kind)
+static uint64_t apply_command(struct test_machine *run, enum err encoded, uint16_t kind)
 {
     const struct machine_command command = {
         .kind = kind,
@@ -72,23 +72,23 @@ static uint64_t say(struct run *run, enum err encoded, uint16_t kind)
     return result.result.value;
 }
 
-static void merge(struct run *run, uint64_t id, struct bytes list)
+static void merge_item_list(struct test_machine *run, uint64_t id, struct bytes list)
 {
     struct access_table *table = NULL;
     struct buf rows;
     uint64_t count = 0;
-    buf_init(&rows, ROOM);
-    (void)say(run, restore_begin_encode(id, &run->body), RESTORE_CMD_BEGIN);
+    buf_init(&rows, CAPACITY);
+    (void)apply_command(run, restore_begin_encode(id, &run->body), RESTORE_CMD_BEGIN);
     for (; list.len > 0; count++) {
         struct bytes piece = bytes_of(list.data, PIECE < list.len ? PIECE : list.len);
         list = bytes_from(list, piece.len);
         buf_clear(&rows);
         CHECK(restore_piece_encode(count, piece, &rows) == ERR_OK);
-        (void)say(run, restore_rows_encode(id, count, buf_bytes(&rows), &run->body),
-                  RESTORE_CMD_ROWS);
+        (void)apply_command(run, restore_rows_encode(id, count, buf_bytes(&rows), &run->body),
+                            RESTORE_CMD_ROWS);
     }
-    (void)say(run, restore_commit_encode(id, count, &run->body), RESTORE_CMD_MERGE);
-    while (say(run, restore_clear_encode(&run->body), RESTORE_CMD_CLEAR) == 1) {
+    (void)apply_command(run, restore_commit_encode(id, count, &run->body), RESTORE_CMD_MERGE);
+    while (apply_command(run, restore_clear_encode(&run->body), RESTORE_CMD_CLEAR) == 1) {
     }
     CHECK(access_table_build(&run->txn, "dc1", &table) == ERR_OK);
     access_table_free(table);
@@ -100,14 +100,14 @@ static void merge_twice(struct bytes list)
     const struct access_object first = {
         .kind = ACCESS_TOKEN, .id = ACCESS_MANAGEMENT, .secret = {1}};
     struct table_mem *mem = table_mem_new();
-    struct run run = {.index = 0};
+    struct test_machine run = {.index = 0};
     table_txn_init(&run.txn, table_mem_backend(), mem, 1, false);
     machine_init(&run.machine, &APP_MACHINE);
-    buf_init(&run.body, ROOM);
-    buf_init(&run.command, ROOM);
-    (void)say(&run, access_begin_encode(&first, false, 0, &run.body), ACCESS_CMD_BEGIN);
-    merge(&run, 1, list);
-    merge(&run, 2, list);
+    buf_init(&run.body, CAPACITY);
+    buf_init(&run.command, CAPACITY);
+    (void)apply_command(&run, access_begin_encode(&first, false, 0, &run.body), ACCESS_CMD_BEGIN);
+    merge_item_list(&run, 1, list);
+    merge_item_list(&run, 2, list);
     buf_done(&run.body);
     buf_done(&run.command);
     machine_done(&run.machine);
@@ -122,10 +122,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct bytes state = bytes_of(data + 1, size - 1);
     struct buf whole;
     struct buf cut;
-    buf_init(&whole, ROOM);
-    buf_init(&cut, ROOM);
-    enum err err = translate(state, SIZE_MAX, &whole);
-    CHECK(translate(state, 1 + (size_t)data[0], &cut) == err);
+    buf_init(&whole, CAPACITY);
+    buf_init(&cut, CAPACITY);
+    enum err err = convert_snapshot(state, SIZE_MAX, &whole);
+    CHECK(convert_snapshot(state, 1 + (size_t)data[0], &cut) == err);
     CHECK(bytes_eq(buf_bytes(&whole), buf_bytes(&cut)));
     merge_twice(buf_bytes(&whole)); /* also what came before the damage */
     buf_done(&whole);

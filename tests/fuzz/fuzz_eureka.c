@@ -12,8 +12,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_written(const struct eureka_instance *instance, enum eureka_format form,
-                          struct buf *to)
+static void check_rendered_output(const struct eureka_instance *instance, enum eureka_format form,
+                                  struct buf *to)
 {
     struct writer w = writer_of(to);
     struct err_note note;
@@ -29,40 +29,40 @@ static void check_written(const struct eureka_instance *instance, enum eureka_fo
     }
 }
 
-static void check_forms(struct eureka_instance *instance, struct buf *json)
+static void check_all_formats(struct eureka_instance *instance, struct buf *json)
 {
     instance->state.origin = REGISTRY_ORIGIN_EUREKA;
-    check_written(instance, EUREKA_HTML, json);
-    check_written(instance, EUREKA_XML, json);
-    check_written(instance, EUREKA_JSON, json);
+    check_rendered_output(instance, EUREKA_HTML, json);
+    check_rendered_output(instance, EUREKA_XML, json);
+    check_rendered_output(instance, EUREKA_JSON, json);
 }
 
 static void check_registration(struct bytes body, struct buf *first, struct buf *second)
 {
-    struct eureka_scratch rooms[2];
+    struct eureka_scratch scratch[2];
     struct eureka_instance instance;
     struct registry_instance kept;
     struct err_note note;
     struct eureka_omitted_metadata omitted;
-    eureka_scratch_init(&rooms[0]);
-    eureka_scratch_init(&rooms[1]);
-    if (eureka_parse_registration(body, BYTES_LITERAL("A"), &rooms[0], &instance, &note) ==
+    eureka_scratch_init(&scratch[0]);
+    eureka_scratch_init(&scratch[1]);
+    if (eureka_parse_registration(body, BYTES_LITERAL("A"), &scratch[0], &instance, &note) ==
             ERR_OK &&
-        eureka_to_registry(&instance, LEVEL_NEWEST, &rooms[1], &kept, &omitted) == ERR_OK) {
+        eureka_to_registry(&instance, LEVEL_NEWEST, &scratch[1], &kept, &omitted) == ERR_OK) {
         struct eureka_instance_status now = instance.state;
-        check_forms(&instance, first);
+        check_all_formats(&instance, first);
         CHECK(eureka_document_decode(kept.document, &instance));
         instance.state = now;
-        check_forms(&instance, second);
+        check_all_formats(&instance, second);
         CHECK(bytes_eq(buf_bytes(first), buf_bytes(second)));
-        CHECK(eureka_parse_registration(buf_bytes(first), BYTES_LITERAL("A"), &rooms[0], &instance,
-                                        &note) == ERR_OK);
-        check_forms(&instance, second);
+        CHECK(eureka_parse_registration(buf_bytes(first), BYTES_LITERAL("A"), &scratch[0],
+                                        &instance, &note) == ERR_OK);
+        check_all_formats(&instance, second);
         /* In XML two names can stand for one key. */
         CHECK(bytes_find(body, '<') < body.len || bytes_eq(buf_bytes(first), buf_bytes(second)));
     }
-    eureka_scratch_done(&rooms[0]);
-    eureka_scratch_done(&rooms[1]);
+    eureka_scratch_done(&scratch[0]);
+    eureka_scratch_done(&scratch[1]);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -86,7 +86,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_registration(rest, &texts[0], &texts[1]);
     } else if (eureka_document_decode(rest, &instance)) {
         instance.state.status = REGISTRY_UP;
-        check_forms(&instance, &texts[0]);
+        check_all_formats(&instance, &texts[0]);
     }
     buf_done(&texts[0]);
     buf_done(&texts[1]);

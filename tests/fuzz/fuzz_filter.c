@@ -9,7 +9,7 @@ enum {
     ARENA_MAX = 4 * 1024 * 1024
 };
 
-static enum err judge(struct bytes text, struct bytes row, bool *ret_fits)
+static enum err evaluate_filter(struct bytes text, struct bytes row, bool *ret_fits)
 {
     struct arena arena;
     struct err_note note = {{0}};
@@ -33,13 +33,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct bytes row = text.len < size ? bytes_from(all, text.len + 1) : bytes_of_str(FILTER_ROW);
     bool fits = false;
     bool other = false;
-    if (judge(text, row, &fits) != ERR_OK) {
+    if (evaluate_filter(text, row, &fits) != ERR_OK) {
         return 0;
     }
     struct buf negated;
     buf_init(&negated, size + 16);
     CHECK(buf_printf(&negated, "not (%.*s)", BYTES_PRINT(text)) == ERR_OK);
-    CHECK(judge(buf_bytes(&negated), row, &other) != ERR_OK || other != fits);
+    CHECK(evaluate_filter(buf_bytes(&negated), row, &other) != ERR_OK || other != fits);
     buf_done(&negated);
     return 0;
 }

@@ -129,14 +129,15 @@ static struct js_request request_of(struct bytes body)
 }
 
 /* Of the last request. */
-static bool is_taken(bool taken)
+static bool is_accepted(bool taken)
 {
     CHECK(world.edge.out.err == (taken ? ERR_INCOMPLETE : ERR_OK));
     return taken;
 }
 
 /* The JSON object of one of them; the caller's, with buf_done. */
-static struct buf tell(const struct stream_config *stream, const struct consumer_config *consumer)
+static struct buf config_to_json(const struct stream_config *stream,
+                                 const struct consumer_config *consumer)
 {
     struct buf text;
     struct json_out out;
@@ -172,11 +173,11 @@ static void keep_stream(struct bytes row)
     world.stream.config = entry.config;
     world.stream.extra = js_extra_config_decode(&entry.config);
     struct stream_result result = apply_batch(stream_write_configure(&world.batch, &entry));
-    struct buf told = tell(&entry.config, NULL);
-    const struct js_request request = request_of(buf_bytes(&told));
+    struct buf json = config_to_json(&entry.config, NULL);
+    const struct js_request request = request_of(buf_bytes(&json));
     sound = js_config_read(&request, &again);
     CHECK(sound && result.error == 0);
-    expect_same(told, tell(&again.config, NULL));
+    expect_same(json, config_to_json(&again.config, NULL));
     js_config_done(&again);
 }
 
@@ -184,7 +185,7 @@ static void on_stream(struct bytes body)
 {
     const struct js_request request = request_of(body);
     struct js_parsed_config read;
-    if (is_taken(js_config_read(&request, &read))) {
+    if (is_accepted(js_config_read(&request, &read))) {
         bool is_new = world.stream.id == 0;
         enum err err = is_new ? stream_create_encode(&read.config, world.stream.group, &world.body)
                               : stream_update_encode(&read.config, &world.body);
@@ -205,7 +206,7 @@ static bool read_consumer(struct bytes body, json_t **ret_root,
     *ret_draft = (struct js_consumer_config){.durable_name = {NULL, 0}};
     *ret_root = js_request_parse_json(&request);
     bool taken =
-        is_taken(*ret_root != NULL && js_consumer_config_read(ret_draft, &request, *ret_root));
+        is_accepted(*ret_root != NULL && js_consumer_config_read(ret_draft, &request, *ret_root));
     ret_draft->config.name = CONSUMER_NAME;
     return taken;
 }
@@ -221,10 +222,10 @@ static void on_consumer(struct bytes body)
             CONSUMER_CREATED) {
         enum err err = consumer_get(&world.txn, world.stream.id, CONSUMER_NAME, &stored);
         CHECK(err == ERR_OK);
-        struct buf told = tell(NULL, &stored.config);
-        bool taken = read_consumer(buf_bytes(&told), &roots[1], &again);
+        struct buf json = config_to_json(NULL, &stored.config);
+        bool taken = read_consumer(buf_bytes(&json), &roots[1], &again);
         CHECK(taken);
-        expect_same(told, tell(NULL, &again.config));
+        expect_same(json, config_to_json(NULL, &again.config));
         js_consumer_config_done(&again);
     }
     js_consumer_config_done(&draft);
@@ -236,15 +237,16 @@ static void on_consumer(struct bytes body)
 
 static void on_message(struct bytes subject)
 {
-    static uint8_t room[JS_MAPPING_MAX];
+    static uint8_t buffer[JS_MAPPING_MAX];
     const struct js_mapping *mappings[] = {&world.stream.extra.transform,
                                            &world.stream.extra.republish};
     if (!subject_is_literal(subject) || subject.len > STREAM_SUBJECT_MAX) {
         return;
     }
     for (size_t i = 0; i < 2; i++) {
-        struct bytes made = mappings[i]->from.len > 0 ? js_mapping_apply(mappings[i], subject, room)
-                                                      : bytes_of(NULL, 0);
+        struct bytes made = mappings[i]->from.len > 0
+                                ? js_mapping_apply(mappings[i], subject, buffer)
+                                : bytes_of(NULL, 0);
         CHECK(made.len == 0 || subject_is_literal(made));
     }
     const struct stream_publish publish = {.message = {.subject = subject, .data = subject},
@@ -254,14 +256,14 @@ static void on_message(struct bytes subject)
 
 static void on_pull(struct bytes body)
 {
-    struct pull_remainder wish;
+    struct pull_remainder pull;
     struct err_note note = {{0}};
-    if (pull_request_parse(body, &wish, &note) == NULL) {
-        CHECK(wish.count > 0 && wish.heartbeat_ns <= wish.expires_ns);
+    if (pull_request_parse(body, &pull, &note) == NULL) {
+        CHECK(pull.count > 0 && pull.heartbeat_ns <= pull.expires_ns);
         (void)apply_to_consumer((struct consumer_op){
             .kind = CONSUMER_OP_DELIVER,
-            .count = wish.count < CONSUMER_BATCH_MAX ? (uint32_t)wish.count : CONSUMER_BATCH_MAX,
-            .bytes = wish.bytes});
+            .count = pull.count < CONSUMER_BATCH_MAX ? (uint32_t)pull.count : CONSUMER_BATCH_MAX,
+            .bytes = pull.bytes});
     }
 }
 

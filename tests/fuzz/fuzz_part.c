@@ -27,14 +27,14 @@ enum {
     FILE_MAX = 1 << 16
 };
 
-enum target {
+enum mutation_target {
     TARGET_CHUNKS, /* before they are compressed */
     TARGET_PART,
     TARGET_SEGMENT,
     TARGETS
 };
 
-struct sum {
+struct scan_checksum {
     struct part_scan scan; /* first */
     uint64_t lines;
     uint64_t others; /* streams and templates */
@@ -87,7 +87,7 @@ static void apply_edits(struct reader edits, unsigned number, unsigned numbers, 
     }
 }
 
-static void mend_segment(struct buf *segment)
+static void fix_segment_checksums(struct buf *segment)
 {
     for (size_t at = 0; segment->len - at >= SEGMENT_HEAD_BYTES;) {
         uint8_t *record = segment->data + at;
@@ -101,7 +101,7 @@ static void mend_segment(struct buf *segment)
     }
 }
 
-static void mend_part(struct buf *part)
+static void fix_part_checksums(struct buf *part)
 {
     if (part->len < HEAD_BYTES) {
         return;
@@ -153,18 +153,18 @@ static void edit_chunks(struct bytes part, struct reader edits, struct buf *to)
     buf_done(&chunk);
 }
 
-static bool sum_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool checksum_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct sum *sum = (void *)scan;
+    struct scan_checksum *sum = (void *)scan;
     CHECK(stream->labels.len <= BATCH_LABELS_BYTES_MAX && stream->lines > 0);
     CHECK(stream->oldest >= 0 && stream->oldest <= stream->newest);
     sum->others += crc32c(0, stream->labels.data, stream->labels.len);
     return !scan->backward || stream->labels.len % 2 == 0;
 }
 
-static enum err sum_line(struct part_scan *scan, const struct part_line *given)
+static enum err checksum_line(struct part_scan *scan, const struct part_line *given)
 {
-    struct sum *sum = (void *)scan;
+    struct scan_checksum *sum = (void *)scan;
     const struct log_entry *line = &given->line;
     CHECK(line->time >= 0 && line->text.len <= BATCH_TEXT_MAX);
     CHECK(line->metadata.len <= BATCH_METADATA_BYTES_MAX);
@@ -176,10 +176,10 @@ static enum err sum_line(struct part_scan *scan, const struct part_line *given)
     return ERR_OK;
 }
 
-static enum err sum_template(struct part_scan *scan, const struct part_stream_stats *lines,
-                             struct bytes text)
+static enum err checksum_template(struct part_scan *scan, const struct part_stream_stats *lines,
+                                  struct bytes text)
 {
-    struct sum *sum = (void *)scan;
+    struct scan_checksum *sum = (void *)scan;
     sum->others += crc32c((uint32_t)lines->lines, text.data, text.len);
     return ERR_OK;
 }
@@ -188,17 +188,17 @@ static enum err scan_once(struct part_file file, unsigned hints, struct bytes ne
                           uint64_t *ret_lines)
 {
     const struct label label = {BYTES_LITERAL("trace"), needle};
-    struct sum sum = {.scan = {.to = INT64_MAX,
-                               .backward = (hints & 16) != 0,
-                               .hints = {.needles = &needle,
-                                         .needle_count = hints & 1,
-                                         .labels = &label,
-                                         .label_count = hints >> 1 & 1,
-                                         .no_text = (hints & 4) != 0,
-                                         .no_metadata = (hints & 8) != 0},
-                               .stream = sum_stream,
-                               .line = sum_line,
-                               .template = sum_template}};
+    struct scan_checksum sum = {.scan = {.to = INT64_MAX,
+                                         .backward = (hints & 16) != 0,
+                                         .hints = {.needles = &needle,
+                                                   .needle_count = hints & 1,
+                                                   .labels = &label,
+                                                   .label_count = hints >> 1 & 1,
+                                                   .no_text = (hints & 4) != 0,
+                                                   .no_metadata = (hints & 8) != 0},
+                                         .stream = checksum_stream,
+                                         .line = checksum_line,
+                                         .template = checksum_template}};
     struct part_reader *reader = part_reader_new();
     const enum err err = part_scan(reader, &file, &sum.scan, NULL);
     CHECK(err == ERR_OK || err == ERR_CORRUPT || err == ERR_MISMATCH);
@@ -207,7 +207,8 @@ static enum err scan_once(struct part_file file, unsigned hints, struct bytes ne
     return err;
 }
 
-static struct disk_file *file_of(struct mem_disk *disk, const char *name, struct bytes content)
+static struct disk_file *create_memory_file(struct mem_disk *disk, const char *name,
+                                            struct bytes content)
 {
     struct disk_file *file = NULL;
     mem_disk_put(disk, name, content);
@@ -219,9 +220,9 @@ static struct disk_file *file_of(struct mem_disk *disk, const char *name, struct
 static void seal_and_compare(struct mem_disk *disk, struct buf *bytes, unsigned hints,
                              struct bytes needle)
 {
-    const struct part_file segment = {file_of(disk, "segment", buf_bytes(bytes)), false,
+    const struct part_file segment = {create_memory_file(disk, "segment", buf_bytes(bytes)), false,
                                       bytes->len};
-    const struct part_file part = {file_of(disk, "part", BYTES_LITERAL("")), true, 0};
+    const struct part_file part = {create_memory_file(disk, "part", BYTES_LITERAL("")), true, 0};
     struct part_summary summary;
     CHECK(part_seal(segment.file, segment.size, part.file, NULL, &summary, NULL) == ERR_OK);
     CHECK(part_verify(part.file, NULL, NULL) == ERR_OK);
@@ -236,11 +237,11 @@ static void seal_and_compare(struct mem_disk *disk, struct buf *bytes, unsigned 
     CHECK(buf_append(bytes, mem_disk_content(disk, "part")) == ERR_OK);
 }
 
-static void read_edited(struct mem_disk *disk, struct buf *part, unsigned hints,
-                        struct bytes needle)
+static void read_mutated_file(struct mem_disk *disk, struct buf *part, unsigned hints,
+                              struct bytes needle)
 {
-    mend_part(part);
-    const struct part_file file = {file_of(disk, "edited", buf_bytes(part)), true, 0};
+    fix_part_checksums(part);
+    const struct part_file file = {create_memory_file(disk, "edited", buf_bytes(part)), true, 0};
     uint64_t lines = 0;
     const enum err err = scan_once(file, hints, needle, &lines);
     CHECK(part_verify(file.file, NULL, NULL) != ERR_OK || err == ERR_OK);
@@ -251,7 +252,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct buf sound; /* the part of the segment as it is */
     struct reader input = reader_of(bytes_of(data, size));
-    const enum target target = read_u8(&input) % TARGETS;
+    const enum mutation_target target = read_u8(&input) % TARGETS;
     const unsigned hints = read_u8(&input);
     const struct bytes needle = read_raw(&input, read_u8(&input) % 64);
     struct mem_disk *disk = mem_disk_new(1);
@@ -260,7 +261,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (target == TARGET_SEGMENT) {
         write_segment(&bytes);
         apply_edits(input, 0, 1, &bytes);
-        mend_segment(&bytes);
+        fix_segment_checksums(&bytes);
         seal_and_compare(disk, &bytes, hints, needle);
     } else {
         if (sound.len == 0) {
@@ -274,7 +275,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             CHECK(buf_append(&bytes, buf_bytes(&sound)) == ERR_OK);
             apply_edits(input, 0, 1, &bytes);
         }
-        read_edited(disk, &bytes, hints, needle);
+        read_mutated_file(disk, &bytes, hints, needle);
     }
     buf_done(&bytes);
     mem_disk_free(disk);

@@ -8,7 +8,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define STREAM   BYTES_LITERAL("\001a\001x\001h\001y")
 #define METADATA BYTES_LITERAL("\001h\001m\001t\0017")
 
-static void check_set(struct bytes labels)
+static void check_label_set(struct bytes labels)
 {
     struct bytes before = {0};
     for (struct label label; labels_next(&labels, &label); before = label.name) {
@@ -31,8 +31,8 @@ static void check_hints(struct part_hints hints, struct bytes text)
     }
 }
 
-static void check_alone(const struct ql_selection *log, const struct log_entry *line,
-                        struct label label)
+static void check_single_label_grouping(const struct ql_selection *log,
+                                        const struct log_entry *line, struct label label)
 {
     const struct ql_matcher name = {.name = label.name};
     const struct ql_grouping grouping = {.names = &name};
@@ -46,7 +46,7 @@ static void check_alone(const struct ql_selection *log, const struct log_entry *
     logql_pipeline_free(pipeline);
 }
 
-static void run(const struct ql_selection *log, const struct log_entry *line)
+static void run_and_check_pipeline(const struct ql_selection *log, const struct log_entry *line)
 {
     struct err_note note = {{0}};
     struct logql_pipeline *pipeline = NULL;
@@ -57,14 +57,14 @@ static void run(const struct ql_selection *log, const struct log_entry *line)
     }
     CHECK(err == ERR_OK || note.text[0] != '\0');
     if (err == ERR_OK && out.passes) {
-        check_set(out.stream);
-        check_set(out.metadata);
-        check_set(out.parsed);
+        check_label_set(out.stream);
+        check_label_set(out.metadata);
+        check_label_set(out.parsed);
         check_hints(logql_pipeline_hints(pipeline), line->text);
         bool is_sound = labels_get(out.parsed, BYTES_LITERAL("__error__")).len == 0;
         struct label label;
         for (int i = 0; is_sound && i < 4 && labels_next(&out.parsed, &label); i++) {
-            check_alone(log, line, label);
+            check_single_label_grouping(log, line, label);
         }
     }
     logql_pipeline_free(pipeline);
@@ -85,7 +85,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(buf_append(&text, stages) == ERR_OK);
     if (ql_parse(buf_bytes(&text), QL_DIALECT_LOGQL, &arena, &query, NULL) == ERR_OK &&
         query.log != NULL) {
-        run(query.log, &line);
+        run_and_check_pipeline(query.log, &line);
     }
     arena_done(&arena);
     buf_done(&text);

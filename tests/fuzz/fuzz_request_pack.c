@@ -8,14 +8,14 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void read_pack(const struct request_pack *pack, uint8_t *room)
+static void read_pack(const struct request_pack *pack, uint8_t *buffer)
 {
     uint8_t *copy = mem_alloc(pack->whole.len);
     struct request_packer packer = request_packer_at(copy);
     struct request_cursor cursor;
     request_cursor_init(&cursor, pack);
     for (uint32_t i = 0; request_cursor_next(&cursor); i++) {
-        const size_t len = request_line_render(&cursor.entry, room).len;
+        const size_t len = request_line_render(&cursor.entry, buffer).len;
         CHECK(len <= REQUEST_LINE_BYTES_MAX && len == request_line_json_size(&cursor.entry));
         CHECK(i < pack->count && request_line_optional_fields(&cursor.entry) < REQUEST_SHAPES);
         if ((i + pack->time_ms) % 2 == 0) {
@@ -28,11 +28,11 @@ static void read_pack(const struct request_pack *pack, uint8_t *room)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    uint8_t *room = mem_alloc(REQUEST_LINE_BYTES_MAX);
+    uint8_t *buffer = mem_alloc(REQUEST_LINE_BYTES_MAX);
     struct request_pack pack;
     for (struct bytes packs = bytes_of(data, size); request_pack_next(&packs, &pack);) {
-        read_pack(&pack, room);
+        read_pack(&pack, buffer);
     }
-    mem_free(room);
+    mem_free(buffer);
     return 0;
 }

@@ -39,22 +39,22 @@ static void check_batch(const struct batch_writer *writer, struct bytes label_of
 
 static enum err read_json(struct bytes text)
 {
-    uint8_t *room = mem_alloc_array(text.len, 1);
+    uint8_t *scratch = mem_alloc_array(text.len, 1);
     json_t *tree =
         json_loadb((const char *)text.data, text.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
-    struct json_scan scan = json_scan_of(text, room);
+    struct json_scan scan = json_scan_of(text, scratch);
     const struct bytes read = json_scan_text(&scan);
     const bool may_differ = bytes_find(text, 0) < text.len; /* jansson ends some values at a zero */
     CHECK(json_scan_end(&scan) || tree == NULL || scan.depth == JSON_SCAN_DEPTH_MAX || may_differ);
     CHECK(!json_is_string(tree) ||
           bytes_eq(read, bytes_of(json_string_value(tree), json_string_length(tree))));
     json_decref(tree);
-    mem_free(room);
+    mem_free(scratch);
     return ERR_OK;
 }
 
-static enum err read_behind_snappy(struct bytes body, struct batch_writer *to,
-                                   struct err_note *note)
+static enum err read_snappy_protobuf(struct bytes body, struct batch_writer *to,
+                                     struct err_note *note)
 {
     struct buf plain;
     buf_init(&plain, BYTES_MAX);
@@ -68,7 +68,7 @@ static enum err read_behind_snappy(struct bytes body, struct batch_writer *to,
     return err;
 }
 
-static int64_t offset_of_seasons(struct bytes zone, int64_t time_s)
+static int64_t seasonal_utc_offset(struct bytes zone, int64_t time_s)
 {
     (void)zone;
     return time_s / 1000000 % 2 == 0 ? 3600 : 7200;
@@ -79,7 +79,7 @@ static void write_stream(struct bytes stream, size_t piece, struct batch_writer 
     const struct syslogmsg_arrival arrival = {.time = NOW_NS,
                                               .host = BYTES_LITERAL("::1"),
                                               .offset_s =
-                                                  stream.len % 2 == 0 ? offset_of_seasons : NULL};
+                                                  stream.len % 2 == 0 ? seasonal_utc_offset : NULL};
     struct syslogmsg_framer frames = {0};
     struct bytes rest = bytes_of(stream.data, 0);
     for (size_t left = stream.len; left > 0;) {
@@ -128,7 +128,7 @@ static enum err read_input(uint8_t kind, struct bytes body, struct batch_writer 
     case 2:
         return lokimsg_read_protobuf(body, to, note);
     case 3:
-        return read_behind_snappy(body, to, note);
+        return read_snappy_protobuf(body, to, note);
     case 4:
         return otlp_read((struct otlp_format){OTLP_LOGS, OTLP_JSON}, body, NOW_NS, to, note);
     case 5:

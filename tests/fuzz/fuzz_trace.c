@@ -9,25 +9,26 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 #define ID "4bf92f3577b34da6a3ce929d0e0e4736"
 
-static struct bytes next_piece(struct bytes *rest, uint8_t separator)
+static struct bytes next_input_field(struct bytes *rest, uint8_t separator)
 {
     const struct bytes piece = bytes_of(rest->data, bytes_find(*rest, separator));
     *rest = bytes_from(*rest, min_u64(piece.len + 1, rest->len));
     return piece;
 }
 
-static void give_rows(struct trace_lookup *reading, struct bytes rows)
+static void feed_rows(struct trace_lookup *reading, struct bytes rows)
 {
     static const char *const NAMES[] = {"service_name", "span_id", "parent_id", "kind",
                                         "status",       "client",  "server",    "duration_us"};
     struct buf set;
     buf_init(&set, 1 << 24);
     for (int64_t time = 0; rows.len > 0; time += 1000000) {
-        struct bytes line = next_piece(&rows, '\n');
-        struct trace_result_row row = {.time = time, .text = next_piece(&line, '|'), .value = 3};
+        struct bytes line = next_input_field(&rows, '\n');
+        struct trace_result_row row = {
+            .time = time, .text = next_input_field(&line, '|'), .value = 3};
         struct label labels[COUNT_OF(NAMES) + 1] = {{BYTES_LITERAL("trace_id"), BYTES_LITERAL(ID)}};
         for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
-            labels[i + 1] = (struct label){bytes_of_str(NAMES[i]), next_piece(&line, '|')};
+            labels[i + 1] = (struct label){bytes_of_str(NAMES[i]), next_input_field(&line, '|')};
         }
         buf_clear(&set);
         CHECK_OK(labels_encode(labels, COUNT_OF(labels), &set));
@@ -55,15 +56,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     struct bytes rows = bytes_of(data + 1, size - 1);
-    struct bytes conditions = next_piece(&rows, '\n');
+    struct bytes conditions = next_input_field(&rows, '\n');
     struct trace_request request = {
         .kind = (enum trace_request_kind)(data[0] % 8 % TRACE_REQUEST_KINDS),
         .end = INT64_C(1) << 40,
         .limit = 2};
     request.as_jaeger = (data[0] & 8) != 0 || request.kind > TRACE_MAP;
-    request.service = next_piece(&conditions, '|');
-    request.operation = next_piece(&conditions, '|');
-    request.tags[0].name = next_piece(&conditions, '|');
+    request.service = next_input_field(&conditions, '|');
+    request.operation = next_input_field(&conditions, '|');
+    request.tags[0].name = next_input_field(&conditions, '|');
     request.tags[0].value = conditions;
     request.tag_count = request.tags[0].name.len > 0;
     CHECK(trace_id_parse(BYTES_LITERAL(ID), request.id));
@@ -71,7 +72,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct trace_lookup *reading = trace_lookup_new(&request);
     for (struct trace_query query; trace_lookup_next_query(reading, &query);) {
         check_query_parses(&query);
-        give_rows(reading, rows);
+        feed_rows(reading, rows);
     }
     struct buf response;
     struct err_note note = {""};
