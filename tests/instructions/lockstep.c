@@ -33,7 +33,7 @@ struct pause {
     int64_t timeout_ns; /* negative: none */
 };
 
-struct grant {
+struct turn_grant {
     int64_t command;
     int64_t now_ns;
 };
@@ -50,7 +50,7 @@ static void require(int condition, const char *what)
     }
 }
 
-static const char *setting(const char *name)
+static const char *read_setting(const char *name)
 {
     const char *value = getenv(name);
     require(value != NULL, name);
@@ -63,7 +63,7 @@ static void connect_to_scheduler(int epoll_fd)
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     /* The leading zero byte makes the address abstract. */
     (void)snprintf(address.sun_path + 1, sizeof(address.sun_path) - 1, "%s",
-                   setting("LOCKSTEP_SOCKET"));
+                   read_setting("LOCKSTEP_SOCKET"));
     const size_t size = sizeof(address.sun_family) + 1 + strlen(address.sun_path + 1);
     scheduler_fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
     require(scheduler_fd >= 0 &&
@@ -84,10 +84,10 @@ static void connect_to_scheduler(int epoll_fd)
     require(sendmsg(scheduler_fd, &message, 0) == 1, "lockstep: sendmsg");
 }
 
-static struct grant wait_for_grant(int epoll_fd, int64_t timeout_ns)
+static struct turn_grant wait_for_grant(int epoll_fd, int64_t timeout_ns)
 {
     const struct pause pause = {.epoll_fd = epoll_fd, .now_ns = now_ns, .timeout_ns = timeout_ns};
-    struct grant grant = {0};
+    struct turn_grant grant = {0};
     require(write(scheduler_fd, &pause, sizeof(pause)) == (ssize_t)sizeof(pause) &&
                 read(scheduler_fd, &grant, sizeof(grant)) == (ssize_t)sizeof(grant),
             "lockstep: wait for a grant");
@@ -99,7 +99,7 @@ static int take_turn(int epoll_fd, struct epoll_event *events, int capacity, int
     if (scheduler_fd < 0) {
         connect_to_scheduler(epoll_fd);
     }
-    const struct grant grant = wait_for_grant(epoll_fd, timeout_ns);
+    const struct turn_grant grant = wait_for_grant(epoll_fd, timeout_ns);
     if (grant.now_ns > now_ns) {
         now_ns = grant.now_ns;
     }
@@ -137,7 +137,7 @@ int clock_gettime(clockid_t clock_id, struct timespec *tp)
 ssize_t getrandom(void *buffer, size_t length, unsigned int flags)
 {
     (void)flags;
-    const uint64_t seed = strtoull(setting("LOCKSTEP_SEED"), NULL, 10) << 32;
+    const uint64_t seed = strtoull(read_setting("LOCKSTEP_SEED"), NULL, 10) << 32;
     for (size_t i = 0; i < length; i++) {
         uint64_t bits = (seed + atomic_fetch_add(&random_count, 1)) * UINT64_C(0x9e3779b97f4a7c15);
         bits = (bits ^ bits >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
