@@ -18,7 +18,7 @@ enum {
     AUTHORITY_FILES_MAX = 32
 };
 
-struct authority {
+struct test_ca {
     EVP_PKEY *key;
     X509 *certificate;
     char dir[32];
@@ -27,7 +27,7 @@ struct authority {
 };
 
 /* Borrowed until authority_done. */
-static inline const char *authority_path(struct authority *a, const char *name, const char *ending)
+static inline const char *authority_path(struct test_ca *a, const char *name, const char *ending)
 {
     char path[AUTHORITY_PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/%s.%s", a->dir, name, ending);
@@ -41,7 +41,7 @@ static inline const char *authority_path(struct authority *a, const char *name, 
     return a->files[a->file_count++];
 }
 
-static inline void authority_write(struct authority *a, const char *name, X509 *certificate,
+static inline void authority_write(struct test_ca *a, const char *name, X509 *certificate,
                                    EVP_PKEY *key)
 {
     FILE *file = fopen(authority_path(a, name, "crt"), "w");
@@ -54,7 +54,7 @@ static inline void authority_write(struct authority *a, const char *name, X509 *
     assert_int_equal(fclose(file), 0);
 }
 
-static inline X509 *authority_make(struct authority *a, const char *common, const char *others,
+static inline X509 *authority_make(struct test_ca *a, const char *common, const char *others,
                                    EVP_PKEY *key)
 {
     static long serial = 0;
@@ -81,9 +81,9 @@ static inline X509 *authority_make(struct authority *a, const char *common, cons
 }
 
 /* Its own certificate is "ca". */
-static inline void authority_init(struct authority *a)
+static inline void authority_init(struct test_ca *a)
 {
-    *a = (struct authority){.dir = "/tmp/flotilla-ca-XXXXXX"};
+    *a = (struct test_ca){.dir = "/tmp/flotilla-ca-XXXXXX"};
     assert_non_null(mkdtemp(a->dir));
     a->key = EVP_EC_gen("P-256");
     assert_non_null(a->key);
@@ -92,7 +92,7 @@ static inline void authority_init(struct authority *a)
 }
 
 /* NAME.crt and NAME.key; others: as "DNS:a.test,IP:127.0.0.1". */
-static inline void authority_sign(struct authority *a, const char *name, const char *others)
+static inline void authority_sign(struct test_ca *a, const char *name, const char *others)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");
     X509 *certificate = authority_make(a, name, others, key);
@@ -101,7 +101,7 @@ static inline void authority_sign(struct authority *a, const char *name, const c
     EVP_PKEY_free(key);
 }
 
-static inline void authority_done(struct authority *a)
+static inline void authority_done(struct test_ca *a)
 {
     for (int i = 0; i < a->file_count; i++) {
         (void)unlink(a->files[i]);

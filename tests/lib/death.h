@@ -13,7 +13,7 @@
 
 /* Runs act(argument) in a child process; returns how it ended, as waitpid tells it. The child must
  * have printed `says` on its standard error. */
-static inline int death_of(void (*act)(void *), void *argument, const char *says)
+static inline int run_until_death(void (*act)(void *), void *argument, const char *message)
 {
     int ends[2];
     assert_int_equal(pipe(ends), 0);
@@ -41,24 +41,24 @@ static inline int death_of(void (*act)(void *), void *argument, const char *says
     close(ends[0]);
     int status = 0;
     assert_int_equal(waitpid(child, &status, 0), child);
-    if (strstr(text, says) == NULL) {
-        fail_msg("expected \"%s\" in: %s", says, text);
+    if (strstr(text, message) == NULL) {
+        fail_msg("expected \"%s\" in: %s", message, text);
     }
     return status;
 }
 
 /* The child ends by SIGABRT, as after a failed CHECK. */
-static inline void assert_aborts(void (*act)(void *), void *argument, const char *says)
+static inline void assert_aborts(void (*act)(void *), void *argument, const char *message)
 {
-    int status = death_of(act, argument, says);
+    int status = run_until_death(act, argument, message);
     assert_true(WIFSIGNALED(status));
     assert_int_equal(WTERMSIG(status), SIGABRT);
 }
 
 /* The child ends by any signal or with a failure, as after a sanitizer's report. */
-static inline void assert_dies(void (*act)(void *), void *argument, const char *says)
+static inline void assert_dies(void (*act)(void *), void *argument, const char *message)
 {
-    int status = death_of(act, argument, says);
+    int status = run_until_death(act, argument, message);
     assert_true(WIFSIGNALED(status) || WEXITSTATUS(status) != 0);
 }
 

@@ -26,7 +26,7 @@ static bool has_header(const void *context, struct bytes name, struct bytes valu
 
 /* The gateway tries the shortcut first, so it must agree with the full search. */
 static void check_shortcut(const struct traffic_guard_index *index, struct bytes path,
-                           const struct guard_verdict *verdict)
+                           const struct guard_outcome *verdict)
 {
     const struct traffic_guards *full = &verdict->guards;
     struct traffic_guards quick;
@@ -37,33 +37,33 @@ static void check_shortcut(const struct traffic_guard_index *index, struct bytes
 }
 
 bool guard_rig_request(const struct traffic_table *table, const char *line,
-                       struct guard_verdict *ret_verdict)
+                       struct guard_outcome *ret_verdict)
 {
     struct bytes header = bytes_of_str(line);
     struct traffic_guard_request request = {.method = route_method(take_until(&header, ' ')),
                                             .has_header = has_header};
-    struct traffic_ask *ask = &request.match_request;
+    struct traffic_ask *web_request = &request.match_request;
     struct bytes url = take_until(&header, ' ');
-    *ask = (struct traffic_ask){.by_tls = bytes_eq_str(take_until(&url, ':'), "https"),
-                                .method = request.method,
-                                .header = get_header,
-                                .context = &header};
+    *web_request = (struct traffic_ask){.by_tls = bytes_eq_str(take_until(&url, ':'), "https"),
+                                        .method = request.method,
+                                        .header = get_header,
+                                        .context = &header};
     url = bytes_from(url, 2);
-    ask->host = bytes_of(url.data, bytes_find(url, '/'));
-    ask->query = bytes_from(url, ask->host.len);
-    *ret_verdict = (struct guard_verdict){.path = ""};
-    ask->path = bytes_of(ret_verdict->path, 0);
+    web_request->host = bytes_of(url.data, bytes_find(url, '/'));
+    web_request->query = bytes_from(url, web_request->host.len);
+    *ret_verdict = (struct guard_outcome){.path = ""};
+    web_request->path = bytes_of(ret_verdict->path, 0);
     enum http1_reason reason = HTTP1_REASON_NONE;
-    if (http1_path_normalise(take_until(&ask->query, '?'), 0, (uint8_t *)ret_verdict->path,
-                             GUARD_RIG_PATH_MAX - 1, &ask->path.len, &reason) != ERR_OK ||
-        !traffic_table_match(table, ask, &ret_verdict->match)) {
+    if (http1_path_normalise(take_until(&web_request->query, '?'), 0, (uint8_t *)ret_verdict->path,
+                             GUARD_RIG_PATH_MAX - 1, &web_request->path.len, &reason) != ERR_OK ||
+        !traffic_table_match(table, web_request, &ret_verdict->match)) {
         return false;
     }
-    ret_verdict->path[ask->path.len] = '\0';
+    ret_verdict->path[web_request->path.len] = '\0';
     if (traffic_table_guards(table) != NULL) {
         traffic_guards_find(traffic_table_guards(table), &request, &ret_verdict->match,
                             &ret_verdict->guards);
-        check_shortcut(traffic_table_guards(table), ask->path, ret_verdict);
+        check_shortcut(traffic_table_guards(table), web_request->path, ret_verdict);
     }
     return true;
 }

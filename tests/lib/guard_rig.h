@@ -8,7 +8,7 @@ enum {
     GUARD_RIG_PATH_MAX = 256
 };
 
-struct guard_verdict {
+struct guard_outcome {
     struct traffic_match match;
     struct traffic_guards guards;
     char path[GUARD_RIG_PATH_MAX]; /* normalized */
@@ -17,6 +17,6 @@ struct guard_verdict {
 /* `line` is "METHOD SCHEME://HOST/PATH[?QUERY] [NAME:VALUE]". Returns false if the gateway would
  * reject the path, or if no route matches. */
 bool guard_rig_request(const struct traffic_table *table, const char *line,
-                       struct guard_verdict *ret_verdict);
+                       struct guard_outcome *ret_verdict);
 
 #endif

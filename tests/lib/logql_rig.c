@@ -100,7 +100,7 @@ static void print_result(const struct metric_eval_result *result, struct buf *to
     }
 }
 
-enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct buf *to)
+enum err logql_rig_query(const struct logql_rig *rig, struct bytes query, struct buf *to)
 {
     struct arena arena;
     struct err_note note = {{0}};

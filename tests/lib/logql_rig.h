@@ -21,6 +21,6 @@ struct logql_rig {
 
 /* Appends a row for each series: its labels (or "scalar"), and SECONDS:VALUE for each point. Or
  * the note, with the error. */
-enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct buf *to);
+enum err logql_rig_query(const struct logql_rig *rig, struct bytes query, struct buf *to);
 
 #endif

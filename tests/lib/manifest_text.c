@@ -5,10 +5,10 @@
 #include "text/text.h"
 
 enum {
-    SAYINGS_MAX = 64
+    ASSIGNMENTS_MAX = 64
 };
 
-struct saying {
+struct field_assignment {
     struct bytes path; /* what is left of it */
     struct bytes value;
 };
@@ -31,20 +31,20 @@ static void write_value(struct writer *w, const struct shape_field *field, struc
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): as deep as the shapes are */
-static void write_fields(struct writer *w, const struct shape *shape, const struct saying *sayings,
-                         size_t count)
+static void write_fields(struct writer *w, const struct shape *shape,
+                         const struct field_assignment *assignments, size_t count)
 {
     size_t found = 0;
     for (const struct shape_field *field = shape->fields; field < shape->fields + shape->count;
          field++) {
-        struct saying own[SAYINGS_MAX];
+        struct field_assignment own[ASSIGNMENTS_MAX];
         size_t own_count = 0;
         for (size_t i = 0; i < count; i++) {
-            struct bytes path = sayings[i].path;
+            struct bytes path = assignments[i].path;
             size_t dot = bytes_find(path, '.');
             if (bytes_eq_str(bytes_of(path.data, dot), field->name)) {
-                own[own_count++] =
-                    (struct saying){bytes_from(path, dot + (dot < path.len)), sayings[i].value};
+                own[own_count++] = (struct field_assignment){
+                    bytes_from(path, dot + (dot < path.len)), assignments[i].value};
             }
         }
         if (own_count == 0) {
@@ -67,17 +67,18 @@ static void write_fields(struct writer *w, const struct shape *shape, const stru
 
 void manifest_text(const char *text, struct buf *to)
 {
-    struct saying sayings[SAYINGS_MAX];
+    struct field_assignment assignments[ASSIGNMENTS_MAX];
     size_t count = 0;
     for (struct bytes rest = bytes_of_str(text); rest.len > 0;) {
         struct bytes one = bytes_of(rest.data, bytes_find(rest, ';'));
         size_t sign = bytes_find(one, '=');
         rest = bytes_from(rest, one.len + (one.len < rest.len));
         if (one.len > 0) {
-            CHECK(count < SAYINGS_MAX);
-            sayings[count++] = (struct saying){bytes_of(one.data, sign), bytes_from(one, sign + 1)};
+            CHECK(count < ASSIGNMENTS_MAX);
+            assignments[count++] =
+                (struct field_assignment){bytes_of(one.data, sign), bytes_from(one, sign + 1)};
         }
     }
     struct writer w = writer_of(to);
-    write_fields(&w, &MANIFEST_SHAPE, sayings, count);
+    write_fields(&w, &MANIFEST_SHAPE, assignments, count);
 }

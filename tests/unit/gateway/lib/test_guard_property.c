@@ -311,7 +311,7 @@ static bool is_protected(const struct backend *backend, const struct model_route
 
 /* Returns the name of a back end at which the request reaches a protected resource, or NULL. */
 static const char *judge(const struct model *model, const struct request *request,
-                         const struct guard_verdict *verdict)
+                         const struct guard_outcome *verdict)
 {
     const struct model_route *open = &model->routes[verdict->match.rule->route.id.data[1] - '0'];
     char rewritten[TEXT_MAX];
@@ -353,7 +353,7 @@ static void try_table(uint64_t seed, struct totals *totals)
     struct traffic_table *table = traffic_text_table((const char *)model.file.data);
     for (int i = 0; i < REQUESTS_PER_TABLE; i++) {
         struct request request;
-        struct guard_verdict verdict;
+        struct guard_outcome verdict;
         make_request(&rnd, &request);
         if (!guard_rig_request(table, request.line, &verdict) ||
             route_is_guarded(&verdict.match.rule->route)) {

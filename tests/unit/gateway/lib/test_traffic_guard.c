@@ -22,7 +22,7 @@ static struct traffic_table *table_of(const char *more, const char *routes)
     return traffic_text_table(text);
 }
 
-static void describe(const struct guard_verdict *verdict, struct buf *to)
+static void describe(const struct guard_outcome *verdict, struct buf *to)
 {
     const struct traffic_guards *guards = &verdict->guards;
     struct writer w = writer_from_start(to);
@@ -46,7 +46,7 @@ static void expect_all(struct traffic_table *table, const struct example *exampl
     struct buf outcome;
     buf_init(&outcome, 256);
     for (size_t i = 0; i < count; i++) {
-        struct guard_verdict verdict;
+        struct guard_outcome verdict;
         assert_true(guard_rig_request(table, examples[i].request, &verdict));
         describe(&verdict, &outcome);
         if (!bytes_eq_str(buf_bytes(&outcome), examples[i].outcome)) {
@@ -217,7 +217,7 @@ static void a_fixed_refusal_takes_the_other_spellings_of_its_path(void **state)
            "{match: h/old, respond: moved}",
            {"GET http://h/.GIT/config", "blocked"}, {"GET http://h//.git", "blocked"},
            {"GET http://h/", "open"},               {"GET http://h/Old", "open"});
-    struct guard_verdict verdict;
+    struct guard_outcome verdict;
     struct traffic_table *table = table_of("", SITE "{match: /a, respond: {status: 410, body: private}, auth: p}");
     assert_true(guard_rig_request(table, "GET http://h/A", &verdict));
     assert_non_null(verdict.guards.blocker);

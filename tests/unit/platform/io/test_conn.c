@@ -12,7 +12,7 @@ enum {
     PEER_BLOCK = 300 * 1000 /* no multiple of anything */
 };
 
-static struct authority CA;
+static struct test_ca CA;
 static const char *const PROTOCOLS = "\x08http/1.1";
 
 /* ---- one end of a connection ----------------------------------------------------------------- */

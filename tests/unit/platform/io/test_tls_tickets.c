@@ -10,8 +10,8 @@ enum {
     HOUR_S = 60 * 60
 };
 
-static struct authority CA;
-static struct authority OTHER;
+static struct test_ca CA;
+static struct test_ca OTHER;
 static clk_ns PASSED_S; /* since the test began */
 
 clk_ns __wrap_loop_clock(void);
@@ -114,7 +114,7 @@ static bool come(struct client *client, struct tls_context *context)
     return again;
 }
 
-static struct tls_context *server(struct authority *clients)
+static struct tls_context *server(struct test_ca *clients)
 {
     struct tls_context *context = NULL;
     struct tls_files files = {.certificate = authority_path(&CA, "server", "crt"),

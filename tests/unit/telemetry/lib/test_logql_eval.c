@@ -94,7 +94,7 @@ static const char *ask(struct logql_rig rig, const char *query)
     rig.memory_max = MEMORY;
     buf_clear(&said);
     assert_int_equal(buf_printf(&said, "!"), ERR_OK);
-    bool is_refused = logql_rig_ask(&rig, bytes_of_str(query), &said) != ERR_OK;
+    bool is_refused = logql_rig_query(&rig, bytes_of_str(query), &said) != ERR_OK;
     assert_int_equal(buf_printf(&said, "%c", 0), ERR_OK);
     char *text = (char *)said.data + !is_refused;
     static const char level[] = ", detected_level=\"unknown\"";
