@@ -343,7 +343,7 @@ struct sim_entry {
 };
 
 /* A message, and the entry that brought it. */
-struct sim_brought {
+struct sim_stored_message {
     raft_index index;
     uint64_t stream;
     uint64_t born;
@@ -375,7 +375,7 @@ struct sim_group {
     size_t config_cap;
     struct sim_entry *entries; /* by index */
     size_t cap;
-    struct sim_brought *brought; /* in order */
+    struct sim_stored_message *brought; /* in order */
     size_t brought_count;
     size_t brought_cap;
     raft_index committed; /* highest index that any node knew to be committed */

@@ -12,23 +12,25 @@
 #define FAR_MS        (INT64_C(40) * 86400 * 1000)
 #define SLACK_MS      INT64_C(2000)
 
-static int64_t true_us(const struct sim *sim)
+static int64_t true_time_us(const struct sim *sim)
 {
     return TRUE_START_US + (int64_t)(sim->now / 1000);
 }
 
-static struct clocks_reading read_machine(const struct sim_node *node)
+static struct clocks_reading read_machine_clocks(const struct sim_node *node)
 {
     const struct sim_clock *clock = &node->clock;
     return (struct clocks_reading){.uptime_us =
                                        1 + (int64_t)(node->sim->now - clock->booted) / 1000,
-                                   .wall_us = true_us(node->sim) + clock->skew_ms * 1000};
+                                   .wall_us = true_time_us(node->sim) + clock->skew_ms * 1000};
 }
 
 clk_ms sim_clock_cluster_ms(const struct sim_node *node)
 {
     const struct clocks *clocks = node->clock.clocks;
-    return clocks_are_usable(clocks) ? clocks_cluster_ms(clocks, read_machine(node).uptime_us) : 0;
+    return clocks_are_usable(clocks)
+               ? clocks_cluster_ms(clocks, read_machine_clocks(node).uptime_us)
+               : 0;
 }
 
 clk_ms sim_clock_lead_ms(void *self, raft_group_id group, clk_ms last_ms)
@@ -58,17 +60,17 @@ static void sample_peer(struct sim_node *node, struct sim_node *peer)
         clocks_forget_peer(node->clock.clocks, peer->id);
     } else if (!sim->cut[node->id][peer->id] && !sim->cut[peer->id][node->id] &&
                !sim_node_paused(peer)) {
-        clocks_encode_request(read_machine(node), request);
-        CHECK(clocks_handle_message(peer->clock.clocks, read_machine(peer), node->id,
+        clocks_encode_request(read_machine_clocks(node), request);
+        CHECK(clocks_handle_message(peer->clock.clocks, read_machine_clocks(peer), node->id,
                                     bytes_of(request, sizeof(request)), response,
                                     &responds) == ERR_OK);
-        CHECK(clocks_handle_message(node->clock.clocks, read_machine(node), peer->id,
+        CHECK(clocks_handle_message(node->clock.clocks, read_machine_clocks(node), peer->id,
                                     bytes_of(response, sizeof(response)), request,
                                     &responds) == ERR_OK);
     }
 }
 
-static void note_voters(struct sim_node *node)
+static void update_voters(struct sim_node *node)
 {
     struct clocks_peer *nodes = node->clock.clocks->nodes;
     struct raft_view view;
@@ -83,7 +85,7 @@ static void note_voters(struct sim_node *node)
 }
 
 /* The node has confirmed its time. If no peer had kept it, the voters' wall clocks have decided. */
-static void excuse_cold_start(const struct sim_node *node)
+static void allow_cold_start_error(const struct sim_node *node)
 {
     struct sim *sim = node->sim;
     uint32_t voters = 0;
@@ -103,7 +105,7 @@ static void excuse_cold_start(const struct sim_node *node)
 static void check_cluster_time(const struct sim_node *node)
 {
     struct sim *sim = node->sim;
-    const int64_t error_ms = (int64_t)sim_clock_cluster_ms(node) - true_us(sim) / 1000;
+    const int64_t error_ms = (int64_t)sim_clock_cluster_ms(node) - true_time_us(sim) / 1000;
     if ((error_ms > SLACK_MS && !sim->time_may_lead) ||
         (error_ms < -SLACK_MS && !sim->time_may_lag)) {
         sim_violation(sim, "node %u: cluster time is %lld ms off", node->id, (long long)error_ms);
@@ -124,17 +126,17 @@ void sim_clock_turn(struct sim_node *node)
             sample_peer(node, &sim->nodes[id]);
         }
     }
-    note_voters(node);
-    clocks_update(clock->clocks, read_machine(node));
+    update_voters(node);
+    clocks_update(clock->clocks, read_machine_clocks(node));
     if (!clock->clocks->is_confirmed) {
         return;
     }
     if (!was_confirmed) {
-        excuse_cold_start(node);
+        allow_cold_start_error(node);
     }
     check_cluster_time(node);
     buf_clear(&clock->file);
-    CHECK(clocks_save(clock->clocks, read_machine(node), &clock->file) == ERR_OK);
+    CHECK(clocks_save(clock->clocks, read_machine_clocks(node), &clock->file) == ERR_OK);
     clock->file_directory = node->directories;
 }
 
@@ -167,11 +169,12 @@ void sim_clock_start(struct sim_node *node)
         clock->clocks = mem_alloc(sizeof(*clock->clocks));
         buf_init(&clock->file, CLOCKS_FILE_BYTES_MAX);
     }
-    clocks_init(clock->clocks, node->id, clock->boots + 1, read_machine(node));
+    clocks_init(clock->clocks, node->id, clock->boots + 1, read_machine_clocks(node));
     if (clock->file.len > 0 && clock->file_directory == node->directories) {
-        CHECK(clocks_load(clock->clocks, read_machine(node), buf_bytes(&clock->file)) == ERR_OK);
+        CHECK(clocks_load(clock->clocks, read_machine_clocks(node), buf_bytes(&clock->file)) ==
+              ERR_OK);
     }
-    clocks_update(clock->clocks, read_machine(node));
+    clocks_update(clock->clocks, read_machine_clocks(node));
     clock->tick_at = 0;
 }
 

@@ -27,20 +27,20 @@ uint32_t sim_level_program(struct sim_node *node)
     return oldest + (uint32_t)rnd_below(&sim->rnd, LEVEL_NEWEST - oldest);
 }
 
-static bool is_there(const struct sim_node *node)
+static bool is_node_running(const struct sim_node *node)
 {
     return node->running && !node->fatal && !sim_node_paused(node);
 }
 
 /* A supervisor starts another program, now a newer one and now an older. */
-static void replace(struct sim *sim, struct sim_event *event)
+static void replace_binary(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[1 + rnd_below(&sim->rnd, sim->params.nodes)];
     if (sim->phase == SIM_HEALED) {
         return;
     }
     heap_set(&sim->events, &event->due, sim->now + sim_between(sim, REPLACE_LOW, REPLACE_HIGH));
-    if (is_there(node)) {
+    if (is_node_running(node)) {
         sim_node_stop(node);
         sim_node_restart_at(node, sim->now + sim_downtime(sim));
     }
@@ -61,7 +61,7 @@ bool sim_level_allows(struct sim_node *node, uint32_t level)
 
 /* What control/members does, without the hour: all have said that they know a higher level, at some
  * time; by now another program may run there. */
-static void raise(struct sim *sim, struct sim_event *event)
+static void raise_feature_level(struct sim *sim, struct sim_event *event)
 {
     if (sim->phase == SIM_HEALED) {
         return;
@@ -69,8 +69,8 @@ static void raise(struct sim *sim, struct sim_event *event)
     heap_set(&sim->events, &event->due, sim->now + sim_between(sim, 0, RAISE_EVERY));
     struct sim_node *node = &sim->nodes[1 + rnd_below(&sim->rnd, sim->params.nodes)];
     struct raft_view view;
-    if (!is_there(node) || engine_view(node->engine, 1, &view) != ERR_OK || !view.leads_safely ||
-        view.role != RAFT_LEADER) {
+    if (!is_node_running(node) || engine_view(node->engine, 1, &view) != ERR_OK ||
+        !view.leads_safely || view.role != RAFT_LEADER) {
         return;
     }
     uint32_t known = node->program;
@@ -89,14 +89,14 @@ static void raise(struct sim *sim, struct sim_event *event)
 }
 
 /* A node uses the new commands as soon as its own state allows it, whoever leads. */
-static void use(struct sim *sim, struct sim_event *event)
+static void propose_newest_command(struct sim *sim, struct sim_event *event)
 {
     if (sim->phase == SIM_HEALED) {
         return;
     }
     heap_set(&sim->events, &event->due, sim->now + sim_between(sim, 1, USE_EVERY));
     struct sim_node *node = &sim->nodes[1 + rnd_below(&sim->rnd, sim->params.nodes)];
-    if (!is_there(node) || !sim_level_allows(node, LEVEL_SECOND)) {
+    if (!is_node_running(node) || !sim_level_allows(node, LEVEL_SECOND)) {
         return;
     }
     uint32_t level = level_of_state(node);
@@ -123,9 +123,9 @@ void sim_level_rose(struct sim_node *node, uint32_t level)
 void sim_levels_start(struct sim *sim)
 {
     if (sim->params.levels) {
-        (void)sim_at(sim, sim->now + REPLACE_HIGH, replace);
-        (void)sim_at(sim, sim->now + RAISE_EVERY, raise);
-        (void)sim_at(sim, sim->now + USE_EVERY, use);
+        (void)sim_at(sim, sim->now + REPLACE_HIGH, replace_binary);
+        (void)sim_at(sim, sim->now + RAISE_EVERY, raise_feature_level);
+        (void)sim_at(sim, sim->now + USE_EVERY, propose_newest_command);
     }
 }
 

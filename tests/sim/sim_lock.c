@@ -9,11 +9,11 @@
 #include "lock/lock.h"
 #include "sim.h"
 
-#define KEY        BYTES_LITERAL("lock")
-#define TTL        CLK_MS(TTL_MS)
-#define LOOK_EVERY CLK_MS(25)
-#define AGAIN      CLK_MS(1000)
-#define PATIENCE   CLK_MS(700)
+#define KEY               BYTES_LITERAL("lock")
+#define TTL               CLK_MS(TTL_MS)
+#define LEASE_CHECK_EVERY CLK_MS(25)
+#define AGAIN             CLK_MS(1000)
+#define REQUEST_TIMEOUT   CLK_MS(700)
 
 enum {
     CONTENDERS = 4,
@@ -22,15 +22,15 @@ enum {
 };
 
 /* The low byte of a tag; those of sim_session.c are below. */
-enum lock_ask {
-    LOCK_ASK_CREATE = 0x80,
-    LOCK_ASK_ACQUIRE,
-    LOCK_ASK_CONFIRM, /* the read after the lease manager's response */
-    LOCK_ASK_KEEP,
-    LOCK_ASK_OTHER /* nobody waits for its answer */
+enum lock_request_kind {
+    LOCK_REQUEST_CREATE = 0x80,
+    LOCK_REQUEST_ACQUIRE,
+    LOCK_REQUEST_CONFIRM, /* the read after the lease manager's response */
+    LOCK_REQUEST_KEEP,
+    LOCK_REQUEST_OTHER /* nobody waits for its answer */
 };
 
-struct contender {
+struct lock_contender {
     enum {
         IDLE,
         WAITS,     /* for a proposal or a read */
@@ -38,7 +38,7 @@ struct contender {
         CATCHES_UP /* until its node has applied `wanted` */
     } step;
 
-    uint64_t asks;
+    uint64_t requests;
     struct sim_node *node;
     clk_ns sent;
     raft_index wanted;
@@ -50,27 +50,29 @@ struct contender {
     bool holds;
 };
 
-struct keeper {
-    uint32_t life;
+struct lease_manager {
+    uint32_t incarnation;
     uint64_t epoch; /* 0: it is none */
     bool proposes;
     struct session_leases leases;
 };
 
 struct sim_locks {
-    struct contender contenders[CONTENDERS];
-    struct keeper keepers[SIM_NODES_MAX + 1];
+    struct lock_contender contenders[CONTENDERS];
+    struct lease_manager managers[SIM_NODES_MAX + 1];
     uint64_t last_number;
 };
 
-static bool is_at_work(struct sim_node *node)
+static bool is_node_serving(struct sim_node *node)
 {
     return node->running && !sim_node_paused(node) && node->states[0].open;
 }
 
-static uint64_t tag_of(struct sim *sim, const struct contender *c, enum lock_ask what)
+static uint64_t make_request_tag(struct sim *sim, const struct lock_contender *c,
+                                 enum lock_request_kind what)
 {
-    uint64_t number = c == NULL ? 0 : c->asks * CONTENDERS + (uint64_t)(c - sim->locks->contenders);
+    uint64_t number =
+        c == NULL ? 0 : c->requests * CONTENDERS + (uint64_t)(c - sim->locks->contenders);
     return SIM_SESSION_TAG | number << 8 | what;
 }
 
@@ -83,91 +85,92 @@ static bool propose_lock(struct sim_node *node, enum err err, uint16_t kind, uin
 
 /* ---- lease managers -------------------------------------------------------------------------- */
 
-static void resign_keeper(struct keeper *keeper)
+static void reset_lease_manager(struct lease_manager *manager)
 {
-    keeper->epoch = 0;
-    session_leases_done(&keeper->leases);
-    session_leases_init(&keeper->leases);
+    manager->epoch = 0;
+    session_leases_done(&manager->leases);
+    session_leases_init(&manager->leases);
 }
 
-static struct keeper *keeper_of(struct sim_node *node)
+static struct lease_manager *lease_manager_of(struct sim_node *node)
 {
-    struct keeper *keeper = &node->sim->locks->keepers[node->id];
-    if (keeper->life != node->life) {
-        resign_keeper(keeper);
-        keeper->life = node->life;
-        keeper->proposes = false;
+    struct lease_manager *manager = &node->sim->locks->managers[node->id];
+    if (manager->incarnation != node->life) {
+        reset_lease_manager(manager);
+        manager->incarnation = node->life;
+        manager->proposes = false;
     }
-    return keeper;
+    return manager;
 }
 
-static enum err give_lease(void *context, const struct lock_session *session)
+static enum err grant_lease(void *context, const struct lock_session *session)
 {
-    struct keeper *keeper = keeper_of(context);
+    struct lease_manager *manager = lease_manager_of(context);
     const struct session lease = {
-        .id = lock_session_number(&session->id), .epoch = keeper->epoch, .timeout_ms = LEASE_MS};
-    if (!session_lease_has(&keeper->leases, lease.id, 0)) {
-        session_lease_put(&keeper->leases, &lease, sim_node_clock(context));
+        .id = lock_session_number(&session->id), .epoch = manager->epoch, .timeout_ms = LEASE_MS};
+    if (!session_lease_has(&manager->leases, lease.id, 0)) {
+        session_lease_put(&manager->leases, &lease, sim_node_clock(context));
     }
     return ERR_OK;
 }
 
-static void keep_leases(struct sim_node *node, struct table_txn *txn)
+static void manage_leases(struct sim_node *node, struct table_txn *txn)
 {
     struct sim *sim = node->sim;
-    struct keeper *keeper = keeper_of(node);
+    struct lease_manager *manager = lease_manager_of(node);
     struct session_due due;
-    CHECK(lock_each_session(txn, LOCK_OF_SESSIONS, give_lease, node) == ERR_OK);
-    while (session_lease_due(&keeper->leases, sim_node_clock(node), AGAIN, &due)) {
+    CHECK(lock_each_session(txn, LOCK_OF_SESSIONS, grant_lease, node) == ERR_OK);
+    while (session_lease_due(&manager->leases, sim_node_clock(node), AGAIN, &due)) {
         struct access_id id = {{0}};
         struct lock_session session;
         put_u64_be(id.bytes, due.id);
         buf_clear(&sim->scratch);
         if (lock_session_get(txn, &id, &session) != ERR_OK) {
-            session_lease_forget(&keeper->leases, due.id);
+            session_lease_forget(&manager->leases, due.id);
         } else {
             (void)propose_lock(node, lock_end_encode(due.id, due.epoch, &sim->scratch),
-                               LOCK_CMD_END, tag_of(sim, NULL, LOCK_ASK_OTHER));
+                               LOCK_CMD_END, make_request_tag(sim, NULL, LOCK_REQUEST_OTHER));
         }
     }
 }
 
-static void look_as_keeper(struct sim *sim, struct sim_event *event)
+static void on_lease_check(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     struct raft_view view;
     struct lock_lease_holder known;
     uint64_t count = 0;
-    heap_set(&sim->events, &event->due, sim->now + LOOK_EVERY);
-    if (!is_at_work(node)) {
+    heap_set(&sim->events, &event->due, sim->now + LEASE_CHECK_EVERY);
+    if (!is_node_serving(node)) {
         return;
     }
-    struct keeper *keeper = keeper_of(node);
+    struct lease_manager *manager = lease_manager_of(node);
     struct table_txn txn = sim_state_txn(node, 0, true);
     CHECK(engine_view(node->engine, 1, &view) == ERR_OK);
     CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK &&
           lock_session_count(&txn, &count) == ERR_OK);
     bool leads = view.role == RAFT_LEADER;
-    if (keeper->epoch != 0 && (leads ? known.epoch != keeper->epoch : sim_chance(sim, 2))) {
-        resign_keeper(keeper);
+    if (manager->epoch != 0 && (leads ? known.epoch != manager->epoch : sim_chance(sim, 2))) {
+        reset_lease_manager(manager);
     }
-    if (keeper->epoch != 0) {
-        keep_leases(node, &txn);
-    } else if (leads && count > 0 && !keeper->proposes) {
+    if (manager->epoch != 0) {
+        manage_leases(node, &txn);
+    } else if (leads && count > 0 && !manager->proposes) {
         buf_clear(&sim->scratch);
-        keeper->proposes = propose_lock(node, lock_set_lease_holder_encode(node->id, &sim->scratch),
-                                        LOCK_CMD_KEEP, tag_of(sim, NULL, LOCK_ASK_KEEP));
+        manager->proposes =
+            propose_lock(node, lock_set_lease_holder_encode(node->id, &sim->scratch), LOCK_CMD_KEEP,
+                         make_request_tag(sim, NULL, LOCK_REQUEST_KEEP));
     }
 }
 
 /* ---- contenders ------------------------------------------------------------------------------ */
 
-static void give_up_session(struct contender *c)
+static void give_up_session(struct lock_contender *c)
 {
-    *c = (struct contender){.asks = c->asks + 1};
+    *c = (struct lock_contender){.requests = c->requests + 1};
 }
 
-static void count_on_session(struct sim *sim, struct contender *c)
+static void extend_believed_lease(struct sim *sim, struct lock_contender *c)
 {
     c->alive_until = c->sent + TTL;
     if (c->ended_at != 0 && c->ended_at < c->alive_until) {
@@ -175,23 +178,23 @@ static void count_on_session(struct sim *sim, struct contender *c)
     }
 }
 
-static void reach_keeper(struct sim *sim, struct contender *c)
+static void deliver_renewal(struct sim *sim, struct lock_contender *c)
 {
     struct lock_lease_holder known;
     struct table_txn txn = sim_state_txn(c->node, 0, true);
     CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK);
     struct sim_node *node = &sim->nodes[known.node];
-    if (known.node == 0 || !is_at_work(node)) {
+    if (known.node == 0 || !is_node_serving(node)) {
         return;
     }
-    struct keeper *keeper = keeper_of(node);
-    c->epoch = keeper->epoch;
-    c->is_ending = session_lease_was_due(&keeper->leases, lock_session_number(&c->id));
+    struct lease_manager *manager = lease_manager_of(node);
+    c->epoch = manager->epoch;
+    c->is_ending = session_lease_was_due(&manager->leases, lock_session_number(&c->id));
     if (!c->is_ending) {
-        (void)session_lease_touch(&keeper->leases, lock_session_number(&c->id),
+        (void)session_lease_touch(&manager->leases, lock_session_number(&c->id),
                                   sim_node_clock(node));
     }
-    uint64_t tag = tag_of(sim, c, LOCK_ASK_CONFIRM);
+    uint64_t tag = make_request_tag(sim, c, LOCK_REQUEST_CONFIRM);
     c->step = WAITS;
     if (engine_read(c->node->engine, sim_node_clock(c->node), 1, tag) != ERR_OK) {
         c->step = IDLE;
@@ -199,7 +202,7 @@ static void reach_keeper(struct sim *sim, struct contender *c)
     sim_node_touch(c->node);
 }
 
-static void confirm_renewal(struct sim *sim, struct contender *c)
+static void confirm_renewal(struct sim *sim, struct lock_contender *c)
 {
     struct table_txn txn = sim_state_txn(c->node, 0, true);
     struct lock_session session;
@@ -210,16 +213,16 @@ static void confirm_renewal(struct sim *sim, struct contender *c)
     if (lock_session_get(&txn, &c->id, &session) != ERR_OK || (is_kept && c->is_ending)) {
         give_up_session(c);
     } else if (is_kept) {
-        count_on_session(sim, c);
+        extend_believed_lease(sim, c);
         sim->coverage->lock_renewals++;
     }
 }
 
-static void begin_ask(struct sim *sim, struct contender *c)
+static void begin_lock_request(struct sim *sim, struct lock_contender *c)
 {
     const struct lock_claim claim = {.session = c->id, .key = KEY};
     struct buf *body = &sim->scratch;
-    c->asks++;
+    c->requests++;
     c->sent = sim->now;
     c->step = WAITS;
     buf_clear(body);
@@ -228,20 +231,20 @@ static void begin_ask(struct sim *sim, struct contender *c)
         put_u64_be(c->id.bytes, ++sim->locks->last_number);
         const struct lock_session session = {.id = c->id, .node = 1, .ttl_ms = TTL_MS};
         (void)propose_lock(c->node, lock_create_encode(&session, body), LOCK_CMD_CREATE,
-                           tag_of(sim, c, LOCK_ASK_CREATE));
+                           make_request_tag(sim, c, LOCK_REQUEST_CREATE));
     } else if (!c->holds && sim_chance(sim, 40)) {
         (void)propose_lock(c->node, lock_claim_encode(&claim, body), LOCK_CMD_ACQUIRE,
-                           tag_of(sim, c, LOCK_ASK_ACQUIRE));
+                           make_request_tag(sim, c, LOCK_REQUEST_ACQUIRE));
     } else {
         c->step = RENEWS;
     }
 }
 
-static void check_exclusion(struct sim *sim)
+static void check_mutual_exclusion(struct sim *sim)
 {
     uint32_t holders = 0;
     for (size_t i = 0; i < CONTENDERS; i++) {
-        const struct contender *c = &sim->locks->contenders[i];
+        const struct lock_contender *c = &sim->locks->contenders[i];
         holders += c->holds && c->alive_until > sim->now ? 1 : 0;
     }
     if (holders > 1) {
@@ -250,9 +253,9 @@ static void check_exclusion(struct sim *sim)
 }
 
 /* Now and then it is silent for about as long as its lease, so that renewals and ends cross. */
-static void contend(struct sim *sim, struct sim_event *event)
+static void step_contender(struct sim *sim, struct sim_event *event)
 {
-    struct contender *c = &sim->locks->contenders[event->number];
+    struct lock_contender *c = &sim->locks->contenders[event->number];
     bool dozes = c->step == IDLE && sim_chance(sim, 8);
     clk_ns pause = dozes ? sim_between(sim, TTL / 2, TTL * 3 / 2) : sim_between(sim, 1, CLK_MS(60));
     if (sim->phase != SIM_CHAOS) {
@@ -260,22 +263,22 @@ static void contend(struct sim *sim, struct sim_event *event)
         return;
     }
     heap_set(&sim->events, &event->due, sim->now + pause);
-    if (c->step == IDLE || sim->now - c->sent > PATIENCE) {
+    if (c->step == IDLE || sim->now - c->sent > REQUEST_TIMEOUT) {
         c->node = &sim->nodes[1 + rnd_below(&sim->rnd, sim->params.nodes)];
         c->step = IDLE;
-        c->asks++;
+        c->requests++;
     }
-    if (dozes || !is_at_work(c->node)) {
+    if (dozes || !is_node_serving(c->node)) {
         return;
     }
     if (c->step == IDLE) {
-        begin_ask(sim, c);
+        begin_lock_request(sim, c);
     } else if (c->step == RENEWS) {
-        reach_keeper(sim, c);
+        deliver_renewal(sim, c);
     } else if (c->step == CATCHES_UP && c->node->states[0].applied >= c->wanted) {
         confirm_renewal(sim, c);
     }
-    check_exclusion(sim);
+    check_mutual_exclusion(sim);
 }
 
 /* ---- answers and the log --------------------------------------------------------------------- */
@@ -284,30 +287,30 @@ bool sim_lock_told(struct sim_node *node, uint64_t tag, enum err err,
                    const struct machine_result *result, raft_index index)
 {
     struct sim *sim = node->sim;
-    enum lock_ask what = (enum lock_ask)(tag & 0xff);
+    enum lock_request_kind what = (enum lock_request_kind)(tag & 0xff);
     uint64_t number = (tag & ~SIM_SESSION_TAG) >> 8;
-    if (what < LOCK_ASK_CREATE) {
+    if (what < LOCK_REQUEST_CREATE) {
         return false;
     }
-    struct contender *c = &sim->locks->contenders[number % CONTENDERS];
+    struct lock_contender *c = &sim->locks->contenders[number % CONTENDERS];
     bool done =
         err == ERR_OK && result != NULL && !result->duplicate && result->result.err == ERR_OK;
-    if (what == LOCK_ASK_KEEP) {
-        keeper_of(node)->proposes = false;
-        keeper_of(node)->epoch = done ? index : 0;
+    if (what == LOCK_REQUEST_KEEP) {
+        lease_manager_of(node)->proposes = false;
+        lease_manager_of(node)->epoch = done ? index : 0;
     }
-    if (what >= LOCK_ASK_KEEP || c->asks != number / CONTENDERS) {
+    if (what >= LOCK_REQUEST_KEEP || c->requests != number / CONTENDERS) {
         return true;
     }
-    c->step = what == LOCK_ASK_CONFIRM && err == ERR_OK ? CATCHES_UP : IDLE;
+    c->step = what == LOCK_REQUEST_CONFIRM && err == ERR_OK ? CATCHES_UP : IDLE;
     c->wanted = index;
-    if (done && what == LOCK_ASK_CREATE) {
-        count_on_session(sim, c);
+    if (done && what == LOCK_REQUEST_CREATE) {
+        extend_believed_lease(sim, c);
     } else if (done && result->result.value == LOCK_DONE) {
         c->holds = true;
         sim->coverage->locks++;
     }
-    check_exclusion(sim);
+    check_mutual_exclusion(sim);
     return true;
 }
 
@@ -318,7 +321,7 @@ void sim_lock_applied(struct sim *sim, const struct machine_command *command,
         return;
     }
     for (size_t i = 0; i < CONTENDERS; i++) {
-        struct contender *c = &sim->locks->contenders[i];
+        struct lock_contender *c = &sim->locks->contenders[i];
         if (lock_session_number(&c->id) != get_u64(command->body.data + 1) || c->ended_at != 0) {
             continue;
         }
@@ -341,7 +344,7 @@ bool sim_locks_are_left(struct sim *sim)
 {
     uint64_t count = 0;
     for (uint32_t id = 1; id <= sim->params.nodes && count == 0; id++) {
-        if (is_at_work(&sim->nodes[id])) {
+        if (is_node_serving(&sim->nodes[id])) {
             struct table_txn txn = sim_state_txn(&sim->nodes[id], 0, true);
             CHECK(lock_session_count(&txn, &count) == ERR_OK);
         }
@@ -353,18 +356,18 @@ void sim_locks_start(struct sim *sim)
 {
     sim->locks = mem_alloc(sizeof(*sim->locks));
     for (uint32_t i = 0; i < CONTENDERS; i++) {
-        sim_at(sim, sim->now + sim_between(sim, 0, CLK_S(1)), contend)->number = i;
+        sim_at(sim, sim->now + sim_between(sim, 0, CLK_S(1)), step_contender)->number = i;
     }
     for (uint32_t id = 1; id <= sim->params.nodes; id++) {
-        session_leases_init(&sim->locks->keepers[id].leases);
-        sim_at(sim, sim->now + sim_between(sim, 0, LOOK_EVERY), look_as_keeper)->node = id;
+        session_leases_init(&sim->locks->managers[id].leases);
+        sim_at(sim, sim->now + sim_between(sim, 0, LEASE_CHECK_EVERY), on_lease_check)->node = id;
     }
 }
 
 void sim_locks_done(struct sim *sim)
 {
     for (uint32_t id = 1; sim->locks != NULL && id <= sim->params.nodes; id++) {
-        session_leases_done(&sim->locks->keepers[id].leases);
+        session_leases_done(&sim->locks->managers[id].leases);
     }
     mem_free(sim->locks);
 }

@@ -16,7 +16,7 @@ enum {
     TAIL_MAX = 1024
 };
 
-struct sim_kept {
+struct sim_message_copy {
     struct blocks_stream_key key;
     uint64_t seq;
     size_t len;
@@ -33,19 +33,19 @@ struct sim_payloads {
     bool compares[SIM_GROUPS_MAX];
 
     /* By group and stream: live messages up to this one were synced, and have to stay so. */
-    struct promise {
+    struct synced_range {
         uint64_t born;
         uint64_t last;
     } promised[SIM_GROUPS_MAX][SIM_STREAMS + 1];
 
     /* By group: the committed entries on the disk, when a snapshot came last. */
-    struct had {
+    struct committed_range {
         raft_index first;
         raft_index last;
     } had[SIM_GROUPS_MAX];
 
     bool unsaved[SIM_GROUPS_MAX]; /* the last sync for a snapshot that came has failed */
-    struct sim_kept *tail;
+    struct sim_message_copy *tail;
     size_t count;
     size_t cap;
 };
@@ -65,8 +65,8 @@ static void on_replaced(struct apply_sink *self, uint64_t index)
     p->compares[p->group] = true;
 }
 
-static void note_brought(struct sim_group *group, raft_index index,
-                         const struct apply_message *message)
+static void record_stored_message(struct sim_group *group, raft_index index,
+                                  const struct apply_message *message)
 {
     if (index <= group->applied) {
         return;
@@ -76,22 +76,23 @@ static void note_brought(struct sim_group *group, raft_index index,
         group->brought = mem_resize(group->brought, group->brought_cap * sizeof(group->brought[0]));
     }
     group->brought[group->brought_count++] =
-        (struct sim_brought){index, message->stream, message->born, message->seq};
+        (struct sim_stored_message){index, message->stream, message->born, message->seq};
 }
 
 static void on_message(struct apply_sink *self, const struct apply_message *message)
 {
     struct sim_payloads *p = CONTAINER_OF(self, struct sim_payloads, sink);
     sim_stream_stored(p->node, p->group, message);
-    note_brought(&p->node->sim->groups[p->group], p->node->states[p->group].applied + 1, message);
+    record_stored_message(&p->node->sim->groups[p->group], p->node->states[p->group].applied + 1,
+                          message);
     if (p->count == p->cap) {
         p->cap = 2 * p->cap + 16;
         p->tail = mem_resize(p->tail, p->cap * sizeof(p->tail[0]));
     }
-    struct sim_kept *kept = &p->tail[p->count++];
-    *kept = (struct sim_kept){.key = {p->group + 1, message->stream, message->born},
-                              .seq = message->seq,
-                              .len = message->bytes.len};
+    struct sim_message_copy *kept = &p->tail[p->count++];
+    *kept = (struct sim_message_copy){.key = {p->group + 1, message->stream, message->born},
+                                      .seq = message->seq,
+                                      .len = message->bytes.len};
     CHECK(kept->len <= sizeof(kept->bytes));
     memcpy(kept->bytes, message->bytes.data, kept->len);
 }
@@ -103,7 +104,7 @@ struct apply_sink *sim_payloads_sink(struct sim_node *node, uint32_t group)
 }
 
 /* A sync that has failed ends the node; other errors are tried again. */
-static bool went_well(struct sim_node *node, enum err err, const struct err_note *note)
+static bool check_blocks_result(struct sim_node *node, enum err err, const struct err_note *note)
 {
     if (err != ERR_OK) {
         sim_note(node->sim, "node %u: blocks: %s", node->id, err_name(err));
@@ -117,7 +118,7 @@ static bool went_well(struct sim_node *node, enum err err, const struct err_note
     return err == ERR_OK;
 }
 
-static bool is_wanted(struct sim_node *node, const struct sim_kept *kept)
+static bool is_message_live(struct sim_node *node, const struct sim_message_copy *kept)
 {
     struct table_txn txn = sim_state_txn(node, kept->key.group - 1, true);
     struct payloads_liveness rows;
@@ -133,10 +134,10 @@ static bool write_tail(struct sim_node *node, size_t count, uint32_t group)
     enum err err = ERR_OK;
     size_t left = 0;
     for (size_t i = 0; i < p->count; i++) {
-        const struct sim_kept *kept = &p->tail[i];
+        const struct sim_message_copy *kept = &p->tail[i];
         bool goes =
             err == ERR_OK && i < count && (group == SIM_GROUPS_MAX || kept->key.group == group + 1);
-        if (goes && is_wanted(node, kept)) {
+        if (goes && is_message_live(node, kept)) {
             struct blocks_message message = {kept->seq, bytes_of(kept->bytes, kept->len)};
             err = blocks_append(p->blocks, &kept->key, BLOCKS_NEW, &message, 1, &note);
         }
@@ -145,7 +146,7 @@ static bool write_tail(struct sim_node *node, size_t count, uint32_t group)
         }
     }
     p->count = left;
-    return went_well(node, err, &note);
+    return check_blocks_result(node, err, &note);
 }
 
 bool sim_payloads_sync(struct sim_node *node, uint32_t group)
@@ -157,13 +158,13 @@ bool sim_payloads_sync(struct sim_node *node, uint32_t group)
         return true;
     }
     if (!write_tail(node, SIZE_MAX, group) ||
-        !went_well(node, blocks_sync(p->blocks, id, &note), &note)) {
+        !check_blocks_result(node, blocks_sync(p->blocks, id, &note), &note)) {
         return false;
     }
     if (id != 0 && !p->compares[group] && !node->dir.blocks_rotten) {
         struct table_txn txn = sim_state_txn(node, group, true);
         for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
-            p->promised[group][s.id] = (struct promise){s.born, s.last};
+            p->promised[group][s.id] = (struct synced_range){s.born, s.last};
         }
     }
     return true;
@@ -171,14 +172,14 @@ bool sim_payloads_sync(struct sim_node *node, uint32_t group)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-struct reading {
+struct message_read {
     struct blocks_reader reader;
-    struct sim_kept *to;
+    struct sim_message_copy *to;
 };
 
-static bool take_message(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool copy_read_message(struct blocks_reader *reader, size_t at, const struct bytes *message)
 {
-    struct sim_kept *to = CONTAINER_OF(reader, struct reading, reader)->to;
+    struct sim_message_copy *to = CONTAINER_OF(reader, struct message_read, reader)->to;
     (void)at;
     if (message != NULL) {
         CHECK(message->len <= sizeof(to->bytes));
@@ -188,8 +189,8 @@ static bool take_message(struct blocks_reader *reader, size_t at, const struct b
     return true;
 }
 
-static const struct sim_kept *find_in_tail(const struct sim_payloads *p,
-                                           const struct sim_kept *name)
+static const struct sim_message_copy *find_in_tail(const struct sim_payloads *p,
+                                                   const struct sim_message_copy *name)
 {
     for (size_t i = p->count; i-- > 0;) {
         if (p->tail[i].seq == name->seq && blocks_key_eq(&p->tail[i].key, &name->key)) {
@@ -200,10 +201,10 @@ static const struct sim_kept *find_in_tail(const struct sim_payloads *p,
 }
 
 /* Whatever is read is held against what was published. */
-static bool read_here(struct sim_node *node, struct sim_kept *message)
+static bool read_local_message(struct sim_node *node, struct sim_message_copy *message)
 {
-    const struct sim_kept *kept = find_in_tail(node->payloads, message);
-    struct reading reading = {{&message->seq, 1, take_message}, message};
+    const struct sim_message_copy *kept = find_in_tail(node->payloads, message);
+    struct message_read reading = {{&message->seq, 1, copy_read_message}, message};
     message->len = 0;
     if (kept != NULL) {
         *message = *kept;
@@ -217,7 +218,7 @@ static bool read_here(struct sim_node *node, struct sim_kept *message)
     return true;
 }
 
-static bool is_heard(const struct sim_node *node, const struct sim_node *peer)
+static bool is_peer_reachable(const struct sim_node *node, const struct sim_node *peer)
 {
     const struct sim *sim = node->sim;
     return peer->running && !sim_node_paused(peer) && !sim->cut[peer->id][node->id] &&
@@ -225,21 +226,21 @@ static bool is_heard(const struct sim_node *node, const struct sim_node *peer)
 }
 
 /* ERR_NOT_FOUND: all others say that they have none. */
-static enum err fetch(struct sim_node *node, struct sim_kept *message)
+static enum err fetch_from_replicas(struct sim_node *node, struct sim_message_copy *message)
 {
     struct sim *sim = node->sim;
     enum err err = ERR_NOT_FOUND;
     for (uint32_t id = 1; id <= sim->params.nodes; id++) {
         struct sim_node *peer = &sim->nodes[id];
-        if (peer != node && !is_heard(node, peer)) {
+        if (peer != node && !is_peer_reachable(node, peer)) {
             err = ERR_UNKNOWN;
-        } else if (peer != node && read_here(peer, message)) {
+        } else if (peer != node && read_local_message(peer, message)) {
             struct blocks_message found = {message->seq, bytes_of(message->bytes, message->len)};
             struct err_note note = {""};
             sim->coverage->messages_fetched++;
             err =
                 blocks_append(node->payloads->blocks, &message->key, BLOCKS_OLD, &found, 1, &note);
-            return went_well(node, err, &note) ? ERR_OK : ERR_IO;
+            return check_blocks_result(node, err, &note) ? ERR_OK : ERR_IO;
         }
     }
     return err;
@@ -248,18 +249,19 @@ static enum err fetch(struct sim_node *node, struct sim_kept *message)
 bool sim_payloads_read(struct sim_node *node, uint32_t group, const struct stream *stream,
                        uint64_t seq, bool from_others)
 {
-    struct sim_kept message = {.key = {group + 1, stream->id, stream->born}, .seq = seq};
-    return read_here(node, &message) || (from_others && fetch(node, &message) == ERR_OK);
+    struct sim_message_copy message = {.key = {group + 1, stream->id, stream->born}, .seq = seq};
+    return read_local_message(node, &message) ||
+           (from_others && fetch_from_replicas(node, &message) == ERR_OK);
 }
 
 /* ---- the care -------------------------------------------------------------------------------- */
 
 /* False: something still lacks. `budget` messages are fetched at most. What nobody has of a restore
  * that is under way is still to come. */
-static bool mend_stream(struct sim_node *node, uint32_t group, struct table_txn *txn,
-                        const struct stream *stream, uint64_t *budget)
+static bool repair_stream(struct sim_node *node, uint32_t group, struct table_txn *txn,
+                          const struct stream *stream, uint64_t *budget)
 {
-    struct sim_kept message = {.key = {group + 1, stream->id, stream->born}};
+    struct sim_message_copy message = {.key = {group + 1, stream->id, stream->born}};
     struct blocks_seq_mask span;
     bool whole = true;
     for (uint64_t from = 1;
@@ -271,7 +273,7 @@ static bool mend_stream(struct sim_node *node, uint32_t group, struct table_txn 
         for (; span.mask != 0; span.mask &= span.mask - 1) {
             message.seq = span.first + (uint64_t)__builtin_ctzll(span.mask);
             if (find_in_tail(node->payloads, &message) == NULL) {
-                enum err err = *budget > 0 ? fetch(node, &message) : ERR_INCOMPLETE;
+                enum err err = *budget > 0 ? fetch_from_replicas(node, &message) : ERR_INCOMPLETE;
                 whole = whole && (err == ERR_OK || (err == ERR_NOT_FOUND && txn->other));
                 *budget -= err == ERR_OK ? 1 : 0;
             }
@@ -280,7 +282,7 @@ static bool mend_stream(struct sim_node *node, uint32_t group, struct table_txn 
     return whole;
 }
 
-static void mend_group(struct sim_node *node, uint32_t group)
+static void repair_group(struct sim_node *node, uint32_t group)
 {
     struct table_txn txn = sim_state_txn(node, group, true);
     uint64_t budget = rnd_range(&node->sim->rnd, 1, 100);
@@ -288,13 +290,13 @@ static void mend_group(struct sim_node *node, uint32_t group)
     for (int side = payloads_restore_is_running(&txn) == ERR_OK ? 1 : 0; side >= 0; side--) {
         table_turn(&txn, side == 1);
         for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
-            whole = mend_stream(node, group, &txn, &s, &budget) && whole;
+            whole = repair_stream(node, group, &txn, &s, &budget) && whole;
         }
     }
     node->payloads->compares[group] = !whole || !sim_payloads_sync(node, group);
 }
 
-static void mind_doubts(struct sim_payloads *p)
+static void compare_after_corruption(struct sim_payloads *p)
 {
     uint64_t doubts = blocks_stats(p->blocks).suspicions;
     for (uint32_t g = 0; g < SIM_GROUPS_MAX && doubts != p->doubts; g++) {
@@ -313,7 +315,7 @@ static bool is_comparing(const struct sim_node *node)
     return false;
 }
 
-static void tidy_shelf(struct sim_node *node, const struct blocks_stream_key *key)
+static void compact_stream_blocks(struct sim_node *node, const struct blocks_stream_key *key)
 {
     struct sim_payloads *p = node->payloads;
     struct table_txn txn = sim_state_txn(node, key->group - 1, true);
@@ -323,14 +325,15 @@ static void tidy_shelf(struct sim_node *node, const struct blocks_stream_key *ke
     payloads_liveness_init(&rows, &txn, key);
     rows.liveness.is_complete = rows.status == PAYLOADS_PRESENT && !p->compares[key->group - 1];
     if (rows.liveness.next(&rows.liveness, 1, &any)) {
-        (void)went_well(node, blocks_compact(p->blocks, key, &rows.liveness, &note), &note);
+        (void)check_blocks_result(node, blocks_compact(p->blocks, key, &rows.liveness, &note),
+                                  &note);
     } else {
         blocks_discard_stream(p->blocks, key);
     }
 }
 
 /* Damage that was found and not mended is forgotten by a crash, until the scrubber comes again. */
-static void go_through_shelves(struct sim_node *node, bool scrubs)
+static void maintain_stream_blocks(struct sim_node *node, bool scrubs)
 {
     struct sim_payloads *p = node->payloads;
     size_t count = 0;
@@ -341,20 +344,20 @@ static void go_through_shelves(struct sim_node *node, bool scrubs)
         while (all && !scrub.is_finished) {
             all = blocks_scrub(p->blocks, &keys[i], &scrub, FILE_BYTES) == ERR_OK;
         }
-        mind_doubts(p);
-        tidy_shelf(node, &keys[i]);
+        compare_after_corruption(p);
+        compact_stream_blocks(node, &keys[i]);
     }
     node->dir.blocks_rotten =
         node->dir.blocks_rotten && (!scrubs || !all || node->fatal || is_comparing(node));
     mem_free(keys);
 }
 
-static void check_promise(struct sim_node *node, uint32_t group, const struct stream *stream,
-                          struct blocks *after)
+static void check_synced_range(struct sim_node *node, uint32_t group, const struct stream *stream,
+                               struct blocks *after)
 {
     struct table_txn txn = sim_state_txn(node, group, true);
     struct blocks_stream_key key = {group + 1, stream->id, stream->born};
-    struct promise promise = node->payloads->promised[group][stream->id];
+    struct synced_range promise = node->payloads->promised[group][stream->id];
     uint64_t promised = promise.born == stream->born ? promise.last : 0;
     struct blocks_seq_mask span;
     for (uint64_t from = 1;
@@ -374,7 +377,8 @@ static void check_promise(struct sim_node *node, uint32_t group, const struct st
 }
 
 /* What a start would find if the power failed now. The other replicas would hide a loss. */
-static struct blocks *open_durable(const struct sim_node *node, struct mem_disk **ret_disk)
+static struct blocks *open_blocks_after_crash(const struct sim_node *node,
+                                              struct mem_disk **ret_disk)
 {
     struct blocks *after = NULL;
     *ret_disk = mem_disk_clone(node->dir.blocks, 1);
@@ -384,22 +388,22 @@ static struct blocks *open_durable(const struct sim_node *node, struct mem_disk 
     return after;
 }
 
-static void check_promises(struct sim_node *node)
+static void check_synced_ranges(struct sim_node *node)
 {
     struct mem_disk *disk = NULL;
-    struct blocks *after = open_durable(node, &disk);
+    struct blocks *after = open_blocks_after_crash(node, &disk);
     for (uint32_t g = 1; g < node->sim->group_count; g++) {
         struct table_txn txn = sim_state_txn(node, g, true);
         for (struct stream s = {.id = 0};
              node->states[g].open && stream_get_next(&txn, s.id, &s) == ERR_OK;) {
-            check_promise(node, g, &s, after);
+            check_synced_range(node, g, &s, after);
         }
     }
     blocks_close(after);
     mem_disk_free(disk);
 }
 
-static void care(struct sim *sim, struct sim_event *event)
+static void on_maintenance_timer(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     struct sim_payloads *p = node->payloads;
@@ -411,23 +415,23 @@ static void care(struct sim *sim, struct sim_event *event)
         (void)write_tail(node, rnd_below(&sim->rnd, p->count + 1), SIM_GROUPS_MAX);
     }
     if (sim_chance(sim, 50)) {
-        go_through_shelves(node, sim_chance(sim, node->dir.blocks_rotten ? 50 : 5));
+        maintain_stream_blocks(node, sim_chance(sim, node->dir.blocks_rotten ? 50 : 5));
         (void)blocks_delete_discarded(p->blocks);
     }
     if (sim_chance(sim, 10) && !node->fatal) {
-        check_promises(node);
+        check_synced_ranges(node);
     }
-    mind_doubts(p);
+    compare_after_corruption(p);
     for (uint32_t g = 1; g < sim->group_count && !node->fatal; g++) {
         if (p->compares[g] && node->states[g].open) {
-            mend_group(node, g);
+            repair_group(node, g);
         }
     }
 }
 
 /* ---- a snapshot replaces the log ------------------------------------------------------------- */
 
-static void save(struct sim *sim, struct sim_event *event)
+static void sync_for_snapshot(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     node->payloads->unsaved[event->group] = !sim_payloads_sync(node, event->group);
@@ -439,7 +443,8 @@ bool sim_payloads_save(void *self, raft_group_id group, uint64_t ticket)
 {
     struct sim_node *node = self;
     struct sim *sim = node->sim;
-    struct sim_event *event = sim_at(sim, sim->now + sim_between(sim, 0, CLK_MS(60)), save);
+    struct sim_event *event =
+        sim_at(sim, sim->now + sim_between(sim, 0, CLK_MS(60)), sync_for_snapshot);
     event->node = node->id;
     event->life = node->life;
     event->group = group - 1;
@@ -458,7 +463,7 @@ void sim_payloads_log_may_go(struct sim_node *node, uint32_t group, raft_index i
                                      node->sim->groups[group].entries[last].term) {
         last--;
     }
-    node->payloads->had[group] = (struct had){view.first, last};
+    node->payloads->had[group] = (struct committed_range){view.first, last};
 }
 
 void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
@@ -470,13 +475,13 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
     }
     const struct sim_group *known = &node->sim->groups[group];
     struct mem_disk *disk = NULL;
-    struct blocks *after = open_durable(node, &disk);
+    struct blocks *after = open_blocks_after_crash(node, &disk);
     struct table_txn txn;
     table_txn_init(&txn, table_mem_backend(), snapshot->state, group + 1, true);
     for (size_t i = 0; i < known->brought_count; i++) {
-        const struct sim_brought *message = &known->brought[i];
+        const struct sim_stored_message *message = &known->brought[i];
         const struct blocks_stream_key key = {group + 1, message->stream, message->born};
-        struct blocks_seq_mask lacks = {message->seq, 1};
+        struct blocks_seq_mask is_incomplete = {message->seq, 1};
         struct payloads_liveness rows;
         if (message->index < p->had[group].first || message->index > p->had[group].last) {
             continue;
@@ -485,7 +490,8 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
         if (!payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
             continue;
         }
-        if (blocks_find_missing(after, &key, &lacks, 1) != ERR_OK || lacks.mask != 0) {
+        if (blocks_find_missing(after, &key, &is_incomplete, 1) != ERR_OK ||
+            is_incomplete.mask != 0) {
             sim_violation(node->sim, "node %u group %u stream %llu: message %llu went with the log",
                           node->id, group + 1, (unsigned long long)message->stream,
                           (unsigned long long)message->seq);
@@ -516,7 +522,7 @@ void sim_payloads_open(struct sim_node *node)
     enum err err = blocks_open(mem_disk_base(node->dir.blocks), FILE_BYTES, 0, &p->blocks, &note);
     CHECK(err == ERR_OK);
     node->payloads = p;
-    struct sim_event *event = sim_at(sim, sim->now + CLK_MS(10), care);
+    struct sim_event *event = sim_at(sim, sim->now + CLK_MS(10), on_maintenance_timer);
     event->node = node->id;
     event->life = node->life;
 }
@@ -531,7 +537,7 @@ void sim_payloads_close(struct sim_node *node)
     }
 }
 
-static void end_trouble(struct mem_disk *disk)
+static void clear_disk_faults(struct mem_disk *disk)
 {
     mem_disk_space(disk, UINT64_MAX);
     for (int fault = 0; fault < MEM_DISK_FAULTS; fault++) {
@@ -553,7 +559,7 @@ void sim_payloads_crash(struct sim_node *node, enum mem_disk_crash_kind kind)
         mem_disk_crash(disk, node->dir.blocks_poisoned ? MEM_DISK_LOST : kind);
     }
     node->dir.blocks_poisoned = false;
-    end_trouble(disk);
+    clear_disk_faults(disk);
 }
 
 void sim_payloads_compare(struct sim_node *node, uint32_t group)
@@ -599,9 +605,9 @@ bool sim_payloads_are_whole(struct sim *sim)
 
 /* ---- what goes wrong ------------------------------------------------------------------------- */
 
-static void trouble_ends(struct sim *sim, struct sim_event *event)
+static void on_disk_faults_end(struct sim *sim, struct sim_event *event)
 {
-    end_trouble(sim->nodes[event->node].dir.blocks);
+    clear_disk_faults(sim->nodes[event->node].dir.blocks);
 }
 
 bool sim_payloads_trouble(struct sim_node *node)
@@ -618,7 +624,7 @@ bool sim_payloads_trouble(struct sim_node *node)
         mem_disk_fail(disk, (enum mem_disk_fault)what, (int)rnd_below(&sim->rnd, 4));
     }
     struct sim_event *event =
-        sim_at(sim, sim->now + sim_between(sim, CLK_MS(100), CLK_MS(1000)), trouble_ends);
+        sim_at(sim, sim->now + sim_between(sim, CLK_MS(100), CLK_MS(1000)), on_disk_faults_end);
     event->node = node->id;
     event->life = node->life;
     sim_note(sim, "the blocks of node %u will meet trouble %u", node->id, (unsigned)what);

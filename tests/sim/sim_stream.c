@@ -8,19 +8,19 @@
 
 enum {
     PUBLISHES_MAX = 4,
-    BURIALS_MAX = 3,
-    HOME_STEPS_MAX = 1 + BURIALS_MAX /* for one stream */
+    DEAD_LETTERS_MAX = 3,
+    HOME_STEPS_MAX = 1 + DEAD_LETTERS_MAX /* for one stream */
 };
 
 #define STALLED_AFTER CLK_S(15)
 #define CONSUMER_NAME BYTES_LITERAL("c")
 
-struct parcel {
+struct proposed_batch {
     uint32_t group;
     uint32_t count;
     uint64_t reply_hash; /* 0: it was not applied */
     bool refused;
-    struct step steps[STEPS_MAX];
+    struct batch_step steps[STEPS_MAX];
 };
 
 struct sim_streams {
@@ -31,38 +31,38 @@ struct sim_streams {
     bool publishing;
     bool resting; /* nobody asks for anything any more */
     uint32_t letters;
-    struct parcel *parcels; /* number - 1 */
-    size_t parcel_count;
+    struct proposed_batch *batches; /* number - 1 */
+    size_t batch_count;
     struct stream_batch batch;
-    struct parcel draft; /* what is in the batch */
+    struct proposed_batch draft; /* what is in the batch */
 };
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
-static void note_step(struct sim_streams *s, enum err written, struct step step)
+static void record_step(struct sim_streams *s, enum err written, struct batch_step step)
 {
     CHECK(written == ERR_OK && s->draft.count < STEPS_MAX);
     s->draft.steps[s->draft.count++] = step;
 }
 
-static void add_consumer_op(struct sim_streams *s, struct step step, struct consumer_op op)
+static void add_consumer_op(struct sim_streams *s, struct batch_step step, struct consumer_op op)
 {
     op.name = CONSUMER_NAME;
     op.seq = step.seq;
     step.op = (uint8_t)(STREAM_OP_CONSUMER + op.kind);
-    note_step(s, consumer_write_batch_op(&s->batch, step.stream, &op), step);
+    record_step(s, consumer_write_batch_op(&s->batch, step.stream, &op), step);
 }
 
-static void add_publish(struct sim_streams *s, struct step step)
+static void add_publish(struct sim_streams *s, struct batch_step step)
 {
-    uint8_t room[SIM_MESSAGE_MAX];
+    uint8_t buffer[SIM_MESSAGE_MAX];
     struct stream_publish publish = {
-        .message = stream_model_message(step.letter, room),
+        .message = stream_model_message(step.letter, buffer),
         .msg_id = bytes_of(&step.letter, step.other == 0 ? sizeof(step.letter) : 0),
         .move_from_stream = step.other,
         .move_from_seq = step.seq};
     step.op = STREAM_OP_PUBLISH;
-    note_step(s, stream_write_publish(&s->batch, step.stream, &publish), step);
+    record_step(s, stream_write_publish(&s->batch, step.stream, &publish), step);
 }
 
 static void add_set_up(struct sim_streams *s, uint8_t id)
@@ -88,10 +88,10 @@ static void add_set_up(struct sim_streams *s, uint8_t id)
                                                                         : CONSUMER_DEAD_NONE,
                                            .max_deliver = has_dead_letters(id) ? MAX_DELIVER : 0,
                                            .key_tokens = kind == KEYED ? UINT64_MAX : 0};
-    note_step(s, stream_write_configure(&s->batch, &entry),
-              (struct step){.op = STREAM_OP_CONFIGURE, .stream = id});
+    record_step(s, stream_write_configure(&s->batch, &entry),
+                (struct batch_step){.op = STREAM_OP_CONFIGURE, .stream = id});
     if (has_consumer(id)) {
-        add_consumer_op(s, (struct step){.stream = id},
+        add_consumer_op(s, (struct batch_step){.stream = id},
                         (struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
     }
 }
@@ -101,21 +101,21 @@ static void send_batch(struct sim_node *node, uint32_t group)
     struct sim_streams *s = node->sim->streams;
     uint8_t trace[MACHINE_TRACE_BYTES] = {0};
     if (s->draft.count > 0 && node->states[group].open) {
-        if ((s->parcel_count & (s->parcel_count - 1)) == 0) {
-            s->parcels = mem_resize(s->parcels, (2 * s->parcel_count + 1) * sizeof(s->draft));
+        if ((s->batch_count & (s->batch_count - 1)) == 0) {
+            s->batches = mem_resize(s->batches, (2 * s->batch_count + 1) * sizeof(s->draft));
         }
         s->draft.group = group;
-        s->parcels[s->parcel_count++] = s->draft;
-        put_u64(trace, s->parcel_count);
+        s->batches[s->batch_count++] = s->draft;
+        put_u64(trace, s->batch_count);
         struct engine_proposal proposal = {
             .group = group + 1,
             .kind = STREAM_CMD_BATCH,
             .trace_id = trace,
             .body = buf_bytes(&s->batch.body),
-            .tag = SIM_STREAM_TAG | s->parcel_count,
+            .tag = SIM_STREAM_TAG | s->batch_count,
             .deadline = sim_node_clock(node) + sim_between(node->sim, CLK_MS(50), CLK_S(1))};
         enum err err = engine_propose(node->engine, sim_node_clock(node), &proposal);
-        s->parcels[s->parcel_count - 1].refused = err != ERR_OK;
+        s->batches[s->batch_count - 1].refused = err != ERR_OK;
         sim_node_touch(node);
     }
     s->draft.count = 0;
@@ -125,13 +125,14 @@ static void send_batch(struct sim_node *node, uint32_t group)
 void sim_stream_applied(struct sim_node *node, const struct engine_entry *entry,
                         const struct machine_command *command, const struct machine_result *result)
 {
-    struct parcel *parcel = &node->sim->streams->parcels[get_u64(command->trace) - 1];
-    if (parcel->reply_hash != 0 || parcel->refused) {
+    struct proposed_batch *proposed = &node->sim->streams->batches[get_u64(command->trace) - 1];
+    if (proposed->reply_hash != 0 || proposed->refused) {
         sim_violation(node->sim, "group %u entry %llu: a batch is applied twice, or was refused",
-                      parcel->group + 1, (unsigned long long)entry->index);
+                      proposed->group + 1, (unsigned long long)entry->index);
     }
-    parcel->reply_hash = sim_hash(1, result->reply) | 1;
-    stream_model_apply(node, parcel->group, entry, parcel->steps, parcel->count, result->reply);
+    proposed->reply_hash = sim_hash(1, result->reply) | 1;
+    stream_model_apply(node, proposed->group, entry, proposed->steps, proposed->count,
+                       result->reply);
 }
 
 /* ---- publishers and workers ------------------------------------------------------------------ */
@@ -142,17 +143,17 @@ static void add_new_publish(struct sim_node *node, uint32_t group)
     static const enum stream_kind kinds[] = {LOG, LOG, QUEUE, QUEUE, BUCKET, BUCKET, KEYED};
     struct sim *sim = node->sim;
     enum stream_kind kind = kinds[rnd_below(&sim->rnd, sizeof(kinds) / sizeof(kinds[0]))];
-    add_publish(sim->streams, (struct step){.stream = stream_model_id(sim, group, kind),
-                                            .node = (uint8_t)node->id,
-                                            .letter = ++sim->streams->letters});
+    add_publish(sim->streams, (struct batch_step){.stream = stream_model_id(sim, group, kind),
+                                                  .node = (uint8_t)node->id,
+                                                  .letter = ++sim->streams->letters});
 }
 
 /* Publishes again, or answers a delivery. */
-static void follow_up(struct sim *sim, struct sim_event *event)
+static void retry_or_acknowledge(struct sim *sim, struct sim_event *event)
 {
     struct sim_streams *s = sim->streams;
     struct sim_node *node = &sim->nodes[event->node];
-    struct step step;
+    struct batch_step step;
     memcpy(&step, event->bytes, sizeof(step));
     if (sim_node_paused(node) || s->resting) {
         return;
@@ -170,10 +171,12 @@ static void follow_up(struct sim *sim, struct sim_event *event)
     send_batch(node, event->group);
 }
 
-static void follow_up_later(struct sim_node *node, uint32_t group, struct step step, clk_ns most)
+static void schedule_follow_up(struct sim_node *node, uint32_t group, struct batch_step step,
+                               clk_ns most)
 {
     struct sim *sim = node->sim;
-    struct sim_event *event = sim_at(sim, sim->now + sim_between(sim, 0, most), follow_up);
+    struct sim_event *event =
+        sim_at(sim, sim->now + sim_between(sim, 0, most), retry_or_acknowledge);
     event->node = node->id;
     event->life = node->life;
     event->group = group;
@@ -181,7 +184,8 @@ static void follow_up_later(struct sim_node *node, uint32_t group, struct step s
     memcpy(event->bytes, &step, sizeof(step));
 }
 
-static void hand_out(struct sim_node *node, uint32_t group, struct step step, struct bytes more)
+static void dispatch_deliveries(struct sim_node *node, uint32_t group, struct batch_step step,
+                                struct bytes more)
 {
     struct table_txn txn = sim_state_txn(node, group, true);
     struct consumer_result result;
@@ -196,7 +200,7 @@ static void hand_out(struct sim_node *node, uint32_t group, struct step step, st
         step.seq = (uint32_t)delivery.seq;
         if (sim_payloads_read(node, group, &stream, delivery.seq, true) &&
             sim_chance(node->sim, 90)) {
-            follow_up_later(node, group, step, CLK_MS(sim_chance(node->sim, 90) ? 20 : 600));
+            schedule_follow_up(node, group, step, CLK_MS(sim_chance(node->sim, 90) ? 20 : 600));
         }
     }
 }
@@ -208,22 +212,22 @@ bool sim_stream_told(struct sim_node *node, uint64_t tag, enum err err,
     if (sim->streams == NULL || tag / SIM_STREAM_TAG != 1) {
         return false;
     }
-    struct parcel *parcel = &sim->streams->parcels[tag - SIM_STREAM_TAG - 1];
-    parcel->refused = err == ERR_NO_LEADER;
-    if (result != NULL ? parcel->reply_hash != (sim_hash(1, result->reply) | 1)
-                       : parcel->refused && parcel->reply_hash != 0) {
+    struct proposed_batch *proposed = &sim->streams->batches[tag - SIM_STREAM_TAG - 1];
+    proposed->refused = err == ERR_NO_LEADER;
+    if (result != NULL ? proposed->reply_hash != (sim_hash(1, result->reply) | 1)
+                       : proposed->refused && proposed->reply_hash != 0) {
         sim_violation(sim, "node %u group %u: the answer to a batch is not what was applied",
-                      node->id, parcel->group + 1);
+                      node->id, proposed->group + 1);
     }
     struct reader reply = reader_of(result != NULL ? result->reply : bytes_of(NULL, 0));
-    for (uint32_t i = 0; i < parcel->count; i++) {
-        const struct step *step = &parcel->steps[i];
+    for (uint32_t i = 0; i < proposed->count; i++) {
+        const struct batch_step *step = &proposed->steps[i];
         struct stream_result one;
         bool done = stream_result_next(&reply, &one) && one.error == 0;
         if (step->op == STREAM_OP_PUBLISH && sim_chance(sim, done ? 10 : 40)) {
-            follow_up_later(node, parcel->group, *step, CLK_MS(WINDOW_MS));
+            schedule_follow_up(node, proposed->group, *step, CLK_MS(WINDOW_MS));
         } else if (done && step->op == STREAM_OP_CONSUMER + CONSUMER_OP_DELIVER) {
-            hand_out(node, parcel->group, *step, one.more);
+            dispatch_deliveries(node, proposed->group, *step, one.more);
         }
     }
     return true;
@@ -231,26 +235,27 @@ bool sim_stream_told(struct sim_node *node, uint64_t tag, enum err err,
 
 /* ---- homes ----------------------------------------------------------------------------------- */
 
-static void add_burials(struct sim_node *node, uint32_t group, const struct stream *stream)
+static void add_dead_letter_ops(struct sim_node *node, uint32_t group, const struct stream *stream)
 {
     struct sim *sim = node->sim;
     struct table_txn txn = sim_state_txn(node, group, true);
     struct consumer consumer;
     struct consumer_pending_msg dying = {.seq = 0};
-    uint8_t room[SIM_MESSAGE_MAX];
+    uint8_t buffer[SIM_MESSAGE_MAX];
     enum err err = consumer_get(&txn, stream->id, CONSUMER_NAME, &consumer);
     CHECK(err == ERR_OK);
-    for (int i = 0; i < BURIALS_MAX; i++) {
+    for (int i = 0; i < DEAD_LETTERS_MAX; i++) {
         if (consumer_next_dead_letter(&txn, &consumer, sim_clock_group_ms(node, group), dying.seq,
                                       &dying) != ERR_OK ||
             !sim_payloads_read(node, group, stream, dying.seq, true)) {
             return;
         }
-        const struct step step = {.stream = (uint8_t)stream->id,
-                                  .other = stream_model_id(sim, group, DEAD),
-                                  .seq = (uint32_t)dying.seq,
-                                  .letter = stream_model_letter(sim, group, stream, dying.seq)};
-        struct stream_message message = stream_model_message(step.letter, room);
+        const struct batch_step step = {.stream = (uint8_t)stream->id,
+                                        .other = stream_model_id(sim, group, DEAD),
+                                        .seq = (uint32_t)dying.seq,
+                                        .letter =
+                                            stream_model_content_id(sim, group, stream, dying.seq)};
+        struct stream_message message = stream_model_message(step.letter, buffer);
         const struct consumer_dead_letter letter = {
             .stream = step.other, .subject = message.subject, .data = message.data};
         add_consumer_op(sim->streams, step,
@@ -258,25 +263,25 @@ static void add_burials(struct sim_node *node, uint32_t group, const struct stre
     }
 }
 
-static void be_home(struct sim_node *node, uint32_t group)
+static void add_leader_ops(struct sim_node *node, uint32_t group)
 {
     struct sim_streams *s = node->sim->streams;
     struct table_txn txn = sim_state_txn(node, group, true);
     clk_ms due_ms = 0;
     if (stream_next_tick_time(&txn, &due_ms) == ERR_OK &&
         due_ms <= sim_clock_group_ms(node, group)) {
-        note_step(s, stream_write_tick(&s->batch), (struct step){.op = STREAM_OP_TICK});
+        record_step(s, stream_write_tick(&s->batch), (struct batch_step){.op = STREAM_OP_TICK});
     }
     for (struct stream stream = {.id = 0}; stream_get_next(&txn, stream.id, &stream) == ERR_OK;) {
         if (s->draft.count + HOME_STEPS_MAX > STEPS_MAX || s->batch.body.len > ENOUGH_BYTES) {
             send_batch(node, group);
         }
         if (has_dead_letters(stream.id)) {
-            add_burials(node, group, &stream);
+            add_dead_letter_ops(node, group, &stream);
         }
         if (has_consumer(stream.id)) {
             uint32_t count = (uint32_t)rnd_range(&node->sim->rnd, 1, 20);
-            add_consumer_op(s, (struct step){.stream = (uint8_t)stream.id},
+            add_consumer_op(s, (struct batch_step){.stream = (uint8_t)stream.id},
                             (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = count});
         }
     }
@@ -285,7 +290,7 @@ static void be_home(struct sim_node *node, uint32_t group)
 /* ---- people ---------------------------------------------------------------------------------- */
 
 /* Below a sequence only with a subject: else one that a restore has overtaken moves the end. */
-static void add_purge(struct sim *sim, struct step step)
+static void add_purge(struct sim *sim, struct batch_step step)
 {
     step.op = STREAM_OP_PURGE;
     step.subject = sim_chance(sim, 60) ? (char)('a' + rnd_below(&sim->rnd, SUBJECTS)) : '\0';
@@ -294,17 +299,17 @@ static void add_purge(struct sim *sim, struct step step)
     const struct stream_purge purge = {.filter = bytes_of(&step.subject, step.subject != '\0'),
                                        .below = step.seq,
                                        .keep = step.keep};
-    note_step(sim->streams, stream_write_purge(&sim->streams->batch, step.stream, &purge), step);
+    record_step(sim->streams, stream_write_purge(&sim->streams->batch, step.stream, &purge), step);
 }
 
-static void be_person(struct sim_node *node, uint32_t group)
+static void add_operator_ops(struct sim_node *node, uint32_t group)
 {
     struct sim *sim = node->sim;
     struct sim_streams *s = sim->streams;
     struct table_txn txn = sim_state_txn(node, group, true);
     uint64_t what = rnd_below(&sim->rnd, 10);
     enum stream_kind kind = what < 4 ? DEAD : (enum stream_kind)rnd_below(&sim->rnd, KINDS);
-    struct step step = {.stream = stream_model_id(sim, group, kind)};
+    struct batch_step step = {.stream = stream_model_id(sim, group, kind)};
     struct stream stream;
     if (stream_get(&txn, step.stream, &stream) != ERR_OK || stream.messages == 0) {
         return;
@@ -313,22 +318,22 @@ static void be_person(struct sim_node *node, uint32_t group)
     if (what < 4 && sim_payloads_read(node, group, &stream, step.seq, true)) {
         step.other = step.stream;
         step.stream = stream_model_id(sim, group, QUEUE);
-        step.letter = stream_model_letter(sim, group, &stream, step.seq);
+        step.letter = stream_model_content_id(sim, group, &stream, step.seq);
         add_publish(s, step);
     } else if (what < 6) {
         step.op = STREAM_OP_DELETE_MSG;
-        note_step(s, stream_write_delete_msg(&s->batch, step.stream, step.seq), step);
+        record_step(s, stream_write_delete_msg(&s->batch, step.stream, step.seq), step);
     } else if (what < 9 || step.stream + KINDS > SIM_STREAMS) {
         add_purge(sim, step);
     } else {
         step.op = STREAM_OP_DROP;
-        note_step(s, stream_write_drop(&s->batch, step.stream), step);
+        record_step(s, stream_write_drop(&s->batch, step.stream), step);
     }
 }
 
 /* ---- a run ----------------------------------------------------------------------------------- */
 
-static void use_group(struct sim_node *node, uint32_t group)
+static void generate_group_load(struct sim_node *node, uint32_t group)
 {
     struct sim *sim = node->sim;
     struct sim_streams *s = sim->streams;
@@ -344,15 +349,15 @@ static void use_group(struct sim_node *node, uint32_t group)
         add_new_publish(node, group);
     }
     if (s->publishing && sim_chance(sim, s->people_percent)) {
-        be_person(node, group);
+        add_operator_ops(node, group);
     }
     if (node->seen[group].leader) {
-        be_home(node, group);
+        add_leader_ops(node, group);
     }
     send_batch(node, group);
 }
 
-static void use_node(struct sim *sim, struct sim_event *event)
+static void generate_node_load(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     if (sim->streams->resting) {
@@ -360,7 +365,7 @@ static void use_node(struct sim *sim, struct sim_event *event)
     }
     for (uint32_t g = 1; g < sim->group_count && node->running && !sim_node_paused(node); g++) {
         if (sim->params.moves ? sim_groups_takes(node, g) : node->states[g].open) {
-            use_group(node, g);
+            generate_group_load(node, g);
         }
     }
     clk_ns most = sim_chance(sim, 30) ? CLK_MS(1) : CLK_MS(200);
@@ -382,7 +387,7 @@ void sim_streams_start(struct sim *sim)
     sim->streams = s;
     sim->stream_model = stream_model_new(s->log_messages, s->history);
     for (uint32_t id = 1; id <= sim->params.nodes; id++) {
-        sim_at(sim, sim->now, use_node)->node = id;
+        sim_at(sim, sim->now, generate_node_load)->node = id;
     }
 }
 
@@ -391,7 +396,7 @@ void sim_streams_done(struct sim *sim)
     if (sim->streams != NULL) {
         stream_model_free(sim->stream_model);
         stream_batch_done(&sim->streams->batch);
-        mem_free(sim->streams->parcels);
+        mem_free(sim->streams->batches);
         mem_free(sim->streams);
     }
 }

@@ -28,7 +28,7 @@ enum {
 };
 
 /* An operation of a batch. */
-struct step {
+struct batch_step {
     uint8_t op;      /* of core/stream, or STREAM_OP_CONSUMER + a kind of core/consumer */
     uint8_t stream;  /* its id */
     uint8_t other;   /* the stream that a dead letter goes to, or a replay takes it from */
@@ -60,15 +60,15 @@ struct stream_model;
 struct stream_model *stream_model_new(uint64_t log_messages, uint64_t history);
 void stream_model_free(struct stream_model *model);
 /* Its parts lie in `buffer`, which begins with its stored form. */
-struct stream_message stream_model_message(uint32_t letter, uint8_t room[SIM_MESSAGE_MAX]);
+struct stream_message stream_model_message(uint32_t letter, uint8_t buffer[SIM_MESSAGE_MAX]);
 /* Of a message that the group has stored. */
-uint32_t stream_model_letter(struct sim *sim, uint32_t group, const struct stream *stream,
-                             uint64_t seq);
+uint32_t stream_model_content_id(struct sim *sim, uint32_t group, const struct stream *stream,
+                                 uint64_t seq);
 /* The id that a directory would name. */
 uint8_t stream_model_id(const struct sim *sim, uint32_t group, enum stream_kind kind);
 /* The node is the first to have applied a batch with these steps. */
 void stream_model_apply(struct sim_node *node, uint32_t group, const struct engine_entry *entry,
-                        const struct step *steps, uint32_t count, struct bytes reply);
+                        const struct batch_step *steps, uint32_t count, struct bytes reply);
 /* How many messages have yet to be acknowledged or dead-lettered; `insists`: none may. */
 uint64_t stream_model_waiting(struct sim *sim, uint32_t group, bool insists);
 
