@@ -10,11 +10,11 @@ static bool is_within_lease(const struct world *world, clk_ns since, uint64_t le
 
 /* ---- what a node is told --------------------------------------------------------------------- */
 
-static void check_return(const struct host *host, const struct soft_record *is)
+static void check_not_resurrected(const struct host *host, const struct soft_record *is)
 {
     const struct world *world = host->world;
     const struct ap_dot removal = world->versions[value_version(is->value)].removed_by;
-    if (removal.counter != 0 && !host->is_loading && ap_store_has_write(host->soft, removal)) {
+    if (removal.counter != 0 && !host->is_loading && ap_store_has_write(host->store, removal)) {
         world_fail(world, "version %u comes back on n%u, which has heard of its removal",
                    value_version(is->value), host->id);
     }
@@ -27,8 +27,8 @@ void forget_lost_removals(struct world *world)
         struct ap_dot *removal = &world->versions[version].removed_by;
         bool is_known = removal->counter == 0;
         for (uint32_t id = 1; id <= HOSTS && !is_known; id++) {
-            const struct ap_store *soft = world->hosts[id].soft;
-            is_known = soft != NULL && ap_store_has_write(soft, *removal);
+            const struct ap_store *store = world->hosts[id].store;
+            is_known = store != NULL && ap_store_has_write(store, *removal);
         }
         removal->counter = is_known ? removal->counter : 0;
     }
@@ -39,8 +39,8 @@ void check_change(void *self, const struct soft_record *is, const struct soft_re
     struct host *host = self;
     struct world *world = host->world;
     const uint32_t number = key_number(is->key);
-    struct key *key = &world->keys[number];
-    struct view *view = &host->views[number];
+    struct client_key *key = &world->keys[number];
+    struct key_view *view = &host->views[number];
     const uint32_t version = is->gone ? 0 : value_version(is->value);
     world_trace(world, "n%u shows key %u as version %u%s, by n%u #%llu, term %u", host->id, number,
                 version, is->lapsed ? " lapsed" : "", is->dot.owner,
@@ -54,7 +54,7 @@ void check_change(void *self, const struct soft_record *is, const struct soft_re
                    host->id);
     }
     if (!is->gone && version != view->version) {
-        check_return(host, is);
+        check_not_resurrected(host, is);
     }
     if (is->gone && is->stamp > key->removal_stamp_max && !is->lapsed &&
         is->dot.owner == host->id && is->stamp != was->stamp) {
@@ -66,11 +66,11 @@ void check_change(void *self, const struct soft_record *is, const struct soft_re
     view->stamp_max = !is->gone && is->stamp > view->stamp_max ? is->stamp : view->stamp_max;
 }
 
-uint64_t check_due(void *self, const struct soft_record *record)
+uint64_t check_lease_expiry(void *self, const struct soft_record *record)
 {
     const struct host *host = self;
     const struct world *world = host->world;
-    const struct view *view = &host->views[key_number(record->key)];
+    const struct key_view *view = &host->views[key_number(record->key)];
     if (record->lapsed && view->version == 0) {
         return 0; /* it is retired here */
     }
@@ -88,15 +88,15 @@ uint64_t check_due(void *self, const struct soft_record *record)
     return record->lapsed ? 0 : world->grant_ms;
 }
 
-void check_host(struct host *host)
+void record_takeovers(struct host *host)
 {
-    const struct ap_dot last = ap_store_last_write(host->soft);
+    const struct ap_dot last = ap_store_last_write(host->store);
     if (last.counter == host->counter && last.incarnation == host->incarnation) {
         return;
     }
     for (uint32_t number = 0; number < INSTANCES; number++) {
-        const struct soft_record *record = host_get(host, number);
-        struct view *view = &host->views[number];
+        const struct soft_record *record = host_get_record(host, number);
+        struct key_view *view = &host->views[number];
         if (record == NULL || record->dot.owner != host->id || record->term == 0) {
             view->taken_over = 0;
         } else if (record->dot.incarnation == host->incarnation &&
@@ -110,23 +110,24 @@ void check_host(struct host *host)
 
 /* ---- four times a second --------------------------------------------------------------------- */
 
-static bool is_sound(const struct world *world, uint32_t from, uint32_t to)
+static bool is_link_healthy(const struct world *world, uint32_t from, uint32_t to)
 {
     const struct link *link = &world->links[from][to];
     const struct host *host = &world->hosts[to];
-    return host_runs(host) && ap_store_is_member(host->soft, from) &&
+    return host_runs(host) && ap_store_is_member(host->store, from) &&
            world->now >= host->busy_until && !link->is_cut && link->loss_ppm == 0 &&
            link->delay_max == HOP_MAX && world->now >= link->stalled_until;
 }
 
 /* A side: nodes between which there is a way of links that are sound in both directions. */
-static void find_sides(const struct world *world, uint32_t sides[HOSTS + 1])
+static void find_partitions(const struct world *world, uint32_t sides[HOSTS + 1])
 {
     for (uint32_t id = 1; id <= HOSTS; id++) {
         sides[id] = id;
         for (uint32_t other = 1; other < id; other++) {
             const uint32_t joins = sides[other];
-            for (uint32_t k = 1; k < id && is_sound(world, id, other) && is_sound(world, other, id);
+            for (uint32_t k = 1;
+                 k < id && is_link_healthy(world, id, other) && is_link_healthy(world, other, id);
                  k++) {
                 sides[k] = sides[k] == joins ? id : sides[k];
             }
@@ -134,10 +135,11 @@ static void find_sides(const struct world *world, uint32_t sides[HOSTS + 1])
     }
 }
 
-static void check_presence(struct host *host, const struct key *key, bool is_on_its_side)
+static void check_live_instance_visible(struct host *host, const struct client_key *key,
+                                        bool is_on_its_side)
 {
     const struct world *world = host->world;
-    struct view *view = &host->views[key->number];
+    struct key_view *view = &host->views[key->number];
     if (!key->is_alive || !is_on_its_side || (view->version != 0 && !view->lapsed)) {
         view->missing_since = 0;
     } else if (view->missing_since == 0 || view->missing_since < key->evicted) {
@@ -150,11 +152,11 @@ static void check_presence(struct host *host, const struct key *key, bool is_on_
 }
 
 /* When nothing has been wrong since before its last write or renewal, all is exact. */
-static void check_in_calm(const struct host *host, const struct key *key)
+static void check_key_without_faults(const struct host *host, const struct client_key *key)
 {
     const struct world *world = host->world;
-    const struct view *view = &host->views[key->number];
-    if (world->calm_since == CLK_NEVER || key->touched < world->calm_since + SETTLED ||
+    const struct key_view *view = &host->views[key->number];
+    if (world->healed_at == CLK_NEVER || key->touched < world->healed_at + SETTLED ||
         world->now < key->touched + SPREAD || key->is_contended ||
         is_within_lease(world, key->evicted, key->lease_ms)) {
         return;
@@ -174,10 +176,10 @@ static void check_in_calm(const struct host *host, const struct key *key)
 }
 
 /* Also in a partition that lasts, of whatever shape. */
-static void check_death(const struct host *host, const struct key *key)
+static void check_dead_instance_expired(const struct host *host, const struct client_key *key)
 {
     const struct world *world = host->world;
-    const struct view *view = &host->views[key->number];
+    const struct key_view *view = &host->views[key->number];
     const clk_ns since = key->touched > world->parted_since ? key->touched : world->parted_since;
     if (key->lease_ms != 0 && since != CLK_NEVER && view->version != 0 && !view->lapsed &&
         !is_within_lease(world, since + SETTLED, key->lease_ms)) {
@@ -185,18 +187,19 @@ static void check_death(const struct host *host, const struct key *key)
     }
 }
 
-void check_often(struct world *world, struct event *event)
+void run_periodic_checks(struct world *world, struct event *event)
 {
     uint32_t sides[HOSTS + 1];
-    world_plan(world, event, world_ms_between(world, 1, 500));
-    find_sides(world, sides);
+    world_schedule(world, event, world_random_delay(world, 1, 500));
+    find_partitions(world, sides);
     for (uint32_t id = 1; id <= HOSTS && world->records_max == 0; id++) {
         struct host *host = &world->hosts[id];
-        for (uint32_t number = 0; number < KEYS && host->soft != NULL; number++) {
-            const struct key *key = &world->keys[number];
-            check_presence(host, key, host_runs(host) && sides[id] == sides[key->home]);
-            check_in_calm(host, key);
-            check_death(host, key);
+        for (uint32_t number = 0; number < KEYS && host->store != NULL; number++) {
+            const struct client_key *key = &world->keys[number];
+            check_live_instance_visible(host, key,
+                                        host_runs(host) && sides[id] == sides[key->home]);
+            check_key_without_faults(host, key);
+            check_dead_instance_expired(host, key);
         }
     }
 }
@@ -220,12 +223,13 @@ static const struct host *first_member(const struct world *world)
     return &world->hosts[id];
 }
 
-bool maps_are_equal(const struct world *world)
+bool stores_are_equal(const struct world *world)
 {
     const struct host *first = first_member(world);
     for (uint32_t id = first->id + 1; id <= HOSTS; id++) {
         for (uint32_t number = 0; number < KEYS && world->hosts[id].is_member; number++) {
-            if (!is_same_record(host_get(first, number), host_get(&world->hosts[id], number))) {
+            if (!is_same_record(host_get_record(first, number),
+                                host_get_record(&world->hosts[id], number))) {
                 return false;
             }
         }
@@ -236,8 +240,8 @@ bool maps_are_equal(const struct world *world)
 static void check_key_healed(const struct host *host, uint32_t number)
 {
     const struct world *world = host->world;
-    const struct soft_record *record = host_get(host, number);
-    const struct view *view = &host->views[number];
+    const struct soft_record *record = host_get_record(host, number);
+    const struct key_view *view = &host->views[number];
     if (view->version != (record != NULL ? value_version(record->value) : 0) ||
         (record != NULL && record->lapsed != view->lapsed)) {
         world_fail(world, "n%u was not told of a change of key %u", host->id, number);
@@ -259,13 +263,13 @@ void check_healed(const struct world *world)
     }
 }
 
-void check_end(const struct world *world)
+void check_final_state(const struct world *world)
 {
     const struct host *host = first_member(world);
     for (uint32_t number = 0; number < KEYS; number++) {
-        const struct soft_record *record = host_get(host, number);
+        const struct soft_record *record = host_get_record(host, number);
         if (record != NULL) {
-            check_return(host, record);
+            check_not_resurrected(host, record);
         }
         if (number < INSTANCES && record != NULL && !world->keys[number].is_alive) {
             world_fail(world, "instance %u is long dead, and still there", number);

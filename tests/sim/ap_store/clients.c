@@ -18,31 +18,31 @@ uint32_t value_version(struct bytes value)
     return get_u32(value.data);
 }
 
-static struct bytes name_of(const struct key *key)
+static struct bytes key_bytes(const struct client_key *key)
 {
     return bytes_of(&key->number, sizeof(key->number));
 }
 
-const struct soft_record *host_get(const struct host *host, uint32_t key)
+const struct soft_record *host_get_record(const struct host *host, uint32_t key)
 {
-    return ap_store_get(host->soft, name_of(&host->world->keys[key]));
+    return ap_store_get(host->store, key_bytes(&host->world->keys[key]));
 }
 
 /* NULL: the one that was tried does not answer. */
-static struct host *try_a_host(struct world *world)
+static struct host *pick_running_host(struct world *world)
 {
     struct host *host = &world->hosts[rnd_range(&world->rnd, 1, HOSTS)];
     return host_runs(host) ? host : NULL;
 }
 
-static void note_write(const struct world *world, struct key *key, uint32_t version)
+static void note_write(const struct world *world, struct client_key *key, uint32_t version)
 {
     key->is_contended = world->now < key->touched + SPREAD;
     key->version = version;
     key->touched = world->now;
 }
 
-static bool write_version(struct host *host, struct key *key)
+static bool write_version(struct host *host, struct client_key *key)
 {
     static uint8_t value[64 * 1024];
     struct world *world = host->world;
@@ -50,11 +50,11 @@ static bool write_version(struct host *host, struct key *key)
     CHECK(version < VERSIONS_MAX && world->value_bytes_max + sizeof(version) <= sizeof(value));
     put_u32(value, version);
     size_t len = sizeof(version) + rnd_range(&world->rnd, 0, world->value_bytes_max);
-    const struct ap_write write = {name_of(key), bytes_of(value, len), key->lease_ms};
+    const struct ap_write write = {key_bytes(key), bytes_of(value, len), key->lease_ms};
     world_trace(world, "client at n%u: key %u is version %u", host->id, key->number, version);
     enum err err = key->number < INSTANCES + PLAIN_KEYS
-                       ? ap_store_put(host->soft, host_now(host), &write)
-                       : ap_store_amend(host->soft, host_now(host), &write);
+                       ? ap_store_put(host->store, host_now(host), &write)
+                       : ap_store_amend(host->store, host_now(host), &write);
     if (err != ERR_OK && (err != ERR_FULL || world->records_max == 0)) {
         world_fail(world, "n%u refuses a write: %s", host->id, err_name(err));
     }
@@ -64,28 +64,28 @@ static bool write_version(struct host *host, struct key *key)
     return err == ERR_OK;
 }
 
-static void remove_key(struct host *host, struct key *key)
+static void remove_key(struct host *host, struct client_key *key)
 {
     struct world *world = host->world;
     const uint32_t version = host->views[key->number].version;
     world_trace(world, "client at n%u: key %u is removed", host->id, key->number);
     if (key->number >= INSTANCES + PLAIN_KEYS) {
-        ap_store_retire(host->soft, host_now(host), name_of(key));
-    } else if (ap_store_remove(host->soft, host_now(host), name_of(key)) != ERR_OK) {
+        ap_store_retire(host->store, host_now(host), key_bytes(key));
+    } else if (ap_store_remove(host->store, host_now(host), key_bytes(key)) != ERR_OK) {
         world_fail(world, "n%u refuses a removal", host->id);
     } else if (version != 0) {
-        world->versions[version].removed_by = ap_store_last_write(host->soft);
+        world->versions[version].removed_by = ap_store_last_write(host->store);
     }
     note_write(world, key, 0);
 }
 
-static void renew_instance(struct host *host, struct key *key, bool is_new)
+static void renew_instance(struct host *host, struct client_key *key, bool is_new)
 {
     struct world *world = host->world;
     if (world->verbose > 1) {
         world_trace(world, "client at n%u: key %u is renewed", host->id, key->number);
     }
-    if ((!is_new && ap_store_renew_lease(host->soft, host_now(host), name_of(key)) == ERR_OK) ||
+    if ((!is_new && ap_store_renew_lease(host->store, host_now(host), key_bytes(key)) == ERR_OK) ||
         write_version(host, key)) {
         key->touched = host->views[key->number].renewed = world->now;
         key->version = host->views[key->number].version; /* a removal may have died with its node */
@@ -93,9 +93,9 @@ static void renew_instance(struct host *host, struct key *key, bool is_new)
 }
 
 /* Somebody else removes it, perhaps where it does not hear of that for a long time. */
-static void evict_instance(struct world *world, struct key *key)
+static void evict_instance(struct world *world, struct client_key *key)
 {
-    struct host *host = try_a_host(world);
+    struct host *host = pick_running_host(world);
     if (host != NULL) {
         key->evicted = world->now;
         remove_key(host, key);
@@ -103,25 +103,26 @@ static void evict_instance(struct world *world, struct key *key)
     }
 }
 
-static void instance_acts(struct world *world, struct event *event)
+static void run_instance_step(struct world *world, struct event *event)
 {
-    struct key *key = CONTAINER_OF(event, struct key, event);
+    struct client_key *key = CONTAINER_OF(event, struct client_key, event);
     const uint64_t luck = world->clients_rest ? 99 : rnd_below(&world->rnd, 100);
     struct host *host = &world->hosts[key->home];
-    world_plan(world, event, CLK_MS(key->lease_ms / 3));
+    world_schedule(world, event, CLK_MS(key->lease_ms / 3));
     if (luck < 10 || !host_runs(host)) {
-        host = try_a_host(world);
+        host = pick_running_host(world);
     }
     if (host == NULL) {
-        world_plan(world, event, CLK_MS(20));
+        world_schedule(world, event, CLK_MS(20));
         return;
     }
     key->home = host->id;
     if (key->is_alive && luck >= 10 && luck < 18) {
         key->is_alive = false;
         world_trace(world, "instance %u dies", key->number);
-        if (world->has_long_calms && key->number % 2 == 0) {
-            world_plan(world, event, world_ms_between(world, 0, 300000)); /* and is forgotten */
+        if (world->has_long_quiet_periods && key->number % 2 == 0) {
+            /* and is forgotten */
+            world_schedule(world, event, world_random_delay(world, 0, 300000));
         }
         if (luck < 14) {
             remove_key(host, key);
@@ -136,13 +137,15 @@ static void instance_acts(struct world *world, struct event *event)
     host_turn(host);
 }
 
-static void writer_acts(struct world *world, struct event *event)
+static void run_writer_step(struct world *world, struct event *event)
 {
-    struct key *key = CONTAINER_OF(event, struct key, event);
-    struct host *host = try_a_host(world);
+    struct client_key *key = CONTAINER_OF(event, struct client_key, event);
+    struct host *host = pick_running_host(world);
     /* Some are left alone for longer than a removal is remembered. */
-    uint64_t longest_ms = key->number % 2 == 0 ? 4000 : world->has_long_calms ? 120000 : 30000;
-    world_plan(world, event, world_ms_between(world, 0, host != NULL ? longest_ms : 20));
+    uint64_t longest_ms = key->number % 2 == 0            ? 4000
+                          : world->has_long_quiet_periods ? 120000
+                                                          : 30000;
+    world_schedule(world, event, world_random_delay(world, 0, host != NULL ? longest_ms : 20));
     if (host == NULL || world->clients_rest) {
         return;
     }
@@ -157,10 +160,10 @@ static void writer_acts(struct world *world, struct event *event)
 void clients_start(struct world *world)
 {
     for (uint32_t i = 0; i < KEYS; i++) {
-        struct key *key = &world->keys[i];
-        *key = (struct key){.number = i, .home = 1};
-        key->event.run = i < INSTANCES ? instance_acts : writer_acts;
+        struct client_key *key = &world->keys[i];
+        *key = (struct client_key){.number = i, .home = 1};
+        key->event.run = i < INSTANCES ? run_instance_step : run_writer_step;
         key->lease_ms = i < INSTANCES ? rnd_range(&world->rnd, 4000, 9000) : 0;
-        world_plan(world, &key->event, world_ms_between(world, 1, 2000));
+        world_schedule(world, &key->event, world_random_delay(world, 1, 2000));
     }
 }

@@ -13,12 +13,12 @@ const char *const FAULT_NAMES[FAULTS] = {
     "mend",       "pause",      "busy",         "crash",         "crash loop",  "wiped", "damage",
     "older file", "clock jump", "member joins", "member leaves", "member fades"};
 
-static const struct profile {
+static const struct fault_profile {
     const char *name;
     uint32_t faults;
     uint32_t records_max;
     uint32_t value_bytes_max;
-    bool has_long_calms;
+    bool has_long_quiet_periods;
 } PROFILES[] = {
     /* clang-format off */
     {"cuts",       CUTS,                                           0,            0,     false},
@@ -51,7 +51,7 @@ size_t sim_profile_by_seed(uint64_t seed)
 
 /* ---- the network ----------------------------------------------------------------------------- */
 
-static struct host *some_host(struct world *world, bool is_member)
+static struct host *pick_host(struct world *world, bool is_member)
 {
     uint32_t first = (uint32_t)rnd_below(&world->rnd, HOSTS);
     for (uint32_t i = 0; i < HOSTS; i++) {
@@ -63,7 +63,7 @@ static struct host *some_host(struct world *world, bool is_member)
     return NULL;
 }
 
-static void mend_links(struct world *world)
+static void repair_links(struct world *world)
 {
     for (uint32_t from = 1; from <= HOSTS; from++) {
         for (uint32_t to = 1; to <= HOSTS; to++) {
@@ -76,7 +76,7 @@ static void mend_links(struct world *world)
 }
 
 /* Each node gets a place in a row; those further apart than `reach` hear nothing of each other. */
-static void cut_by_places(struct world *world, uint32_t places, uint32_t reach)
+static void partition_by_distance(struct world *world, uint32_t places, uint32_t reach)
 {
     uint64_t at[HOSTS + 1];
     for (uint32_t id = 1; id <= HOSTS; id++) {
@@ -91,7 +91,7 @@ static void cut_by_places(struct world *world, uint32_t places, uint32_t reach)
 }
 
 /* Some links, or all that leave one node, or all that come to it. */
-static void spoil_links(struct world *world, enum fault fault, uint32_t id)
+static void degrade_links(struct world *world, enum fault fault, uint32_t id)
 {
     const uint64_t which = rnd_below(&world->rnd, 3);
     for (uint32_t from = 1; from <= HOSTS; from++) {
@@ -106,9 +106,9 @@ static void spoil_links(struct world *world, enum fault fault, uint32_t id)
             } else if (fault == FAULT_LOSS) {
                 link->loss_ppm = (uint32_t)rnd_range(&world->rnd, 50000, 700000);
             } else if (fault == FAULT_DELAY) {
-                link->delay_max = world_ms_between(world, 20, 1500);
+                link->delay_max = world_random_delay(world, 20, 1500);
             } else {
-                link->stalled_until = world->now + world_ms_between(world, 100, 5000);
+                link->stalled_until = world->now + world_random_delay(world, 100, 5000);
             }
         }
     }
@@ -130,19 +130,19 @@ static void back_files_up(struct world *world)
     }
 }
 
-static void next_life(struct world *world, struct event *event)
+static void restart_or_crash_again(struct world *world, struct event *event)
 {
-    struct host *host = CONTAINER_OF(event, struct host, life);
-    if (host->soft != NULL) {
+    struct host *host = CONTAINER_OF(event, struct host, restart);
+    if (host->store != NULL) {
         world_trace(world, "n%u crashes again", host->id);
         host_crash(host);
-        world_plan(world, event, world_ms_between(world, 10, 300));
+        world_schedule(world, event, world_random_delay(world, 10, 300));
         return;
     }
     host_start(host);
     if (host->crashes_left > 0) {
         host->crashes_left--;
-        world_plan(world, event, world_ms_between(world, 50, 3000));
+        world_schedule(world, event, world_random_delay(world, 50, 3000));
     }
 }
 
@@ -159,7 +159,7 @@ static void crash_host(struct world *world, struct host *host, enum fault fault)
         host->crashes_left = 2 * AP_INCARNATIONS;
     }
     bool is_quick = fault == FAULT_CRASH_LOOP || rnd_below(&world->rnd, 2) == 0;
-    world_plan(world, &host->life, world_ms_between(world, 10, is_quick ? 500 : 20000));
+    world_schedule(world, &host->restart, world_random_delay(world, 10, is_quick ? 500 : 20000));
 }
 
 static void jump_clock(struct world *world, struct host *host)
@@ -171,7 +171,7 @@ static void jump_clock(struct world *world, struct host *host)
 }
 
 /* Its last writes come with gaps, and nobody can ask it for the rest. */
-static void fade(struct world *world, uint32_t id)
+static void isolate_before_leaving(struct world *world, uint32_t id)
 {
     world->fading = id;
     for (uint32_t other = 1; other <= HOSTS; other++) {
@@ -197,40 +197,40 @@ static void change_members(struct world *world, struct host *host, bool joins)
         buf_clear(&host->file);
         buf_clear(&host->old_file);
     }
-    heap_remove(&world->events, &host->life.node);
+    heap_remove(&world->events, &host->restart.node);
     if (joins) {
-        world_plan(world, &host->life, world_ms_between(world, 0, 3000));
+        world_schedule(world, &host->restart, world_random_delay(world, 0, 3000));
     }
     for (uint32_t id = 1; id <= HOSTS; id++) {
-        world_plan(world, &world->hosts[id].learn, world_ms_between(world, 0, 3000));
+        world_schedule(world, &world->hosts[id].learn, world_random_delay(world, 0, 3000));
     }
 }
 
-static void strike(struct world *world, enum fault fault, struct host *host)
+static void inject_fault(struct world *world, enum fault fault, struct host *host)
 {
     if (fault <= FAULT_CHAIN) {
         uint32_t places = fault == FAULT_PARTITION ? 2 + (uint32_t)rnd_below(&world->rnd, 2)
                           : fault == FAULT_BRIDGE  ? 3
                                                    : 5;
-        cut_by_places(world, places, fault != FAULT_PARTITION);
+        partition_by_distance(world, places, fault != FAULT_PARTITION);
     } else if (fault <= FAULT_STALL) {
-        spoil_links(world, fault, host->id);
+        degrade_links(world, fault, host->id);
     } else if (fault == FAULT_REPAIR) {
-        mend_links(world);
+        repair_links(world);
     } else if (fault == FAULT_PAUSE) {
         if (host_runs(host)) {
-            host->paused_until = world->now + world_ms_between(world, 50, 15000);
+            host->paused_until = world->now + world_random_delay(world, 50, 15000);
         }
     } else if (fault == FAULT_BUSY) {
-        host->busy_until = world->now + world_ms_between(world, 50, 3000);
+        host->busy_until = world->now + world_random_delay(world, 50, 3000);
     } else if (fault <= FAULT_OLD_FILE) {
         crash_host(world, host, fault);
     } else if (fault == FAULT_CLOCK) {
         jump_clock(world, host);
     } else if (fault == FAULT_FADE) {
-        fade(world, host->id);
+        isolate_before_leaving(world, host->id);
     } else if (fault == FAULT_JOIN) {
-        change_members(world, some_host(world, false), true);
+        change_members(world, pick_host(world, false), true);
     } else {
         change_members(world, host, false);
     }
@@ -242,7 +242,7 @@ static void next_fault(struct world *world, struct event *event)
     do {
         fault = (enum fault)rnd_below(&world->rnd, FAULTS);
     } while ((world->fault_set >> fault & 1) == 0);
-    struct host *host = some_host(world, true);
+    struct host *host = pick_host(world, true);
     if (world->fading != 0) {
         fault = FAULT_LEAVE;
         host = &world->hosts[world->fading];
@@ -250,67 +250,68 @@ static void next_fault(struct world *world, struct event *event)
     }
     world_trace(world, "FAULT %s (n%u)", FAULT_NAMES[fault], host->id);
     world->coverage->faults[fault]++;
-    strike(world, fault, host);
+    inject_fault(world, fault, host);
     if (rnd_below(&world->rnd, 4) == 0) {
         back_files_up(world);
     }
     bool has_cuts_only = (world->fault_set & ~CUTS) == 0;
     world->parted_since = has_cuts_only && fault <= FAULT_CHAIN ? world->now : CLK_NEVER;
     /* Some last: much shows only when a whole lease passes in them. */
-    uint64_t longest_ms = world->has_long_calms ? 80000 : 20000;
-    world_plan(world, event,
-               world_ms_between(world, 0, rnd_below(&world->rnd, 4) == 0 ? longest_ms : 2500));
+    uint64_t longest_ms = world->has_long_quiet_periods ? 80000 : 20000;
+    world_schedule(
+        world, event,
+        world_random_delay(world, 0, rnd_below(&world->rnd, 4) == 0 ? longest_ms : 2500));
 }
 
 /* ---- storms and calms ------------------------------------------------------------------------ */
 
-void faults_draw(struct world *world)
+void faults_init(struct world *world)
 {
-    const struct profile *profile = &PROFILES[world->profile];
+    const struct fault_profile *profile = &PROFILES[world->profile];
     world->fault_set = profile->faults;
     world->records_max = profile->records_max;
     world->value_bytes_max = profile->value_bytes_max;
-    world->has_long_calms = profile->has_long_calms;
+    world->has_long_quiet_periods = profile->has_long_quiet_periods;
     world->grant_ms = rnd_below(&world->rnd, 2) * GRANT_MS;
     world->next_fault.run = next_fault;
     for (uint32_t id = 1; id <= HOSTS; id++) {
-        world->hosts[id].life.run = next_life;
+        world->hosts[id].restart.run = restart_or_crash_again;
     }
 }
 
 void faults_begin(struct world *world)
 {
-    world->calm_since = CLK_NEVER;
-    if (some_host(world, true)->old_file.len == 0) {
+    world->healed_at = CLK_NEVER;
+    if (pick_host(world, true)->old_file.len == 0) {
         back_files_up(world);
     }
-    world_plan(world, &world->next_fault, 0);
+    world_schedule(world, &world->next_fault, 0);
 }
 
 void faults_heal(struct world *world)
 {
     world_trace(world, "HEALED");
     heap_remove(&world->events, &world->next_fault.node);
-    mend_links(world);
+    repair_links(world);
     world->parted_since = CLK_NEVER;
-    world->calm_since = world->now;
+    world->healed_at = world->now;
     world->fading = 0;
     for (uint32_t id = 1; id <= HOSTS; id++) {
         struct host *host = &world->hosts[id];
         host->paused_until = host->busy_until = 0;
         host->crashes_left = 0;
-        heap_remove(&world->events, &host->life.node);
-        if (host->is_member && host->soft == NULL) {
+        heap_remove(&world->events, &host->restart.node);
+        if (host->is_member && host->store == NULL) {
             host_start(host);
         } else if (host->is_member) {
-            world_plan(world, &host->save, world_ms_between(world, 0, 1000));
+            world_schedule(world, &host->save, world_random_delay(world, 0, 1000));
         }
-        world_plan(world, &host->learn, 0);
+        world_schedule(world, &host->learn, 0);
         for (uint32_t to = 1; to <= HOSTS; to++) {
             struct link *link = &world->links[id][to];
             link->stalled_until = 0;
             if (heap_linked(&link->event.node)) {
-                world_plan(world, &link->event, 0);
+                world_schedule(world, &link->event, 0);
             }
         }
     }
@@ -318,10 +319,10 @@ void faults_heal(struct world *world)
 
 void faults_old_file(struct world *world)
 {
-    struct host *host = some_host(world, true);
+    struct host *host = pick_host(world, true);
     world_trace(world, "FAULT older file, alone (n%u)", host->id);
     world->coverage->faults[FAULT_OLD_FILE]++;
-    world->calm_since = CLK_NEVER;
+    world->healed_at = CLK_NEVER;
     host_crash(host);
     copy_file(&host->file, &host->old_file);
     for (uint32_t id = 1; id <= HOSTS; id++) {

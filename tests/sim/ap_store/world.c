@@ -53,12 +53,12 @@ void world_trace(const struct world *world, const char *format, ...)
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
-void world_plan(struct world *world, struct event *event, clk_ns after)
+void world_schedule(struct world *world, struct event *event, clk_ns after)
 {
     heap_set(&world->events, &event->node, world->now + after);
 }
 
-clk_ns world_ms_between(struct world *world, uint64_t low_ms, uint64_t high_ms)
+clk_ns world_random_delay(struct world *world, uint64_t low_ms, uint64_t high_ms)
 {
     return rnd_range(&world->rnd, CLK_MS(low_ms), CLK_MS(high_ms));
 }
@@ -79,11 +79,12 @@ void world_run_for(struct world *world, clk_ns time)
 }
 
 /* The event comes again when the pause is over. */
-static bool waits_for_pause(struct host *host, struct event *event)
+static bool defer_if_paused(struct host *host, struct event *event)
 {
     struct world *world = host->world;
     if (world->now < host->paused_until) {
-        world_plan(world, event, host->paused_until - world->now + world_ms_between(world, 0, 20));
+        world_schedule(world, event,
+                       host->paused_until - world->now + world_random_delay(world, 0, 20));
     }
     return world->now < host->paused_until;
 }
@@ -95,7 +96,7 @@ static void plan_delivery(struct world *world, struct link *link)
     if (!list_empty(&link->messages)) {
         clk_ns at = CONTAINER_OF(link->messages.next, struct message, link)->at;
         at = at > link->stalled_until ? at : link->stalled_until;
-        world_plan(world, &link->event, at > world->now ? at - world->now : 0);
+        world_schedule(world, &link->event, at > world->now ? at - world->now : 0);
     }
 }
 
@@ -106,10 +107,10 @@ static bool send_message(void *self, uint32_t to, struct bytes bytes)
     struct link *link = &world->links[from->id][to];
     world->coverage->messages++;
     world->fingerprint += bytes.len;
-    if (link->is_cut || world->hosts[to].soft == NULL ||
+    if (link->is_cut || world->hosts[to].store == NULL ||
         rnd_chance_ppm(&world->rnd, link->loss_ppm)) {
         world->coverage->messages_lost++;
-        return world->hosts[to].soft != NULL;
+        return world->hosts[to].store != NULL;
     }
     struct message *message = mem_resize(NULL, sizeof(*message) + bytes.len);
     message->at = world->now + rnd_range(&world->rnd, CLK_US(50), link->delay_max);
@@ -126,7 +127,7 @@ static void deliver(struct world *world, struct event *event)
 {
     struct link *link = CONTAINER_OF(event, struct link, event);
     struct host *to = &world->hosts[link->to];
-    if (waits_for_pause(to, event)) {
+    if (defer_if_paused(to, event)) {
         return;
     }
     struct message *message = CONTAINER_OF(list_pop_front(&link->messages), struct message, link);
@@ -134,8 +135,8 @@ static void deliver(struct world *world, struct event *event)
         world_trace(world, "n%u <- n%u type %u, %zu bytes", link->to, link->from, message->data[0],
                     message->len);
     }
-    ap_store_set_busy(to->soft, world->now < to->busy_until);
-    if (ap_store_receive(to->soft, host_now(to), link->from,
+    ap_store_set_busy(to->store, world->now < to->busy_until);
+    if (ap_store_receive(to->store, host_now(to), link->from,
                          bytes_of(message->data, message->len)) != ERR_OK) {
         world_fail(world, "n%u refuses a message of n%u", link->to, link->from);
     }
@@ -159,20 +160,20 @@ static void lose_messages(struct world *world, struct link *link)
 static void save_piece(struct world *world, struct event *event)
 {
     struct host *host = CONTAINER_OF(event, struct host, save);
-    bool anew;
+    bool rewrite;
     bool is_all = true;
-    if (waits_for_pause(host, event)) {
+    if (defer_if_paused(host, event)) {
         return;
     }
-    if (ap_store_is_unsaved(host->soft, &anew)) {
-        if (!host->is_rewriting && (anew || !host->has_file || host->file.len > FILE_MAX / 16)) {
-            ap_store_restart_save(host->soft);
+    if (ap_store_is_unsaved(host->store, &rewrite)) {
+        if (!host->is_rewriting && (rewrite || !host->has_file || host->file.len > FILE_MAX / 16)) {
+            ap_store_restart_save(host->store);
             buf_clear(&host->new_file);
             host->is_rewriting = true;
         }
         struct buf piece;
         buf_init(&piece, AP_MESSAGE_MAX);
-        is_all = ap_store_save_piece(host->soft, &piece);
+        is_all = ap_store_save_piece(host->store, &piece);
         struct writer w = writer_of(host->is_rewriting ? &host->new_file : &host->file);
         write_blob(&w, buf_bytes(&piece));
         CHECK(w.err == ERR_OK);
@@ -185,8 +186,9 @@ static void save_piece(struct world *world, struct event *event)
         host->is_rewriting = false;
         host->has_file = true;
     }
-    world_plan(world, event,
-               is_all ? world_ms_between(world, 100, 10000) : world_ms_between(world, 1, 100));
+    world_schedule(world, event,
+                   is_all ? world_random_delay(world, 100, 10000)
+                          : world_random_delay(world, 1, 100));
 }
 
 static void load_file(struct host *host)
@@ -197,7 +199,7 @@ static void load_file(struct host *host)
         struct bytes piece = read_blob(&r, AP_MESSAGE_MAX);
         bool after_gap = host->damaged_piece != 0 && number > host->damaged_piece;
         if (number != host->damaged_piece &&
-            ap_store_load_piece(host->soft, host_now(host), piece, after_gap) != ERR_OK) {
+            ap_store_load_piece(host->store, host_now(host), piece, after_gap) != ERR_OK) {
             world_fail(host->world, "n%u refuses its own file", host->id);
         }
     }
@@ -216,7 +218,7 @@ struct ap_time host_now(const struct host *host)
 
 bool host_runs(const struct host *host)
 {
-    return host->soft != NULL && host->world->now >= host->paused_until;
+    return host->store != NULL && host->world->now >= host->paused_until;
 }
 
 void host_turn(struct host *host)
@@ -226,19 +228,19 @@ void host_turn(struct host *host)
         host->resumed = host->world->now;
     }
     host->turned = host->world->now;
-    clk_ns at = ap_store_run_due_work(host->soft, now);
+    clk_ns at = ap_store_run_due_work(host->store, now);
     if (at < now.ns || at > now.ns + AP_ROUND) {
         world_fail(host->world, "n%u wants its next turn in the past, or after a round", host->id);
     }
-    world_plan(host->world, &host->turn, at - now.ns);
-    check_host(host);
+    world_schedule(host->world, &host->turn, at - now.ns);
+    record_takeovers(host);
 }
 
-static void turn_is_due(struct world *world, struct event *event)
+static void on_host_timer(struct world *world, struct event *event)
 {
     (void)world;
     struct host *host = CONTAINER_OF(event, struct host, turn);
-    if (!waits_for_pause(host, event)) {
+    if (!defer_if_paused(host, event)) {
         host_turn(host);
     }
 }
@@ -248,7 +250,7 @@ static void learn_members(struct world *world, struct event *event)
     struct host *host = CONTAINER_OF(event, struct host, learn);
     uint32_t members[HOSTS];
     size_t count = 0;
-    if (host->soft == NULL || waits_for_pause(host, event)) {
+    if (host->store == NULL || defer_if_paused(host, event)) {
         return;
     }
     for (uint32_t id = 1; id <= HOSTS; id++) {
@@ -256,7 +258,7 @@ static void learn_members(struct world *world, struct event *event)
             members[count++] = id;
         }
     }
-    ap_store_set_members(host->soft, host_now(host), members, count);
+    ap_store_set_members(host->store, host_now(host), members, count);
     host_turn(host);
 }
 
@@ -266,18 +268,18 @@ void host_start(struct host *host)
     const struct ap_cfg cfg = {.node = host->id,
                                .seed = {rnd_u64(&world->rnd), rnd_u64(&world->rnd)},
                                .records_max = world->records_max};
-    const struct ap_env env = {host, send_message, check_change, check_due};
+    const struct ap_env env = {host, send_message, check_change, check_lease_expiry};
     world_trace(world, "n%u starts", host->id);
-    host->soft = ap_store_new(&cfg, &env, host_now(host));
+    host->store = ap_store_new(&cfg, &env, host_now(host));
     /* else it beats like a released version */
-    if (ap_store_last_write(host->soft).incarnation % 8 != 0) {
-        ap_store_allow_short_heartbeats(host->soft);
+    if (ap_store_last_write(host->store).incarnation % 8 != 0) {
+        ap_store_allow_short_heartbeats(host->store);
     }
     host->turned = world->now;
     host->resumed = 0;
     load_file(host);
     learn_members(world, &host->learn);
-    world_plan(world, &host->save, world_ms_between(world, 1, 1000));
+    world_schedule(world, &host->save, world_random_delay(world, 1, 1000));
 }
 
 void host_crash(struct host *host)
@@ -285,10 +287,10 @@ void host_crash(struct host *host)
     struct world *world = host->world;
     struct sim_coverage *c = world->coverage;
     struct ap_counts counts;
-    if (host->soft == NULL) {
+    if (host->store == NULL) {
         return;
     }
-    ap_store_get_counts(host->soft, &counts);
+    ap_store_get_counts(host->store, &counts);
     c->writes += counts.writes;
     c->renewals += counts.renewals;
     c->lapses += counts.lapses;
@@ -299,8 +301,8 @@ void host_crash(struct host *host)
     c->forgotten_early += counts.forgotten_early;
     c->refused += counts.refused;
     world->fingerprint += counts.digest;
-    ap_store_free(host->soft);
-    host->soft = NULL;
+    ap_store_free(host->store);
+    host->store = NULL;
     forget_lost_removals(world);
     host->paused_until = host->busy_until = 0;
     host->has_file = host->is_rewriting = false;
@@ -323,7 +325,7 @@ static void build_world(struct world *world)
     for (uint32_t id = 1; id <= HOSTS; id++) {
         struct host *host = &world->hosts[id];
         *host = (struct host){.world = world, .id = id, .is_member = id <= count};
-        host->turn.run = turn_is_due;
+        host->turn.run = on_host_timer;
         host->save.run = save_piece;
         host->learn.run = learn_members;
         buf_init(&host->file, FILE_MAX);
@@ -335,11 +337,11 @@ static void build_world(struct world *world)
             list_init(&link->messages);
         }
     }
-    faults_draw(world);
+    faults_init(world);
     faults_heal(world);
     clients_start(world);
-    world->next_look.run = check_often;
-    world_plan(world, &world->next_look, 0);
+    world->next_check.run = run_periodic_checks;
+    world_schedule(world, &world->next_check, 0);
 }
 
 static void free_world(struct world *world)
@@ -356,7 +358,7 @@ static void free_world(struct world *world)
 }
 
 /* Leases go on ending, and instances renew; but an instant comes at which nothing is under way. */
-static void await_equal_maps(struct world *world)
+static void await_equal_stores(struct world *world)
 {
     const clk_ns healed = world->now;
     world->clients_rest = true;
@@ -365,7 +367,7 @@ static void await_equal_maps(struct world *world)
             world_fail(world, "the maps differ %d rounds after healing", ROUNDS_EQUAL);
         }
         world_run_for(world, AP_ROUND / 10);
-    } while (!maps_are_equal(world));
+    } while (!stores_are_equal(world));
     world_trace(world, "the maps are equal");
     world->coverage->healings++;
     world->coverage->equal_after[(world->now - healed + AP_ROUND - 1) / AP_ROUND]++;
@@ -383,26 +385,27 @@ uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage
     world->coverage = coverage;
     rnd_init(&world->rnd, seed);
     build_world(world);
-    world_run_for(world, world_ms_between(world, 0, 8000));
+    world_run_for(world, world_random_delay(world, 0, 8000));
     for (uint64_t storms = rnd_range(&world->rnd, 1, 3); storms > 0; storms--) {
         faults_begin(world);
-        world_run_for(world, world_ms_between(world, 3000, world->has_long_calms ? 90000 : 30000));
+        world_run_for(
+            world, world_random_delay(world, 3000, world->has_long_quiet_periods ? 90000 : 30000));
         faults_heal(world);
-        await_equal_maps(world);
-        world_run_for(world, world_ms_between(world, 0, 25000));
-        if (world->has_long_calms) {
-            world_run_for(world, world_ms_between(world, 40000, 120000));
+        await_equal_stores(world);
+        world_run_for(world, world_random_delay(world, 0, 25000));
+        if (world->has_long_quiet_periods) {
+            world_run_for(world, world_random_delay(world, 40000, 120000));
             faults_old_file(world);
-            world_run_for(world, rnd_below(&world->rnd, 2) * world_ms_between(world, 0, 15000));
+            world_run_for(world, rnd_below(&world->rnd, 2) * world_random_delay(world, 0, 15000));
             faults_heal(world);
-            await_equal_maps(world);
+            await_equal_stores(world);
             world_run_for(world, CLK_S(6));
         }
     }
     world->clients_rest = true;
     world_run_for(world, CLK_S(25));
-    await_equal_maps(world);
-    check_end(world);
+    await_equal_stores(world);
+    check_final_state(world);
     coverage->runs++;
     coverage->virtual_ms += world->now / CLK_MS(1);
     uint64_t fingerprint = world->fingerprint;

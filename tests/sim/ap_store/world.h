@@ -94,7 +94,7 @@ struct link {
 };
 
 /* What a node has been told of a key by `changed`, and what it was asked, since its start. */
-struct view {
+struct key_view {
     uint32_t version; /* 0: not there */
     bool lapsed;
     uint64_t stamp_max;
@@ -106,7 +106,7 @@ struct view {
 struct host {
     struct world *world;
     uint32_t id;
-    struct ap_store *soft; /* NULL: down */
+    struct ap_store *store; /* NULL: down */
     bool is_member;
     bool is_loading;
     clk_ns paused_until;
@@ -117,20 +117,20 @@ struct host {
     uint32_t crashes_left; /* of a crash loop */
     struct event turn;
     struct event save;
-    struct event learn; /* who the members are */
-    struct event life;  /* the next start; in a crash loop also the next crash */
-    struct buf file;    /* pieces as blobs */
+    struct event learn;   /* who the members are */
+    struct event restart; /* the next start; in a crash loop also the next crash */
+    struct buf file;      /* pieces as blobs */
     struct buf new_file;
     struct buf old_file;
     bool has_file; /* of this start */
     bool is_rewriting;
     uint32_t damaged_piece; /* 1-based */
-    struct view views[KEYS];
+    struct key_view views[KEYS];
     uint64_t incarnation; /* of its last write that was looked at */
     uint64_t counter;
 };
 
-struct key {
+struct client_key {
     struct event event;
     uint32_t number;
     uint64_t lease_ms;
@@ -144,7 +144,7 @@ struct key {
 };
 
 /* A value, each written once. */
-struct version {
+struct value_history {
     struct ap_dot removed_by; /* counter 0: no client has removed it */
 };
 
@@ -158,23 +158,23 @@ struct world {
     clk_ns now;
     struct heap events;
     struct event next_fault;
-    struct event next_look;
+    struct event next_check;
 
     uint32_t fault_set; /* a bit for each */
     uint32_t records_max;
     uint32_t value_bytes_max;
     uint64_t grant_ms;
-    bool has_long_calms; /* in which removals are forgotten */
+    bool has_long_quiet_periods; /* in which removals are forgotten */
 
     struct host hosts[HOSTS + 1];
     struct link links[HOSTS + 1][HOSTS + 1];
-    struct key keys[KEYS];
-    struct version *versions;
+    struct client_key keys[KEYS];
+    struct value_history *versions;
     uint32_t version_count;
     uint32_t fading;     /* leaves with the next fault; 0: nobody */
     bool clients_rest;   /* they only renew */
     clk_ns parted_since; /* links are sound or cut both ways, as they were then; or CLK_NEVER */
-    clk_ns calm_since;   /* CLK_NEVER: a storm */
+    clk_ns healed_at;    /* CLK_NEVER: a storm */
 };
 
 /* world.c */
@@ -182,8 +182,8 @@ void world_fail(const struct world *world, const char *format, ...)
     __attribute__((format(printf, 2, 3), noreturn));
 void world_trace(const struct world *world, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-void world_plan(struct world *world, struct event *event, clk_ns after);
-clk_ns world_ms_between(struct world *world, uint64_t low_ms, uint64_t high_ms);
+void world_schedule(struct world *world, struct event *event, clk_ns after);
+clk_ns world_random_delay(struct world *world, uint64_t low_ms, uint64_t high_ms);
 void world_run_for(struct world *world, clk_ns time);
 struct ap_time host_now(const struct host *host);
 bool host_runs(const struct host *host);
@@ -194,7 +194,7 @@ void host_crash(struct host *host);
 
 /* faults.c */
 extern const char *const FAULT_NAMES[FAULTS];
-void faults_draw(struct world *world);
+void faults_init(struct world *world);
 void faults_begin(struct world *world);
 /* The network is whole, and all members run. */
 void faults_heal(struct world *world);
@@ -205,20 +205,20 @@ void faults_old_file(struct world *world);
 void clients_start(struct world *world);
 uint32_t key_number(struct bytes key);
 uint32_t value_version(struct bytes value);
-const struct soft_record *host_get(const struct host *host, uint32_t key);
+const struct soft_record *host_get_record(const struct host *host, uint32_t key);
 
 /* checks.c */
 void check_change(void *self, const struct soft_record *is, const struct soft_record *was);
-uint64_t check_due(void *self, const struct soft_record *record);
+uint64_t check_lease_expiry(void *self, const struct soft_record *record);
 /* After a crash: a removal that no running node has may be lost. */
 void forget_lost_removals(struct world *world);
 /* After each turn of a node. */
-void check_host(struct host *host);
-void check_often(struct world *world, struct event *event);
-bool maps_are_equal(const struct world *world);
+void record_takeovers(struct host *host);
+void run_periodic_checks(struct world *world, struct event *event);
+bool stores_are_equal(const struct world *world);
 /* The maps are equal, after a storm. */
 void check_healed(const struct world *world);
 /* All leases of the dead have had their time. */
-void check_end(const struct world *world);
+void check_final_state(const struct world *world);
 
 #endif
