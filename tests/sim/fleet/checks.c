@@ -8,12 +8,12 @@ enum {
 
 #define NAMED(p) BYTES_PRINT((p)->app->name), (p)->number
 
-static bool begins_with(struct bytes text, const char *words)
+static bool begins_with(struct bytes text, const char *prefix)
 {
-    return bytes_has_prefix(text, bytes_of_str(words));
+    return bytes_has_prefix(text, bytes_of_str(prefix));
 }
 
-static bool is_wished(const struct proc *p)
+static bool is_desired(const struct sim_instance *p)
 {
     return p->has_row && p->row.desired != FLEET_GONE && !fleet_state_is_final(p->reported.state);
 }
@@ -21,29 +21,29 @@ static bool is_wished(const struct proc *p)
 /* ---- the promise ----------------------------------------------------------------------------- */
 
 /* As far as the leader can know. */
-void note_who_is_up(struct world *w)
+void record_available_instances(struct fleet_simulation *w)
 {
     PROCS_FOREACH (w, p) {
-        const struct host *host = host_of(w, p);
-        clk_ms silent_ms = silence_of(w, host);
-        bool is_heard = silent_ms == 0 || (silent_ms < LOST_MS / 3 && host->cut_ms > w->led_ms);
-        p->was_up = is_wished(p) && p->row.desired == FLEET_SERVING && host->is_member &&
-                    is_heard && p->reported.state == FLEET_READY &&
+        const struct sim_node *host = host_of(w, p);
+        clk_ms silent_ms = unreachable_ms(w, host);
+        bool is_reachable = silent_ms == 0 || (silent_ms < LOST_MS / 3 && host->cut_ms > w->led_ms);
+        p->was_up = is_desired(p) && p->row.desired == FLEET_SERVING && host->is_member &&
+                    is_reachable && p->reported.state == FLEET_READY &&
                     (p->reported.routed || p->spec->is_portless);
     }
 }
 
-static bool is_single(const struct spec *spec)
+static bool is_single_instance(const struct release_spec *spec)
 {
     return spec->is_exclusive || spec->volumes != 0;
 }
 
-static bool is_exclusive_release(const struct app *app, uint32_t release)
+static bool is_exclusive_release(const struct sim_service *app, uint32_t release)
 {
-    return release != 0 && is_single(app->specs[release]);
+    return release != 0 && is_single_instance(app->specs[release]);
 }
 
-static void check_promise(struct world *w, const struct app *app)
+static void check_availability(struct fleet_simulation *w, const struct sim_service *app)
 {
     const struct fleet_deployment *d = &app->deployment;
     bool is_free = app->service.stopped || d->stable + d->candidate == 0 ||
@@ -57,7 +57,7 @@ static void check_promise(struct world *w, const struct app *app)
              * first. */
             bool is_unwanted = app->phases[p->row.release] > FLEET_STABLE &&
                                (w->profile->is_tight || d->stable == 0);
-            is_free = is_free || is_single(p->spec) || (!stays && is_unwanted);
+            is_free = is_free || is_single_instance(p->spec) || (!stays && is_unwanted);
             before++;
             after += stays;
         }
@@ -65,24 +65,24 @@ static void check_promise(struct world *w, const struct app *app)
     if (!is_free && after < before && after < d->count) {
         w->coverage->without_surge++;
         if (!w->profile->is_tight || after + 1 < d->count) {
-            violation(w, "%.*s shall have %u up, and a plan has left %u of %u",
-                      BYTES_PRINT(app->name), d->count, after, before);
+            report_violation(w, "%.*s shall have %u up, and a plan has left %u of %u",
+                             BYTES_PRINT(app->name), d->count, after, before);
         }
     }
 }
 
-void check_plan(struct world *w)
+void check_plan(struct fleet_simulation *w)
 {
-    for (const struct app *app = w->apps; app < w->apps + w->app_count; app++) {
-        check_promise(w, app);
+    for (const struct sim_service *app = w->apps; app < w->apps + w->app_count; app++) {
+        check_availability(w, app);
     }
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
-void check_room(struct world *w, const struct proc *placed)
+void check_node_capacity(struct fleet_simulation *w, const struct sim_instance *placed)
 {
-    const struct spec *spec = placed->spec;
+    const struct release_spec *spec = placed->spec;
     uint32_t mib = 0;
     uint32_t same = 0;
     uint32_t running = 0;
@@ -94,68 +94,71 @@ void check_room(struct world *w, const struct proc *placed)
             mib += p->spec->mib;
             same += is_kin && p->row.release == placed->row.release;
         }
-        running += is_kin && is_wished(p);
+        running += is_kin && is_desired(p);
         tries += is_kin && p->row.run == placed->row.run && p->row.task == placed->row.task;
     }
     if (mib > host_of(w, placed)->mib || (spec->per_node > 0 && same > spec->per_node)) {
-        violation(w, "%.*s-%u is one too many on n%u", NAMED(placed), placed->row.node);
+        report_violation(w, "%.*s-%u is one too many on n%u", NAMED(placed), placed->row.node);
     }
     if (placed->row.role == FLEET_TASK && (running > spec->parallel || tries > spec->retries + 1)) {
-        violation(w, "%.*s-%u is try %u, and one of %u at once", NAMED(placed), tries, running);
+        report_violation(w, "%.*s-%u is try %u, and one of %u at once", NAMED(placed), tries,
+                         running);
     }
 }
 
-static bool is_command(const struct proc *p)
+static bool is_release_command(const struct sim_instance *p)
 {
     return fleet_is_release_command(p->row.role, p->row.task);
 }
 
 /* A release command starts at most once, never for a rollback, and not beside another one that is
  * still wanted. */
-static void check_command_start(struct world *w, const struct proc *proc)
+static void check_command_start(struct fleet_simulation *w, const struct sim_instance *proc)
 {
     if (!proc->has_row) {
         return; /* its node is cut off, and the release's number may be in use again */
     }
     w->coverage->commands++;
     if (!proc->app->may_migrate[proc->row.release]) {
-        violation(w, "%.*s-%u repeats a release command", NAMED(proc));
+        report_violation(w, "%.*s-%u repeats a release command", NAMED(proc));
     }
     proc->app->may_migrate[proc->row.release] = false;
     PROCS_FOREACH (w, p) {
-        if (p->app == proc->app && p->runs && is_command(p) && is_wished(p) && is_wished(proc)) {
-            violation(w, "%.*s-%u migrates while %.*s-%u does", NAMED(proc), NAMED(p));
+        if (p->app == proc->app && p->runs && is_release_command(p) && is_desired(p) &&
+            is_desired(proc)) {
+            report_violation(w, "%.*s-%u migrates while %.*s-%u does", NAMED(proc), NAMED(p));
         }
     }
 }
 
 /* The volumes that the instance may write to, as bits. */
-static uint32_t volumes_of(const struct proc *p)
+static uint32_t volumes_of(const struct sim_instance *p)
 {
     const bool has_any = p->row.role == FLEET_SERVER || p->row.role == FLEET_TASK ||
                          fleet_is_release_command(p->row.role, p->row.task);
     return has_any && !p->is_abandoned ? p->spec->volumes : 0;
 }
 
-static void check_volumes_at_start(struct world *w, const struct proc *proc)
+static void check_volumes_at_start(struct fleet_simulation *w, const struct sim_instance *proc)
 {
     w->coverage->volume_starts += volumes_of(proc) != 0;
     for (uint32_t i = 0; i < VOLUMES; i++) {
         const struct fleet_volume *volume = &w->volumes[i];
         if ((volumes_of(proc) >> i & 1) != 0 &&
             (volume->home.node != proc->row.node || volume->next.id != 0)) {
-            violation(w, "%.*s-%u starts away from volume %u, or during a copy", NAMED(proc), i);
+            report_violation(w, "%.*s-%u starts away from volume %u, or during a copy", NAMED(proc),
+                             i);
         }
     }
     PROCS_FOREACH (w, p) {
         if (p != proc && p->app == proc->app && p->runs && p->row.role == FLEET_SERVER &&
             proc->row.role == FLEET_SERVER && (volumes_of(p) & volumes_of(proc)) != 0) {
-            violation(w, "%.*s-%u starts while %.*s-%u writes", NAMED(proc), NAMED(p));
+            report_violation(w, "%.*s-%u starts while %.*s-%u writes", NAMED(proc), NAMED(p));
         }
     }
 }
 
-void check_volume(struct world *w, uint32_t place, const struct fleet_volume *volume)
+void check_volume(struct fleet_simulation *w, uint32_t place, const struct fleet_volume *volume)
 {
     const struct fleet_directory was = w->volumes[place].home;
     const bool is_switched =
@@ -165,15 +168,15 @@ void check_volume(struct world *w, uint32_t place, const struct fleet_volume *vo
     w->coverage->volume_switches += is_switched;
     PROCS_FOREACH (w, p) {
         if (is_switched && p->runs && (volumes_of(p) >> place & 1) != 0) {
-            violation(w, "volume %u is replaced while %.*s-%u writes", place, NAMED(p));
+            report_violation(w, "volume %u is replaced while %.*s-%u writes", place, NAMED(p));
         }
     }
 }
 
-void check_start(struct world *w, const struct proc *proc)
+void check_start(struct fleet_simulation *w, const struct sim_instance *proc)
 {
     check_volumes_at_start(w, proc);
-    if (is_command(proc)) {
+    if (is_release_command(proc)) {
         check_command_start(w, proc);
     }
     if (proc->row.role != FLEET_SERVER || proc->is_written_off) {
@@ -183,14 +186,14 @@ void check_start(struct world *w, const struct proc *proc)
     PROCS_FOREACH (w, p) {
         if (p != proc && p->app == proc->app && p->runs && p->row.role == FLEET_SERVER &&
             (p->spec->is_exclusive || proc->spec->is_exclusive) && !p->is_written_off) {
-            violation(w, "%.*s-%u starts while %.*s-%u runs", NAMED(proc), NAMED(p));
+            report_violation(w, "%.*s-%u starts while %.*s-%u runs", NAMED(proc), NAMED(p));
         }
     }
 }
 
-void check_move(struct world *w, const struct proc *placed)
+void check_move(struct fleet_simulation *w, const struct sim_instance *placed)
 {
-    const struct app *app = placed->app;
+    const struct sim_service *app = placed->app;
     if (!rollout_is_replacement(&placed->row)) {
         return;
     }
@@ -198,20 +201,20 @@ void check_move(struct world *w, const struct proc *placed)
     w->coverage->moves++;
     PROCS_FOREACH (w, p) {
         others += p != placed && p->app == app && p->has_row && p->row.desired != FLEET_GONE &&
-                  !is_command(p);
+                  !is_release_command(p);
     }
-    if (app->is_job || is_single(placed->spec) || app->deployment.candidate != 0 || others < 2 ||
-        others != app->deployment.count) {
-        violation(w, "%.*s-%u moves a service that must stay as it is", NAMED(placed));
+    if (app->is_job || is_single_instance(placed->spec) || app->deployment.candidate != 0 ||
+        others < 2 || others != app->deployment.count) {
+        report_violation(w, "%.*s-%u moves a service that must stay as it is", NAMED(placed));
     }
     const clk_ms failed_ms = app->move_failed_ms[placed->row.node - 1];
     if (failed_ms != 0 && placed->row.desired_ms < failed_ms + MOVE_RETRY_MS) {
-        violation(w, "%.*s-%u repeats a move that has just failed", NAMED(placed));
+        report_violation(w, "%.*s-%u repeats a move that has just failed", NAMED(placed));
     }
 }
 
 /* A failed move counts until the service runs on that node anyway, or has another release. */
-static void note_failed_moves(struct world *w, const struct proc *p,
+static void note_failed_moves(struct fleet_simulation *w, const struct sim_instance *p,
                               const struct fleet_instance *row)
 {
     clk_ms *failed_ms = &p->app->move_failed_ms[row->node - 1];
@@ -223,27 +226,29 @@ static void note_failed_moves(struct world *w, const struct proc *p,
     }
 }
 
-void check_wish(struct world *w, const struct proc *p, const struct fleet_instance *row)
+void check_desired_state(struct fleet_simulation *w, const struct sim_instance *p,
+                         const struct fleet_instance *row)
 {
     if (p->app->specs[row->release] != p->spec || row->node != p->row.node ||
         (p->row.desired == FLEET_GONE && row->desired != FLEET_GONE)) {
-        violation(w, "%.*s-%u has become another one", NAMED(p));
+        report_violation(w, "%.*s-%u has become another one", NAMED(p));
     }
     note_failed_moves(w, p, row);
-    bool is_untried = (p->spec->flaw == FLAW_GATE && (row->role != FLEET_GATE || is_command(p))) ||
-                      (p->spec->has_command && !p->spec->has_migrated && row->role != FLEET_GATE) ||
-                      (p->spec->flaw == FLAW_SMOKE && row->desired == FLEET_SERVING);
+    bool is_untried =
+        (p->spec->flaw == FLAW_GATE && (row->role != FLEET_GATE || is_release_command(p))) ||
+        (p->spec->has_command && !p->spec->has_migrated && row->role != FLEET_GATE) ||
+        (p->spec->flaw == FLAW_SMOKE && row->desired == FLEET_SERVING);
     if (is_untried) {
-        violation(w, "%.*s-%u has not passed its tests", NAMED(p));
+        report_violation(w, "%.*s-%u has not passed its tests", NAMED(p));
     }
 }
 
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
-void check_release(struct world *w, struct app *app, const struct fleet_row *row)
+void check_release(struct fleet_simulation *w, struct sim_service *app, const struct fleet_row *row)
 {
     const struct fleet_release *release = &row->release;
-    struct spec *spec = &w->specs[release->hash.data[0]];
+    struct release_spec *spec = &w->specs[release->hash.data[0]];
     uint32_t was = app->phases[row->number];
     trace(w, "%.*s: release %u (hash %u) is %s: %.*s", BYTES_PRINT(app->name), row->number,
           release->hash.data[0], FLEET_PHASE_NAMES[release->phase], BYTES_PRINT(release->reason));
@@ -255,12 +260,12 @@ void check_release(struct world *w, struct app *app, const struct fleet_row *row
     memset(app->move_failed_ms, 0, sizeof(app->move_failed_ms));
     w->coverage->phases[release->phase]++;
     if (release->phase < was || was > FLEET_STABLE) {
-        violation(w, "release %u goes on from %s", row->number, FLEET_PHASE_NAMES[was]);
+        report_violation(w, "release %u goes on from %s", row->number, FLEET_PHASE_NAMES[was]);
     }
     bool cannot_serve = spec->flaw >= FLAW_SMOKE && spec->flaw <= FLAW_UNUSABLE && !app->is_job;
     if (release->phase == FLEET_STABLE &&
         (spec->flaw == FLAW_GATE || spec->flaw == FLAW_COMMAND || cannot_serve)) {
-        violation(w, "release %u is stable with flaw %u", row->number, spec->flaw);
+        report_violation(w, "release %u is stable with flaw %u", row->number, spec->flaw);
     }
     bool has_failed = release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK;
     bool is_by_people = begins_with(release->reason, "sim rolled back") ||
@@ -272,12 +277,13 @@ void check_release(struct world *w, struct app *app, const struct fleet_row *row
     w->coverage->commands_lost += is_command_lost;
     if (has_failed && spec->flaw == FLAW_NONE && !spec->was_hurt && !is_by_people &&
         !is_command_lost && !begins_with(release->reason, "no progress")) {
-        violation(w, "release %u is sound, and has failed: %.*s", row->number,
-                  BYTES_PRINT(release->reason));
+        report_violation(w, "release %u is sound, and has failed: %.*s", row->number,
+                         BYTES_PRINT(release->reason));
     }
 }
 
-static void check_results(struct world *w, const struct app *app, const struct fleet_row *row)
+static void check_task_results(struct fleet_simulation *w, const struct sim_service *app,
+                               const struct fleet_row *row)
 {
     uint32_t passed = 0;
     PROCS_FOREACH (w, p) {
@@ -287,11 +293,11 @@ static void check_results(struct world *w, const struct app *app, const struct f
         }
     }
     if (row->run.tasks == 0 || passed != (1U << row->run.tasks) - 1) {
-        violation(w, "run %u is done, and not all of its tasks are", row->number);
+        report_violation(w, "run %u is done, and not all of its tasks are", row->number);
     }
 }
 
-void check_run(struct world *w, struct app *app, const struct fleet_row *row)
+void check_run(struct fleet_simulation *w, struct sim_service *app, const struct fleet_row *row)
 {
     const struct fleet_run *run = &row->run;
     trace(w, "%.*s: run %u is %s: %.*s", BYTES_PRINT(app->name), row->number,
@@ -301,7 +307,7 @@ void check_run(struct world *w, struct app *app, const struct fleet_row *row)
         w->coverage->scheduled++;
         const bool is_repeated = run->created_ms / 60000 <= app->scheduled_minute;
         if ((is_repeated && app->date_steps-- == 0) || app->open_runs > 0) {
-            violation(w, "run %u is one too many of its schedule", row->number);
+            report_violation(w, "run %u is one too many of its schedule", row->number);
         }
         app->scheduled_minute = run->created_ms / 60000;
     }
@@ -309,14 +315,14 @@ void check_run(struct world *w, struct app *app, const struct fleet_row *row)
     app->open_runs -= run->state >= FLEET_RUN_DONE;
     app->last_run = row->number > app->last_run ? row->number : app->last_run;
     if (run->state == FLEET_RUN_DONE) {
-        check_results(w, app, row);
+        check_task_results(w, app, row);
     }
 }
 
-bool have_all_ended(struct world *w)
+bool have_all_ended(struct fleet_simulation *w)
 {
     bool have = true;
-    for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+    for (struct sim_service *app = w->apps; app < w->apps + w->app_count; app++) {
         for (uint32_t i = 1; i <= app->service.last_release; i++) {
             have = have && fleet_phase_is_final(app->phases[i]);
         }
@@ -329,9 +335,10 @@ bool have_all_ended(struct world *w)
 
 /* ---- at rest --------------------------------------------------------------------------------- */
 
-static bool has_room(struct world *w, const struct app *app, const struct host *host)
+static bool has_capacity(struct fleet_simulation *w, const struct sim_service *app,
+                         const struct sim_node *host)
 {
-    const struct spec *spec = app->specs[app->deployment.stable];
+    const struct release_spec *spec = app->specs[app->deployment.stable];
     uint32_t mib = spec->mib;
     uint32_t same = 0;
     PROCS_FOREACH (w, p) {
@@ -351,7 +358,7 @@ static bool has_room(struct world *w, const struct app *app, const struct host *
 }
 
 /* Of a service that has its count. Nodes with even and odd ids are the two zones. */
-static void check_spread(struct world *w, const struct app *app)
+static void check_spread(struct fleet_simulation *w, const struct sim_service *app)
 {
     const bool by_zone = app->specs[app->deployment.stable]->is_spread_by_zone;
     uint32_t on[HOSTS] = {0};
@@ -367,23 +374,23 @@ static void check_spread(struct world *w, const struct app *app)
         const bool is_uneven = by_zone && from % 2 != to % 2
                                    ? on[from] > 0 && in[from % 2] > in[to % 2] + 1
                                    : on[from] > on[to] + 1;
-        if (is_uneven && has_room(w, app, &w->hosts[to])) {
-            violation(w, "%.*s has %u on n%u and %u on n%u", BYTES_PRINT(app->name), on[from],
-                      from + 1, on[to], to + 1);
+        if (is_uneven && has_capacity(w, app, &w->hosts[to])) {
+            report_violation(w, "%.*s has %u on n%u and %u on n%u", BYTES_PRINT(app->name),
+                             on[from], from + 1, on[to], to + 1);
         }
     }
 }
 
-static void check_app_at_rest(struct world *w, const struct app *app)
+static void check_service_steady_state(struct fleet_simulation *w, const struct sim_service *app)
 {
     const struct fleet_deployment *d = &app->deployment;
     uint32_t count = app->service.stopped || app->is_job || d->stable == 0 ? 0 : d->count;
     uint32_t rows = 0;
     uint32_t running = 0;
     uint32_t fresh = 0;
-    bool is_room = false;
-    for (const struct host *host = w->hosts; count > 0 && host < w->hosts + HOSTS; host++) {
-        is_room = is_room || has_room(w, app, host);
+    bool has_space = false;
+    for (const struct sim_node *host = w->hosts; count > 0 && host < w->hosts + HOSTS; host++) {
+        has_space = has_space || has_capacity(w, app, host);
     }
     PROCS_FOREACH (w, p) {
         rows += p->app == app && p->has_row && p->row.role != FLEET_TASK &&
@@ -396,26 +403,26 @@ static void check_app_at_rest(struct world *w, const struct app *app)
         }
     }
     bool is_met = fresh == count && d->weighted == 0 && d->waiting.len == 0;
-    if (running > count || (!is_met && (is_room || count == 0 || d->waiting.len == 0))) {
-        violation(w, "%.*s shall have %u: %u run, %u as they should", BYTES_PRINT(app->name), count,
-                  running, fresh);
+    if (running > count || (!is_met && (has_space || count == 0 || d->waiting.len == 0))) {
+        report_violation(w, "%.*s shall have %u: %u run, %u as they should", BYTES_PRINT(app->name),
+                         count, running, fresh);
     }
     if (is_met && count > 1) {
         check_spread(w, app);
     }
     if (rows > running + FAILURES_SHOWN || app->service.removed || app->open_runs > 0) {
-        violation(w, "%.*s keeps what is of no use", BYTES_PRINT(app->name));
+        report_violation(w, "%.*s keeps what is of no use", BYTES_PRINT(app->name));
     }
 }
 
-void check_rest(struct world *w)
+void check_steady_state(struct fleet_simulation *w)
 {
-    for (const struct app *app = w->apps; app < w->apps + w->app_count; app++) {
-        check_app_at_rest(w, app);
+    for (const struct sim_service *app = w->apps; app < w->apps + w->app_count; app++) {
+        check_service_steady_state(w, app);
     }
-    for (const struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
+    for (const struct sim_node *host = w->hosts; host < w->hosts + HOSTS; host++) {
         if (host->has_offered && !host->is_member) {
-            violation(w, "a node that has left keeps its row");
+            report_violation(w, "a node that has left keeps its row");
         }
     }
 }

@@ -23,7 +23,7 @@ enum fault {
 #define PROGRAMS  (OF(FLAP) | OF(CRASH) | OF(OUTAGE) | OF(FLAWS))
 #define ALL       ((1U << FAULTS) - 1)
 
-static const struct profile PROFILES[] = {
+static const struct fault_profile PROFILES[] = {
     {"nodes", NODES, false, false, 0, false},
     {"programs", PROGRAMS | OF(LOAD), false, false, 0, false},
     {"people", OF(ORDERS) | OF(LOAD) | OF(FLAWS) | OF(LEADER), false, false, 10, false},
@@ -52,88 +52,90 @@ size_t sim_profile_by_seed(uint64_t seed)
     return seed % (2 * last) == 2 * last - 2 ? last : seed % last;
 }
 
-const struct profile *profile_at(size_t place)
+const struct fault_profile *profile_at(size_t place)
 {
     return &PROFILES[place];
 }
 
-static bool has(const struct world *w, enum fault fault)
+static bool is_fault_enabled(const struct fleet_simulation *w, enum fault fault)
 {
     return (w->profile->faults >> fault & 1) != 0;
 }
 
 /* ---- people ---------------------------------------------------------------------------------- */
 
-static void describe_job(struct world *w, struct spec *spec, struct buf *to)
+static void describe_job(struct fleet_simulation *w, struct release_spec *spec, struct buf *to)
 {
-    spec->parallel = pick(w, 1, TASKS);
-    spec->retries = pick(w, 0, 2);
+    spec->parallel = random_between(w, 1, TASKS);
+    spec->retries = random_between(w, 0, 2);
     MUST(buf_printf(to, "job.parallel=%u;job.retries=%u;job.timeout=20s;", spec->parallel,
                     spec->retries));
-    if (percent(w, 30) && spec->volumes == 0) {
+    if (with_probability(w, 30) && spec->volumes == 0) {
         MUST(buf_printf(to, "job.each_node=true;"));
     } else {
-        MUST(buf_printf(to, "job.count=%u;", pick(w, 1, TASKS)));
+        MUST(buf_printf(to, "job.count=%u;", random_between(w, 1, TASKS)));
     }
-    MUST(buf_printf(to, "%s", percent(w, 60) ? "job.schedule=* * * * *;" : ""));
+    MUST(buf_printf(to, "%s", with_probability(w, 60) ? "job.schedule=* * * * *;" : ""));
 }
 
-static void describe_rollout(struct world *w, struct buf *to)
+static void describe_rollout(struct fleet_simulation *w, struct buf *to)
 {
     static const char *const steps[] = {"100%", "10% for 3s", "5% for 1s,50% for 4s",
                                         "100% for 2s"};
     static const char *const low_traffic[] = {"promote", "wait", "rollback"};
-    MUST(buf_printf(to, "rollout.steps=%s;rollout.hold_max=8s;", steps[pick(w, 0, 3)]));
-    MUST(buf_printf(to, "rollout.low_traffic=%s;", low_traffic[pick(w, 0, 2)]));
-    MUST(buf_printf(to, "rollout.healthy=%us;", pick(w, 0, 2)));
-    MUST(buf_printf(to, "rollout.batch=%u%%;", pick(w, 1, 4) * 25));
-    MUST(buf_printf(to, "rollout.watch=%us;", pick(w, 0, 2) * 10));
-    MUST(buf_printf(to, "rollout.warm=%u%%;", pick(w, 0, 2) * 50));
-    MUST(buf_printf(to, "rollout.fail.restarts=%u;", percent(w, 30) ? 5U : 0U));
+    MUST(buf_printf(to, "rollout.steps=%s;rollout.hold_max=8s;", steps[random_between(w, 0, 3)]));
+    MUST(buf_printf(to, "rollout.low_traffic=%s;", low_traffic[random_between(w, 0, 2)]));
+    MUST(buf_printf(to, "rollout.healthy=%us;", random_between(w, 0, 2)));
+    MUST(buf_printf(to, "rollout.batch=%u%%;", random_between(w, 1, 4) * 25));
+    MUST(buf_printf(to, "rollout.watch=%us;", random_between(w, 0, 2) * 10));
+    MUST(buf_printf(to, "rollout.warm=%u%%;", random_between(w, 0, 2) * 50));
+    MUST(buf_printf(to, "rollout.fail.restarts=%u;", with_probability(w, 30) ? 5U : 0U));
 }
 
-static void describe_service(struct world *w, const struct app *app, struct spec *spec,
-                             struct buf *to)
+static void describe_service(struct fleet_simulation *w, const struct sim_service *app,
+                             struct release_spec *spec, struct buf *to)
 {
-    spec->is_exclusive = app->is_exclusive && percent(w, 80);
-    spec->is_portless = spec->flaw != FLAW_SMOKE && percent(w, 10);
-    spec->lease_ms = (clk_ms)pick(w, 2, 25) * 1000;
+    spec->is_exclusive = app->is_exclusive && with_probability(w, 80);
+    spec->is_portless = spec->flaw != FLAW_SMOKE && with_probability(w, 10);
+    spec->lease_ms = (clk_ms)random_between(w, 2, 25) * 1000;
     const bool is_single = spec->is_exclusive || spec->volumes != 0;
-    uint32_t min = pick(w, spec->is_portless, is_single ? 1 : 3);
+    uint32_t min = random_between(w, spec->is_portless, is_single ? 1 : 3);
     MUST(buf_printf(to, "scale.min=%u;scale.max=%u;stop.grace=1s;lease=%ums;", min,
-                    is_single ? 1 : pick(w, 3, 5), (unsigned)spec->lease_ms));
+                    is_single ? 1 : random_between(w, 3, 5), (unsigned)spec->lease_ms));
     MUST(buf_printf(to, "exclusive=%s;listen=%s;", spec->is_exclusive ? "true" : "false",
                     spec->is_portless ? "none" : "port"));
-    if (!spec->is_portless && (spec->flaw == FLAW_SMOKE || percent(w, 25))) {
+    if (!spec->is_portless && (spec->flaw == FLAW_SMOKE || with_probability(w, 25))) {
         MUST(buf_printf(to, "test.smoke=x;"));
     }
     describe_rollout(w, to);
 }
 
-static uint32_t new_spec(struct world *w, struct app *app)
+static uint32_t new_spec(struct fleet_simulation *w, struct sim_service *app)
 {
     struct buf text;
-    struct spec *spec = &w->specs[w->spec_count];
-    bool is_flawed = has(w, FAULT_FLAWS) && percent(w, app->deployment.stable == 0 ? 15 : 40);
-    spec->flaw = is_flawed ? (enum flaw)pick(w, FLAW_GATE, FLAWS - 1) : FLAW_NONE;
+    struct release_spec *spec = &w->specs[w->spec_count];
+    bool is_flawed = is_fault_enabled(w, FAULT_FLAWS) &&
+                     with_probability(w, app->deployment.stable == 0 ? 15 : 40);
+    spec->flaw = is_flawed ? (enum release_flaw)random_between(w, FLAW_GATE, FLAWS - 1) : FLAW_NONE;
     spec->flaw = app->is_job && spec->flaw == FLAW_SMOKE ? FLAW_CRASH : spec->flaw;
-    spec->mib = percent(w, 75) ? 100 : 200;
-    spec->per_node = w->profile->is_tight && percent(w, 25) ? pick(w, 1, 2) : 0;
+    spec->mib = with_probability(w, 75) ? 100 : 200;
+    spec->per_node = w->profile->is_tight && with_probability(w, 25) ? random_between(w, 1, 2) : 0;
     buf_init(&text, 1024);
     MUST(buf_printf(&text,
                     "name=%.*s;run=x;limit.memory=%uM;rollout.deadline=40s;test.timeout=10s;",
                     BYTES_PRINT(app->name), spec->mib));
-    MUST(buf_printf(&text, "%s", spec->flaw == FLAW_GATE || percent(w, 25) ? "test.gate=x;" : ""));
-    spec->has_command = spec->flaw == FLAW_COMMAND || percent(w, 25);
+    MUST(buf_printf(&text, "%s",
+                    spec->flaw == FLAW_GATE || with_probability(w, 25) ? "test.gate=x;" : ""));
+    spec->has_command = spec->flaw == FLAW_COMMAND || with_probability(w, 25);
     MUST(buf_printf(&text, "%s", spec->has_command ? "release=x;" : ""));
-    spec->is_spread_by_zone = percent(w, 30);
+    spec->is_spread_by_zone = with_probability(w, 30);
     MUST(buf_printf(&text, "%s", spec->is_spread_by_zone ? "place.spread=zone;" : ""));
     if (spec->per_node > 0) {
         MUST(buf_printf(&text, "place.per_node=%u;", spec->per_node));
     }
-    if (w->profile->has_volumes && percent(w, 85)) {
+    if (w->profile->has_volumes && with_probability(w, 85)) {
         static const char *const lists[] = {NULL, "a", "b", "a,b"};
-        spec->volumes = percent(w, 70) ? 1 : pick(w, 2, 3);
+        spec->volumes = with_probability(w, 70) ? 1 : random_between(w, 2, 3);
         MUST(buf_printf(&text, "volumes=%s;", lists[spec->volumes]));
     }
     if (app->is_job) {
@@ -151,42 +153,45 @@ static uint32_t new_spec(struct world *w, struct app *app)
 }
 
 /* Now and then one that was deployed before. */
-static void deploy(struct world *w, struct app *app)
+static void deploy(struct fleet_simulation *w, struct sim_service *app)
 {
-    uint32_t place = pick(w, 0, w->spec_count);
-    place = w->owners[place] == app && percent(w, 30) ? place : new_spec(w, app);
+    uint32_t place = random_between(w, 0, w->spec_count);
+    place = w->owners[place] == app && with_probability(w, 30) ? place : new_spec(w, app);
     const uint8_t hash[FLEET_HASH_BYTES] = {(uint8_t)place};
     const struct fleet_release release = {{hash, sizeof(hash)},
                                           .manifest = buf_bytes(&w->manifests[place])};
-    struct command *command = propose(w, fleet_deploy_kind(release.manifest));
-    MUST(fleet_deploy_encode(&release, percent(w, 50), &command->body));
+    struct pending_command *command = propose(w, fleet_deploy_kind(release.manifest));
+    MUST(fleet_deploy_encode(&release, with_probability(w, 50), &command->body));
 }
 
-static void give_order(struct world *w, struct app *app)
+static void propose_random_action(struct fleet_simulation *w, struct sim_service *app)
 {
     static const enum fleet_operation verbs[] = {
         FLEET_PIN,      FLEET_UNPIN,    FLEET_STOP,     FLEET_START,   FLEET_RESTART, FLEET_RESTART,
         FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_PROMOTE, FLEET_REMOVE};
-    enum fleet_operation verb = app->is_job && percent(w, 70)
-                                    ? FLEET_RUN_JOB
-                                    : verbs[pick(w, 0, sizeof(verbs) / sizeof(verbs[0]) - 1)];
-    uint32_t number = verb == FLEET_ROLLBACK && percent(w, 70) ? 0 : pick(w, 0, 5);
+    enum fleet_operation verb =
+        app->is_job && with_probability(w, 70)
+            ? FLEET_RUN_JOB
+            : verbs[random_between(w, 0, sizeof(verbs) / sizeof(verbs[0]) - 1)];
+    uint32_t number =
+        verb == FLEET_ROLLBACK && with_probability(w, 70) ? 0 : random_between(w, 0, 5);
     trace(w, "%.*s: order %u, %u", BYTES_PRINT(app->name), verb, number);
     MUST(fleet_operation_encode(verb, app->name, number, &propose(w, FLEET_CMD_ORDER)->body));
 }
 
 /* Takes one step of a restore, a move or a removal, whether or not the services are stopped. */
-static void handle_volume(struct world *w)
+static void propose_volume_step(struct fleet_simulation *w)
 {
-    const uint32_t place = pick(w, 0, VOLUMES - 1);
+    const uint32_t place = random_between(w, 0, VOLUMES - 1);
     struct fleet_directory next = w->volumes[place].next;
-    enum fleet_volume_operation verb = percent(w, 80) ? FLEET_VOLUME_COMMIT : FLEET_VOLUME_ABORT;
+    enum fleet_volume_operation verb =
+        with_probability(w, 80) ? FLEET_VOLUME_COMMIT : FLEET_VOLUME_ABORT;
     if (next.id == 0) {
-        next = (struct fleet_directory){pick(w, 1, HOSTS), w->now_ms + 1};
-        verb = percent(w, 80) ? FLEET_VOLUME_BEGIN : FLEET_VOLUME_REMOVE;
+        next = (struct fleet_directory){random_between(w, 1, HOSTS), w->now_ms + 1};
+        verb = with_probability(w, 80) ? FLEET_VOLUME_BEGIN : FLEET_VOLUME_REMOVE;
     }
     for (uint32_t i = 0; i < w->app_count; i++) {
-        if (percent(w, 40)) {
+        if (with_probability(w, 40)) {
             MUST(fleet_operation_encode(FLEET_STOP, w->apps[i].name, 0,
                                         &propose(w, FLEET_CMD_ORDER)->body));
         }
@@ -199,25 +204,25 @@ static void handle_volume(struct world *w)
 /* ---- faults ---------------------------------------------------------------------------------- */
 
 /* The first stays a member. One that has left runs on, and receives nothing. */
-static void change_members(struct world *w, struct host *host)
+static void change_members(struct fleet_simulation *w, struct sim_node *host)
 {
     if (host->is_member && host != w->hosts) {
         host->is_member = false;
-        host_cut(w, host);
+        host_partition(w, host);
     } else if (host->cut_ms == 0) {
         host->is_member = true;
-        host_wake(w, host);
+        host_schedule_sync(w, host);
     }
     mark_dirty(w, NULL);
 }
 
-static void hit_host(struct world *w, enum fault fault)
+static void inject_node_fault(struct fleet_simulation *w, enum fault fault)
 {
-    uint32_t id = pick(w, 1, HOSTS);
-    if (w->proc_count > 0 && percent(w, 50)) {
-        id = w->procs[pick(w, 0, w->proc_count - 1)].row.node;
+    uint32_t id = random_between(w, 1, HOSTS);
+    if (w->proc_count > 0 && with_probability(w, 50)) {
+        id = w->procs[random_between(w, 0, w->proc_count - 1)].row.node;
     }
-    struct host *host = &w->hosts[id - 1];
+    struct sim_node *host = &w->hosts[id - 1];
     trace(w, "n%u: fault %u", id, fault);
     if (fault == FAULT_MEMBERS) {
         change_members(w, host);
@@ -228,73 +233,76 @@ static void hit_host(struct world *w, enum fault fault)
     } else if (host->cut_ms != 0) {
         host_heal(w, host);
     } else if (host->is_member) {
-        host_cut(w, host);
+        host_partition(w, host);
     }
 }
 
-static void hit_procs(struct world *w, const struct app *app, enum fault fault)
+static void inject_instance_faults(struct fleet_simulation *w, const struct sim_service *app,
+                                   enum fault fault)
 {
     PROCS_FOREACH (w, p) {
-        if (p->app != app || (fault != FAULT_OUTAGE && !percent(w, 35))) {
+        if (p->app != app || (fault != FAULT_OUTAGE && !with_probability(w, 35))) {
             continue;
         }
         if (fault == FAULT_FLAP) {
             proc_flap(w, p);
         } else {
-            proc_crash(w, p, fault == FAULT_OUTAGE || percent(w, 30));
+            proc_crash(w, p, fault == FAULT_OUTAGE || with_probability(w, 30));
         }
     }
 }
 
-void do_something(struct world *w)
+void inject_random_event(struct fleet_simulation *w)
 {
-    struct app *app = &w->apps[pick(w, 0, w->app_count - 1)];
+    struct sim_service *app = &w->apps[random_between(w, 0, w->app_count - 1)];
     enum fault fault = FAULT_FLAWS;
-    if (!percent(w, 18)) {
+    if (!with_probability(w, 18)) {
         do {
-            fault = percent(w, 30) ? (percent(w, 50) ? FAULT_CUT : FAULT_ORDERS)
-                                   : (enum fault)pick(w, 0, FAULTS - 1);
-        } while (!has(w, fault));
+            fault = with_probability(w, 30) ? (with_probability(w, 50) ? FAULT_CUT : FAULT_ORDERS)
+                                            : (enum fault)random_between(w, 0, FAULTS - 1);
+        } while (!is_fault_enabled(w, fault));
     }
     if (fault == FAULT_FLAWS) {
         deploy(w, app);
-    } else if (w->profile->has_volumes && percent(w, 25)) {
-        handle_volume(w);
+    } else if (w->profile->has_volumes && with_probability(w, 25)) {
+        propose_volume_step(w);
     } else if (fault == FAULT_ORDERS) {
-        give_order(w, app);
+        propose_random_action(w, app);
     } else if (fault == FAULT_LOAD) {
-        app->load = pick(w, 0, 6);
-        app->verdict = percent(w, 60) ? ROLLOUT_PASS : (enum rollout_canary_verdict)pick(w, 0, 1);
+        app->load = random_between(w, 0, 6);
+        app->verdict = with_probability(w, 60)
+                           ? ROLLOUT_PASS
+                           : (enum rollout_canary_verdict)random_between(w, 0, 1);
         mark_dirty(w, app);
     } else if (fault == FAULT_LEADER) {
         change_leader(w);
     } else if (fault >= FAULT_FLAP) {
-        hit_procs(w, app, fault);
+        inject_instance_faults(w, app, fault);
     } else {
-        hit_host(w, fault);
+        inject_node_fault(w, fault);
     }
 }
 
-void set_stage(struct world *w)
+void set_up_simulation(struct fleet_simulation *w)
 {
     static const char *const names[APPS] = {"a", "b", "c"};
-    uint32_t members = pick(w, 2, HOSTS - 1);
-    w->look_ms = NEVER;
-    w->app_count = pick(w, 1, w->profile->is_tight ? APPS : 2);
+    uint32_t members = random_between(w, 2, HOSTS - 1);
+    w->evaluate_ms = NEVER;
+    w->app_count = random_between(w, 1, w->profile->is_tight ? APPS : 2);
     change_leader(w);
     for (uint32_t i = 0; i < HOSTS; i++) {
-        w->hosts[i] = (struct host){.is_member = i < members, .sync_ms = NEVER};
-        w->hosts[i].mib = w->profile->is_tight ? pick(w, 1, 4) * 100 : 1000000;
-        w->hosts[i].is_broken = has(w, FAULT_MEMBERS) && percent(w, 20);
-        host_wake(w, &w->hosts[i]);
+        w->hosts[i] = (struct sim_node){.is_member = i < members, .sync_ms = NEVER};
+        w->hosts[i].mib = w->profile->is_tight ? random_between(w, 1, 4) * 100 : 1000000;
+        w->hosts[i].is_broken = is_fault_enabled(w, FAULT_MEMBERS) && with_probability(w, 20);
+        host_schedule_sync(w, &w->hosts[i]);
     }
     for (uint32_t i = 0; i < w->app_count; i++) {
-        struct app *app = &w->apps[i];
+        struct sim_service *app = &w->apps[i];
         app->name = bytes_of_str(names[i]);
-        app->is_job = w->profile->has_jobs && (i == 0 || percent(w, 20));
-        app->is_job = app->is_job || (w->profile->has_volumes && percent(w, 25));
-        app->is_exclusive = percent(w, w->profile->exclusive_percent);
-        app->load = pick(w, 0, 5);
+        app->is_job = w->profile->has_jobs && (i == 0 || with_probability(w, 20));
+        app->is_job = app->is_job || (w->profile->has_volumes && with_probability(w, 25));
+        app->is_exclusive = with_probability(w, w->profile->exclusive_percent);
+        app->load = random_between(w, 0, 5);
         app->verdict = ROLLOUT_PASS;
         deploy(w, app);
     }

@@ -10,54 +10,55 @@ enum {
     SILENT_MS = 1000 /* the leader evaluates all services when a node is back from such a silence */
 };
 
-void host_wake(struct world *w, struct host *host)
+void host_schedule_sync(struct fleet_simulation *w, struct sim_node *host)
 {
     if (host->sync_ms == NEVER && host->cut_ms == 0) {
-        host->sync_ms = w->now_ms + some_delay(w);
+        host->sync_ms = w->now_ms + random_delay(w);
     }
 }
 
-static void become(struct world *w, struct proc *p, enum fleet_instance_state state, clk_ms for_ms)
+static void set_instance_state(struct fleet_simulation *w, struct sim_instance *p,
+                               enum fleet_instance_state state, clk_ms for_ms)
 {
     p->is.state = state;
     p->is.routed = false;
     p->runs = state == FLEET_STARTING || state == FLEET_READY || state == FLEET_UNREADY ||
               (state == FLEET_STOPPING && p->runs);
     p->next_ms = for_ms == NEVER ? NEVER : w->now_ms + for_ms;
-    host_wake(w, host_of(w, p));
+    host_schedule_sync(w, host_of(w, p));
 }
 
-static void end_process(struct world *w, struct proc *p, enum fleet_exit_cause cause,
-                        uint32_t exit_code)
+static void end_process(struct fleet_simulation *w, struct sim_instance *p,
+                        enum fleet_exit_cause cause, uint32_t exit_code)
 {
     p->is.cause = cause;
     p->is.exit_code = exit_code;
     if (p->row.role != FLEET_SERVER || p->is.state == FLEET_STOPPING) {
-        become(w, p, FLEET_ENDED, NEVER);
+        set_instance_state(w, p, FLEET_ENDED, NEVER);
     } else if (cause == FLEET_LOST || cause == FLEET_LEASE_OVER) {
-        become(w, p, FLEET_FETCHING, pick(w, 100, 3000));
+        set_instance_state(w, p, FLEET_FETCHING, random_between(w, 100, 3000));
     } else if (p->is.restarts >= RESTART_BUDGET) {
-        become(w, p, FLEET_GIVEN_UP, NEVER);
+        set_instance_state(w, p, FLEET_GIVEN_UP, NEVER);
     } else {
-        become(w, p, FLEET_BACKING_OFF, 500U << p->is.restarts++);
+        set_instance_state(w, p, FLEET_BACKING_OFF, 500U << p->is.restarts++);
     }
 }
 
-static bool needs_lease(const struct proc *p)
+static bool needs_lease(const struct sim_instance *p)
 {
     return p->spec->is_exclusive && p->row.role == FLEET_SERVER;
 }
 
-static void stop_renewing(const struct world *w, struct proc *p)
+static void stop_renewing(const struct fleet_simulation *w, struct sim_instance *p)
 {
     if (needs_lease(p) && p->has_lease && p->lease_ms == NEVER) {
         p->lease_ms = w->now_ms + p->spec->lease_ms + p->spec->lease_ms / 20;
     }
 }
 
-static enum flaw flaw_of(const struct world *w, const struct proc *p)
+static enum release_flaw flaw_of(const struct fleet_simulation *w, const struct sim_instance *p)
 {
-    if (w->are_flaws_mended) {
+    if (w->are_flaws_fixed) {
         return FLAW_NONE;
     }
     if (rollout_is_replacement(&p->row) && w->hosts[p->row.node - 1].is_broken) {
@@ -66,23 +67,25 @@ static enum flaw flaw_of(const struct world *w, const struct proc *p)
     return p->spec->flaw;
 }
 
-static void start_process(struct world *w, struct proc *p)
+static void start_process(struct fleet_simulation *w, struct sim_instance *p)
 {
     if (flaw_of(w, p) == FLAW_UNUSABLE) {
-        become(w, p, FLEET_GIVEN_UP, NEVER);
+        set_instance_state(w, p, FLEET_GIVEN_UP, NEVER);
     } else if ((needs_lease(p) && !p->has_lease) ||
                (flaw_of(w, p) == FLAW_HANG && p->row.role == FLEET_TASK)) {
-        become(w, p, FLEET_FETCHING, NEVER);
+        set_instance_state(w, p, FLEET_FETCHING, NEVER);
     } else {
         check_start(w, p);
-        become(w, p, FLEET_STARTING, pick(w, 5, p->row.role == FLEET_SERVER ? 1500 : 8000));
+        set_instance_state(w, p, FLEET_STARTING,
+                           random_between(w, 5, p->row.role == FLEET_SERVER ? 1500 : 8000));
     }
 }
 
-static void finish_start(struct world *w, struct proc *p)
+static void finish_start(struct fleet_simulation *w, struct sim_instance *p)
 {
-    static const enum flaw fatal[FLEET_ROLES] = {FLAW_CRASH, FLAW_GATE, FLAW_SMOKE, FLAW_CRASH};
-    enum flaw flaw = flaw_of(w, p);
+    static const enum release_flaw fatal[FLEET_ROLES] = {FLAW_CRASH, FLAW_GATE, FLAW_SMOKE,
+                                                         FLAW_CRASH};
+    enum release_flaw flaw = flaw_of(w, p);
     if (fleet_is_release_command(p->row.role, p->row.task)) {
         p->spec->has_migrated = p->spec->has_migrated || flaw != FLAW_COMMAND;
         end_process(w, p, FLEET_EXITED, flaw == FLAW_COMMAND);
@@ -91,11 +94,12 @@ static void finish_start(struct world *w, struct proc *p)
     } else if (flaw == FLAW_HANG) {
         p->next_ms = NEVER;
     } else {
-        become(w, p, FLEET_READY, flaw == FLAW_LATE ? pick(w, 100, 30000) : NEVER);
+        set_instance_state(w, p, FLEET_READY,
+                           flaw == FLAW_LATE ? random_between(w, 100, 30000) : NEVER);
     }
 }
 
-void proc_step(struct world *w, struct proc *p)
+void proc_step(struct fleet_simulation *w, struct sim_instance *p)
 {
     if (p->lease_ms <= w->now_ms) {
         p->lease_ms = NEVER;
@@ -112,13 +116,13 @@ void proc_step(struct world *w, struct proc *p)
     } else if (p->is.state == FLEET_STARTING || p->is.state == FLEET_UNREADY) {
         finish_start(w, p);
     } else if (p->is.state == FLEET_STOPPING) {
-        end_process(w, p, percent(w, 50) ? FLEET_EXITED : FLEET_SIGNALED, 0);
+        end_process(w, p, with_probability(w, 50) ? FLEET_EXITED : FLEET_SIGNALED, 0);
     } else if (p->is.state == FLEET_READY && flaw_of(w, p) == FLAW_LATE) {
         end_process(w, p, FLEET_OUT_OF_MEMORY, 0);
     }
 }
 
-void proc_crash(struct world *w, struct proc *p, bool gives_up)
+void proc_crash(struct fleet_simulation *w, struct sim_instance *p, bool gives_up)
 {
     if (p->runs) {
         p->spec->was_hurt = true;
@@ -127,37 +131,39 @@ void proc_crash(struct world *w, struct proc *p, bool gives_up)
     }
 }
 
-void proc_flap(struct world *w, struct proc *p)
+void proc_flap(struct fleet_simulation *w, struct sim_instance *p)
 {
     if (p->is.state == FLEET_READY) {
-        become(w, p, FLEET_UNREADY, pick(w, 10, 20000));
+        set_instance_state(w, p, FLEET_UNREADY, random_between(w, 10, 20000));
     }
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-static struct proc *add_proc(struct world *w, struct app *app, const struct fleet_row *row)
+static struct sim_instance *add_proc(struct fleet_simulation *w, struct sim_service *app,
+                                     const struct fleet_row *row)
 {
     if (w->proc_count == PROCS) {
-        violation(w, "instances pile up");
+        report_violation(w, "instances pile up");
     }
     w->coverage->instances++;
-    struct proc *p = &w->procs[w->proc_count++];
-    *p = (struct proc){app,
-                       row->number,
-                       app->specs[row->instance.release],
-                       .has_row = true,
-                       .row = row->instance,
-                       .is.created_index = row->instance.created_index,
-                       .next_ms = NEVER,
-                       .lease_ms = NEVER};
+    struct sim_instance *p = &w->procs[w->proc_count++];
+    *p = (struct sim_instance){app,
+                               row->number,
+                               app->specs[row->instance.release],
+                               .has_row = true,
+                               .row = row->instance,
+                               .is.created_index = row->instance.created_index,
+                               .next_ms = NEVER,
+                               .lease_ms = NEVER};
     p->is_written_off = !p->spec->is_exclusive && host_of(w, p)->cut_ms != 0;
     return p;
 }
 
-void proc_follow(struct world *w, struct app *app, const struct fleet_row *row, bool is_there)
+void proc_apply_row(struct fleet_simulation *w, struct sim_service *app,
+                    const struct fleet_row *row, bool is_there)
 {
-    struct proc *p = NULL;
+    struct sim_instance *p = NULL;
     PROCS_FOREACH (w, at) {
         p = at->has_row && at->app == app && at->number == row->number ? at : p;
     }
@@ -176,7 +182,7 @@ void proc_follow(struct world *w, struct app *app, const struct fleet_row *row, 
         w->coverage->adopted += p->row.release != row->instance.release;
         w->coverage->warmed +=
             p->row.desired == FLEET_SERVING && row->instance.desired == FLEET_HIDDEN;
-        check_wish(w, p, &row->instance);
+        check_desired_state(w, p, &row->instance);
         p->row = row->instance;
     }
     trace(w, "%.*s-%u: %s of release %u on n%u, %s", BYTES_PRINT(app->name), p->number,
@@ -185,20 +191,22 @@ void proc_follow(struct world *w, struct app *app, const struct fleet_row *row, 
     if (!is_there || p->row.desired == FLEET_GONE) {
         stop_renewing(w, p);
     }
-    host_wake(w, host_of(w, p));
+    host_schedule_sync(w, host_of(w, p));
 }
 
-static void see_row(struct world *w, struct proc *p)
+static void sync_instance_with_row(struct fleet_simulation *w, struct sim_instance *p)
 {
     if (fleet_state_is_final(p->is.state) || p->is.state == FLEET_STOPPING) {
         return;
     }
     if (!p->has_row || p->row.desired == FLEET_GONE) {
-        become(w, p, FLEET_STOPPING, percent(w, 20) ? pick(w, 1000, 12000) : pick(w, 0, 100));
+        set_instance_state(w, p, FLEET_STOPPING,
+                           with_probability(w, 20) ? random_between(w, 1000, 12000)
+                                                   : random_between(w, 0, 100));
         return;
     }
     if (p->is.state == FLEET_FETCHING && (!p->is_known || (needs_lease(p) && !p->has_lease))) {
-        p->next_ms = w->now_ms + some_delay(w);
+        p->next_ms = w->now_ms + random_delay(w);
     }
     p->is_known = true;
     p->has_lease = true;
@@ -207,29 +215,29 @@ static void see_row(struct world *w, struct proc *p)
         p->is.state == FLEET_READY && p->row.desired == FLEET_SERVING && !p->spec->is_portless;
 }
 
-static void propose_offer(struct world *w, struct host *host)
+static void propose_offer(struct fleet_simulation *w, struct sim_node *host)
 {
     uint32_t id = (uint32_t)(host - w->hosts) + 1;
     const struct fleet_node offer = {(uint64_t)host->mib * MIB, 1000, 1000,
                                      .labels = bytes_of_str(id % 2 == 0 ? "zone=a" : "zone=b")};
-    struct command *command = propose(w, FLEET_CMD_OFFER);
+    struct pending_command *command = propose(w, FLEET_CMD_OFFER);
     MUST(fleet_node_offer_encode(id, &offer, &command->body));
     command->host = host;
     host->is_proposing = true;
 }
 
-void host_sync(struct world *w, struct host *host)
+void host_sync(struct fleet_simulation *w, struct sim_node *host)
 {
-    struct command *command = NULL;
+    struct pending_command *command = NULL;
     if (host->is_member && !host->has_offered && !host->is_proposing) {
         propose_offer(w, host);
     }
     for (uint32_t i = w->proc_count; i-- > 0;) {
-        struct proc *p = &w->procs[i];
+        struct sim_instance *p = &w->procs[i];
         if (host_of(w, p) != host) {
             continue;
         }
-        see_row(w, p);
+        sync_instance_with_row(w, p);
         if (!p->has_row && fleet_state_is_final(p->is.state)) {
             *p = w->procs[--w->proc_count];
         } else if (p->has_row && !host->is_proposing &&
@@ -248,7 +256,7 @@ void host_sync(struct world *w, struct host *host)
     host->sync_ms = NEVER;
 }
 
-void host_cut(struct world *w, struct host *host)
+void host_partition(struct fleet_simulation *w, struct sim_node *host)
 {
     host->cut_ms = host->cut_ms == 0 ? w->now_ms : host->cut_ms;
     host->sync_ms = NEVER;
@@ -259,18 +267,18 @@ void host_cut(struct world *w, struct host *host)
     }
 }
 
-void host_heal(struct world *w, struct host *host)
+void host_heal(struct fleet_simulation *w, struct sim_node *host)
 {
     if (host->is_member) {
-        if (silence_of(w, host) >= SILENT_MS) {
+        if (unreachable_ms(w, host) >= SILENT_MS) {
             mark_dirty(w, NULL);
         }
         host->cut_ms = 0;
-        host_wake(w, host);
+        host_schedule_sync(w, host);
     }
 }
 
-void host_reboot(struct world *w, struct host *host)
+void host_reboot(struct fleet_simulation *w, struct sim_node *host)
 {
     PROCS_FOREACH (w, p) {
         if (host_of(w, p) == host && p->runs) {

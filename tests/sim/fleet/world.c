@@ -16,16 +16,16 @@ enum {
     STEPS_MOST = 200000
 };
 
-static const struct world *under_way;
+static const struct fleet_simulation *under_way;
 
 void sim_describe(char *text, size_t size)
 {
-    const struct world *w = under_way;
+    const struct fleet_simulation *w = under_way;
     snprintf(text, size, "seed %" PRIu64 " profile %s at %" PRIu64 " ms", w->seed, w->profile->name,
              w->now_ms - BEGIN_MS);
 }
 
-void violation(const struct world *w, const char *format, ...)
+void report_violation(const struct fleet_simulation *w, const char *format, ...)
 {
     char where[128];
     va_list arguments;
@@ -40,7 +40,7 @@ void violation(const struct world *w, const char *format, ...)
     _Exit(1);
 }
 
-void trace(const struct world *w, const char *format, ...)
+void trace(const struct fleet_simulation *w, const char *format, ...)
 {
     if (w->verbose > 0) {
         va_list arguments;
@@ -52,43 +52,44 @@ void trace(const struct world *w, const char *format, ...)
     }
 }
 
-uint32_t pick(struct world *w, uint32_t low, uint32_t high)
+uint32_t random_between(struct fleet_simulation *w, uint32_t low, uint32_t high)
 {
     return (uint32_t)rnd_range(&w->rnd, low, high);
 }
 
-bool percent(struct world *w, uint32_t chance)
+bool with_probability(struct fleet_simulation *w, uint32_t chance)
 {
     return rnd_below(&w->rnd, 100) < chance;
 }
 
-clk_ms some_delay(struct world *w)
+clk_ms random_delay(struct fleet_simulation *w)
 {
-    return w->is_storm && percent(w, 8) ? pick(w, 100, 4000) : pick(w, 1, 20);
+    return w->is_storm && with_probability(w, 8) ? random_between(w, 100, 4000)
+                                                 : random_between(w, 1, 20);
 }
 
-struct host *host_of(struct world *w, const struct proc *proc)
+struct sim_node *host_of(struct fleet_simulation *w, const struct sim_instance *proc)
 {
     return &w->hosts[proc->row.node - 1];
 }
 
 /* ---- the log --------------------------------------------------------------------------------- */
 
-struct command *propose(struct world *w, uint16_t kind)
+struct pending_command *propose(struct fleet_simulation *w, uint16_t kind)
 {
-    struct command *command = w->commands;
+    struct pending_command *command = w->commands;
     while (command->kind != 0) {
         command++;
         CHECK(command < w->commands + COMMANDS);
     }
-    *command = (struct command){kind, w->now_ms + some_delay(w), command->body, NULL, 0};
+    *command = (struct pending_command){kind, w->now_ms + random_delay(w), command->body, NULL, 0};
     buf_clear(&command->body);
     return command;
 }
 
-static void note_change(struct apply_sink *self, const struct apply_change *change)
+static void record_changed_row(struct apply_sink *self, const struct apply_change *change)
 {
-    struct world *w = (struct world *)self;
+    struct fleet_simulation *w = (struct fleet_simulation *)self;
     struct fleet_row row = {0};
     if (change->table == TABLE_FLEET && fleet_key_decode(change->key, &row)) {
         row.name = row.kind == FLEET_NODE ? BYTES_LITERAL("")
@@ -97,7 +98,8 @@ static void note_change(struct apply_sink *self, const struct apply_change *chan
     }
 }
 
-static void follow_deployment(struct world *w, struct app *app, const struct fleet_deployment *d)
+static void record_deployment(struct fleet_simulation *w, struct sim_service *app,
+                              const struct fleet_deployment *d)
 {
     trace(w, "%.*s: stable %u candidate %u count %u, %u gets %u, waits for: %.*s",
           BYTES_PRINT(app->name), d->stable, d->candidate, d->count, d->weighted, d->share,
@@ -105,13 +107,13 @@ static void follow_deployment(struct world *w, struct app *app, const struct fle
     app->deployment = *d;
 }
 
-static void follow_row(struct world *w, struct fleet_row row)
+static void apply_changed_row(struct fleet_simulation *w, struct fleet_row row)
 {
     bool is_there = fleet_get_row(&w->txn, row.kind, row.name, row.number, &row) == ERR_OK;
     if (row.kind == FLEET_NODE) {
         w->hosts[row.number - 1].has_offered = is_there;
         w->hosts[row.number - 1].is_draining = is_there && row.node.draining;
-        host_wake(w, &w->hosts[row.number - 1]);
+        host_schedule_sync(w, &w->hosts[row.number - 1]);
         mark_dirty(w, NULL);
         return;
     }
@@ -122,18 +124,18 @@ static void follow_row(struct world *w, struct fleet_row row)
     if (row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD) {
         return;
     }
-    struct app *app = &w->apps[row.name.data[0] - 'a'];
+    struct sim_service *app = &w->apps[row.name.data[0] - 'a'];
     mark_dirty(w, app);
     if (row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT) {
-        proc_follow(w, app, &row, is_there);
+        proc_apply_row(w, app, &row, is_there);
     } else if (row.kind == FLEET_SERVICE && !is_there) {
         trace(w, "%.*s is no more", BYTES_PRINT(app->name));
-        *app = (struct app){app->name, app->is_job, app->is_exclusive, app->load,
-                            .verdict = app->verdict};
+        *app = (struct sim_service){app->name, app->is_job, app->is_exclusive, app->load,
+                                    .verdict = app->verdict};
     } else if (row.kind == FLEET_SERVICE) {
         app->service = row.service;
     } else if (row.kind == FLEET_DEPLOYMENT && is_there) {
-        follow_deployment(w, app, &row.deployment);
+        record_deployment(w, app, &row.deployment);
     } else if (row.kind == FLEET_RELEASE && is_there) {
         check_release(w, app, &row);
     } else if (is_there) {
@@ -141,7 +143,7 @@ static void follow_row(struct world *w, struct fleet_row row)
     }
 }
 
-static void apply_command(struct world *w, struct command *command)
+static void apply_command(struct fleet_simulation *w, struct pending_command *command)
 {
     struct apply_result result = {0};
     clk_ms wall_ms = w->now_ms + w->ahead_ms;
@@ -160,22 +162,22 @@ static void apply_command(struct world *w, struct command *command)
     command->kind = 0;
     w->fingerprint = (w->fingerprint ^ command->body.len ^ w->now_ms) * UINT64_C(0x100000001b3);
     if (result.err == ERR_BAD_INPUT) {
-        violation(w, "command %x is refused: %s", kind, result.reason);
+        report_violation(w, "command %x is refused: %s", kind, result.reason);
     }
     for (size_t at = 0; at < w->changed.len; at += sizeof(struct fleet_row)) {
         struct fleet_row row;
         memcpy(&row, w->changed.data + at, sizeof(row));
-        follow_row(w, row);
+        apply_changed_row(w, row);
     }
     PROCS_FOREACH (w, p) {
         if (p->row.created_index == w->index) {
-            check_room(w, p);
+            check_node_capacity(w, p);
             check_move(w, p);
         }
     }
     if (command->host != NULL) {
         command->host->is_proposing = false;
-        host_wake(w, command->host);
+        host_schedule_sync(w, command->host);
     }
     w->coverage->plans += kind == FLEET_CMD_PLAN;
     w->coverage->plans_refused += kind == FLEET_CMD_PLAN && result.err != ERR_OK;
@@ -191,17 +193,17 @@ static void apply_command(struct world *w, struct command *command)
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-void mark_dirty(struct world *w, struct app *app)
+void mark_dirty(struct fleet_simulation *w, struct sim_service *app)
 {
     for (uint32_t i = 0; i < w->app_count; i++) {
         w->apps[i].is_dirty = w->apps[i].is_dirty || app == NULL || app == &w->apps[i];
     }
-    w->look_ms = w->look_ms == NEVER ? w->now_ms + 5 : w->look_ms;
-    w->idle_looks = 0;
+    w->evaluate_ms = w->evaluate_ms == NEVER ? w->now_ms + 5 : w->evaluate_ms;
+    w->idle_evaluations = 0;
 }
 
 /* The date is 40 days ahead, right, or 40 days behind, in turns. */
-static void step_date(struct world *w)
+static void step_wall_clock(struct fleet_simulation *w)
 {
     w->date_offset_ms = (1 - (int64_t)(w->leader / 2 % 3)) * 40 * 86400 * 1000;
     for (uint32_t i = 0; i < w->app_count; i++) {
@@ -211,21 +213,22 @@ static void step_date(struct world *w)
 }
 
 /* The plan of the one before is lost, or comes whenever it likes. */
-void change_leader(struct world *w)
+void change_leader(struct fleet_simulation *w)
 {
-    for (struct command *command = w->commands; command < w->commands + COMMANDS; command++) {
+    for (struct pending_command *command = w->commands; command < w->commands + COMMANDS;
+         command++) {
         if (command->kind == FLEET_CMD_PLAN && command->leader == w->leader) {
-            command->kind = percent(w, 25) ? 0 : command->kind;
-            command->at_ms += percent(w, 50) ? pick(w, 0, 10000) : 0;
+            command->kind = with_probability(w, 25) ? 0 : command->kind;
+            command->at_ms += with_probability(w, 50) ? random_between(w, 0, 10000) : 0;
         }
     }
     w->leader++;
-    w->ahead_ms = percent(w, 50) ? pick(w, 0, SKEW_MOST_MS) : w->ahead_ms;
+    w->ahead_ms = with_probability(w, 50) ? random_between(w, 0, SKEW_MOST_MS) : w->ahead_ms;
     w->led_ms = w->now_ms;
     if (w->leader % 2 == 0 && w->seed % 2 == 0) {
-        step_date(w);
+        step_wall_clock(w);
     }
-    for (struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
+    for (struct sim_node *host = w->hosts; host < w->hosts + HOSTS; host++) {
         host->presence = (struct rollout_outage_history){0};
     }
     w->is_planning = false;
@@ -233,18 +236,18 @@ void change_leader(struct world *w)
     mark_dirty(w, NULL);
 }
 
-clk_ms silence_of(const struct world *w, const struct host *host)
+clk_ms unreachable_ms(const struct fleet_simulation *w, const struct sim_node *host)
 {
     return host->cut_ms == 0 ? 0
                              : w->now_ms - (host->cut_ms > w->led_ms ? host->cut_ms : w->led_ms);
 }
 
-static void advise(void *self, const struct rollout_analysis_input *subject,
-                   struct rollout_analysis_result *ret_advice)
+static void get_advice(void *self, const struct rollout_analysis_input *subject,
+                       struct rollout_analysis_result *ret_advice)
 {
-    const struct world *w = self;
-    const struct app *app = &w->apps[subject->name.data[0] - 'a'];
-    const struct spec *spec = app->specs[subject->deployment->candidate];
+    const struct fleet_simulation *w = self;
+    const struct sim_service *app = &w->apps[subject->name.data[0] - 'a'];
+    const struct release_spec *spec = app->specs[subject->deployment->candidate];
     *ret_advice = (struct rollout_analysis_result){
         .has_count = true,
         .count = app->load,
@@ -253,29 +256,29 @@ static void advise(void *self, const struct rollout_analysis_input *subject,
     };
 }
 
-static void note_due(void *self, struct bytes name, clk_ms when_ms)
+static void set_service_due(void *self, struct bytes name, clk_ms when_ms)
 {
-    ((struct world *)self)->apps[name.data[0] - 'a'].due_ms = when_ms;
+    ((struct fleet_simulation *)self)->apps[name.data[0] - 'a'].due_ms = when_ms;
 }
 
-static size_t list_members(struct world *w, struct rollout_member *members)
+static size_t list_members(struct fleet_simulation *w, struct rollout_member *members)
 {
     static const char *const names[HOSTS] = {"n1", "n2", "n3", "n4", "n5"};
     size_t count = 0;
     for (uint32_t i = 0; i < HOSTS; i++) {
-        clk_ms silent_ms = silence_of(w, &w->hosts[i]);
+        clk_ms silent_ms = unreachable_ms(w, &w->hosts[i]);
         if (w->hosts[i].is_member) {
             members[count++] = (struct rollout_member){
                 i + 1, bytes_of_str(names[i]), silent_ms,
                 .steady_ms = rollout_track_outages(&w->hosts[i].presence, silent_ms,
                                                    w->now_ms + w->ahead_ms)};
         }
-        if (silent_ms >= LOST_MS && silent_ms - LOST_MS < w->now_ms - w->looked_ms) {
+        if (silent_ms >= LOST_MS && silent_ms - LOST_MS < w->now_ms - w->evaluated_ms) {
             mark_dirty(w, NULL);
         }
     }
     PROCS_FOREACH (w, p) {
-        bool is_lost = !host_of(w, p)->is_member || silence_of(w, host_of(w, p)) >= LOST_MS;
+        bool is_lost = !host_of(w, p)->is_member || unreachable_ms(w, host_of(w, p)) >= LOST_MS;
         p->is_written_off = p->is_written_off || (is_lost && !p->spec->is_exclusive);
         p->is_abandoned = p->is_abandoned || !host_of(w, p)->is_member;
     }
@@ -284,7 +287,7 @@ static size_t list_members(struct world *w, struct rollout_member *members)
 
 /* Evaluates only the services that are dirty or due, as rollout.h allows, so that a missing trigger
  * leaves work undone. Returns whether it has made a plan. */
-static bool look(struct world *w)
+static bool evaluate_services(struct fleet_simulation *w)
 {
     struct rollout_member members[HOSTS];
     struct bytes names[APPS];
@@ -296,11 +299,11 @@ static bool look(struct world *w)
                                   list_members(w, members),
                                   names,
                                   .self = w,
-                                  .analyze = advise,
-                                  .due = note_due,
+                                  .analyze = get_advice,
+                                  .due = set_service_due,
                                   .rebalances = true,
                                   .date_offset_ms = w->date_offset_ms};
-    for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+    for (struct sim_service *app = w->apps; app < w->apps + w->app_count; app++) {
         if (app->is_dirty || (app->due_ms != 0 && app->due_ms <= input.now_ms)) {
             names[input.name_count++] = app->name;
             app->is_dirty = false;
@@ -308,64 +311,66 @@ static bool look(struct world *w)
         }
     }
     input.names = input.name_count == w->app_count ? NULL : names;
-    w->look_ms = NEVER;
-    w->looked_ms = w->now_ms;
-    w->coverage->looks++;
-    struct command *command = propose(w, FLEET_CMD_PLAN);
+    w->evaluate_ms = NEVER;
+    w->evaluated_ms = w->now_ms;
+    w->coverage->evaluations++;
+    struct pending_command *command = propose(w, FLEET_CMD_PLAN);
     MUST(rollout_build_plan(&input, &command->body));
     command->leader = w->leader;
     w->is_planning = command->body.len > 0;
-    w->idle_looks += !w->is_planning;
+    w->idle_evaluations += !w->is_planning;
     command->kind = w->is_planning ? command->kind : 0;
     if (w->is_planning) {
-        note_who_is_up(w);
+        record_available_instances(w);
     }
     return w->is_planning;
 }
 
-static clk_ms sooner(clk_ms a, clk_ms b)
+static clk_ms earlier_of(clk_ms a, clk_ms b)
 {
     return a < b ? a : b;
 }
 
-static clk_ms next_look(const struct world *w)
+static clk_ms next_evaluation_ms(const struct fleet_simulation *w)
 {
     clk_ms when_ms = NEVER;
     for (uint32_t i = 0; i < w->app_count; i++) {
-        when_ms = sooner(when_ms, w->apps[i].due_ms == 0 ? NEVER : w->apps[i].due_ms - w->ahead_ms);
+        when_ms =
+            earlier_of(when_ms, w->apps[i].due_ms == 0 ? NEVER : w->apps[i].due_ms - w->ahead_ms);
     }
     /* Evaluations that keep finding nothing cost the simulator most of its time; a timer may be
      * late. */
-    if (when_ms != NEVER && w->idle_looks > 2 && when_ms < w->looked_ms + 2000) {
-        when_ms += sooner((clk_ms)250 << sooner(w->idle_looks, 10), LATE_TIMER_MS);
+    if (when_ms != NEVER && w->idle_evaluations > 2 && when_ms < w->evaluated_ms + 2000) {
+        when_ms += earlier_of((clk_ms)250 << earlier_of(w->idle_evaluations, 10), LATE_TIMER_MS);
     }
-    for (const struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
-        clk_ms lost_ms = w->now_ms - silence_of(w, host) + LOST_MS;
-        when_ms = sooner(when_ms, host->cut_ms != 0 && lost_ms > w->looked_ms ? lost_ms : NEVER);
+    for (const struct sim_node *host = w->hosts; host < w->hosts + HOSTS; host++) {
+        clk_ms lost_ms = w->now_ms - unreachable_ms(w, host) + LOST_MS;
+        when_ms =
+            earlier_of(when_ms, host->cut_ms != 0 && lost_ms > w->evaluated_ms ? lost_ms : NEVER);
     }
-    return w->is_planning ? NEVER : sooner(when_ms, w->look_ms);
+    return w->is_planning ? NEVER : earlier_of(when_ms, w->evaluate_ms);
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */
 
 /* The next thing that happens, if it does until then. */
-static bool step(struct world *w, clk_ms until_ms)
+static bool run_next_event(struct fleet_simulation *w, clk_ms until_ms)
 {
-    clk_ms when_ms = next_look(w);
-    struct command *command = NULL;
-    struct host *host = NULL;
-    struct proc *proc = NULL;
-    for (struct command *at = w->commands; at < w->commands + COMMANDS; at++) {
+    clk_ms when_ms = next_evaluation_ms(w);
+    struct pending_command *command = NULL;
+    struct sim_node *host = NULL;
+    struct sim_instance *proc = NULL;
+    for (struct pending_command *at = w->commands; at < w->commands + COMMANDS; at++) {
         command = at->kind != 0 && at->at_ms < when_ms ? at : command;
         when_ms = command == at ? at->at_ms : when_ms;
     }
-    for (struct host *at = w->hosts; at < w->hosts + HOSTS; at++) {
+    for (struct sim_node *at = w->hosts; at < w->hosts + HOSTS; at++) {
         host = at->sync_ms < when_ms ? at : host;
-        when_ms = sooner(when_ms, at->sync_ms);
+        when_ms = earlier_of(when_ms, at->sync_ms);
     }
     PROCS_FOREACH (w, p) {
-        proc = sooner(p->next_ms, p->lease_ms) < when_ms ? p : proc;
-        when_ms = sooner(when_ms, sooner(p->next_ms, p->lease_ms));
+        proc = earlier_of(p->next_ms, p->lease_ms) < when_ms ? p : proc;
+        when_ms = earlier_of(when_ms, earlier_of(p->next_ms, p->lease_ms));
     }
     if (when_ms > until_ms) {
         w->now_ms = until_ms;
@@ -379,51 +384,52 @@ static bool step(struct world *w, clk_ms until_ms)
     } else if (command != NULL) {
         apply_command(w, command);
     } else {
-        look(w);
+        evaluate_services(w);
     }
     return true;
 }
 
-static void pass(struct world *w, clk_ms span_ms)
+static void advance_time(struct fleet_simulation *w, clk_ms span_ms)
 {
     clk_ms until_ms = w->now_ms + span_ms;
-    for (uint32_t steps = 0; step(w, until_ms); steps++) {
+    for (uint32_t steps = 0; run_next_event(w, until_ms); steps++) {
         if (steps == STEPS_MOST) {
-            violation(w, "there is no end of plans");
+            report_violation(w, "there is no end of plans");
         }
     }
 }
 
-static void storm(struct world *w)
+static void run_fault_phase(struct fleet_simulation *w)
 {
-    pass(w, percent(w, 70) ? 12000 : 0);
+    advance_time(w, with_probability(w, 70) ? 12000 : 0);
     w->is_storm = true;
-    for (uint32_t left = pick(w, 4, 24); left > 0; left--) {
-        pass(w, percent(w, 30) ? pick(w, 0, 60) : pick(w, 0, 12000));
-        do_something(w);
+    for (uint32_t left = random_between(w, 4, 24); left > 0; left--) {
+        advance_time(w, with_probability(w, 30) ? random_between(w, 0, 60)
+                                                : random_between(w, 0, 12000));
+        inject_random_event(w);
     }
-    pass(w, pick(w, 0, 20000));
+    advance_time(w, random_between(w, 0, 20000));
     w->is_storm = false;
 }
 
-static void calm(struct world *w)
+static void run_recovery_phase(struct fleet_simulation *w)
 {
     trace(w, "the nodes heal");
-    for (struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
+    for (struct sim_node *host = w->hosts; host < w->hosts + HOSTS; host++) {
         host_heal(w, host);
     }
-    pass(w, 15000);
-    for (clk_ms since_ms = w->now_ms; !have_all_ended(w); pass(w, 5000)) {
+    advance_time(w, 15000);
+    for (clk_ms since_ms = w->now_ms; !have_all_ended(w); advance_time(w, 5000)) {
         if (w->now_ms > since_ms + ENDED_WITHIN_MS) {
-            violation(w, "a release or a run has no end");
+            report_violation(w, "a release or a run has no end");
         }
     }
     trace(w, "the programs heal");
-    w->are_flaws_mended = true;
+    w->are_flaws_fixed = true;
     PROCS_FOREACH (w, p) {
-        p->next_ms = p->is_known ? sooner(p->next_ms, w->now_ms) : p->next_ms;
+        p->next_ms = p->is_known ? earlier_of(p->next_ms, w->now_ms) : p->next_ms;
     }
-    for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+    for (struct sim_service *app = w->apps; app < w->apps + w->app_count; app++) {
         if (app->is_job) {
             MUST(fleet_operation_encode(FLEET_STOP, app->name, 0,
                                         &propose(w, FLEET_CMD_ORDER)->body));
@@ -431,23 +437,23 @@ static void calm(struct world *w)
     }
     clk_ms since_ms = w->now_ms;
     do {
-        pass(w, REST_AFTER_MS / 3);
+        advance_time(w, REST_AFTER_MS / 3);
         if (w->applied_ms > since_ms + ENDED_WITHIN_MS) {
-            violation(w, "plans are still made");
+            report_violation(w, "plans are still made");
         }
     } while (w->now_ms < w->applied_ms + REST_AFTER_MS);
     mark_dirty(w, NULL);
-    if (look(w)) {
-        violation(w, "there was something to do, and no time was named for it");
+    if (evaluate_services(w)) {
+        report_violation(w, "there was something to do, and no time was named for it");
     }
-    check_rest(w);
+    check_steady_state(w);
 }
 
 uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage *coverage)
 {
-    struct world *w = mem_alloc(sizeof(*w));
+    struct fleet_simulation *w = mem_alloc(sizeof(*w));
     under_way = w;
-    w->sink.change = note_change;
+    w->sink.change = record_changed_row;
     w->seed = seed;
     w->profile = profile_at(profile);
     w->verbose = verbose;
@@ -461,9 +467,9 @@ uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage
     for (size_t i = 0; i < COMMANDS; i++) {
         buf_init(&w->commands[i].body, TABLE_VALUE_MAX);
     }
-    set_stage(w);
-    storm(w);
-    calm(w);
+    set_up_simulation(w);
+    run_fault_phase(w);
+    run_recovery_phase(w);
     coverage->runs++;
     uint64_t fingerprint = w->fingerprint;
     for (size_t i = 0; i < COMMANDS; i++) {
@@ -482,7 +488,7 @@ uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage
 void sim_coverage_print(const struct sim_coverage *c, double took)
 {
     printf("%" PRIu64 " runs in %.1f s\n", c->runs, took);
-    sim_print_counter("looks", c->looks);
+    sim_print_counter("looks", c->evaluations);
     sim_print_counter("plans", c->plans);
     sim_print_counter("plans refused as stale", c->plans_refused);
     sim_print_counter("instances", c->instances);

@@ -33,7 +33,7 @@ enum {
 
 struct sim_coverage {
     uint64_t runs;
-    uint64_t looks;
+    uint64_t evaluations;
     uint64_t plans;
     uint64_t plans_refused;
     uint64_t instances;
@@ -53,7 +53,7 @@ struct sim_coverage {
     uint64_t run_states[FLEET_RUN_STATES];
 };
 
-enum flaw {
+enum release_flaw {
     FLAW_NONE,
     FLAW_GATE,
     FLAW_COMMAND, /* the release command fails */
@@ -67,8 +67,8 @@ enum flaw {
 };
 
 /* One hash: its first byte is the place here. */
-struct spec {
-    enum flaw flaw;
+struct release_spec {
+    enum release_flaw flaw;
     bool is_exclusive;
     bool is_portless;
     bool has_command;
@@ -84,7 +84,7 @@ struct spec {
 };
 
 /* A service or a job. */
-struct app {
+struct sim_service {
     struct bytes name;
     bool is_job;
     bool is_exclusive; /* mostly */
@@ -95,7 +95,7 @@ struct app {
     /* As the rows are: */
     struct fleet_service service;
     struct fleet_deployment deployment; /* of its texts the lengths count */
-    struct spec *specs[SPECS];          /* by release */
+    struct release_spec *specs[SPECS];  /* by release */
     uint32_t phases[SPECS];
     bool may_migrate[SPECS]; /* the release is no rollback, and its command has not started */
     uint32_t open_runs;
@@ -107,10 +107,10 @@ struct app {
 };
 
 /* An instance: its rows, and what its node makes of them. */
-struct proc {
-    struct app *app;
+struct sim_instance {
+    struct sim_service *app;
     uint32_t number;
-    struct spec *spec;
+    struct release_spec *spec;
     bool has_row;
     struct fleet_instance row;
     struct fleet_report reported;
@@ -126,7 +126,7 @@ struct proc {
     clk_ms lease_ms; /* NEVER: it is being renewed */
 };
 
-struct host {
+struct sim_node {
     bool is_member;
     bool is_draining;
     bool has_offered;
@@ -138,15 +138,15 @@ struct host {
     clk_ms sync_ms; /* when it next reads the rows */
 };
 
-struct command {
+struct pending_command {
     uint16_t kind; /* 0: free */
     clk_ms at_ms;
     struct buf body;
-    struct host *host; /* who waits for it */
-    uint64_t leader;   /* of a plan */
+    struct sim_node *host; /* who waits for it */
+    uint64_t leader;       /* of a plan */
 };
 
-struct profile {
+struct fault_profile {
     const char *name;
     uint32_t faults; /* a bit for each */
     bool is_tight;   /* machines are small */
@@ -155,17 +155,17 @@ struct profile {
     bool has_volumes;
 };
 
-struct world {
+struct fleet_simulation {
     struct apply_sink sink; /* first: its callback finds the world by it */
     uint64_t seed;
-    const struct profile *profile;
+    const struct fault_profile *profile;
     int verbose;
     struct sim_coverage *coverage;
     struct rnd rnd;
     uint64_t fingerprint;
     clk_ms now_ms; /* the true time */
     bool is_storm;
-    bool are_flaws_mended;
+    bool are_flaws_fixed;
     /* The log: */
     struct table_mem *mem;
     struct table_txn txn;
@@ -174,78 +174,83 @@ struct world {
     clk_ms applied_ms;
     struct buf record;
     struct buf changed; /* struct fleet_row, by the last entry */
-    struct command commands[COMMANDS];
+    struct pending_command commands[COMMANDS];
     /* The leader: */
     uint64_t leader;
     clk_ms ahead_ms;        /* its clock, of the true time */
     int64_t date_offset_ms; /* the step of all wall clocks, which only schedules may notice */
     clk_ms led_ms;          /* the true time */
-    clk_ms look_ms;         /* when it evaluates the dirty services */
-    clk_ms looked_ms;
-    uint32_t idle_looks;
+    clk_ms evaluate_ms;     /* when it evaluates the dirty services */
+    clk_ms evaluated_ms;
+    uint32_t idle_evaluations;
     bool is_planning;
 
-    struct host hosts[HOSTS];
+    struct sim_node hosts[HOSTS];
     struct fleet_volume volumes[VOLUMES]; /* as the rows are */
-    struct app apps[APPS];
+    struct sim_service apps[APPS];
     uint32_t app_count;
-    struct spec specs[SPECS];
+    struct release_spec specs[SPECS];
     struct buf manifests[SPECS];
-    struct app *owners[SPECS];
+    struct sim_service *owners[SPECS];
     uint32_t spec_count;
-    struct proc procs[PROCS];
+    struct sim_instance procs[PROCS];
     uint32_t proc_count;
 };
 
-#define PROCS_FOREACH(w, p) for (struct proc *p = (w)->procs; p < (w)->procs + (w)->proc_count; p++)
-#define MUST(call)          CHECK((call) == ERR_OK)
+#define PROCS_FOREACH(w, p)                                                                        \
+    for (struct sim_instance *p = (w)->procs; p < (w)->procs + (w)->proc_count; p++)
+#define MUST(call) CHECK((call) == ERR_OK)
 
 /* world.c */
-void violation(const struct world *w, const char *format, ...)
+void report_violation(const struct fleet_simulation *w, const char *format, ...)
     __attribute__((format(printf, 2, 3), noreturn));
-void trace(const struct world *w, const char *format, ...) __attribute__((format(printf, 2, 3)));
-uint32_t pick(struct world *w, uint32_t low, uint32_t high);
-bool percent(struct world *w, uint32_t chance);
+void trace(const struct fleet_simulation *w, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+uint32_t random_between(struct fleet_simulation *w, uint32_t low, uint32_t high);
+bool with_probability(struct fleet_simulation *w, uint32_t chance);
 /* Mostly milliseconds; in the storm now and then seconds. */
-clk_ms some_delay(struct world *w);
+clk_ms random_delay(struct fleet_simulation *w);
 /* Its body is to be encoded. */
-struct command *propose(struct world *w, uint16_t kind);
+struct pending_command *propose(struct fleet_simulation *w, uint16_t kind);
 /* NULL: all. */
-void mark_dirty(struct world *w, struct app *app);
-void change_leader(struct world *w);
-clk_ms silence_of(const struct world *w, const struct host *host);
-struct host *host_of(struct world *w, const struct proc *proc);
+void mark_dirty(struct fleet_simulation *w, struct sim_service *app);
+void change_leader(struct fleet_simulation *w);
+clk_ms unreachable_ms(const struct fleet_simulation *w, const struct sim_node *host);
+struct sim_node *host_of(struct fleet_simulation *w, const struct sim_instance *proc);
 
 /* nodes.c */
-void host_wake(struct world *w, struct host *host);
-void host_sync(struct world *w, struct host *host);
-void host_cut(struct world *w, struct host *host);
-void host_heal(struct world *w, struct host *host);
-void host_reboot(struct world *w, struct host *host);
+void host_schedule_sync(struct fleet_simulation *w, struct sim_node *host);
+void host_sync(struct fleet_simulation *w, struct sim_node *host);
+void host_partition(struct fleet_simulation *w, struct sim_node *host);
+void host_heal(struct fleet_simulation *w, struct sim_node *host);
+void host_reboot(struct fleet_simulation *w, struct sim_node *host);
 /* A row of an instance or a report was written, or is no more. */
-void proc_follow(struct world *w, struct app *app, const struct fleet_row *row, bool is_there);
-void proc_step(struct world *w, struct proc *proc);
-void proc_crash(struct world *w, struct proc *proc, bool gives_up);
-void proc_flap(struct world *w, struct proc *proc);
+void proc_apply_row(struct fleet_simulation *w, struct sim_service *app,
+                    const struct fleet_row *row, bool is_there);
+void proc_step(struct fleet_simulation *w, struct sim_instance *proc);
+void proc_crash(struct fleet_simulation *w, struct sim_instance *proc, bool gives_up);
+void proc_flap(struct fleet_simulation *w, struct sim_instance *proc);
 
 /* faults.c */
-const struct profile *profile_at(size_t place);
-void set_stage(struct world *w);
-void do_something(struct world *w);
+const struct fault_profile *profile_at(size_t place);
+void set_up_simulation(struct fleet_simulation *w);
+void inject_random_event(struct fleet_simulation *w);
 
 /* checks.c */
-void note_who_is_up(struct world *w);
-void check_plan(struct world *w);
-void check_room(struct world *w, const struct proc *placed);
-void check_start(struct world *w, const struct proc *proc);
+void record_available_instances(struct fleet_simulation *w);
+void check_plan(struct fleet_simulation *w);
+void check_node_capacity(struct fleet_simulation *w, const struct sim_instance *placed);
+void check_start(struct fleet_simulation *w, const struct sim_instance *proc);
 /* Before the row is the instance's. */
-void check_wish(struct world *w, const struct proc *p, const struct fleet_instance *row);
-void check_move(struct world *w, const struct proc *placed);
+void check_desired_state(struct fleet_simulation *w, const struct sim_instance *p,
+                         const struct fleet_instance *row);
+void check_move(struct fleet_simulation *w, const struct sim_instance *placed);
 /* `volume` is all zeros if the row was deleted. */
-void check_volume(struct world *w, uint32_t place, const struct fleet_volume *volume);
-void check_release(struct world *w, struct app *app, const struct fleet_row *row);
-void check_run(struct world *w, struct app *app, const struct fleet_row *row);
-bool have_all_ended(struct world *w);
-void check_rest(struct world *w);
+void check_volume(struct fleet_simulation *w, uint32_t place, const struct fleet_volume *volume);
+void check_release(struct fleet_simulation *w, struct sim_service *app,
+                   const struct fleet_row *row);
+void check_run(struct fleet_simulation *w, struct sim_service *app, const struct fleet_row *row);
+bool have_all_ended(struct fleet_simulation *w);
+void check_steady_state(struct fleet_simulation *w);
 
 #endif
