@@ -250,7 +250,7 @@ static void count_part(const struct found *found, struct service_summary *servic
 }
 
 /* NULL: nothing. */
-static const char *wrong_with_unit(const struct logstore_unit_info *unit, uint32_t members)
+static const char *find_unit_violation(const struct logstore_unit_info *unit, uint32_t members)
 {
     struct service_summary service_summary = {.least = UINT64_MAX, .least_damaged = UINT64_MAX};
     bool has_origin = false;
@@ -285,7 +285,7 @@ static const char *wrong_with_unit(const struct logstore_unit_info *unit, uint32
     return service_summary.sound == wanted ? NULL : "is not on two nodes";
 }
 
-static const char *why_restless(const struct found **ret_found)
+static const char *why_not_quiescent(const struct found **ret_found)
 {
     uint32_t members = 0;
     *ret_found = NULL;
@@ -305,7 +305,7 @@ static const char *why_restless(const struct found **ret_found)
     for (size_t i = 0; why == NULL && i < 2 * file_count; i++) {
         *ret_found = &files[i % file_count];
         if (i >= file_count) {
-            why = wrong_with_unit(&(*ret_found)->unit, members);
+            why = find_unit_violation(&(*ret_found)->unit, members);
         } else if (!files[i].unit.is_sealed) {
             why = "is not sealed";
         }
@@ -322,7 +322,7 @@ static uint64_t work_done(void)
     return work;
 }
 
-static void wait_for_rest(void)
+static void wait_until_quiescent(void)
 {
     const struct profile *profile = world.profile;
     const bool needs_sweep = profile->has_errors || profile->has_rot || profile->limit > 0;
@@ -333,7 +333,7 @@ static void wait_for_rest(void)
         const uint64_t before = work_done();
         run_for(CLK_S(QUIET_S));
         const char *why =
-            work_done() != before ? "it goes on sending or writing" : why_restless(&found);
+            work_done() != before ? "it goes on sending or writing" : why_not_quiescent(&found);
         if (why == NULL) {
             return;
         }
@@ -361,11 +361,12 @@ static void check_statuses(void)
                      (unsigned long long)bytes_in_files(node));
         }
         /* Nobody has waited for units that are about to be too old. */
-        const bool is_mended = is_plain && world.profile->retention_ms > 1000000;
-        if ((is_plain && status.damaged > 0) || (is_mended && !logstore_is_complete(node->store))) {
+        const bool is_repaired = is_plain && world.profile->retention_ms > 1000000;
+        if ((is_plain && status.damaged > 0) ||
+            (is_repaired && !logstore_is_complete(node->store))) {
             violated("n%u is not whole at rest", node->id);
         }
-        if (is_mended && status.alone_bytes > 0) {
+        if (is_repaired && status.alone_bytes > 0) {
             violated("n%u does not know of its copies", node->id);
         }
     }
@@ -385,9 +386,9 @@ static void probe(struct node *node)
     }
 }
 
-void check_rest(void)
+void check_quiescent_state(void)
 {
-    wait_for_rest();
+    wait_until_quiescent();
     world.seen->units_at_rest += file_count;
     world.victim = NULL;
     for (uint32_t i = 0; i < world.batch_count && world.profile->nodes > 1; i++) {

@@ -80,12 +80,12 @@ static void push_something(void)
 
 /* ---- faults that lose nothing that was synced ------------------------------------------------ */
 
-static clk_ns some_while(void)
+static clk_ns random_duration(void)
 {
     return world.now + draw(CLK_MS(50), one_in(3) ? 2 * PATIENCE : CLK_S(3));
 }
 
-static void cut_off(struct node *node, struct node *other, clk_ns until)
+static void partition_node(struct node *node, struct node *other, clk_ns until)
 {
     if (node == other) {
         return;
@@ -118,9 +118,9 @@ void disarm_disk(struct node *node)
     mem_disk_space(node->disk, UINT64_MAX);
 }
 
-static void trouble(struct node *node)
+static void inject_fault(struct node *node)
 {
-    const clk_ns until = some_while();
+    const clk_ns until = random_duration();
     switch (draw(0, world.profile->has_errors ? 11 : 7)) {
     case 0:
     case 1:
@@ -141,12 +141,12 @@ static void trouble(struct node *node)
         break;
     case 5:
         world.seen->cuts++;
-        cut_off(node, some_node(), until);
+        partition_node(node, some_node(), until);
         break;
     case 6:
         world.seen->cuts++;
         for (struct node *other = world.nodes; other < world.end; other++) {
-            cut_off(node, other, until);
+            partition_node(node, other, until);
         }
         break;
     case 7:
@@ -161,7 +161,7 @@ static void trouble(struct node *node)
 
 /* ---- the victim ------------------------------------------------------------------------------ */
 
-static void tell_members(void)
+static void announce_members(void)
 {
     for (struct node *node = world.nodes; node < world.end; node++) {
         node->learns_at = world.now + draw(0, CLK_S(1));
@@ -209,7 +209,7 @@ static void lose_disk(struct node *node)
         trace("n%u is removed", node->id);
         world.seen->removals++;
         node->is_member = false;
-        tell_members();
+        announce_members();
     }
 }
 
@@ -228,22 +228,22 @@ static void strike_victim(void)
 
 /* ---- epochs ---------------------------------------------------------------------------------- */
 
-void turmoil(void)
+void run_with_faults(void)
 {
-    const uint64_t calm = draw(5, 30);
+    const uint64_t fault_rarity = draw(5, 30);
     uint32_t members = 0;
     for (struct node *node = world.nodes; node < world.end; node++) {
         members += node->is_member;
         node->is_member = true;
     }
-    tell_members();
+    announce_members();
     run_for(CLK_MS(1100)); /* no node can know of copies on one of which it has not heard */
     for (int step = 0; step < STEPS; step++) {
         push_something();
         run_for(draw(0, one_in(3) ? CLK_MS(600) : CLK_MS(6)));
         struct node *node = some_node();
-        if (one_in(calm) && node->store != NULL) {
-            trouble(node);
+        if (one_in(fault_rarity) && node->store != NULL) {
+            inject_fault(node);
         } else if (one_in(25)) {
             mem_disk_free(node->backup);
             node->backup = mem_disk_clone(node->disk, 0);

@@ -491,9 +491,9 @@ uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage
     (void)mallopt(M_MMAP_THRESHOLD, 512 * 1024);
     begin_world();
     for (int epoch = 0; epoch < EPOCHS; epoch++) {
-        turmoil();
+        run_with_faults();
         heal();
-        check_rest();
+        check_quiescent_state();
     }
     for (struct node *node = world.nodes; node < world.end; node++) {
         if (node->store != NULL) {

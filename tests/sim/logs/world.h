@@ -123,7 +123,7 @@ void run_for(clk_ns time);
 
 /* faults.c */
 void push_batch(struct node *node);
-void turmoil(void);
+void run_with_faults(void);
 void disarm_disk(struct node *node);
 void heal(void);
 
@@ -131,6 +131,6 @@ void heal(void);
 void batch_text(uint32_t batch, uint32_t line, struct buf *to);
 void check_budget(const struct node *node);
 void check_searches(void);
-void check_rest(void);
+void check_quiescent_state(void);
 
 #endif
