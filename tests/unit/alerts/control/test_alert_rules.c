@@ -10,8 +10,8 @@
 
 /* ---- values of labels ------------------------------------------------------------------------ */
 
-static enum err admit_set(struct ingest_values *values, struct bytes labels, clk_ms now_ms,
-                          struct err_note *note)
+static enum err admit_label_set(struct ingest_values *values, struct bytes labels, clk_ms now_ms,
+                                struct err_note *note)
 {
     struct ingest_label_split verdict;
     ingest_values_admit(values, 0, labels, now_ms, &verdict);
@@ -21,8 +21,8 @@ static enum err admit_set(struct ingest_values *values, struct bytes labels, clk
                                       : err_note_set(note, ERR_TOO_LARGE, "%s", verdict.why.text);
 }
 
-static enum err admit(struct ingest_values *values, unsigned service, unsigned user, clk_ms now_ms,
-                      struct err_note *note)
+static enum err admit_service_and_user(struct ingest_values *values, unsigned service,
+                                       unsigned user, clk_ms now_ms, struct err_note *note)
 {
     char texts[2][16];
     struct buf set;
@@ -32,7 +32,7 @@ static enum err admit(struct ingest_values *values, unsigned service, unsigned u
                            {BYTES_LITERAL("user"), bytes_of_str(texts[1])}};
     buf_init(&set, 256);
     assert_int_equal(labels_encode(list, 2, &set), ERR_OK);
-    enum err err = admit_set(values, buf_bytes(&set), now_ms, note);
+    enum err err = admit_label_set(values, buf_bytes(&set), now_ms, note);
     buf_done(&set);
     return err;
 }
@@ -43,15 +43,17 @@ static void a_label_with_too_many_values_gets_no_new_ones_for_an_hour(void **sta
     struct ingest_values values = {.seed = {1, 2}};
     struct err_note note;
     for (unsigned i = 0; i < INGEST_VALUES_MAX; i++) {
-        assert_int_equal(admit(&values, 1, i, NOON, &note), ERR_OK);
+        assert_int_equal(admit_service_and_user(&values, 1, i, NOON, &note), ERR_OK);
     }
-    assert_int_equal(admit(&values, 1, INGEST_VALUES_MAX, NOON, &note), ERR_TOO_LARGE);
+    assert_int_equal(admit_service_and_user(&values, 1, INGEST_VALUES_MAX, NOON, &note),
+                     ERR_TOO_LARGE);
     assert_non_null(strstr(note.text, "the label user of service s1 reached 1000 values"));
     assert_non_null(strstr(note.text, "structured metadata"));
-    assert_int_equal(admit(&values, 1, 7, NOON, &note), ERR_OK);
-    assert_int_equal(admit(&values, 2, INGEST_VALUES_MAX, NOON, &note), ERR_OK);
-    assert_int_equal(admit(&values, 1, INGEST_VALUES_MAX, NOON + INGEST_VALUES_TIME_MS, &note),
-                     ERR_OK);
+    assert_int_equal(admit_service_and_user(&values, 1, 7, NOON, &note), ERR_OK);
+    assert_int_equal(admit_service_and_user(&values, 2, INGEST_VALUES_MAX, NOON, &note), ERR_OK);
+    assert_int_equal(
+        admit_service_and_user(&values, 1, INGEST_VALUES_MAX, NOON + INGEST_VALUES_TIME_MS, &note),
+        ERR_OK);
     ingest_values_done(&values);
 }
 
@@ -61,16 +63,16 @@ static void the_table_of_values_is_bounded(void **state)
     struct ingest_values values = {.seed = {3, 4}};
     struct err_note note;
     unsigned count = 0;
-    while (admit(&values, count / 500, count, NOON, &note) == ERR_OK) {
+    while (admit_service_and_user(&values, count / 500, count, NOON, &note) == ERR_OK) {
         count++;
     }
     assert_in_range(count, INGEST_KNOWN_MAX - 1000, INGEST_KNOWN_MAX);
     assert_non_null(strstr(note.text, "or of all services, had too many values"));
-    assert_int_equal(admit(&values, 0, 0, NOON, &note), ERR_OK);
+    assert_int_equal(admit_service_and_user(&values, 0, 0, NOON, &note), ERR_OK);
     ingest_values_done(&values);
 }
 
-static void a_service_with_ever_new_names_of_labels_leaves_room_for_the_others(void **state)
+static void a_service_with_many_label_names_does_not_block_others(void **state)
 {
     (void)state;
     struct ingest_values values = {.seed = {5, 6}};
@@ -79,8 +81,8 @@ static void a_service_with_ever_new_names_of_labels_leaves_room_for_the_others(v
     unsigned count = 0;
     do {
         (void)snprintf(set, sizeof(set), "\7a%06u\1x\14service_name\2s1", count++);
-    } while (admit_set(&values, bytes_of_str(set), NOON, &note) == ERR_OK);
-    assert_int_equal(admit(&values, 2, 1, NOON, &note), ERR_OK);
+    } while (admit_label_set(&values, bytes_of_str(set), NOON, &note) == ERR_OK);
+    assert_int_equal(admit_service_and_user(&values, 2, 1, NOON, &note), ERR_OK);
     assert_int_equal(count, INGEST_OF_SERVICE_MAX + 1);
     ingest_values_done(&values);
 }
@@ -94,7 +96,7 @@ enum {
 static const struct rule RULE = {.name = "r", .for_ms = FOR_MS, .query = {(const uint8_t *)"q", 1}};
 
 /* A look that finds a series {s="X"} for each letter. */
-static bool see(struct alert_set *alerts, const char *letters, clk_ms after_ms)
+static bool apply_found_series(struct alert_set *alerts, const char *letters, clk_ms after_ms)
 {
     static const struct metric_eval_point point = {0, 7};
     uint8_t labels[128][4];
@@ -108,7 +110,7 @@ static bool see(struct alert_set *alerts, const char *letters, clk_ms after_ms)
 }
 
 /* The webhook is called, and gets this text. */
-static void assert_notice(struct alert_set *alerts, bool speaks, const char *text)
+static void assert_notification(struct alert_set *alerts, bool speaks, const char *text)
 {
     const struct receiver receiver = {.format = RECEIVER_SLACK};
     struct notification_request request;
@@ -122,60 +124,60 @@ static void assert_notice(struct alert_set *alerts, bool speaks, const char *tex
     notification_request_done(&request);
 }
 
-static void a_series_fires_when_each_look_has_found_it_for_long_enough(void **state)
+static void an_alert_fires_after_its_series_has_matched_long_enough(void **state)
 {
     (void)state;
     struct alert_set alerts = {0};
-    assert_false(see(&alerts, "ab", 0));
-    assert_false(see(&alerts, "a", FOR_MS / 2));
-    assert_false(see(&alerts, "ab", FOR_MS - 1));
+    assert_false(apply_found_series(&alerts, "ab", 0));
+    assert_false(apply_found_series(&alerts, "a", FOR_MS / 2));
+    assert_false(apply_found_series(&alerts, "ab", FOR_MS - 1));
     assert_false(alerts_need_notification(&alerts, true));
-    assert_true(see(&alerts, "ab", FOR_MS));
+    assert_true(apply_found_series(&alerts, "ab", FOR_MS));
     assert_int_equal(alerts_count_firing(&alerts), 1);
-    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
+    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
     alerts_mark_notified(&alerts);
     assert_false(alerts_need_notification(&alerts, true));
-    assert_true(see(&alerts, "", FOR_MS + 1));
-    assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
+    assert_true(apply_found_series(&alerts, "", FOR_MS + 1));
+    assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
     alerts_mark_notified(&alerts);
     assert_false(alerts_need_notification(&alerts, true));
     assert_int_equal(alerts.count, 0);
     alerts_done(&alerts);
 }
 
-static void a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_follows(void **state)
+static void a_notification_is_retried_and_later_changes_follow(void **state)
 {
     (void)state;
     struct alert_set alerts = {0};
-    (void)see(&alerts, "<", 0);
-    (void)see(&alerts, "<", FOR_MS);
-    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
-    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
-    (void)see(&alerts, "", FOR_MS + 1);
-    (void)see(&alerts, "<", FOR_MS + 2);
+    (void)apply_found_series(&alerts, "<", 0);
+    (void)apply_found_series(&alerts, "<", FOR_MS);
+    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
+    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
+    (void)apply_found_series(&alerts, "", FOR_MS + 1);
+    (void)apply_found_series(&alerts, "<", FOR_MS + 2);
     alerts_mark_notified(&alerts);
-    assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"?\\\"}`");
+    assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"?\\\"}`");
     alerts_mark_notified(&alerts);
     assert_false(alerts_need_notification(&alerts, true));
-    assert_true(see(&alerts, "<", 2 * FOR_MS + 2));
-    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
+    assert_true(apply_found_series(&alerts, "<", 2 * FOR_MS + 2));
+    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
     alerts_done(&alerts);
 }
 
-static void who_does_not_speak_tells_only_the_end_of_what_it_has_told(void **state)
+static void a_former_sender_resolves_only_the_alerts_it_has_notified(void **state)
 {
     (void)state;
     struct alert_set alerts = {0};
-    (void)see(&alerts, "a", 0);
-    (void)see(&alerts, "ab", FOR_MS);
+    (void)apply_found_series(&alerts, "a", 0);
+    (void)apply_found_series(&alerts, "ab", FOR_MS);
     assert_false(alerts_need_notification(&alerts, false));
-    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
+    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
     alerts_mark_notified(&alerts);
-    (void)see(&alerts, "ab", 2 * FOR_MS);
-    (void)see(&alerts, "a", 2 * FOR_MS + 1);
+    (void)apply_found_series(&alerts, "ab", 2 * FOR_MS);
+    (void)apply_found_series(&alerts, "a", 2 * FOR_MS + 1);
     assert_false(alerts_need_notification(&alerts, false));
-    (void)see(&alerts, "", 2 * FOR_MS + 2);
-    assert_notice(&alerts, false, "resolved: r is 7 `{s=\\\"a\\\"}`");
+    (void)apply_found_series(&alerts, "", 2 * FOR_MS + 2);
+    assert_notification(&alerts, false, "resolved: r is 7 `{s=\\\"a\\\"}`");
     alerts_done(&alerts);
 }
 
@@ -187,14 +189,14 @@ static void series_beyond_the_limit_are_counted(void **state)
     for (size_t i = 0; i < ALERTS_MAX + 3; i++) {
         letters[i] = (char)('0' + i);
     }
-    (void)see(&alerts, letters, 0);
+    (void)apply_found_series(&alerts, letters, 0);
     assert_int_equal(alerts.count, ALERTS_MAX);
     assert_int_equal(alerts.overflow, 3);
     alerts_done(&alerts);
 }
 
 /* Has node 2 read the record that node 1 writes for its alerts. */
-static void pass_record(const struct alert_set *sender, struct alert_set *standby)
+static void replicate_record(const struct alert_set *sender, struct alert_set *standby)
 {
     struct buf record;
     buf_init(&record, SETTING_LARGE_MAX);
@@ -208,21 +210,21 @@ static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void 
     (void)state;
     struct alert_set sender = {0};
     struct alert_set standby = {0};
-    (void)see(&sender, "ab", 0);
-    (void)see(&sender, "ab", FOR_MS);
+    (void)apply_found_series(&sender, "ab", 0);
+    (void)apply_found_series(&sender, "ab", FOR_MS);
     alerts_mark_sent(&sender);
     alerts_mark_notified(&sender);
-    pass_record(&sender, &standby);
+    replicate_record(&sender, &standby);
     assert_int_equal(alerts_count_firing(&standby), 2);
     assert_false(alerts_need_notification(&standby, true));
 
-    (void)see(&standby, "", FOR_MS + 1);
+    (void)apply_found_series(&standby, "", FOR_MS + 1);
     assert_false(alerts_need_notification(&standby, false));
-    (void)see(&sender, "b", FOR_MS + 1);
+    (void)apply_found_series(&sender, "b", FOR_MS + 1);
     alerts_mark_sent(&sender);
     alerts_mark_notified(&sender);
-    pass_record(&sender, &standby);
-    assert_notice(&standby, true, "resolved: r is 7 `{s=\\\"b\\\"}`");
+    replicate_record(&sender, &standby);
+    assert_notification(&standby, true, "resolved: r is 7 `{s=\\\"b\\\"}`");
     alerts_done(&sender);
     alerts_done(&standby);
 }
@@ -231,14 +233,14 @@ static void a_silence_hides_only_the_resolutions_of_unknown_alerts(void **state)
 {
     (void)state;
     struct alert_set alerts = {0};
-    (void)see(&alerts, "ab", 0);
-    (void)see(&alerts, "ab", FOR_MS);
+    (void)apply_found_series(&alerts, "ab", 0);
+    (void)apply_found_series(&alerts, "ab", FOR_MS);
     alerts.at[1].is_silenced = true;
-    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
+    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
     alerts_mark_notified(&alerts);
     alerts.at[0].is_silenced = true;
-    (void)see(&alerts, "", FOR_MS + 1);
-    assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
+    (void)apply_found_series(&alerts, "", FOR_MS + 1);
+    assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
     alerts_done(&alerts);
 }
 
@@ -246,12 +248,12 @@ static void an_undelivered_resolution_is_abandoned_after_an_hour(void **state)
 {
     (void)state;
     struct alert_set alerts = {0};
-    (void)see(&alerts, "ab", 0);
-    (void)see(&alerts, "ab", FOR_MS);
-    (void)see(&alerts, "b", FOR_MS + 1);
+    (void)apply_found_series(&alerts, "ab", 0);
+    (void)apply_found_series(&alerts, "ab", FOR_MS);
+    (void)apply_found_series(&alerts, "b", FOR_MS + 1);
     assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS), 0);
     assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS + 1), 1);
-    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"b\\\"}`");
+    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"b\\\"}`");
     alerts_done(&alerts);
 }
 
@@ -292,10 +294,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_label_with_too_many_values_gets_no_new_ones_for_an_hour),
         cmocka_unit_test(the_table_of_values_is_bounded),
-        cmocka_unit_test(a_service_with_ever_new_names_of_labels_leaves_room_for_the_others),
-        cmocka_unit_test(a_series_fires_when_each_look_has_found_it_for_long_enough),
-        cmocka_unit_test(a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_follows),
-        cmocka_unit_test(who_does_not_speak_tells_only_the_end_of_what_it_has_told),
+        cmocka_unit_test(a_service_with_many_label_names_does_not_block_others),
+        cmocka_unit_test(an_alert_fires_after_its_series_has_matched_long_enough),
+        cmocka_unit_test(a_notification_is_retried_and_later_changes_follow),
+        cmocka_unit_test(a_former_sender_resolves_only_the_alerts_it_has_notified),
         cmocka_unit_test(series_beyond_the_limit_are_counted),
         cmocka_unit_test(a_standby_keeps_a_resolution_until_the_sender_has_delivered_it),
         cmocka_unit_test(a_silence_hides_only_the_resolutions_of_unknown_alerts),
