@@ -17,30 +17,30 @@
 static const struct local_node_setting JOINING[] = {
     {"peers", NULL}, {"peer-listen", "[fd00::2]:8300"}, {"secret-file", "/etc/it's"}};
 
-static enum err edit(const char *text, struct buf *to, struct err_note *note)
+static enum err apply_join_settings(const char *text, struct buf *to, struct err_note *note)
 {
     TRY(local_node_settings_edit(bytes_of_str(text), JOINING, 3, to, note));
     return buf_append(to, bytes_of("", 1));
 }
 
-static void becomes(const char *text, const char *expected)
+static void assert_edited_to(const char *text, const char *expected)
 {
     struct buf to;
     struct err_note note = {{0}};
     buf_init(&to, 4096);
-    assert_int_equal(edit(text, &to, &note), ERR_OK);
+    assert_int_equal(apply_join_settings(text, &to, &note), ERR_OK);
     assert_string_equal((const char *)to.data, expected);
-    assert_int_equal(edit(expected, &to, &note), ERR_OK);
+    assert_int_equal(apply_join_settings(expected, &to, &note), ERR_OK);
     assert_string_equal((const char *)to.data, expected);
     buf_done(&to);
 }
 
-static void is_not_edited(const char *text, const char *why)
+static void assert_edit_fails(const char *text, const char *why)
 {
     struct buf to;
     struct err_note note = {{0}};
     buf_init(&to, 4096);
-    assert_int_equal(edit(text, &to, &note), ERR_BAD_INPUT);
+    assert_int_equal(apply_join_settings(text, &to, &note), ERR_BAD_INPUT);
     assert_non_null(strstr(note.text, why));
     buf_done(&to);
 }
@@ -48,35 +48,37 @@ static void is_not_edited(const char *text, const char *why)
 #define LISTEN "peer-listen: '[fd00::2]:8300'\n"
 #define SECRET "secret-file: '/etc/it''s'\n"
 
-static void settings_keep_what_their_writer_has_put_there(void **state)
+static void editing_settings_preserves_comments_and_layout(void **state)
 {
     (void)state;
-    becomes("# peers: none\ndata: d # here", "# peers: none\ndata: d # here\n" LISTEN SECRET);
-    becomes("---\n  data: d\r\n", "---\n  data: d\r\n  " LISTEN "  " SECRET);
-    becomes("\xef\xbb\xbf"
-            "Peer_Listen: 127.0.0.1:1 # why\n\n# of data\ndata: d\npeers:\n# one\n- 1=127.0.0.1:1",
-            "# Peer_Listen: 127.0.0.1:1 # why\n" LISTEN
-            "\n# of data\ndata: d\n# peers:\n# one\n# - 1=127.0.0.1:1\n" SECRET);
+    assert_edited_to("# peers: none\ndata: d # here",
+                     "# peers: none\ndata: d # here\n" LISTEN SECRET);
+    assert_edited_to("---\n  data: d\r\n", "---\n  data: d\r\n  " LISTEN "  " SECRET);
+    assert_edited_to(
+        "\xef\xbb\xbf"
+        "Peer_Listen: 127.0.0.1:1 # why\n\n# of data\ndata: d\npeers:\n# one\n- 1=127.0.0.1:1",
+        "# Peer_Listen: 127.0.0.1:1 # why\n" LISTEN
+        "\n# of data\ndata: d\n# peers:\n# one\n# - 1=127.0.0.1:1\n" SECRET);
 }
 
-static void settings_with_which_no_server_would_start_are_not_made(void **state)
+static void edits_that_give_invalid_settings_are_rejected(void **state)
 {
     (void)state;
-    is_not_edited("x-common: &common\n  data: d\n<<: *common\n", "merge key");
-    is_not_edited("{peers: 1=127.0.0.1:1, data: d}", "without braces");
-    is_not_edited("{\n\"data\": \"d\"\n}\n", "without braces");
-    is_not_edited("data: d\nadvertise: localhost\n",
-                  "the new configuration is invalid: --advertise");
-    is_not_edited("data: d\n...\n", "line");
+    assert_edit_fails("x-common: &common\n  data: d\n<<: *common\n", "merge key");
+    assert_edit_fails("{peers: 1=127.0.0.1:1, data: d}", "without braces");
+    assert_edit_fails("{\n\"data\": \"d\"\n}\n", "without braces");
+    assert_edit_fails("data: d\nadvertise: localhost\n",
+                      "the new configuration is invalid: --advertise");
+    assert_edit_fails("data: d\n...\n", "line");
 }
 
 /* YAML knows more ends of lines than LF, and in a block the last one is part of the value. */
-static void settings_that_would_come_to_mean_something_else_are_not_made(void **state)
+static void edits_that_affect_other_settings_are_rejected(void **state)
 {
     (void)state;
-    is_not_edited("data: d\r\r\npeers: []\nedges: 1\n", "end every line");
-    is_not_edited("data: d\rpeers: []\r", "end every line");
-    is_not_edited("data: |\n  d", "end every line");
+    assert_edit_fails("data: d\r\r\npeers: []\nedges: 1\n", "end every line");
+    assert_edit_fails("data: d\rpeers: []\r", "end every line");
+    assert_edit_fails("data: |\n  d", "end every line");
 }
 
 /* ---- taking a node away ---------------------------------------------------------------------- */
@@ -125,58 +127,64 @@ static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void
 
 /* ---- who fits -------------------------------------------------------------------------------- */
 
-static void is_judged(struct join_candidate self, const struct peers_look *look, enum err expected,
-                      const char *words)
+static void assert_precheck(struct join_candidate self, const struct peers_look *cluster,
+                            enum err expected, const char *message)
 {
     struct err_note note = {{0}};
     self.name = self.name != NULL ? self.name : "";
     self.addr = self.addr != NULL ? self.addr : "10.0.0.3:8300";
-    assert_int_equal(join_precheck(&self, look, &note), expected);
-    assert_non_null(strstr(note.text, words));
+    assert_int_equal(join_precheck(&self, cluster, &note), expected);
+    assert_non_null(strstr(note.text, message));
 }
 
-static void who_does_not_fit_is_told_what_to_do(void **state)
+static void a_failed_precheck_suggests_a_fix(void **state)
 {
     (void)state;
-    struct peers_look look = {
+    struct peers_look cluster = {
         .cluster_id = 7,
         .level = LEVEL_NEWEST,
         .leader = 1,
         .count = 2,
         .members = {{1, 11, 1, "n1", "10.0.0.1:8300"}, {2, 12, 0, "n2", "10.0.0.2:8300"}}};
-    is_judged((struct join_candidate){.cluster_id = 8, .storage_id = 13}, &look, ERR_OK, "");
-    is_judged((struct join_candidate){.addr = "10.0.0.1:8300"}, &look, ERR_CONFLICT, "remove n1");
-    is_judged((struct join_candidate){.name = "N1"}, &look, ERR_CONFLICT, "\"name\"");
+    assert_precheck((struct join_candidate){.cluster_id = 8, .storage_id = 13}, &cluster, ERR_OK,
+                    "");
+    assert_precheck((struct join_candidate){.addr = "10.0.0.1:8300"}, &cluster, ERR_CONFLICT,
+                    "remove n1");
+    assert_precheck((struct join_candidate){.name = "N1"}, &cluster, ERR_CONFLICT, "\"name\"");
     /* An attempt that was cut short, before and after its directory was begun. */
-    is_judged((struct join_candidate){.name = "n2", .addr = "10.0.0.2:8300"}, &look, ERR_OK, "");
-    is_judged((struct join_candidate){.storage_id = 12}, &look, ERR_EXISTS, "");
-    look.removed = 3;
-    is_judged((struct join_candidate){.cluster_id = 7}, &look, ERR_DENIED, "members add 3");
-    is_judged((struct join_candidate){.cluster_id = 7, .move_aside = true}, &look, ERR_OK, "");
-    look.removed = 0;
-    look.leader = 0;
-    is_judged((struct join_candidate){0}, &look, ERR_NO_LEADER, "flotilla status");
-    is_judged((struct join_candidate){.cluster_id = 7, .move_aside = true}, &look, ERR_EXISTS, "");
-    look.level++;
-    is_judged((struct join_candidate){0}, &look, ERR_UNSUPPORTED, "install");
+    assert_precheck((struct join_candidate){.name = "n2", .addr = "10.0.0.2:8300"}, &cluster,
+                    ERR_OK, "");
+    assert_precheck((struct join_candidate){.storage_id = 12}, &cluster, ERR_EXISTS, "");
+    cluster.removed = 3;
+    assert_precheck((struct join_candidate){.cluster_id = 7}, &cluster, ERR_DENIED,
+                    "members add 3");
+    assert_precheck((struct join_candidate){.cluster_id = 7, .move_aside = true}, &cluster, ERR_OK,
+                    "");
+    cluster.removed = 0;
+    cluster.leader = 0;
+    assert_precheck((struct join_candidate){0}, &cluster, ERR_NO_LEADER, "flotilla status");
+    assert_precheck((struct join_candidate){.cluster_id = 7, .move_aside = true}, &cluster,
+                    ERR_EXISTS, "");
+    cluster.level++;
+    assert_precheck((struct join_candidate){0}, &cluster, ERR_UNSUPPORTED, "install");
 }
 
-static void only_voters_bear_failures(void **state)
+static void only_voters_add_failure_tolerance(void **state)
 {
     (void)state;
-    struct err_note said;
-    assert_false(join_describe_tolerance(2, 1, 1, &said));
-    assert_non_null(strstr(said.text, "A 2-node cluster cannot tolerate a node failure"));
-    assert_false(join_describe_tolerance(3, 1, 3, &said));
-    assert_non_null(strstr(said.text, "cannot tolerate a node failure"));
-    assert_false(join_describe_tolerance(3, 3, 1, &said));
-    assert_non_null(strstr(said.text, "a data group has fewer than three replicas"));
-    assert_true(join_describe_tolerance(4, 3, 0, &said));
-    assert_non_null(strstr(said.text, "tolerates one node failure"));
-    assert_true(join_describe_tolerance(5, 5, 3, &said));
-    assert_non_null(strstr(said.text, "two node failures, but its queues tolerate only one"));
-    assert_true(join_describe_tolerance(5, 5, 5, &said));
-    assert_null(strstr(said.text, "queues"));
+    struct err_note sentence;
+    assert_false(join_describe_tolerance(2, 1, 1, &sentence));
+    assert_non_null(strstr(sentence.text, "A 2-node cluster cannot tolerate a node failure"));
+    assert_false(join_describe_tolerance(3, 1, 3, &sentence));
+    assert_non_null(strstr(sentence.text, "cannot tolerate a node failure"));
+    assert_false(join_describe_tolerance(3, 3, 1, &sentence));
+    assert_non_null(strstr(sentence.text, "a data group has fewer than three replicas"));
+    assert_true(join_describe_tolerance(4, 3, 0, &sentence));
+    assert_non_null(strstr(sentence.text, "tolerates one node failure"));
+    assert_true(join_describe_tolerance(5, 5, 3, &sentence));
+    assert_non_null(strstr(sentence.text, "two node failures, but its queues tolerate only one"));
+    assert_true(join_describe_tolerance(5, 5, 5, &sentence));
+    assert_null(strstr(sentence.text, "queues"));
 }
 
 /* ---- the doctor ------------------------------------------------------------------------------ */
@@ -184,7 +192,7 @@ static void only_voters_bear_failures(void **state)
 static struct doctor_facts facts;
 static struct doctor_report report;
 
-static void make_well(void)
+static void set_healthy_facts(void)
 {
     facts = (struct doctor_facts){
         .version = "1",
@@ -210,7 +218,7 @@ static void make_well(void)
 }
 
 /* All that is not well, as "VERDICT:REASON "; then the facts are well again. */
-static void finds(const char *expected)
+static void assert_findings(const char *expected)
 {
     static const char *const NAMES[] = {"ok", "unseen", "warn", "fail"};
     char found[1024] = "";
@@ -225,15 +233,15 @@ static void finds(const char *expected)
         }
     }
     assert_string_equal(found, expected);
-    make_well();
+    set_healthy_facts();
 }
 
-#define WITH(change, expected) ((void)(change), finds(expected))
+#define WITH(change, expected) ((void)(change), assert_findings(expected))
 
-static void the_machine_is_judged(void **state)
+static void doctor_reports_machine_problems(void **state)
 {
     (void)state;
-    WITH(make_well(), "");
+    WITH(set_healthy_facts(), "");
     WITH(facts.clock_is_synced = DOCTOR_NO, "warn:clock_unsynced");
     WITH(facts.disk.median_us = 9999, "");
     WITH(facts.disk.median_us = 10000, "warn:sync_slow");
@@ -262,11 +270,11 @@ static void the_machine_is_judged(void **state)
     WITH(facts.backups.err = ERR_NOT_FOUND, "warn:no_backup");
 }
 
-static void the_cluster_is_judged(void **state)
+static void doctor_reports_cluster_problems(void **state)
 {
     (void)state;
     struct doctor_member *other = &facts.cluster.members[1];
-    WITH(make_well(), "");
+    WITH(set_healthy_facts(), "");
     WITH(other->skew_ms = -500, "warn:clock_skew");
     WITH(other->skew_ms = 60000, "fail:clock_skew");
     WITH(other->err = ERR_TIMEOUT, "warn:voters_away fail:peer_unreachable");
@@ -282,10 +290,10 @@ static void the_cluster_is_judged(void **state)
     WITH(facts.cluster.count = 1, "");
 }
 
-static void secret_certificates_and_tokens_are_judged(void **state)
+static void doctor_reports_secret_tls_and_token_problems(void **state)
 {
     (void)state;
-    WITH(make_well(), "");
+    WITH(set_healthy_facts(), "");
     WITH(facts.secret.mode = 0640, "fail:secret_open");
     WITH(facts.secret.owner = 1, "fail:secret_foreign");
     WITH(facts.secret.stat_err = ERR_NOT_FOUND, "fail:secret_missing");
@@ -300,7 +308,7 @@ static void secret_certificates_and_tokens_are_judged(void **state)
     WITH(facts.ports[0].in_clear = true, "warn:tokens_in_clear");
 }
 
-static void what_was_not_seen_is_not_taken_for_well(void **state)
+static void skipped_checks_are_not_reported_as_healthy(void **state)
 {
     (void)state;
     facts = (struct doctor_facts){.disk.sync_err = ERR_DENIED,
@@ -312,7 +320,7 @@ static void what_was_not_seen_is_not_taken_for_well(void **state)
                                   .certificate_count = 1,
                                   .certificates = {{.err = ERR_DENIED}},
                                   .backups.err = ERR_DENIED};
-    finds(
+    assert_findings(
         "fail:server_down unseen:members_unseen unseen:clock_unseen unseen:skew_unseen "
         "unseen:sync_unseen unseen:room_unseen unseen:port_unseen unseen:files_unseen "
         "unseen:backlog_unseen unseen:cgroups_unseen unseen:isolation_unseen unseen:secret_unseen "
@@ -321,10 +329,10 @@ static void what_was_not_seen_is_not_taken_for_well(void **state)
     WITH(facts.settings_err = ERR_BAD_INPUT, "fail:settings_wrong");
 }
 
-static void the_most_facts_have_room_for_their_findings(void **state)
+static void the_report_holds_the_most_findings_possible(void **state)
 {
     (void)state;
-    make_well();
+    set_healthy_facts();
     facts.port_count = DOCTOR_PORTS_MAX;
     facts.cluster.count = DOCTOR_MEMBERS_MAX;
     facts.certificate_count = DOCTOR_CERTIFICATES_MAX;
@@ -340,17 +348,17 @@ static void the_most_facts_have_room_for_their_findings(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(settings_keep_what_their_writer_has_put_there),
-        cmocka_unit_test(settings_with_which_no_server_would_start_are_not_made),
-        cmocka_unit_test(settings_that_would_come_to_mean_something_else_are_not_made),
+        cmocka_unit_test(editing_settings_preserves_comments_and_layout),
+        cmocka_unit_test(edits_that_give_invalid_settings_are_rejected),
+        cmocka_unit_test(edits_that_affect_other_settings_are_rejected),
         cmocka_unit_test(a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret),
-        cmocka_unit_test(who_does_not_fit_is_told_what_to_do),
-        cmocka_unit_test(only_voters_bear_failures),
-        cmocka_unit_test(the_machine_is_judged),
-        cmocka_unit_test(the_cluster_is_judged),
-        cmocka_unit_test(secret_certificates_and_tokens_are_judged),
-        cmocka_unit_test(what_was_not_seen_is_not_taken_for_well),
-        cmocka_unit_test(the_most_facts_have_room_for_their_findings),
+        cmocka_unit_test(a_failed_precheck_suggests_a_fix),
+        cmocka_unit_test(only_voters_add_failure_tolerance),
+        cmocka_unit_test(doctor_reports_machine_problems),
+        cmocka_unit_test(doctor_reports_cluster_problems),
+        cmocka_unit_test(doctor_reports_secret_tls_and_token_problems),
+        cmocka_unit_test(skipped_checks_are_not_reported_as_healthy),
+        cmocka_unit_test(the_report_holds_the_most_findings_possible),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
