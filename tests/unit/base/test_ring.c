@@ -16,7 +16,7 @@ static size_t length_of(uint32_t number)
     return number * 7 % 41;
 }
 
-static bool put(struct ring *ring, uint32_t number)
+static bool put_record(struct ring *ring, uint32_t number)
 {
     uint8_t *at = ring_reserve(ring, length_of(number));
     if (at != NULL) {
@@ -26,7 +26,7 @@ static bool put(struct ring *ring, uint32_t number)
     return at != NULL;
 }
 
-static void check(struct bytes record, uint32_t number)
+static void check_record(struct bytes record, uint32_t number)
 {
     assert_int_equal(record.len, length_of(number));
     for (size_t i = 0; i < record.len; i++) {
@@ -42,12 +42,12 @@ static void records_come_out_whole_and_in_order(void **state)
     ring_init(&ring, 256);
     uint32_t put_count = 0;
     for (uint32_t taken = 0; taken < 1000;) {
-        while (put(&ring, put_count)) {
+        while (put_record(&ring, put_count)) {
             put_count++;
         }
         assert_true(ring_publish(&ring));
         while (ring_next(&ring, &record)) {
-            check(record, taken++);
+            check_record(record, taken++);
         }
         assert_int_equal(taken, put_count);
         assert_true(ring_release(&ring)); /* the last put was refused */
@@ -55,14 +55,14 @@ static void records_come_out_whole_and_in_order(void **state)
     ring_done(&ring);
 }
 
-static void what_is_not_published_is_not_seen(void **state)
+static void unpublished_records_are_invisible(void **state)
 {
     (void)state;
     struct ring ring;
     struct bytes record;
     ring_init(&ring, 64);
     assert_false(ring_publish(&ring));
-    assert_true(put(&ring, 1));
+    assert_true(put_record(&ring, 1));
     assert_false(ring_next(&ring, &record));
     assert_true(ring_publish(&ring));
     assert_false(ring_publish(&ring));
@@ -89,7 +89,7 @@ static void the_longest_record_fits_wherever_the_end_is(void **state)
     ring_done(&ring);
 }
 
-static void what_was_read_is_used_again_after_its_release_only(void **state)
+static void space_is_reused_only_after_release(void **state)
 {
     (void)state;
     struct ring ring;
@@ -112,7 +112,7 @@ static void *produce(void *argument)
 {
     struct ring *ring = argument;
     for (uint32_t i = 0; i < RECORDS; i++) {
-        while (!put(ring, i)) {
+        while (!put_record(ring, i)) {
             (void)ring_publish(ring);
             sched_yield();
         }
@@ -134,7 +134,7 @@ static void two_threads_hand_over_every_record_once_and_in_order(void **state)
     for (uint32_t i = 0; i < RECORDS;) {
         struct bytes record;
         while (ring_next(&ring, &record)) {
-            check(record, i++);
+            check_record(record, i++);
         }
         (void)ring_release(&ring);
         sched_yield();
@@ -146,16 +146,16 @@ static void two_threads_hand_over_every_record_once_and_in_order(void **state)
 /* Sleeps when it was refused, until the other one says that there is room. */
 struct sleeper {
     struct ring ring;
-    _Atomic bool told;
+    _Atomic bool notified;
 };
 
-static void *produce_when_told(void *argument)
+static void *produce_when_notified(void *argument)
 {
     struct sleeper *sleeper = argument;
     for (uint32_t i = 0; i < RECORDS; i++) {
-        while (!put(&sleeper->ring, i)) {
+        while (!put_record(&sleeper->ring, i)) {
             (void)ring_publish(&sleeper->ring);
-            while (!atomic_exchange(&sleeper->told, false)) {
+            while (!atomic_exchange(&sleeper->notified, false)) {
                 sched_yield();
             }
         }
@@ -164,19 +164,19 @@ static void *produce_when_told(void *argument)
     return NULL;
 }
 
-static void who_was_refused_is_always_told_of_room(void **state)
+static void a_blocked_producer_is_always_notified(void **state)
 {
     (void)state;
     static struct sleeper sleeper;
     ring_init(&sleeper.ring, 256);
     pthread_t producer;
-    assert_int_equal(pthread_create(&producer, NULL, produce_when_told, &sleeper), 0);
+    assert_int_equal(pthread_create(&producer, NULL, produce_when_notified, &sleeper), 0);
     for (uint32_t i = 0; i < RECORDS;) {
         struct bytes record;
         if (ring_next(&sleeper.ring, &record)) {
-            check(record, i++);
+            check_record(record, i++);
             if (ring_release(&sleeper.ring)) {
-                atomic_store(&sleeper.told, true);
+                atomic_store(&sleeper.notified, true);
             }
         } else {
             sched_yield();
@@ -190,11 +190,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_come_out_whole_and_in_order),
-        cmocka_unit_test(what_is_not_published_is_not_seen),
+        cmocka_unit_test(unpublished_records_are_invisible),
         cmocka_unit_test(the_longest_record_fits_wherever_the_end_is),
-        cmocka_unit_test(what_was_read_is_used_again_after_its_release_only),
+        cmocka_unit_test(space_is_reused_only_after_release),
         cmocka_unit_test(two_threads_hand_over_every_record_once_and_in_order),
-        cmocka_unit_test(who_was_refused_is_always_told_of_room),
+        cmocka_unit_test(a_blocked_producer_is_always_notified),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
