@@ -21,14 +21,14 @@ static struct gossip *gossips[NODES];
 
 /* ---- calls on the duties' thread ------------------------------------------------------------- */
 
-struct call {
-    void (*fn)(struct call *call);
+struct controller_call {
+    void (*fn)(struct controller_call *call);
     struct gossip *gossip;
     uint32_t first; /* keys */
     uint32_t count;
     struct gossip_wait wait;
     struct ap_counts counts;
-    uint32_t heard;
+    uint32_t reachable;
     sem_t *release;
     sem_t done;
 };
@@ -40,11 +40,11 @@ static void post(void *self)
 
 static void run_call(void *self)
 {
-    struct call *call = self;
+    struct controller_call *call = self;
     call->fn(call);
 }
 
-static void begin_call(uint32_t node, struct call *call)
+static void begin_call(uint32_t node, struct controller_call *call)
 {
     call->gossip = gossips[node];
     (void)sem_init(&call->done, 0, 0);
@@ -54,10 +54,10 @@ static void begin_call(uint32_t node, struct call *call)
 
 static void on_waited(struct gossip_wait *wait)
 {
-    post(&CONTAINER_OF(wait, struct call, wait)->done);
+    post(&CONTAINER_OF(wait, struct controller_call, wait)->done);
 }
 
-static void do_write(struct call *call)
+static void do_write(struct controller_call *call)
 {
     static const uint8_t value[VALUE_BYTES];
     for (uint32_t key = call->first; key < call->first + call->count; key++) {
@@ -74,33 +74,33 @@ static void do_write(struct call *call)
 
 static void write_and_wait(uint32_t node, uint32_t first, uint32_t count)
 {
-    begin_call(node, &(struct call){.fn = do_write, .first = first, .count = count});
+    begin_call(node, &(struct controller_call){.fn = do_write, .first = first, .count = count});
 }
 
-static void do_look(struct call *call)
+static void read_store_status(struct controller_call *call)
 {
     ap_store_get_counts(gossip_ap_store(call->gossip), &call->counts);
     for (uint32_t id = 1; id <= NODES; id++) {
-        call->heard += ap_store_reachability(gossip_ap_store(call->gossip), id) == AP_REACHABLE;
+        call->reachable += ap_store_reachability(gossip_ap_store(call->gossip), id) == AP_REACHABLE;
     }
     post(&call->done);
 }
 
 static uint64_t records_at(uint32_t node)
 {
-    struct call call = {.fn = do_look};
+    struct controller_call call = {.fn = read_store_status};
     begin_call(node, &call);
     return call.counts.records;
 }
 
-static uint32_t heard_at(uint32_t node)
+static uint32_t reachable_count_at(uint32_t node)
 {
-    struct call call = {.fn = do_look};
+    struct controller_call call = {.fn = read_store_status};
     begin_call(node, &call);
-    return call.heard;
+    return call.reachable;
 }
 
-static void do_hang(struct call *call)
+static void do_hang(struct controller_call *call)
 {
     sem_t *release = call->release;
     post(&call->done);
@@ -138,7 +138,7 @@ static void start_nodes(uint32_t count)
     assert_int_equal(test_put(cluster.nodes[test_cluster_leader(&cluster)], "k", "v", NULL),
                      ERR_OK);
     for (uint32_t node = 0; node < count; node++) {
-        UNTIL(heard_at(node) == count)
+        UNTIL(reachable_count_at(node) == count)
     }
 }
 
@@ -202,7 +202,7 @@ static void a_member_that_hangs_is_waited_for_once(void **state)
     static sem_t release;
     (void)sem_init(&release, 0, 0);
     start_nodes(NODES);
-    begin_call(2, &(struct call){.fn = do_hang, .release = &release});
+    begin_call(2, &(struct controller_call){.fn = do_hang, .release = &release});
     clk_ns began = loop_clock();
     write_and_wait(0, 0, 1);
     clk_ns first = loop_clock() - began;
@@ -215,7 +215,7 @@ static void a_member_that_hangs_is_waited_for_once(void **state)
     UNTIL(records_at(2) == 4)
 }
 
-static void more_than_a_lane_takes_at_once_arrives_all_the_same(void **state)
+static void writes_beyond_the_lane_window_still_arrive(void **state)
 {
     (void)state;
     start_nodes(NODES);
@@ -225,7 +225,7 @@ static void more_than_a_lane_takes_at_once_arrives_all_the_same(void **state)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-static void the_file_follows_the_map_and_stays_near_its_size(void **state)
+static void the_file_stays_near_the_size_of_the_store(void **state)
 {
     (void)state;
     start_nodes(1);
@@ -243,7 +243,7 @@ static void the_file_follows_the_map_and_stays_near_its_size(void **state)
     assert_int_equal(records_at(0), 3002);
 }
 
-static void of_a_torn_or_damaged_file_what_is_sound_is_taken(void **state)
+static void intact_parts_of_a_corrupt_file_are_loaded(void **state)
 {
     (void)state;
     start_nodes(1);
@@ -263,7 +263,7 @@ static void of_a_torn_or_damaged_file_what_is_sound_is_taken(void **state)
     assert_int_equal(records_at(0), 0);
 }
 
-static void the_others_bring_back_what_a_damaged_file_lacks(void **state)
+static void peers_restore_records_missing_from_a_corrupt_file(void **state)
 {
     (void)state;
     start_nodes(NODES);
@@ -276,7 +276,7 @@ static void the_others_bring_back_what_a_damaged_file_lacks(void **state)
     assert_int_equal(records_at(1), 1000);
 }
 
-static void the_file_of_another_cluster_is_left_out(void **state)
+static void the_file_of_another_cluster_is_ignored(void **state)
 {
     char kept[2 * PATH_BYTES];
     start_nodes(1);
@@ -292,7 +292,7 @@ static void the_file_of_another_cluster_is_left_out(void **state)
     assert_int_equal(records_at(0), 0);
 }
 
-static void a_file_that_cannot_be_written_holds_nothing_up(void **state)
+static void an_unwritable_file_blocks_nothing(void **state)
 {
     (void)state;
     start_nodes(1);
@@ -311,12 +311,12 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CASE(after_a_wait_every_member_has_the_write),
         CASE(a_member_that_hangs_is_waited_for_once),
-        CASE(more_than_a_lane_takes_at_once_arrives_all_the_same),
-        CASE(the_file_follows_the_map_and_stays_near_its_size),
-        CASE(of_a_torn_or_damaged_file_what_is_sound_is_taken),
-        CASE(the_others_bring_back_what_a_damaged_file_lacks),
-        CASE(the_file_of_another_cluster_is_left_out),
-        CASE(a_file_that_cannot_be_written_holds_nothing_up),
+        CASE(writes_beyond_the_lane_window_still_arrive),
+        CASE(the_file_stays_near_the_size_of_the_store),
+        CASE(intact_parts_of_a_corrupt_file_are_loaded),
+        CASE(peers_restore_records_missing_from_a_corrupt_file),
+        CASE(the_file_of_another_cluster_is_ignored),
+        CASE(an_unwritable_file_blocks_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -23,14 +23,15 @@ static struct access_object token_of(uint8_t n)
     return token;
 }
 
-static enum err begin(struct world *w, uint8_t n, uint64_t proof)
+static enum err bootstrap_acls(struct world *w, uint8_t n, uint64_t proof)
 {
     struct access_object token = token_of(n);
     assert_int_equal(access_begin_encode(&token, false, proof, &w->body), ERR_OK);
     return world_run(w, ACCESS_CMD_BEGIN);
 }
 
-static enum err put(struct world *w, enum access_mode mode, const struct access_object *object)
+static enum err put_object(struct world *w, enum access_mode mode,
+                           const struct access_object *object)
 {
     assert_int_equal(access_put_encode(mode, object, &w->body), ERR_OK);
     return world_run(w, ACCESS_CMD_PUT);
@@ -42,12 +43,12 @@ static enum err put_policy(struct world *w, uint8_t n, const char *name, const c
                                          .id = id_of(n),
                                          .name = bytes_of_str(name),
                                          .rules = bytes_of_str(rules)};
-    return put(w, ACCESS_CREATE, &policy);
+    return put_object(w, ACCESS_CREATE, &policy);
 }
 
 /* Creates the token or role with these grants. */
-static enum err put_with(struct world *w, const struct access_object *object,
-                         const struct access_grant *grants, size_t count)
+static enum err put_with_grants(struct world *w, const struct access_object *object,
+                                const struct access_grant *grants, size_t count)
 {
     struct buf list;
     struct access_object copy = *object;
@@ -56,19 +57,19 @@ static enum err put_with(struct world *w, const struct access_object *object,
         assert_int_equal(access_grant_add(&list, &grants[i]), ERR_OK);
     }
     copy.grants = buf_bytes(&list);
-    enum err err = put(w, ACCESS_CREATE, &copy);
+    enum err err = put_object(w, ACCESS_CREATE, &copy);
     buf_done(&list);
     return err;
 }
 
-static struct access_table *build(struct world *w)
+static struct access_table *build_table(struct world *w)
 {
     struct access_table *table = NULL;
     assert_int_equal(access_table_build(&w->txn, "dc1", &table), ERR_OK);
     return table;
 }
 
-static const struct access_holder *holder(const struct access_table *table, uint8_t n)
+static const struct access_holder *find_holder(const struct access_table *table, uint8_t n)
 {
     const uint8_t secret[ACCESS_HASH_BYTES] = {n};
     return access_by_secret(table, secret, 1000);
@@ -76,31 +77,31 @@ static const struct access_holder *holder(const struct access_table *table, uint
 
 /* ---- rules ----------------------------------------------------------------------------------- */
 
-struct told {
+struct rules_text {
     char text[1024];
 };
 
-static enum err tell(void *context, const struct access_rule *rule)
+static enum err append_rule_text(void *context, const struct access_rule *rule)
 {
-    struct told *told = context;
-    size_t used = strlen(told->text);
-    (void)snprintf(told->text + used, sizeof(told->text) - used, "%s%s %.*s:%s\n",
+    struct rules_text *parsed = context;
+    size_t used = strlen(parsed->text);
+    (void)snprintf(parsed->text + used, sizeof(parsed->text) - used, "%s%s %.*s:%s\n",
                    access_resource_name(rule->resource), rule->is_prefix ? "_prefix" : "",
                    BYTES_PRINT(rule->name), access_level_name(rule->level));
     return ERR_OK;
 }
 
 /* What is read, or why it is not, as one text. */
-static void read_rules(const char *text, struct told *told)
+static void read_rules(const char *text, struct rules_text *parsed)
 {
     struct err_note note = {{0}};
     struct arena arena;
     arena_init(&arena, 4096, 65536);
-    *told = (struct told){{0}};
-    enum err err = access_rules_read(bytes_of_str(text), &arena, tell, told, &note);
-    size_t used = strlen(told->text);
+    *parsed = (struct rules_text){{0}};
+    enum err err = access_rules_read(bytes_of_str(text), &arena, append_rule_text, parsed, &note);
+    size_t used = strlen(parsed->text);
     if (err != ERR_OK) {
-        (void)snprintf(told->text + used, sizeof(told->text) - used, "%s: %s\n", err_name(err),
+        (void)snprintf(parsed->text + used, sizeof(parsed->text) - used, "%s: %s\n", err_name(err),
                        note.text);
     }
     arena_done(&arena);
@@ -110,7 +111,7 @@ static void rules_are_read_as_hcl_and_as_json(void **state)
 {
     static const struct {
         const char *text;
-        const char *told;
+        const char *expected;
     } rows[] = {
         {"", ""},
         {"# nothing\n", ""},
@@ -133,17 +134,17 @@ static void rules_are_read_as_hcl_and_as_json(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct told told;
-        read_rules(rows[i].text, &told);
-        assert_string_equal(told.text, rows[i].told);
+        struct rules_text parsed;
+        read_rules(rows[i].text, &parsed);
+        assert_string_equal(parsed.text, rows[i].expected);
     }
 }
 
-static void what_is_wrong_with_rules_is_said_with_its_line(void **state)
+static void rule_errors_name_their_line(void **state)
 {
     static const struct {
         const char *text;
-        const char *told;
+        const char *expected;
     } rows[] = {
         {"key \"a\" { policy = \"write\" }\nkeys \"b\" { policy = \"read\" }\noperator = \"read\"",
          "key a:write\noperator :read\nunsupported: line 2: unknown resource \"keys\"\n"},
@@ -166,9 +167,9 @@ static void what_is_wrong_with_rules_is_said_with_its_line(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct told told;
-        read_rules(rows[i].text, &told);
-        assert_string_equal(told.text, rows[i].told);
+        struct rules_text parsed;
+        read_rules(rows[i].text, &parsed);
+        assert_string_equal(parsed.text, rows[i].expected);
     }
 }
 
@@ -199,7 +200,7 @@ static void the_exact_rule_counts_else_the_longest_prefix_and_deny_before_write(
         {ACCESS_ACL, ACCESS_READ, "", false},
     };
 
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
     assert_int_equal(put_policy(w, 20, "one",
                                 "key_prefix \"shop/\" {policy=\"write\"} key \"shop/secret\" "
                                 "{policy=\"deny\"} key \"shop/both\" {policy=\"write\"} service "
@@ -212,34 +213,34 @@ static void the_exact_rule_counts_else_the_longest_prefix_and_deny_before_write(
     const struct access_grant grants[] = {{ACCESS_GRANT_POLICY_BY_NAME, BYTES_LITERAL("one")},
                                           {ACCESS_GRANT_POLICY_BY_NAME, BYTES_LITERAL("TWO")}};
     const struct access_object token = token_of(9);
-    assert_int_equal(put_with(w, &token, grants, 2), ERR_OK);
-    struct access_table *table = build(w);
+    assert_int_equal(put_with_grants(w, &token, grants, 2), ERR_OK);
+    struct access_table *table = build_table(w);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        assert_int_equal(access_may(holder(table, 9), rows[i].resource, rows[i].need,
+        assert_int_equal(access_may(find_holder(table, 9), rows[i].resource, rows[i].need,
                                     bytes_of_str(rows[i].name)),
                          rows[i].may);
-        assert_true(access_may(holder(table, SECRET), rows[i].resource, rows[i].need,
+        assert_true(access_may(find_holder(table, SECRET), rows[i].resource, rows[i].need,
                                bytes_of_str(rows[i].name)));
         assert_false(access_may(access_anonymous(table), rows[i].resource, rows[i].need,
                                 bytes_of_str(rows[i].name)));
     }
-    assert_null(holder(table, 8));
+    assert_null(find_holder(table, 8));
     access_table_free(table);
 }
 
-static void a_whole_subtree_needs_that_no_rule_below_says_less(void **state)
+static void prefix_access_requires_every_rule_under_it(void **state)
 {
     struct world *w = *state;
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
     assert_int_equal(put_policy(w, 20, "one",
                                 "key_prefix \"a/\" {policy=\"write\"} key \"a/b/c\" "
                                 "{policy=\"read\"} key_prefix \"a/w\" {policy=\"write\"}"),
                      ERR_OK);
     const struct access_grant grant = {ACCESS_GRANT_POLICY_BY_NAME, BYTES_LITERAL("one")};
     const struct access_object token = token_of(9);
-    assert_int_equal(put_with(w, &token, &grant, 1), ERR_OK);
-    struct access_table *table = build(w);
-    const struct access_holder *who = holder(table, 9);
+    assert_int_equal(put_with_grants(w, &token, &grant, 1), ERR_OK);
+    struct access_table *table = build_table(w);
+    const struct access_holder *who = find_holder(table, 9);
     assert_true(access_may_all(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/x")));
     assert_true(access_may_all(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/w")));
     assert_true(access_may_all(who, ACCESS_KEY, ACCESS_READ, BYTES_LITERAL("a/")));
@@ -259,14 +260,14 @@ static void roles_and_identities_give_what_they_stand_for(void **state)
                                             {ACCESS_GRANT_SERVICE, BYTES_LITERAL("web")},
                                             {ACCESS_GRANT_NODE, BYTES_LITERAL("m1")}};
     const struct access_object token = token_of(9);
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
-    assert_int_equal(put_with(w, &token, of_token, 1), ERR_NOT_FOUND);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
+    assert_int_equal(put_with_grants(w, &token, of_token, 1), ERR_NOT_FOUND);
     assert_string_equal(w->result.result.reason, "No such ACL role: \"ops\"");
     assert_int_equal(put_policy(w, 20, "one", "gateway=\"write\""), ERR_OK);
-    assert_int_equal(put_with(w, &role, &of_role, 1), ERR_OK);
-    assert_int_equal(put_with(w, &token, of_token, 3), ERR_OK);
-    struct access_table *table = build(w);
-    const struct access_holder *who = holder(table, 9);
+    assert_int_equal(put_with_grants(w, &role, &of_role, 1), ERR_OK);
+    assert_int_equal(put_with_grants(w, &token, of_token, 3), ERR_OK);
+    struct access_table *table = build_table(w);
+    const struct access_holder *who = find_holder(table, 9);
     const struct bytes none = {NULL, 0};
     assert_true(access_may(who, ACCESS_GATEWAY, ACCESS_WRITE, none));
     assert_true(access_may(who, ACCESS_SERVICE, ACCESS_WRITE, BYTES_LITERAL("web")));
@@ -277,8 +278,8 @@ static void roles_and_identities_give_what_they_stand_for(void **state)
     const struct access_id gone = id_of(20);
     assert_int_equal(access_remove_encode(ACCESS_POLICY, &gone, &w->body), ERR_OK);
     assert_int_equal(world_run(w, ACCESS_CMD_REMOVE), ERR_OK);
-    table = build(w);
-    assert_false(access_may(holder(table, 9), ACCESS_GATEWAY, ACCESS_READ, none));
+    table = build_table(w);
+    assert_false(access_may(find_holder(table, 9), ACCESS_GATEWAY, ACCESS_READ, none));
     access_table_free(table);
 }
 
@@ -295,14 +296,14 @@ static void holders_of_a_role_share_what_it_gives(void **state)
                                            {ACCESS_GRANT_ROLE_BY_NAME, inner.name}};
     const struct access_grant of_token = {ACCESS_GRANT_ROLE_BY_NAME, role.name};
     const struct access_object tokens[] = {token_of(8), token_of(9)};
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
-    assert_int_equal(put_with(w, &inner, &of_inner, 1), ERR_OK);
-    assert_int_equal(put_with(w, &role, of_role, 2), ERR_OK);
-    assert_int_equal(put_with(w, &tokens[0], &of_token, 1), ERR_OK);
-    assert_int_equal(put_with(w, &tokens[1], &of_token, 1), ERR_OK);
-    struct access_table *table = build(w);
-    assert_int_equal(holder(table, 8)->policy_count, 1); /* a role in a role gives nothing */
-    assert_ptr_equal(holder(table, 8)->policies[0], holder(table, 9)->policies[0]);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
+    assert_int_equal(put_with_grants(w, &inner, &of_inner, 1), ERR_OK);
+    assert_int_equal(put_with_grants(w, &role, of_role, 2), ERR_OK);
+    assert_int_equal(put_with_grants(w, &tokens[0], &of_token, 1), ERR_OK);
+    assert_int_equal(put_with_grants(w, &tokens[1], &of_token, 1), ERR_OK);
+    struct access_table *table = build_table(w);
+    assert_int_equal(find_holder(table, 8)->policy_count, 1); /* a role in a role gives nothing */
+    assert_ptr_equal(find_holder(table, 8)->policies[0], find_holder(table, 9)->policies[0]);
     access_table_free(table);
 }
 
@@ -318,58 +319,59 @@ static void tokens_within_the_limits_make_a_table(void **state)
         names[i][1] = (uint8_t)('a' + i % 8);
         grants[i] = (struct access_grant){ACCESS_GRANT_SERVICE, bytes_of(names[i], 128)};
     }
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
     for (uint32_t n = 1; n <= ACCESS_LOGINS_UP_TO; n++) {
         struct access_object token = {.kind = ACCESS_TOKEN};
         put_u32_be(token.id.bytes + 4, n);
         put_u32_be(token.secret + 4, n);
-        assert_int_equal(put_with(w, &token, grants, ACCESS_RELEASED_GRANTS_MAX), ERR_OK);
+        assert_int_equal(put_with_grants(w, &token, grants, ACCESS_RELEASED_GRANTS_MAX), ERR_OK);
     }
-    access_table_free(build(w));
+    access_table_free(build_table(w));
 }
 
-static void an_expired_token_is_nobodys(void **state)
+static void an_expired_token_is_not_found(void **state)
 {
     struct world *w = *state;
     struct access_object token = token_of(9);
     const uint8_t *secret = token.secret;
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
     token.expires_ms = 5000;
-    assert_int_equal(put(w, ACCESS_CREATE, &token), ERR_OK);
-    struct access_table *table = build(w);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &token), ERR_OK);
+    struct access_table *table = build_table(w);
     assert_non_null(access_by_secret(table, secret, 4999));
     assert_null(access_by_secret(table, secret, 5000));
     assert_null(access_by_id(table, &token.id, 5000));
     access_table_free(table);
 }
 
-static void without_a_beginning_nobody_is_asked(void **state)
+static void acls_are_disabled_before_bootstrap(void **state)
 {
-    struct access_table *table = build(*state);
+    struct access_table *table = build_table(*state);
     assert_false(access_is_on(table));
     access_table_free(table);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static void it_begins_once_or_again_with_a_newer_proof(void **state)
+static void a_second_bootstrap_requires_a_newer_proof(void **state)
 {
     struct world *w = *state;
     struct access_object first;
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
     assert_int_equal(access_reply_decode(w->result.reply, &first), ERR_OK);
     assert_int_equal(first.id.bytes[0], SECRET);
     assert_int_equal(first.create_index, w->index);
-    assert_int_equal(begin(w, 8, 0), ERR_DENIED);
-    assert_int_equal(begin(w, 8, 100), ERR_OK);
-    assert_int_equal(begin(w, 9, 100), ERR_DENIED);
-    assert_int_equal(begin(w, 8, 101), ERR_EXISTS);
-    struct access_table *table = build(w);
-    assert_true(access_may(holder(table, 8), ACCESS_ACL, ACCESS_WRITE, (struct bytes){NULL, 0}));
+    assert_int_equal(bootstrap_acls(w, 8, 0), ERR_DENIED);
+    assert_int_equal(bootstrap_acls(w, 8, 100), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, 9, 100), ERR_DENIED);
+    assert_int_equal(bootstrap_acls(w, 8, 101), ERR_EXISTS);
+    struct access_table *table = build_table(w);
+    assert_true(
+        access_may(find_holder(table, 8), ACCESS_ACL, ACCESS_WRITE, (struct bytes){NULL, 0}));
     access_table_free(table);
 }
 
-static void a_beginning_that_is_refused_asks_nobody_for_a_token(void **state)
+static void a_rejected_bootstrap_leaves_acls_disabled(void **state)
 {
     struct world *w = *state;
     struct access_object firsts[] = {token_of(SECRET), token_of(SECRET)};
@@ -379,7 +381,7 @@ static void a_beginning_that_is_refused_asks_nobody_for_a_token(void **state)
         assert_int_equal(access_begin_encode(&firsts[i], false, 0, &w->body), ERR_OK);
         assert_int_equal(world_run(w, ACCESS_CMD_BEGIN), ERR_BAD_INPUT);
     }
-    without_a_beginning_nobody_is_asked(state);
+    acls_are_disabled_before_bootstrap(state);
 }
 
 static void an_update_keeps_secret_and_times(void **state)
@@ -388,17 +390,17 @@ static void an_update_keeps_secret_and_times(void **state)
     struct access_object token = token_of(9);
     struct access_object stored;
     token.expires_ms = 5000;
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
-    assert_int_equal(put(w, ACCESS_UPDATE, &token), ERR_NOT_FOUND);
-    assert_int_equal(put(w, ACCESS_CREATE, &token), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
+    assert_int_equal(put_object(w, ACCESS_UPDATE, &token), ERR_NOT_FOUND);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &token), ERR_OK);
     uint64_t created = w->index;
-    assert_int_equal(put(w, ACCESS_CREATE, &token), ERR_EXISTS);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &token), ERR_EXISTS);
     struct access_object other = token_of(9);
     other.id = id_of(10);
-    assert_int_equal(put(w, ACCESS_CREATE, &other), ERR_EXISTS); /* the same secret */
+    assert_int_equal(put_object(w, ACCESS_CREATE, &other), ERR_EXISTS); /* the same secret */
     const struct access_object changed = {
         .kind = ACCESS_TOKEN, .id = id_of(9), .description = BYTES_LITERAL("new")};
-    assert_int_equal(put(w, ACCESS_UPDATE, &changed), ERR_OK);
+    assert_int_equal(put_object(w, ACCESS_UPDATE, &changed), ERR_OK);
     assert_int_equal(access_get(&w->txn, ACCESS_TOKEN, &token.id, &stored), ERR_OK);
     assert_int_equal(stored.create_index, created);
     assert_int_equal(stored.modify_index, w->index);
@@ -407,14 +409,14 @@ static void an_update_keeps_secret_and_times(void **state)
     assert_true(bytes_eq_str(stored.description, "new"));
 }
 
-static void what_is_built_in_stays(void **state)
+static void built_in_objects_are_protected(void **state)
 {
     struct world *w = *state;
     const struct access_object all = {.kind = ACCESS_POLICY,
                                       .id = ACCESS_MANAGEMENT,
                                       .name = BYTES_LITERAL(ACCESS_MANAGEMENT_NAME)};
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
-    assert_int_equal(put(w, ACCESS_UPDATE, &all), ERR_DENIED);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
+    assert_int_equal(put_object(w, ACCESS_UPDATE, &all), ERR_DENIED);
     assert_int_equal(access_remove_encode(ACCESS_POLICY, &ACCESS_MANAGEMENT, &w->body), ERR_OK);
     assert_int_equal(world_run(w, ACCESS_CMD_REMOVE), ERR_DENIED);
     assert_int_equal(access_remove_encode(ACCESS_TOKEN, &ACCESS_ANONYMOUS, &w->body), ERR_OK);
@@ -422,13 +424,13 @@ static void what_is_built_in_stays(void **state)
     assert_int_equal(put_policy(w, 20, "Global-Management", ""), ERR_EXISTS);
 }
 
-static void a_removed_token_gives_its_secret_back(void **state)
+static void a_removed_tokens_secret_can_be_reused(void **state)
 {
     struct world *w = *state;
     struct access_object token = token_of(9);
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
     for (int i = 0; i < 2; i++) {
-        assert_int_equal(put(w, ACCESS_CREATE, &token), ERR_OK);
+        assert_int_equal(put_object(w, ACCESS_CREATE, &token), ERR_OK);
         assert_int_equal(access_remove_encode(ACCESS_TOKEN, &token.id, &w->body), ERR_OK);
         assert_int_equal(world_run(w, ACCESS_CMD_REMOVE), ERR_OK);
     }
@@ -446,7 +448,7 @@ static enum err log_in(struct world *w, uint32_t n, uint64_t method_index)
     return world_run(w, ACCESS_CMD_LOGIN);
 }
 
-static void logins_leave_room_and_go_with_their_method(void **state)
+static void logins_are_limited_and_removed_with_their_method(void **state)
 {
     struct world *w = *state;
     struct access_object method = {
@@ -455,23 +457,23 @@ static void logins_leave_room_and_go_with_their_method(void **state)
     const struct access_object by_hand = token_of(9);
     struct access_state now;
     uint64_t index = 0;
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
-    assert_int_equal(put(w, ACCESS_CREATE, &rule), ERR_NOT_FOUND);
-    assert_int_equal(put(w, ACCESS_CREATE, &method), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &rule), ERR_NOT_FOUND);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &method), ERR_OK);
     assert_int_equal(apply_area_index(&w->txn, APPLY_AREA_ACCESS, &index), ERR_OK);
-    assert_int_equal(put(w, ACCESS_CREATE, &rule), ERR_OK);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &rule), ERR_OK);
     assert_int_equal(log_in(w, 1, index - 1), ERR_CONFLICT);
     for (uint32_t n = 2; n < ACCESS_LOGINS_UP_TO; n++) {
         assert_int_equal(log_in(w, n, index), ERR_OK);
     }
     assert_int_equal(log_in(w, 1, index), ERR_FULL);
-    assert_int_equal(put(w, ACCESS_CREATE, &by_hand), ERR_OK);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &by_hand), ERR_OK);
     assert_int_equal(access_remove_encode(ACCESS_METHOD, &method.id, &w->body), ERR_OK);
     assert_int_equal(world_run(w, ACCESS_CMD_REMOVE), ERR_OK);
     assert_int_equal(access_state_get(&w->txn, &now), ERR_OK);
     assert_int_equal(now.tokens, 3);
     assert_int_equal(access_get(&w->txn, ACCESS_BINDING, &rule.id, &rule), ERR_NOT_FOUND);
-    assert_int_equal(put(w, ACCESS_CREATE, &method), ERR_OK);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &method), ERR_OK);
     assert_int_equal(apply_area_index(&w->txn, APPLY_AREA_ACCESS, &index), ERR_OK);
     assert_int_equal(log_in(w, 2, index), ERR_OK);
 }
@@ -531,7 +533,7 @@ static void more_policies_and_roles_fit_from_the_fourth_level_on(void **state)
                                          {ACCESS_ROLE, LEVEL_THIRD, ACCESS_RELEASED_NAMED_MAX},
                                          {ACCESS_POLICY, LEVEL_FOURTH, ACCESS_POLICIES_MAX},
                                          {ACCESS_ROLE, LEVEL_FOURTH, ACCESS_ROLES_MAX}};
-    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
     for (uint32_t i = 0; i < COUNT_OF(limits); i++) {
         set_named_counts(w, limits[i][2] - 1);
         assert_int_equal(create_numbered(w, limits[i][0], 2 * i, limits[i][1]), ERR_OK);
@@ -593,20 +595,20 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(rules_are_read_as_hcl_and_as_json),
-        cmocka_unit_test(what_is_wrong_with_rules_is_said_with_its_line),
+        cmocka_unit_test(rule_errors_name_their_line),
         WORLD_TEST(the_exact_rule_counts_else_the_longest_prefix_and_deny_before_write),
-        WORLD_TEST(a_whole_subtree_needs_that_no_rule_below_says_less),
+        WORLD_TEST(prefix_access_requires_every_rule_under_it),
         WORLD_TEST(roles_and_identities_give_what_they_stand_for),
         WORLD_TEST(holders_of_a_role_share_what_it_gives),
         WORLD_TEST(tokens_within_the_limits_make_a_table),
-        WORLD_TEST(an_expired_token_is_nobodys),
-        WORLD_TEST(without_a_beginning_nobody_is_asked),
-        WORLD_TEST(it_begins_once_or_again_with_a_newer_proof),
-        WORLD_TEST(a_beginning_that_is_refused_asks_nobody_for_a_token),
+        WORLD_TEST(an_expired_token_is_not_found),
+        WORLD_TEST(acls_are_disabled_before_bootstrap),
+        WORLD_TEST(a_second_bootstrap_requires_a_newer_proof),
+        WORLD_TEST(a_rejected_bootstrap_leaves_acls_disabled),
         WORLD_TEST(an_update_keeps_secret_and_times),
-        WORLD_TEST(what_is_built_in_stays),
-        WORLD_TEST(a_removed_token_gives_its_secret_back),
-        WORLD_TEST(logins_leave_room_and_go_with_their_method),
+        WORLD_TEST(built_in_objects_are_protected),
+        WORLD_TEST(a_removed_tokens_secret_can_be_reused),
+        WORLD_TEST(logins_are_limited_and_removed_with_their_method),
         WORLD_TEST(tokens_methods_and_binding_rules_fit_up_to_their_limits),
         WORLD_TEST(more_policies_and_roles_fit_from_the_fourth_level_on),
         WORLD_TEST(a_backup_with_many_policies_needs_the_fourth_level),

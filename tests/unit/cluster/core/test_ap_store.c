@@ -15,7 +15,7 @@ enum {
 
 struct host {
     uint32_t id;
-    struct ap_store *soft; /* NULL: down */
+    struct ap_store *store; /* NULL: down */
     bool paused;
     bool is_released; /* sends only the heartbeats of the released versions */
     int64_t skew_ms;
@@ -42,9 +42,9 @@ static struct {
     } samples[MESSAGE_TYPES + 1]; /* the longest short one of each type */
 } net;
 
-static struct ap_store *at(uint32_t id)
+static struct ap_store *store_at(uint32_t id)
 {
-    return net.hosts[id].soft;
+    return net.hosts[id].store;
 }
 
 static struct ap_time now_at(uint32_t id)
@@ -61,7 +61,7 @@ static bool on_send(void *self, uint32_t to, struct bytes message)
     if (message.len > net.samples[type].len && message.len <= sizeof(net.samples[type].data)) {
         memcpy(net.samples[type].data, message.data, net.samples[type].len = message.len);
     }
-    if (!net.cut[from->id][to] && at(to) != NULL) {
+    if (!net.cut[from->id][to] && store_at(to) != NULL) {
         struct writer w = writer_of(&net.hosts[to].inbox);
         write_u8(&w, (uint8_t)from->id);
         write_blob(&w, message);
@@ -83,50 +83,50 @@ static uint64_t on_due(void *self, const struct soft_record *record)
     return record->lapsed ? 0 : net.grant_ms;
 }
 
-static void tell_members(uint32_t id)
+static void update_member_list(uint32_t id)
 {
     uint32_t all[NODES_MAX];
     for (uint32_t i = 0; i < NODES_MAX; i++) {
         all[i] = i + 1;
     }
-    ap_store_set_members(at(id), now_at(id), all + net.left, net.count - net.left);
+    ap_store_set_members(store_at(id), now_at(id), all + net.left, net.count - net.left);
 }
 
-static void start(uint32_t id)
+static void start_node(uint32_t id)
 {
     struct host *host = &net.hosts[id];
     const struct ap_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
     const struct ap_env env = {host, on_send, on_changed, on_due};
-    host->soft = ap_store_new(&cfg, &env, now_at(id));
+    host->store = ap_store_new(&cfg, &env, now_at(id));
     struct reader r = reader_of(buf_bytes(&host->file));
     while (reader_left(&r) > 0) {
         assert_int_equal(
-            ap_store_load_piece(host->soft, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
+            ap_store_load_piece(host->store, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
     }
     if (!host->is_released) {
-        ap_store_allow_short_heartbeats(host->soft);
+        ap_store_allow_short_heartbeats(host->store);
     }
-    tell_members(id);
+    update_member_list(id);
 }
 
-static void save(uint32_t id)
+static void save_node(uint32_t id)
 {
     struct buf piece;
     buf_init(&piece, AP_MESSAGE_MAX);
     buf_clear(&net.hosts[id].file);
     struct writer w = writer_of(&net.hosts[id].file);
-    ap_store_restart_save(at(id));
+    ap_store_restart_save(store_at(id));
     for (bool is_all = false; !is_all; buf_clear(&piece)) {
-        is_all = ap_store_save_piece(at(id), &piece);
+        is_all = ap_store_save_piece(store_at(id), &piece);
         write_blob(&w, buf_bytes(&piece));
     }
     buf_done(&piece);
 }
 
-static void crash(uint32_t id)
+static void crash_node(uint32_t id)
 {
-    ap_store_free(at(id));
-    net.hosts[id].soft = NULL;
+    ap_store_free(store_at(id));
+    net.hosts[id].store = NULL;
     buf_clear(&net.hosts[id].inbox);
 }
 
@@ -134,21 +134,21 @@ static void take_turns(void)
 {
     for (uint32_t id = 1; id <= net.count; id++) {
         struct host *host = &net.hosts[id];
-        if (host->soft == NULL || host->paused) {
+        if (host->store == NULL || host->paused) {
             continue;
         }
-        (void)ap_store_run_due_work(host->soft, now_at(id));
+        (void)ap_store_run_due_work(host->store, now_at(id));
         struct reader r = reader_of(buf_bytes(&host->inbox));
         while (reader_left(&r) > 0) {
             uint32_t from = read_u8(&r);
             assert_int_equal(
-                ap_store_receive(host->soft, now_at(id), from, read_blob(&r, SIZE_MAX)), ERR_OK);
+                ap_store_receive(host->store, now_at(id), from, read_blob(&r, SIZE_MAX)), ERR_OK);
         }
         buf_clear(&host->inbox);
     }
 }
 
-static void run(uint64_t ms)
+static void run_for_ms(uint64_t ms)
 {
     for (; ms > 0; ms--) {
         net.now += CLK_MS(1);
@@ -160,7 +160,7 @@ static int end_all(void **state)
 {
     (void)state;
     for (uint32_t id = 1; id <= net.count; id++) {
-        crash(id);
+        crash_node(id);
         buf_done(&net.hosts[id].inbox);
         buf_done(&net.hosts[id].file);
     }
@@ -168,31 +168,31 @@ static int end_all(void **state)
     return 0;
 }
 
-static void begin(uint32_t count)
+static void start_cluster(uint32_t count)
 {
     net.count = count;
     for (uint32_t id = 1; id <= count; id++) {
         net.hosts[id].id = id;
         buf_init(&net.hosts[id].inbox, 64u << 20);
         buf_init(&net.hosts[id].file, 64u << 20);
-        start(id);
+        start_node(id);
     }
-    run(2500);
+    run_for_ms(2500);
 }
 
-static void cut(uint32_t a, uint32_t b)
+static void cut_link(uint32_t a, uint32_t b)
 {
     net.cut[a][b] = net.cut[b][a] = true;
 }
 
-static void cut_off(uint32_t id)
+static void isolate_node(uint32_t id)
 {
     for (uint32_t other = 1; other <= net.count; other++) {
-        cut(id, other);
+        cut_link(id, other);
     }
 }
 
-static void heal(void)
+static void heal_links(void)
 {
     memset(net.cut, 0, sizeof(net.cut));
 }
@@ -201,14 +201,14 @@ static void set_left(uint32_t left)
 {
     net.left = left;
     for (uint32_t id = left + 1; id <= net.count; id++) {
-        tell_members(id);
+        update_member_list(id);
     }
 }
 
 static enum err try_put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
 {
     const struct ap_write write = {bytes_of_str(key), bytes_of_str(value), lease_ms};
-    return ap_store_put(at(id), now_at(id), &write);
+    return ap_store_put(store_at(id), now_at(id), &write);
 }
 
 static void put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
@@ -219,28 +219,28 @@ static void put(uint32_t id, const char *key, const char *value, uint64_t lease_
 static void amend(uint32_t id, const char *key, const char *value)
 {
     const struct ap_write write = {bytes_of_str(key), bytes_of_str(value), 0};
-    assert_int_equal(ap_store_amend(at(id), now_at(id), &write), ERR_OK);
+    assert_int_equal(ap_store_amend(store_at(id), now_at(id), &write), ERR_OK);
 }
 
-static void take_away(uint32_t id, const char *key)
+static void remove_key(uint32_t id, const char *key)
 {
-    assert_int_equal(ap_store_remove(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+    assert_int_equal(ap_store_remove(store_at(id), now_at(id), bytes_of_str(key)), ERR_OK);
 }
 
 static void renew(uint32_t id, const char *key)
 {
-    assert_int_equal(ap_store_renew_lease(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+    assert_int_equal(ap_store_renew_lease(store_at(id), now_at(id), bytes_of_str(key)), ERR_OK);
 }
 
 static const struct soft_record *get(uint32_t id, const char *key)
 {
-    return ap_store_get(at(id), bytes_of_str(key));
+    return ap_store_get(store_at(id), bytes_of_str(key));
 }
 
 static struct ap_counts counts_at(uint32_t id)
 {
     struct ap_counts counts;
-    ap_store_get_counts(at(id), &counts);
+    ap_store_get_counts(store_at(id), &counts);
     return counts;
 }
 
@@ -248,10 +248,10 @@ static struct ap_counts counts_at(uint32_t id)
 static bool all_have(const char *key, const char *value)
 {
     for (uint32_t id = 1; id <= net.count; id++) {
-        const struct soft_record *record = at(id) != NULL ? get(id, key) : NULL;
-        if (at(id) != NULL && (value == NULL ? record != NULL
-                                             : record == NULL || record->lapsed ||
-                                                   !bytes_eq_str(record->value, value))) {
+        const struct soft_record *record = store_at(id) != NULL ? get(id, key) : NULL;
+        if (store_at(id) != NULL && (value == NULL ? record != NULL
+                                                   : record == NULL || record->lapsed ||
+                                                         !bytes_eq_str(record->value, value))) {
             return false;
         }
     }
@@ -263,197 +263,198 @@ static bool all_have(const char *key, const char *value)
 static void a_write_is_everywhere_after_one_hop(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", 0);
-    run(1);
+    run_for_ms(1);
     assert_true(all_have("a", "1"));
-    assert_true(ap_store_has_write(at(3), ap_store_last_write(at(1))));
-    take_away(2, "a");
-    run(2);
+    assert_true(ap_store_has_write(store_at(3), ap_store_last_write(store_at(1))));
+    remove_key(2, "a");
+    run_for_ms(2);
     assert_true(all_have("a", NULL));
     assert_int_equal(net.hosts[3].changes, 2);
     assert_int_equal(counts_at(3).pulls, 0);
 }
 
-static void the_later_word_of_a_client_wins_whatever_the_clocks_say(void **state)
+static void the_later_client_write_wins_despite_clock_skew(void **state)
 {
     (void)state;
     net.hosts[1].skew_ms = INT64_C(1000) * 86400 * 365 * 50;
-    begin(3);
-    cut_off(1);
+    start_cluster(3);
+    isolate_node(1);
     for (int i = 0; i < 50; i++) {
         put(1, "a", "early", 0);
     }
-    run(1000);
+    run_for_ms(1000);
     put(2, "a", "late", 0);
-    heal();
-    run(600);
+    heal_links();
+    run_for_ms(600);
     assert_true(all_have("a", "late"));
 }
 
 static void a_write_beats_what_it_has_seen_within_one_millisecond(void **state)
 {
     (void)state;
-    begin(2);
+    start_cluster(2);
     put(2, "a", "first", 0);
     take_turns();
     take_turns();
     put(1, "a", "second", 0);
-    run(1);
+    run_for_ms(1);
     assert_true(all_have("a", "second"));
 }
 
 static void records_travel_through_a_third_node(void **state)
 {
     (void)state;
-    begin(3);
-    cut(1, 3);
-    run(3000);
+    start_cluster(3);
+    cut_link(1, 3);
+    run_for_ms(3000);
     put(1, "a", "1", LEASE_MS);
-    run(300);
+    run_for_ms(300);
     assert_true(all_have("a", "1"));
-    assert_int_equal(ap_store_reachability(at(3), 1), AP_SILENT);
+    assert_int_equal(ap_store_reachability(store_at(3), 1), AP_SILENT);
 }
 
-static void what_its_owner_does_not_get_through_is_pulled_from_another(void **state)
+static void a_lost_push_is_pulled_from_another_node(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     net.cut[1][3] = true;
     put(1, "a", "1", 0);
-    run(600);
-    assert_int_equal(ap_store_reachability(at(3), 1), AP_REACHABLE);
+    run_for_ms(600);
+    assert_int_equal(ap_store_reachability(store_at(3), 1), AP_REACHABLE);
     assert_true(all_have("a", "1"));
 }
 
-static void a_full_map_refuses_writes_and_takes_the_other_sides(void **state)
+static void a_full_store_rejects_writes_but_merges_remote_ones(void **state)
 {
     (void)state;
     net.records_max = 1;
-    begin(2);
-    cut_off(1);
+    start_cluster(2);
+    isolate_node(1);
     put(1, "a", "1", 0);
     put(2, "b", "2", 0);
     assert_int_equal(try_put(1, "c", "3", 0), ERR_FULL);
-    heal();
-    run(600);
+    heal_links();
+    run_for_ms(600);
     assert_true(all_have("a", "1") && all_have("b", "2"));
     put(1, "b", "3", 0);
 }
 
-static void what_had_no_room_comes_when_there_is_some(void **state)
+static void rejected_records_arrive_once_space_is_free(void **state)
 {
     (void)state;
     net.records_max = 1;
-    begin(3);
-    cut_off(1);
-    cut_off(2);
+    start_cluster(3);
+    isolate_node(1);
+    isolate_node(2);
     put(1, "a", "1", 0);
     put(2, "b", "2", 0);
     put(3, "c", "3", 0);
-    run(1);
-    heal();
-    run(3000);
+    run_for_ms(1);
+    heal_links();
+    run_for_ms(3000);
     assert_int_equal(counts_at(1).records, 2);
     assert_true(counts_at(1).refused > 0);
-    take_away(1, "a");
-    run(3000);
+    remove_key(1, "a");
+    run_for_ms(3000);
     assert_true(all_have("a", NULL) && all_have("b", "2") && all_have("c", "3"));
 }
 
 static void a_mark_counts_when_all_that_was_written_before_it_has_come(void **state)
 {
     (void)state;
-    begin(3);
-    ap_store_set_mark(at(2), 7);
-    ap_store_set_mark(at(3), 6);
-    run(300);
-    assert_int_equal(ap_store_member_behind_mark(at(1), 6), 0);
-    assert_int_equal(ap_store_member_behind_mark(at(1), 7), 3);
-    ap_store_set_busy(at(1), true);
+    start_cluster(3);
+    ap_store_set_mark(store_at(2), 7);
+    ap_store_set_mark(store_at(3), 6);
+    run_for_ms(300);
+    assert_int_equal(ap_store_member_behind_mark(store_at(1), 6), 0);
+    assert_int_equal(ap_store_member_behind_mark(store_at(1), 7), 3);
+    ap_store_set_busy(store_at(1), true);
     put(3, "a", "1", 0);
-    ap_store_set_mark(at(3), 7);
-    run(1000);
-    assert_int_equal(ap_store_member_behind_mark(at(1), 7), 3);
-    ap_store_set_busy(at(1), false);
-    run(1600);
+    ap_store_set_mark(store_at(3), 7);
+    run_for_ms(1000);
+    assert_int_equal(ap_store_member_behind_mark(store_at(1), 7), 3);
+    ap_store_set_busy(store_at(1), false);
+    run_for_ms(1600);
     assert_non_null(get(1, "a"));
-    assert_int_equal(ap_store_member_behind_mark(at(1), 7), 0);
+    assert_int_equal(ap_store_member_behind_mark(store_at(1), 7), 0);
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
 
-static void a_lease_ends_when_it_says_and_renewals_write_nothing(void **state)
+static void a_lease_expires_on_time_and_renewals_write_nothing(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     net.grant_ms = 500;
     put(1, "a", "1", LEASE_MS);
-    run(5000);
+    run_for_ms(5000);
     renew(2, "a");
-    run(5000);
+    run_for_ms(5000);
     renew(1, "a");
-    run(LEASE_MS - 1);
+    run_for_ms(LEASE_MS - 1);
     assert_true(all_have("a", "1"));
     assert_int_equal(counts_at(1).writes + counts_at(2).writes, 1);
-    run(1);
+    run_for_ms(1);
     assert_true(get(3, "a")->lapsed);
-    run(500);
+    run_for_ms(500);
     assert_true(all_have("a", NULL));
-    assert_int_equal(ap_store_renew_lease(at(2), now_at(2), BYTES_LITERAL("a")), ERR_NOT_FOUND);
+    assert_int_equal(ap_store_renew_lease(store_at(2), now_at(2), BYTES_LITERAL("a")),
+                     ERR_NOT_FOUND);
 }
 
 static void the_next_living_member_takes_over_with_a_full_lease(void **state)
 {
     (void)state;
-    begin(4);
+    start_cluster(4);
     put(1, "a", "1", LEASE_MS);
-    run(LEASE_MS - 100);
-    crash(1);
-    crash(2);
-    run(2500);
-    assert_int_equal(ap_store_reachability(at(4), 1), AP_DEAD);
+    run_for_ms(LEASE_MS - 100);
+    crash_node(1);
+    crash_node(2);
+    run_for_ms(2500);
+    assert_int_equal(ap_store_reachability(store_at(4), 1), AP_DEAD);
     assert_int_equal(get(4, "a")->dot.owner, 3);
     assert_int_equal(net.hosts[4].changes, 1);
-    run(LEASE_MS - 1000);
+    run_for_ms(LEASE_MS - 1000);
     assert_true(all_have("a", "1"));
-    run(1000);
+    run_for_ms(1000);
     assert_true(all_have("a", NULL));
 }
 
-static void the_side_that_hears_an_instance_beats_the_side_that_retired_it(void **state)
+static void the_side_with_renewals_overrides_the_side_that_retired(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(10);
-    cut_off(1);
+    run_for_ms(10);
+    isolate_node(1);
     for (int i = 0; i < 5; i++) {
-        run(LEASE_MS / 3);
+        run_for_ms(LEASE_MS / 3);
         renew(1, "a");
     }
     assert_null(get(2, "a"));
-    heal();
-    run(600);
+    heal_links();
+    run_for_ms(600);
     assert_true(all_have("a", "1"));
     assert_int_equal(net.hosts[1].lapses_shown, 0);
 }
 
-static void what_one_side_has_retired_the_other_does_not_keep_for_it(void **state)
+static void a_retired_record_is_not_kept_as_lapsed_elsewhere(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(10);
-    cut_off(1);
+    run_for_ms(10);
+    isolate_node(1);
     net.grant_ms = 30000;
-    run(LEASE_MS + 100);
+    run_for_ms(LEASE_MS + 100);
     net.grant_ms = 0;
-    run(3000);
+    run_for_ms(3000);
     assert_true(get(1, "a")->lapsed && get(2, "a") == NULL);
     const uint32_t changes = net.hosts[2].changes;
-    heal();
-    run(600);
+    heal_links();
+    run_for_ms(600);
     assert_true(all_have("a", NULL));
     assert_int_equal(net.hosts[2].changes, changes);
 }
@@ -461,56 +462,56 @@ static void what_one_side_has_retired_the_other_does_not_keep_for_it(void **stat
 static void a_renewal_that_was_lost_on_its_way_still_counts(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(LEASE_MS - 500);
-    cut(1, 2);
+    run_for_ms(LEASE_MS - 500);
+    cut_link(1, 2);
     renew(2, "a");
-    run(10);
-    heal();
-    run(LEASE_MS - 20);
+    run_for_ms(10);
+    heal_links();
+    run_for_ms(LEASE_MS - 20);
     assert_true(all_have("a", "1"));
     assert_int_equal(net.hosts[2].lapses_shown, 0);
-    run(20);
+    run_for_ms(20);
     assert_true(all_have("a", NULL));
 }
 
-static void what_a_keeper_retires_no_renewal_brings_back(void **state)
+static void a_renewal_does_not_undo_a_retirement(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(10);
-    ap_store_retire(at(2), now_at(2), BYTES_LITERAL("a"));
-    run(600);
+    run_for_ms(10);
+    ap_store_retire(store_at(2), now_at(2), BYTES_LITERAL("a"));
+    run_for_ms(600);
     assert_true(all_have("a", NULL));
 }
 
 static void a_pause_ends_no_lease_and_kills_nobody(void **state)
 {
     (void)state;
-    begin(2);
+    start_cluster(2);
     put(1, "a", "1", 1000);
-    run(990);
+    run_for_ms(990);
     net.hosts[1].paused = net.hosts[2].paused = true;
-    run(30000);
+    run_for_ms(30000);
     net.hosts[1].paused = false;
-    run(1000);
+    run_for_ms(1000);
     assert_true(all_have("a", "1"));
-    assert_int_equal(ap_store_reachability(at(1), 2), AP_REACHABLE);
+    assert_int_equal(ap_store_reachability(store_at(1), 2), AP_REACHABLE);
 }
 
 static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
 {
     (void)state;
-    begin(4);
-    cut(1, 3);
-    cut(1, 4);
-    cut(2, 4);
-    run(3000);
-    assert_int_equal(ap_store_reachability(at(1), 4), AP_DEAD);
+    start_cluster(4);
+    cut_link(1, 3);
+    cut_link(1, 4);
+    cut_link(2, 4);
+    run_for_ms(3000);
+    assert_int_equal(ap_store_reachability(store_at(1), 4), AP_DEAD);
     put(4, "a", "1", LEASE_MS);
-    run(LEASE_MS + 1000);
+    run_for_ms(LEASE_MS + 1000);
     assert_true(all_have("a", NULL));
     assert_int_equal(counts_at(1).take_overs, 0);
 }
@@ -520,38 +521,38 @@ static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
 static void a_removal_is_remembered_while_a_member_is_away(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(10);
-    cut_off(3);
-    take_away(1, "a");
+    run_for_ms(10);
+    isolate_node(3);
+    remove_key(1, "a");
     for (int i = 0; i < 14; i++) {
-        run(5000);
+        run_for_ms(5000);
         renew(3, "a");
     }
-    heal();
-    run(600);
+    heal_links();
+    run_for_ms(600);
     assert_true(all_have("a", NULL));
     assert_int_equal(counts_at(2).removals, 1);
-    run(61000);
+    run_for_ms(61000);
     assert_int_equal(counts_at(2).removals, 0);
 }
 
 static void an_old_file_brings_no_forgotten_record_back(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(3, "a", "1", LEASE_MS);
     put(3, "b", "2", 0);
-    save(3);
-    take_away(3, "a");
-    run(62000);
+    save_node(3);
+    remove_key(3, "a");
+    run_for_ms(62000);
     assert_int_equal(counts_at(1).removals, 0);
-    crash(3);
-    start(3);
+    crash_node(3);
+    start_node(3);
     assert_non_null(get(3, "a"));
     uint32_t changes = net.hosts[1].changes;
-    run(5000);
+    run_for_ms(5000);
     assert_true(all_have("a", NULL) && all_have("b", "2"));
     assert_int_equal(net.hosts[1].changes, changes);
     assert_int_equal(counts_at(3).dropped, 1);
@@ -561,85 +562,85 @@ static void an_old_file_brings_no_forgotten_record_back(void **state)
 /* Node 3 starts with its file, is alone until it has made "a" its own, then hears the others. */
 static void assert_that_a_stays_away(void)
 {
-    run(62000);
+    run_for_ms(62000);
     assert_int_equal(counts_at(2).removals, 0);
-    crash(3);
-    cut_off(3);
-    start(3);
-    run(3000);
+    crash_node(3);
+    isolate_node(3);
+    start_node(3);
+    run_for_ms(3000);
     renew(3, "a");
     const uint32_t changes = net.hosts[2].changes;
-    heal();
-    run(3000);
+    heal_links();
+    run_for_ms(3000);
     assert_true(all_have("a", NULL));
     assert_int_equal(net.hosts[2].changes, changes);
 }
 
-static void nor_does_one_that_is_alone_with_it(void **state)
+static void an_isolated_node_resurrects_no_forgotten_record(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(10);
-    save(3);
-    take_away(1, "a");
+    run_for_ms(10);
+    save_node(3);
+    remove_key(1, "a");
     assert_that_a_stays_away();
 }
 
 static void write_a_after_a_gap_and_die(void)
 {
-    begin(3);
-    cut_off(1);
+    start_cluster(3);
+    isolate_node(1);
     put(1, "lost", "1", 0);
-    run(1);
-    heal();
+    run_for_ms(1);
+    heal_links();
     put(1, "a", "1", LEASE_MS);
-    run(1);
-    crash(1);
+    run_for_ms(1);
+    crash_node(1);
 }
 
-static void nor_one_that_was_written_after_a_gap_that_nobody_can_close(void **state)
+static void a_record_past_a_permanent_gap_is_not_resurrected(void **state)
 {
     (void)state;
     write_a_after_a_gap_and_die();
-    start(1);
-    run(5000);
-    save(3);
-    take_away(2, "a");
+    start_node(1);
+    run_for_ms(5000);
+    save_node(3);
+    remove_key(2, "a");
     assert_that_a_stays_away();
 }
 
-static void nor_when_its_writer_comes_back_below_its_earlier_start(void **state)
+static void no_resurrection_after_a_lower_incarnation_starts(void **state)
 {
     (void)state;
     write_a_after_a_gap_and_die();
-    run(5000);
+    run_for_ms(5000);
     net.hosts[1].skew_ms = -86400000;
-    start(1);
-    save(3);
-    take_away(2, "a");
+    start_node(1);
+    save_node(3);
+    remove_key(2, "a");
     assert_that_a_stays_away();
 }
 
 /* By then no node that has seen the record runs, and no file but the old one has it. */
-static void nor_when_its_writer_has_left_the_cluster(void **state)
+static void no_resurrection_after_the_writer_has_left(void **state)
 {
     (void)state;
     write_a_after_a_gap_and_die();
-    run(5000);
-    save(3);
-    take_away(2, "a");
-    run(1000);
-    crash(2);
-    start(2);
-    run(1000);
-    save(2);
+    run_for_ms(5000);
+    save_node(3);
+    remove_key(2, "a");
+    run_for_ms(1000);
+    crash_node(2);
+    start_node(2);
+    run_for_ms(1000);
+    save_node(2);
     const struct buf old_file = net.hosts[3].file;
-    crash(2);
-    crash(3);
+    crash_node(2);
+    crash_node(3);
     net.hosts[3].file.len = 0;
-    start(2);
-    start(3);
+    start_node(2);
+    start_node(3);
     net.hosts[3].file = old_file;
     set_left(1);
     assert_that_a_stays_away();
@@ -648,188 +649,188 @@ static void nor_when_its_writer_has_left_the_cluster(void **state)
 static void a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", 0);
-    run(10);
-    cut_off(1);
+    run_for_ms(10);
+    isolate_node(1);
     put(1, "b", "2", 0);
-    take_away(2, "a");
+    remove_key(2, "a");
     set_left(1);
-    run(62000);
+    run_for_ms(62000);
     assert_int_equal(counts_at(2).removals, 0);
-    heal();
+    heal_links();
     set_left(0);
-    run(3000);
+    run_for_ms(3000);
     assert_true(all_have("a", NULL) && all_have("b", "2"));
 }
 
-static void start_again_and_again(uint32_t id)
+static void restart_many_times(uint32_t id)
 {
     for (int i = 0; i < AP_INCARNATIONS + 2; i++) {
-        crash(id);
-        start(id);
+        crash_node(id);
+        start_node(id);
         put(id, "again", "1", 0);
-        run(600);
+        run_for_ms(600);
     }
 }
 
-static void nor_after_more_starts_of_its_writer_than_a_vector_holds(void **state)
+static void no_resurrection_after_many_restarts_of_the_writer(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(10);
-    save(3);
-    take_away(1, "a");
-    run(62000);
-    start_again_and_again(1);
+    run_for_ms(10);
+    save_node(3);
+    remove_key(1, "a");
+    run_for_ms(62000);
+    restart_many_times(1);
     assert_that_a_stays_away();
 }
 
-static void nor_do_so_many_starts_lose_what_a_node_that_is_cut_off_has(void **state)
+static void many_restarts_lose_no_record_of_an_isolated_node(void **state)
 {
     (void)state;
-    begin(3);
-    cut(1, 2);
-    cut(2, 3);
+    start_cluster(3);
+    cut_link(1, 2);
+    cut_link(2, 3);
     put(1, "a", "1", 0);
-    run(10);
-    cut_off(3);
+    run_for_ms(10);
+    isolate_node(3);
     net.cut[1][2] = net.cut[2][1] = false;
-    start_again_and_again(1);
-    heal();
-    run(5000);
+    restart_many_times(1);
+    heal_links();
+    run_for_ms(5000);
     assert_true(all_have("a", "1"));
 }
 
 /* Node 3 hears of the removal from one that has forgotten it, then meets one that has not. */
-static void nor_on_a_node_that_remembers_the_removal_longer(void **state)
+static void no_resurrection_where_the_removal_is_kept_longer(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", LEASE_MS);
-    run(10);
-    save(3);
-    cut(1, 3);
-    take_away(1, "a");
-    run(62000);
+    run_for_ms(10);
+    save_node(3);
+    cut_link(1, 3);
+    remove_key(1, "a");
+    run_for_ms(62000);
     assert_true(counts_at(1).removals == 1 && counts_at(2).removals == 0);
-    crash(3);
-    cut_off(3);
-    start(3);
-    run(3000);
+    crash_node(3);
+    isolate_node(3);
+    start_node(3);
+    run_for_ms(3000);
     renew(3, "a");
-    run(1);
-    ap_store_set_busy(at(2), true);
+    run_for_ms(1);
+    ap_store_set_busy(store_at(2), true);
     net.cut[2][3] = net.cut[3][2] = false;
-    run(1000);
+    run_for_ms(1000);
     const uint32_t changes = net.hosts[1].changes;
-    heal();
-    ap_store_set_busy(at(2), false);
-    run(3000);
+    heal_links();
+    ap_store_set_busy(store_at(2), false);
+    run_for_ms(3000);
     assert_true(all_have("a", NULL));
     assert_int_equal(net.hosts[1].changes, changes);
 }
 
-static void a_keepers_write_beats_a_removal_that_only_others_remember(void **state)
+static void an_amendment_beats_a_removal_that_only_others_remember(void **state)
 {
     (void)state;
-    begin(3);
-    cut(2, 3);
-    take_away(1, "a");
-    run(62000);
+    start_cluster(3);
+    cut_link(2, 3);
+    remove_key(1, "a");
+    run_for_ms(62000);
     assert_true(counts_at(1).removals == 0 && counts_at(2).removals == 1);
     amend(1, "a", "anew");
-    run(3000);
+    run_for_ms(3000);
     assert_true(all_have("a", "anew"));
 }
 
 static void a_write_after_a_gap_spreads_although_its_owner_has_died(void **state)
 {
     (void)state;
-    begin(3);
-    cut_off(1);
+    start_cluster(3);
+    isolate_node(1);
     put(1, "lost", "1", 0);
-    run(1);
+    run_for_ms(1);
     net.cut[1][2] = false;
     put(1, "a", "2", 0);
-    run(1);
-    crash(1);
-    run(5000);
+    run_for_ms(1);
+    crash_node(1);
+    run_for_ms(5000);
     assert_true(all_have("a", "2"));
 }
 
-static void and_although_its_owner_is_heard_and_cannot_be_asked(void **state)
+static void a_write_after_a_gap_spreads_despite_a_one_way_cut(void **state)
 {
     (void)state;
-    begin(3);
-    cut_off(1);
+    start_cluster(3);
+    isolate_node(1);
     put(1, "lost", "1", 0);
-    run(1);
+    run_for_ms(1);
     net.cut[1][2] = false;
     put(1, "a", "2", 0);
-    run(5000);
+    run_for_ms(5000);
     assert_true(all_have("a", "2"));
 }
 
-static void a_node_without_its_file_and_with_a_slow_clock_is_heard(void **state)
+static void writes_spread_after_a_lost_file_and_a_slow_clock(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "kept", "0", 0);
     for (int i = 0; i < AP_INCARNATIONS + 2; i++) {
         put(1, "a", "old", 0);
-        run(3000);
-        crash(1);
-        start(1);
+        run_for_ms(3000);
+        crash_node(1);
+        start_node(1);
     }
-    crash(1);
+    crash_node(1);
     net.hosts[1].skew_ms = -86400000;
-    start(1);
+    start_node(1);
     put(1, "b", "new", 0);
-    run(5000);
+    run_for_ms(5000);
     assert_true(all_have("kept", "0") && all_have("a", "old") && all_have("b", "new"));
 }
 
-static void a_large_map_comes_in_pages_and_from_one_node_only(void **state)
+static void a_large_store_is_pulled_in_pages_from_one_node(void **state)
 {
     (void)state;
     char key[32];
     char value[1000];
-    begin(5);
-    crash(5);
+    start_cluster(5);
+    crash_node(5);
     memset(value, 'v', sizeof(value) - 1);
     value[sizeof(value) - 1] = '\0';
     for (int i = 0; i < 3000; i++) {
         (void)snprintf(key, sizeof(key), "key-%d", i);
         put(1, key, value, 0);
     }
-    run(600);
+    run_for_ms(600);
     net.sent_bytes = 0;
-    start(5);
-    run(600);
+    start_node(5);
+    run_for_ms(600);
     assert_int_equal(counts_at(5).digest, counts_at(1).digest);
     assert_in_range(net.sent_bytes, 3000000, 4500000);
     uint64_t cursor = 0;
     size_t count = 0;
-    while (ap_store_next_record(at(5), &cursor) != NULL) {
+    while (ap_store_next_record(store_at(5), &cursor) != NULL) {
         count++;
     }
     assert_int_equal(count, 3000);
-    assert_int_equal(cursor, ap_store_end_cursor(at(5)));
+    assert_int_equal(cursor, ap_store_end_cursor(store_at(5)));
 }
 
 static void a_busy_node_pulls_afterwards_what_it_has_passed_over(void **state)
 {
     (void)state;
-    begin(2);
-    ap_store_set_busy(at(2), true);
+    start_cluster(2);
+    ap_store_set_busy(store_at(2), true);
     put(1, "a", "1", 0);
-    run(3000);
+    run_for_ms(3000);
     assert_null(get(2, "a"));
-    assert_int_equal(ap_store_reachability(at(2), 1), AP_REACHABLE);
-    ap_store_set_busy(at(2), false);
-    run(1300);
+    assert_int_equal(ap_store_reachability(store_at(2), 1), AP_REACHABLE);
+    ap_store_set_busy(store_at(2), false);
+    run_for_ms(1300);
     assert_true(all_have("a", "1"));
 }
 
@@ -837,15 +838,15 @@ static void many_records_are_taken_over_in_steps(void **state)
 {
     (void)state;
     char key[32];
-    begin(3);
+    start_cluster(3);
     for (int i = 0; i < 10000; i++) {
         (void)snprintf(key, sizeof(key), "key-%d", i);
         put(1, key, "value", LEASE_MS);
     }
-    run(10);
-    crash(1);
+    run_for_ms(10);
+    crash_node(1);
     for (uint64_t before = 0, ms = 0; ms < 2500; ms++, before = counts_at(2).writes) {
-        run(1);
+        run_for_ms(1);
         assert_in_range(counts_at(2).writes - before, 0, 256);
     }
     assert_int_equal(counts_at(2).leases, 10000);
@@ -857,9 +858,9 @@ static void many_records_are_taken_over_in_steps(void **state)
 /* Returns the mean size of the heartbeats between `running` nodes, once they have settled. */
 static uint64_t settled_beat_bytes(uint64_t running)
 {
-    run(3000);
+    run_for_ms(3000);
     net.sent_bytes = 0;
-    run(1000);
+    run_for_ms(1000);
     return net.sent_bytes / (4 * running * running);
 }
 
@@ -867,40 +868,40 @@ static void idle_heartbeats_do_not_grow_with_the_cluster(void **state)
 {
     (void)state;
     char key[32];
-    begin(NODES_MAX);
+    start_cluster(NODES_MAX);
     for (uint32_t id = 1; id <= NODES_MAX; id++) {
         (void)snprintf(key, sizeof(key), "key-%u", id);
         put(id, key, "value", 0);
     }
     assert_in_range(settled_beat_bytes(NODES_MAX), 20, 40);
-    crash(NODES_MAX);
+    crash_node(NODES_MAX);
     assert_in_range(settled_beat_bytes(NODES_MAX - 1), 20, 80); /* with full ones to the dead */
-    assert_int_equal(ap_store_reachability(at(1), NODES_MAX), AP_DEAD);
+    assert_int_equal(ap_store_reachability(store_at(1), NODES_MAX), AP_DEAD);
 }
 
 static void short_heartbeats_carry_marks_and_stand_for_the_vector(void **state)
 {
     (void)state;
-    begin(3);
+    start_cluster(3);
     put(1, "a", "1", 0);
     assert_in_range(settled_beat_bytes(3), 15, 25);
-    ap_store_set_mark(at(1), 7);
-    ap_store_set_mark(at(2), 7);
-    run(260);
-    assert_int_equal(ap_store_member_behind_mark(at(3), 7), 0);
-    assert_int_equal(ap_store_member_digest(at(3), 2), counts_at(2).digest);
+    ap_store_set_mark(store_at(1), 7);
+    ap_store_set_mark(store_at(2), 7);
+    run_for_ms(260);
+    assert_int_equal(ap_store_member_behind_mark(store_at(3), 7), 0);
+    assert_int_equal(ap_store_member_digest(store_at(3), 2), counts_at(2).digest);
 }
 
 static void a_node_without_short_heartbeats_gets_full_ones(void **state)
 {
     (void)state;
     net.hosts[3].is_released = true;
-    begin(3);
+    start_cluster(3);
     net.cut[1][3] = true;
     put(1, "a", "1", 0);
-    run(600);
+    run_for_ms(600);
     assert_true(all_have("a", "1"));
-    assert_int_equal(ap_store_reachability(at(3), 2), AP_REACHABLE);
+    assert_int_equal(ap_store_reachability(store_at(3), 2), AP_REACHABLE);
 }
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
@@ -946,22 +947,22 @@ static void messages_and_pieces_keep_their_bytes(void **state)
     };
     net.records_max = 1;
     net.hosts[1].is_released = net.hosts[2].is_released = true;
-    begin(2);
+    start_cluster(2);
     put(1, "a", "1", LEASE_MS);
-    run(1);
+    run_for_ms(1);
     renew(2, "a");
-    run(1);
-    save(1);
-    cut_off(1);
-    take_away(1, "a");
-    take_away(1, "b");
-    run(1);
-    heal();
-    run(1000);
+    run_for_ms(1);
+    save_node(1);
+    isolate_node(1);
+    remove_key(1, "a");
+    remove_key(1, "b");
+    run_for_ms(1);
+    heal_links();
+    run_for_ms(1000);
     assert_true(all_have("a", NULL));
     assert_hex(buf_bytes(&net.hosts[1].file), golden[0]);
-    ap_store_allow_short_heartbeats(at(1));
-    run(250);
+    ap_store_allow_short_heartbeats(store_at(1));
+    run_for_ms(250);
     for (size_t type = 1; type <= MESSAGE_TYPES; type++) {
         assert_hex(bytes_of(net.samples[type].data, net.samples[type].len), golden[type]);
     }
@@ -973,36 +974,36 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(a_write_is_everywhere_after_one_hop),
-        CASE(the_later_word_of_a_client_wins_whatever_the_clocks_say),
+        CASE(the_later_client_write_wins_despite_clock_skew),
         CASE(a_write_beats_what_it_has_seen_within_one_millisecond),
         CASE(records_travel_through_a_third_node),
-        CASE(what_its_owner_does_not_get_through_is_pulled_from_another),
-        CASE(a_full_map_refuses_writes_and_takes_the_other_sides),
-        CASE(what_had_no_room_comes_when_there_is_some),
+        CASE(a_lost_push_is_pulled_from_another_node),
+        CASE(a_full_store_rejects_writes_but_merges_remote_ones),
+        CASE(rejected_records_arrive_once_space_is_free),
         CASE(a_mark_counts_when_all_that_was_written_before_it_has_come),
-        CASE(a_lease_ends_when_it_says_and_renewals_write_nothing),
+        CASE(a_lease_expires_on_time_and_renewals_write_nothing),
         CASE(the_next_living_member_takes_over_with_a_full_lease),
-        CASE(the_side_that_hears_an_instance_beats_the_side_that_retired_it),
-        CASE(what_one_side_has_retired_the_other_does_not_keep_for_it),
+        CASE(the_side_with_renewals_overrides_the_side_that_retired),
+        CASE(a_retired_record_is_not_kept_as_lapsed_elsewhere),
         CASE(a_renewal_that_was_lost_on_its_way_still_counts),
-        CASE(what_a_keeper_retires_no_renewal_brings_back),
+        CASE(a_renewal_does_not_undo_a_retirement),
         CASE(a_pause_ends_no_lease_and_kills_nobody),
         CASE(nothing_is_taken_over_from_the_far_end_of_a_chain),
         CASE(a_removal_is_remembered_while_a_member_is_away),
         CASE(an_old_file_brings_no_forgotten_record_back),
-        CASE(nor_does_one_that_is_alone_with_it),
-        CASE(nor_one_that_was_written_after_a_gap_that_nobody_can_close),
-        CASE(nor_when_its_writer_comes_back_below_its_earlier_start),
-        CASE(nor_when_its_writer_has_left_the_cluster),
+        CASE(an_isolated_node_resurrects_no_forgotten_record),
+        CASE(a_record_past_a_permanent_gap_is_not_resurrected),
+        CASE(no_resurrection_after_a_lower_incarnation_starts),
+        CASE(no_resurrection_after_the_writer_has_left),
         CASE(a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed),
-        CASE(nor_after_more_starts_of_its_writer_than_a_vector_holds),
-        CASE(nor_do_so_many_starts_lose_what_a_node_that_is_cut_off_has),
-        CASE(nor_on_a_node_that_remembers_the_removal_longer),
-        CASE(a_keepers_write_beats_a_removal_that_only_others_remember),
+        CASE(no_resurrection_after_many_restarts_of_the_writer),
+        CASE(many_restarts_lose_no_record_of_an_isolated_node),
+        CASE(no_resurrection_where_the_removal_is_kept_longer),
+        CASE(an_amendment_beats_a_removal_that_only_others_remember),
         CASE(a_write_after_a_gap_spreads_although_its_owner_has_died),
-        CASE(and_although_its_owner_is_heard_and_cannot_be_asked),
-        CASE(a_node_without_its_file_and_with_a_slow_clock_is_heard),
-        CASE(a_large_map_comes_in_pages_and_from_one_node_only),
+        CASE(a_write_after_a_gap_spreads_despite_a_one_way_cut),
+        CASE(writes_spread_after_a_lost_file_and_a_slow_clock),
+        CASE(a_large_store_is_pulled_in_pages_from_one_node),
         CASE(a_busy_node_pulls_afterwards_what_it_has_passed_over),
         CASE(many_records_are_taken_over_in_steps),
         CASE(idle_heartbeats_do_not_grow_with_the_cluster),

@@ -8,7 +8,7 @@ enum {
 };
 
 /* The uses that owe something. */
-static unsigned who_owes(struct budget *budget, uint64_t free_bytes)
+static unsigned uses_that_must_free_space(struct budget *budget, uint64_t free_bytes)
 {
     unsigned uses = 0;
     budget_see(budget, free_bytes, RESERVE);
@@ -18,22 +18,22 @@ static unsigned who_owes(struct budget *budget, uint64_t free_bytes)
     return uses;
 }
 
-static void each_gives_way_before_the_next(void **state)
+static void each_use_frees_space_before_the_next(void **state)
 {
     (void)state;
     struct budget budget = {{0}};
     const unsigned logs = 1u << BUDGET_LOGS;
     const unsigned releases = logs | 1u << BUDGET_RELEASES;
     const unsigned streams = releases | 1u << BUDGET_STREAMS;
-    assert_int_equal(who_owes(&budget, 6400), 0);
-    assert_int_equal(who_owes(&budget, 6399), logs);
-    assert_int_equal(who_owes(&budget, 4799), releases);
-    assert_int_equal(who_owes(&budget, 3999), streams);
-    assert_int_equal(who_owes(&budget, 3200), streams);
-    assert_int_equal(who_owes(&budget, 3199), streams | 1u << BUDGET_STATE);
+    assert_int_equal(uses_that_must_free_space(&budget, 6400), 0);
+    assert_int_equal(uses_that_must_free_space(&budget, 6399), logs);
+    assert_int_equal(uses_that_must_free_space(&budget, 4799), releases);
+    assert_int_equal(uses_that_must_free_space(&budget, 3999), streams);
+    assert_int_equal(uses_that_must_free_space(&budget, 3200), streams);
+    assert_int_equal(uses_that_must_free_space(&budget, 3199), streams | 1u << BUDGET_STATE);
 }
 
-static void who_owes_gives_a_little_more(void **state)
+static void a_use_frees_slightly_more_than_required(void **state)
 {
     (void)state;
     struct budget budget = {{0}};
@@ -47,7 +47,7 @@ static void who_owes_gives_a_little_more(void **state)
     assert_int_equal(budget.owes[BUDGET_STATE], 0);
 }
 
-static void a_needed_release_has_room_when_publishes_are_rejected(void **state)
+static void a_needed_release_fits_when_publishes_are_rejected(void **state)
 {
     (void)state;
     const uint64_t mib = (uint64_t)1024 * 1024;
@@ -62,9 +62,9 @@ static void a_needed_release_has_room_when_publishes_are_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_gives_way_before_the_next),
-        cmocka_unit_test(who_owes_gives_a_little_more),
-        cmocka_unit_test(a_needed_release_has_room_when_publishes_are_rejected),
+        cmocka_unit_test(each_use_frees_space_before_the_next),
+        cmocka_unit_test(a_use_frees_slightly_more_than_required),
+        cmocka_unit_test(a_needed_release_fits_when_publishes_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,11 +5,11 @@
 struct catalog {
     int records;
     bool gone;
-    uint8_t sights[3];
+    uint8_t liveness[3];
 };
 
-static enum err take(struct catalog *catalog, const struct catalog_work *work,
-                     const struct catalog_ap_record *record)
+static enum err record_ap_update(struct catalog *catalog, const struct catalog_work *work,
+                                 const struct catalog_ap_record *record)
 {
     (void)work;
     assert_true(bytes_eq_str(record->key, "key"));
@@ -18,10 +18,10 @@ static enum err take(struct catalog *catalog, const struct catalog_work *work,
     return ERR_OK;
 }
 
-static void see(struct catalog *catalog, const uint8_t *sights)
+static void record_liveness(struct catalog *catalog, const uint8_t *liveness)
 {
     assert_int_equal(catalog->records, 1);
-    memcpy(catalog->sights, sights, sizeof(catalog->sights));
+    memcpy(catalog->liveness, liveness, sizeof(catalog->liveness));
 }
 
 static void ignore_items(struct loop_inbox *inbox)
@@ -32,8 +32,9 @@ static void ignore_items(struct loop_inbox *inbox)
 static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(void **state)
 {
     (void)state;
-    static const struct catalog_hooks hooks = {.apply_ap_record = take, .set_liveness = see};
-    const uint8_t sights[MEMBER_COUNT_MAX + 1] = {AP_UNKNOWN, AP_SILENT, AP_DEAD};
+    static const struct catalog_hooks hooks = {.apply_ap_record = record_ap_update,
+                                               .set_liveness = record_liveness};
+    const uint8_t liveness[MEMBER_COUNT_MAX + 1] = {AP_UNKNOWN, AP_SILENT, AP_DEAD};
     const uint8_t seen[] = {CATALOG_AS_STORED, CATALOG_ALIVE, CATALOG_DEAD};
     struct soft_record record = {.key = BYTES_LITERAL("key")};
     struct catalog catalog = {0};
@@ -45,7 +46,7 @@ static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(v
     soft_queue_init(&queue, loop, ignore_items);
 
     ap_queue_add_record(&queue, &record);
-    ap_queue_add_reachability(&queue, sights);
+    ap_queue_add_reachability(&queue, liveness);
     record.gone = true;
     ap_queue_add_record(&queue, &record);
     assert_int_equal(ap_queue_added_count(&queue), 3);
@@ -55,7 +56,7 @@ static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(v
     assert_int_equal(soft_queue_take(&queue, &hooks, &catalog, NULL), ERR_OK);
     assert_int_equal(catalog.records, 2);
     assert_true(catalog.gone);
-    assert_memory_equal(catalog.sights, seen, sizeof(seen));
+    assert_memory_equal(catalog.liveness, seen, sizeof(seen));
     assert_int_equal(ap_queue_visible_count(&queue), 0);
 
     assert_true(soft_queue_publish(&queue));
