@@ -20,7 +20,7 @@ static struct bytes str(const char *text)
     return bytes_of_str(text);
 }
 
-static void add(struct world *w, struct txn_op op)
+static void add_op(struct world *w, struct txn_op op)
 {
     if (w->body.len == 0) {
         OK(txn_begin(&w->body));
@@ -30,14 +30,14 @@ static void add(struct world *w, struct txn_op op)
 
 static void add_key(struct world *w, enum txn_verb verb, const char *key, uint64_t index)
 {
-    add(w, (struct txn_op){TXN_KEY, verb, .key = str(key), .index = index, .value = str("v")});
+    add_op(w, (struct txn_op){TXN_KEY, verb, .key = str(key), .index = index, .value = str("v")});
 }
 
 /* Takes the value. */
 static void add_set(struct world *w, enum txn_target what, const char *node, const char *id,
                     struct buf *value)
 {
-    add(w, (struct txn_op){what, TXN_SET, str(node), str(id), .value = buf_bytes(value)});
+    add_op(w, (struct txn_op){what, TXN_SET, str(node), str(id), .value = buf_bytes(value)});
     buf_done(value);
 }
 
@@ -84,7 +84,7 @@ static void add_check(struct world *w, const char *node, const char *id,
     add_this_check(w, node, id, &check);
 }
 
-static uint64_t run(struct world *w)
+static uint64_t run_txn(struct world *w)
 {
     OK(world_run(w, TXN_CMD_RUN));
     return w->result.result.value;
@@ -112,7 +112,7 @@ static bool has_key(struct world *w, const char *key)
     return kv_get(&w->txn, str(key), &record) == ERR_OK;
 }
 
-static uint32_t number_of(struct world *w, const char *name)
+static uint32_t node_number_of(struct world *w, const char *name)
 {
     struct member member = {.node = 0};
     return external_node_any_find(&w->txn, str(name), &member) == ERR_OK ? member.node : 0;
@@ -127,14 +127,14 @@ static void operations_see_each_other_and_are_one_change(void **state)
     add_service(w, "far", "db");
     add_check(w, "FAR", "c", REGISTRY_PASSING);
     add_key(w, TXN_DELETE, "none", 0);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     assert_reply(w, "0:k 1:k 2: 3: 4:Far");
     assert_int_equal(world_changes(w, TABLE_KV), 1);
     assert_int_equal(world_changes(w, TABLE_NODES), 1);
     assert_int_equal(world_changes(w, TABLE_INSTANCES), 1);
 }
 
-static void each_that_fails_is_named_and_nothing_is_done(void **state)
+static void all_failed_ops_are_reported_and_nothing_is_written(void **state)
 {
     struct world *w = *state;
     OK(shared_config_begin_encode(str("c/"), SHARED_CONFIG_KEEP_NEWER, &w->body));
@@ -143,29 +143,29 @@ static void each_that_fails_is_named_and_nothing_is_done(void **state)
     add_key(w, TXN_CAS, "c/k", 1);
     add_node(w, "far", "");
     add_service(w, "elsewhere", "db");
-    assert_int_equal(run(w), TXN_FAILED);
+    assert_int_equal(run_txn(w), TXN_FAILED);
     assert_reply(w, "1:failed to set key \"c/k\", index is stale 3:Missing node registration");
     assert_int_equal(w->change_count, 0);
-    assert_false(has_key(w, "c/k") || exists(w, "/c/k") || number_of(w, "far") != 0);
+    assert_false(has_key(w, "c/k") || exists(w, "/c/k") || node_number_of(w, "far") != 0);
     add_key(w, TXN_SET, "c/k", 0);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     assert_data(w, "/c/k", "v");
 }
 
-static void a_large_subtree_takes_what_was_set_before_it_and_not_after(void **state)
+static void large_tree_delete_removes_only_earlier_writes(void **state)
 {
     struct world *w = *state;
     char key[16];
     for (int i = 0; i <= KV_AT_ONCE; i++) {
         (void)snprintf(key, sizeof(key), "t/%d", i);
         add_key(w, TXN_SET, key, 0);
-        assert_int_equal(run(w), TXN_DONE);
+        assert_int_equal(run_txn(w), TXN_DONE);
     }
     add_key(w, TXN_SET, "t/before", 0);
     add_key(w, TXN_DELETE_TREE, "t/", 0);
     add_key(w, TXN_SET, "t/after", 0);
     add_key(w, TXN_GET_TREE, "t/", 0);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     assert_reply(w, "0:t/before 2:t/after 3:t/after");
 }
 
@@ -176,18 +176,18 @@ static void fill_groups(struct world *w, const char *prefix, int groups, int eac
     for (int i = 0; i < groups * each; i++) {
         (void)snprintf(key, sizeof(key), "%s%d/%d", prefix, i / each, i % each);
         add_key(w, TXN_SET, key, 0);
-        assert_int_equal(run(w), TXN_DONE);
+        assert_int_equal(run_txn(w), TXN_DONE);
     }
 }
 
-static void rows_that_get_trees_pass_over_are_bounded(void **state)
+static void get_tree_scans_are_bounded(void **state)
 {
     struct world *w = *state;
     fill_groups(w, "t/", 1, TXN_SCAN_PARTS_MAX);
     add_key(w, TXN_DELETE_TREE, "t/", 0);
     add_key(w, TXN_SET, "t/new", 0);
     add_key(w, TXN_GET_TREE, "t/", 0);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     assert_reply(w, "1:t/new 2:t/new");
     add_key(w, TXN_SET, "k", 0);
     for (int i = 1; i < TXN_OPS_MAX; i++) {
@@ -197,7 +197,7 @@ static void rows_that_get_trees_pass_over_are_bounded(void **state)
     assert_false(has_key(w, "k"));
 }
 
-static void many_shared_subtrees_are_too_much_together(void **state)
+static void many_shared_subtrees_exceed_the_change_limit(void **state)
 {
     struct world *w = *state;
     /* a key and a znode each */
@@ -214,7 +214,7 @@ static void many_shared_subtrees_are_too_much_together(void **state)
     assert_true(has_key(w, "c/0/0") && exists(w, "/c/0/0"));
     add_key(w, TXN_DELETE_TREE, "c/0/", 0);
     add_key(w, TXN_SET, "c/0/new", 0);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
 }
 
 static void too_many_operations_and_writes_on_a_snapshot_are_refused(void **state)
@@ -241,16 +241,16 @@ static void a_node_is_renamed_by_its_id_and_shares_no_instance(void **state)
     add_node(w, "b", "");
     add_service(w, "a", "db");
     add_service(w, "b", "db"); /* at the same place: between members it would move */
-    assert_int_equal(run(w), TXN_DONE);
-    uint32_t first = number_of(w, "a");
+    assert_int_equal(run_txn(w), TXN_DONE);
+    uint32_t first = node_number_of(w, "a");
     add_node(w, "b", "id-a");
-    assert_int_equal(run(w), TXN_FAILED);
+    assert_int_equal(run_txn(w), TXN_FAILED);
     add_node(w, "c", "ID-A");
-    assert_int_equal(run(w), TXN_DONE);
-    assert_int_equal(number_of(w, "a"), 0);
-    assert_int_equal(number_of(w, "c"), first);
+    assert_int_equal(run_txn(w), TXN_DONE);
+    assert_int_equal(node_number_of(w, "a"), 0);
+    assert_int_equal(node_number_of(w, "c"), first);
     OK(registry_instance_on(&w->txn, first, str("db"), &instance));
-    OK(registry_instance_on(&w->txn, number_of(w, "b"), str("db"), &instance));
+    OK(registry_instance_on(&w->txn, node_number_of(w, "b"), str("db"), &instance));
 }
 
 /* A backup with two nodes of one id could not be restored. */
@@ -259,18 +259,18 @@ static void a_node_that_is_ensured_takes_no_id_of_another(void **state)
     struct world *w = *state;
     struct buf row;
     add_node(w, "a", "id");
-    assert_int_equal(run(w), TXN_DONE);
-    uint32_t first = number_of(w, "a");
+    assert_int_equal(run_txn(w), TXN_DONE);
+    uint32_t first = node_number_of(w, "a");
     buf_init(&row, EXTERNAL_NODE_ROW_MAX);
     OK(external_node_encode(&(struct external_node_node){.name = str("b"), .id = str("id")}, &row));
-    add(w, (struct txn_op){TXN_NODE, TXN_ENSURE, str("b"), str("id"), .value = buf_bytes(&row)});
+    add_op(w, (struct txn_op){TXN_NODE, TXN_ENSURE, str("b"), str("id"), .value = buf_bytes(&row)});
     buf_done(&row);
-    assert_int_equal(run(w), TXN_DONE);
-    assert_int_equal(number_of(w, "a"), 0);
-    assert_int_equal(number_of(w, "b"), first);
+    assert_int_equal(run_txn(w), TXN_DONE);
+    assert_int_equal(node_number_of(w, "a"), 0);
+    assert_int_equal(node_number_of(w, "b"), first);
 }
 
-static void a_large_node_goes_in_steps_and_not_in_a_transaction(void **state)
+static void a_large_node_is_drained_in_steps(void **state)
 {
     struct world *w = *state;
     struct registry_service service;
@@ -280,16 +280,16 @@ static void a_large_node_goes_in_steps_and_not_in_a_transaction(void **state)
     for (int i = 0; i <= TXN_ROWS_MAX; i++) {
         (void)snprintf(id, sizeof(id), "db-%d", i);
         add_service(w, "far", id);
-        assert_int_equal(run(w), TXN_DONE);
+        assert_int_equal(run_txn(w), TXN_DONE);
     }
-    add(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("far")});
-    assert_int_equal(run(w), TXN_FAILED);
+    add_op(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("far")});
+    assert_int_equal(run_txn(w), TXN_FAILED);
     do {
-        add(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str("far")});
+        add_op(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str("far")});
         steps++;
-    } while (run(w) == TXN_UNFINISHED);
+    } while (run_txn(w) == TXN_UNFINISHED);
     assert_int_equal(steps, TXN_ROWS_MAX / KV_AT_ONCE);
-    assert_int_equal(number_of(w, "far"), 0);
+    assert_int_equal(node_number_of(w, "far"), 0);
     assert_int_equal(registry_service_get(&w->txn, str("db"), &service), ERR_NOT_FOUND);
 }
 
@@ -302,9 +302,9 @@ static void let_agent_leave(struct world *w, const char *name)
                                         .status = REGISTRY_PASSING};
     add_node(w, name, "");
     add_this_check(w, name, "serfHealth", &beat);
-    assert_int_equal(run(w), TXN_DONE);
-    add(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str(name)});
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
+    add_op(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str(name)});
+    assert_int_equal(run_txn(w), TXN_DONE);
 }
 
 static bool has_left(struct world *w, const char *name, clk_ms later_ms)
@@ -319,8 +319,8 @@ static void the_last_agents_that_have_left_are_remembered_for_a_day(void **state
     struct world *w = *state;
     char name[16];
     add_node(w, "far", "");
-    add(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str("far")});
-    assert_int_equal(run(w), TXN_DONE);
+    add_op(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str("far")});
+    assert_int_equal(run_txn(w), TXN_DONE);
     assert_false(has_left(w, "far", 0));
     let_agent_leave(w, "oldest");
     for (int i = 0; i < EXTERNAL_NODE_LEFT_MAX; i++) {
@@ -331,13 +331,13 @@ static void the_last_agents_that_have_left_are_remembered_for_a_day(void **state
     assert_false(has_left(w, "oldest", 0));
     assert_true(has_left(w, "a0", 0));
     assert_false(has_left(w, "a0", EXTERNAL_NODE_LEFT_MS));
-    add(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("a1")});
-    add(w, (struct txn_op){TXN_KEY, TXN_GET, .key = str("missing")});
-    assert_int_equal(run(w), TXN_FAILED);
+    add_op(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("a1")});
+    add_op(w, (struct txn_op){TXN_KEY, TXN_GET, .key = str("missing")});
+    assert_int_equal(run_txn(w), TXN_FAILED);
     assert_true(has_left(w, "a1", 0));
-    add(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("a1")});
+    add_op(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("a1")});
     add_node(w, "a2", "");
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     assert_false(has_left(w, "a1", 0) || has_left(w, "a2", 0));
 }
 
@@ -346,20 +346,20 @@ static void a_session_ends_with_the_transaction_that_fails_its_check(void **stat
     struct world *w = *state;
     add_node(w, "far", "");
     add_check(w, "far", "c", REGISTRY_PASSING);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     struct lock_session session = {
-        .id = {{1}}, .node = number_of(w, "far"), .checks = {{str("\1c"), 1}}};
+        .id = {{1}}, .node = node_number_of(w, "far"), .checks = {{str("\1c"), 1}}};
     const struct access_id id = session.id;
     OK(lock_create_encode(&session, &w->body));
     OK(world_run(w, LOCK_CMD_CREATE));
     add_check(w, "far", "c", REGISTRY_WARNING);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     add_check(w, "far", "c", REGISTRY_CRITICAL);
     add_key(w, TXN_GET, "none", 0);
-    assert_int_equal(run(w), TXN_FAILED);
+    assert_int_equal(run_txn(w), TXN_FAILED);
     OK(lock_session_get(&w->txn, &id, &session));
     add_check(w, "far", "c", REGISTRY_CRITICAL);
-    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(run_txn(w), TXN_DONE);
     assert_int_equal(lock_session_get(&w->txn, &id, &session), ERR_NOT_FOUND);
 }
 
@@ -380,8 +380,8 @@ static void add_random(struct world *w, struct rnd *rnd)
         add_check(w, node, name, REGISTRY_PASSING);
         break;
     case 3:
-        add(w, (struct txn_op){(enum txn_target)(TXN_NODE + rnd_below(rnd, 3)), TXN_DELETE,
-                               str(node), .key = str(name)});
+        add_op(w, (struct txn_op){(enum txn_target)(TXN_NODE + rnd_below(rnd, 3)), TXN_DELETE,
+                                  str(node), .key = str(name)});
         break;
     default:
         add_key(w, (enum txn_verb)(1 + rnd_below(rnd, TXN_DELETE_TREE)), name, 0);
@@ -389,7 +389,7 @@ static void add_random(struct world *w, struct rnd *rnd)
 }
 
 /* Beside a state that is spared those that fail. */
-static void those_that_fail_leave_no_trace(void **state)
+static void failed_transactions_change_nothing(void **state)
 {
     struct world *w = *state;
     struct world *spared = world_new();
@@ -401,11 +401,11 @@ static void those_that_fail_leave_no_trace(void **state)
             add_random(w, &rnd);
         }
         OK(buf_append(&spared->body, buf_bytes(&w->body)));
-        if (run(w) == TXN_FAILED) {
+        if (run_txn(w) == TXN_FAILED) {
             spared->body.len = 1;
             failed++;
         }
-        assert_int_equal(run(spared), TXN_DONE);
+        assert_int_equal(run_txn(spared), TXN_DONE);
         assert_true(world_same(w, spared));
     }
     assert_in_range(failed, 100, 500);
@@ -433,17 +433,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(operations_see_each_other_and_are_one_change),
-        WORLD_TEST(each_that_fails_is_named_and_nothing_is_done),
-        WORLD_TEST(a_large_subtree_takes_what_was_set_before_it_and_not_after),
-        WORLD_TEST(rows_that_get_trees_pass_over_are_bounded),
-        WORLD_TEST(many_shared_subtrees_are_too_much_together),
+        WORLD_TEST(all_failed_ops_are_reported_and_nothing_is_written),
+        WORLD_TEST(large_tree_delete_removes_only_earlier_writes),
+        WORLD_TEST(get_tree_scans_are_bounded),
+        WORLD_TEST(many_shared_subtrees_exceed_the_change_limit),
         WORLD_TEST(too_many_operations_and_writes_on_a_snapshot_are_refused),
         WORLD_TEST(a_node_is_renamed_by_its_id_and_shares_no_instance),
         WORLD_TEST(a_node_that_is_ensured_takes_no_id_of_another),
-        WORLD_TEST(a_large_node_goes_in_steps_and_not_in_a_transaction),
+        WORLD_TEST(a_large_node_is_drained_in_steps),
         WORLD_TEST(the_last_agents_that_have_left_are_remembered_for_a_day),
         WORLD_TEST(a_session_ends_with_the_transaction_that_fails_its_check),
-        WORLD_TEST(those_that_fail_leave_no_trace),
+        WORLD_TEST(failed_transactions_change_nothing),
         WORLD_TEST(nothing_is_registered_on_a_node_that_is_gone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -25,7 +25,7 @@ static int close_agent_conf(void **state)
 }
 
 /* Reads and plans a command line with carets between its words. */
-static enum err plan_line(const char *line)
+static enum err plan_command_line(const char *line)
 {
     char text[512];
     char *argv[32];
@@ -41,7 +41,7 @@ static enum err plan_line(const char *line)
     return agent_conf_plan(&conf, &plan, &note);
 }
 
-static void assert_says(const char *wanted)
+static void assert_note_contains(const char *wanted)
 {
     if (strstr(note.text, wanted) == NULL) {
         fail_msg("\"%s\" lacks \"%s\"", note.text, wanted);
@@ -56,7 +56,7 @@ static void assert_defined(const char *key, const char *wanted)
     json_decref(expected);
 }
 
-static void hcl_and_json_say_the_same(void **state)
+static void hcl_and_json_are_equivalent(void **state)
 {
     static const char *const TEXTS[] = {
         "service {\r\n name = \"web\" # why\r\n port = 80, token = \"t\"\r\n enableTagOverride = "
@@ -111,7 +111,7 @@ static void a_mistake_is_named_with_line_and_column(void **state)
     for (size_t i = 0; i < sizeof(CASES) / sizeof(CASES[0]); i++) {
         assert_int_equal(agent_conf_read_text(&conf, bytes_of_str(CASES[i][0]), &note),
                          ERR_BAD_INPUT);
-        assert_says(CASES[i][1]);
+        assert_note_contains(CASES[i][1]);
     }
 }
 
@@ -119,9 +119,9 @@ static void flags_win_over_files_and_lists_grow(void **state)
 {
     (void)state;
     assert_int_equal(
-        plan_line("--node=b^-server^true^-join^127.0.0.2^-data-dir^/nowhere^-ui^-hcl^"
-                  "node_name = \"a\", retry_join = [\"127.0.0.3:1\"], telemetry { a = 1 }, "
-                  "ports { server = 9, grpc = 1 }^-log-level=TRACE^-edges^3"),
+        plan_command_line("--node=b^-server^true^-join^127.0.0.2^-data-dir^/nowhere^-ui^-hcl^"
+                          "node_name = \"a\", retry_join = [\"127.0.0.3:1\"], telemetry { a = 1 }, "
+                          "ports { server = 9, grpc = 1 }^-log-level=TRACE^-edges^3"),
         ERR_OK);
     assert_string_equal(conf.config.cluster.name, "b");
     assert_int_equal(conf.joins.count, 2);
@@ -135,47 +135,50 @@ static void flags_win_over_files_and_lists_grow(void **state)
 static void a_template_picks_an_address_of_this_machine(void **state)
 {
     (void)state;
-    assert_int_equal(plan_line("-dev^-data-dir=/x^-bind={{ GetInterfaceIP \"lo\" "
-                               "}}^-client=127.0.0.2 {{GetAllInterfaces"
-                               "|include \"network\" \"127.0.0.0/8\" | attr \"address\"}}"),
+    assert_int_equal(plan_command_line("-dev^-data-dir=/x^-bind={{ GetInterfaceIP \"lo\" "
+                                       "}}^-client=127.0.0.2 {{GetAllInterfaces"
+                                       "|include \"network\" \"127.0.0.0/8\" | attr \"address\"}}"),
                      ERR_OK);
     assert_string_equal(conf.config.cluster.peer_listen, "127.0.0.1:8300");
     assert_int_equal(plan.http_count, 2);
-    assert_int_equal(plan_line("-dev^-data-dir=/x^-bind={{- GetAllInterfaces | include \"flags\" "
-                               "\"up|loopback\" | exclude \"type\" \"IPv6\" | include \"network\" "
-                               "\"192.0.2.0/24|127.0.0.0/8\" | attr \"address\" -}}"),
-                     ERR_OK);
+    assert_int_equal(
+        plan_command_line("-dev^-data-dir=/x^-bind={{- GetAllInterfaces | include \"flags\" "
+                          "\"up|loopback\" | exclude \"type\" \"IPv6\" | include \"network\" "
+                          "\"192.0.2.0/24|127.0.0.0/8\" | attr \"address\" -}}"),
+        ERR_OK);
     assert_string_equal(conf.config.cluster.peer_listen, "127.0.0.1:8300");
 }
 
-static void the_files_of_consuls_own_test_server_are_taken(void **state)
+static void consul_test_server_files_are_accepted(void **state)
 {
     (void)state;
-    assert_int_equal(plan_line("-dev^-data-dir=/x^-https-port=8501^-hcl=acl_datacenter = \"dc1\", "
-                               "acl_master_token = \"root\""),
-                     ERR_OK);
+    assert_int_equal(
+        plan_command_line("-dev^-data-dir=/x^-https-port=8501^-hcl=acl_datacenter = \"dc1\", "
+                          "acl_master_token = \"root\""),
+        ERR_OK);
     assert_null(conf.config.cluster.http_tls);
     assert_true(bytes_has_prefix(buf_bytes(&conf.ignored), BYTES_LITERAL("ports.https (")));
 }
 
-static void what_guards_a_door_is_not_lost_by_order_or_age(void **state)
+static void security_settings_survive_order_and_legacy_names(void **state)
 {
     (void)state;
-    assert_int_equal(plan_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", tls { "
-                               "https { verify_incoming = true, ca_file = \"few\" } "
-                               "defaults { verify_incoming = false, ca_file = \"all\" } }"),
-                     ERR_OK);
+    assert_int_equal(
+        plan_command_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", tls { "
+                          "https { verify_incoming = true, ca_file = \"few\" } "
+                          "defaults { verify_incoming = false, ca_file = \"all\" } }"),
+        ERR_OK);
     assert_non_null(conf.config.cluster.tls_clients);
     assert_string_equal(conf.config.cluster.tls_clients, "few");
-    assert_int_equal(plan_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", "
-                               "verify_incoming_https = true, verify_incoming = false"),
+    assert_int_equal(plan_command_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", "
+                                       "verify_incoming_https = true, verify_incoming = false"),
                      ERR_BAD_INPUT);
-    assert_says("verify_incoming requires ca_file");
-    assert_int_equal(plan_line("-hcl=acl_datacenter = \"dc1\""), ERR_OK);
+    assert_note_contains("verify_incoming requires ca_file");
+    assert_int_equal(plan_command_line("-hcl=acl_datacenter = \"dc1\""), ERR_OK);
     assert_int_equal(conf.acl, AGENT_CONF_YES);
 }
 
-static void what_cannot_run_says_what_to_give(void **state)
+static void unusable_settings_name_the_fix(void **state)
 {
     static const char *const CASES[][2] = {
         {"-server", "-data-dir is required"},
@@ -205,8 +208,8 @@ static void what_cannot_run_says_what_to_give(void **state)
     };
     (void)state;
     for (size_t i = 0; i < sizeof(CASES) / sizeof(CASES[0]); i++) {
-        assert_int_not_equal(plan_line(CASES[i][0]), ERR_OK);
-        assert_says(CASES[i][1]);
+        assert_int_not_equal(plan_command_line(CASES[i][0]), ERR_OK);
+        assert_note_contains(CASES[i][1]);
     }
 }
 
@@ -229,7 +232,8 @@ static void spare_bits_do_not_change_a_gossip_key(void **state)
 static void a_join_address_can_be_a_template(void **state)
 {
     (void)state;
-    assert_int_equal(plan_line("-retry-join={{ GetInterfaceIP `lo` }}:9301 127.0.0.2"), ERR_OK);
+    assert_int_equal(plan_command_line("-retry-join={{ GetInterfaceIP `lo` }}:9301 127.0.0.2"),
+                     ERR_OK);
     assert_int_equal(conf.joins.count, 2);
     assert_string_equal(conf.joins.at[0], "127.0.0.1:9301");
 }
@@ -244,13 +248,14 @@ static void values_outside_the_limits_are_capped_with_their_line(void **state)
         "-hcl:5: service: the definition is ignored: a weight is at most 65535",
         "flags: bootstrap_expect: 99 is outside the supported range; using 32"};
     (void)state;
-    assert_int_equal(plan_line("-server^-data-dir=/x^-bootstrap-expect=99^-hcl="
-                               "dns_config { node_ttl = \"48h\"\n udp_answer_limit = 0\n"
-                               "service_ttl { \"*\" = \"72h\" } }\n"
-                               "check { name = \"a\", ttl = \"87600h\" }\n"
-                               "service { name = \"b\", weights { passing = 70000 } }\n"
-                               "client_addr = \"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4 ::1\""),
-                     ERR_OK);
+    assert_int_equal(
+        plan_command_line("-server^-data-dir=/x^-bootstrap-expect=99^-hcl="
+                          "dns_config { node_ttl = \"48h\"\n udp_answer_limit = 0\n"
+                          "service_ttl { \"*\" = \"72h\" } }\n"
+                          "check { name = \"a\", ttl = \"87600h\" }\n"
+                          "service { name = \"b\", weights { passing = 70000 } }\n"
+                          "client_addr = \"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4 ::1\""),
+        ERR_OK);
     for (size_t i = 0; i < COUNT_OF(WARNINGS); i++) {
         assert_true(i < json_array_size(conf.warnings));
         assert_string_equal(json_string_value(json_array_get(conf.warnings, i)), WARNINGS[i]);
@@ -266,13 +271,13 @@ static void values_outside_the_limits_are_capped_with_their_line(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CASE(hcl_and_json_say_the_same),
+        CASE(hcl_and_json_are_equivalent),
         CASE(a_mistake_is_named_with_line_and_column),
         CASE(flags_win_over_files_and_lists_grow),
         CASE(a_template_picks_an_address_of_this_machine),
-        CASE(the_files_of_consuls_own_test_server_are_taken),
-        CASE(what_guards_a_door_is_not_lost_by_order_or_age),
-        CASE(what_cannot_run_says_what_to_give),
+        CASE(consul_test_server_files_are_accepted),
+        CASE(security_settings_survive_order_and_legacy_names),
+        CASE(unusable_settings_name_the_fix),
         CASE(spare_bits_do_not_change_a_gossip_key),
         CASE(a_join_address_can_be_a_template),
         CASE(values_outside_the_limits_are_capped_with_their_line),

@@ -21,7 +21,7 @@ static struct net_addr address_of(size_t server, uint16_t first_port)
     return addr;
 }
 
-static void open_rosters(uint32_t expects)
+static void open_server_lists(uint32_t expects)
 {
     for (size_t i = 0; i < SERVERS; i++) {
         const struct known_server self = {.frontend = address_of(i, 100),
@@ -36,15 +36,15 @@ static void open_rosters(uint32_t expects)
 /* One round of a server; those from `alive` on are not there. */
 static void greet_all(size_t server, size_t alive, struct rnd *rnd, clk_ns now)
 {
-    struct net_addr doors[SERVER_LIST_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     struct buf greeting;
     struct buf answer;
     buf_init(&greeting, SERVER_LIST_MESSAGE_MAX);
     buf_init(&answer, SERVER_LIST_MESSAGE_MAX);
-    size_t count = server_list_addresses(&rosters[server], false, doors);
+    size_t count = server_list_addresses(&rosters[server], false, addresses);
     assert_int_equal(server_list_write_request(&rosters[server], now, &greeting), ERR_OK);
     for (size_t i = 0; i < count; i++) {
-        size_t other = net_addr_port(&doors[i]) - 100U;
+        size_t other = net_addr_port(&addresses[i]) - 100U;
         buf_clear(&answer);
         if (other < alive) {
             assert_int_equal(server_list_handle_request(&rosters[other], buf_bytes(&greeting), NULL,
@@ -52,9 +52,9 @@ static void greet_all(size_t server, size_t alive, struct rnd *rnd, clk_ns now)
                              ERR_OK);
         }
         answer.len = rnd_below(rnd, 10) == 0 ? 0 : answer.len;
-        assert_int_equal(
-            server_list_handle_response(&rosters[server], &doors[i], buf_bytes(&answer), now, NULL),
-            ERR_OK);
+        assert_int_equal(server_list_handle_response(&rosters[server], &addresses[i],
+                                                     buf_bytes(&answer), now, NULL),
+                         ERR_OK);
     }
     runs[server] =
         runs[server] || server_list_choose_cluster(&rosters[server], now, &clusters[server]);
@@ -63,12 +63,12 @@ static void greet_all(size_t server, size_t alive, struct rnd *rnd, clk_ns now)
 }
 
 /* Each knows one other at first, and all hang together. How many run in the end. */
-static size_t meet(uint64_t seed, uint32_t expects, size_t alive)
+static size_t run_discovery_rounds(uint64_t seed, uint32_t expects, size_t alive)
 {
     struct rnd rnd;
     size_t running = 0;
     rnd_init(&rnd, seed);
-    open_rosters(expects);
+    open_server_lists(expects);
     for (size_t i = 0; i + 1 < alive; i++) {
         struct net_addr frontend = address_of(rnd_range(&rnd, i + 1, alive - 1), 100);
         server_list_add(&rosters[i], &frontend, 1);
@@ -82,12 +82,12 @@ static size_t meet(uint64_t seed, uint32_t expects, size_t alive)
     return running;
 }
 
-static void fewer_than_are_expected_begin_nothing(void **state)
+static void too_few_servers_do_not_bootstrap(void **state)
 {
     (void)state;
-    assert_int_equal(meet(1, 3, 2), 0);
-    assert_int_equal(meet(1, 5, 4), 0);
-    assert_int_equal(meet(1, 0, 3), 0);
+    assert_int_equal(run_discovery_rounds(1, 3, 2), 0);
+    assert_int_equal(run_discovery_rounds(1, 5, 4), 0);
+    assert_int_equal(run_discovery_rounds(1, 0, 3), 0);
 }
 
 static void all_agree_on_the_founders_and_the_others_join(void **state)
@@ -96,7 +96,7 @@ static void all_agree_on_the_founders_and_the_others_join(void **state)
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
         size_t alive = 3 + seed % 3;
         size_t founders = 0;
-        assert_int_equal(meet(seed, 3, alive), alive);
+        assert_int_equal(run_discovery_rounds(seed, 3, alive), alive);
         for (size_t i = 0; i < alive; i++) {
             assert_string_equal(clusters[i].founders, clusters[0].founders);
             founders += clusters[i].joins[0] == '\0' ? 1 : 0;
@@ -109,14 +109,15 @@ static void a_read_replica_is_no_founder(void **state)
 {
     (void)state;
     replica = 1;
-    assert_int_equal(meet(1, 3, 3), 0);
-    assert_int_equal(meet(1, 3, 4), 4);
+    assert_int_equal(run_discovery_rounds(1, 3, 3), 0);
+    assert_int_equal(run_discovery_rounds(1, 3, 4), 4);
     assert_string_not_equal(clusters[replica].joins, "");
     replica = SERVERS;
 }
 
 /* One greeting of server 0, and its answer. */
-static void greet_first(struct server_list *from, const struct raft_config *members, clk_ns now)
+static void greet_first_server(struct server_list *from, const struct raft_config *members,
+                               clk_ns now)
 {
     const struct net_addr frontend = address_of(0, 100);
     struct buf greeting;
@@ -134,51 +135,51 @@ static void greet_first(struct server_list *from, const struct raft_config *memb
 }
 
 /* Server 0 has started again and knows nobody; the last roster is an agent's. */
-static void an_agent_learns_of_all_that_have_greeted_its_server(void **state)
+static void an_agent_learns_all_servers_from_one(void **state)
 {
     (void)state;
     const struct net_addr frontend = address_of(0, 100);
     const struct raft_config three = {.count = 3};
-    struct net_addr doors[SERVER_LIST_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     struct server_list *agent = &rosters[SERVERS - 1];
-    open_rosters(3);
+    open_server_lists(3);
     server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
     server_list_restore_cluster(&rosters[0], &(struct cluster_bootstrap){"", ""});
     server_list_add(agent, &frontend, 1);
     for (size_t turn = 0; turn < 3; turn++) {
-        greet_first(turn == 1 ? &rosters[1] : agent, &three, 1 + turn * CLK_S(5));
+        greet_first_server(turn == 1 ? &rosters[1] : agent, &three, 1 + turn * CLK_S(5));
         assert_int_equal(server_list_is_incomplete(agent), turn < 2);
     }
-    assert_int_equal(server_list_addresses(agent, false, doors), 2);
+    assert_int_equal(server_list_addresses(agent, false, addresses), 2);
 }
 
 /* All have started again at once, and missed each other's first greeting. */
-static void an_agent_learns_of_those_that_its_server_only_remembers(void **state)
+static void an_agent_also_learns_unreachable_servers(void **state)
 {
     (void)state;
     const struct net_addr frontend = address_of(0, 100);
     const struct net_addr other = address_of(1, 100);
-    struct net_addr doors[SERVER_LIST_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     struct server_list *agent = &rosters[SERVERS - 1];
-    open_rosters(3);
+    open_server_lists(3);
     server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
     server_list_restore_cluster(&rosters[0], &(struct cluster_bootstrap){"", ""});
     server_list_add(&rosters[0], &other, 1);
     assert_int_equal(server_list_handle_response(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL),
                      ERR_OK);
     server_list_add(agent, &frontend, 1);
-    greet_first(agent, NULL, 2);
-    assert_int_equal(server_list_addresses(agent, false, doors), 2);
+    greet_first_server(agent, NULL, 2);
+    assert_int_equal(server_list_addresses(agent, false, addresses), 2);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(fewer_than_are_expected_begin_nothing),
+        cmocka_unit_test(too_few_servers_do_not_bootstrap),
         cmocka_unit_test(all_agree_on_the_founders_and_the_others_join),
         cmocka_unit_test(a_read_replica_is_no_founder),
-        cmocka_unit_test(an_agent_learns_of_all_that_have_greeted_its_server),
-        cmocka_unit_test(an_agent_learns_of_those_that_its_server_only_remembers),
+        cmocka_unit_test(an_agent_learns_all_servers_from_one),
+        cmocka_unit_test(an_agent_also_learns_unreachable_servers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,41 +9,42 @@ enum {
     PATH_SIZE = 512
 };
 
-static struct doors doors;
+static struct doors frontends;
 
-static void expect(uint32_t number, const char *request, int status, const char *body)
+static void expect_response(uint32_t number, const char *request, int status, const char *body)
 {
-    doors_expect(&doors, number, request, status, body);
+    doors_expect(&frontends, number, request, status, body);
 }
 
-static int open_three(void **state)
+static int open_three_nodes(void **state)
 {
     (void)state;
-    doors_open(&doors, 3);
-    expect(0,
-           "PUT /v1/agent/service/register {\"Name\":\"web\",\"ID\":\"w1\",\"Port\":81,\"Tags\":"
-           "[\"old\"],\"Check\":{\"TTL\":\"1h\"}}",
-           200, "");
-    expect(
+    doors_open(&frontends, 3);
+    expect_response(
+        0,
+        "PUT /v1/agent/service/register {\"Name\":\"web\",\"ID\":\"w1\",\"Port\":81,\"Tags\":"
+        "[\"old\"],\"Check\":{\"TTL\":\"1h\"}}",
+        200, "");
+    expect_response(
         1,
         "PUT /v1/agent/service/register {\"Name\":\"web\",\"ID\":\"w2\",\"Port\":82,\"Tags\":"
         "[\"new\"],\"Meta\":{\"zone\":\"b\"},\"Address\":\"10.0.0.2\",\"Check\":{\"TTL\":\"1h\"}}",
         200, "");
-    doors_until(&doors, 0, "/v1/health/service/web", "w2");
+    doors_until(&frontends, 0, "/v1/health/service/web", "w2");
     return 0;
 }
 
 static int close_all(void **state)
 {
     (void)state;
-    doors_close(&doors);
+    doors_close(&frontends);
     return 0;
 }
 
 /* The answer has the one and not the other. */
 static void expect_only(const char *path, const char *part, const char *other)
 {
-    struct reply reply = doors_call(&doors, 0, "GET", path, NULL);
+    struct reply reply = doors_call(&frontends, 0, "GET", path, NULL);
     if (strstr(reply.text, part) == NULL || strstr(reply.text, other) != NULL) {
         fail_msg("GET %s lacks %s or has %s: %s", path, part, other, reply.text);
     }
@@ -64,30 +65,31 @@ static void every_list_takes_a_filter(void **state)
     expect_only("/v1/catalog/node/n1?filter=Service!=web", "\"Services\":{\"consul\":", "w1");
     expect_only("/v1/catalog/node-services/n1?filter=Service==web", "[{\"ID\":\"w1\"",
                 "\"consul\"");
-    expect(0, "GET /v1/agent/services?filter=Port==82", 200, "{}");
-    expect(0, "GET /v1/agent/checks?filter=Status==critical", 200, "{\"service:w1\":");
-    expect(0, "GET /v1/catalog/services?node-meta=rack:1", 200, "{}");
+    expect_response(0, "GET /v1/agent/services?filter=Port==82", 200, "{}");
+    expect_response(0, "GET /v1/agent/checks?filter=Status==critical", 200, "{\"service:w1\":");
+    expect_response(0, "GET /v1/catalog/services?node-meta=rack:1", 200, "{}");
 }
 
 static void bad_and_costly_filters_are_refused(void **state)
 {
     (void)state;
-    expect(0, "GET /v1/health/service/none?filter=Port==1", 500,
-           "Failed to create boolean expression evaluator: Selector \"Port\" is not valid");
-    expect(0, "GET /v1/health/service/web?filter=%zz", 400, "malformed escape");
-    expect(0, "GET /v1/catalog/nodes?filter=ID+matches+%60(.*)*(.*)*(.*)*%5Cs%60", 400,
-           "the filter takes too long");
+    expect_response(
+        0, "GET /v1/health/service/none?filter=Port==1", 500,
+        "Failed to create boolean expression evaluator: Selector \"Port\" is not valid");
+    expect_response(0, "GET /v1/health/service/web?filter=%zz", 400, "malformed escape");
+    expect_response(0, "GET /v1/catalog/nodes?filter=ID+matches+%60(.*)*(.*)*(.*)*%5Cs%60", 400,
+                    "the filter takes too long");
 }
 
 static void null_is_an_empty_text_and_the_keys_need_no_slash(void **state)
 {
     (void)state;
-    expect(0,
-           "PUT /v1/agent/service/register {\"Name\":\"j\",\"Tags\":[null],\"Meta\":{\"a\":null}}",
-           200, NULL);
-    expect(0, "GET /v1/agent/service/j", 200, "\"Tags\":[\"\"],\"Meta\":{\"a\":\"\"}");
-    expect(0, "PUT /v1/agent/service/deregister/j", 200, NULL);
-    expect(0, "GET /v1/kv?keys", 200, "[");
+    expect_response(
+        0, "PUT /v1/agent/service/register {\"Name\":\"j\",\"Tags\":[null],\"Meta\":{\"a\":null}}",
+        200, NULL);
+    expect_response(0, "GET /v1/agent/service/j", 200, "\"Tags\":[\"\"],\"Meta\":{\"a\":\"\"}");
+    expect_response(0, "PUT /v1/agent/service/deregister/j", 200, NULL);
+    expect_response(0, "GET /v1/kv?keys", 200, "[");
 }
 
 static void near_puts_the_named_node_first(void **state)
@@ -96,38 +98,39 @@ static void near_puts_the_named_node_first(void **state)
     for (unsigned n = 1; n <= 2; n++) {
         char path[PATH_SIZE];
         (void)snprintf(path, sizeof(path), "/v1/catalog/service/web?near=n%u", n);
-        struct reply reply = doors_call(&doors, 0, "GET", path, NULL);
+        struct reply reply = doors_call(&frontends, 0, "GET", path, NULL);
         assert_non_null(strstr(reply.body, "},{\"ID\""));
         assert_true((strstr(reply.body, "\"w1\"") < strstr(reply.body, "\"w2\"")) == (n == 1));
         reply_done(&reply);
     }
-    expect(1, "GET /v1/health/checks/web?near=_agent", 200, "[{\"Node\":\"n2\"");
+    expect_response(1, "GET /v1/health/checks/web?near=_agent", 200, "[{\"Node\":\"n2\"");
 }
 
-static void cached_reads_ask_no_leader(void **state)
+static void cached_reads_need_no_leader(void **state)
 {
     (void)state;
     expect_only("/v1/health/service/web?cached", "X-Cache: HIT", "Consistency: leader");
     expect_only("/v1/health/service/web?max_stale=1h", "Consistency: stale", "X-Cache");
-    expect(0, "GET /v1/catalog/services?cached&consistent", 400, "?cached with ?consistent");
-    expect(0, "GET /v1/kv/a?max_stale=soon", 400, "Invalid max_stale value \"soon\"");
+    expect_response(0, "GET /v1/catalog/services?cached&consistent", 400,
+                    "?cached with ?consistent");
+    expect_response(0, "GET /v1/kv/a?max_stale=soon", 400, "Invalid max_stale value \"soon\"");
 }
 
 static struct asked wait_for_change(const char *path)
 {
     char waiting[PATH_SIZE];
-    struct reply reply = doors_call(&doors, 0, "GET", path, NULL);
+    struct reply reply = doors_call(&frontends, 0, "GET", path, NULL);
     assert_true(reply_index(&reply) > 0);
     (void)snprintf(waiting, sizeof(waiting), "%s?index=%llu", path, reply_index(&reply));
     reply_done(&reply);
-    struct asked asked = doors_ask(&doors, 0, "GET", waiting, NULL);
-    assert_false(doors_answers_within(&asked, QUIET_MS));
-    return asked;
+    struct asked requests = doors_ask(&frontends, 0, "GET", waiting, NULL);
+    assert_false(doors_answers_within(&requests, QUIET_MS));
+    return requests;
 }
 
-static void expect_woken(struct asked *asked, const char *part)
+static void expect_woken(struct asked *requests, const char *part)
 {
-    struct reply reply = doors_reply(asked);
+    struct reply reply = doors_reply(requests);
     assert_non_null(strstr(reply.body, part));
     reply_done(&reply);
 }
@@ -137,19 +140,20 @@ static void reads_of_a_node_wake_for_that_node_alone(void **state)
     (void)state;
     struct asked services = wait_for_change("/v1/catalog/node/n1");
     struct asked checks = wait_for_change("/v1/health/node/n1");
-    expect(2, "PUT /v1/agent/service/register {\"Name\":\"far\",\"Check\":{\"TTL\":\"1h\"}}", 200,
-           "");
-    expect(0,
-           "PUT /v1/catalog/register "
-           "{\"Node\":\"outside\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"out\"}}",
-           200, "true");
-    expect(0, "PUT /v1/agent/service/deregister/out", 404, "Unknown service ID");
-    doors_until(&doors, 0, "/v1/health/service/far", "far");
+    expect_response(
+        2, "PUT /v1/agent/service/register {\"Name\":\"far\",\"Check\":{\"TTL\":\"1h\"}}", 200, "");
+    expect_response(
+        0,
+        "PUT /v1/catalog/register "
+        "{\"Node\":\"outside\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"out\"}}",
+        200, "true");
+    expect_response(0, "PUT /v1/agent/service/deregister/out", 404, "Unknown service ID");
+    doors_until(&frontends, 0, "/v1/health/service/far", "far");
     assert_false(doors_answers_within(&checks, QUIET_MS));
-    expect(0, "PUT /v1/agent/check/warn/service:w1", 200, "");
+    expect_response(0, "PUT /v1/agent/check/warn/service:w1", 200, "");
     expect_woken(&checks, "warning");
     assert_false(doors_answers_within(&services, QUIET_MS));
-    expect(0, "PUT /v1/agent/service/register {\"Name\":\"close\"}", 200, "");
+    expect_response(0, "PUT /v1/agent/service/register {\"Name\":\"close\"}", 200, "");
     expect_woken(&services, "close");
 }
 
@@ -157,19 +161,19 @@ static void service_of_the_agent_waits_by_its_hash(void **state)
 {
     (void)state;
     char path[PATH_SIZE];
-    expect(0, "PUT /v1/agent/service/register {\"Name\":\"hashed\"}", 200, "");
-    struct reply reply = doors_call(&doors, 0, "GET", "/v1/agent/service/hashed?hash=0", NULL);
+    expect_response(0, "PUT /v1/agent/service/register {\"Name\":\"hashed\"}", 200, "");
+    struct reply reply = doors_call(&frontends, 0, "GET", "/v1/agent/service/hashed?hash=0", NULL);
     const char *field = strstr(reply.text, "X-Consul-ContentHash: ");
     assert_non_null(field);
     (void)snprintf(path, sizeof(path), "/v1/agent/service/hashed?hash=%.16s",
                    strchr(field, ' ') + 1);
     assert_non_null(strstr(reply.body, strchr(path, '=') + 1));
     reply_done(&reply);
-    struct asked asked = doors_ask(&doors, 0, "GET", path, NULL);
-    expect(0, "PUT /v1/agent/service/register {\"Name\":\"other\"}", 200, "");
-    assert_false(doors_answers_within(&asked, QUIET_MS));
-    expect(0, "PUT /v1/agent/service/register {\"Name\":\"hashed\",\"Port\":7}", 200, "");
-    expect_woken(&asked, "\"Port\":7");
+    struct asked requests = doors_ask(&frontends, 0, "GET", path, NULL);
+    expect_response(0, "PUT /v1/agent/service/register {\"Name\":\"other\"}", 200, "");
+    assert_false(doors_answers_within(&requests, QUIET_MS));
+    expect_response(0, "PUT /v1/agent/service/register {\"Name\":\"hashed\",\"Port\":7}", 200, "");
+    expect_woken(&requests, "\"Port\":7");
 }
 
 /* A tag of 8,000 bytes stands in each of 64 checks: 0.5 MB for an instance. */
@@ -185,23 +189,23 @@ static void register_large(unsigned number)
         err = buf_printf(&text, "{\"TTL\":\"1h\"}%s", i < 63 ? "," : "]}");
     }
     assert_int_equal(buf_printf(&text, "%c", 0), ERR_OK);
-    expect(0, (const char *)text.data, 200, "");
+    expect_response(0, (const char *)text.data, 200, "");
     buf_done(&text);
 }
 
-static void many_get_one_answer_and_a_larger_one_is_streamed(void **state)
+static void responses_are_shared_and_large_ones_streamed(void **state)
 {
     (void)state;
-    struct asked asked[3];
+    struct asked requests[3];
     for (unsigned i = 0; i < 20; i++) {
         register_large(i);
     }
     for (size_t i = 0; i < 3; i++) {
-        asked[i] = doors_ask(&doors, 0, "GET", "/v1/health/checks/large", NULL);
+        requests[i] = doors_ask(&frontends, 0, "GET", "/v1/health/checks/large", NULL);
     }
-    doors_hang_up(&asked[0]);
+    doors_hang_up(&requests[0]);
     for (size_t i = 1; i < 3; i++) {
-        struct reply reply = doors_reply(&asked[i]);
+        struct reply reply = doors_reply(&requests[i]);
         assert_non_null(strstr(reply.text, "Content-Length: 10"));
         assert_true(strlen(reply.body) > 500000);
         reply_done(&reply);
@@ -210,7 +214,7 @@ static void many_get_one_answer_and_a_larger_one_is_streamed(void **state)
         register_large(i);
     }
     expect_only("/v1/health/checks/large", "service:l0:1", "Content-Length");
-    expect(0, "GET /v1/health/checks/large?near=n1", 500, "too large to sort");
+    expect_response(0, "GET /v1/health/checks/large?near=n1", 500, "too large to sort");
 }
 
 int main(void)
@@ -221,10 +225,10 @@ int main(void)
         cmocka_unit_test(bad_and_costly_filters_are_refused),
         cmocka_unit_test(null_is_an_empty_text_and_the_keys_need_no_slash),
         cmocka_unit_test(near_puts_the_named_node_first),
-        cmocka_unit_test(cached_reads_ask_no_leader),
+        cmocka_unit_test(cached_reads_need_no_leader),
         cmocka_unit_test(reads_of_a_node_wake_for_that_node_alone),
         cmocka_unit_test(service_of_the_agent_waits_by_its_hash),
-        cmocka_unit_test(many_get_one_answer_and_a_larger_one_is_streamed),
+        cmocka_unit_test(responses_are_shared_and_large_ones_streamed),
     };
-    return cmocka_run_group_tests(tests, open_three, close_all);
+    return cmocka_run_group_tests(tests, open_three_nodes, close_all);
 }
