@@ -19,13 +19,13 @@ static void distances_are_those_of_consuls_clients(void **state)
 }
 
 /* Three places, 20 ms from one to the next, with two machines each. */
-static double trip_s(size_t a, size_t b)
+static double true_rtt_s(size_t a, size_t b)
 {
     size_t apart = a / 2 > b / 2 ? a / 2 - b / 2 : b / 2 - a / 2;
     return 0.001 + 0.02 * (double)apart;
 }
 
-static void machines_that_begin_at_one_point_find_their_distances(void **state)
+static void coordinates_converge_from_a_common_origin(void **state)
 {
     (void)state;
     struct coordinate_estimator all[MACHINES];
@@ -37,17 +37,17 @@ static void machines_that_begin_at_one_point_find_their_distances(void **state)
     for (size_t i = 0; i < ROUNDS * MACHINES; i++) {
         size_t a = i % MACHINES;
         size_t b = (a + 1 + i / MACHINES % (MACHINES - 1)) % MACHINES;
-        coordinate_add_rtt_sample(&all[a], &all[b].now, trip_s(a, b), &rnd);
+        coordinate_add_rtt_sample(&all[a], &all[b].now, true_rtt_s(a, b), &rnd);
     }
     for (size_t a = 0; a < MACHINES; a++) {
         for (size_t b = 0; b < a; b++) {
-            double miss_s = coordinate_distance_s(&all[a].now, &all[b].now) - trip_s(a, b);
+            double miss_s = coordinate_distance_s(&all[a].now, &all[b].now) - true_rtt_s(a, b);
             assert_true(miss_s > -0.002 && miss_s < 0.002);
         }
     }
 }
 
-static void what_is_no_number_is_not_read(void **state)
+static void a_coordinate_with_nan_is_rejected(void **state)
 {
     (void)state;
     uint8_t bytes[COORDINATE_BYTES] = {0};
@@ -63,8 +63,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(distances_are_those_of_consuls_clients),
-        cmocka_unit_test(machines_that_begin_at_one_point_find_their_distances),
-        cmocka_unit_test(what_is_no_number_is_not_read),
+        cmocka_unit_test(coordinates_converge_from_a_common_origin),
+        cmocka_unit_test(a_coordinate_with_nan_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,15 +13,15 @@
 
 #define OK(call) assert_int_equal((call), ERR_OK)
 
-static struct access_id id_of(uint8_t number)
+static struct access_id session_id_for(uint8_t number)
 {
     return (struct access_id){{[7] = number, [15] = 0xab}};
 }
 
-static enum err create(struct world *w, uint8_t number, bool deletes, uint64_t delay_ms)
+static enum err create_session(struct world *w, uint8_t number, bool deletes, uint64_t delay_ms)
 {
     const struct lock_session session = {
-        .id = id_of(number),
+        .id = session_id_for(number),
         .node = 1,
         .deletes = deletes,
         .delay_ns = CLK_MS(delay_ms),
@@ -30,16 +30,16 @@ static enum err create(struct world *w, uint8_t number, bool deletes, uint64_t d
     return world_run(w, LOCK_CMD_CREATE);
 }
 
-static enum err end(struct world *w, uint8_t number, uint64_t epoch)
+static enum err end_lock_session(struct world *w, uint8_t number, uint64_t epoch)
 {
     OK(lock_end_encode(number, epoch, &w->body));
     return world_run(w, LOCK_CMD_END);
 }
 
-static uint64_t claim(struct world *w, uint16_t kind, uint8_t number, const char *key)
+static uint64_t apply_lock_command(struct world *w, uint16_t kind, uint8_t number, const char *key)
 {
     const struct lock_claim claim = {
-        .session = id_of(number), .key = bytes_of_str(key), .value = BYTES_LITERAL("v")};
+        .session = session_id_for(number), .key = bytes_of_str(key), .value = BYTES_LITERAL("v")};
     OK(lock_claim_encode(&claim, &w->body));
     OK(world_run(w, kind));
     return w->result.result.value;
@@ -47,7 +47,7 @@ static uint64_t claim(struct world *w, uint16_t kind, uint8_t number, const char
 
 static uint64_t acquire(struct world *w, uint8_t number, const char *key)
 {
-    return claim(w, LOCK_CMD_ACQUIRE, number, key);
+    return apply_lock_command(w, LOCK_CMD_ACQUIRE, number, key);
 }
 
 static void remove_tree(struct world *w, const char *prefix, uint32_t at_once)
@@ -56,23 +56,23 @@ static void remove_tree(struct world *w, const char *prefix, uint32_t at_once)
     OK(world_run(w, KV_CMD_REMOVE_TREE));
 }
 
-static void tidy_some(struct world *w, uint32_t rows)
+static void collect_garbage_once(struct world *w, uint32_t rows)
 {
     OK(gc_step_encode(rows, &w->body));
     OK(world_run(w, GC_CMD_STEP));
 }
 
-static void tidy_all(struct world *w)
+static void collect_all_garbage(struct world *w)
 {
     bool wanted = true;
     while (wanted) {
-        tidy_some(w, GC_ROWS);
+        collect_garbage_once(w, GC_ROWS);
         OK(gc_is_wanted(&APP_MACHINE, &w->txn, &wanted));
     }
 }
 
 /* The number of who holds it; 0: nobody; -1: there is no such key. */
-static int holder(struct world *w, const char *key)
+static int lock_holder(struct world *w, const char *key)
 {
     struct kv_record record;
     struct access_id id;
@@ -90,45 +90,45 @@ static enum err count_row(void *context, struct bytes key, struct bytes value)
     return ERR_OK;
 }
 
-static size_t rows(struct world *w, enum table_id table, const char *prefix)
+static size_t count_rows(struct world *w, enum table_id table, const char *prefix)
 {
     size_t count = 0;
     OK(table_each(&w->txn, table, bytes_of_str(prefix), count_row, &count));
     return count;
 }
 
-static void a_key_has_one_holder_and_counts_them(void **state)
+static void a_key_has_one_holder_and_counts_acquisitions(void **state)
 {
     struct world *w = *state;
     struct kv_record record;
-    OK(create(w, 1, false, 15000));
-    OK(create(w, 2, false, 15000));
-    assert_int_equal(create(w, 2, false, 0), ERR_EXISTS);
+    OK(create_session(w, 1, false, 15000));
+    OK(create_session(w, 2, false, 15000));
+    assert_int_equal(create_session(w, 2, false, 0), ERR_EXISTS);
     assert_int_equal(acquire(w, 3, "k"), LOCK_NO_SESSION);
     assert_int_equal(acquire(w, 1, "k"), LOCK_DONE);
     assert_int_equal(acquire(w, 1, "k"), LOCK_DONE);
     assert_int_equal(world_changes(w, TABLE_KV), 0);
     assert_int_equal(acquire(w, 2, "k"), LOCK_NOT_YOURS);
-    assert_int_equal(claim(w, LOCK_CMD_RELEASE, 2, "k"), LOCK_NOT_YOURS);
+    assert_int_equal(apply_lock_command(w, LOCK_CMD_RELEASE, 2, "k"), LOCK_NOT_YOURS);
     OK(kv_put_encode(&(struct kv_put){.key = BYTES_LITERAL("k")}, &w->body));
     OK(world_run(w, KV_CMD_PUT));
-    assert_int_equal(holder(w, "k"), 1);
-    assert_int_equal(claim(w, LOCK_CMD_RELEASE, 1, "k"), LOCK_DONE);
-    assert_int_equal(claim(w, LOCK_CMD_RELEASE, 1, "k"), LOCK_NOT_YOURS);
+    assert_int_equal(lock_holder(w, "k"), 1);
+    assert_int_equal(apply_lock_command(w, LOCK_CMD_RELEASE, 1, "k"), LOCK_DONE);
+    assert_int_equal(apply_lock_command(w, LOCK_CMD_RELEASE, 1, "k"), LOCK_NOT_YOURS);
     assert_int_equal(acquire(w, 2, "k"), LOCK_DONE); /* a release has no delay */
     OK(kv_get(&w->txn, BYTES_LITERAL("k"), &record));
     assert_int_equal(record.lock_index, 2);
 }
 
-static void the_delay_goes_by_the_times_of_entries_and_is_a_minute_at_most(void **state)
+static void the_lock_delay_uses_log_time_and_is_capped(void **state)
 {
     struct world *w = *state;
-    OK(create(w, 1, true, 3600000));
-    OK(create(w, 2, false, 0));
+    OK(create_session(w, 1, true, 3600000));
+    OK(create_session(w, 2, false, 0));
     assert_int_equal(acquire(w, 1, "k"), LOCK_DONE);
     clk_ms ended = w->time_ms;
-    OK(end(w, 1, 0));
-    assert_int_equal(holder(w, "k"), -1);
+    OK(end_lock_session(w, 1, 0));
+    assert_int_equal(lock_holder(w, "k"), -1);
     w->time_ms = ended + LOCK_DELAY_MAX_MS - 1;
     assert_int_equal(acquire(w, 2, "k"), LOCK_DELAYED);
     w->time_ms = ended + LOCK_DELAY_MAX_MS;
@@ -142,62 +142,62 @@ static void the_number_of_sessions_is_limited(void **state)
     uint8_t count[sizeof(uint64_t)];
     put_u64(count, LOCK_SESSIONS_MAX - 1);
     OK(table_put(&w->txn, TABLE_LOCKS, BYTES_LITERAL("n"), bytes_of(count, sizeof(count))));
-    OK(create(w, 1, false, 0));
-    assert_int_equal(create(w, 2, false, 0), ERR_FULL);
+    OK(create_session(w, 1, false, 0));
+    assert_int_equal(create_session(w, 2, false, 0), ERR_FULL);
     assert_non_null(strstr(w->result.result.reason, "limit of 100000 sessions"));
 }
 
-static void a_former_keeper_ends_nothing(void **state)
+static void a_former_lease_holder_cannot_end_sessions(void **state)
 {
     struct world *w = *state;
     struct lock_session session;
-    const struct access_id id = id_of(1);
-    OK(create(w, 1, false, 0));
+    const struct access_id id = session_id_for(1);
+    OK(create_session(w, 1, false, 0));
     OK(lock_set_lease_holder_encode(1, &w->body));
     OK(world_run(w, LOCK_CMD_KEEP));
     uint64_t former = w->result.result.value;
     OK(lock_set_lease_holder_encode(2, &w->body));
     OK(world_run(w, LOCK_CMD_KEEP));
     uint64_t epoch = w->result.result.value;
-    assert_int_equal(end(w, 1, former), ERR_CONFLICT);
+    assert_int_equal(end_lock_session(w, 1, former), ERR_CONFLICT);
     OK(lock_session_get(&w->txn, &id, &session));
-    OK(end(w, 1, epoch));
+    OK(end_lock_session(w, 1, epoch));
     assert_int_equal(lock_session_get(&w->txn, &id, &session), ERR_NOT_FOUND);
 }
 
-static void many_keys_are_let_go_in_steps_by_a_session_that_is_none(void **state)
+static void an_ended_session_releases_its_keys_in_batches(void **state)
 {
     struct world *w = *state;
     char key[16];
-    OK(create(w, 1, false, 0));
+    OK(create_session(w, 1, false, 0));
     for (int i = 0; i < 3 * LOCK_RELEASE_BATCH; i++) {
         (void)snprintf(key, sizeof(key), "k%03d", i);
         assert_int_equal(acquire(w, 1, key), LOCK_DONE);
     }
-    OK(end(w, 1, 0));
+    OK(end_lock_session(w, 1, 0));
     assert_true(w->result.result.value == LOCK_UNFINISHED);
     assert_int_equal(world_changes(w, TABLE_KV), LOCK_RELEASE_BATCH);
-    assert_int_equal(holder(w, key), 1);
+    assert_int_equal(lock_holder(w, key), 1);
     assert_int_equal(acquire(w, 1, key), LOCK_NO_SESSION);
-    OK(end(w, 1, 0));
+    OK(end_lock_session(w, 1, 0));
     assert_int_equal(world_changes(w, TABLE_KV), LOCK_RELEASE_BATCH);
-    tidy_all(w);
-    assert_int_equal(holder(w, key), 0);
-    assert_int_equal(rows(w, TABLE_LOCKS, "s"), 0);
+    collect_all_garbage(w);
+    assert_int_equal(lock_holder(w, key), 0);
+    assert_int_equal(count_rows(w, TABLE_LOCKS, "s"), 0);
 }
 
-static void znodes_follow_and_their_access_lists_keep_no_lock(void **state)
+static void znodes_follow_keys_and_their_acls_cannot_keep_a_lock(void **state)
 {
     struct world *w = *state;
     struct buf acl;
     OK(shared_config_begin_encode(BYTES_LITERAL("c/"), SHARED_CONFIG_KEEP_NEWER, &w->body));
     OK(world_run(w, SHARED_CONFIG_CMD_BEGIN));
-    OK(create(w, 1, true, 0));
+    OK(create_session(w, 1, true, 0));
     assert_int_equal(acquire(w, 1, "c/a/k"), LOCK_DONE);
     assert_int_equal(acquire(w, 1, "c/b/k"), LOCK_DONE);
     assert_data(w, "/c/a/k", "v");
     assert_int_equal(do_op(w, op_set("/c/a/k", "other", -1)), TREE_OK);
-    assert_int_equal(holder(w, "c/a/k"), 1);
+    assert_int_equal(lock_holder(w, "c/a/k"), 1);
     buf_init(&acl, 100);
     OK(tree_acl_add(&acl, TREE_READ,
                     &(struct tree_id){BYTES_LITERAL("world"), BYTES_LITERAL("anyone")}));
@@ -207,11 +207,11 @@ static void znodes_follow_and_their_access_lists_keep_no_lock(void **state)
                                                .version = -1}),
                      TREE_OK);
     buf_done(&acl);
-    OK(end(w, 1, 0));
+    OK(end_lock_session(w, 1, 0));
     assert_false(exists(w, "/c/a/k"));
-    assert_int_equal(holder(w, "c/a/k"), -1);
+    assert_int_equal(lock_holder(w, "c/a/k"), -1);
     assert_data(w, "/c/b/k", "v");
-    assert_int_equal(holder(w, "c/b/k"), 0);
+    assert_int_equal(lock_holder(w, "c/b/k"), 0);
 }
 
 /* ---- beside a model -------------------------------------------------------------------------- */
@@ -229,7 +229,7 @@ struct model {
     clk_ms delays[KEYS];
 };
 
-static void end_in_both(struct world *w, struct model *m, uint8_t number)
+static void end_session_in_state_and_model(struct world *w, struct model *m, uint8_t number)
 {
     for (int k = 0; k < KEYS; k++) {
         if (m->holders[k] == number) {
@@ -238,19 +238,20 @@ static void end_in_both(struct world *w, struct model *m, uint8_t number)
         }
     }
     m->alive[number] = false;
-    OK(end(w, number, 0));
+    OK(end_lock_session(w, number, 0));
 }
 
-static void step_in_both(struct world *w, struct model *m, struct rnd *rnd)
+static void step_state_and_model(struct world *w, struct model *m, struct rnd *rnd)
 {
     uint8_t number = (uint8_t)(1 + rnd_below(rnd, SESSIONS));
     int k = (int)rnd_below(rnd, KEYS);
     const char key[] = {(char)('a' + k), '\0'};
     uint64_t what = rnd_below(rnd, 10);
     if (what == 0) {
-        end_in_both(w, m, number);
+        end_session_in_state_and_model(w, m, number);
     } else if (what <= 2) {
-        assert_int_equal(create(w, number, number % 2 == 0, DELAY_MS) == ERR_OK, !m->alive[number]);
+        assert_int_equal(create_session(w, number, number % 2 == 0, DELAY_MS) == ERR_OK,
+                         !m->alive[number]);
         m->alive[number] = true;
     } else if (what <= 6) {
         bool may = m->alive[number] && m->delays[k] <= w->time_ms &&
@@ -259,13 +260,13 @@ static void step_in_both(struct world *w, struct model *m, struct rnd *rnd)
         m->holders[k] = may ? number : m->holders[k];
     } else if (what == 7) {
         bool may = m->holders[k] == number;
-        assert_int_equal(claim(w, LOCK_CMD_RELEASE, number, key) == LOCK_DONE, may);
+        assert_int_equal(apply_lock_command(w, LOCK_CMD_RELEASE, number, key) == LOCK_DONE, may);
         m->holders[k] = may ? 0 : m->holders[k];
     } else if (what == 8) {
         remove_tree(w, key, (uint32_t)rnd_below(rnd, 2)); /* its row goes now, or later */
         m->holders[k] = -1;
     } else {
-        tidy_some(w, 1);
+        collect_garbage_once(w, 1);
     }
 }
 
@@ -277,31 +278,31 @@ static void random_claims_agree_with_a_model_and_leave_nothing(void **state)
     rnd_init(&rnd, 1);
     for (int i = 0; i < STEPS; i++) {
         w->time_ms += rnd_below(&rnd, 10);
-        step_in_both(w, &m, &rnd);
+        step_state_and_model(w, &m, &rnd);
         for (int k = 0; k < KEYS; k++) {
-            assert_int_equal(holder(w, (const char[]){(char)('a' + k), '\0'}), m.holders[k]);
+            assert_int_equal(lock_holder(w, (const char[]){(char)('a' + k), '\0'}), m.holders[k]);
         }
     }
     remove_tree(w, "", 0);
-    tidy_all(w);
-    assert_int_equal(rows(w, TABLE_INDEXES, "h"), 0);
+    collect_all_garbage(w);
+    assert_int_equal(count_rows(w, TABLE_INDEXES, "h"), 0);
     for (int number = 1; number <= SESSIONS; number++) {
-        OK(end(w, (uint8_t)number, 0));
+        OK(end_lock_session(w, (uint8_t)number, 0));
     }
     w->time_ms += DELAY_MS;
-    tidy_all(w);
-    assert_int_equal(rows(w, TABLE_LOCKS, ""), 1); /* their count */
+    collect_all_garbage(w);
+    assert_int_equal(count_rows(w, TABLE_LOCKS, ""), 1); /* their count */
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        WORLD_TEST(a_key_has_one_holder_and_counts_them),
-        WORLD_TEST(the_delay_goes_by_the_times_of_entries_and_is_a_minute_at_most),
+        WORLD_TEST(a_key_has_one_holder_and_counts_acquisitions),
+        WORLD_TEST(the_lock_delay_uses_log_time_and_is_capped),
         WORLD_TEST(the_number_of_sessions_is_limited),
-        WORLD_TEST(a_former_keeper_ends_nothing),
-        WORLD_TEST(many_keys_are_let_go_in_steps_by_a_session_that_is_none),
-        WORLD_TEST(znodes_follow_and_their_access_lists_keep_no_lock),
+        WORLD_TEST(a_former_lease_holder_cannot_end_sessions),
+        WORLD_TEST(an_ended_session_releases_its_keys_in_batches),
+        WORLD_TEST(znodes_follow_keys_and_their_acls_cannot_keep_a_lock),
         WORLD_TEST(random_claims_agree_with_a_model_and_leave_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

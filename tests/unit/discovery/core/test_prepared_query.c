@@ -10,7 +10,8 @@
 
 static const struct access_id SESSION = {{[7] = 1}};
 
-static enum err put(struct world *w, uint16_t kind, uint32_t number, const char *name, bool bound)
+static enum err put_query(struct world *w, uint16_t kind, uint32_t number, const char *name,
+                          bool bound)
 {
     struct prepared_query query = {
         .name = bytes_of_str(name), .session = SESSION, .has_session = bound};
@@ -27,18 +28,18 @@ static enum err count_row(void *context, struct bytes key, struct bytes row)
     return ERR_OK;
 }
 
-static void a_session_has_so_many_and_takes_all_their_rows_along(void **state)
+static void a_sessions_queries_are_limited_and_end_with_it(void **state)
 {
     struct world *w = *state;
     size_t rows = 0;
     OK(lock_create_encode(&(struct lock_session){.id = SESSION, .node = 1}, &w->body));
     OK(world_run(w, LOCK_CMD_CREATE));
     for (uint32_t i = 0; i < PREPARED_QUERY_OF_SESSION_MAX; i++) {
-        OK(put(w, PREPARED_QUERY_CMD_CREATE, i, "", true));
+        OK(put_query(w, PREPARED_QUERY_CMD_CREATE, i, "", true));
     }
-    assert_int_equal(put(w, PREPARED_QUERY_CMD_CREATE, 999, "", true), ERR_FULL);
-    OK(put(w, PREPARED_QUERY_CMD_UPDATE, 1, "goes", true));
-    OK(put(w, PREPARED_QUERY_CMD_UPDATE, 2, "stays", false));
+    assert_int_equal(put_query(w, PREPARED_QUERY_CMD_CREATE, 999, "", true), ERR_FULL);
+    OK(put_query(w, PREPARED_QUERY_CMD_UPDATE, 1, "goes", true));
+    OK(put_query(w, PREPARED_QUERY_CMD_UPDATE, 2, "stays", false));
     OK(lock_end_encode(lock_session_number(&SESSION), 0, &w->body));
     OK(world_run(w, LOCK_CMD_END));
     OK(table_each(&w->txn, TABLE_QUERIES, bytes_of(NULL, 0), count_row, &rows));
@@ -52,15 +53,16 @@ static void a_cluster_stores_queries_up_to_the_limit(void **state)
     char name[16];
     for (uint32_t i = 0; i < PREPARED_QUERY_COUNT_MAX; i++) {
         (void)snprintf(name, sizeof(name), "q%u", i);
-        OK(put(w, PREPARED_QUERY_CMD_CREATE, i, name, false));
+        OK(put_query(w, PREPARED_QUERY_CMD_CREATE, i, name, false));
     }
-    assert_int_equal(put(w, PREPARED_QUERY_CMD_CREATE, PREPARED_QUERY_COUNT_MAX, "surplus", false),
-                     ERR_FULL);
+    assert_int_equal(
+        put_query(w, PREPARED_QUERY_CMD_CREATE, PREPARED_QUERY_COUNT_MAX, "surplus", false),
+        ERR_FULL);
     assert_string_equal(w->result.result.reason, "there are at most 65536 prepared queries");
-    OK(put(w, PREPARED_QUERY_CMD_UPDATE, 1, "renamed", false));
+    OK(put_query(w, PREPARED_QUERY_CMD_UPDATE, 1, "renamed", false));
 }
 
-static void a_body_has_these_bytes_and_no_part_of_it_is_taken(void **state)
+static void the_body_format_is_fixed_and_truncation_is_rejected(void **state)
 {
     struct world *w = *state;
     const struct prepared_query query = {
@@ -84,9 +86,9 @@ static void a_body_has_these_bytes_and_no_part_of_it_is_taken(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        WORLD_TEST(a_session_has_so_many_and_takes_all_their_rows_along),
+        WORLD_TEST(a_sessions_queries_are_limited_and_end_with_it),
         WORLD_TEST(a_cluster_stores_queries_up_to_the_limit),
-        WORLD_TEST(a_body_has_these_bytes_and_no_part_of_it_is_taken),
+        WORLD_TEST(the_body_format_is_fixed_and_truncation_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

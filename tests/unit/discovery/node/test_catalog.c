@@ -28,12 +28,12 @@ static struct {
     struct node_edge *edge;   /* that reads */
     struct node_edge *writer; /* another one */
     struct node_watch watch;  /* of the service "web" */
-    _Atomic uint32_t told;
+    _Atomic uint32_t notified;
 } world;
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct proposing {
+struct pending_proposal {
     struct node_proposal proposal;
     struct node_edge *edge;
     void (*then)(void); /* at once, where the result came; or NULL */
@@ -49,7 +49,7 @@ static void start_proposal(void *self);
 static void on_result(struct node_proposal *proposal, enum err err,
                       const struct node_result *result)
 {
-    struct proposing *p = CONTAINER_OF(proposal, struct proposing, proposal);
+    struct pending_proposal *p = CONTAINER_OF(proposal, struct pending_proposal, proposal);
     p->err = err == ERR_OK ? result->verdict.err : err;
     if (p->err == ERR_OK && p->more > 0) {
         p->more--;
@@ -64,13 +64,13 @@ static void on_result(struct node_proposal *proposal, enum err err,
 
 static void start_proposal(void *self)
 {
-    struct proposing *p = self;
+    struct pending_proposal *p = self;
     const struct node_call who = {.principal = BYTES_LITERAL("test")};
     p->proposal.done = on_result;
     CHECK(node_propose(p->edge, &who, p->kind, buf_bytes(&p->body), &p->proposal) == ERR_OK);
 }
 
-static void propose(struct proposing *p)
+static void propose(struct pending_proposal *p)
 {
     (void)sem_init(&p->done, 0, 0);
     assert_int_equal(node_edge_post(p->edge, start_proposal, p), ERR_OK);
@@ -80,14 +80,14 @@ static void propose(struct proposing *p)
     buf_done(&p->body);
 }
 
-static struct proposing proposing(uint16_t kind)
+static struct pending_proposal proposing(uint16_t kind)
 {
-    struct proposing p = {.edge = world.writer, .kind = kind};
+    struct pending_proposal p = {.edge = world.writer, .kind = kind};
     buf_init(&p.body, 65536);
     return p;
 }
 
-static struct proposing changing(enum tree_op_kind kind, const char *path, const char *data)
+static struct pending_proposal changing(enum tree_op_kind kind, const char *path, const char *data)
 {
     const struct tree_client client = {.session = 0};
     const struct tree_op op = {
@@ -97,7 +97,7 @@ static struct proposing changing(enum tree_op_kind kind, const char *path, const
         .acl = tree_acl_open(),
         .version = -1,
     };
-    struct proposing p = proposing(TREE_CMD_CHANGE);
+    struct pending_proposal p = proposing(TREE_CMD_CHANGE);
     struct tree_change_writer writer;
     tree_change_begin(&writer, &client, &p.body);
     tree_change_add(&writer, &op);
@@ -107,7 +107,7 @@ static struct proposing changing(enum tree_op_kind kind, const char *path, const
 
 static void change(enum tree_op_kind kind, const char *path, const char *data)
 {
-    struct proposing p = changing(kind, path, data);
+    struct pending_proposal p = changing(kind, path, data);
     propose(&p);
 }
 
@@ -125,7 +125,7 @@ static void put_document(enum tree_op_kind kind, const char *path, const char *s
 
 static void set_setting(const char *name, const char *value)
 {
-    struct proposing p = proposing(SETTING_CMD_PUT);
+    struct pending_proposal p = proposing(SETTING_CMD_PUT);
     assert_int_equal(setting_put_encode(bytes_of_str(name), bytes_of_str(value), &p.body), ERR_OK);
     propose(&p);
 }
@@ -141,7 +141,7 @@ static void register_instance(const char *service, const char *address)
         .origin = REGISTRY_ORIGIN_CONSUL,
     };
     const struct registry_register reg = {.instance = &instance};
-    struct proposing p = proposing(REGISTRY_CMD_SERVICE_REGISTER);
+    struct pending_proposal p = proposing(REGISTRY_CMD_SERVICE_REGISTER);
     assert_int_equal(registry_register_encode(&reg, &p.body), ERR_OK);
     propose(&p);
 }
@@ -149,7 +149,7 @@ static void register_instance(const char *service, const char *address)
 /* ---- reading --------------------------------------------------------------------------------- */
 
 /* Everything about a service as text: "id=status id=status". */
-struct asking {
+struct catalog_read_result {
     struct node_reading reading;
     const char *service;
     bool passing_only;
@@ -160,19 +160,19 @@ struct asking {
 static enum err add_instance(void *context, const struct registry_instance *instance,
                              enum registry_status status)
 {
-    struct asking *asking = context;
-    size_t used = strlen(asking->text);
-    if (asking->passing_only && status != REGISTRY_PASSING) {
+    struct catalog_read_result *result = context;
+    size_t used = strlen(result->text);
+    if (result->passing_only && status != REGISTRY_PASSING) {
         return ERR_OK;
     }
-    (void)snprintf(asking->text + used, sizeof(asking->text) - used, "%s%.*s=%s",
+    (void)snprintf(result->text + used, sizeof(result->text) - used, "%s%.*s=%s",
                    used > 0 ? " " : "", BYTES_PRINT(instance->id), registry_status_name(status));
     struct registry_list meta = instance->meta;
     struct registry_pair pair;
     while (registry_pair_next(&meta, &pair)) {
         if (bytes_has_prefix(pair.key, BYTES_LITERAL("dubbo."))) {
-            used = strlen(asking->text);
-            (void)snprintf(asking->text + used, sizeof(asking->text) - used, ",%.*s",
+            used = strlen(result->text);
+            (void)snprintf(result->text + used, sizeof(result->text) - used, ",%.*s",
                            BYTES_PRINT(pair.value));
         }
     }
@@ -182,32 +182,32 @@ static enum err add_instance(void *context, const struct registry_instance *inst
 static void on_read(struct node_reading *reading, enum err err,
                     const struct node_snapshot *snapshot)
 {
-    struct asking *asking = CONTAINER_OF(reading, struct asking, reading);
-    const struct catalog_ask ask = {
-        .service = bytes_of_str(asking->service),
+    struct catalog_read_result *result = CONTAINER_OF(reading, struct catalog_read_result, reading);
+    const struct catalog_ask query = {
+        .service = bytes_of_str(result->service),
         .visit = add_instance,
-        .context = asking,
+        .context = result,
     };
     CHECK(err == ERR_OK);
-    CHECK(catalog_instances(snapshot->txn, &ask) == ERR_OK);
-    CHECK(registry_index_of_service(snapshot->txn, ask.service, &asking->index) == ERR_OK);
+    CHECK(catalog_instances(snapshot->txn, &query) == ERR_OK);
+    CHECK(registry_index_of_service(snapshot->txn, query.service, &result->index) == ERR_OK);
 }
 
 static void start_read(void *self)
 {
-    struct asking *asking = self;
+    struct catalog_read_result *result = self;
     const struct node_call who = {.principal = BYTES_LITERAL("test"), .group = CATALOG_GROUP};
-    asking->reading.done = on_read;
-    CHECK(node_read(world.edge, &who, NODE_STALE, &asking->reading) == ERR_OK);
+    result->reading.done = on_read;
+    CHECK(node_read(world.edge, &who, NODE_STALE, &result->reading) == ERR_OK);
 }
 
 /* Returns the service's index. */
 static uint64_t expect(const char *service, bool passing_only, const char *text)
 {
-    struct asking asking = {.service = service, .passing_only = passing_only};
-    test_on_edge(world.node, start_read, &asking);
-    assert_string_equal(asking.text, text);
-    return asking.index;
+    struct catalog_read_result result = {.service = service, .passing_only = passing_only};
+    test_on_edge(world.node, start_read, &result);
+    assert_string_equal(result.text, text);
+    return result.index;
 }
 
 /* ---- the tests ------------------------------------------------------------------------------- */
@@ -227,15 +227,15 @@ static void an_instance_lives_as_long_as_its_znode(void **state)
     assert_true(expect("web", false, "") > made);
 }
 
-static void who_waits_for_a_service_is_told(void **state)
+static void a_watcher_of_a_service_is_notified(void **state)
 {
     (void)state;
-    uint32_t before = atomic_load(&world.told);
+    uint32_t before = atomic_load(&world.notified);
     put_document(TREE_OP_CREATE, "/services/Web/1", "UP");
-    for (int tries = 0; tries < 2000 && atomic_load(&world.told) == before; tries++) {
+    for (int tries = 0; tries < 2000 && atomic_load(&world.notified) == before; tries++) {
         (void)usleep(10000);
     }
-    assert_true(atomic_load(&world.told) > before);
+    assert_true(atomic_load(&world.notified) > before);
 }
 
 static void out_of_service_is_not_passing(void **state)
@@ -248,7 +248,7 @@ static void out_of_service_is_not_passing(void **state)
     (void)expect("web", true, "/services/Web/1=passing");
 }
 
-static void what_cannot_be_read_is_no_instance(void **state)
+static void an_unreadable_znode_is_not_an_instance(void **state)
 {
     (void)state;
     create("/services/Web/2", "not a document");
@@ -259,7 +259,7 @@ static void what_cannot_be_read_is_no_instance(void **state)
     (void)expect("web", false, "/services/Web/1=passing");
 }
 
-static void a_place_is_shown_once_and_the_registered_one_counts(void **state)
+static void an_address_is_listed_once_preferring_the_registration(void **state)
 {
     (void)state;
     register_instance("web", "10.0.0.1");
@@ -308,19 +308,19 @@ static void the_roots_can_be_changed(void **state)
     assert_true(expect("web", false, "/services/Web/1=passing registered=passing") > after);
 }
 
-static struct asking at_once;
+static struct catalog_read_result at_once;
 
 static void read_at_once(void)
 {
-    at_once = (struct asking){.service = "now"};
+    at_once = (struct catalog_read_result){.service = "now"};
     start_read(&at_once);
 }
 
-static void who_has_written_sees_it_in_the_same_moment(void **state)
+static void a_writer_sees_its_write_immediately(void **state)
 {
     (void)state;
     create("/services/now", "");
-    struct proposing p = changing(TREE_OP_CREATE, "/services/now/1", "{\"address\":\"a\"}");
+    struct pending_proposal p = changing(TREE_OP_CREATE, "/services/now/1", "{\"address\":\"a\"}");
     p.edge = world.edge;
     p.then = read_at_once;
     propose(&p);
@@ -332,14 +332,14 @@ static void block(void *self)
     (void)sem_wait(self);
 }
 
-static void what_was_lost_is_found_again(void **state)
+static void lost_changes_are_recovered(void **state)
 {
     (void)state;
     uint64_t before = expect("web", false, "/services/Web/1=passing registered=passing");
     sem_t gate;
     (void)sem_init(&gate, 0, 0);
     assert_int_equal(node_edge_post(world.edge, block, &gate), ERR_OK);
-    struct proposing many = changing(TREE_OP_SET, "/services", "");
+    struct pending_proposal many = changing(TREE_OP_SET, "/services", "");
     many.more = MANY;
     propose(&many);
     change(TREE_OP_DELETE, "/services/now/1", "");
@@ -367,18 +367,18 @@ static void many_providers_of_one_interface_hide_no_other_interface(void **state
 
 /* ---- set-up ---------------------------------------------------------------------------------- */
 
-static void on_told(struct node_watch *watch, const struct apply_change *change)
+static void on_watch_notified(struct node_watch *watch, const struct apply_change *change)
 {
     (void)watch;
     (void)change;
-    atomic_fetch_add(&world.told, 1);
+    atomic_fetch_add(&world.notified, 1);
 }
 
 static void open_on_edge(void *self)
 {
     (void)self;
     world.watch.group = CATALOG_GROUP;
-    world.watch.changed = on_told;
+    world.watch.changed = on_watch_notified;
     CHECK(node_watch_add(world.edge, &world.watch, TABLE_SERVICES, BYTES_LITERAL("web"), false) ==
           ERR_OK);
 }
@@ -417,14 +417,14 @@ int main(void)
     /* In this order: each goes on with what the one before has left. */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_instance_lives_as_long_as_its_znode),
-        cmocka_unit_test(who_waits_for_a_service_is_told),
+        cmocka_unit_test(a_watcher_of_a_service_is_notified),
         cmocka_unit_test(out_of_service_is_not_passing),
-        cmocka_unit_test(what_cannot_be_read_is_no_instance),
-        cmocka_unit_test(a_place_is_shown_once_and_the_registered_one_counts),
+        cmocka_unit_test(an_unreadable_znode_is_not_an_instance),
+        cmocka_unit_test(an_address_is_listed_once_preferring_the_registration),
         cmocka_unit_test(a_process_with_many_interfaces_is_one_instance),
         cmocka_unit_test(the_roots_can_be_changed),
-        cmocka_unit_test(who_has_written_sees_it_in_the_same_moment),
-        cmocka_unit_test(what_was_lost_is_found_again),
+        cmocka_unit_test(a_writer_sees_its_write_immediately),
+        cmocka_unit_test(lost_changes_are_recovered),
         cmocka_unit_test(many_providers_of_one_interface_hide_no_other_interface),
     };
     return cmocka_run_group_tests(tests, start, stop);

@@ -70,7 +70,7 @@ static void an_application_may_say_that_it_is_out_of_service(void **state)
     instance_document_done(&doc);
 }
 
-static void one_that_speaks_tls_alone_has_a_port(void **state)
+static void a_tls_only_instance_has_a_port(void **state)
 {
     (void)state;
     struct instance_document doc;
@@ -95,7 +95,7 @@ static void a_dubbo_application_has_a_tag(void **state)
     instance_document_done(&doc);
 }
 
-static void metadata_that_has_no_room_is_left_out(void **state)
+static void metadata_beyond_the_limits_is_omitted(void **state)
 {
     (void)state;
     static char text[REGISTRY_META_VALUE_MAX + 256] =
@@ -112,7 +112,7 @@ static void metadata_that_has_no_room_is_left_out(void **state)
     instance_document_done(&doc);
 }
 
-static void what_is_no_document_is_refused(void **state)
+static void an_invalid_document_is_rejected(void **state)
 {
     (void)state;
     static const char *const texts[] = {
@@ -184,7 +184,7 @@ static void disabled_takes_precedence_over_enabled(void **state)
     buf_done(&text);
 }
 
-static void what_is_no_url_is_refused(void **state)
+static void an_invalid_provider_url_is_rejected(void **state)
 {
     (void)state;
     static const char *const texts[] = {
@@ -207,7 +207,7 @@ static void what_is_no_url_is_refused(void **state)
     buf_done(&text);
 }
 
-static void only_the_right_places_are_instances(void **state)
+static void only_paths_in_a_known_layout_are_instances(void **state)
 {
     (void)state;
     struct instance_place place;
@@ -231,14 +231,14 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_spring_application_is_an_instance),
         cmocka_unit_test(an_application_may_say_that_it_is_out_of_service),
-        cmocka_unit_test(one_that_speaks_tls_alone_has_a_port),
+        cmocka_unit_test(a_tls_only_instance_has_a_port),
         cmocka_unit_test(a_dubbo_application_has_a_tag),
-        cmocka_unit_test(metadata_that_has_no_room_is_left_out),
-        cmocka_unit_test(what_is_no_document_is_refused),
+        cmocka_unit_test(metadata_beyond_the_limits_is_omitted),
+        cmocka_unit_test(an_invalid_document_is_rejected),
         cmocka_unit_test(a_provider_is_read_from_its_name),
         cmocka_unit_test(disabled_takes_precedence_over_enabled),
-        cmocka_unit_test(what_is_no_url_is_refused),
-        cmocka_unit_test(only_the_right_places_are_instances),
+        cmocka_unit_test(an_invalid_provider_url_is_rejected),
+        cmocka_unit_test(only_paths_in_a_known_layout_are_instances),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -23,17 +23,17 @@ static int tear_down(void **state)
     return 0;
 }
 
-static struct eureka_view_scan begin_look(const char *app, const char *instance_key, clk_ns now)
+static struct eureka_view_scan begin_scan(const char *app, const char *instance_key, clk_ns now)
 {
-    const struct eureka_view_scan look = {
+    const struct eureka_view_scan scan = {
         &view, {bytes_of_str(app), bytes_of_str(instance_key), 0}, view.version + 1, now, 1000};
-    eureka_scan_begin(&look);
-    return look;
+    eureka_scan_begin(&scan);
+    return scan;
 }
 
 /* Who sits there has this number as its id for Eureka's clients. */
-static void show(const struct eureka_view_scan *look, const char *instance_key, unsigned number,
-                 bool down)
+static void upsert_instance(const struct eureka_view_scan *scan, const char *instance_key,
+                            unsigned number, bool down)
 {
     char id[16];
     struct buf document;
@@ -45,20 +45,20 @@ static void show(const struct eureka_view_scan *look, const char *instance_key, 
     instance.texts[EUREKA_VIP] = bytes_of_str(number % 2 == 0 ? "all, even" : "all");
     buf_init(&document, EUREKA_DOCUMENT_MAX);
     assert_int_equal(eureka_document_encode(&instance, &document), ERR_OK);
-    assert_true(eureka_scan_upsert_instance(look, &of, buf_bytes(&document), &is));
+    assert_true(eureka_scan_upsert_instance(scan, &of, buf_bytes(&document), &is));
     buf_done(&document);
 }
 
 /* The app has the instances from `first` to before `end`; `down` says so. */
-static void look_at(const char *app, unsigned first, unsigned end, unsigned down, clk_ns now)
+static void scan_service(const char *app, unsigned first, unsigned end, unsigned down, clk_ns now)
 {
-    const struct eureka_view_scan look = begin_look(app, "", now);
+    const struct eureka_view_scan scan = begin_scan(app, "", now);
     for (unsigned i = first; i < end; i++) {
         char instance_key[16];
         (void)snprintf(instance_key, sizeof(instance_key), "s%u", i);
-        show(&look, instance_key, i, i == down);
+        upsert_instance(&scan, instance_key, i, i == down);
     }
-    eureka_scan_end(&look);
+    eureka_scan_end(&scan);
 }
 
 static void age_until(clk_ns now)
@@ -109,56 +109,57 @@ static struct buf bytes_sent(struct eureka_body *body)
 static void a_change_is_in_the_delta_for_three_minutes(void **state)
 {
     (void)state;
-    look_at("a", 0, 1000, 1000, 0);
+    scan_service("a", 0, 1000, 1000, 0);
     assert_parts(1000, 1000, 0);
-    look_at("a", 1, 1000, 5, CLK_S(100));
+    scan_service("a", 1, 1000, 5, CLK_S(100));
     age_until(EUREKA_DELTA_TIME - 1);
     assert_parts(999, 999, 1);
     age_until(EUREKA_DELTA_TIME);
     assert_parts(999, 1, 1);
     uint64_t version = view.version;
-    look_at("a", 1, 1000, 5, CLK_S(200));
+    scan_service("a", 1, 1000, 5, CLK_S(200));
     age_until(CLK_S(100) + EUREKA_DELTA_TIME);
     assert_parts(999, 0, 0);
     assert_int_equal(view.version, version);
-    look_at("a", 0, 0, 0, CLK_S(300));
+    scan_service("a", 0, 0, 0, CLK_S(300));
     assert_parts(0, 0, 999);
     age_until(CLK_S(300) + EUREKA_DELTA_TIME);
     assert_int_equal(view.app_count, 0);
 }
 
-static void a_look_at_one_instance_key_leaves_the_others_alone(void **state)
+static void scanning_one_instance_key_keeps_other_entries(void **state)
 {
     (void)state;
-    look_at("web", 0, 3, UINT32_MAX, 0);
+    scan_service("web", 0, 3, UINT32_MAX, 0);
     age_until(EUREKA_DELTA_TIME);
-    struct eureka_view_scan look = begin_look("web", "s0", EUREKA_DELTA_TIME);
-    eureka_scan_end(&look);
+    struct eureka_view_scan scan = begin_scan("web", "s0", EUREKA_DELTA_TIME);
+    eureka_scan_end(&scan);
     assert_parts(2, 0, 1);
-    look = begin_look("web", "s1", EUREKA_DELTA_TIME);
-    show(&look, "s1", 7, false); /* it has moved to another node, whose name is in its id */
-    eureka_scan_end(&look);
+    scan = begin_scan("web", "s1", EUREKA_DELTA_TIME);
+    /* it has moved to another node, whose name is in its id */
+    upsert_instance(&scan, "s1", 7, false);
+    eureka_scan_end(&scan);
     assert_parts(2, 1, 2);
     assert_false(eureka_view_has_duplicate_ids(&view, BYTES_LITERAL("web")));
-    look = begin_look("web", "s3", EUREKA_DELTA_TIME);
-    show(&look, "s3", 2, true);
+    scan = begin_scan("web", "s3", EUREKA_DELTA_TIME);
+    upsert_instance(&scan, "s3", 2, true);
     assert_true(eureka_view_has_duplicate_ids(&view, BYTES_LITERAL("web")));
     assert_int_equal(view.apps[0]->counts.of[REGISTRY_DOWN], 0);
-    look_at("web", 2, 3, UINT32_MAX, EUREKA_DELTA_TIME);
+    scan_service("web", 2, 3, UINT32_MAX, EUREKA_DELTA_TIME);
     assert_false(eureka_view_has_duplicate_ids(&view, BYTES_LITERAL("web")));
 }
 
-static void only_so_many_are_remembered_as_gone(void **state)
+static void the_number_of_deleted_entries_is_limited(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < EUREKA_GONE_MAX / 1024; i++) {
         char app[16];
         (void)snprintf(app, sizeof(app), "b%u", i);
-        look_at(app, 0, 1024, 0, 0);
-        look_at(app, 0, 0, 0, 0);
+        scan_service(app, 0, 1024, 0, 0);
+        scan_service(app, 0, 0, 0, 0);
     }
-    look_at("a", 0, 100, 0, 0);
-    look_at("a", 0, 1, 0, 0);
+    scan_service("a", 0, 100, 0, 0);
+    scan_service("a", 0, 1, 0, 0);
     assert_parts(1, 1, 0);
 }
 
@@ -166,10 +167,10 @@ static void a_body_keeps_its_state_and_costs_the_pages_that_changed(void **state
 {
     (void)state;
     const struct eureka_render_selection choice = {.form = EUREKA_XML};
-    look_at("a", 0, 640, 640, 0);
+    scan_service("a", 0, 640, 640, 0);
     struct buf before = bytes_sent(body_of(&choice));
     struct eureka_body *slow = body_of(&choice);
-    look_at("a", 0, 640, 70, 0);
+    scan_service("a", 0, 640, 70, 0);
     struct buf after = bytes_sent(body_of(&choice));
     assert_int_equal(view.rendered, 11);
     assert_in_range(view.orphan_bytes, before.len / 11, before.len / 9);
@@ -191,8 +192,8 @@ static void gzip_of_pieces_is_the_plain_body(void **state)
         {.vip = {(const uint8_t *)"even", 4}},
         {.vip = {(const uint8_t *)"none", 4}},
     };
-    look_at("a", 0, 300, 0, 0);
-    look_at("a", 100, 300, 0, 0);
+    scan_service("a", 0, 300, 0, 0);
+    scan_service("a", 100, 300, 0, 0);
     for (size_t i = 0; i < sizeof(choices) / sizeof(choices[0]); i++) {
         struct eureka_render_selection choice = choices[i];
         struct buf plain = bytes_sent(body_of(&choice));
@@ -220,8 +221,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(a_change_is_in_the_delta_for_three_minutes),
-        CASE(a_look_at_one_instance_key_leaves_the_others_alone),
-        CASE(only_so_many_are_remembered_as_gone),
+        CASE(scanning_one_instance_key_keeps_other_entries),
+        CASE(the_number_of_deleted_entries_is_limited),
         CASE(a_body_keeps_its_state_and_costs_the_pages_that_changed),
         CASE(gzip_of_pieces_is_the_plain_body),
     };
