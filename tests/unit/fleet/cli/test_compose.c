@@ -34,7 +34,7 @@ static enum err translate(const char *config, struct err_note *note)
     return err;
 }
 
-static void import_with(const char *services, const char *top)
+static void import_project(const char *services, const char *top)
 {
     char config[4096];
     struct err_note note = {{0}};
@@ -42,26 +42,26 @@ static void import_with(const char *services, const char *top)
     assert_int_equal(translate(config, &note), ERR_OK);
 }
 
-static void import(const char *services)
+static void import_services(const char *services)
 {
-    import_with(services, "");
+    import_project(services, "");
 }
 
-static void expect(struct buf *text, const char *part, bool wanted)
+static void expect_contains(struct buf *text, const char *part, bool wanted)
 {
     if ((strstr(text_of(text), part) != NULL) != wanted) {
         fail_msg("%s \"%s\" in:\n%s", wanted ? "missing" : "unexpected", part, text_of(text));
     }
 }
 
-#define HAS(part)   expect(&result.file, part, true)
-#define LACKS(part) expect(&result.file, part, false)
-#define SAYS(part)  expect(&result.report, part, true)
+#define HAS(part)     expect_contains(&result.file, part, true)
+#define OMITS(part)   expect_contains(&result.file, part, false)
+#define REPORTS(part) expect_contains(&result.report, part, true)
 
 static void common_keys_are_translated(void **state)
 {
     (void)state;
-    import(
+    import_services(
         "'web': {'image': 'nginx:1', 'command': ['a b', ''], 'entrypoint': [], 'user': '1:2',"
         "'mem_limit': '1073741824', 'cpus': 0.5, 'stop_signal': 'quit', 'restart': "
         "'on-failure:3', 'extra_hosts': ['h=host-gateway'], 'deploy': {'replicas': 2},"
@@ -82,25 +82,25 @@ static void common_keys_are_translated(void **state)
     HAS("ready: {run: true, every: 1m0s, timeout: 30s, fails: 10}");
     HAS("start: 10m0s");
     HAS("scale: 2");
-    LACKS("Warnings");
+    OMITS("Warnings");
 }
 
 static void every_key_that_is_not_translated_is_reported(void **state)
 {
     (void)state;
-    import_with(
+    import_project(
         "'a': {'image': 'x', 'logging': {'driver': 'd'}, 'deploy': {'future': {'key': 1}},"
         "'ports': [{'target': 80, 'app_protocol': 'h2'}], 'user': ['mistyped']},"
         "'b': {'image': 'x', 'logging': {'driver': 'd'}, 'command': null}",
         ", 'volumes': {'u': {}, 'v': {'name': 'p_v', 'driver': 'nfs'}}, 'models': {'m': 1}");
     assert_int_equal(result.imported, 2);
-    SAYS("a, b: logging is not imported");
-    SAYS("a: deploy.future.key is not imported");
-    SAYS("a: ports.app_protocol is not imported");
-    SAYS("a: user is not imported");
-    SAYS("project: volumes.v.driver is not imported");
-    SAYS("project: models.m is not imported");
-    LACKS("command");
+    REPORTS("a, b: logging is not imported");
+    REPORTS("a: deploy.future.key is not imported");
+    REPORTS("a: ports.app_protocol is not imported");
+    REPORTS("a: user is not imported");
+    REPORTS("project: volumes.v.driver is not imported");
+    REPORTS("project: models.m is not imported");
+    OMITS("command");
 }
 
 static void host_access_and_privileges_reject_only_their_service(void **state)
@@ -123,27 +123,28 @@ static void host_access_and_privileges_reject_only_their_service(void **state)
         (void)snprintf(services, sizeof(services),
                        "'a': {'image': 'x', %s}, 'b': {'image': 'x', 'depends_on': {'a': {}}}",
                        KEYS[i]);
-        import(services);
+        import_services(services);
         assert_int_equal(result.rejected, 1);
         assert_int_equal(result.imported, 1);
         HAS("  # a:\n");
-        LACKS("after");
+        OMITS("after");
     }
-    import("'a': {'image': 'x', 'privileged': false, 'cap_drop': ['ALL'], 'cap_add': "
-           "['CAP_CHOWN'], 'security_opt': ['no-new-privileges:true']}");
+    import_services("'a': {'image': 'x', 'privileged': false, 'cap_drop': ['ALL'], 'cap_add': "
+                    "['CAP_CHOWN'], 'security_opt': ['no-new-privileges:true']}");
     assert_int_equal(result.rejected, 0);
 }
 
 static void names_become_unique_labels_and_remain_aliases(void **state)
 {
     (void)state;
-    import("'my_db': {'image': 'x', 'container_name': 'Main.DB', 'hostname': 'web'}, 'my-db': "
-           "{'image': 'x'}, 'web': {'image': 'x', 'links': ['my_db:sql'], 'depends_on': "
-           "{'my_db': {'condition': 'service_healthy'}}}");
+    import_services(
+        "'my_db': {'image': 'x', 'container_name': 'Main.DB', 'hostname': 'web'}, 'my-db': "
+        "{'image': 'x'}, 'web': {'image': 'x', 'links': ['my_db:sql'], 'depends_on': "
+        "{'my_db': {'condition': 'service_healthy'}}}");
     assert_int_equal(result.imported, 3);
     HAS("  my-db-2:\n    image: x\n    aliases: [my_db, main.db, sql]\n");
     HAS("after: [my-db-2]");
-    SAYS("my_db: the host name web is not imported");
+    REPORTS("my_db: the host name web is not imported");
 }
 
 static void any_text_survives_the_service_file(void **state)
@@ -167,90 +168,94 @@ static void any_text_survives_the_service_file(void **state)
         (void)snprintf(services, sizeof(services),
                        "'a': {'image': 'x', 'environment': {'V': '%s'}, 'k%s': 1}", VALUES[i][0],
                        VALUES[i][0]);
-        import(services);
+        import_services(services);
         arena_init(&arena, 4096, 1 << 20);
         assert_int_equal(doc_parse(buf_bytes(&result.file), &arena, &root, NULL), ERR_OK);
         const struct doc *env = doc_find(doc_find(doc_find(root, "services"), "a"), "env");
         assert_true(bytes_eq_str(doc_find(env, "V")->text, VALUES[i][1]));
         assert_int_equal(root->count, 1);
         arena_done(&arena);
-        LACKS("\x1b");
+        OMITS("\x1b");
     }
 }
 
 static void passwords_and_secrets_are_named(void **state)
 {
     (void)state;
-    import_with("'a': {'image': 'x', 'environment': {'URL': 'pg://u:hush@db/d', 'X': 'secret:y z',"
-                "'PASSWORD_FILE': '/f', 'UNSET': null}, 'secrets': [{'source': 'db-pw', 'target': "
-                "'/run/secrets/db-pw'}]}",
-                ", 'secrets': {'db-pw': {'name': 'p_db-pw', 'file': '~/pw 1.txt'}}");
+    import_project(
+        "'a': {'image': 'x', 'environment': {'URL': 'pg://u:hush@db/d', 'X': 'secret:y z',"
+        "'PASSWORD_FILE': '/f', 'UNSET': null}, 'secrets': [{'source': 'db-pw', 'target': "
+        "'/run/secrets/db-pw'}]}",
+        ", 'secrets': {'db-pw': {'name': 'p_db-pw', 'file': '~/pw 1.txt'}}");
     assert_int_equal(result.imported, 1);
     assert_true(result.has_passwords);
     HAS("X: secret:p/a/X");
     HAS("files: {db-pw: secret:p/db-pw}");
-    SAYS("  printf %s 'secret:y z' | flotilla secret set p/a/X\n");
-    SAYS("  flotilla secret set p/db-pw --from-file 'pw 1.txt'\n");
-    SAYS("environment: URL may contain a password");
-    SAYS("UNSET has no value");
-    expect(&result.report, "hush", false);
+    REPORTS("  printf %s 'secret:y z' | flotilla secret set p/a/X\n");
+    REPORTS("  flotilla secret set p/db-pw --from-file 'pw 1.txt'\n");
+    REPORTS("environment: URL may contain a password");
+    REPORTS("UNSET has no value");
+    expect_contains(&result.report, "hush", false);
 }
 
 static void ports_come_from_ports_expose_and_the_other_services(void **state)
 {
     (void)state;
-    import("'a': {'image': 'x', 'environment': {'PORT': '81', 'DB': 'pg://db:1234@db:5432/d'},"
-           "'ports': [{'target': 80, 'published': '8080'}, {'target': 81, 'published': '81',"
-           "'host_ip': '127.0.0.1'}, {'target': 53, 'published': '53', 'protocol': 'udp'}],"
-           "'expose': ['90-91']}, 'db': {'image': 'x'}, 'worker': {'image': 'x'}");
+    import_services(
+        "'a': {'image': 'x', 'environment': {'PORT': '81', 'DB': 'pg://db:1234@db:5432/d'},"
+        "'ports': [{'target': 80, 'published': '8080'}, {'target': 81, 'published': '81',"
+        "'host_ip': '127.0.0.1'}, {'target': 53, 'published': '53', 'protocol': 'udp'}],"
+        "'expose': ['90-91']}, 'db': {'image': 'x'}, 'worker': {'image': 'x'}");
     assert_int_equal(result.imported, 3);
     HAS("port: 81\n    expose: [80, 53/udp, 90, 91]\n    publish: [8080:80, 53:53/udp]\n");
     HAS("  db:\n    image: x\n    port: 5432\n    rollout");
     HAS("  worker:\n    image: x\n    rollout");
-    SAYS("a port for 127.0.0.1 only is not published");
-    import("'a': {'image': 'x', 'expose': ['2-1']}");
-    SAYS("\"2-1\" is not imported");
+    REPORTS("a port for 127.0.0.1 only is not published");
+    import_services("'a': {'image': 'x', 'expose': ['2-1']}");
+    REPORTS("\"2-1\" is not imported");
 }
 
 static void all_ports_are_imported_or_the_service_is_rejected(void **state)
 {
     (void)state;
-    import(
+    import_services(
         "'a': {'image': 'x', 'expose': ['1-512']}, 'b': {'image': 'x', 'expose': ['1-512/udp']}");
     assert_int_equal(result.imported, 2);
     HAS("512/udp");
-    import("'a': {'image': 'x', 'expose': ['1-513']}, 'b': {'image': 'x', 'expose': ['1-512/udp', "
-           "'80']}");
+    import_services(
+        "'a': {'image': 'x', 'expose': ['1-513']}, 'b': {'image': 'x', 'expose': ['1-512/udp', "
+        "'80']}");
     assert_int_equal(result.rejected, 2);
-    SAYS("the limit of 512 ports");
+    REPORTS("the limit of 512 ports");
 }
 
 static void a_number_that_is_lowered_is_reported(void **state)
 {
     (void)state;
-    import("'a': {'image': 'x', 'restart': 'on-failure:500', 'healthcheck': {'test': ['CMD', 'x'], "
-           "'retries': 2000, 'interval': '100s'}}");
-    SAYS("restart: on-failure is lowered from 500 to the limit of 100");
-    SAYS("healthcheck.retries is lowered from 2000 to the limit of 1000");
-    SAYS("is lowered from 100000000 to the limit of 86400000");
+    import_services(
+        "'a': {'image': 'x', 'restart': 'on-failure:500', 'healthcheck': {'test': ['CMD', 'x'], "
+        "'retries': 2000, 'interval': '100s'}}");
+    REPORTS("restart: on-failure is lowered from 500 to the limit of 100");
+    REPORTS("healthcheck.retries is lowered from 2000 to the limit of 1000");
+    REPORTS("is lowered from 100000000 to the limit of 86400000");
 }
 
 static void a_service_that_others_wait_to_complete_becomes_a_job(void **state)
 {
     (void)state;
-    import("'web': {'image': 'app', 'build': {'context': '~/w'}, 'depends_on': {'init': "
-           "{'condition': 'service_completed_successfully'}}}, 'init': {'image': 'app', "
-           "'container_name': 'i', 'restart': 'on-failure:2', 'ports': [{'target': 80}]}");
+    import_services("'web': {'image': 'app', 'build': {'context': '~/w'}, 'depends_on': {'init': "
+                    "{'condition': 'service_completed_successfully'}}}, 'init': {'image': 'app', "
+                    "'container_name': 'i', 'restart': 'on-failure:2', 'ports': [{'target': 80}]}");
     assert_int_equal(result.imported, 2);
     HAS("after: [init]");
     HAS("  init:\n    build: {context: w}\n    job: {retries: 2}\n");
-    SAYS("a job has no ports");
+    REPORTS("a job has no ports");
 }
 
 static void data_becomes_volumes_and_project_files_become_mounts(void **state)
 {
     (void)state;
-    import_with(
+    import_project(
         "'a': {'image': 'x', 'deploy': {'replicas': 3}, 'volumes': ["
         "{'type': 'volume', 'source': 'db_data', 'target': '/d'},"
         "{'type': 'bind', 'source': '~/missing', 'target': '/m'},"
@@ -264,58 +269,61 @@ static void data_becomes_volumes_and_project_files_become_mounts(void **state)
     HAS("volumes: [p-db-data:/d, p-missing:/m, p-pg:/pg]\n    dir: .\n");
     HAS("mounts: [site:/s, schema.sql:/s.sql]");
     HAS("volumes: [p-b-anon:/anon, p-db-data-2:/d]");
-    LACKS("scale");
-    SAYS("a: runs 1 instance instead of 3");
-    import("'a': {'build': {'context': '~'}, 'volumes': [{'type': 'bind', 'source': '~', "
-           "'target': '/app'}, {'type': 'volume', 'target': '/app/node_modules'}]}");
-    LACKS("mounts");
-    SAYS("/app looks like a mount for development");
+    OMITS("scale");
+    REPORTS("a: runs 1 instance instead of 3");
+    import_services("'a': {'build': {'context': '~'}, 'volumes': [{'type': 'bind', 'source': '~', "
+                    "'target': '/app'}, {'type': 'volume', 'target': '/app/node_modules'}]}");
+    OMITS("mounts");
+    REPORTS("/app looks like a mount for development");
 }
 
 static void source_code_is_never_taken_for_data_and_mount_points_are_named(void **state)
 {
     (void)state;
-    import("'a': {'build': {'context': '~/pg'}, 'volumes': [{'type': 'bind', 'source': '~/pg', "
-           "'target': '/app'}, {'type': 'volume', 'source': 'media', 'target': '/app/media'},"
-           "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/a.sql'},"
-           "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/PG_VERSION'}]}");
+    import_services(
+        "'a': {'build': {'context': '~/pg'}, 'volumes': [{'type': 'bind', 'source': '~/pg', "
+        "'target': '/app'}, {'type': 'volume', 'source': 'media', 'target': '/app/media'},"
+        "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/a.sql'},"
+        "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/PG_VERSION'}]}");
     HAS("mounts: [pg:/app, ");
-    SAYS("  mkdir -p /tmp/");
-    SAYS("/pg/media  # mount point\n");
-    SAYS("/pg/a.sql  # mount point\n");
-    LACKS("PG_VERSION  #");
+    REPORTS("  mkdir -p /tmp/");
+    REPORTS("/pg/media  # mount point\n");
+    REPORTS("/pg/a.sql  # mount point\n");
+    OMITS("PG_VERSION  #");
 }
 
 static void a_second_command_in_a_built_image_is_a_worker_unless_it_is_called(void **state)
 {
     (void)state;
-    import("'web': {'build': {'context': '~'}, 'command': ['serve']}, 'proxy': {'image': 'x', "
-           "'depends_on': {'web': {}}, 'environment': {'HOST': 'api'}}, 'api': {'build': "
-           "{'context': '~'}, 'command': ['api']}, 'tasks': {'build': {'context': '~'}, "
-           "'command': ['work'], 'container_name': 'celery'}");
+    import_services(
+        "'web': {'build': {'context': '~'}, 'command': ['serve']}, 'proxy': {'image': 'x', "
+        "'depends_on': {'web': {}}, 'environment': {'HOST': 'api'}}, 'api': {'build': "
+        "{'context': '~'}, 'command': ['api']}, 'tasks': {'build': {'context': '~'}, "
+        "'command': ['work'], 'container_name': 'celery'}");
     assert_int_equal(result.imported, 4);
-    SAYS("\n  tasks: imported as a worker");
-    SAYS("tasks: host names are not imported");
+    REPORTS("\n  tasks: imported as a worker");
+    REPORTS("tasks: host names are not imported");
     HAS("  tasks:\n    build: {context: .}\n    listen: none\n");
 }
 
 static void variables_keep_the_names_of_java_and_dotnet(void **state)
 {
     (void)state;
-    import("'a': {'image': 'x', 'environment': {'Logging:Level': '1', 'a.b[0].c-d': '2'}},"
-           "'b': {'image': 'x', 'environment': {'A': '1', 'two words': 'hush'}}");
+    import_services("'a': {'image': 'x', 'environment': {'Logging:Level': '1', 'a.b[0].c-d': '2'}},"
+                    "'b': {'image': 'x', 'environment': {'A': '1', 'two words': 'hush'}}");
     assert_int_equal(result.imported, 1);
-    SAYS("b: the translated service is invalid: two words: a variable name");
+    REPORTS("b: the translated service is invalid: two words: a variable name");
 }
 
 static void overrides_apply_and_are_validated(void **state)
 {
     (void)state;
-    import("'a': {'image': 'x', 'expose': ['80'], 'x-flotilla': {'route': '/*', 'scale': {'max': "
-           "4}}}, 'b': {'image': 'x', 'x-flotilla': {'rout': '/*'}}");
+    import_services(
+        "'a': {'image': 'x', 'expose': ['80'], 'x-flotilla': {'route': '/*', 'scale': {'max': "
+        "4}}}, 'b': {'image': 'x', 'x-flotilla': {'rout': '/*'}}");
     HAS("    port: 80\n    route: \"/*\"\n    scale: {max: 4}\n");
     assert_int_equal(result.rejected, 1);
-    SAYS("b: the translated service is invalid");
+    REPORTS("b: the translated service is invalid");
 }
 
 static void other_input_is_an_error_or_a_rejection(void **state)
@@ -327,7 +335,7 @@ static void other_input_is_an_error_or_a_rejection(void **state)
     for (size_t i = 0; i < COUNT_OF(INVALID); i++) {
         assert_int_equal(translate(INVALID[i], &note), ERR_BAD_INPUT);
     }
-    import("'a': 1, '': {}, 'c': {'image': 'x', 'ports': ['80:80'], 'volumes': ['a:/b']}");
+    import_services("'a': 1, '': {}, 'c': {'image': 'x', 'ports': ['80:80'], 'volumes': ['a:/b']}");
     assert_int_equal(result.rejected, 3);
 }
 

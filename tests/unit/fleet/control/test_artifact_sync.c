@@ -30,12 +30,12 @@ enum {
 static struct test_cluster cluster;
 static struct artifact_sync *parts[NODES];
 
-struct sample {
+struct sample_artifact {
     struct artifact_pack_result packed;
     uint8_t bytes[CONTENT + 4096];
 };
 
-static struct sample sample;
+static struct sample_artifact sample;
 static atomic_bool is_full; /* the disks of nodes 1 and 2 */
 
 int __real_statvfs64(const char *path, struct statvfs *fs);
@@ -68,7 +68,7 @@ static void make_sample(void)
     assert_int_equal(close(dir) | close(file) | close(packed), 0);
 }
 
-static const char *path_at(uint32_t node, const char *home, const char *end)
+static const char *sample_path_on_node(uint32_t node, const char *home, const char *end)
 {
     static char path[PATH];
     char dir[PATH / 2];
@@ -79,35 +79,36 @@ static const char *path_at(uint32_t node, const char *home, const char *end)
     return path;
 }
 
-static bool is_at(uint32_t node, const char *home)
+static bool node_has_sample(uint32_t node, const char *home)
 {
-    return access(path_at(node, home, ""), F_OK) == 0;
+    return access(sample_path_on_node(node, home, ""), F_OK) == 0;
 }
 
-static void wait_at(uint32_t node, const char *home, bool is_there)
+static void wait_for_sample_on_node(uint32_t node, const char *home, bool is_there)
 {
     const clk_ns deadline = loop_clock() + CLK_S(60);
-    while (is_at(node, home) != is_there) {
+    while (node_has_sample(node, home) != is_there) {
         assert_true(loop_clock() < deadline);
         (void)usleep(10000);
     }
 }
 
 /* Writes the first `size` bytes of the sample to a file that no node knows about. */
-static void plant(uint32_t node, const char *end, size_t size)
+static void write_sample_file(uint32_t node, const char *end, size_t size)
 {
     char home[PATH];
-    (void)snprintf(home, sizeof(home), "%s", path_at(node, "artifacts", end));
+    (void)snprintf(home, sizeof(home), "%s", sample_path_on_node(node, "artifacts", end));
     *strrchr(home, '/') = '\0';
     (void)mkdir(home, 0700);
-    const int fd = open(path_at(node, "artifacts", end), O_WRONLY | O_CREAT | O_TRUNC, 0600);
+    const int fd =
+        open(sample_path_on_node(node, "artifacts", end), O_WRONLY | O_CREAT | O_TRUNC, 0600);
     OK(file_write_fd(fd, bytes_of(sample.bytes, size)));
     assert_int_equal(close(fd), 0);
 }
 
 static struct spawner spawner; /* only node 2 uses it */
 
-static void start_part(uint32_t node, clk_ns grace)
+static void start_artifact_sync(uint32_t node, clk_ns grace)
 {
     struct err_note note = {{0}};
     OK(artifact_sync_start(cluster.nodes[node],
@@ -118,7 +119,7 @@ static void start_part(uint32_t node, clk_ns grace)
 }
 
 /* As in a server, the edges come first: one may still be in the call that has ended an upload. */
-static void stop_part(uint32_t node)
+static void stop_artifact_sync(uint32_t node)
 {
     for (uint32_t i = 0; i < node_edge_count(cluster.nodes[node]); i++) {
         OK(node_edge_post(node_edge_at(cluster.nodes[node], i), say_done, NULL));
@@ -136,7 +137,7 @@ static struct {
     enum err err;
 } sending;
 
-static void send_more(struct artifact_sync_put *put)
+static void write_upload_pieces(struct artifact_sync_put *put)
 {
     while (sending.left.len > 0) {
         const struct bytes piece =
@@ -149,30 +150,31 @@ static void send_more(struct artifact_sync_put *put)
     artifact_sync_put_end(put);
 }
 
-static void on_sent(struct artifact_sync_put *put, enum err err, const char *text)
+static void on_upload_done(struct artifact_sync_put *put, enum err err, const char *text)
 {
     (void)text;
     sending.err = err;
     say_done(put);
 }
 
-static void begin_sending(void *self)
+static void start_upload(void *self)
 {
     const struct artifact_sync_upload_info offer = {.hash = sample.packed.hash,
                                                     .bytes = sending.left.len};
-    sending.put = (struct artifact_sync_put){.on_writable = send_more, .done = on_sent};
+    sending.put =
+        (struct artifact_sync_put){.on_writable = write_upload_pieces, .done = on_upload_done};
     enum err err = artifact_sync_put_start(self, node_edge_at(cluster.nodes[0], 0), &offer,
                                            &sending.put, NULL);
     CHECK(err == ERR_OK);
-    send_more(&sending.put);
+    write_upload_pieces(&sending.put);
 }
 
 /* Retries while the nodes cannot reach each other. */
-static enum err send_sample(size_t size)
+static enum err upload_sample(size_t size)
 {
     for (int tries = 0; tries == 0 || (sending.err == ERR_NO_LEADER && tries < 5); tries++) {
         sending.left = bytes_of(sample.bytes, size);
-        test_on_edge(cluster.nodes[0], begin_sending, parts[0]);
+        test_on_edge(cluster.nodes[0], start_upload, parts[0]);
         wait_done();
     }
     return sending.err;
@@ -184,7 +186,7 @@ static struct {
     char text[PATH];
 } wanting;
 
-static void on_told(struct artifact_sync_request *want, enum err err, const char *text)
+static void on_request_status(struct artifact_sync_request *want, enum err err, const char *text)
 {
     const bool is_missed =
         !wanting.was_missed && strstr(text, "deploy the same files again") != NULL;
@@ -196,34 +198,34 @@ static void on_told(struct artifact_sync_request *want, enum err err, const char
     }
 }
 
-static void begin_wanting(void *self)
+static void request_sample(void *self)
 {
-    wanting.want.on_status = on_told;
+    wanting.want.on_status = on_request_status;
     wanting.was_missed = false;
     artifact_sync_request_dir(self, bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES),
                               &wanting.want);
 }
 
-static void end_wanting(void *self)
+static void withdraw_request(void *self)
 {
     artifact_sync_withdraw(&wanting.want);
     say_done(self);
 }
 
-static void on_controller_thread(uint32_t node, void (*fn)(void *self))
+static void run_on_controller_thread(uint32_t node, void (*fn)(void *self))
 {
     OK(node_edge_post(node_duties(cluster.nodes[node]), fn, parts[node]));
     wait_done();
 }
 
-static void want_until_there(void)
+static void request_and_wait_for_sample(void)
 {
-    on_controller_thread(2, begin_wanting);
+    run_on_controller_thread(2, request_sample);
     if (wanting.was_missed) {
         wait_done();
     }
-    assert_int_equal(access(path_at(2, "releases", "/file"), R_OK), 0);
-    on_controller_thread(2, end_wanting);
+    assert_int_equal(access(sample_path_on_node(2, "releases", "/file"), R_OK), 0);
+    run_on_controller_thread(2, withdraw_request);
 }
 
 /* Frees the body. */
@@ -235,9 +237,9 @@ static void propose(uint16_t kind, struct buf *body)
 
 /* ---- cases ----------------------------------------------------------------------------------- */
 
-static void begin_wanting_layer(void *self)
+static void request_sample_layer(void *self)
 {
-    wanting.want.on_status = on_told;
+    wanting.want.on_status = on_request_status;
     artifact_sync_request_form(self, &sample.packed.hash, ARTIFACT_LAYER, &wanting.want);
 }
 
@@ -253,64 +255,67 @@ static void an_unused_layer_is_removed_unless_it_is_open(void **state)
     }
     memset(sample.bytes, 0, empty_archive);
     (void)SHA256(sample.bytes, empty_archive, sample.packed.hash.bytes);
-    plant(2, "", empty_archive);
-    on_controller_thread(2, begin_wanting_layer);
-    assert_true(is_at(2, "shims/layers"));
-    on_controller_thread(2, end_wanting);
+    write_sample_file(2, "", empty_archive);
+    run_on_controller_thread(2, request_sample_layer);
+    assert_true(node_has_sample(2, "shims/layers"));
+    run_on_controller_thread(2, withdraw_request);
 
     const int data = open(test_cluster_dir(&cluster, 2, dir, sizeof(dir)), O_RDONLY);
     const int home = openat(data, "shims", O_RDONLY);
     const struct bytes digest = bytes_of_str(artifact_format_name(&sample.packed.hash, name));
     OK(layers_open(home, &digest, 1, &layers, NULL));
     assert_int_equal(close(home) | close(data), 0);
-    stop_part(2);
-    start_part(2, CLK_MS(20));
-    wait_at(2, "artifacts", false);
-    assert_true(is_at(2, "shims/layers"));
+    stop_artifact_sync(2);
+    start_artifact_sync(2, CLK_MS(20));
+    wait_for_sample_on_node(2, "artifacts", false);
+    assert_true(node_has_sample(2, "shims/layers"));
     layers_close(&layers);
-    wait_at(2, "shims/layers", false);
-    stop_part(2);
-    start_part(2, 0);
+    wait_for_sample_on_node(2, "shims/layers", false);
+    stop_artifact_sync(2);
+    start_artifact_sync(2, 0);
 }
 
-static void a_want_waits_while_nobody_has_it_and_an_upload_mends_that(void **state)
+static void a_request_waits_until_the_artifact_is_uploaded(void **state)
 {
     (void)state;
     make_sample();
-    on_controller_thread(2, begin_wanting);
-    assert_int_equal(send_sample(0), ERR_NOT_FOUND);
-    assert_int_equal(send_sample(sample.packed.bytes - 1), ERR_BAD_INPUT);
-    OK(send_sample(sample.packed.bytes));
-    assert_true(is_at(0, "artifacts") + is_at(1, "artifacts") + is_at(2, "artifacts") >= 2);
+    run_on_controller_thread(2, request_sample);
+    assert_int_equal(upload_sample(0), ERR_NOT_FOUND);
+    assert_int_equal(upload_sample(sample.packed.bytes - 1), ERR_BAD_INPUT);
+    OK(upload_sample(sample.packed.bytes));
+    assert_true(node_has_sample(0, "artifacts") + node_has_sample(1, "artifacts") +
+                    node_has_sample(2, "artifacts") >=
+                2);
     wait_done();
-    assert_non_null(strstr(wanting.text, strstr(path_at(2, "releases", ""), "/releases/")));
-    assert_int_equal(access(path_at(2, "releases", "/file"), R_OK), 0);
-    on_controller_thread(2, end_wanting);
-    OK(send_sample(0));
+    assert_non_null(
+        strstr(wanting.text, strstr(sample_path_on_node(2, "releases", ""), "/releases/")));
+    assert_int_equal(access(sample_path_on_node(2, "releases", "/file"), R_OK), 0);
+    run_on_controller_thread(2, withdraw_request);
+    OK(upload_sample(0));
 }
 
 /* Node 0 has a wrong byte, and is the first that node 2 asks. */
-static void a_damaged_copy_is_passed_by(void **state)
+static void a_corrupt_copy_is_skipped(void **state)
 {
     (void)state;
     make_sample();
-    plant(1, "", sample.packed.bytes);
+    write_sample_file(1, "", sample.packed.bytes);
     sample.bytes[2000] ^= 1;
-    plant(0, "", sample.packed.bytes);
-    stop_part(0);
-    start_part(0, 0);
-    want_until_there();
+    write_sample_file(0, "", sample.packed.bytes);
+    stop_artifact_sync(0);
+    start_artifact_sync(0, 0);
+    request_and_wait_for_sample();
 }
 
 /* The only whole copy is wrong where the part is right. */
-static void a_part_is_gone_on_with(void **state)
+static void a_partial_download_is_resumed(void **state)
 {
     (void)state;
     make_sample();
-    plant(2, ".0.part", 1000);
+    write_sample_file(2, ".0.part", 1000);
     sample.bytes[999] ^= 1;
-    plant(0, "", sample.packed.bytes);
-    want_until_there();
+    write_sample_file(0, "", sample.packed.bytes);
+    request_and_wait_for_sample();
 }
 
 /* A new sample, of which node 0 alone has a copy, as the next release. */
@@ -321,28 +326,28 @@ static struct artifact_hash deploy_sample(void)
     const struct bytes hash = bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES);
     const struct fleet_release release = {
         .hash = hash, .manifest = BYTES_LITERAL(NAMED), .artifact = hash};
-    plant(0, "", sample.packed.bytes);
+    write_sample_file(0, "", sample.packed.bytes);
     buf_init(&body, 1024);
     OK(fleet_deploy_encode(&release, false, &body));
     propose(FLEET_CMD_DEPLOY, &body);
     return sample.packed.hash;
 }
 
-static void voters_fetch_what_a_release_names_and_the_rest_goes(void **state)
+static void voters_fetch_referenced_artifacts_and_remove_the_rest(void **state)
 {
     (void)state;
     const struct artifact_hash unnamed = sample.packed.hash;
     const struct artifact_hash named = deploy_sample();
-    wait_at(1, "artifacts", true);
-    wait_at(2, "artifacts", true);
+    wait_for_sample_on_node(1, "artifacts", true);
+    wait_for_sample_on_node(2, "artifacts", true);
 
-    stop_part(2);
-    start_part(2, CLK_MS(20));
+    stop_artifact_sync(2);
+    start_artifact_sync(2, CLK_MS(20));
     sample.packed.hash = unnamed;
-    wait_at(2, "artifacts", false);
-    wait_at(2, "releases", false);
+    wait_for_sample_on_node(2, "artifacts", false);
+    wait_for_sample_on_node(2, "releases", false);
     sample.packed.hash = named;
-    assert_true(is_at(2, "artifacts"));
+    assert_true(node_has_sample(2, "artifacts"));
 }
 
 static enum err encode_retirement(void *body, struct table_txn *txn)
@@ -364,57 +369,58 @@ static void peek_retirement(void *body)
     CHECK(err == ERR_OK);
 }
 
-static void look_at_disk(void *node)
+static void refresh_disk_space(void *node)
 {
     (void)node_room_look(node_duties(node));
     say_done(node);
 }
 
-static void a_full_disk_takes_failed_releases_and_refuses_new_ones(void **state)
+static void a_full_disk_evicts_failed_releases_and_rejects_uploads(void **state)
 {
     (void)state;
     const struct artifact_hash proven = sample.packed.hash;
     const struct artifact_hash past = deploy_sample();
-    wait_at(2, "artifacts", true);
+    wait_for_sample_on_node(2, "artifacts", true);
     const struct artifact_hash live = deploy_sample();
     struct buf body;
-    wait_at(2, "artifacts", true);
+    wait_for_sample_on_node(2, "artifacts", true);
     buf_init(&body, 1024);
     test_on_edge(cluster.nodes[2], peek_retirement, &body);
     propose(FLEET_CMD_PLAN, &body);
 
     is_full = true;
     for (uint32_t node = 1; node < NODES; node++) {
-        OK(node_edge_post(node_duties(cluster.nodes[node]), look_at_disk, cluster.nodes[node]));
+        OK(node_edge_post(node_duties(cluster.nodes[node]), refresh_disk_space,
+                          cluster.nodes[node]));
         wait_done();
     }
     sample.packed.hash = past;
-    wait_at(2, "artifacts", false);
+    wait_for_sample_on_node(2, "artifacts", false);
     make_sample();
-    assert_int_equal(send_sample(sample.packed.bytes), ERR_NO_SPACE);
+    assert_int_equal(upload_sample(sample.packed.bytes), ERR_NO_SPACE);
     sample.packed.hash = live;
-    assert_true(is_at(2, "artifacts"));
+    assert_true(node_has_sample(2, "artifacts"));
     sample.packed.hash = proven;
-    assert_true(is_at(2, "artifacts"));
+    assert_true(node_has_sample(2, "artifacts"));
 }
 
-static int start(void **state)
+static int start_cluster(void **state)
 {
     (void)state;
     test_cluster_init(&cluster, NODES);
     test_cluster_start_all(&cluster);
     test_cluster_raise(&cluster);
     for (uint32_t i = 0; i < NODES; i++) {
-        start_part(i, 0);
+        start_artifact_sync(i, 0);
     }
     return 0;
 }
 
-static int stop(void **state)
+static int stop_cluster(void **state)
 {
     (void)state;
     for (uint32_t i = 0; i < NODES; i++) {
-        stop_part(i);
+        stop_artifact_sync(i);
     }
     test_cluster_done(&cluster);
     return 0;
@@ -426,11 +432,11 @@ int main(int argc, char **argv)
     spawner_init(&spawner, NULL);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_unused_layer_is_removed_unless_it_is_open),
-        cmocka_unit_test(a_want_waits_while_nobody_has_it_and_an_upload_mends_that),
-        cmocka_unit_test(a_damaged_copy_is_passed_by),
-        cmocka_unit_test(a_part_is_gone_on_with),
-        cmocka_unit_test(voters_fetch_what_a_release_names_and_the_rest_goes),
-        cmocka_unit_test(a_full_disk_takes_failed_releases_and_refuses_new_ones),
+        cmocka_unit_test(a_request_waits_until_the_artifact_is_uploaded),
+        cmocka_unit_test(a_corrupt_copy_is_skipped),
+        cmocka_unit_test(a_partial_download_is_resumed),
+        cmocka_unit_test(voters_fetch_referenced_artifacts_and_remove_the_rest),
+        cmocka_unit_test(a_full_disk_evicts_failed_releases_and_rejects_uploads),
     };
-    return cmocka_run_group_tests(tests, start, stop);
+    return cmocka_run_group_tests(tests, start_cluster, stop_cluster);
 }

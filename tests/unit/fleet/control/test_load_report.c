@@ -23,25 +23,25 @@ enum {
     SLOW = 77 /* a bucket */
 };
 
-struct played_edge {
+struct fake_gateway {
     struct load_report_source source;
     _Atomic uint32_t failures; /* still to be reported */
     _Atomic uint32_t held;
     _Atomic bool uses; /* shop-1 */
-    _Atomic uint32_t asked;
+    _Atomic uint32_t polls;
 };
 
-static struct played_node {
+static struct fake_node {
     uint32_t number;
-    struct load_report *gauges;
-    struct played_edge edges[EDGES];
+    struct load_report *reporter;
+    struct fake_gateway edges[EDGES];
     /* What its listener has received. */
     struct load_report_listener listener;
     _Atomic uint32_t reports[NODES + 1];
     _Atomic uint32_t wanted;
     _Atomic uint64_t slow_errors;
     _Atomic uint64_t instances;
-    _Atomic bool hears[NODES + 1];
+    _Atomic bool is_current[NODES + 1];
 } nodes[NODES];
 
 static struct test_cluster cluster;
@@ -49,21 +49,22 @@ static sem_t ran;
 
 /* --- calls on the nodes' threads --- */
 
-static void run_on(struct played_node *node, uint32_t edge, void (*fn)(void *self), void *self)
+static void run_on_thread(struct fake_node *node, uint32_t edge, void (*fn)(void *self), void *self)
 {
     OK(node_edge_post(node_edge_at(cluster.nodes[node->number], edge), fn, self));
     assert_int_equal(sem_wait(&ran), 0);
 }
 
-static void has_run(void *self)
+static void signal_done(void *self)
 {
     (void)self;
     (void)sem_post(&ran);
 }
 
-static void edge_collect(struct load_report_source *source, counts_visit_fn *visit, void *context)
+static void collect_fake_counts(struct load_report_source *source, counts_visit_fn *visit,
+                                void *context)
 {
-    struct played_edge *edge = CONTAINER_OF(source, struct played_edge, source);
+    struct fake_gateway *edge = CONTAINER_OF(source, struct fake_gateway, source);
     uint32_t failures = atomic_exchange(&edge->failures, 0);
     if (failures > 0) {
         const struct release_counts counts = {.responses = {.attempts = failures,
@@ -76,16 +77,16 @@ static void edge_collect(struct load_report_source *source, counts_visit_fn *vis
     }
 }
 
-static bool edge_uses(struct load_report_source *source, struct bytes id)
+static bool fake_gateway_uses(struct load_report_source *source, struct bytes id)
 {
-    struct played_edge *edge = CONTAINER_OF(source, struct played_edge, source);
-    edge->asked++;
+    struct fake_gateway *edge = CONTAINER_OF(source, struct fake_gateway, source);
+    edge->polls++;
     return edge->uses && bytes_eq_str(id, "shop-1");
 }
 
-static struct played_node *node_of(struct load_report_listener *listener)
+static struct fake_node *node_of(struct load_report_listener *listener)
 {
-    return CONTAINER_OF(listener, struct played_node, listener);
+    return CONTAINER_OF(listener, struct fake_node, listener);
 }
 
 static void on_counted(struct load_report_listener *listener, raft_node_id from,
@@ -108,57 +109,57 @@ static void on_wanted(struct load_report_listener *listener, struct bytes servic
 
 static void on_reported(struct load_report_listener *listener, raft_node_id from, clk_ns span)
 {
-    struct played_node *node = node_of(listener);
+    struct fake_node *node = node_of(listener);
     (void)span;
     node->reports[from]++;
     for (raft_node_id id = 1; id <= NODES; id++) {
-        node->hears[id] = load_report_is_current(node->gauges, id);
+        node->is_current[id] = load_report_is_current(node->reporter, id);
     }
 }
 
-static void measure(void *self)
+static void measure_fake_cpu(void *self)
 {
     load_report_add_cpu(self, SHOP, 1, CLK_US(100), CLK_S(1));
     load_report_add_cpu(self, SHOP, 1, CLK_US(500), CLK_S(1));
 }
 
-static void do_listen(void *self)
+static void install_listener(void *self)
 {
-    struct played_node *node = self;
+    struct fake_node *node = self;
     node->listener = (struct load_report_listener){on_counted, on_wanted, on_reported};
-    load_report_listen(node->gauges, &node->listener);
-    load_report_set_cpu_meter(node->gauges, measure, node->gauges);
-    has_run(NULL);
+    load_report_listen(node->reporter, &node->listener);
+    load_report_set_cpu_meter(node->reporter, measure_fake_cpu, node->reporter);
+    signal_done(NULL);
 }
 
-static void do_attach(void *self)
+static void install_source(void *self)
 {
-    struct played_edge *edge = self;
+    struct fake_gateway *edge = self;
     for (size_t i = 0; i < (size_t)NODES * EDGES; i++) {
         if (edge == &nodes[i / EDGES].edges[i % EDGES]) {
-            edge->source = (struct load_report_source){edge_collect, edge_uses};
-            load_report_set_source(nodes[i / EDGES].gauges,
+            edge->source = (struct load_report_source){collect_fake_counts, fake_gateway_uses};
+            load_report_set_source(nodes[i / EDGES].reporter,
                                    node_edge_at(cluster.nodes[i / EDGES], (uint32_t)(i % EDGES)),
                                    &edge->source);
         }
     }
-    has_run(NULL);
+    signal_done(NULL);
 }
 
-static void do_hurry(void *self)
+static void send_report_now(void *self)
 {
     load_report_send_now(self);
-    has_run(NULL);
+    signal_done(NULL);
 }
 
 static void close_node(uint32_t number)
 {
-    load_report_stop(nodes[number].gauges, has_run, NULL);
+    load_report_stop(nodes[number].reporter, signal_done, NULL);
     assert_int_equal(sem_wait(&ran), 0);
     test_cluster_stop(&cluster, number);
 }
 
-static int start(void **state)
+static int start_cluster(void **state)
 {
     (void)state;
     (void)sem_init(&ran, 0, 0);
@@ -168,16 +169,16 @@ static int start(void **state)
     test_cluster_raise(&cluster);
     for (uint32_t i = 0; i < NODES; i++) {
         nodes[i].number = i;
-        OK(load_report_start(cluster.nodes[i], &nodes[i].gauges));
-        run_on(&nodes[i], EDGES, do_listen, &nodes[i]);
+        OK(load_report_start(cluster.nodes[i], &nodes[i].reporter));
+        run_on_thread(&nodes[i], EDGES, install_listener, &nodes[i]);
         for (uint32_t edge = 0; edge < EDGES; edge++) {
-            run_on(&nodes[i], edge, do_attach, &nodes[i].edges[edge]);
+            run_on_thread(&nodes[i], edge, install_source, &nodes[i].edges[edge]);
         }
     }
     return 0;
 }
 
-static int stop(void **state)
+static int stop_cluster(void **state)
 {
     (void)state;
     for (uint32_t i = 0; i < NODES; i++) {
@@ -191,48 +192,48 @@ static int stop(void **state)
 
 /* --- drains --- */
 
-struct waiter {
+struct drain_waiter {
     struct load_report_drain drain;
-    struct played_node *at;
+    struct fake_node *at;
     const char *id;
     _Atomic bool done;
 };
 
 static void on_drained(struct load_report_drain *drain)
 {
-    CONTAINER_OF(drain, struct waiter, drain)->done = true;
+    CONTAINER_OF(drain, struct drain_waiter, drain)->done = true;
 }
 
-static void do_wait(void *self)
+static void start_drain(void *self)
 {
-    struct waiter *waiter = self;
+    struct drain_waiter *waiter = self;
     waiter->drain.done = on_drained;
-    load_report_drain_start(waiter->at->gauges, bytes_of_str(waiter->id), &waiter->drain);
-    has_run(NULL);
+    load_report_drain_start(waiter->at->reporter, bytes_of_str(waiter->id), &waiter->drain);
+    signal_done(NULL);
 }
 
-static void do_cancel(void *self)
+static void cancel_drain(void *self)
 {
-    struct waiter *waiter = self;
-    load_report_drain_cancel(waiter->at->gauges, &waiter->drain);
-    has_run(NULL);
+    struct drain_waiter *waiter = self;
+    load_report_drain_cancel(waiter->at->reporter, &waiter->drain);
+    signal_done(NULL);
 }
 
 /* Uses the waiting node, which is reachable however slow the machine is. */
 static void a_drain_lasts_while_any_edge_uses_the_instance(void **state)
 {
     (void)state;
-    struct waiter used = {.at = nodes, .id = "shop-1"};
-    struct waiter cancelled = {.at = nodes, .id = "shop-1"};
-    struct waiter unused = {.at = nodes, .id = "shop-2"};
-    struct played_edge *edge = &nodes[0].edges[1];
+    struct drain_waiter used = {.at = nodes, .id = "shop-1"};
+    struct drain_waiter cancelled = {.at = nodes, .id = "shop-1"};
+    struct drain_waiter unused = {.at = nodes, .id = "shop-2"};
+    struct fake_gateway *edge = &nodes[0].edges[1];
     edge->uses = true;
-    run_on(&nodes[0], EDGES, do_wait, &used);
-    run_on(&nodes[0], EDGES, do_wait, &cancelled);
-    run_on(&nodes[0], EDGES, do_wait, &unused);
-    UNTIL(unused.done && edge->asked > 10);
+    run_on_thread(&nodes[0], EDGES, start_drain, &used);
+    run_on_thread(&nodes[0], EDGES, start_drain, &cancelled);
+    run_on_thread(&nodes[0], EDGES, start_drain, &unused);
+    UNTIL(unused.done && edge->polls > 10);
     assert_false(used.done);
-    run_on(&nodes[0], EDGES, do_cancel, &cancelled);
+    run_on_thread(&nodes[0], EDGES, cancel_drain, &cancelled);
     edge->uses = false;
     UNTIL(used.done);
     assert_false(cancelled.done);
@@ -240,7 +241,7 @@ static void a_drain_lasts_while_any_edge_uses_the_instance(void **state)
 
 /* --- reports --- */
 
-static struct played_node *leader(void)
+static struct fake_node *current_leader(void)
 {
     return &nodes[test_cluster_leader(&cluster)];
 }
@@ -270,7 +271,7 @@ static enum err write_plan(void *context, struct table_txn *txn)
     return fleet_append_row(&(struct fleet_row){.kind = FLEET_DEPLOYMENT, .name = SHOP}, context);
 }
 
-static void do_plan(void *self)
+static void encode_plan_on_edge(void *self)
 {
     if (node_peek(node_edge_at(cluster.nodes[0], 0), 0, write_plan, self) != ERR_OK) {
         buf_clear(self);
@@ -281,18 +282,18 @@ static enum err propose_plan(void)
 {
     struct buf body;
     buf_init(&body, 4096);
-    test_on_edge(cluster.nodes[0], do_plan, &body);
+    test_on_edge(cluster.nodes[0], encode_plan_on_edge, &body);
     enum err err = test_propose(cluster.nodes[0], FLEET_CMD_PLAN, buf_bytes(&body));
     buf_done(&body);
     return err;
 }
 
-static bool hears_all(const struct played_node *node)
+static bool has_reports_from_all(const struct fake_node *node)
 {
-    return node->hears[1] && node->hears[2] && node->hears[3];
+    return node->is_current[1] && node->is_current[2] && node->is_current[3];
 }
 
-static void nothing_is_reported_until_a_service_is_deployed_and_then_also_silence(void **state)
+static void reports_begin_with_a_deployment_and_are_sent_even_if_empty(void **state)
 {
     (void)state;
     for (size_t i = 0; i < (size_t)NODES * NODES; i++) {
@@ -300,51 +301,52 @@ static void nothing_is_reported_until_a_service_is_deployed_and_then_also_silenc
     }
     UNTIL(propose_deployment() == ERR_OK);
     UNTIL(propose_plan() == ERR_OK);
-    UNTIL(hears_all(leader()) && leader()->instances == 2);
+    UNTIL(has_reports_from_all(current_leader()) && current_leader()->instances == 2);
 }
 
 /* A report that meets an election is lost, so the counts are sent until one arrives. */
 static void the_counts_of_all_edges_reach_the_leader(void **state)
 {
     (void)state;
-    struct played_node *node = &nodes[(leader()->number + 1) % NODES];
-    uint64_t heard = 0;
-    for (int tries = 0; heard % 1000 == 0 || heard < 1000; tries++) {
+    struct fake_node *node = &nodes[(current_leader()->number + 1) % NODES];
+    uint64_t received = 0;
+    for (int tries = 0; received % 1000 == 0 || received < 1000; tries++) {
         assert_true(tries < 1000);
         node->edges[0].failures = 1;
         node->edges[1].failures = 1000;
-        run_on(node, 0, do_hurry, node->gauges);
+        run_on_thread(node, 0, send_report_now, node->reporter);
         (void)usleep(20000);
-        heard = nodes[0].slow_errors + nodes[1].slow_errors + nodes[2].slow_errors;
+        received = nodes[0].slow_errors + nodes[1].slow_errors + nodes[2].slow_errors;
     }
 }
 
 /* The last case: a node stops. */
-static void a_new_leader_hears_of_held_requests_and_not_of_who_is_gone(void **state)
+static void a_new_leader_learns_of_queued_requests_but_not_from_dead_nodes(void **state)
 {
     (void)state;
-    uint32_t gone = leader()->number;
-    struct played_node *node = &nodes[(gone + 1) % NODES];
-    struct waiter waiter = {.at = node, .id = "shop-1"};
+    uint32_t gone = current_leader()->number;
+    struct fake_node *node = &nodes[(gone + 1) % NODES];
+    struct drain_waiter waiter = {.at = node, .id = "shop-1"};
     node->edges[1].held = 1;
-    run_on(node, 1, do_hurry, node->gauges);
-    UNTIL(leader()->wanted >= 3);
+    run_on_thread(node, 1, send_report_now, node->reporter);
+    UNTIL(current_leader()->wanted >= 3);
     nodes[gone].edges[0].uses = true;
     /* Once more when the machine has stalled so that the node was unreachable. */
     for (int round = 0; round == 0 || waiter.done; round++) {
         assert_true(round < 3);
         (void)usleep(round > 0 ? 1000000 : 0);
         waiter.done = false;
-        nodes[gone].edges[0].asked = 0;
-        run_on(node, EDGES, do_wait, &waiter);
-        UNTIL(nodes[gone].edges[0].asked > 3 || waiter.done);
+        nodes[gone].edges[0].polls = 0;
+        run_on_thread(node, EDGES, start_drain, &waiter);
+        UNTIL(nodes[gone].edges[0].polls > 3 || waiter.done);
     }
     close_node(gone);
     UNTIL(waiter.done);
     for (size_t i = 0; i < NODES; i++) {
         nodes[i].wanted = 0;
     }
-    UNTIL(leader()->wanted > 0 && leader()->hears[node->number + 1] && !leader()->hears[gone + 1]);
+    UNTIL(current_leader()->wanted > 0 && current_leader()->is_current[node->number + 1] &&
+          !current_leader()->is_current[gone + 1]);
 }
 
 int main(void)
@@ -352,9 +354,9 @@ int main(void)
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_drain_lasts_while_any_edge_uses_the_instance),
-        cmocka_unit_test(nothing_is_reported_until_a_service_is_deployed_and_then_also_silence),
+        cmocka_unit_test(reports_begin_with_a_deployment_and_are_sent_even_if_empty),
         cmocka_unit_test(the_counts_of_all_edges_reach_the_leader),
-        cmocka_unit_test(a_new_leader_hears_of_held_requests_and_not_of_who_is_gone),
+        cmocka_unit_test(a_new_leader_learns_of_queued_requests_but_not_from_dead_nodes),
     };
-    return cmocka_run_group_tests(tests, start, stop);
+    return cmocka_run_group_tests(tests, start_cluster, stop_cluster);
 }

@@ -11,7 +11,7 @@
 enum {
     STABLE = 3,
     CANDIDATE = 4,
-    ASKED_MAX = 64
+    SEARCHES_MAX = 64
 };
 
 #define SHOP BYTES_LITERAL("shop")
@@ -21,8 +21,8 @@ static struct {
     struct load_report_listener *listener;
     clk_ns now;
     bool is_whole;
-    struct search *asked[ASKED_MAX];
-    size_t asked_count;
+    struct search *searches[SEARCHES_MAX];
+    size_t search_count;
     struct manifest manifest;
     struct fleet_deployment deployment;
 } the;
@@ -35,7 +35,7 @@ __typeof__(load_report_listen) __wrap_load_report_listen;
 __typeof__(load_report_is_current) __wrap_load_report_is_current;
 __typeof__(search_start) __wrap_search_start;
 __typeof__(search_cancel) __wrap_search_cancel;
-__typeof__(backlog_request) __wrap_backlog_ask;
+__typeof__(backlog_request) __wrap_backlog_request;
 
 struct loop *__wrap_node_edge_loop(struct node_edge *edge)
 {
@@ -55,15 +55,15 @@ clk_ms __wrap_loop_wall_ms(struct loop *loop)
     return the.now / CLK_MS(1);
 }
 
-void __wrap_load_report_listen(struct load_report *gauges, struct load_report_listener *listener)
+void __wrap_load_report_listen(struct load_report *reporter, struct load_report_listener *listener)
 {
-    (void)gauges;
+    (void)reporter;
     the.listener = listener;
 }
 
-bool __wrap_load_report_is_current(const struct load_report *gauges, raft_node_id node)
+bool __wrap_load_report_is_current(const struct load_report *reporter, raft_node_id node)
 {
-    (void)gauges;
+    (void)reporter;
     return node == 1;
 }
 
@@ -72,8 +72,8 @@ enum err __wrap_search_start(struct search_service *searches, struct node_edge *
 {
     (void)searches;
     (void)edge;
-    assert_true(the.asked_count < ASKED_MAX);
-    the.asked[the.asked_count++] = search;
+    assert_true(the.search_count < SEARCHES_MAX);
+    the.searches[the.search_count++] = search;
     return ERR_OK;
 }
 
@@ -82,8 +82,8 @@ void __wrap_search_cancel(struct search *search)
     (void)search;
 }
 
-enum err __wrap_backlog_ask(struct backlog_service *backlogs, struct bytes service,
-                            struct bytes queue)
+enum err __wrap_backlog_request(struct backlog_service *backlogs, struct bytes service,
+                                struct bytes queue)
 {
     (void)backlogs;
     (void)service;
@@ -99,7 +99,7 @@ static void ignore_change(void *self, struct bytes name)
     (void)name;
 }
 
-static int begin(void **state)
+static int set_up(void **state)
 {
     (void)state;
     memset(&the, 0, sizeof(the));
@@ -112,7 +112,7 @@ static int begin(void **state)
     return 0;
 }
 
-static int end(void **state)
+static int tear_down(void **state)
 {
     (void)state;
     release_analysis_free(the.advice);
@@ -148,7 +148,7 @@ static enum rollout_canary_verdict pass_seconds(uint32_t seconds)
 /* ---- counts ---------------------------------------------------------------------------------- */
 
 /* Requests that are held for any service make a node report ten times a second, CPU once. */
-static void hurried_reports_tell_the_same_rates(void **state)
+static void early_reports_give_the_same_rates(void **state)
 {
     (void)state;
     const struct manifest_targets targets[] = {{.inflight = 10}, {.rps = 50}, {.cpu = 500}};
@@ -173,7 +173,7 @@ static void hurried_reports_tell_the_same_rates(void **state)
 
 /* Four workers have done 100 a second each. Then 40 come in a second, and ten are always just on
  * their way. */
-static void messages_that_have_just_come_show_no_slow_workers(void **state)
+static void new_messages_do_not_count_as_a_backlog(void **state)
 {
     (void)state;
     struct backlog_counts backlog = {.waiting = 2010};
@@ -197,23 +197,23 @@ static void the_queries_of_many_services_take_turns(void **state)
         (void)advice_of(bytes_of(names + i, 1));
     }
     release_analysis_tick(the.advice, true);
-    assert_int_equal(the.asked_count, 8);
-    for (size_t i = 0; i < the.asked_count; i++) {
-        the.asked[i]->done(the.asked[i], ERR_OK, &(struct search_result){0}, "");
+    assert_int_equal(the.search_count, 8);
+    for (size_t i = 0; i < the.search_count; i++) {
+        the.searches[i]->done(the.searches[i], ERR_OK, &(struct search_result){0}, "");
     }
-    assert_int_equal(the.asked_count, 26);
+    assert_int_equal(the.search_count, 26);
 }
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
-static enum rollout_canary_verdict begin_step(void)
+static enum rollout_canary_verdict begin_canary_step(void)
 {
     the.deployment.candidate = CANDIDATE;
     the.deployment.step_ms++;
     return advice_of(SHOP).verdict;
 }
 
-static void answer(uint32_t release, uint64_t attempts, uint64_t errors)
+static void report_responses(uint32_t release, uint64_t attempts, uint64_t errors)
 {
     const struct release_counts counts = {.responses = {attempts, errors}};
     the.listener->counted(the.listener, 1, SHOP, release, &counts);
@@ -222,19 +222,19 @@ static void answer(uint32_t release, uint64_t attempts, uint64_t errors)
 static void an_outage_of_both_is_not_held_against_the_next_step(void **state)
 {
     (void)state;
-    (void)begin_step();
-    answer(CANDIDATE, 100, 10);
-    answer(STABLE, 1900, 190);
+    (void)begin_canary_step();
+    report_responses(CANDIDATE, 100, 10);
+    report_responses(STABLE, 1900, 190);
     assert_int_equal(pass_seconds(2), ROLLOUT_PASS);
-    assert_int_equal(begin_step(), ROLLOUT_TOO_FEW);
+    assert_int_equal(begin_canary_step(), ROLLOUT_TOO_FEW);
 }
 
 static void an_outage_shows_in_few_answers_of_the_stable_release(void **state)
 {
     (void)state;
-    (void)begin_step();
-    answer(CANDIDATE, 3, 3);
-    answer(STABLE, 2, 2);
+    (void)begin_canary_step();
+    report_responses(CANDIDATE, 3, 3);
+    report_responses(STABLE, 2, 2);
     assert_int_equal(pass_seconds(2), ROLLOUT_TOO_FEW);
 }
 
@@ -242,9 +242,9 @@ static void with_one_request_a_minute_errors_add_up_over_the_steps(void **state)
 {
     (void)state;
     for (int step = 0; step < 3; step++) {
-        assert_int_not_equal(begin_step(), ROLLOUT_FAIL);
-        answer(CANDIDATE, 1, 1);
-        answer(STABLE, 9, 0);
+        assert_int_not_equal(begin_canary_step(), ROLLOUT_FAIL);
+        report_responses(CANDIDATE, 1, 1);
+        report_responses(STABLE, 9, 0);
         assert_int_equal(pass_seconds(600), step < 2 ? ROLLOUT_TOO_FEW : ROLLOUT_FAIL);
     }
 }
@@ -252,52 +252,52 @@ static void with_one_request_a_minute_errors_add_up_over_the_steps(void **state)
 static void a_node_that_dies_is_not_the_fault_of_its_canary(void **state)
 {
     (void)state;
-    (void)begin_step();
+    (void)begin_canary_step();
     for (int second = 0; second < 15; second++) {
-        answer(CANDIDATE, 50, 50);
-        answer(STABLE, 950, 0);
+        report_responses(CANDIDATE, 50, 50);
+        report_responses(STABLE, 950, 0);
         assert_int_not_equal(pass_seconds(1), ROLLOUT_FAIL);
         the.is_whole = false;
     }
     the.is_whole = true;
-    answer(CANDIDATE, 50, 0);
+    report_responses(CANDIDATE, 50, 0);
     assert_int_equal(pass_seconds(3), ROLLOUT_PASS);
 }
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
 /* The next search, which is for this release, finds that. NULL: it is refused. */
-static void find(const char *release, const struct search_result *result)
+static void complete_next_search(const char *release, const struct search_result *result)
 {
     char text[512];
-    for (int i = 0; i < 2 && the.asked_count == 0; i++) {
+    for (int i = 0; i < 2 && the.search_count == 0; i++) {
         (void)pass_seconds(1);
     }
-    assert_int_equal(the.asked_count, 1);
-    struct search *search = the.asked[--the.asked_count];
+    assert_int_equal(the.search_count, 1);
+    struct search *search = the.searches[--the.search_count];
     (void)snprintf(text, sizeof(text), "%.*s", BYTES_PRINT(search->texts[0]));
     assert_non_null(strstr(text, release));
     search->done(search, result != NULL ? ERR_OK : ERR_FULL, result, "");
 }
 
 /* The search of the candidate's logs finds `count` lines, each `apart` after the one before. */
-static void find_lines(const char *text, size_t count, clk_ns apart)
+static void return_candidate_lines(const char *text, size_t count, clk_ns apart)
 {
     struct search_line lines[20];
     for (size_t i = 0; i < count; i++) {
         lines[i] = (struct search_line){(int64_t)(the.now - (count - i) * apart),
                                         .text = bytes_of_str(text)};
     }
-    find("\"4\"", &(struct search_result){.lines = lines, .line_count = count});
+    complete_next_search("\"4\"", &(struct search_result){.lines = lines, .line_count = count});
 }
 
 /* Each of three more requests logs the line. */
-static enum rollout_canary_verdict judge_line(const char *text,
-                                              const struct search_result *of_stable)
+static enum rollout_canary_verdict verdict_after_log_line(const char *text,
+                                                          const struct search_result *of_stable)
 {
-    answer(CANDIDATE, 3, 0);
-    find_lines(text, 3, 0);
-    find("\"3|1\"", of_stable);
+    report_responses(CANDIDATE, 3, 0);
+    return_candidate_lines(text, 3, 0);
+    complete_next_search("\"3|1\"", of_stable);
     return pass_seconds(1);
 }
 
@@ -305,10 +305,10 @@ static void a_rare_new_error_is_not_counted_twice_and_fails_no_release(void **st
 {
     (void)state;
     the.manifest.rollout.fail.new_logs = true;
-    (void)begin_step();
-    answer(CANDIDATE, 61, 0);
+    (void)begin_canary_step();
+    report_responses(CANDIDATE, 61, 0);
     for (int i = 0; i < 20; i++) {
-        find_lines("SyntaxError: Unexpected token", 1, 0);
+        return_candidate_lines("SyntaxError: Unexpected token", 1, 0);
     }
     assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
 }
@@ -317,13 +317,14 @@ static void new_errors_add_up_after_their_lines_have_left_the_search(void **stat
 {
     (void)state;
     the.manifest.rollout.fail.new_logs = true;
-    (void)begin_step();
+    (void)begin_canary_step();
     for (int i = 0; i < 3; i++) {
-        answer(CANDIDATE, 1, 0);
+        report_responses(CANDIDATE, 1, 0);
         the.now += CLK_S(60);
-        find_lines(i == 1 ? "ERROR no mail for bob" : "ERROR no mail for alice", 1, CLK_S(40));
+        return_candidate_lines(i == 1 ? "ERROR no mail for bob" : "ERROR no mail for alice", 1,
+                               CLK_S(40));
     }
-    find("\"3|1\"", &(struct search_result){0});
+    complete_next_search("\"3|1\"", &(struct search_result){0});
     assert_int_equal(pass_seconds(1), ROLLOUT_FAIL);
 }
 
@@ -331,11 +332,11 @@ static void without_requests_an_error_must_recur_over_several_seconds(void **sta
 {
     (void)state;
     the.manifest.rollout.fail.new_logs = true;
-    (void)begin_step();
-    find_lines("ERROR cannot decode", 20, CLK_MS(1));
-    find_lines("ERROR cannot decode", 20, CLK_MS(1));
-    find_lines("ERROR cannot decode", 5, CLK_S(1));
-    find("\"3|1\"", &(struct search_result){0});
+    (void)begin_canary_step();
+    return_candidate_lines("ERROR cannot decode", 20, CLK_MS(1));
+    return_candidate_lines("ERROR cannot decode", 20, CLK_MS(1));
+    return_candidate_lines("ERROR cannot decode", 5, CLK_S(1));
+    complete_next_search("\"3|1\"", &(struct search_result){0});
     assert_int_equal(pass_seconds(1), ROLLOUT_FAIL);
 }
 
@@ -343,17 +344,18 @@ static void more_errors_than_a_search_returns_still_fail_a_busy_release(void **s
 {
     (void)state;
     the.manifest.rollout.fail.new_logs = true;
-    (void)begin_step();
+    (void)begin_canary_step();
     static struct search_line lines[1000];
-    find_lines("", 0, 0);
+    return_candidate_lines("", 0, 0);
     for (size_t i = 0; i < COUNT_OF(lines); i++) {
         lines[i] = (struct search_line){(int64_t)(the.now - CLK_MS(900)),
                                         .text = BYTES_LITERAL("ERROR new")};
     }
     the.now += CLK_S(25);
-    answer(CANDIDATE, 1000000, 0);
-    find("\"4\"", &(struct search_result){.lines = lines, .line_count = COUNT_OF(lines)});
-    find("\"3|1\"", &(struct search_result){0});
+    report_responses(CANDIDATE, 1000000, 0);
+    complete_next_search("\"4\"",
+                         &(struct search_result){.lines = lines, .line_count = COUNT_OF(lines)});
+    complete_next_search("\"3|1\"", &(struct search_result){0});
     assert_int_equal(pass_seconds(1), ROLLOUT_FAIL);
 }
 
@@ -365,41 +367,43 @@ static void a_word_that_varies_makes_no_new_error(void **state)
                                            {.key = BYTES_LITERAL("ERROR cache is down")}};
     const struct search_result stable = {.tallies = tallies, .tally_count = 3};
     the.manifest.rollout.fail.new_logs = true;
-    assert_int_equal(begin_step(), ROLLOUT_NO_DATA);
-    assert_int_equal(judge_line("ERROR cache is down", &stable), ROLLOUT_TOO_FEW);
-    assert_int_equal(judge_line("ERROR no user carol in 3ms", &stable), ROLLOUT_TOO_FEW);
-    assert_int_equal(judge_line("ERROR database is down", &stable), ROLLOUT_FAIL);
+    assert_int_equal(begin_canary_step(), ROLLOUT_NO_DATA);
+    assert_int_equal(verdict_after_log_line("ERROR cache is down", &stable), ROLLOUT_TOO_FEW);
+    assert_int_equal(verdict_after_log_line("ERROR no user carol in 3ms", &stable),
+                     ROLLOUT_TOO_FEW);
+    assert_int_equal(verdict_after_log_line("ERROR database is down", &stable), ROLLOUT_FAIL);
 }
 
-static void an_answer_that_is_not_whole_neither_holds_up_nor_acquits(void **state)
+static void a_partial_result_neither_blocks_a_step_nor_clears_an_error(void **state)
 {
     (void)state;
     the.manifest.rollout.fail.new_logs = true;
-    (void)begin_step();
-    assert_int_equal(judge_line("ERROR new", NULL), ROLLOUT_TOO_FEW);
-    assert_int_equal(judge_line("ERROR new", &(struct search_result){.is_partial = true}),
-                     ROLLOUT_TOO_FEW);
-    assert_int_equal(judge_line("ERROR new", &(struct search_result){0}), ROLLOUT_FAIL);
+    (void)begin_canary_step();
+    assert_int_equal(verdict_after_log_line("ERROR new", NULL), ROLLOUT_TOO_FEW);
+    assert_int_equal(
+        verdict_after_log_line("ERROR new", &(struct search_result){.is_partial = true}),
+        ROLLOUT_TOO_FEW);
+    assert_int_equal(verdict_after_log_line("ERROR new", &(struct search_result){0}), ROLLOUT_FAIL);
 }
 
 static void no_step_ends_before_its_query_has_been_answered(void **state)
 {
     (void)state;
     the.manifest.rollout.fail.query = BYTES_LITERAL("bad{release=\"$release\"}");
-    (void)begin_step();
-    answer(CANDIDATE, 100, 0);
+    (void)begin_canary_step();
+    report_responses(CANDIDATE, 100, 0);
     assert_int_equal(pass_seconds(3), ROLLOUT_NO_DATA);
-    find("\"4\"", &(struct search_result){0});
+    complete_next_search("\"4\"", &(struct search_result){0});
     assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
 }
 
-#define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CASE(hurried_reports_tell_the_same_rates),
-        CASE(messages_that_have_just_come_show_no_slow_workers),
+        CASE(early_reports_give_the_same_rates),
+        CASE(new_messages_do_not_count_as_a_backlog),
         CASE(the_queries_of_many_services_take_turns),
         CASE(an_outage_of_both_is_not_held_against_the_next_step),
         CASE(an_outage_shows_in_few_answers_of_the_stable_release),
@@ -410,7 +414,7 @@ int main(void)
         CASE(without_requests_an_error_must_recur_over_several_seconds),
         CASE(more_errors_than_a_search_returns_still_fail_a_busy_release),
         CASE(a_word_that_varies_makes_no_new_error),
-        CASE(an_answer_that_is_not_whole_neither_holds_up_nor_acquits),
+        CASE(a_partial_result_neither_blocks_a_step_nor_clears_an_error),
         CASE(no_step_ends_before_its_query_has_been_answered),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -22,13 +22,13 @@ static enum err deploy_as(struct world *w, struct bytes manifest, uint8_t versio
     return world_run(w, FLEET_CMD_DEPLOY);
 }
 
-static enum err order(struct world *w, enum fleet_operation verb, uint32_t number)
+static enum err apply_operation(struct world *w, enum fleet_operation verb, uint32_t number)
 {
     OK(fleet_operation_encode(verb, SHOP, number, &w->body));
     return world_run(w, FLEET_CMD_ORDER);
 }
 
-static struct fleet_row row_of(struct world *w, enum fleet_row_kind kind, uint32_t number)
+static struct fleet_row read_row(struct world *w, enum fleet_row_kind kind, uint32_t number)
 {
     struct fleet_row row;
     OK(fleet_get_row(&w->txn, kind, SHOP, number, &row));
@@ -40,7 +40,7 @@ static void begin_plan(struct world *w)
     uint64_t plans = 0;
     OK(fleet_count_plans(&w->txn, &plans));
     OK(fleet_plan_begin(plans, &w->body));
-    OK(fleet_plan_section(SHOP, row_of(w, FLEET_SERVICE, 0).service.revision, &w->body));
+    OK(fleet_plan_section(SHOP, read_row(w, FLEET_SERVICE, 0).service.revision, &w->body));
 }
 
 static void plan_row(struct world *w, struct fleet_row row)
@@ -59,7 +59,7 @@ static void end_release(struct world *w, uint32_t number, enum fleet_release_pha
     }
 }
 
-static void report(struct world *w, uint64_t born, enum fleet_instance_state state)
+static void send_report(struct world *w, uint64_t born, enum fleet_instance_state state)
 {
     OK(fleet_report_begin(&w->body));
     const struct fleet_row row = {FLEET_REPORT, SHOP, 1,
@@ -77,41 +77,41 @@ static void one_hash_is_one_release_until_it_is_rolled_back(void **state)
     OK(deploy_as(w, PLAIN, 2, false));
     assert_int_equal(w->result.result.value, 2);
     end_release(w, 2, FLEET_ROLLED_BACK);
-    assert_true(bytes_eq(row_of(w, FLEET_RELEASE, 2).release.manifest, PLAIN));
+    assert_true(bytes_eq(read_row(w, FLEET_RELEASE, 2).release.manifest, PLAIN));
     assert_int_equal(deploy_as(w, PLAIN, 2, false), ERR_CONFLICT);
     OK(deploy_as(w, PLAIN, 2, true));
     OK(deploy_as(w, PLAIN, 1, false));
-    assert_int_equal(row_of(w, FLEET_RELEASE, 4).release.repeats, 1);
+    assert_int_equal(read_row(w, FLEET_RELEASE, 4).release.repeats, 1);
     assert_int_equal(deploy_as(w, BYTES_LITERAL(NAMED "\x17\0\0"), 5, false), ERR_CONFLICT);
 }
 
-static void rollbacks_go_back_and_never_to_what_was_left(void **state)
+static void a_rollback_skips_releases_that_were_rolled_back(void **state)
 {
     struct world *w = *state;
     for (uint8_t i = 1; i <= 3; i++) {
         OK(deploy_as(w, PLAIN, i, false));
         end_release(w, i, i < 3 ? FLEET_RETIRED : FLEET_STABLE);
     }
-    assert_int_equal(order(w, FLEET_ROLLBACK, 3), ERR_CONFLICT);
+    assert_int_equal(apply_operation(w, FLEET_ROLLBACK, 3), ERR_CONFLICT);
     for (uint32_t made = 4; made <= 5; made++) {
-        OK(order(w, FLEET_ROLLBACK, 0));
-        assert_int_equal(row_of(w, FLEET_RELEASE, made).release.repeats, 6 - made);
+        OK(apply_operation(w, FLEET_ROLLBACK, 0));
+        assert_int_equal(read_row(w, FLEET_RELEASE, made).release.repeats, 6 - made);
         end_release(w, made - 1, FLEET_ROLLED_BACK);
         end_release(w, made, FLEET_STABLE);
     }
-    assert_int_equal(order(w, FLEET_ROLLBACK, 0), ERR_NOT_FOUND);
+    assert_int_equal(apply_operation(w, FLEET_ROLLBACK, 0), ERR_NOT_FOUND);
     OK(deploy_as(w, PLAIN, 9, false));
-    OK(order(w, FLEET_ROLLBACK, 0));
-    assert_int_equal(row_of(w, FLEET_RELEASE, 7).release.repeats, 5);
+    OK(apply_operation(w, FLEET_ROLLBACK, 0));
+    assert_int_equal(read_row(w, FLEET_RELEASE, 7).release.repeats, 5);
 }
 
-static void a_plan_that_has_not_seen_everything_does_nothing(void **state)
+static void a_stale_plan_changes_nothing(void **state)
 {
     struct world *w = *state;
     struct fleet_row row = {FLEET_INSTANCE, SHOP, 1, .instance.node = 1};
     OK(deploy_as(w, PLAIN, 1, false));
     uint64_t revision = w->index;
-    OK(order(w, FLEET_STOP, 0));
+    OK(apply_operation(w, FLEET_STOP, 0));
     for (int again = 0; again < 2; again++) {
         OK(fleet_plan_begin(0, &w->body));
         OK(fleet_plan_section(SHOP, revision + (again ? 1 : 0), &w->body));
@@ -121,23 +121,23 @@ static void a_plan_that_has_not_seen_everything_does_nothing(void **state)
     }
 }
 
-static void reports_are_of_one_instance_and_end_once(void **state)
+static void reports_match_one_instance_and_stop_at_its_end(void **state)
 {
     struct world *w = *state;
     struct fleet_row row;
     OK(deploy_as(w, PLAIN, 1, false));
     plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.created_index = 99});
     uint64_t born = w->index;
-    report(w, 99, FLEET_READY);
+    send_report(w, 99, FLEET_READY);
     assert_int_equal(w->change_count, 0);
     clk_ms since = w->time_ms;
-    report(w, born, FLEET_READY);
+    send_report(w, born, FLEET_READY);
     w->time_ms += 5;
-    report(w, born, FLEET_READY);
-    assert_int_equal(row_of(w, FLEET_REPORT, 1).report.state_ms, since);
-    report(w, born, FLEET_ENDED);
-    report(w, born, FLEET_READY);
-    assert_int_equal(row_of(w, FLEET_REPORT, 1).report.state, FLEET_ENDED);
+    send_report(w, born, FLEET_READY);
+    assert_int_equal(read_row(w, FLEET_REPORT, 1).report.state_ms, since);
+    send_report(w, born, FLEET_ENDED);
+    send_report(w, born, FLEET_READY);
+    assert_int_equal(read_row(w, FLEET_REPORT, 1).report.state, FLEET_ENDED);
     begin_plan(w);
     OK(fleet_plan_delete_row(FLEET_SERVICE, 0, &w->body));
     OK(world_run(w, FLEET_CMD_PLAN));
@@ -152,33 +152,33 @@ static enum err restore_row(void *context, struct bytes key, struct bytes value)
     return world_run(to, FLEET_CMD_AGAIN);
 }
 
-static void a_younger_cluster_takes_the_rows_but_no_index_of_the_future(void **state)
+static void a_restore_keeps_rows_but_no_future_log_index(void **state)
 {
     struct world *w = *state;
     struct world *to = world_new();
     w->index = 1000;
     OK(deploy_as(w, PLAIN, 1, false));
-    OK(order(w, FLEET_RESTART, 0));
+    OK(apply_operation(w, FLEET_RESTART, 0));
     plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.node = 2});
     OK(table_each(&w->txn, TABLE_FLEET, bytes_of(NULL, 0), restore_row, to));
-    assert_true(row_of(to, FLEET_INSTANCE, 1).instance.created_index <= to->index);
-    assert_int_equal(row_of(to, FLEET_SERVICE, 0).service.restarted, 0);
-    assert_true(bytes_eq(row_of(to, FLEET_RELEASE, 1).release.manifest, PLAIN));
+    assert_true(read_row(to, FLEET_INSTANCE, 1).instance.created_index <= to->index);
+    assert_int_equal(read_row(to, FLEET_SERVICE, 0).service.restarted, 0);
+    assert_true(bytes_eq(read_row(to, FLEET_RELEASE, 1).release.manifest, PLAIN));
     world_free(to);
 }
 
-static void a_task_that_has_run_has_run_in_a_younger_cluster_too(void **state)
+static void a_finished_task_stays_finished_after_a_restore(void **state)
 {
     struct world *w = *state;
     struct world *to = world_new();
     w->index = 1000;
     OK(deploy_as(w, PLAIN, 1, false));
     plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.role = FLEET_TASK});
-    report(w, w->index, FLEET_ENDED);
+    send_report(w, w->index, FLEET_ENDED);
     OK(table_each(&w->txn, TABLE_FLEET, bytes_of(NULL, 0), restore_row, to));
-    const struct fleet_report kept = row_of(to, FLEET_REPORT, 1).report;
+    const struct fleet_report kept = read_row(to, FLEET_REPORT, 1).report;
     assert_int_equal(kept.state, FLEET_ENDED);
-    assert_int_equal(kept.created_index, row_of(to, FLEET_INSTANCE, 1).instance.created_index);
+    assert_int_equal(kept.created_index, read_row(to, FLEET_INSTANCE, 1).instance.created_index);
     world_free(to);
 }
 
@@ -198,11 +198,11 @@ static void a_snapshot_never_has_a_volumes_directory_deleted(void **state)
     assert_int_equal(fleet_get_row(&w->txn, FLEET_DISCARD, SHOP, 31, &row), ERR_NOT_FOUND);
     /* The move may have finished after the snapshot. Canceling it would delete the only copy. */
     restore_volume_row(w, (struct fleet_row){FLEET_VOLUME, .volume = {{1, 11}, {2, 21}}});
-    assert_int_equal(row_of(w, FLEET_VOLUME, 0).volume.home.id, 11);
-    assert_int_equal(row_of(w, FLEET_VOLUME, 0).volume.next.id, 0);
+    assert_int_equal(read_row(w, FLEET_VOLUME, 0).volume.home.id, 11);
+    assert_int_equal(read_row(w, FLEET_VOLUME, 0).volume.next.id, 0);
     /* A volume that was being imported must not become an empty volume. */
     restore_volume_row(w, (struct fleet_row){FLEET_VOLUME, .volume = {{2, 0}, {2, 21}}});
-    assert_int_equal(row_of(w, FLEET_VOLUME, 0).volume.home.id, 21);
+    assert_int_equal(read_row(w, FLEET_VOLUME, 0).volume.home.id, 21);
 }
 
 static void fields_that_contradict_each_other_are_refused(void **state)
@@ -252,11 +252,11 @@ static void the_route_is_that_of_the_release_that_has_all_requests(void **state)
     assert_routed(w, "/b");
     end_release(w, 2, FLEET_ROLLED_BACK);
     assert_routed(w, "/a");
-    OK(order(w, FLEET_REMOVE, 0));
+    OK(apply_operation(w, FLEET_REMOVE, 0));
     assert_routed(w, "");
 }
 
-static enum err no_difference(void *context, const struct traffic_difference *difference)
+static enum err assert_no_difference(void *context, const struct traffic_difference *difference)
 {
     (void)context;
     (void)difference;
@@ -271,7 +271,7 @@ static void the_gateways_configuration_leaves_that_route_alone(void **state)
     struct bytes row;
     OK(deploy_as(w, BYTES_LITERAL(NAMED "\x0c\3\0\2/a"), 1, false));
     traffic_plan_init(&nothing);
-    OK(traffic_plan_compare(&nothing, &w->txn, no_difference, NULL));
+    OK(traffic_plan_compare(&nothing, &w->txn, assert_no_difference, NULL));
     traffic_plan_done(&nothing);
     OK(traffic_show_yaml(&w->txn, &w->body));
     assert_true(bytes_eq_str(buf_bytes(&w->body), "# version 0\nroutes: []\n"));
@@ -306,7 +306,8 @@ static void the_stored_runs_of_a_job_are_limited(void **state)
     struct world *w = *state;
     OK(deploy_as(w, BYTES_LITERAL(NAMED "\27\0\0"), 1, false));
     for (unsigned i = 0; i <= FLEET_BACKLOG_MAX; i++) {
-        assert_int_equal(order(w, FLEET_RUN_JOB, 0), i < FLEET_BACKLOG_MAX ? ERR_OK : ERR_FULL);
+        assert_int_equal(apply_operation(w, FLEET_RUN_JOB, 0),
+                         i < FLEET_BACKLOG_MAX ? ERR_OK : ERR_FULL);
     }
 }
 
@@ -345,11 +346,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(one_hash_is_one_release_until_it_is_rolled_back),
-        WORLD_TEST(rollbacks_go_back_and_never_to_what_was_left),
-        WORLD_TEST(a_plan_that_has_not_seen_everything_does_nothing),
-        WORLD_TEST(reports_are_of_one_instance_and_end_once),
-        WORLD_TEST(a_younger_cluster_takes_the_rows_but_no_index_of_the_future),
-        WORLD_TEST(a_task_that_has_run_has_run_in_a_younger_cluster_too),
+        WORLD_TEST(a_rollback_skips_releases_that_were_rolled_back),
+        WORLD_TEST(a_stale_plan_changes_nothing),
+        WORLD_TEST(reports_match_one_instance_and_stop_at_its_end),
+        WORLD_TEST(a_restore_keeps_rows_but_no_future_log_index),
+        WORLD_TEST(a_finished_task_stays_finished_after_a_restore),
         WORLD_TEST(a_snapshot_never_has_a_volumes_directory_deleted),
         WORLD_TEST(fields_that_contradict_each_other_are_refused),
         WORLD_TEST(the_route_is_that_of_the_release_that_has_all_requests),

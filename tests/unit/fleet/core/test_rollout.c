@@ -23,7 +23,7 @@ enum {
 };
 
 /* An instance does what its command says: "crash", "deny" (it cannot start), "fail", "hang". */
-static struct stage {
+static struct test_cluster {
     struct world *w;
     struct rollout_member members[NODES];
     size_t member_count;
@@ -43,7 +43,7 @@ static struct stage {
     char text[FLEET_TEXT_MAX + 1];
 } s;
 
-static void offer(uint32_t node, uint64_t mib, const char *labels)
+static void offer_node(uint32_t node, uint64_t mib, const char *labels)
 {
     const struct fleet_node row = {mib * MIB, 4000, 4096, .labels = bytes_of_str(labels)};
     OK(fleet_node_offer_encode(node, &row, &s.w->body));
@@ -54,14 +54,15 @@ static int set_up(void **state)
 {
     (void)state;
     static const char *const names[NODES] = {"n1", "n2", "n3"};
-    s = (struct stage){.w = world_new(), .member_count = NODES, .led_ms = BEGIN_MS - MINUTES};
+    s = (struct test_cluster){
+        .w = world_new(), .member_count = NODES, .led_ms = BEGIN_MS - MINUTES};
     s.w->time_ms = BEGIN_MS;
     s.advice.verdict = ROLLOUT_PASS;
     buf_init(&s.reports, MIB);
     manifest_arena_init(&s.arena);
     for (uint32_t i = 0; i < NODES; i++) {
         s.members[i] = (struct rollout_member){.id = i + 1, .name = bytes_of_str(names[i])};
-        offer(i + 1, 1024, i == 0 ? "zone=a,disk=ssd" : "zone=b");
+        offer_node(i + 1, 1024, i == 0 ? "zone=a,disk=ssd" : "zone=b");
     }
     return 0;
 }
@@ -76,7 +77,7 @@ static int tear_down(void **state)
 }
 
 /* Zero where there is none. */
-static struct fleet_row row_in(struct bytes name, enum fleet_row_kind kind, uint32_t number)
+static struct fleet_row read_row(struct bytes name, enum fleet_row_kind kind, uint32_t number)
 {
     struct fleet_row row;
     if (fleet_get_row(&s.w->txn, kind, name, number, &row) != ERR_OK) {
@@ -85,14 +86,14 @@ static struct fleet_row row_in(struct bytes name, enum fleet_row_kind kind, uint
     return row;
 }
 
-static struct fleet_deployment deployment(void)
+static struct fleet_deployment read_deployment(void)
 {
-    return row_in(SHOP, FLEET_DEPLOYMENT, 0).deployment;
+    return read_row(SHOP, FLEET_DEPLOYMENT, 0).deployment;
 }
 
 static uint32_t phase_of(uint32_t release)
 {
-    return row_in(SHOP, FLEET_RELEASE, release).release.phase;
+    return read_row(SHOP, FLEET_RELEASE, release).release.phase;
 }
 
 static const char *text_of(struct bytes text)
@@ -103,24 +104,24 @@ static const char *text_of(struct bytes text)
 
 static void assert_ended(uint32_t release, enum fleet_release_phase phase, const char *reason)
 {
-    assert_string_equal(text_of(row_in(SHOP, FLEET_RELEASE, release).release.reason), reason);
+    assert_string_equal(text_of(read_row(SHOP, FLEET_RELEASE, release).release.reason), reason);
     assert_int_equal(phase_of(release), phase);
 }
 
 struct service_summary {
     uint32_t release; /* 0: any */
-    uint32_t wish;
+    uint32_t desired;
     uint32_t on[NODES + 1]; /* 0: on all */
     uint32_t up;
     uint32_t rows;
 };
 
-static enum err count_in(void *context, const struct fleet_row *row)
+static enum err add_to_summary(void *context, const struct fleet_row *row)
 {
     struct service_summary *c = context;
-    struct fleet_report report = row_in(row->name, FLEET_REPORT, row->number).report;
+    struct fleet_report report = read_row(row->name, FLEET_REPORT, row->number).report;
     c->rows++;
-    if (row->instance.desired == c->wish && !fleet_state_is_final(report.state) &&
+    if (row->instance.desired == c->desired && !fleet_state_is_final(report.state) &&
         (c->release == 0 || row->instance.release == c->release)) {
         c->on[0]++;
         c->on[row->instance.node]++;
@@ -129,16 +130,16 @@ static enum err count_in(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static struct service_summary service_summary(uint32_t release, enum fleet_desired_state wish)
+static struct service_summary summarize_service(uint32_t release, enum fleet_desired_state desired)
 {
-    struct service_summary c = {.release = release, .wish = wish};
-    OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, SHOP, count_in, &c));
+    struct service_summary c = {.release = release, .desired = desired};
+    OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, SHOP, add_to_summary, &c));
     return c;
 }
 
 static void assert_serving(uint32_t release, uint32_t n1, uint32_t n2, uint32_t n3)
 {
-    struct service_summary c = service_summary(release, FLEET_SERVING);
+    struct service_summary c = summarize_service(release, FLEET_SERVING);
     assert_int_equal(c.on[1] * 10000 + c.on[2] * 100 + c.on[3], n1 * 10000 + n2 * 100 + n3);
 }
 
@@ -165,16 +166,16 @@ static struct fleet_report report_for(const struct fleet_instance *instance, str
                      : (struct fleet_report){.state = FLEET_ENDED, .cause = FLEET_EXITED};
 }
 
-static enum err answer_for(void *context, const struct fleet_row *row)
+static enum err simulate_instance(void *context, const struct fleet_row *row)
 {
     (void)context;
     const struct fleet_instance *instance = &row->instance;
-    struct fleet_report was = row_in(row->name, FLEET_REPORT, row->number).report;
+    struct fleet_report was = read_row(row->name, FLEET_REPORT, row->number).report;
     struct manifest m;
     const char *reason = NULL;
     arena_reset(&s.arena);
-    OK(manifest_load(row_in(row->name, FLEET_RELEASE, instance->release).release.manifest, &s.arena,
-                     &m, &reason));
+    OK(manifest_load(read_row(row->name, FLEET_RELEASE, instance->release).release.manifest,
+                     &s.arena, &m, &reason));
     struct bytes commands[FLEET_ROLES] = {
         m.run, instance->task == FLEET_GATE_RELEASE ? m.release : m.test.gate, m.test.smoke, m.run};
     struct fleet_row now = {FLEET_REPORT, row->name, row->number,
@@ -187,16 +188,16 @@ static enum err answer_for(void *context, const struct fleet_row *row)
         now.report.cause = was.cause == FLEET_NOT_ENDED ? FLEET_SIGNALED : was.cause;
         now.report.exit_code = was.cause == FLEET_NOT_ENDED ? SIGTERM : was.exit_code;
     }
-    bool is_news = was.state != now.report.state || was.routed != now.report.routed;
-    return is_news && !fleet_state_is_final(was.state) && s.cut_ms[instance->node - 1] == 0
+    bool has_changed = was.state != now.report.state || was.routed != now.report.routed;
+    return has_changed && !fleet_state_is_final(was.state) && s.cut_ms[instance->node - 1] == 0
                ? fleet_append_row(&now, &s.reports)
                : ERR_OK;
 }
 
-static bool nodes_answer(void)
+static bool simulate_node_reports(void)
 {
     buf_clear(&s.reports);
-    OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), answer_for, NULL));
+    OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), simulate_instance, NULL));
     if (s.reports.len > 0) {
         OK(fleet_report_begin(&s.w->body));
         OK(buf_append(&s.w->body, buf_bytes(&s.reports)));
@@ -205,22 +206,22 @@ static bool nodes_answer(void)
     return s.reports.len > 0;
 }
 
-static void advise(void *self, const struct rollout_analysis_input *subject,
-                   struct rollout_analysis_result *ret_advice)
+static void fake_analysis(void *self, const struct rollout_analysis_input *subject,
+                          struct rollout_analysis_result *ret_advice)
 {
     (void)self;
     assert_int_equal(bytes_to_cstr(subject->stable_alike, s.alike, sizeof(s.alike)), ERR_OK);
     *ret_advice = s.advice;
 }
 
-static void note_due(void *self, struct bytes name, clk_ms when_ms)
+static void record_due_time(void *self, struct bytes name, clk_ms when_ms)
 {
     (void)self;
     (void)name;
     s.due_ms = when_ms != 0 && when_ms < s.due_ms ? when_ms : s.due_ms;
 }
 
-static bool plan(void)
+static bool apply_one_plan(void)
 {
     clk_ms now_ms = s.w->time_ms;
     for (size_t i = 0; i < NODES; i++) {
@@ -230,10 +231,15 @@ static bool plan(void)
         s.members[i].steady_ms =
             rollout_track_outages(&s.presences[i], s.members[i].silent_ms, now_ms);
     }
-    const struct rollout_input input = {
-        &s.w->txn,         now_ms,          s.led_ms,
-        LOST_MS,           s.members,       s.member_count,
-        .analyze = advise, .due = note_due, .rebalances = s.rebalances};
+    const struct rollout_input input = {&s.w->txn,
+                                        now_ms,
+                                        s.led_ms,
+                                        LOST_MS,
+                                        s.members,
+                                        s.member_count,
+                                        .analyze = fake_analysis,
+                                        .due = record_due_time,
+                                        .rebalances = s.rebalances};
     s.due_ms = UINT64_MAX;
     OK(rollout_build_plan(&input, &s.w->body));
     if (s.w->body.len == 0) {
@@ -241,21 +247,21 @@ static bool plan(void)
     }
     OK(world_run(s.w, FLEET_CMD_PLAN));
     s.w->time_ms = now_ms;
-    struct service_summary c = service_summary(0, FLEET_SERVING);
+    struct service_summary c = summarize_service(0, FLEET_SERVING);
     s.fewest = c.up < s.fewest ? c.up : s.fewest;
     s.most = c.on[0] > s.most ? c.on[0] : s.most;
     return true;
 }
 
 /* Looks only when a plan has asked for it, and at the end. */
-static void pass(clk_ms span_ms)
+static void advance_time(clk_ms span_ms)
 {
     clk_ms until_ms = s.w->time_ms + span_ms;
     for (int rounds = 0;; rounds++) {
         clk_ms now_ms = s.w->time_ms;
         assert_true(rounds < 5000);
-        bool has_planned = plan();
-        bool has_answered = nodes_answer();
+        bool has_planned = apply_one_plan();
+        bool has_answered = simulate_node_reports();
         s.w->time_ms = now_ms;
         if (!has_planned && !has_answered) {
             if (now_ms == until_ms) {
@@ -291,20 +297,20 @@ static void submit(const char *fields)
 static void deploy(const char *fields, clk_ms span_ms)
 {
     submit(fields);
-    pass(span_ms);
+    advance_time(span_ms);
 }
 
-static void order(enum fleet_operation verb, uint32_t number)
+static void apply_operation(enum fleet_operation verb, uint32_t number)
 {
     OK(fleet_operation_encode(verb, SHOP, number, &s.w->body));
     run_now(FLEET_CMD_ORDER);
 }
 
-static void give_up(uint32_t number)
+static void report_given_up(uint32_t number)
 {
-    const struct fleet_report report = {row_in(SHOP, FLEET_INSTANCE, number).instance.created_index,
-                                        FLEET_GIVEN_UP, .restarts = 10,
-                                        .cause = FLEET_OUT_OF_MEMORY};
+    const struct fleet_report report = {
+        read_row(SHOP, FLEET_INSTANCE, number).instance.created_index, FLEET_GIVEN_UP,
+        .restarts = 10, .cause = FLEET_OUT_OF_MEMORY};
     OK(fleet_report_begin(&s.w->body));
     OK(fleet_append_row(&(struct fleet_row){FLEET_REPORT, SHOP, number, .report = report},
                         &s.w->body));
@@ -317,9 +323,9 @@ static void a_first_release_starts_all_at_once(void **state)
 {
     (void)state;
     submit("scale.min=10");
-    assert_true(plan());
+    assert_true(apply_one_plan());
     assert_serving(1, 4, 3, 3);
-    pass(1000);
+    advance_time(1000);
     assert_ended(1, FLEET_STABLE, "10 of 10 instances became ready");
     assert_int_equal(s.due_ms, UINT64_MAX);
 }
@@ -339,7 +345,7 @@ static void a_first_release_that_cannot_run_fails_quickly_and_says_why(void **st
     deploy("run=hang;rollout.deadline=1m", 70000);
     assert_ended(5, FLEET_FAILED,
                  "no progress for 1m0s (rollout.deadline): shop-8 on n1 is starting");
-    assert_int_equal(service_summary(0, FLEET_GONE).rows, 5);
+    assert_int_equal(summarize_service(0, FLEET_GONE).rows, 5);
 }
 
 static void a_rollout_takes_its_waits_and_no_more(void **state)
@@ -347,29 +353,29 @@ static void a_rollout_takes_its_waits_and_no_more(void **state)
     (void)state;
     deploy("scale.min=8", 1000);
     deploy("scale.min=8;test.gate=pass;test.smoke=pass", 9999);
-    assert_int_equal(service_summary(2, FLEET_SERVING).on[0], 0);
-    assert_int_equal(deployment().weighted, 2);
-    pass(1);
-    assert_int_equal(deployment().share, 50);
-    pass(MINUTES + 10000);
-    assert_int_equal(deployment().share, 250);
-    assert_int_equal(service_summary(2, FLEET_SERVING).up, 2);
-    pass(2 * MINUTES + 30000 - 1);
+    assert_int_equal(summarize_service(2, FLEET_SERVING).on[0], 0);
+    assert_int_equal(read_deployment().weighted, 2);
+    advance_time(1);
+    assert_int_equal(read_deployment().share, 50);
+    advance_time(MINUTES + 10000);
+    assert_int_equal(read_deployment().share, 250);
+    assert_int_equal(summarize_service(2, FLEET_SERVING).up, 2);
+    advance_time(2 * MINUTES + 30000 - 1);
     assert_int_equal(phase_of(2), FLEET_PROMOTING);
-    pass(1);
+    advance_time(1);
     assert_int_equal(phase_of(2), FLEET_WATCHING);
-    assert_int_equal(deployment().weighted, 0);
-    assert_int_equal(service_summary(1, FLEET_HIDDEN).on[0], 8);
-    pass(10 * MINUTES);
+    assert_int_equal(read_deployment().weighted, 0);
+    assert_int_equal(summarize_service(1, FLEET_HIDDEN).on[0], 8);
+    advance_time(10 * MINUTES);
     assert_ended(2, FLEET_STABLE, "no failures during the monitoring period");
     assert_ended(1, FLEET_RETIRED, "replaced by release 2");
     assert_serving(2, 3, 2, 3);
-    assert_int_equal(service_summary(0, FLEET_GONE).rows, 8);
+    assert_int_equal(summarize_service(0, FLEET_GONE).rows, 8);
     assert_int_equal(s.fewest, 8);
     assert_int_equal(s.most, 10);
 }
 
-static void going_back_to_a_warm_release_is_one_plan(void **state)
+static void a_rollback_to_warm_standbys_takes_one_plan(void **state)
 {
     (void)state;
     deploy("scale.min=3", 1000);
@@ -380,36 +386,36 @@ static void going_back_to_a_warm_release_is_one_plan(void **state)
             s.advice = (struct rollout_analysis_result){.verdict = ROLLOUT_FAIL,
                                                         .verdict_reason = BYTES_LITERAL("errors")};
         } else {
-            order(FLEET_ROLLBACK, 0);
+            apply_operation(FLEET_ROLLBACK, 0);
         }
-        assert_true(plan());
+        assert_true(apply_one_plan());
         assert_int_equal(phase_of(release), FLEET_ROLLED_BACK);
-        assert_int_equal(deployment().weighted, release);
-        assert_int_equal(deployment().share, 0);
+        assert_int_equal(read_deployment().weighted, release);
+        assert_int_equal(read_deployment().share, 0);
         assert_serving(release == 2 ? 1 : 4, 1, 1, 1);
         s.advice.verdict = ROLLOUT_PASS;
-        pass(0);
-        assert_int_equal(service_summary(0, FLEET_GONE).rows, 3);
+        advance_time(0);
+        assert_int_equal(summarize_service(0, FLEET_GONE).rows, 3);
         assert_int_equal(s.fewest, 3);
     }
     assert_int_equal(phase_of(4), FLEET_STABLE);
-    assert_int_equal(row_in(SHOP, FLEET_INSTANCE, 1).instance.release, 4);
+    assert_int_equal(read_row(SHOP, FLEET_INSTANCE, 1).instance.release, 4);
     deploy("scale.min=3;rollout.steps=100%", MINUTES);
-    order(FLEET_ROLLBACK, 0);
-    pass(0);
+    apply_operation(FLEET_ROLLBACK, 0);
+    advance_time(0);
     assert_string_equal(s.alike, "6|4|1");
 }
 
-static void a_person_goes_back_from_a_stable_release_and_it_is_marked(void **state)
+static void a_manual_rollback_marks_the_stable_release(void **state)
 {
     (void)state;
     deploy("scale.min=3", 1000);
     deploy("scale.min=3", 1000);
-    order(FLEET_PROMOTE, 0);
-    pass(MINUTES);
+    apply_operation(FLEET_PROMOTE, 0);
+    advance_time(MINUTES);
     assert_int_equal(phase_of(2), FLEET_STABLE);
-    order(FLEET_ROLLBACK, 0);
-    pass(0);
+    apply_operation(FLEET_ROLLBACK, 0);
+    advance_time(0);
     assert_int_equal(phase_of(3), FLEET_STABLE);
     assert_ended(2, FLEET_ROLLED_BACK, "test rolled back to release 1");
     assert_int_equal(s.fewest, 3);
@@ -440,9 +446,9 @@ static void a_new_leader_does_not_take_its_own_few_requests_for_low_traffic(void
     s.advice.verdict = ROLLOUT_TOO_FEW;
     deploy("rollout.hold_max=5m;rollout.low_traffic=rollback", 5 * MINUTES);
     s.led_ms = s.w->time_ms;
-    pass(MINUTES);
+    advance_time(MINUTES);
     assert_int_equal(phase_of(2), FLEET_CANARY);
-    pass(4 * MINUTES);
+    advance_time(4 * MINUTES);
     assert_int_equal(phase_of(2), FLEET_ROLLED_BACK);
 }
 
@@ -450,26 +456,26 @@ static void the_count_is_kept_and_does_not_fall_under_analysis(void **state)
 {
     (void)state;
     deploy("scale.min=0;scale.max=9", 1000);
-    assert_int_equal(deployment().held, 1000);
+    assert_int_equal(read_deployment().held, 1000);
     s.advice =
         (struct rollout_analysis_result){true, 0, BYTES_LITERAL("idle"), .verdict = ROLLOUT_PASS};
-    pass(0);
+    advance_time(0);
     assert_serving(0, 0, 0, 0);
     deploy("scale.min=0;scale.max=9;rollout.watch=0", 1000);
     assert_ended(2, FLEET_STABLE, "1 of 1 instances became ready");
     assert_serving(0, 0, 0, 0);
     s.advice.count = 6;
-    pass(0);
+    advance_time(0);
     deploy("scale.max=5", MINUTES);
     s.advice.count = 2;
-    pass(MINUTES);
-    assert_int_equal(deployment().count, 6);
+    advance_time(MINUTES);
+    assert_int_equal(read_deployment().count, 6);
     s.advice.has_count = false;
-    pass(5 * MINUTES);
-    assert_string_equal(text_of(deployment().count_reason),
+    advance_time(5 * MINUTES);
+    assert_string_equal(text_of(read_deployment().count_reason),
                         "scaled down 6 -> 5 (limited by scale.min and scale.max)");
-    order(FLEET_PIN, 3);
-    pass(0);
+    apply_operation(FLEET_PIN, 3);
+    advance_time(0);
     assert_serving(3, 1, 1, 1);
 }
 
@@ -477,23 +483,23 @@ static void stop_start_restart_and_remove(void **state)
 {
     (void)state;
     deploy("scale.min=4", 1000);
-    order(FLEET_RESTART, 0);
-    pass(40000);
+    apply_operation(FLEET_RESTART, 0);
+    advance_time(40000);
     assert_int_equal(s.fewest, 4);
     assert_int_equal(s.most, 5);
-    assert_int_equal(row_in(SHOP, FLEET_INSTANCE, 4).number, 0);
-    order(FLEET_STOP, 0);
-    pass(0);
-    assert_int_equal(service_summary(0, FLEET_GONE).rows + deployment().held, 0);
-    order(FLEET_START, 0);
-    pass(0);
+    assert_int_equal(read_row(SHOP, FLEET_INSTANCE, 4).number, 0);
+    apply_operation(FLEET_STOP, 0);
+    advance_time(0);
+    assert_int_equal(summarize_service(0, FLEET_GONE).rows + read_deployment().held, 0);
+    apply_operation(FLEET_START, 0);
+    advance_time(0);
     assert_serving(1, 2, 1, 1);
-    order(FLEET_REMOVE, 0);
-    pass(0);
-    assert_int_equal(row_in(SHOP, FLEET_SERVICE, 0).service.last_release, 0);
+    apply_operation(FLEET_REMOVE, 0);
+    advance_time(0);
+    assert_int_equal(read_row(SHOP, FLEET_SERVICE, 0).service.last_release, 0);
 }
 
-static void old_releases_go_but_not_the_way_back(void **state)
+static void old_releases_are_deleted_except_the_rollback_target(void **state)
 {
     (void)state;
     deploy("", 1000);
@@ -503,7 +509,7 @@ static void old_releases_go_but_not_the_way_back(void **state)
     }
     assert_int_equal(phase_of(1), FLEET_RETIRED);
     assert_int_equal(phase_of(2), FLEET_STABLE);
-    assert_int_equal(row_in(SHOP, FLEET_RELEASE, 12).number, 0);
+    assert_int_equal(read_row(SHOP, FLEET_RELEASE, 12).number, 0);
     assert_int_equal(phase_of(13), FLEET_FAILED);
 }
 
@@ -514,27 +520,27 @@ static void what_does_not_fit_into_a_plan_is_due_at_once(void **state)
     submit("scale.min=20");
     buf_done(&s.w->body);
     buf_init(&s.w->body, 800);
-    assert_true(plan());
+    assert_true(apply_one_plan());
     assert_int_equal(s.due_ms, s.w->time_ms);
     assert_serving(0, 0, 0, 0);
-    assert_true(plan());
-    assert_int_equal(service_summary(1, FLEET_SERVING).on[0], 20);
+    assert_true(apply_one_plan());
+    assert_int_equal(summarize_service(1, FLEET_SERVING).on[0], 20);
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
-static void zones_come_before_nodes_and_no_room_has_reasons(void **state)
+static void zones_come_before_nodes_and_rejections_have_reasons(void **state)
 {
     (void)state;
     deploy("scale.min=4;place.spread=zone", 1000);
     assert_serving(1, 2, 1, 1);
-    order(FLEET_REMOVE, 0);
-    pass(0);
+    apply_operation(FLEET_REMOVE, 0);
+    advance_time(0);
     OK(fleet_drain_encode(3, true, &s.w->body));
     run_now(FLEET_CMD_DRAIN);
     deploy("scale.min=3;limit.memory=400M;place.require=disk=ssd", 1000);
     assert_ended(1, FLEET_STABLE, "2 of 3 instances became ready");
-    assert_string_equal(text_of(deployment().waiting),
+    assert_string_equal(text_of(read_deployment().waiting),
                         "n1: not enough memory (needs 400MiB, has 224MiB)\nn2: missing label "
                         "disk=ssd\nn3: draining");
 }
@@ -542,15 +548,15 @@ static void zones_come_before_nodes_and_no_room_has_reasons(void **state)
 static void a_container_waits_for_a_node_that_can_run_it(void **state)
 {
     (void)state;
-    offer(1, 1024, "flotilla.containers=no-root");
-    offer(2, 1024, "flotilla.containers=no-bsdtar");
+    offer_node(1, 1024, "flotilla.containers=no-root");
+    offer_node(2, 1024, "flotilla.containers=no-bsdtar");
     deploy("image=app", 1000);
-    assert_string_equal(text_of(deployment().waiting),
+    assert_string_equal(text_of(read_deployment().waiting),
                         "n1: containers need root: start the server as root\n"
                         "n2: bsdtar is missing: install libarchive-tools\n"
                         "n3: missing label flotilla.containers=ready");
-    offer(2, 1024, "flotilla.containers=ready");
-    pass(1000);
+    offer_node(2, 1024, "flotilla.containers=ready");
+    advance_time(1000);
     assert_serving(1, 0, 1, 0);
 }
 
@@ -558,12 +564,12 @@ static void nodes_that_are_about_to_offer_are_waited_for(void **state)
 {
     (void)state;
     s.member_count = 1;
-    pass(0);
+    advance_time(0);
     s.member_count = NODES;
     deploy("scale.min=4", 999);
     assert_serving(1, 0, 0, 0);
-    offer(2, 1024, "");
-    pass(1);
+    offer_node(2, 1024, "");
+    advance_time(1);
     assert_serving(1, 2, 2, 0);
 }
 
@@ -572,33 +578,33 @@ static void a_lost_node_is_replaced_and_a_drained_one_emptied(void **state)
     (void)state;
     deploy("scale.min=6", 1000);
     s.cut_ms[2] = s.w->time_ms;
-    pass(LOST_MS - 1);
+    advance_time(LOST_MS - 1);
     assert_serving(1, 2, 2, 2);
-    pass(1);
+    advance_time(1);
     assert_serving(1, 3, 3, 0);
     s.cut_ms[2] = 0;
     OK(fleet_drain_encode(1, true, &s.w->body));
     run_now(FLEET_CMD_DRAIN);
-    pass(30000);
+    advance_time(30000);
     assert_serving(1, 0, 3, 3);
-    assert_int_equal(service_summary(0, FLEET_GONE).rows, 6);
+    assert_int_equal(summarize_service(0, FLEET_GONE).rows, 6);
     assert_int_equal(s.fewest, 6);
     assert_int_equal(s.most, 7);
 }
 
-static void without_room_elsewhere_only_a_node_that_has_left_loses_its_instance(void **state)
+static void without_spare_capacity_only_a_removed_node_loses_its_instance(void **state)
 {
     (void)state;
     deploy("scale.min=3;place.per_node=1", 1000);
     s.cut_ms[2] = s.w->time_ms;
-    pass(MINUTES);
+    advance_time(MINUTES);
     assert_serving(1, 1, 1, 1);
     s.member_count = 2;
-    pass(0);
-    assert_int_equal(service_summary(0, FLEET_GONE).rows, 2);
+    advance_time(0);
+    assert_int_equal(summarize_service(0, FLEET_GONE).rows, 2);
 }
 
-static void an_exclusive_one_follows_when_the_lease_is_over(void **state)
+static void an_exclusive_successor_starts_after_the_lease_expires(void **state)
 {
     (void)state;
     deploy("exclusive=true", 1000);
@@ -607,14 +613,14 @@ static void an_exclusive_one_follows_when_the_lease_is_over(void **state)
     deploy("exclusive=true;rollout.watch=0;lease=20s", 1000);
     assert_int_equal(s.most, 1);
     s.cut_ms[0] = s.w->time_ms;
-    pass(LOST_MS);
-    pass(10000);
+    advance_time(LOST_MS);
+    advance_time(10000);
     s.led_ms = s.w->time_ms;
-    pass(21999);
+    advance_time(21999);
     assert_serving(0, 0, 0, 0);
-    assert_string_equal(text_of(deployment().waiting),
+    assert_string_equal(text_of(read_deployment().waiting),
                         "exclusive: waiting for shop-3 on n1 to exit, or for its lease to expire");
-    pass(1);
+    advance_time(1);
     assert_serving(3, 0, 1, 0);
 }
 
@@ -631,20 +637,20 @@ static void a_service_with_a_volume_waits_for_its_node(void **state)
     assert_int_equal(phase_of(3), FLEET_FAILED);
     assert_serving(2, 1, 0, 0);
     s.cut_ms[0] = s.w->time_ms;
-    pass(120 * MINUTES);
+    advance_time(120 * MINUTES);
     assert_serving(0, 1, 0, 0);
     assert_string_equal(
-        text_of(deployment().waiting),
+        text_of(read_deployment().waiting),
         "volume data is on n1, which is unreachable: waiting for that node to return");
     s.cut_ms[0] = 0;
-    pass(1000);
-    assert_int_equal(deployment().last_instance, 4);
-    assert_int_equal(deployment().waiting.len, 0);
+    advance_time(1000);
+    assert_int_equal(read_deployment().last_instance, 4);
+    assert_int_equal(read_deployment().waiting.len, 0);
 }
 
 static uint32_t node_of_volume(const char *name)
 {
-    return row_in(bytes_of_str(name), FLEET_VOLUME, 0).volume.home.node;
+    return read_row(bytes_of_str(name), FLEET_VOLUME, 0).volume.home.node;
 }
 
 static void services_and_jobs_that_share_a_volume_share_its_node(void **state)
@@ -658,16 +664,16 @@ static void services_and_jobs_that_share_a_volume_share_its_node(void **state)
     deploy("name=tool;volumes=scratch;job.count=3", 1000);
     OK(fleet_operation_encode(FLEET_RUN_JOB, BYTES_LITERAL("tool"), 0, &s.w->body));
     run_now(FLEET_CMD_ORDER);
-    pass(1000);
+    advance_time(1000);
     for (uint32_t number = 1; number <= 3; number++) {
-        assert_int_equal(row_in(BYTES_LITERAL("tool"), FLEET_INSTANCE, number).instance.node, 3);
+        assert_int_equal(read_row(BYTES_LITERAL("tool"), FLEET_INSTANCE, number).instance.node, 3);
     }
     deploy("volumes=data,elsewhere", 1000);
     assert_serving(1, 1, 0, 0);
-    assert_non_null(strstr(text_of(deployment().waiting), "are on different nodes"));
+    assert_non_null(strstr(text_of(read_deployment().waiting), "are on different nodes"));
 }
 
-static enum err tell_volume(enum fleet_volume_operation verb, uint32_t node, uint64_t id)
+static enum err apply_volume_command(enum fleet_volume_operation verb, uint32_t node, uint64_t id)
 {
     OK(fleet_volume_encode(verb, BYTES_LITERAL("data"), (struct fleet_directory){node, id},
                            &s.w->body));
@@ -676,76 +682,76 @@ static enum err tell_volume(enum fleet_volume_operation verb, uint32_t node, uin
 
 static bool is_discarded(uint32_t id)
 {
-    return row_in(BYTES_LITERAL("data"), FLEET_DISCARD, id).discard.id == id;
+    return read_row(BYTES_LITERAL("data"), FLEET_DISCARD, id).discard.id == id;
 }
 
 static void a_volume_moves_only_if_nothing_has_used_it_during_the_copy(void **state)
 {
     (void)state;
     deploy("volumes=data", 1000);
-    OK(tell_volume(FLEET_VOLUME_CREATED, 1, 11));
-    assert_int_equal(tell_volume(FLEET_VOLUME_BEGIN, 2, 21), ERR_IN_USE);
-    order(FLEET_STOP, 0);
-    assert_int_equal(tell_volume(FLEET_VOLUME_REMOVE, 0, 0), ERR_IN_USE);
-    pass(1000);
-    OK(tell_volume(FLEET_VOLUME_BEGIN, 2, 21));
-    order(FLEET_START, 0);
-    pass(1000);
-    order(FLEET_STOP, 0);
-    pass(1000);
-    assert_int_equal(tell_volume(FLEET_VOLUME_COMMIT, 2, 21), ERR_CONFLICT);
+    OK(apply_volume_command(FLEET_VOLUME_CREATED, 1, 11));
+    assert_int_equal(apply_volume_command(FLEET_VOLUME_BEGIN, 2, 21), ERR_IN_USE);
+    apply_operation(FLEET_STOP, 0);
+    assert_int_equal(apply_volume_command(FLEET_VOLUME_REMOVE, 0, 0), ERR_IN_USE);
+    advance_time(1000);
+    OK(apply_volume_command(FLEET_VOLUME_BEGIN, 2, 21));
+    apply_operation(FLEET_START, 0);
+    advance_time(1000);
+    apply_operation(FLEET_STOP, 0);
+    advance_time(1000);
+    assert_int_equal(apply_volume_command(FLEET_VOLUME_COMMIT, 2, 21), ERR_CONFLICT);
     assert_true(is_discarded(21) && !is_discarded(11));
     /* The node may sweep before the canceled copy has created its directory. */
-    OK(tell_volume(FLEET_VOLUME_DELETED, 2, 21));
-    OK(tell_volume(FLEET_VOLUME_ABORT, 2, 21));
-    OK(tell_volume(FLEET_VOLUME_ABORT, 2, 11));
+    OK(apply_volume_command(FLEET_VOLUME_DELETED, 2, 21));
+    OK(apply_volume_command(FLEET_VOLUME_ABORT, 2, 21));
+    OK(apply_volume_command(FLEET_VOLUME_ABORT, 2, 11));
     assert_true(is_discarded(21) && !is_discarded(11));
-    OK(tell_volume(FLEET_VOLUME_BEGIN, 3, 31));
-    OK(tell_volume(FLEET_VOLUME_COMMIT, 3, 31));
-    OK(tell_volume(FLEET_VOLUME_ABORT, 3, 31));
+    OK(apply_volume_command(FLEET_VOLUME_BEGIN, 3, 31));
+    OK(apply_volume_command(FLEET_VOLUME_COMMIT, 3, 31));
+    OK(apply_volume_command(FLEET_VOLUME_ABORT, 3, 31));
     assert_true(is_discarded(11) && !is_discarded(31));
-    order(FLEET_START, 0);
-    pass(1000);
+    apply_operation(FLEET_START, 0);
+    advance_time(1000);
     assert_serving(1, 0, 0, 1);
-    order(FLEET_REMOVE, 0);
-    pass(1000);
+    apply_operation(FLEET_REMOVE, 0);
+    advance_time(1000);
     assert_int_equal(node_of_volume("data"), 3);
-    OK(tell_volume(FLEET_VOLUME_REMOVE, 0, 0));
+    OK(apply_volume_command(FLEET_VOLUME_REMOVE, 0, 0));
     assert_true(is_discarded(31) && node_of_volume("data") == 0);
 }
 
 static void a_task_on_a_removed_node_does_not_block_a_restore(void **state)
 {
     (void)state;
-    offer(3, 1024, "disk=big");
+    offer_node(3, 1024, "disk=big");
     deploy("volumes=data;run=hang;job.count=1;place.require=disk=big", 1000);
-    order(FLEET_RUN_JOB, 0);
-    pass(1000);
-    OK(tell_volume(FLEET_VOLUME_CREATED, 3, 31));
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(1000);
+    OK(apply_volume_command(FLEET_VOLUME_CREATED, 3, 31));
     s.cut_ms[2] = s.w->time_ms;
-    order(FLEET_STOP, 0);
-    pass(MINUTES);
-    assert_int_equal(tell_volume(FLEET_VOLUME_BEGIN, 1, 11), ERR_IN_USE);
+    apply_operation(FLEET_STOP, 0);
+    advance_time(MINUTES);
+    assert_int_equal(apply_volume_command(FLEET_VOLUME_BEGIN, 1, 11), ERR_IN_USE);
     s.member_count = 2;
-    pass(MINUTES);
-    OK(tell_volume(FLEET_VOLUME_BEGIN, 1, 11));
+    advance_time(MINUTES);
+    OK(apply_volume_command(FLEET_VOLUME_BEGIN, 1, 11));
 }
 
 static void a_volume_is_not_switched_to_a_removed_node(void **state)
 {
     (void)state;
     deploy("volumes=data", 1000);
-    OK(tell_volume(FLEET_VOLUME_CREATED, 1, 11));
-    order(FLEET_STOP, 0);
-    pass(1000);
-    OK(tell_volume(FLEET_VOLUME_BEGIN, 3, 31));
+    OK(apply_volume_command(FLEET_VOLUME_CREATED, 1, 11));
+    apply_operation(FLEET_STOP, 0);
+    advance_time(1000);
+    OK(apply_volume_command(FLEET_VOLUME_BEGIN, 3, 31));
     s.member_count = 2;
-    pass(1000);
-    assert_int_equal(tell_volume(FLEET_VOLUME_COMMIT, 3, 31), ERR_CONFLICT);
+    advance_time(1000);
+    assert_int_equal(apply_volume_command(FLEET_VOLUME_COMMIT, 3, 31), ERR_CONFLICT);
     assert_false(is_discarded(11));
 }
 
-static void full_machines_are_renewed_one_by_one(void **state)
+static void instances_on_full_nodes_are_replaced_one_by_one(void **state)
 {
     (void)state;
     deploy("scale.min=3;limit.memory=1G", 1000);
@@ -754,47 +760,47 @@ static void full_machines_are_renewed_one_by_one(void **state)
     assert_serving(2, 1, 1, 1);
     assert_int_equal(s.fewest, 2);
     deploy("scale.min=3;limit.memory=1M;place.per_node=1", 15 * MINUTES);
-    order(FLEET_RESTART, 0);
-    pass(MINUTES);
-    assert_int_equal(deployment().last_instance, 13);
+    apply_operation(FLEET_RESTART, 0);
+    advance_time(MINUTES);
+    assert_int_equal(read_deployment().last_instance, 13);
     assert_int_equal(s.fewest, 2);
 }
 
-static void warm_ones_give_way_to_another_service(void **state)
+static void warm_standbys_are_evicted_for_another_service(void **state)
 {
     (void)state;
     deploy("scale.min=3;limit.memory=512M", 1000);
     deploy("scale.min=3;limit.memory=512M", 5 * MINUTES);
-    assert_int_equal(service_summary(1, FLEET_HIDDEN).on[0], 3);
+    assert_int_equal(summarize_service(1, FLEET_HIDDEN).on[0], 3);
     deploy("name=till;limit.memory=512M", 2000);
-    assert_int_equal(service_summary(1, FLEET_HIDDEN).on[0], 2);
-    assert_int_equal(row_in(BYTES_LITERAL("till"), FLEET_RELEASE, 1).release.phase, FLEET_STABLE);
+    assert_int_equal(summarize_service(1, FLEET_HIDDEN).on[0], 2);
+    assert_int_equal(read_row(BYTES_LITERAL("till"), FLEET_RELEASE, 1).release.phase, FLEET_STABLE);
 }
 
-static void who_gives_up_is_placed_elsewhere_later_and_later(void **state)
+static void a_failed_instance_is_rescheduled_with_backoff(void **state)
 {
     (void)state;
     deploy("", 1000);
     for (uint32_t i = 1; i <= 3; i++) {
-        give_up(i);
-        pass((UINT64_C(15000) << i) - 1);
-        assert_int_equal(deployment().last_instance, i);
-        pass(1);
-        assert_int_equal(row_in(SHOP, FLEET_INSTANCE, i + 1).instance.node, i % NODES + 1);
+        report_given_up(i);
+        advance_time((UINT64_C(15000) << i) - 1);
+        assert_int_equal(read_deployment().last_instance, i);
+        advance_time(1);
+        assert_int_equal(read_row(SHOP, FLEET_INSTANCE, i + 1).instance.node, i % NODES + 1);
     }
 }
 
-static void when_most_give_up_one_goes_ahead(void **state)
+static void after_a_mass_failure_one_instance_is_retried_first(void **state)
 {
     (void)state;
     deploy("scale.min=5", 1000);
     for (uint32_t i = 1; i <= 5; i++) {
-        give_up(i);
+        report_given_up(i);
     }
-    pass(30000);
-    assert_int_equal(deployment().last_instance, 6);
-    pass(10000);
-    assert_int_equal(service_summary(1, FLEET_SERVING).up, 5);
+    advance_time(30000);
+    assert_int_equal(read_deployment().last_instance, 6);
+    advance_time(10000);
+    assert_int_equal(summarize_service(1, FLEET_SERVING).up, 5);
 }
 
 /* ---- rebalancing ----------------------------------------------------------------------------- */
@@ -810,8 +816,8 @@ static void deploy_on_one_node(const char *fields)
 static void add_two_nodes(void)
 {
     s.member_count = NODES;
-    offer(2, 1024, "zone=b");
-    offer(3, 1024, "zone=b");
+    offer_node(2, 1024, "zone=b");
+    offer_node(3, 1024, "zone=b");
 }
 
 static void instances_move_to_new_nodes_one_at_a_time(void **state)
@@ -820,27 +826,27 @@ static void instances_move_to_new_nodes_one_at_a_time(void **state)
     deploy_on_one_node("scale.min=3");
     add_two_nodes();
     s.rebalances = false;
-    pass(MINUTES);
+    advance_time(MINUTES);
     assert_serving(1, 3, 0, 0);
     s.rebalances = true;
-    pass(9000);
+    advance_time(9000);
     assert_serving(1, 3, 1, 0);
-    pass(12000);
+    advance_time(12000);
     assert_serving(1, 1, 1, 1);
-    pass(600 * MINUTES);
-    assert_int_equal(deployment().last_instance, 5);
+    advance_time(600 * MINUTES);
+    assert_int_equal(read_deployment().last_instance, 5);
     assert_int_equal(s.fewest, 3);
     assert_int_equal(s.most, 4);
 }
 
 /* A change of the members restarts the leader's term of office, and nothing else may follow it. */
-static void a_leader_that_has_not_heard_the_new_nodes_yet_looks_again(void **state)
+static void a_leader_checks_again_until_new_nodes_are_reachable(void **state)
 {
     (void)state;
     deploy_on_one_node("scale.min=3");
     add_two_nodes();
     s.led_ms = s.cut_ms[1] = s.cut_ms[2] = s.w->time_ms - 1;
-    assert_false(plan());
+    assert_false(apply_one_plan());
     assert_in_range(s.due_ms, s.w->time_ms, s.w->time_ms + 5000);
 }
 
@@ -849,14 +855,14 @@ static void single_instances_and_releases_in_progress_are_not_moved(void **state
     (void)state;
     deploy_on_one_node("place.spread=zone");
     add_two_nodes();
-    pass(MINUTES);
-    assert_int_equal(deployment().last_instance, 1);
+    advance_time(MINUTES);
+    assert_int_equal(read_deployment().last_instance, 1);
 
     deploy_on_one_node("scale.min=2;rollout.steps=100%;rollout.watch=1h;rollout.warm=0%");
     add_two_nodes();
-    pass(50 * MINUTES);
+    advance_time(50 * MINUTES);
     assert_serving(0, 2, 0, 0);
-    pass(11 * MINUTES);
+    advance_time(11 * MINUTES);
     assert_serving(2, 1, 1, 0);
 }
 
@@ -865,31 +871,31 @@ static void a_move_needs_labels_capacity_and_a_node_that_is_not_drained(void **s
     (void)state;
     deploy_on_one_node("scale.min=3;limit.memory=300M;place.require=disk=ssd");
     add_two_nodes();
-    offer(3, 200, "disk=ssd");
-    pass(5 * MINUTES);
+    offer_node(3, 200, "disk=ssd");
+    advance_time(5 * MINUTES);
     OK(fleet_drain_encode(2, true, &s.w->body));
     run_now(FLEET_CMD_DRAIN);
-    offer(2, 1024, "disk=ssd");
-    pass(5 * MINUTES);
-    assert_int_equal(deployment().last_instance, 3);
-    offer(3, 400, "disk=ssd");
-    pass(MINUTES);
+    offer_node(2, 1024, "disk=ssd");
+    advance_time(5 * MINUTES);
+    assert_int_equal(read_deployment().last_instance, 3);
+    offer_node(3, 400, "disk=ssd");
+    advance_time(MINUTES);
     assert_serving(1, 2, 0, 1);
 }
 
-static void a_failed_move_is_repeated_later_and_later(void **state)
+static void a_failed_move_is_retried_with_backoff(void **state)
 {
     (void)state;
     deploy_on_one_node("scale.min=2;rollout.deadline=1m");
     s.is_broken[1] = s.is_broken[2] = true;
     add_two_nodes();
-    pass(10 * MINUTES);
-    assert_int_equal(deployment().last_instance, 4);
-    pass(20 * MINUTES);
-    assert_int_equal(deployment().last_instance, 6);
+    advance_time(10 * MINUTES);
+    assert_int_equal(read_deployment().last_instance, 4);
+    advance_time(20 * MINUTES);
+    assert_int_equal(read_deployment().last_instance, 6);
     assert_serving(1, 2, 0, 0);
     s.is_broken[2] = false;
-    pass(5 * MINUTES);
+    advance_time(5 * MINUTES);
     assert_serving(1, 1, 0, 1);
     assert_int_equal(s.fewest, 2);
 }
@@ -901,11 +907,11 @@ static void a_node_waits_longer_for_instances_after_each_outage(void **state)
     deploy("scale.min=3", MINUTES);
     for (clk_ms hold_ms = 10000; hold_ms <= 160000; hold_ms *= 4) {
         s.cut_ms[2] = s.w->time_ms;
-        pass(MINUTES);
+        advance_time(MINUTES);
         s.cut_ms[2] = 0;
-        pass(hold_ms - 1);
-        assert_int_equal(service_summary(1, FLEET_SERVING).on[3], 0);
-        pass(MINUTES);
+        advance_time(hold_ms - 1);
+        assert_int_equal(summarize_service(1, FLEET_SERVING).on[3], 0);
+        advance_time(MINUTES);
         assert_serving(1, 1, 1, 1);
     }
 }
@@ -927,7 +933,7 @@ static void a_node_starts_four_replacements_at_a_time(void **state)
     }
     s.is_broken[1] = s.is_broken[2] = true;
     add_two_nodes();
-    pass(20000);
+    advance_time(20000);
     OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), count_replacement, &count));
     assert_int_equal(count, 2 * 4);
 }
@@ -938,13 +944,13 @@ static void a_failed_release_command_leaves_the_running_release_alone(void **sta
 {
     (void)state;
     deploy("test.gate=pass;release=pass", 1000);
-    assert_int_equal(row_in(SHOP, FLEET_INSTANCE, 3).instance.role, FLEET_SERVER);
+    assert_int_equal(read_row(SHOP, FLEET_INSTANCE, 3).instance.role, FLEET_SERVER);
     deploy("test.gate=fail;release=pass", 0);
-    assert_int_equal(deployment().last_instance, 4);
+    assert_int_equal(read_deployment().last_instance, 4);
     deploy("release=fail", 0);
     assert_ended(3, FLEET_FAILED,
                  "the release command failed: shop-5 on n2 exited with code 3: oh no");
-    assert_int_equal(deployment().last_instance, 5);
+    assert_int_equal(read_deployment().last_instance, 5);
     assert_serving(1, 1, 0, 0);
 }
 
@@ -953,13 +959,13 @@ static void a_rollback_or_restart_does_not_run_the_release_command(void **state)
     (void)state;
     deploy("release=pass", 1000);
     deploy("release=pass", 60 * MINUTES);
-    assert_int_equal(deployment().last_instance, 4);
-    order(FLEET_ROLLBACK, 0);
-    pass(MINUTES);
-    order(FLEET_RESTART, 0);
-    pass(MINUTES);
-    assert_int_equal(deployment().stable, 3);
-    assert_int_equal(deployment().last_instance, 6);
+    assert_int_equal(read_deployment().last_instance, 4);
+    apply_operation(FLEET_ROLLBACK, 0);
+    advance_time(MINUTES);
+    apply_operation(FLEET_RESTART, 0);
+    advance_time(MINUTES);
+    assert_int_equal(read_deployment().stable, 3);
+    assert_int_equal(read_deployment().last_instance, 6);
 }
 
 static void a_running_release_command_is_awaited_and_a_lost_one_not_repeated(void **state)
@@ -968,58 +974,58 @@ static void a_running_release_command_is_awaited_and_a_lost_one_not_repeated(voi
     deploy("release=hang", 0);
     deploy("release=hang", MINUTES);
     assert_int_equal(phase_of(1), FLEET_SUPERSEDED);
-    assert_int_equal(service_summary(1, FLEET_HIDDEN).on[0], 1);
-    assert_string_equal(text_of(deployment().waiting),
+    assert_int_equal(summarize_service(1, FLEET_HIDDEN).on[0], 1);
+    assert_string_equal(text_of(read_deployment().waiting),
                         "waiting for the release command of release 1 to end");
-    give_up(1);
-    pass(0);
-    s.cut_ms[row_in(SHOP, FLEET_INSTANCE, 2).instance.node - 1] = s.w->time_ms;
-    pass(MINUTES);
-    assert_non_null(strstr(text_of(row_in(SHOP, FLEET_RELEASE, 2).release.reason), "was lost"));
+    report_given_up(1);
+    advance_time(0);
+    s.cut_ms[read_row(SHOP, FLEET_INSTANCE, 2).instance.node - 1] = s.w->time_ms;
+    advance_time(MINUTES);
+    assert_non_null(strstr(text_of(read_row(SHOP, FLEET_RELEASE, 2).release.reason), "was lost"));
     assert_int_equal(phase_of(2), FLEET_FAILED);
-    assert_int_equal(deployment().last_instance, 2);
+    assert_int_equal(read_deployment().last_instance, 2);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
 static void assert_run(uint32_t number, enum fleet_run_state state, const char *reason)
 {
-    assert_string_equal(text_of(row_in(SHOP, FLEET_RUN, number).run.reason), reason);
-    assert_int_equal(row_in(SHOP, FLEET_RUN, number).run.state, state);
+    assert_string_equal(text_of(read_row(SHOP, FLEET_RUN, number).run.reason), reason);
+    assert_int_equal(read_row(SHOP, FLEET_RUN, number).run.state, state);
 }
 
 static void tasks_are_fanned_out_and_tried_again(void **state)
 {
     (void)state;
     submit("job.count=5;job.parallel=2;test.gate=pass");
-    order(FLEET_RUN_JOB, 0);
-    pass(0);
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(0);
     assert_run(1, FLEET_RUN_DONE, "5 of 5 tasks succeeded");
     deploy("run=fail;job.each_node=true;job.retries=2", 0);
-    order(FLEET_RUN_JOB, 0);
-    pass(3000);
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(3000);
     assert_run(2, FLEET_RUN_FAILED,
                "3 of 3 tasks failed; task 0, attempt 3: shop-13 on n1 exited with code 3: oh no");
-    assert_int_equal(service_summary(0, FLEET_GONE).rows, 5 + 3);
+    assert_int_equal(summarize_service(0, FLEET_GONE).rows, 5 + 3);
     deploy("run=hang;job.count=5;job.parallel=2", 0);
-    order(FLEET_RUN_JOB, 0);
-    pass(0);
-    assert_int_equal(service_summary(3, FLEET_HIDDEN).on[0], 2);
-    order(FLEET_STOP, 0);
-    pass(0);
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(0);
+    assert_int_equal(summarize_service(3, FLEET_HIDDEN).on[0], 2);
+    apply_operation(FLEET_STOP, 0);
+    advance_time(0);
     assert_run(3, FLEET_RUN_FAILED, "the job was stopped");
-    assert_int_equal(service_summary(3, FLEET_HIDDEN).on[0], 0);
+    assert_int_equal(summarize_service(3, FLEET_HIDDEN).on[0], 0);
 }
 
 static void a_schedule_does_not_pile_up(void **state)
 {
     (void)state;
     deploy("job.schedule=*/10 * * * *", 300 * MINUTES + 1000);
-    assert_int_equal(row_in(SHOP, FLEET_SERVICE, 0).service.last_run, 30);
-    assert_int_equal(service_summary(0, FLEET_GONE).rows, FLEET_RUNS_KEPT);
+    assert_int_equal(read_row(SHOP, FLEET_SERVICE, 0).service.last_run, 30);
+    assert_int_equal(summarize_service(0, FLEET_GONE).rows, FLEET_RUNS_KEPT);
     s.w->time_ms += 100 * MINUTES;
     deploy("run=hang;job.schedule=*/10 * * * *", 50 * MINUTES);
-    assert_int_equal(row_in(SHOP, FLEET_SERVICE, 0).service.last_run, 31);
+    assert_int_equal(read_row(SHOP, FLEET_SERVICE, 0).service.last_run, 31);
 }
 
 static void a_schedule_follows_the_rules_that_are_stored_with_its_release(void **state)
@@ -1027,10 +1033,10 @@ static void a_schedule_follows_the_rules_that_are_stored_with_its_release(void *
     (void)state;
     deploy("job.schedule=0 10 * * *;job.timezone=Europe/Berlin;timezone_rules=CET-1", 0);
     assert_int_equal(s.due_ms, BEGIN_MS + 60 * MINUTES);
-    pass(30 * MINUTES);
+    advance_time(30 * MINUTES);
     /* 10:00 has passed in this zone since the schedule was last processed. */
     deploy("job.schedule=0 10 * * *;job.timezone=Other;timezone_rules=OTH-1:45", 0);
-    assert_int_equal(row_in(SHOP, FLEET_SERVICE, 0).service.last_run, 0);
+    assert_int_equal(read_row(SHOP, FLEET_SERVICE, 0).service.last_run, 0);
     assert_int_equal(s.due_ms, BEGIN_MS + (24 * 60 + 15) * MINUTES);
 }
 
@@ -1047,13 +1053,13 @@ static void the_arguments_of_a_run_are_deleted_with_it(void **state)
     for (int i = 0; i <= FLEET_RUNS_KEPT; i++) {
         OK(fleet_run_encode(SHOP, arguments, &s.w->body));
         run_now(FLEET_CMD_RUN);
-        pass(0);
+        advance_time(0);
     }
-    assert_int_equal(row_in(SHOP, FLEET_ARGUMENTS, 1).arguments.len, 0);
-    assert_true(bytes_eq(row_in(SHOP, FLEET_ARGUMENTS, 2).arguments, arguments));
-    order(FLEET_REMOVE, 0);
-    pass(0);
-    assert_int_equal(row_in(SHOP, FLEET_ARGUMENTS, 2).arguments.len, 0);
+    assert_int_equal(read_row(SHOP, FLEET_ARGUMENTS, 1).arguments.len, 0);
+    assert_true(bytes_eq(read_row(SHOP, FLEET_ARGUMENTS, 2).arguments, arguments));
+    apply_operation(FLEET_REMOVE, 0);
+    advance_time(0);
+    assert_int_equal(read_row(SHOP, FLEET_ARGUMENTS, 2).arguments.len, 0);
 }
 
 static void schedules_are_read_as_cron_does(void **state)
@@ -1093,34 +1099,34 @@ int main(void)
         STORY(a_first_release_starts_all_at_once),
         STORY(a_first_release_that_cannot_run_fails_quickly_and_says_why),
         STORY(a_rollout_takes_its_waits_and_no_more),
-        STORY(going_back_to_a_warm_release_is_one_plan),
-        STORY(a_person_goes_back_from_a_stable_release_and_it_is_marked),
+        STORY(a_rollback_to_warm_standbys_takes_one_plan),
+        STORY(a_manual_rollback_marks_the_stable_release),
         STORY(a_step_with_too_few_requests_ends_as_the_file_says),
         STORY(a_new_leader_does_not_take_its_own_few_requests_for_low_traffic),
         STORY(the_count_is_kept_and_does_not_fall_under_analysis),
         STORY(stop_start_restart_and_remove),
-        STORY(old_releases_go_but_not_the_way_back),
+        STORY(old_releases_are_deleted_except_the_rollback_target),
         STORY(what_does_not_fit_into_a_plan_is_due_at_once),
-        STORY(zones_come_before_nodes_and_no_room_has_reasons),
+        STORY(zones_come_before_nodes_and_rejections_have_reasons),
         STORY(a_container_waits_for_a_node_that_can_run_it),
         STORY(nodes_that_are_about_to_offer_are_waited_for),
         STORY(a_lost_node_is_replaced_and_a_drained_one_emptied),
-        STORY(without_room_elsewhere_only_a_node_that_has_left_loses_its_instance),
-        STORY(an_exclusive_one_follows_when_the_lease_is_over),
+        STORY(without_spare_capacity_only_a_removed_node_loses_its_instance),
+        STORY(an_exclusive_successor_starts_after_the_lease_expires),
         STORY(a_service_with_a_volume_waits_for_its_node),
         STORY(services_and_jobs_that_share_a_volume_share_its_node),
         STORY(a_volume_moves_only_if_nothing_has_used_it_during_the_copy),
         STORY(a_task_on_a_removed_node_does_not_block_a_restore),
         STORY(a_volume_is_not_switched_to_a_removed_node),
-        STORY(full_machines_are_renewed_one_by_one),
-        STORY(warm_ones_give_way_to_another_service),
-        STORY(who_gives_up_is_placed_elsewhere_later_and_later),
-        STORY(when_most_give_up_one_goes_ahead),
+        STORY(instances_on_full_nodes_are_replaced_one_by_one),
+        STORY(warm_standbys_are_evicted_for_another_service),
+        STORY(a_failed_instance_is_rescheduled_with_backoff),
+        STORY(after_a_mass_failure_one_instance_is_retried_first),
         STORY(instances_move_to_new_nodes_one_at_a_time),
-        STORY(a_leader_that_has_not_heard_the_new_nodes_yet_looks_again),
+        STORY(a_leader_checks_again_until_new_nodes_are_reachable),
         STORY(single_instances_and_releases_in_progress_are_not_moved),
         STORY(a_move_needs_labels_capacity_and_a_node_that_is_not_drained),
-        STORY(a_failed_move_is_repeated_later_and_later),
+        STORY(a_failed_move_is_retried_with_backoff),
         STORY(a_node_waits_longer_for_instances_after_each_outage),
         STORY(a_node_starts_four_replacements_at_a_time),
         STORY(a_failed_release_command_leaves_the_running_release_alone),

@@ -7,7 +7,7 @@
 #include "world.h"
 
 /* A service whose instances are ready at once. */
-struct trace {
+struct load_trace {
     struct autoscaler *scaler;
     enum scale_signal signal;
     struct scale_sample sample;
@@ -16,17 +16,19 @@ struct trace {
     struct buf why;    /* of the last change */
 };
 
-static struct trace begin(enum scale_signal signal, double target, uint32_t min, uint32_t count)
+static struct load_trace begin_trace(enum scale_signal signal, double target, uint32_t min,
+                                     uint32_t count)
 {
     struct scale_cfg cfg = {min, 100, .window_s = 60, .stabilization_s = 300, .idle_s = 600};
     cfg.targets[signal] = target;
-    struct trace t = {autoscaler_new(&cfg), signal, .sample = {count, count, .measured = count}};
+    struct load_trace t = {autoscaler_new(&cfg), signal,
+                           .sample = {count, count, .measured = count}};
     buf_init(&t.counts, 4096);
     buf_init(&t.why, 4096);
     return t;
 }
 
-static void hold(struct trace *t, double value, uint32_t seconds)
+static void hold_load(struct load_trace *t, double value, uint32_t seconds)
 {
     for (uint32_t i = 0; i < seconds; i++) {
         size_t old = t->why.len;
@@ -50,7 +52,7 @@ static void assert_text(struct buf *text, const char *wanted)
     text->len--;
 }
 
-static void end(struct trace *t, const char *counts)
+static void end_trace(struct load_trace *t, const char *counts)
 {
     assert_text(&t->counts, counts);
     autoscaler_free(t->scaler);
@@ -63,13 +65,13 @@ static void end(struct trace *t, const char *counts)
 static void a_step_is_followed_within_seconds(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_IN_FLIGHT, 50, 1, 2);
-    hold(&t, 100, 100);
-    hold(&t, 500, 1);
+    struct load_trace t = begin_trace(SCALE_IN_FLIGHT, 50, 1, 2);
+    hold_load(&t, 100, 100);
+    hold_load(&t, 500, 1);
     assert_text(&t.why, "scaled up 2 -> 4 (in-flight requests 167, target 50 per instance; "
                         "load spike)");
-    hold(&t, 500, 200);
-    end(&t, "101:4 102:5 103:6 116:8 117:10 ");
+    hold_load(&t, 500, 200);
+    end_trace(&t, "101:4 102:5 103:6 116:8 117:10 ");
 }
 
 /* 500 + t at 50 each: the mean of 60 s is 500 + t - 29.5, and 10 % above 10 instances at t = 80,
@@ -77,112 +79,112 @@ static void a_step_is_followed_within_seconds(void **state)
 static void a_ramp_is_followed_without_panic(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_IN_FLIGHT, 50, 1, 10);
-    hold(&t, 500, 100);
+    struct load_trace t = begin_trace(SCALE_IN_FLIGHT, 50, 1, 10);
+    hold_load(&t, 500, 100);
     for (uint32_t i = 1; i <= 300; i++) {
-        hold(&t, 500 + i, 1);
+        hold_load(&t, 500 + i, 1);
     }
-    end(&t, "180:12 290:14 400:16 ");
+    end_trace(&t, "180:12 290:14 400:16 ");
 }
 
 /* Three seconds of 1300: the mean of 6 s wants 6, 10 and 14 until second 106, then 10 and 6. Each
  * holds for 300 s, but no more than 6 came. The mean of 60 s wants 4 until 160, then 3; half of 6
  * is the least until 469. */
-static void a_spike_is_kept_for_the_patience(void **state)
+static void a_spike_is_kept_for_the_stabilization_window(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_IN_FLIGHT, 50, 1, 2);
-    hold(&t, 100, 100);
-    hold(&t, 1300, 3);
-    hold(&t, 100, 500);
-    end(&t, "101:6 409:4 461:3 469:2 ");
+    struct load_trace t = begin_trace(SCALE_IN_FLIGHT, 50, 1, 2);
+    hold_load(&t, 100, 100);
+    hold_load(&t, 1300, 3);
+    hold_load(&t, 100, 500);
+    end_trace(&t, "101:6 409:4 461:3 469:2 ");
 }
 
 /* 0 to 580 every 30 s: each mean of 60 s is 290, and that of 6 s never reaches 12 instances. */
 static void a_sawtooth_changes_nothing(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_RPS, 50, 1, 6);
-    hold(&t, 290, 60);
+    struct load_trace t = begin_trace(SCALE_RPS, 50, 1, 6);
+    hold_load(&t, 290, 60);
     for (uint32_t i = 0; i < 1800; i++) {
-        hold(&t, (i + 15) % 30 * 20, 1);
+        hold_load(&t, (i + 15) % 30 * 20, 1);
     }
-    end(&t, "");
+    end_trace(&t, "");
 }
 
 /* A new leader takes nothing for 60 s, then half in each 60 s; the last one goes after 600 s. */
-static void silence_halves_it_and_then_it_sleeps_until_there_is_work(void **state)
+static void an_idle_service_halves_then_scales_to_zero(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_IN_FLIGHT, 50, 0, 16);
-    hold(&t, 0, 700);
+    struct load_trace t = begin_trace(SCALE_IN_FLIGHT, 50, 0, 16);
+    hold_load(&t, 0, 700);
     assert_text(&t.why, "scaled down 1 -> 0 (idle for 600s)");
-    hold(&t, 0.01, 1);
-    hold(&t, 0, 600);
-    end(&t, "61:8 121:4 181:2 241:1 600:0 701:1 1301:0 ");
+    hold_load(&t, 0.01, 1);
+    hold_load(&t, 0, 600);
+    end_trace(&t, "61:8 121:4 181:2 241:1 600:0 701:1 1301:0 ");
 }
 
-static void what_is_not_known_takes_nothing_away_and_an_outage_adds_nothing(void **state)
+static void missing_data_and_outages_do_not_change_the_count(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_IN_FLIGHT, 50, 0, 4);
+    struct load_trace t = begin_trace(SCALE_IN_FLIGHT, 50, 0, 4);
     t.sample.missing[SCALE_IN_FLIGHT] = true;
-    hold(&t, 0, 1000);
+    hold_load(&t, 0, 1000);
     t.sample.failing = 3;
     t.sample.ready = 1;
-    hold(&t, 400, 100);
+    hold_load(&t, 400, 100);
     t.sample.failing = 0;
-    hold(&t, 400, 1);
-    end(&t, "1101:8 ");
+    hold_load(&t, 400, 1);
+    end_trace(&t, "1101:8 ");
 }
 
 /* One core in all at half a core each, and four of eight not measured: 2 + 4. */
 static void instances_that_are_not_measured_count_as_busy_on_the_way_down(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_CPU, 0.5, 1, 8);
+    struct load_trace t = begin_trace(SCALE_CPU, 0.5, 1, 8);
     t.sample.measured = 4;
-    hold(&t, 1, 61);
-    end(&t, "61:6 ");
+    hold_load(&t, 1, 61);
+    end_trace(&t, "61:6 ");
 }
 
 /* (200 / 10 s + 20 a second) / 10 a second each. */
-static void a_queue_is_worked_off_at_the_pace_that_was_seen(void **state)
+static void a_queue_scales_by_the_observed_message_rate(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_QUEUE, 10, 0, 1);
+    struct load_trace t = begin_trace(SCALE_QUEUE, 10, 0, 1);
     t.sample.arrived = 20;
     t.sample.done = 10;
     t.sample.waits = true;
-    hold(&t, 200, 1);
+    hold_load(&t, 200, 1);
     assert_text(&t.why, "scaled up 1 -> 4 (backlog 200, 20 msg/s, "
                         "capacity 10 msg/s per instance)");
-    end(&t, "1:4 ");
+    end_trace(&t, "1:4 ");
 }
 
 /* Nothing is done after 11 s; three messages are work for three at most. */
 static void long_messages_get_an_instance_each(void **state)
 {
     (void)state;
-    struct trace t = begin(SCALE_QUEUE, 10, 0, 0);
+    struct load_trace t = begin_trace(SCALE_QUEUE, 10, 0, 0);
     t.sample.waits = true;
-    hold(&t, 3, 100);
-    end(&t, "1:1 12:3 ");
+    hold_load(&t, 3, 100);
+    end_trace(&t, "1:1 12:3 ");
 }
 
 /* A new leader has seen no pace; and of idle instances it sees one that is too low. */
-static void workers_without_work_go(void **state)
+static void idle_workers_are_removed(void **state)
 {
     (void)state;
     for (uint64_t rate = 0; rate <= 8; rate += 8) {
-        struct trace t = begin(SCALE_QUEUE, 10, 1, 8);
+        struct load_trace t = begin_trace(SCALE_QUEUE, 10, 1, 8);
         t.sample.arrived = t.sample.done = rate;
-        hold(&t, 0, 200);
-        end(&t, "61:4 121:2 181:1 ");
+        hold_load(&t, 0, 200);
+        end_trace(&t, "61:4 121:2 181:1 ");
     }
 }
 
-static bool fails(struct canary_counts canary, struct canary_counts stable)
+static bool canary_fails(struct canary_counts canary, struct canary_counts stable)
 {
     struct buf why;
     buf_init(&why, 1024);
@@ -197,14 +199,17 @@ static void a_canary_fails_by_counts(void **state)
 {
     (void)state;
     const struct canary_counts none = {0};
-    assert_false(fails((struct canary_counts){2, 2, 0}, none));
-    assert_true(fails((struct canary_counts){3, 3, 0}, none));
-    assert_false(fails((struct canary_counts){1000, 15, 15}, none));
-    assert_true(fails((struct canary_counts){1000, 16, 0}, none));
-    assert_true(fails((struct canary_counts){1000, 0, 16}, none));
-    assert_false(fails((struct canary_counts){100, 24, 0}, (struct canary_counts){1000, 100, 0}));
-    assert_true(fails((struct canary_counts){100, 27, 0}, (struct canary_counts){1000, 100, 0}));
-    assert_false(fails((struct canary_counts){100, 100, 0}, (struct canary_counts){10, 6, 0}));
+    assert_false(canary_fails((struct canary_counts){2, 2, 0}, none));
+    assert_true(canary_fails((struct canary_counts){3, 3, 0}, none));
+    assert_false(canary_fails((struct canary_counts){1000, 15, 15}, none));
+    assert_true(canary_fails((struct canary_counts){1000, 16, 0}, none));
+    assert_true(canary_fails((struct canary_counts){1000, 0, 16}, none));
+    assert_false(
+        canary_fails((struct canary_counts){100, 24, 0}, (struct canary_counts){1000, 100, 0}));
+    assert_true(
+        canary_fails((struct canary_counts){100, 27, 0}, (struct canary_counts){1000, 100, 0}));
+    assert_false(
+        canary_fails((struct canary_counts){100, 100, 0}, (struct canary_counts){10, 6, 0}));
 
     struct counts_responses answers = {.attempts = 2};
     struct canary_counts tally = {0};
@@ -233,14 +238,14 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_step_is_followed_within_seconds),
         cmocka_unit_test(a_ramp_is_followed_without_panic),
-        cmocka_unit_test(a_spike_is_kept_for_the_patience),
+        cmocka_unit_test(a_spike_is_kept_for_the_stabilization_window),
         cmocka_unit_test(a_sawtooth_changes_nothing),
-        cmocka_unit_test(silence_halves_it_and_then_it_sleeps_until_there_is_work),
-        cmocka_unit_test(what_is_not_known_takes_nothing_away_and_an_outage_adds_nothing),
+        cmocka_unit_test(an_idle_service_halves_then_scales_to_zero),
+        cmocka_unit_test(missing_data_and_outages_do_not_change_the_count),
         cmocka_unit_test(instances_that_are_not_measured_count_as_busy_on_the_way_down),
-        cmocka_unit_test(a_queue_is_worked_off_at_the_pace_that_was_seen),
+        cmocka_unit_test(a_queue_scales_by_the_observed_message_rate),
         cmocka_unit_test(long_messages_get_an_instance_each),
-        cmocka_unit_test(workers_without_work_go),
+        cmocka_unit_test(idle_workers_are_removed),
         cmocka_unit_test(a_canary_fails_by_counts),
         cmocka_unit_test(a_new_log_error_counts_only_if_it_is_frequent_and_significant),
     };

@@ -10,7 +10,7 @@
 #define DB       BYTES_LITERAL("shop/db")
 #define SHOP     BYTES_LITERAL("shop")
 
-static enum err put(struct world *w, struct bytes path, uint32_t version, const char *boxes)
+static enum err put_secret(struct world *w, struct bytes path, uint32_t version, const char *boxes)
 {
     OK(secret_store_put_encode(
         &(struct encrypted_secret){.name = {path, version}, bytes_of_str(boxes)}, &w->body));
@@ -23,7 +23,7 @@ static enum err remove_path(struct world *w, struct bytes path)
     return world_run(w, SECRET_STORE_CMD_REMOVE);
 }
 
-static bool has(struct world *w, uint32_t version, const char *boxes)
+static bool has_version(struct world *w, uint32_t version, const char *boxes)
 {
     struct encrypted_secret sealed;
     return secret_store_get(&w->txn, (struct secret_reference){DB, version}, &sealed) == ERR_OK &&
@@ -66,39 +66,39 @@ static void names_are_paths_with_or_without_a_version(void **state)
 static void the_newest_versions_are_kept_and_those_that_a_release_names(void **state)
 {
     struct world *w = *state;
-    OK(put(w, BYTES_LITERAL("shop/db2"), 1, "other"));
-    assert_int_equal(put(w, DB, 2, "early"), ERR_CONFLICT);
+    OK(put_secret(w, BYTES_LITERAL("shop/db2"), 1, "other"));
+    assert_int_equal(put_secret(w, DB, 2, "early"), ERR_CONFLICT);
     for (uint32_t version = 1; version <= 9; version++) {
-        OK(put(w, DB, version, version < 9 ? "old" : "new"));
+        OK(put_secret(w, DB, version, version < 9 ? "old" : "new"));
         OK(version == 2 ? deploy_pinned(w, 2, 0) : ERR_OK);
     }
-    assert_int_equal(put(w, DB, 9, "late"), ERR_CONFLICT);
+    assert_int_equal(put_secret(w, DB, 9, "late"), ERR_CONFLICT);
     for (uint32_t version = 1; version <= 8; version++) {
-        assert_int_equal(has(w, version, "old"),
+        assert_int_equal(has_version(w, version, "old"),
                          version == 2 || version > 9 - SECRET_STORE_VERSIONS_KEPT);
     }
-    assert_true(has(w, 0, "new"));
+    assert_true(has_version(w, 0, "new"));
     assert_int_equal(remove_path(w, DB), ERR_CONFLICT);
     OK(remove_path(w, BYTES_LITERAL("shop/db2")));
     assert_int_equal(remove_path(w, BYTES_LITERAL("shop/db2")), ERR_NOT_FOUND);
 }
 
-static void a_value_that_has_been_replaced_is_not_sealed_anew(void **state)
+static void a_replaced_value_is_not_reencrypted(void **state)
 {
     struct world *w = *state;
     const struct encrypted_secret read = {.name = {DB, 1}, BYTES_LITERAL("first")};
-    OK(put(w, DB, 1, "first"));
+    OK(put_secret(w, DB, 1, "first"));
     OK(secret_store_reencrypt_encode(&read, BYTES_LITERAL("anew"), &w->body));
     OK(world_run(w, SECRET_STORE_CMD_ANEW));
-    assert_true(has(w, 1, "anew"));
+    assert_true(has_version(w, 1, "anew"));
     OK(remove_path(w, DB));
-    OK(put(w, DB, 1, "second"));
+    OK(put_secret(w, DB, 1, "second"));
     OK(secret_store_reencrypt_encode(&read, BYTES_LITERAL("anew"), &w->body));
     OK(world_run(w, SECRET_STORE_CMD_ANEW));
-    assert_true(has(w, 1, "second"));
+    assert_true(has_version(w, 1, "second"));
 }
 
-static void a_release_that_follows_overtakes_nobody_and_starts_nothing(void **state)
+static void an_automatic_deploy_overrides_no_user_command(void **state)
 {
     struct world *w = *state;
     struct fleet_row row;
@@ -125,8 +125,8 @@ static void the_number_of_secrets_is_limited(void **state)
         write_raw(&body, BYTES_LITERAL("\0\0\0")); /* a restored row is not counted first */
         OK(world_run(w, SECRET_STORE_CMD_AGAIN));
     }
-    OK(put(w, DB, 1, "last"));
-    assert_int_equal(put(w, SHOP, 1, "one more"), ERR_FULL);
+    OK(put_secret(w, DB, 1, "last"));
+    assert_int_equal(put_secret(w, SHOP, 1, "one more"), ERR_FULL);
 }
 
 static void only_the_new_commands_take_a_large_secret(void **state)
@@ -157,8 +157,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(names_are_paths_with_or_without_a_version),
         WORLD_TEST(the_newest_versions_are_kept_and_those_that_a_release_names),
-        WORLD_TEST(a_value_that_has_been_replaced_is_not_sealed_anew),
-        WORLD_TEST(a_release_that_follows_overtakes_nobody_and_starts_nothing),
+        WORLD_TEST(a_replaced_value_is_not_reencrypted),
+        WORLD_TEST(an_automatic_deploy_overrides_no_user_command),
         WORLD_TEST(the_number_of_secrets_is_limited),
         WORLD_TEST(only_the_new_commands_take_a_large_secret),
     };

@@ -26,7 +26,7 @@ static char root[128];
 static char remarks[1024];
 static struct err_note note;
 
-static int enter(void **state)
+static int set_up(void **state)
 {
     (void)state;
     test_make_dir(root, sizeof(root));
@@ -35,7 +35,7 @@ static int enter(void **state)
     return chdir(root) | mkdir("in", 0700) | mkdir("out", 0700);
 }
 
-static int remove_walked(const char *path, const struct stat *seen, int kind, struct FTW *at)
+static int remove_tree_entry(const char *path, const struct stat *seen, int kind, struct FTW *at)
 {
     (void)seen;
     (void)kind;
@@ -43,13 +43,13 @@ static int remove_walked(const char *path, const struct stat *seen, int kind, st
     return remove(path);
 }
 
-static int leave(void **state)
+static int tear_down(void **state)
 {
     (void)state;
-    return chdir("/") | nftw(root, remove_walked, 8, FTW_DEPTH | FTW_PHYS);
+    return chdir("/") | nftw(root, remove_tree_entry, 8, FTW_DEPTH | FTW_PHYS);
 }
 
-static void put(const char *path, const char *text, mode_t mode)
+static void put_file(const char *path, const char *text, mode_t mode)
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC, 0600);
     OK(file_write_fd(fd, bytes_of_str(text)));
@@ -62,7 +62,7 @@ static unsigned mode_of(const char *path)
     return lstat(path, &seen) == 0 ? seen.st_mode : 0;
 }
 
-static void remark(void *self, const char *path, const char *text)
+static void record_warning(void *self, const char *path, const char *text)
 {
     (void)self;
     (void)text;
@@ -76,7 +76,7 @@ static int pack(const char *dir, const struct bytes *ignore, size_t count,
     int fd = memfd_create("packed", 0);
     OK(artifact_pack(
         &(struct artifact_pack_options){
-            .dir = dir, .ignore = ignore, .ignore_count = count, .warn = remark},
+            .dir = dir, .ignore = ignore, .ignore_count = count, .warn = record_warning},
         fd, ret_packed, &note));
     return fd;
 }
@@ -94,7 +94,7 @@ static bool is_hash_of(const char *dir, struct artifact_hash hash)
     return memcmp(&own, &hash, sizeof(hash)) == 0;
 }
 
-static enum err allow(void *self, uint64_t bytes, struct err_note *why)
+static enum err allow_write(void *self, uint64_t bytes, struct err_note *why)
 {
     (void)self;
     (void)bytes;
@@ -104,7 +104,8 @@ static enum err allow(void *self, uint64_t bytes, struct err_note *why)
 
 static enum err unpack(int fd)
 {
-    const struct artifact_unpack_options sink = {open("out", O_RDONLY), allow, NULL, 1500000000123};
+    const struct artifact_unpack_options sink = {open("out", O_RDONLY), allow_write, NULL,
+                                                 1500000000123};
     uint32_t entries = 0;
     DONE(lseek(fd, 0, SEEK_SET));
     enum err err = artifact_unpack(fd, &sink, &entries, &note);
@@ -119,9 +120,9 @@ static void what_is_unpacked_packs_to_the_same_hash(void **state)
     (void)state;
     struct artifact_pack_result packed;
     DONE(mkdir("in/empty", 0700) | mkdir("in/.bin", 0700) | mkdir("in/" LONG_NAME, 0700));
-    put("in/run", "#!/bin/sh\n", 06700);
-    put("in/" LONG_NAME "/" LONG_NAME, "text", 0666);
-    put("in/nothing", "", 0600);
+    put_file("in/run", "#!/bin/sh\n", 06700);
+    put_file("in/" LONG_NAME "/" LONG_NAME, "text", 0666);
+    put_file("in/nothing", "", 0600);
     DONE(symlink("../" LONG_NAME "/" LONG_NAME, "in/.bin/tool") |
          symlink("/usr/bin/python3", "in/python"));
     DONE(utimensat(AT_FDCWD, "in/run", (struct timespec[]){{1, 0}, {1, 0}}, 0));
@@ -141,7 +142,7 @@ static void what_is_unpacked_packs_to_the_same_hash(void **state)
     assert_false(is_hash_of("in", packed.hash));
 }
 
-static void what_does_not_belong_is_left_out(void **state)
+static void excluded_files_are_not_packed(void **state)
 {
     (void)state;
     const struct bytes ignore[] = {BYTES_LITERAL("*.log"), BYTES_LITERAL("/top"),
@@ -157,10 +158,10 @@ static void what_does_not_belong_is_left_out(void **state)
     }
     DONE(chdir("in"));
     for (size_t i = 0; i < sizeof(gone) / sizeof(gone[0]); i++) {
-        put(gone[i], "x", 0600);
-        put(kept[i / 2], "x", 0600);
+        put_file(gone[i], "x", 0600);
+        put_file(kept[i / 2], "x", 0600);
     }
-    put("secret", "flotilla-secret-1:00", 0600);
+    put_file("secret", "flotilla-secret-1:00", 0600);
     DONE(mkfifo("pipe", 0600) | symlink("../../up", "a/outside") | symlink("../deep", "a/inside") |
          chdir(".."));
     OK(unpack(pack("in", ignore, 4, &packed)));
@@ -174,14 +175,14 @@ static void what_does_not_belong_is_left_out(void **state)
 
 /* ---- unpacking ------------------------------------------------------------------------------- */
 
-struct member {
+struct tar_member {
     uint8_t type; /* 0: there are no more */
     const char *name;
     const char *target;
     uint64_t size; /* as its header says; no content follows */
 };
 
-static enum err unpack_members(const struct member *members)
+static enum err unpack_members(const struct tar_member *members)
 {
     static uint8_t tar[8 * TAR_BLOCK];
     static uint8_t packed[sizeof(tar)];
@@ -197,7 +198,7 @@ static enum err unpack_members(const struct member *members)
     int fd = memfd_create("packed", 0);
     OK(file_write_fd(fd,
                      bytes_of(packed, ZSTD_compress(packed, sizeof(packed), tar, sizeof(tar), 1))));
-    DONE(nftw("out", remove_walked, 8, FTW_DEPTH | FTW_PHYS) | mkdir("out", 0700));
+    DONE(nftw("out", remove_tree_entry, 8, FTW_DEPTH | FTW_PHYS) | mkdir("out", 0700));
     return unpack(fd);
 }
 
@@ -206,7 +207,7 @@ static void nothing_is_written_outside(void **state)
     (void)state;
     char absolute[PATH_MAX];
     (void)snprintf(absolute, sizeof(absolute), "%s/in/x", root);
-    const struct member unsound[][4] = {
+    const struct tar_member unsound[][4] = {
         {{TAR_FILE, "../in/x", "", 0}},
         {{TAR_DIRECTORY, "a", "", 0}, {TAR_FILE, "a/../../in/x", "", 0}},
         {{TAR_FILE, absolute, "", 0}},
@@ -226,11 +227,11 @@ static void nothing_is_written_outside(void **state)
         assert_int_equal(mode_of("in/x"), 0);
         assert_int_equal(mode_of("in"), S_IFDIR | 0700);
     }
-    assert_int_equal(unpack_members((struct member[2]){{TAR_FILE, "a", "", UINT64_MAX}}),
+    assert_int_equal(unpack_members((struct tar_member[2]){{TAR_FILE, "a", "", UINT64_MAX}}),
                      ERR_TOO_LARGE);
-    OK(unpack_members((struct member[4]){{TAR_DIRECTORY, "./", "", 0},
-                                         {TAR_DIRECTORY, "./a/", "", 0},
-                                         {TAR_FILE, "./a//b", "", 0}}));
+    OK(unpack_members((struct tar_member[4]){{TAR_DIRECTORY, "./", "", 0},
+                                             {TAR_DIRECTORY, "./a/", "", 0},
+                                             {TAR_FILE, "./a//b", "", 0}}));
     assert_int_equal(mode_of("out/a/b"), S_IFREG | 0555);
 }
 
@@ -238,7 +239,7 @@ static void nothing_is_written_outside(void **state)
 static void the_size_of_a_release_is_limited(void **state)
 {
     (void)state;
-    struct member file[2] = {{TAR_FILE, "a", "", ARTIFACT_CONTENTS_MAX - TAR_BLOCK - 1}};
+    struct tar_member file[2] = {{TAR_FILE, "a", "", ARTIFACT_CONTENTS_MAX - TAR_BLOCK - 1}};
     assert_int_equal(unpack_members(file), ERR_BAD_INPUT); /* only for its missing content */
     file[0].size++;
     assert_int_equal(unpack_members(file), ERR_TOO_LARGE);
@@ -330,9 +331,10 @@ static void assert_not_packed(const char *limit)
 {
     struct artifact_pack_result packed;
     int fd = memfd_create("packed", 0);
-    assert_int_equal(artifact_pack(&(struct artifact_pack_options){.dir = "in", .warn = remark}, fd,
-                                   &packed, &note),
-                     ERR_TOO_LARGE);
+    assert_int_equal(
+        artifact_pack(&(struct artifact_pack_options){.dir = "in", .warn = record_warning}, fd,
+                      &packed, &note),
+        ERR_TOO_LARGE);
     assert_non_null(strstr(note.text, limit));
     DONE(close(fd));
 }
@@ -350,7 +352,7 @@ static void the_paths_of_a_release_are_limited(void **state)
         DONE(mkdir(path, 0700));
     }
     memset(end, 'x', ARTIFACT_PATH_TEXT_MAX - strlen(path + strlen("in/")));
-    put(path, "", 0600);
+    put_file(path, "", 0600);
     OK(unpack(pack("in", NULL, 0, &packed)));
     assert_true(is_hash_of("out", packed.hash));
 
@@ -358,7 +360,7 @@ static void the_paths_of_a_release_are_limited(void **state)
     assert_not_packed("99 directories");
     DONE(rmdir(path));
     path[strlen(path)] = 'x';
-    put(path, "", 0600);
+    put_file(path, "", 0600);
     assert_not_packed("3071 bytes");
 }
 
@@ -372,22 +374,22 @@ static void count_found(void *self, const struct artifact_hash *hash, enum artif
     ((unsigned *)self)[form]++;
 }
 
-static void only_what_is_whole_gets_its_name(void **state)
+static void only_a_verified_artifact_gets_its_final_name(void **state)
 {
     (void)state;
-    struct artifact_store shelf;
+    struct artifact_store store;
     struct progress progress = {0};
     struct artifact_pack_result packed;
     unsigned found[ARTIFACT_FORMS] = {0};
     uint8_t bytes[512];
     char path[ARTIFACT_STORE_PATH_MAX];
     uint64_t part = 0;
-    put("in/a", "text", 0600);
+    put_file("in/a", "text", 0600);
     int fd = pack("in", NULL, 0, &packed);
     const struct bytes all = bytes_of(bytes, (size_t)pread(fd, bytes, sizeof(bytes), 0));
     DONE(close(fd));
-    OK(artifact_store_open(&shelf, "out", count_found, found, &note));
-    struct artifact_task task = {.store = &shelf, .hash = packed.hash, .progress = &progress};
+    OK(artifact_store_open(&store, "out", count_found, found, &note));
+    struct artifact_task task = {.store = &store, .hash = packed.hash, .progress = &progress};
 
     OK(artifact_store_write(&task, 0, bytes_from(all, 1)));
     assert_int_equal(artifact_store_commit(&task), ERR_CORRUPT);
@@ -408,11 +410,11 @@ static void only_what_is_whole_gets_its_name(void **state)
 
     task.part = 7;
     OK(artifact_store_write(&task, 0, all));
-    OK(artifact_store_open(&shelf, "out", count_found, found, &note));
+    OK(artifact_store_open(&store, "out", count_found, found, &note));
     assert_memory_equal(found, ((unsigned[]){0, 1, 1}), sizeof(found));
     assert_int_equal(mode_of(artifact_store_path(&task, ARTIFACT_PARTIAL, path)), 0);
 
-    put(artifact_store_path(&task, ARTIFACT_PACKED, path), "rotten", 0600);
+    put_file(artifact_store_path(&task, ARTIFACT_PACKED, path), "rotten", 0600);
     assert_int_equal(artifact_store_verify(&task, &part), ERR_CORRUPT);
     artifact_store_remove(&task, ARTIFACT_UNPACKED);
     DONE(rmdir("out/artifacts") | rmdir("out/releases"));
@@ -420,7 +422,7 @@ static void only_what_is_whole_gets_its_name(void **state)
 
 /* ---- seals ----------------------------------------------------------------------------------- */
 
-static void boxes_open_by_a_key_of_their_ring_and_under_their_name_alone(void **state)
+static void a_secret_decrypts_only_with_its_key_and_name(void **state)
 {
     (void)state;
     const struct secret_ring first = {1, {{{1}}}};
@@ -512,23 +514,23 @@ static void a_patch_has_about_the_changed_files_and_must_give_the_hash(void **st
     struct buf index;
     struct buf patch;
     struct progress progress = {0};
-    struct artifact_store shelf;
+    struct artifact_store store;
     char path[32];
     for (unsigned i = 0; i < 200; i++) {
         (void)snprintf(path, sizeof(path), "in/lib%03u", i);
         put_noise(path, 40000, i);
     }
     put_noise("in/big", 2 << 20, 1000);
-    (void)snprintf(shelf.root, sizeof(shelf.root), "%s", root);
+    (void)snprintf(store.root, sizeof(store.root), "%s", root);
     read_and_close(pack("in", NULL, 0, &old), &packed);
-    struct artifact_task task = {.store = &shelf, .hash = old.hash, .progress = &progress};
+    struct artifact_task task = {.store = &store, .hash = old.hash, .progress = &progress};
     OK(artifact_store_write(&task, 0, buf_bytes(&packed)));
     OK(artifact_store_commit(&task));
     buf_done(&packed);
     buf_init(&index, ARTIFACT_INDEX_MAX);
     OK(artifact_store_read_index(&task, &index));
 
-    put("in/app", "shifts all other files", 0600);
+    put_file("in/app", "shifts all other files", 0600);
     put_noise("in/lib100", 50000, 2000);
     read_and_close(pack("in", NULL, 0, &new), &packed);
     int fd = memfd_create("patch", 0);
@@ -556,10 +558,10 @@ static void only_the_listed_paths_are_packed(void **state)
     const struct artifact_pack_options source = {.dir = "in", .only = only, .only_count = 2};
     struct artifact_pack_result packed;
     DONE(mkdir("in/conf", 0700) | mkdir("in/sql", 0700));
-    put("in/conf/a", "", 0600);
-    put("in/conf/ab", "", 0600);
-    put("in/sq", "", 0600);
-    put("in/sql/init", "", 0600);
+    put_file("in/conf/a", "", 0600);
+    put_file("in/conf/ab", "", 0600);
+    put_file("in/sq", "", 0600);
+    put_file("in/sql/init", "", 0600);
     int fd = memfd_create("packed", 0);
     OK(artifact_pack(&source, fd, &packed, &note));
     OK(unpack(fd));
@@ -570,18 +572,20 @@ static void only_the_listed_paths_are_packed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(what_is_unpacked_packs_to_the_same_hash, enter, leave),
-        cmocka_unit_test_setup_teardown(what_does_not_belong_is_left_out, enter, leave),
-        cmocka_unit_test_setup_teardown(nothing_is_written_outside, enter, leave),
-        cmocka_unit_test_setup_teardown(the_compressed_size_of_a_release_is_limited, enter, leave),
-        cmocka_unit_test_setup_teardown(the_size_of_a_release_is_limited, enter, leave),
-        cmocka_unit_test_setup_teardown(the_files_of_a_release_are_limited, enter, leave),
-        cmocka_unit_test_setup_teardown(the_paths_of_a_release_are_limited, enter, leave),
-        cmocka_unit_test_setup_teardown(only_what_is_whole_gets_its_name, enter, leave),
+        cmocka_unit_test_setup_teardown(what_is_unpacked_packs_to_the_same_hash, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(excluded_files_are_not_packed, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(nothing_is_written_outside, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_compressed_size_of_a_release_is_limited, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(the_size_of_a_release_is_limited, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_files_of_a_release_are_limited, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_paths_of_a_release_are_limited, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(only_a_verified_artifact_gets_its_final_name, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(a_patch_has_about_the_changed_files_and_must_give_the_hash,
-                                        enter, leave),
-        cmocka_unit_test_setup_teardown(only_the_listed_paths_are_packed, enter, leave),
-        cmocka_unit_test(boxes_open_by_a_key_of_their_ring_and_under_their_name_alone),
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(only_the_listed_paths_are_packed, set_up, tear_down),
+        cmocka_unit_test(a_secret_decrypts_only_with_its_key_and_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

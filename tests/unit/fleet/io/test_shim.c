@@ -164,7 +164,8 @@ static int set_up(void **state)
     return 0;
 }
 
-static int remove_one(const char *path, const struct stat *status, int kind, struct FTW *walk)
+static int remove_tree_entry(const char *path, const struct stat *status, int kind,
+                             struct FTW *walk)
 {
     (void)status;
     (void)kind;
@@ -191,11 +192,11 @@ static int tear_down(void **state)
     close_server();
     loop_free(rig.loop);
     buf_done(&rig.output);
-    return nftw(rig.dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+    return nftw(rig.dir, remove_tree_entry, 16, FTW_DEPTH | FTW_PHYS);
 }
 
 /* $TEST is this program, $DIR the test's directory. */
-static struct shim *start(const char *command, struct shim_spec spec)
+static struct shim *start_shim(const char *command, struct shim_spec spec)
 {
     static unsigned count;
     char name[16];
@@ -237,7 +238,7 @@ static void await_cause(struct shim *shim, enum shim_exit_cause cause, uint32_t 
     assert_int_equal(status->exit_code, exit_code);
 }
 
-static bool collect(void *context, const struct shim_line *line)
+static bool collect_line(void *context, const struct shim_line *line)
 {
     (void)context;
     assert_int_equal(buf_printf(&rig.output, "%s%.*s\n", line->stream == SHIM_STDERR ? "!" : "",
@@ -246,7 +247,7 @@ static bool collect(void *context, const struct shim_line *line)
     return true;
 }
 
-static const char *collected(void)
+static const char *collected_output(void)
 {
     assert_int_equal(buf_append(&rig.output, bytes_of("", 1)), ERR_OK);
     buf_clear(&rig.output);
@@ -256,8 +257,8 @@ static const char *collected(void)
 /* All that is not acknowledged. */
 static const char *output_of(struct shim *shim)
 {
-    (void)shim_read_output(shim, 0, collect, NULL);
-    return collected();
+    (void)shim_read_output(shim, 0, collect_line, NULL);
+    return collected_output();
 }
 
 static const char *await_output(struct shim *shim, const char *text)
@@ -269,18 +270,18 @@ static const char *await_output(struct shim *shim, const char *text)
 /* Of a process that has said "pid N." */
 static int await_process(struct shim *shim)
 {
-    const char *said = strstr(await_output(shim, ".\n"), "pid ");
-    int pidfd = pidfd_open((pid_t)strtol(said + 4, NULL, 10), 0);
+    const char *message = strstr(await_output(shim, ".\n"), "pid ");
+    int pidfd = pidfd_open((pid_t)strtol(message + 4, NULL, 10), 0);
     assert_true(pidfd >= 0);
     return pidfd;
 }
 
 #define SLEEPER "sh -c 'echo pid $$.; exec sleep 600'"
 
-static const char *run(const char *command, struct shim_spec spec)
+static const char *run_command(const char *command, struct shim_spec spec)
 {
     spec.when = SHIM_NEVER;
-    struct shim *shim = start(command, spec);
+    struct shim *shim = start_shim(command, spec);
     (void)await_state(shim, SHIM_ENDED);
     return output_of(shim);
 }
@@ -288,7 +289,7 @@ static const char *run(const char *command, struct shim_spec spec)
 /* word: of the warning. */
 static void skip_if_lacking(const char *word)
 {
-    assert_string_equal(run("true", (struct shim_spec){.dir = BYTES_LITERAL("/usr")}), "");
+    assert_string_equal(run_command("true", (struct shim_spec){.dir = BYTES_LITERAL("/usr")}), "");
     struct bytes warning = shims_warning(rig.shims);
     if (geteuid() != 0 || memmem(warning.data, warning.len, word, strlen(word)) != NULL) {
         skip();
@@ -312,13 +313,13 @@ static void the_end_of_a_one_shot_and_its_lines_wait_for_the_next_server(void **
     assert_int_equal(mkfifo(path_of("go"), 0600), 0);
     const struct shim_spec spec = {.when = SHIM_NEVER, .metadata = BYTES_LITERAL("mine")};
     struct shim *shim =
-        start("echo one; echo two; read x <$DIR/go; printf three >&2; exit 7", spec);
+        start_shim("echo one; echo two; read x <$DIR/go; printf three >&2; exit 7", spec);
     int process = pidfd_open((pid_t)await_state(shim, SHIM_RUNNING)->pid, 0);
     (void)await_output(shim, "two");
-    shim_acknowledge_output(shim, shim_read_output(shim, 0, collect, NULL));
+    shim_acknowledge_output(shim, shim_read_output(shim, 0, collect_line, NULL));
     shim_request_status(shim);
     LOOP_UNTIL(rig.loop, shim_status(shim)->answered != 0);
-    assert_string_equal(collected(), "one\ntwo\n");
+    assert_string_equal(collected_output(), "one\ntwo\n");
     kill_server();
     put_file("go", "\n");
     await_end(process);
@@ -334,12 +335,12 @@ static void the_end_of_a_one_shot_and_its_lines_wait_for_the_next_server(void **
     assert_null(shims_next(rig.shims, NULL));
 }
 
-static void it_is_restarted_until_its_budget_is_spent(void **state)
+static void an_instance_restarts_until_its_budget_is_used_up(void **state)
 {
     (void)state;
-    struct shim *failing = start("echo x; exit 1", (struct shim_spec){.budget = {1, LONG}});
-    struct shim *once = start("mkdir $DIR/ran 2>&- && kill -9 $$; true",
-                              (struct shim_spec){.when = SHIM_ON_FAILURE});
+    struct shim *failing = start_shim("echo x; exit 1", (struct shim_spec){.budget = {1, LONG}});
+    struct shim *once = start_shim("mkdir $DIR/ran 2>&- && kill -9 $$; true",
+                                   (struct shim_spec){.when = SHIM_ON_FAILURE});
     assert_int_equal(await_state(failing, SHIM_GIVEN_UP)->restarts, 1);
     assert_string_equal(output_of(failing), "x\nx\n");
     await_cause(once, SHIM_EXITED, 0);
@@ -352,50 +353,52 @@ static void a_simple_command_replaces_its_shell(void **state)
     static const char *const simple[] = {"sh -c 'echo $PPID; :' 2>&1\n",
                                          "A=\"a b\" sh -c \"echo \\$PPID\""};
     for (size_t i = 0; i < sizeof(simple) / sizeof(simple[0]); i++) {
-        struct shim *shim = start(simple[i], (struct shim_spec){.when = SHIM_NEVER});
+        struct shim *shim = start_shim(simple[i], (struct shim_spec){.when = SHIM_NEVER});
         uint32_t parent = await_state(shim, SHIM_ENDED)->shim_pid;
         assert_int_equal(strtol(output_of(shim), NULL, 10), parent);
     }
-    assert_string_equal(run("A=b printenv A", (struct shim_spec){0}), "b\n");
-    assert_string_equal(run("PATH=/none kill -l 9", (struct shim_spec){0}), "KILL\n");
-    assert_string_equal(run("A=${B:-x y} printenv A", (struct shim_spec){0}), "x y\n");
-    assert_string_equal(run("${B:=expr} 1", (struct shim_spec){0}), "1\n");
-    assert_string_equal(run("echo a && echo b", (struct shim_spec){0}), "a\nb\n");
-    assert_string_equal(run("echo a\necho b", (struct shim_spec){0}), "a\nb\n");
-    assert_string_equal(run(">/dev/null cd /", (struct shim_spec){0}), "");
-    await_cause(start("exit 3", (struct shim_spec){.when = SHIM_NEVER}), SHIM_EXITED, 3);
+    assert_string_equal(run_command("A=b printenv A", (struct shim_spec){0}), "b\n");
+    assert_string_equal(run_command("PATH=/none kill -l 9", (struct shim_spec){0}), "KILL\n");
+    assert_string_equal(run_command("A=${B:-x y} printenv A", (struct shim_spec){0}), "x y\n");
+    assert_string_equal(run_command("${B:=expr} 1", (struct shim_spec){0}), "1\n");
+    assert_string_equal(run_command("echo a && echo b", (struct shim_spec){0}), "a\nb\n");
+    assert_string_equal(run_command("echo a\necho b", (struct shim_spec){0}), "a\nb\n");
+    assert_string_equal(run_command(">/dev/null cd /", (struct shim_spec){0}), "");
+    await_cause(start_shim("exit 3", (struct shim_spec){.when = SHIM_NEVER}), SHIM_EXITED, 3);
 }
 
 static void all_of_a_pipeline_get_the_signal_and_their_grace(void **state)
 {
     (void)state;
     struct shim *shim =
-        start("$TEST until-signal >&2 | cat", (struct shim_spec){.stop_signal = SIGUSR1});
+        start_shim("$TEST until-signal >&2 | cat", (struct shim_spec){.stop_signal = SIGUSR1});
     (void)await_output(shim, "waits");
     shim_stop(shim);
     await_cause(shim, SHIM_SIGNALED, SIGUSR1);
     assert_string_equal(output_of(shim), "!waits\n!goes\n");
 }
 
-static void what_does_not_stop_is_killed_wherever_it_hides(void **state)
+static void descendants_that_ignore_the_stop_signal_are_killed(void **state)
 {
     (void)state;
-    struct shim *shim = start("trap '' TERM; (setsid " SLEEPER " &); sleep 600",
-                              (struct shim_spec){.grace = CLK_MS(1)});
+    struct shim *shim = start_shim("trap '' TERM; (setsid " SLEEPER " &); sleep 600",
+                                   (struct shim_spec){.grace = CLK_MS(1)});
     int hidden = await_process(shim);
     shim_stop(shim);
     await_cause(shim, SHIM_SIGNALED, SIGKILL);
     assert_true(has_ended(hidden));
     wire_close_fd(&hidden);
-    assert_string_equal(run("setsid sleep 600 & sleep 600 &", (struct shim_spec){0}), "");
+    assert_string_equal(run_command("setsid sleep 600 & sleep 600 &", (struct shim_spec){0}), "");
 }
 
 static void time_watchdog_and_probe_end_a_run_with_their_cause(void **state)
 {
     (void)state;
-    struct shim *slow = start("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .timeout = 1});
-    struct shim *mute = start("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .watchdog = 1});
-    struct shim *ill = start("sleep 600", (struct shim_spec){0});
+    struct shim *slow =
+        start_shim("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .timeout = 1});
+    struct shim *mute =
+        start_shim("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .watchdog = 1});
+    struct shim *ill = start_shim("sleep 600", (struct shim_spec){0});
     shim_fail_run(ill, SHIM_NOT_ALIVE);
     await_cause(slow, SHIM_TIMED_OUT, SIGTERM);
     await_cause(mute, SHIM_TIMED_OUT, SIGTERM);
@@ -404,7 +407,7 @@ static void time_watchdog_and_probe_end_a_run_with_their_cause(void **state)
     assert_int_equal(shim_status(ill)->state, SHIM_RUNNING);
 }
 
-static void it_says_ready_and_keeps_its_socket_over_restarts(void **state)
+static void an_instance_reports_ready_and_keeps_its_socket(void **state)
 {
     (void)state;
     struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
@@ -415,8 +418,8 @@ static void it_says_ready_and_keeps_its_socket_over_restarts(void **state)
     assert_int_equal(listen(listener.fd, 4), 0);
     assert_int_equal(getsockname(listener.fd, (struct sockaddr *)&addr, &len), 0);
     struct shim *shim =
-        start("$TEST serve-one",
-              (struct shim_spec){.notify = true, .sockets = &listener, .socket_count = 1});
+        start_shim("$TEST serve-one",
+                   (struct shim_spec){.notify = true, .sockets = &listener, .socket_count = 1});
     wire_close_fd(&listener.fd);
     for (uint32_t starts = 1; starts <= 2; starts++) {
         LOOP_UNTIL(rig.loop, shim_status(shim)->starts == starts && shim_status(shim)->ready);
@@ -427,7 +430,7 @@ static void it_says_ready_and_keeps_its_socket_over_restarts(void **state)
     (void)await_output(shim, "1 http\n1 http\n");
 }
 
-static void probe(struct shim *shim, const char *command, clk_ns timeout)
+static void run_probe(struct shim *shim, const char *command, clk_ns timeout)
 {
     rig.probes = 0;
     shim_run_probe(shim, 1, bytes_of_str(command), timeout);
@@ -439,19 +442,19 @@ static void probes_run_as_the_instance_does(void **state)
     (void)state;
     const struct shim_variable key = {BYTES_LITERAL("KEY"), BYTES_LITERAL("sesame"), SHIM_SECRET};
     struct shim *shim =
-        start("sleep 600", (struct shim_spec){.variables = &key, .variable_count = 1});
-    probe(shim, "test $KEY = sesame", LONG);
+        start_shim("sleep 600", (struct shim_spec){.variables = &key, .variable_count = 1});
+    run_probe(shim, "test $KEY = sesame", LONG);
     assert_true(rig.passed);
-    probe(shim, "echo is $KEY >&2; exit 2", LONG);
+    run_probe(shim, "echo is $KEY >&2; exit 2", LONG);
     assert_false(rig.passed);
     assert_string_equal(rig.probed, "is ***\nexit code 2");
-    probe(shim, "sleep 600", 1);
+    run_probe(shim, "sleep 600", 1);
     assert_string_equal(rig.probed, "the probe timed out");
     assert_string_equal(output_of(shim), "");
 }
 
 /* Every connection of this process with a shim. */
-static void cut_links(void)
+static void close_connections(void)
 {
     struct stat spawner;
     assert_int_equal(fstat(rig.spawner.fd, &spawner), 0);
@@ -466,15 +469,15 @@ static void cut_links(void)
     }
 }
 
-static void a_probe_is_asked_again_over_a_new_connection(void **state)
+static void a_probe_is_resent_over_a_new_connection(void **state)
 {
     (void)state;
-    struct shim *shim = start("until test -e $DIR/a; do sleep 0.01; done; echo asked; sleep 600",
-                              (struct shim_spec){0});
+    struct shim *shim = start_shim(
+        "until test -e $DIR/a; do sleep 0.01; done; echo asked; sleep 600", (struct shim_spec){0});
     rig.probes = 0;
     shim_run_probe(shim, 1, BYTES_LITERAL("test -e $DIR/a || { touch $DIR/a; sleep 600; }"), LONG);
     (void)await_output(shim, "asked\n");
-    cut_links();
+    close_connections();
     LOOP_UNTIL(rig.loop, rig.probes == 1);
     assert_true(rig.passed);
 }
@@ -482,13 +485,14 @@ static void a_probe_is_asked_again_over_a_new_connection(void **state)
 static void a_process_begins_clean(void **state)
 {
     (void)state;
-    assert_string_equal(run("ls /proc/self/fd", (struct shim_spec){0}), "0\n1\n2\n3\n");
+    assert_string_equal(run_command("ls /proc/self/fd", (struct shim_spec){0}), "0\n1\n2\n3\n");
+    assert_string_equal(run_command("grep -E '^(Umask|SigBlk|SigIgn|NoNewPrivs)' /proc/self/status",
+                                    (struct shim_spec){0}),
+                        "Umask:\t0022\nSigBlk:\t0000000000000000\nSigIgn:\t0000000000000000\n"
+                        "NoNewPrivs:\t1\n");
     assert_string_equal(
-        run("grep -E '^(Umask|SigBlk|SigIgn|NoNewPrivs)' /proc/self/status", (struct shim_spec){0}),
-        "Umask:\t0022\nSigBlk:\t0000000000000000\nSigIgn:\t0000000000000000\n"
-        "NoNewPrivs:\t1\n");
-    assert_string_equal(
-        run("ulimit -n; echo $FLOTILLA_TEST_LOOP >/dev/stdout", (struct shim_spec){0}), "1024\n\n");
+        run_command("ulimit -n; echo $FLOTILLA_TEST_LOOP >/dev/stdout", (struct shim_spec){0}),
+        "1024\n\n");
 }
 
 static void secrets_are_in_memory_and_never_in_the_output(void **state)
@@ -497,23 +501,23 @@ static void secrets_are_in_memory_and_never_in_the_output(void **state)
     const struct shim_variable secrets[] = {
         {BYTES_LITERAL("A"), BYTES_LITERAL("sesame"), SHIM_SECRET},
         {BYTES_LITERAL("B"), BYTES_LITERAL("{\n  open\n}\n"), SHIM_FILE}};
-    const char *output = run("echo $A; cat $B; echo $B",
-                             (struct shim_spec){.variables = secrets, .variable_count = 2});
+    const char *output = run_command("echo $A; cat $B; echo $B",
+                                     (struct shim_spec){.variables = secrets, .variable_count = 2});
     const char expected[] = "***\n{\n  ***\n}\n/dev/shm/";
     assert_memory_equal(output, expected, strlen(expected));
     *strrchr(output, '/') = '\0';
     assert_int_not_equal(access(strchr(output, '/'), F_OK), 0);
 }
 
-static void it_has_a_directory_of_its_own_until_its_end(void **state)
+static void an_instance_has_a_state_directory_until_it_ends(void **state)
 {
     (void)state;
     const struct shim_spec spec = {.when = SHIM_ON_FAILURE,
                                    .lease = LONG,
                                    .user = bytes_of_str(geteuid() == 0 ? "nobody" : "")};
-    struct shim *shim = start("test -d a/b && echo $STATE_DIRECTORY && exit;"
-                              "mkdir -p a/b; ln -s $DIR/kept a/link; chmod 500 a; exit 1",
-                              spec);
+    struct shim *shim = start_shim("test -d a/b && echo $STATE_DIRECTORY && exit;"
+                                   "mkdir -p a/b; ln -s $DIR/kept a/link; chmod 500 a; exit 1",
+                                   spec);
     put_file("kept/file", "text");
     shim_renew_lease(shim, shim_boot_clock());
     assert_int_equal(await_state(shim, SHIM_ENDED)->starts, 2);
@@ -526,10 +530,10 @@ static void it_has_a_directory_of_its_own_until_its_end(void **state)
     assert_string_equal(text_at(path_of("kept/file")), "text");
 }
 
-static void a_flood_is_told_once_and_read_in_order(void **state)
+static void heavy_output_is_reported_once_and_read_in_order(void **state)
 {
     (void)state;
-    struct shim *shim = start("seq 30000", (struct shim_spec){.when = SHIM_NEVER});
+    struct shim *shim = start_shim("seq 30000", (struct shim_spec){.when = SHIM_NEVER});
     rig.changes = 0;
     (void)await_state(shim, SHIM_ENDED);
     assert_in_range(rig.changes, 0, 3);
@@ -544,7 +548,7 @@ static void a_flood_is_told_once_and_read_in_order(void **state)
 static void the_processes_of_a_killed_shim_end_and_its_lines_stay(void **state)
 {
     (void)state;
-    struct shim *shim = start("(setsid " SLEEPER " &); sleep 600", (struct shim_spec){0});
+    struct shim *shim = start_shim("(setsid " SLEEPER " &); sleep 600", (struct shim_spec){0});
     int hidden = await_process(shim);
     assert_int_equal(kill((pid_t)shim_status(shim)->shim_pid, SIGKILL), 0);
     (void)await_state(shim, SHIM_LOST);
@@ -558,10 +562,10 @@ static void the_processes_of_a_killed_shim_end_and_its_lines_stay(void **state)
     assert_string_equal(output_of(shim), "");
 }
 
-static void they_end_also_when_nobody_else_is_left(void **state)
+static void processes_end_even_without_spawner_and_server(void **state)
 {
     (void)state;
-    struct shim *shim = start(SLEEPER " | cat", (struct shim_spec){0});
+    struct shim *shim = start_shim(SLEEPER " | cat", (struct shim_spec){0});
     int process = await_process(shim);
     pid_t pid = (pid_t)shim_status(shim)->shim_pid;
     kill_server();
@@ -571,32 +575,33 @@ static void they_end_also_when_nobody_else_is_left(void **state)
     (void)await_state(shims_next(rig.shims, NULL), SHIM_LOST);
 }
 
-static void a_shim_that_is_told_to_go_stops_its_processes_and_is_lost(void **state)
+static void a_terminated_shim_stops_its_processes_and_is_lost(void **state)
 {
     (void)state;
-    struct shim *shim = start("$TEST until-signal", (struct shim_spec){.stop_signal = SIGUSR1});
+    struct shim *shim =
+        start_shim("$TEST until-signal", (struct shim_spec){.stop_signal = SIGUSR1});
     (void)await_output(shim, "waits");
     assert_int_equal(kill((pid_t)shim_status(shim)->shim_pid, SIGTERM), 0);
     (void)await_state(shim, SHIM_LOST);
     assert_string_equal(output_of(shim), "waits\ngoes\n");
 }
 
-static void an_exclusive_one_runs_only_within_its_lease(void **state)
+static void an_exclusive_instance_runs_only_within_its_lease(void **state)
 {
     (void)state;
     const clk_ns lease = 2 * LONG;
-    struct shim *shim = start("sleep 600", (struct shim_spec){.lease = lease, .grace = 1});
+    struct shim *shim = start_shim("sleep 600", (struct shim_spec){.lease = lease, .grace = 1});
     assert_int_equal(shim_status(shim)->state, SHIM_UNLEASED);
     assert_int_equal(shim_status(shim)->starts, 0);
     shim_renew_lease(shim, shim_boot_clock());
     (void)await_state(shim, SHIM_RUNNING);
-    probe(shim, "test -d /proc/$$/fd", LONG);
+    run_probe(shim, "test -d /proc/$$/fd", LONG);
     assert_true(rig.passed);
     shim_stop(shim);
     (void)await_state(shim, SHIM_ENDED);
 
     /* On a busy machine a short lease may be over before it is heard of. */
-    shim = start("sleep 600", (struct shim_spec){.lease = CLK_MS(50), .budget = {0, LONG}});
+    shim = start_shim("sleep 600", (struct shim_spec){.lease = CLK_MS(50), .budget = {0, LONG}});
     const struct shim_status *status = shim_status(shim);
     for (uint32_t starts = 0; starts < 2; starts = status->starts) {
         LOOP_UNTIL(rig.loop, (shim_renew_lease(shim, shim_boot_clock()), status->starts > starts));
@@ -611,7 +616,7 @@ static void a_lease_that_ends_during_a_start_is_no_failure(void **state)
 {
     (void)state;
     const struct shim_spec spec = {.lease = CLK_MS(2), .grace = 1, .budget = {0, LONG}};
-    struct shim *shim = start("sleep 600", spec);
+    struct shim *shim = start_shim("sleep 600", spec);
     const struct shim_status *status = shim_status(shim);
     for (int i = 0; i < 40; i++) {
         clk_ns now = shim_boot_clock();
@@ -625,7 +630,7 @@ static void a_lease_that_ends_during_a_start_is_no_failure(void **state)
 static void a_lease_ends_while_its_shim_hangs(void **state)
 {
     (void)state;
-    struct shim *shim = start("sleep 600", (struct shim_spec){.lease = CLK_MS(100)});
+    struct shim *shim = start_shim("sleep 600", (struct shim_spec){.lease = CLK_MS(100)});
     const struct shim_status *status = shim_status(shim);
     LOOP_UNTIL(rig.loop,
                (shim_renew_lease(shim, shim_boot_clock()), status->state == SHIM_RUNNING));
@@ -636,14 +641,15 @@ static void a_lease_ends_while_its_shim_hangs(void **state)
     }
 }
 
-static void with_root_nothing_of_an_exclusive_one_outlives_its_shim(void **state)
+static void with_root_no_exclusive_process_outlives_its_shim(void **state)
 {
     (void)state;
     skip_if_lacking("mount");
     assert_int_equal(mkfifo(path_of("held"), 0600), 0);
     int held = open(path_of("held"), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    struct shim *shim = start("setsid sh -c 'echo hidden >&2; exec sleep 600' >$DIR/held & wait",
-                              (struct shim_spec){.lease = LONG});
+    struct shim *shim =
+        start_shim("setsid sh -c 'echo hidden >&2; exec sleep 600' >$DIR/held & wait",
+                   (struct shim_spec){.lease = LONG});
     shim_renew_lease(shim, shim_boot_clock());
     (void)await_output(shim, "hidden");
     pid_t pid = (pid_t)shim_status(shim)->shim_pid;
@@ -656,27 +662,27 @@ static void with_root_nothing_of_an_exclusive_one_outlives_its_shim(void **state
     }
 }
 
-static void a_killed_spawner_is_told_and_replaced(void **state)
+static void a_killed_spawner_is_reported_and_replaced(void **state)
 {
     (void)state;
-    struct shim *shim = start("sleep 600", (struct shim_spec){0});
+    struct shim *shim = start_shim("sleep 600", (struct shim_spec){0});
     assert_int_equal(kill(rig.spawner.child, SIGKILL), 0);
     rig.warnings = 0;
     LOOP_UNTIL(rig.loop, rig.warnings > 0 && rig.spawner.fd < 0);
-    assert_string_equal(run("echo again", (struct shim_spec){0}), "again\n");
+    assert_string_equal(run_command("echo again", (struct shim_spec){0}), "again\n");
     assert_int_equal(shim_status(shim)->state, SHIM_RUNNING);
 }
 
 /* ---- users and limits ------------------------------------------------------------------------ */
 
-static void only_users_that_were_named_are_had(void **state)
+static void only_allowed_users_can_run_instances(void **state)
 {
     (void)state;
     const char *other = geteuid() == 0 ? "daemon" : "root";
-    struct shim *shim = start("true", (struct shim_spec){.user = bytes_of_str(other)});
+    struct shim *shim = start_shim("true", (struct shim_spec){.user = bytes_of_str(other)});
     struct bytes why = await_state(shim, SHIM_GIVEN_UP)->text;
     assert_non_null(memmem(why.data, why.len, "--run-as", 8));
-    shim = start("true", (struct shim_spec){.user = BYTES_LITERAL("no-such-user")});
+    shim = start_shim("true", (struct shim_spec){.user = BYTES_LITERAL("no-such-user")});
     assert_int_equal(await_state(shim, SHIM_GIVEN_UP)->cause, SHIM_NOT_ENDED);
 }
 
@@ -696,37 +702,38 @@ static void another_user_reads_its_release_below_a_closed_directory(void **state
         const struct shim_spec spec = {
             .user = BYTES_LITERAL("nobody"), .dir = bytes_of_str(real), .private_tmp = is_private};
         assert_string_equal(
-            run("id -un; pwd -P; cat $PWD/file; ls $DIR; touch new 2>&- || echo mine", spec),
+            run_command("id -un; pwd -P; cat $PWD/file; ls $DIR; touch new 2>&- || echo mine",
+                        spec),
             expected);
     }
-    assert_string_equal(run("touch /tmp/a; ls /tmp", (struct shim_spec){.private_tmp = true}),
-                        "a\n");
+    assert_string_equal(
+        run_command("touch /tmp/a; ls /tmp", (struct shim_spec){.private_tmp = true}), "a\n");
 }
 
-static void want_of_memory_is_told_as_such(void **state)
+static void an_oom_kill_is_reported_as_such(void **state)
 {
     (void)state;
     skip_if_lacking("rlimit");
     const struct shim_spec spec = {.when = SHIM_NEVER, .limits = {500, 1000, 24 << 20, 20}};
-    await_cause(start("dd if=/dev/zero of=/dev/null bs=64M count=1", spec), SHIM_OUT_OF_MEMORY,
+    await_cause(start_shim("dd if=/dev/zero of=/dev/null bs=64M count=1", spec), SHIM_OUT_OF_MEMORY,
                 SIGKILL);
-    await_cause(start("kill -9 $$", spec), SHIM_SIGNALED, SIGKILL);
+    await_cause(start_shim("kill -9 $$", spec), SHIM_SIGNALED, SIGKILL);
 }
 
 /* Version 2 resets its counters when its controllers are disabled; this test recreates a group of
  * version 1. */
-static void want_of_memory_is_told_also_when_the_count_began_anew(void **state)
+static void an_oom_kill_is_reported_after_a_counter_reset(void **state)
 {
     (void)state;
     skip_if_lacking("rlimit");
     assert_int_equal(mkfifo(path_of("go"), 0600), 0);
     const struct shim_spec spec = {.budget = {1, LONG}, .limits = {.memory = 24 << 20}};
     struct shim *shim =
-        start("group=/sys/fs/cgroup/memory$(sed -n 's/.*:memory://p' /proc/self/cgroup);"
-              "mkdir $STATE_DIRECTORY/ran || { echo $$ >$group/../tasks && rmdir $group;"
-              "echo asked; read x <$DIR/go; echo $$ >$group/tasks; };"
-              "exec dd if=/dev/zero of=/dev/null bs=64M count=1",
-              spec);
+        start_shim("group=/sys/fs/cgroup/memory$(sed -n 's/.*:memory://p' /proc/self/cgroup);"
+                   "mkdir $STATE_DIRECTORY/ran || { echo $$ >$group/../tasks && rmdir $group;"
+                   "echo asked; read x <$DIR/go; echo $$ >$group/tasks; };"
+                   "exec dd if=/dev/zero of=/dev/null bs=64M count=1",
+                   spec);
     (void)await_output(shim, "asked");
     char name[SHIM_NAME_MAX + 1];
     assert_int_equal(bytes_to_cstr(shim_name(shim), name, sizeof(name)), ERR_OK);
@@ -743,7 +750,7 @@ static void want_of_memory_is_told_also_when_the_count_began_anew(void **state)
 static void usage_is_measured(void **state)
 {
     (void)state;
-    struct shim *shim = start("while :; do :; done", (struct shim_spec){0});
+    struct shim *shim = start_shim("while :; do :; done", (struct shim_spec){0});
     const struct shim_status *status = shim_status(shim);
     LOOP_UNTIL(rig.loop, (shim_measure_usage(shim), status->cpu > 0 && status->memory > 0));
 }
@@ -780,7 +787,7 @@ static void on_line(struct line_splitter *lines, struct bytes text)
 {
     (void)lines;
     assert_true(text.len <= SHIM_LINE_MAX);
-    (void)collect(NULL, &(struct shim_line){.text = text});
+    (void)collect_line(NULL, &(struct shim_line){.text = text});
 }
 
 static const char *lines_of(struct bytes output, size_t at_once)
@@ -802,7 +809,7 @@ static const char *lines_of(struct bytes output, size_t at_once)
     }
     line_splitter_finish(&lines);
     redactor_done(&mask);
-    return collected();
+    return collected_output();
 }
 
 static void secrets_are_masked_however_they_are_read_and_split(void **state)
@@ -911,7 +918,7 @@ static void secrets_are_masked_in_json_and_percent_encoding(void **state)
     mem_free(long_line);
 }
 
-static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **state)
+static void a_full_spool_reports_drops_and_an_empty_one_has_no_blocks(void **state)
 {
     (void)state;
     struct spool spool;
@@ -927,9 +934,9 @@ static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **s
         }
         spool_flush(&spool);
         spool_acknowledge(&spool, before);
-        assert_int_equal(spool_read(&spool, before, collect, NULL), spool.end);
+        assert_int_equal(spool_read(&spool, before, collect_line, NULL), spool.end);
         assert_int_equal(rig.output.len, 5 * (sizeof(text) + 1));
-        assert_memory_equal(collected(), text, sizeof(text));
+        assert_memory_equal(collected_output(), text, sizeof(text));
     }
     for (int i = 0; i < 10; i++) {
         spool_add_line(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
@@ -937,11 +944,11 @@ static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **s
     spool_flush(&spool);
     assert_int_equal(spool.dropped, 3);
     spool_acknowledge(&spool, spool.end);
-    (void)spool_read(&spool, spool.acknowledged, collect, NULL);
-    assert_non_null(strstr(collected(), "!flotilla: 3 lines were dropped"));
+    (void)spool_read(&spool, spool.acknowledged, collect_line, NULL);
+    assert_non_null(strstr(collected_output(), "!flotilla: 3 lines were dropped"));
     assert_int_equal(pwrite(fd, "?", 1, (off_t)(4096 + (spool.end - 1) % spool.size)), 1);
-    assert_int_equal(spool_read(&spool, spool.acknowledged, collect, NULL), spool.end);
-    assert_string_equal(collected(), "");
+    assert_int_equal(spool_read(&spool, spool.acknowledged, collect_line, NULL), spool.end);
+    assert_string_equal(collected_output(), "");
     spool_acknowledge(&spool, spool.end);
     assert_int_equal(fstat(fd, &status), 0);
     assert_int_equal(status.st_size, 0);
@@ -972,7 +979,7 @@ static void messages_of_other_versions_are_understood(void **state)
 }
 
 /* A tree as version 2 has it, in a container; writing to cgroup.subtree_control is refused. */
-static void plant_unified_tree(const char *own, const char *neighbour)
+static void create_fake_cgroup2_tree(const char *own, const char *neighbour)
 {
     char mounts[2 * PATH_MAX];
     (void)snprintf(mounts, sizeof(mounts), "1 2 0:3 /box %s rw shared:4 - cgroup2 none rw\n",
@@ -985,7 +992,7 @@ static void plant_unified_tree(const char *own, const char *neighbour)
     put_file("sys/unit/cgroup.controllers", "cpu io memory pids\n");
 }
 
-static void version_2_has_limits_and_usage_beside_the_leaf(void **state)
+static void cgroup2_has_limits_and_usage_beside_the_leaf(void **state)
 {
     (void)state;
     static const char *const files[][2] = {
@@ -993,7 +1000,7 @@ static void version_2_has_limits_and_usage_beside_the_leaf(void **state)
         {"sys/unit/a/cpu.weight", "50"},      {"sys/unit/a/cpu.max", "150000 100000"},
         {"sys/unit/a/pids.max", "9"},         {"sys/unit/a/cgroup.procs", "0"}};
     struct cgroup group;
-    plant_unified_tree("0::/box/unit/" CGROUP_LEAF "\n", "flotilla-shim\n");
+    create_fake_cgroup2_tree("0::/box/unit/" CGROUP_LEAF "\n", "flotilla-shim\n");
     put_file("sys/unit/cgroup.subtree_control", "cpu memory pids\n");
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
         put_file(files[i][0], "");
@@ -1018,12 +1025,12 @@ static void version_2_has_limits_and_usage_beside_the_leaf(void **state)
     mem_free(proc);
 }
 
-static void version_2_moves_nobody_among_strangers(void **state)
+static void cgroup2_moves_no_process_of_a_shared_group(void **state)
 {
     (void)state;
     struct cgroup group;
     char *proc = mem_strdup(path_of("proc"));
-    plant_unified_tree("0::/box/unit\n", "bash\n");
+    create_fake_cgroup2_tree("0::/box/unit\n", "bash\n");
     put_file("sys/unit/" CGROUP_LEAF "/cgroup.procs", "");
     cgroup_open(&group, proc, "a");
     assert_true(cgroup_has_controller(&group, CGROUP_FREEZER) &&
@@ -1083,30 +1090,30 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(a_node_without_shims_has_no_process_and_no_file),
         CASE(the_end_of_a_one_shot_and_its_lines_wait_for_the_next_server),
-        CASE(it_is_restarted_until_its_budget_is_spent),
+        CASE(an_instance_restarts_until_its_budget_is_used_up),
         CASE(a_simple_command_replaces_its_shell),
         CASE(all_of_a_pipeline_get_the_signal_and_their_grace),
-        CASE(what_does_not_stop_is_killed_wherever_it_hides),
+        CASE(descendants_that_ignore_the_stop_signal_are_killed),
         CASE(time_watchdog_and_probe_end_a_run_with_their_cause),
-        CASE(it_says_ready_and_keeps_its_socket_over_restarts),
+        CASE(an_instance_reports_ready_and_keeps_its_socket),
         CASE(probes_run_as_the_instance_does),
-        CASE(a_probe_is_asked_again_over_a_new_connection),
+        CASE(a_probe_is_resent_over_a_new_connection),
         CASE(a_process_begins_clean),
         CASE(secrets_are_in_memory_and_never_in_the_output),
-        CASE(it_has_a_directory_of_its_own_until_its_end),
-        CASE(a_flood_is_told_once_and_read_in_order),
+        CASE(an_instance_has_a_state_directory_until_it_ends),
+        CASE(heavy_output_is_reported_once_and_read_in_order),
         CASE(the_processes_of_a_killed_shim_end_and_its_lines_stay),
-        CASE(they_end_also_when_nobody_else_is_left),
-        CASE(a_shim_that_is_told_to_go_stops_its_processes_and_is_lost),
-        CASE(an_exclusive_one_runs_only_within_its_lease),
+        CASE(processes_end_even_without_spawner_and_server),
+        CASE(a_terminated_shim_stops_its_processes_and_is_lost),
+        CASE(an_exclusive_instance_runs_only_within_its_lease),
         CASE(a_lease_that_ends_during_a_start_is_no_failure),
         CASE(a_lease_ends_while_its_shim_hangs),
-        CASE(with_root_nothing_of_an_exclusive_one_outlives_its_shim),
-        CASE(a_killed_spawner_is_told_and_replaced),
-        CASE(only_users_that_were_named_are_had),
+        CASE(with_root_no_exclusive_process_outlives_its_shim),
+        CASE(a_killed_spawner_is_reported_and_replaced),
+        CASE(only_allowed_users_can_run_instances),
         CASE(another_user_reads_its_release_below_a_closed_directory),
-        CASE(want_of_memory_is_told_as_such),
-        CASE(want_of_memory_is_told_also_when_the_count_began_anew),
+        CASE(an_oom_kill_is_reported_as_such),
+        CASE(an_oom_kill_is_reported_after_a_counter_reset),
         CASE(usage_is_measured),
         CASE(delays_double_and_a_long_run_resets_them),
         CASE(secrets_are_masked_however_they_are_read_and_split),
@@ -1114,10 +1121,10 @@ int main(int argc, char **argv)
         CASE(only_a_line_above_the_limit_is_split),
         CASE(similar_secrets_are_all_found),
         CASE(a_spec_that_an_older_shim_would_cut_off_has_a_newer_version),
-        CASE(a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks),
+        CASE(a_full_spool_reports_drops_and_an_empty_one_has_no_blocks),
         CASE(messages_of_other_versions_are_understood),
-        CASE(version_2_has_limits_and_usage_beside_the_leaf),
-        CASE(version_2_moves_nobody_among_strangers),
+        CASE(cgroup2_has_limits_and_usage_beside_the_leaf),
+        CASE(cgroup2_moves_no_process_of_a_shared_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -26,7 +26,7 @@ static int empty_plan(void **state)
 }
 
 /* Appends an entry with `count` targets, which differ in their port. */
-static void add(struct netplan_entry entry, struct netplan_endpoint target, size_t count)
+static void add_entry(struct netplan_entry entry, struct netplan_endpoint target, size_t count)
 {
     struct buf targets;
     buf_init(&targets, 64);
@@ -42,8 +42,8 @@ static void add(struct netplan_entry entry, struct netplan_endpoint target, size
 
 static void add_name(enum netplan_kind kind, const char *name, uint32_t address)
 {
-    add((struct netplan_entry){.kind = kind, .address = address, .name = bytes_of_str(name)},
-        (struct netplan_endpoint){0}, 0);
+    add_entry((struct netplan_entry){.kind = kind, .address = address, .name = bytes_of_str(name)},
+              (struct netplan_endpoint){0}, 0);
 }
 
 static struct bytes query_for(const char *text, uint16_t type)
@@ -119,12 +119,12 @@ static void a_plan_cannot_divert_the_traffic_of_other_programs(void **state)
 
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         (void)empty_plan(state);
-        add(rows[i].entry, (struct netplan_endpoint){rows[i].target, 80}, 1);
+        add_entry(rows[i].entry, (struct netplan_endpoint){rows[i].target, 80}, 1);
         assert_false(netplan_is_valid(buf_bytes(&plan)));
     }
 }
 
-static bool rules_have(const char *text)
+static bool rules_contain(const char *text)
 {
     const struct netplan_node node = {.tag = 0xab, .dns_udp = 4000, .dns_tcp = 4001};
     struct buf rules;
@@ -139,24 +139,24 @@ static bool rules_have(const char *text)
 static void rules_exist_only_with_a_container_and_hold_no_text_of_the_plan(void **state)
 {
     (void)state;
-    add((struct netplan_entry){.kind = NETPLAN_SERVICE, .address = DB, .port = 5432},
-        (struct netplan_endpoint){0x0a000002, 20005}, 2);
-    add((struct netplan_entry){.kind = NETPLAN_SERVICE, .address = CACHE, .port = 6379},
-        (struct netplan_endpoint){0}, 0);
-    assert_true(rules_have("delete table inet flotilla-000000ab\n"));
-    assert_false(rules_have("chain"));
+    add_entry((struct netplan_entry){.kind = NETPLAN_SERVICE, .address = DB, .port = 5432},
+              (struct netplan_endpoint){0x0a000002, 20005}, 2);
+    add_entry((struct netplan_entry){.kind = NETPLAN_SERVICE, .address = CACHE, .port = 6379},
+              (struct netplan_endpoint){0}, 0);
+    assert_true(rules_contain("delete table inet flotilla-000000ab\n"));
+    assert_false(rules_contain("chain"));
 
-    add((struct netplan_entry){.kind = NETPLAN_HOST_PORT,
-                               .is_udp = true,
-                               .port = SLOT,
-                               .slot = SLOT,
-                               .name = BYTES_LITERAL("web-1")},
-        (struct netplan_endpoint){NETPLAN_CONTAINERS | SLOT, 53}, 1);
-    assert_true(rules_have("udp dport 20001 dnat ip to 10.213.78.33:53\n"));
-    assert_true(rules_have("ip daddr 240.0.0.1 tcp dport 5432 dnat ip addr . port to numgen inc "
-                           "mod 2 map { 0 : 10.0.0.2 . 20005, 1 : 10.0.0.2 . 20006 }\n"));
-    assert_true(rules_have("udp dport 53 dnat ip to 127.0.0.1:4000\n"));
-    assert_false(rules_have("6379") || rules_have("web-1"));
+    add_entry((struct netplan_entry){.kind = NETPLAN_HOST_PORT,
+                                     .is_udp = true,
+                                     .port = SLOT,
+                                     .slot = SLOT,
+                                     .name = BYTES_LITERAL("web-1")},
+              (struct netplan_endpoint){NETPLAN_CONTAINERS | SLOT, 53}, 1);
+    assert_true(rules_contain("udp dport 20001 dnat ip to 10.213.78.33:53\n"));
+    assert_true(rules_contain("ip daddr 240.0.0.1 tcp dport 5432 dnat ip addr . port to numgen inc "
+                              "mod 2 map { 0 : 10.0.0.2 . 20005, 1 : 10.0.0.2 . 20006 }\n"));
+    assert_true(rules_contain("udp dport 53 dnat ip to 127.0.0.1:4000\n"));
+    assert_false(rules_contain("6379") || rules_contain("web-1"));
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, empty_plan, empty_plan)

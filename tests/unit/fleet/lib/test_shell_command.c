@@ -8,13 +8,13 @@
 
 #define GUARD(program) "$(case $(command -v " program ") in (''|*/*) echo exec;; esac) " program
 
-static void check_script(const char *command, enum shell_exec_mode fate, const char *expected)
+static void check_script(const char *command, enum shell_exec_mode mode, const char *expected)
 {
     struct buf script;
     buf_init(&script, SHELL_SCRIPT_BYTES(strlen(command)));
     const enum shell_exec_mode found = shell_command_build_script(bytes_of_str(command), &script);
     assert_string_equal((const char *)script.data, expected);
-    assert_int_equal(found, fate);
+    assert_int_equal(found, mode);
     buf_done(&script);
 }
 
