@@ -13,7 +13,7 @@ enum {
     PACKED_MAX = 2 * PLAIN_BYTES
 };
 
-static const struct form {
+static const struct compression_case {
     enum compression_format packing;
     int window; /* of zlib */
 } FORMS[] = {{COMPRESSION_GZIP, 31},
@@ -25,7 +25,7 @@ static const struct form {
 static uint8_t plain[PLAIN_BYTES];
 static uint8_t packed[PACKED_MAX];
 
-static size_t pack(const struct form *form)
+static size_t pack(const struct compression_case *form)
 {
     size_t len = sizeof(packed);
     for (size_t i = 0; i < sizeof(plain); i++) {
@@ -47,7 +47,7 @@ static size_t pack(const struct form *form)
 }
 
 /* What is unpacked is `plain`, once or several times, up to max. */
-static enum err unpack_to(const struct form *form, size_t len, size_t max)
+static enum err unpack_to(const struct compression_case *form, size_t len, size_t max)
 {
     struct buf to;
     buf_init(&to, max);
@@ -70,7 +70,7 @@ static void the_bound_is_exact(void **state)
     }
 }
 
-static void what_is_cut_or_followed_by_other_bytes_is_refused(void **state)
+static void truncated_or_trailing_data_is_rejected(void **state)
 {
     (void)state;
     for (size_t i = 0; i < sizeof(FORMS) / sizeof(FORMS[0]); i++) {
@@ -94,7 +94,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_bound_is_exact),
-        cmocka_unit_test(what_is_cut_or_followed_by_other_bytes_is_refused),
+        cmocka_unit_test(truncated_or_trailing_data_is_rejected),
         cmocka_unit_test(no_member_of_gzip_is_lost),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

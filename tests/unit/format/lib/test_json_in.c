@@ -19,7 +19,7 @@ static void a_byte_order_mark_is_no_part_of_the_value(void **state)
     assert_int_equal(parse(BYTES_LITERAL("\xef\xbb\xbf"), &note), ERR_BAD_INPUT);
 }
 
-static void what_is_wrong_has_a_place(void **state)
+static void syntax_errors_have_a_position(void **state)
 {
     (void)state;
     struct err_note note = {{0}};
@@ -57,7 +57,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_byte_order_mark_is_no_part_of_the_value),
-        cmocka_unit_test(what_is_wrong_has_a_place),
+        cmocka_unit_test(syntax_errors_have_a_position),
         cmocka_unit_test(the_array_loop_supports_continue_and_break),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

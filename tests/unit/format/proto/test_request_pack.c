@@ -9,12 +9,12 @@ enum {
     ENTRIES = 2000
 };
 
-static uint8_t room[REQUEST_LINE_BYTES_MAX];
+static uint8_t line_buffer[REQUEST_LINE_BYTES_MAX];
 
 static void assert_line(const struct request_entry *entry, const char *expected)
 {
-    room[request_line_render(entry, room).len] = '\0';
-    assert_string_equal((const char *)room, expected);
+    line_buffer[request_line_render(entry, line_buffer).len] = '\0';
+    assert_string_equal((const char *)line_buffer, expected);
     assert_int_equal(request_line_json_size(entry), strlen(expected));
 }
 
@@ -95,7 +95,7 @@ static void packs_give_back_the_lines_of_their_entries(void **state)
         struct request_cursor cursor;
         for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor); count++) {
             const struct request_entry entry = random_entry(&rnd, count);
-            const struct bytes line = request_line_render(&cursor.entry, room);
+            const struct bytes line = request_line_render(&cursor.entry, line_buffer);
             assert_true(bytes_eq(line, request_line_render(&entry, expected)));
             line_bytes += line.len;
         }
