@@ -8,19 +8,20 @@ enum {
     SLOW = 17    /* 1 to 2 s */
 };
 
-static void run(struct anomaly_detector *detector, uint32_t seconds, struct anomaly_sample sample)
+static void add_samples(struct anomaly_detector *detector, uint32_t seconds,
+                        struct anomaly_sample sample)
 {
     for (uint32_t i = 0; i < seconds; i++) {
         anomaly_add_sample(detector, &sample);
     }
 }
 
-static struct anomaly_sample failing(uint32_t errors, uint32_t requests)
+static struct anomaly_sample sample_with_errors(uint32_t errors, uint32_t requests)
 {
     return (struct anomaly_sample){.errors = errors, .latencies = {[FAST] = requests}};
 }
 
-static struct anomaly_sample taking(size_t bucket)
+static struct anomaly_sample sample_with_latency(size_t bucket)
 {
     struct anomaly_sample sample = {0};
     sample.latencies[bucket] = 5;
@@ -31,16 +32,16 @@ static void errors_are_reported_in_their_third_second_and_keep_their_start(void 
 {
     (void)state;
     struct anomaly_detector detector = {0};
-    run(&detector, 100, failing(1, 100));
-    run(&detector, 2, failing(100, 100));
+    add_samples(&detector, 100, sample_with_errors(1, 100));
+    add_samples(&detector, 2, sample_with_errors(100, 100));
     assert_false(detector.is_active[ANOMALY_ERRORS]);
-    run(&detector, 1, failing(100, 100));
+    add_samples(&detector, 1, sample_with_errors(100, 100));
     assert_true(detector.is_active[ANOMALY_ERRORS]);
     assert_int_equal(detector.reports[ANOMALY_ERRORS].duration_s, 2);
-    run(&detector, 600, failing(100, 100));
+    add_samples(&detector, 600, sample_with_errors(100, 100));
     assert_int_equal(detector.reports[ANOMALY_ERRORS].duration_s, 602);
     assert_int_equal(detector.reports[ANOMALY_ERRORS].affected, 100 * ANOMALY_WINDOW_S);
-    run(&detector, ANOMALY_WINDOW_S, failing(1, 100));
+    add_samples(&detector, ANOMALY_WINDOW_S, sample_with_errors(1, 100));
     assert_false(detector.is_active[ANOMALY_ERRORS]);
 }
 
@@ -48,11 +49,11 @@ static void a_share_at_the_limit_is_reported_within_the_window_and_does_not_flap
 {
     (void)state;
     struct anomaly_detector detector = {0};
-    run(&detector, 100, failing(4, 100));
+    add_samples(&detector, 100, sample_with_errors(4, 100));
     assert_false(detector.is_active[ANOMALY_ERRORS]);
-    run(&detector, ANOMALY_WINDOW_S, failing(5, 100));
+    add_samples(&detector, ANOMALY_WINDOW_S, sample_with_errors(5, 100));
     assert_true(detector.is_active[ANOMALY_ERRORS]);
-    run(&detector, 100, failing(3, 100));
+    add_samples(&detector, 100, sample_with_errors(3, 100));
     assert_true(detector.is_active[ANOMALY_ERRORS]);
 }
 
@@ -60,9 +61,9 @@ static void one_burst_of_errors_is_no_anomaly(void **state)
 {
     (void)state;
     struct anomaly_detector detector = {0};
-    run(&detector, 1, failing(1000, 1000));
+    add_samples(&detector, 1, sample_with_errors(1000, 1000));
     for (int i = 0; i < 2 * ANOMALY_WINDOW_S; i++) {
-        run(&detector, 1, failing(0, 10));
+        add_samples(&detector, 1, sample_with_errors(0, 10));
         assert_false(detector.is_active[ANOMALY_ERRORS]);
     }
 }
@@ -71,11 +72,11 @@ static void an_anomaly_ends_a_minute_after_the_last_request(void **state)
 {
     (void)state;
     struct anomaly_detector detector = {0};
-    run(&detector, 3, failing(1, 1));
-    run(&detector, 59, failing(0, 0));
+    add_samples(&detector, 3, sample_with_errors(1, 1));
+    add_samples(&detector, 59, sample_with_errors(0, 0));
     assert_true(detector.is_active[ANOMALY_ERRORS]);
     assert_true(detector.reports[ANOMALY_ERRORS].requests > 0);
-    run(&detector, 1, failing(0, 0));
+    add_samples(&detector, 1, sample_with_errors(0, 0));
     assert_false(detector.is_active[ANOMALY_ERRORS]);
 }
 
@@ -83,14 +84,14 @@ static void a_latency_jump_lasts_until_it_is_an_hour_old(void **state)
 {
     (void)state;
     struct anomaly_detector detector = {0};
-    run(&detector, 20, taking(FAST));
-    run(&detector, 4, taking(SLOW));
+    add_samples(&detector, 20, sample_with_latency(FAST));
+    add_samples(&detector, 4, sample_with_latency(SLOW));
     assert_true(detector.is_active[ANOMALY_LATENCY]);
     assert_int_equal(detector.reports[ANOMALY_LATENCY].duration_s, 3);
     assert_int_equal(detector.reports[ANOMALY_LATENCY].threshold_ms, 262);
-    run(&detector, 3590, taking(SLOW));
+    add_samples(&detector, 3590, sample_with_latency(SLOW));
     assert_true(detector.is_active[ANOMALY_LATENCY]);
-    run(&detector, 100, taking(SLOW));
+    add_samples(&detector, 100, sample_with_latency(SLOW));
     assert_false(detector.is_active[ANOMALY_LATENCY]);
 }
 
@@ -99,10 +100,10 @@ static void a_service_that_is_always_slow_or_still_fast_has_no_anomaly(void **st
     (void)state;
     struct anomaly_detector slow = {0};
     struct anomaly_detector fast = {0};
-    run(&fast, 100, taking(FAST));
+    add_samples(&fast, 100, sample_with_latency(FAST));
     for (int i = 0; i < 2000; i++) {
-        run(&slow, 1, taking(SLOW + (size_t)(i / 100 % 2)));
-        run(&fast, 1, taking(MEDIUM));
+        add_samples(&slow, 1, sample_with_latency(SLOW + (size_t)(i / 100 % 2)));
+        add_samples(&fast, 1, sample_with_latency(MEDIUM));
         assert_false(slow.is_active[ANOMALY_LATENCY] || fast.is_active[ANOMALY_LATENCY]);
     }
 }

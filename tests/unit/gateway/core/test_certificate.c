@@ -11,7 +11,7 @@
 #define NOTHING  bytes_of(NULL, 0)
 #define THUMB(c) BYTES_LITERAL(c "123456789012345678901234567890123456789012")
 
-static enum err put(struct world *w, struct bytes name, uint8_t origin, const char *key)
+static enum err put_certificate(struct world *w, struct bytes name, uint8_t origin, const char *key)
 {
     const struct certificate row = {name, origin, BYTES_LITERAL("chain"), .key = bytes_of_str(key),
                                     .next_try_ms = 100};
@@ -33,7 +33,7 @@ static enum err remove_shop(struct world *w, enum certificate_origin by)
     return world_run(w, CERTIFICATE_CMD_REMOVE);
 }
 
-static struct certificate shop(struct world *w)
+static struct certificate get_shop_certificate(struct world *w)
 {
     struct certificate row;
     assert_int_equal(certificate_get(&w->txn, SHOP, &row), ERR_OK);
@@ -45,31 +45,32 @@ static void a_failed_order_keeps_the_chain_and_counts_once(void **state)
     struct world *w = *state;
     assert_int_equal(fail_order(w, 0, 50), ERR_OK);
     assert_int_equal(certificate_state(&(struct certificate){0}, 1), CERTIFICATE_PENDING);
-    assert_int_equal(put(w, SHOP, CERTIFICATE_ACME, "key"), ERR_OK);
-    assert_int_equal(shop(w).failures, 0);
+    assert_int_equal(put_certificate(w, SHOP, CERTIFICATE_ACME, "key"), ERR_OK);
+    assert_int_equal(get_shop_certificate(w).failures, 0);
     assert_int_equal(fail_order(w, 100, 200), ERR_OK);
     assert_int_equal(fail_order(w, 100, 300), ERR_CONFLICT);
-    assert_int_equal(shop(w).next_try_ms, 200);
-    assert_true(bytes_eq_str(shop(w).chain, "chain") && bytes_eq_str(shop(w).key, "key"));
+    assert_int_equal(get_shop_certificate(w).next_try_ms, 200);
+    assert_true(bytes_eq_str(get_shop_certificate(w).chain, "chain") &&
+                bytes_eq_str(get_shop_certificate(w).key, "key"));
 }
 
 static void only_an_operator_changes_a_manual_certificate(void **state)
 {
     struct world *w = *state;
-    assert_int_equal(put(w, SHOP, CERTIFICATE_MANUAL, "key"), ERR_OK);
-    assert_int_equal(put(w, SHOP, CERTIFICATE_ACME, "other"), ERR_CONFLICT);
+    assert_int_equal(put_certificate(w, SHOP, CERTIFICATE_MANUAL, "key"), ERR_OK);
+    assert_int_equal(put_certificate(w, SHOP, CERTIFICATE_ACME, "other"), ERR_CONFLICT);
     assert_int_equal(fail_order(w, 100, 200), ERR_CONFLICT);
     assert_int_equal(remove_shop(w, CERTIFICATE_ACME), ERR_CONFLICT);
     assert_int_equal(remove_shop(w, CERTIFICATE_MANUAL), ERR_OK);
 }
 
-static enum err put_at(struct world *w, uint32_t level, const struct certificate *row)
+static enum err put_at_level(struct world *w, uint32_t level, const struct certificate *row)
 {
     assert_int_equal(certificate_put_encode(row, NOTHING, level, &w->body), ERR_OK);
     return world_run(w, CERTIFICATE_CMD_PUT);
 }
 
-static enum err try_at(struct world *w, uint32_t level, const struct certificate *row)
+static enum err claim_at_level(struct world *w, uint32_t level, const struct certificate *row)
 {
     assert_int_equal(certificate_try_encode(row, 0, level, &w->body), ERR_OK);
     return world_run(w, CERTIFICATE_CMD_TRY);
@@ -81,16 +82,16 @@ static void an_order_replaces_only_the_manual_certificate_that_it_claimed(void *
     const struct certificate manual = {SHOP, CERTIFICATE_MANUAL, SHOP, SHOP, .not_after_ms = 7};
     const struct certificate ordered = {SHOP, CERTIFICATE_ACME, SHOP, SHOP, .not_after_ms = 9};
     const struct certificate claim = {SHOP, .not_after_ms = 7, .failures = 1};
-    assert_int_equal(put_at(w, LEVEL_FOURTH, &manual), ERR_OK);
-    assert_int_equal(try_at(w, LEVEL_FOURTH, &(struct certificate){SHOP, .failures = 1}),
+    assert_int_equal(put_at_level(w, LEVEL_FOURTH, &manual), ERR_OK);
+    assert_int_equal(claim_at_level(w, LEVEL_FOURTH, &(struct certificate){SHOP, .failures = 1}),
                      ERR_CONFLICT);
-    assert_int_equal(try_at(w, LEVEL_THIRD, &claim), ERR_CONFLICT);
-    assert_int_equal(try_at(w, LEVEL_FOURTH, &claim), ERR_OK);
-    assert_int_equal(put_at(w, LEVEL_FOURTH, &manual), ERR_OK);
-    assert_int_equal(put_at(w, LEVEL_FOURTH, &ordered), ERR_CONFLICT);
-    assert_int_equal(try_at(w, LEVEL_FOURTH, &claim), ERR_OK);
-    assert_int_equal(put_at(w, LEVEL_THIRD, &ordered), ERR_CONFLICT);
-    assert_int_equal(put_at(w, LEVEL_FOURTH, &ordered), ERR_OK);
+    assert_int_equal(claim_at_level(w, LEVEL_THIRD, &claim), ERR_CONFLICT);
+    assert_int_equal(claim_at_level(w, LEVEL_FOURTH, &claim), ERR_OK);
+    assert_int_equal(put_at_level(w, LEVEL_FOURTH, &manual), ERR_OK);
+    assert_int_equal(put_at_level(w, LEVEL_FOURTH, &ordered), ERR_CONFLICT);
+    assert_int_equal(claim_at_level(w, LEVEL_FOURTH, &claim), ERR_OK);
+    assert_int_equal(put_at_level(w, LEVEL_THIRD, &ordered), ERR_CONFLICT);
+    assert_int_equal(put_at_level(w, LEVEL_FOURTH, &ordered), ERR_OK);
 }
 
 /* Tests the limit CERTIFICATE_ERROR_MAX. */
@@ -103,14 +104,16 @@ static void a_long_error_is_marked_as_truncated(void **state)
         const size_t max = level == LEVEL_THIRD ? 512 : CERTIFICATE_ERROR_MAX;
         for (size_t len = max; len <= max + 1; len++) {
             struct bytes value;
-            assert_int_equal(try_at(w, level, &(struct certificate){SHOP, .error = {text, len}}),
-                             ERR_OK);
+            assert_int_equal(
+                claim_at_level(w, level, &(struct certificate){SHOP, .error = {text, len}}),
+                ERR_OK);
             assert_int_equal(table_get(&w->txn, TABLE_CERTIFICATES, SHOP, &value), ERR_OK);
             assert_int_equal(certificate_restore_encode(SHOP, value, &w->body), ERR_OK);
             assert_int_equal(world_run(w, CERTIFICATE_CMD_AGAIN), ERR_OK);
-            assert_int_equal(shop(w).error.len, max);
-            assert_int_equal(bytes_eq_str(bytes_from(shop(w).error, max - 11), "[truncated]"),
-                             len > max);
+            assert_int_equal(get_shop_certificate(w).error.len, max);
+            assert_int_equal(
+                bytes_eq_str(bytes_from(get_shop_certificate(w).error, max - 11), "[truncated]"),
+                len > max);
         }
     }
 }
@@ -125,10 +128,10 @@ static void the_number_of_rows_is_limited_by_feature_level(void **state)
         (void)snprintf(name, sizeof(name), "n%05zu", rows);
         const struct certificate row = {.name = bytes_of_str(name)};
         if (rows == 2047 || rows == 2048) {
-            assert_int_equal(try_at(w, LEVEL_THIRD, &row), rows < 2048 ? ERR_OK : ERR_FULL);
+            assert_int_equal(claim_at_level(w, LEVEL_THIRD, &row), rows < 2048 ? ERR_OK : ERR_FULL);
         }
         if (rows >= CERTIFICATE_ROWS_MAX - 1) {
-            assert_int_equal(try_at(w, LEVEL_FOURTH, &row),
+            assert_int_equal(claim_at_level(w, LEVEL_FOURTH, &row),
                              rows < CERTIFICATE_ROWS_MAX ? ERR_OK : ERR_FULL);
         } else {
             assert_int_equal(table_put(&w->txn, TABLE_CERTIFICATES, row.name,
@@ -157,10 +160,11 @@ static void a_late_re_encryption_leaves_a_renewed_key_alone(void **state)
     struct world *w = *state;
     const struct certificate read = {SHOP, .key = BYTES_LITERAL("first")};
     for (int is_late = 0; is_late < 2; is_late++) {
-        assert_int_equal(put(w, SHOP, CERTIFICATE_ACME, is_late ? "renewed" : "first"), ERR_OK);
+        assert_int_equal(put_certificate(w, SHOP, CERTIFICATE_ACME, is_late ? "renewed" : "first"),
+                         ERR_OK);
         assert_int_equal(certificate_rekey_encode(&read, BYTES_LITERAL("again"), &w->body), ERR_OK);
         assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
-        assert_true(bytes_eq_str(shop(w).key, is_late ? "renewed" : "again"));
+        assert_true(bytes_eq_str(get_shop_certificate(w).key, is_late ? "renewed" : "again"));
     }
 }
 
@@ -170,26 +174,27 @@ static void a_large_key_needs_version_4_and_can_be_re_encrypted_and_restored(voi
     struct world *w = *state;
     struct bytes value;
     struct certificate row = {SHOP, CERTIFICATE_MANUAL, SHOP, .key = {key, 16640}};
-    assert_int_equal(put_at(w, LEVEL_THIRD, &row), ERR_OK);
+    assert_int_equal(put_at_level(w, LEVEL_THIRD, &row), ERR_OK);
     assert_int_equal(certificate_rekey_encode(&row, row.key, &w->body), ERR_OK);
     assert_int_equal(w->body.data[0], APPLY_BODY_VERSION);
     assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
     row.key.len++;
-    assert_int_equal(put_at(w, LEVEL_THIRD, &row), ERR_BAD_INPUT);
-    assert_int_equal(put_at(w, LEVEL_FOURTH, &row), ERR_OK);
+    assert_int_equal(put_at_level(w, LEVEL_THIRD, &row), ERR_BAD_INPUT);
+    assert_int_equal(put_at_level(w, LEVEL_FOURTH, &row), ERR_OK);
     assert_int_equal(certificate_rekey_encode(&row, bytes_of(key, sizeof(key)), &w->body), ERR_OK);
     assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
     assert_int_equal(table_get(&w->txn, TABLE_CERTIFICATES, SHOP, &value), ERR_OK);
     assert_int_equal(certificate_restore_encode(SHOP, value, &w->body), ERR_OK);
     assert_int_equal(world_run(w, CERTIFICATE_CMD_AGAIN), ERR_OK);
-    assert_int_equal(shop(w).key.len, sizeof(key));
+    assert_int_equal(get_shop_certificate(w).key.len, sizeof(key));
 }
 
 static void malformed_names_are_rejected(void **state)
 {
     static const char *const names[] = {"", "*.", "*", "a..b", ".a", "a.", "A.b", "a.*.b", "a\"b"};
     for (size_t i = 0; i < COUNT_OF(names); i++) {
-        assert_int_equal(put(*state, bytes_of_str(names[i]), CERTIFICATE_ACME, "k"), ERR_BAD_INPUT);
+        assert_int_equal(put_certificate(*state, bytes_of_str(names[i]), CERTIFICATE_ACME, "k"),
+                         ERR_BAD_INPUT);
     }
 }
 

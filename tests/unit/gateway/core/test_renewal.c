@@ -7,7 +7,7 @@
 #define DAY   (24 * HOUR)
 #define START (20000 * DAY)
 
-static struct certificate issued(clk_ms lifetime_ms, clk_ms wall_ms)
+static struct certificate make_issued_row(clk_ms lifetime_ms, clk_ms wall_ms)
 {
     struct certificate row = {
         .chain = BYTES_LITERAL("pem"), .not_before_ms = START, .not_after_ms = START + lifetime_ms};
@@ -48,22 +48,22 @@ static void a_failing_host_is_tried_five_times_in_its_first_hour(void **state)
 static void renewal_is_at_two_thirds_of_a_long_lifetime_and_half_of_a_short_one(void **state)
 {
     (void)state;
-    assert_int_equal(issued(90 * DAY, START).next_try_ms, START + 60 * DAY);
-    assert_int_equal(issued(45 * DAY, START + HOUR).next_try_ms, START + 30 * DAY - HOUR);
-    assert_int_equal(issued(160 * HOUR, START).next_try_ms, START + 80 * HOUR);
+    assert_int_equal(make_issued_row(90 * DAY, START).next_try_ms, START + 60 * DAY);
+    assert_int_equal(make_issued_row(45 * DAY, START + HOUR).next_try_ms, START + 30 * DAY - HOUR);
+    assert_int_equal(make_issued_row(160 * HOUR, START).next_try_ms, START + 80 * HOUR);
 }
 
 static void a_wrong_wall_clock_causes_no_loop_and_no_late_renewal(void **state)
 {
     (void)state;
-    assert_int_equal(issued(90 * DAY, START + 70 * DAY).next_try_ms, START + 10 * DAY);
-    assert_int_equal(issued(90 * DAY, START - 365 * DAY).next_try_ms, START + 60 * DAY);
+    assert_int_equal(make_issued_row(90 * DAY, START + 70 * DAY).next_try_ms, START + 10 * DAY);
+    assert_int_equal(make_issued_row(90 * DAY, START - 365 * DAY).next_try_ms, START + 60 * DAY);
 }
 
 static void an_unusable_certificate_is_replaced_at_once_but_with_backoff(void **state)
 {
     (void)state;
-    struct certificate row = issued(90 * DAY, START);
+    struct certificate row = make_issued_row(90 * DAY, START);
     assert_int_equal(renewal_due_ms(&row, true, START + DAY), START + 60 * DAY);
     assert_int_equal(renewal_due_ms(&row, false, 0), 0);
     row.failures = 1;
@@ -83,7 +83,7 @@ static void new_settings_end_a_backoff_but_not_a_retry_after(void **state)
 static void one_wrong_clock_removes_no_valid_certificate(void **state)
 {
     (void)state;
-    const struct certificate row = issued(90 * DAY, START);
+    const struct certificate row = make_issued_row(90 * DAY, START);
     const clk_ms late = START + 1000 * DAY;
     assert_true(renewal_removal_ms(&row, (struct renewal_clocks){START, late}) >= row.not_after_ms);
     assert_true(renewal_removal_ms(&row, (struct renewal_clocks){late, START}) > late);
@@ -94,8 +94,8 @@ static void a_supplied_certificate_prevents_orders_until_it_is_expiring(void **s
 {
     (void)state;
     struct renewal_rules rules = {{START, START + 67 * DAY}, .level = LEVEL_FOURTH};
-    struct renewal_host hosts[] = {{.row = issued(90 * DAY, START)},
-                                   {.covering.row = issued(90 * DAY, START)}};
+    struct renewal_host hosts[] = {{.row = make_issued_row(90 * DAY, START)},
+                                   {.covering.row = make_issued_row(90 * DAY, START)}};
     hosts[0].row.origin = hosts[1].covering.row.origin = CERTIFICATE_MANUAL;
     for (size_t i = 0; i < COUNT_OF(hosts); i++) {
         struct renewal_rules later = rules;
@@ -114,9 +114,9 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
     const struct {
         struct renewal_wildcard wildcard;
         bool works;
-    } cases[] = {{{true, issued(90 * DAY, START)}, true},
-                 {{false, issued(90 * DAY, START)}, false},
-                 {{true, issued(DAY, START)}, false},
+    } cases[] = {{{true, make_issued_row(90 * DAY, START)}, true},
+                 {{false, make_issued_row(90 * DAY, START)}, false},
+                 {{true, make_issued_row(DAY, START)}, false},
                  {{true, {.failures = 0}}, false},
                  {{true, {.failures = 1, .next_try_ms = START + 1}}, true},
                  {{true, {.failures = 1, .next_try_ms = START}}, false},
@@ -129,7 +129,7 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
                          cases[i].works ? RENEWAL_DNS : RENEWAL_HTTP);
         assert_int_equal(renewal_method(&rules, &covered),
                          cases[i].works ? RENEWAL_NONE : RENEWAL_HTTP);
-        covered.row = issued(90 * DAY, START);
+        covered.row = make_issued_row(90 * DAY, START);
         assert_int_equal(renewal_method(&rules, &covered), RENEWAL_HTTP);
     }
 }

@@ -22,7 +22,7 @@ struct rig {
     char error[8192];
 };
 
-static void begin(struct rig *rig)
+static void restart_order(struct rig *rig)
 {
     static const struct acme_account_urls session = {"https://ca/nonce", "https://ca/new",
                                                      "https://ca/account"};
@@ -38,7 +38,7 @@ static int set_up(void **state)
     assert_int_equal(acme_key_new(&rig->key), ERR_OK);
     rig->retry_after = "";
     buf_init(&rig->chain, 8192);
-    begin(rig);
+    restart_order(rig);
     return 0;
 }
 
@@ -52,7 +52,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-static const char *error_of(struct rig *rig)
+static const char *order_error_text(struct rig *rig)
 {
     assert_int_equal(bytes_to_cstr(buf_bytes(&rig->order.error), rig->error, sizeof(rig->error)),
                      ERR_OK);
@@ -64,10 +64,10 @@ static void respond(struct rig *rig, const char *url, uint16_t status, const cha
 {
     struct buf sent;
     buf_init(&sent, 8192);
-    const char *asked = acme_order_next_request(&rig->order, &sent);
+    const char *requested_url = acme_order_next_request(&rig->order, &sent);
     buf_done(&sent);
-    assert_non_null(asked);
-    assert_string_equal(asked, url);
+    assert_non_null(requested_url);
+    assert_string_equal(requested_url, url);
     acme_order_on_response(
         &rig->order, &(struct acme_response){
                          status, BYTES_LITERAL("nonce"), BYTES_LITERAL("https://ca/order"),
@@ -76,7 +76,7 @@ static void respond(struct rig *rig, const char *url, uint16_t status, const cha
 
 static void respond_to_new_order(struct rig *rig, uint16_t status, const char *body)
 {
-    begin(rig);
+    restart_order(rig);
     respond(rig, "https://ca/nonce", 204, "");
     respond(rig, "https://ca/new", status, body);
 }
@@ -115,7 +115,7 @@ static const char *deliver_chain(struct rig *rig)
     respond_to_new_order(rig, 201, "{\"status\":\"valid\",\"certificate\":\"https://ca/cert\"}");
     respond(rig, "https://ca/cert", 200, (const char *)rig->chain.data);
     buf_clear(&rig->chain);
-    return error_of(rig);
+    return order_error_text(rig);
 }
 
 static void only_a_valid_chain_for_the_key_and_the_host_is_accepted(void **state)
@@ -156,7 +156,7 @@ static void retry_after_is_read_as_seconds_or_a_date_and_is_bounded(void **state
         rig->retry_after = cases[i].header;
         respond_to_new_order(rig, 403, PROBLEM "rateLimited\",\"detail\":\"a\\nb\"}");
         assert_string_equal(rig->order.reason, "acme_rate_limited");
-        assert_non_null(strstr(error_of(rig), "403 rateLimited: a?b"));
+        assert_non_null(strstr(order_error_text(rig), "403 rateLimited: a?b"));
         assert_int_equal(rig->order.delay_ms, cases[i].ms);
     }
 }
@@ -204,7 +204,7 @@ static void a_failed_download_is_repeated_and_then_leaves_the_order_resumable(vo
     assert_string_equal(rig->order.reason, "acme_server_error");
     assert_true(rig->order.is_resumable);
     rig->resume_url = "https://ca/order";
-    begin(rig);
+    restart_order(rig);
     respond(rig, "https://ca/nonce", 204, "");
     respond(rig, "https://ca/order", 200, "{\"status\":\"invalid\"}");
     assert_string_equal(rig->order.reason, "acme_rejected");
@@ -219,7 +219,7 @@ static void a_download_that_is_refused_or_is_no_certificate_is_resumed_once(void
     for (size_t i = 0; i < 2 * COUNT_OF(statuses); i++) {
         const bool is_resumed = i % 2 == 1;
         rig->resume_url = is_resumed ? "https://ca/order" : NULL;
-        begin(rig);
+        restart_order(rig);
         respond(rig, "https://ca/nonce", 204, "");
         respond(rig, is_resumed ? "https://ca/order" : "https://ca/new", 200, valid);
         while (rig->order.step == ACME_CERTIFICATE) {
@@ -249,8 +249,8 @@ static void the_message_has_every_subproblem(void **state)
         PROBLEM "compound\",\"detail\":\"two\",\"subproblems\":[" PROBLEM
                 "caa\",\"detail\":\"forbidden\",\"identifier\":{\"value\":\"a.example\"}}," PROBLEM
                 "dns\",\"detail\":\"SERVFAIL\"}]}");
-    assert_string_equal(error_of(rig), "the CA's new order response is 400 compound: two; "
-                                       "a.example caa: forbidden; dns: SERVFAIL");
+    assert_string_equal(order_error_text(rig), "the CA's new order response is 400 compound: two; "
+                                               "a.example caa: forbidden; dns: SERVFAIL");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)

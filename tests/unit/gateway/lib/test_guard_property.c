@@ -58,7 +58,7 @@ static bool ends_with(const char *text, const char *end)
 }
 
 /* The root resource is "". */
-static bool pattern_has(const char *pattern, const char *resource)
+static bool pattern_matches(const char *pattern, const char *resource)
 {
     while (*pattern != '\0' && strcmp(pattern, "/") != 0) {
         const size_t len = 1 + strcspn(pattern + 1, "/");
@@ -86,7 +86,7 @@ static bool is_subset_by_enumeration(const char *inner, const char *outer)
                 *end++ = '/';
                 end = stpncpy(end, SEGMENTS[rest % COUNT_OF(SEGMENTS)], 8);
             }
-            if (pattern_has(inner, resource) && !pattern_has(outer, resource)) {
+            if (pattern_matches(inner, resource) && !pattern_matches(outer, resource)) {
                 return false;
             }
         }
@@ -101,7 +101,7 @@ static struct {
     signed char subsets[3 * COUNT_OF(PATTERNS)][3 * COUNT_OF(PATTERNS)]; /* 0: not yet known */
 } known;
 
-static size_t pattern_number(const char *prefix, const char *pattern)
+static size_t intern_pattern(const char *prefix, const char *pattern)
 {
     char text[sizeof(known.texts[0])];
     FORMAT(text, "%s%s", prefix, pattern);
@@ -211,8 +211,8 @@ static void add_route(struct model *model, struct rnd *rnd)
         rewrite = "rewrite: {prefix: /api}, ";
         route->added = "/api";
     }
-    route->outer = pattern_number("", pattern);
-    route->inner = pattern_number(route->added, pattern + route->removed);
+    route->outer = intern_pattern("", pattern);
+    route->inner = intern_pattern(route->added, pattern + route->removed);
     assert_int_equal(buf_printf(&model->file, "- {id: r%zu, match: '%s%s', %s%s%sto: %s}\n",
                                 model->count++, route->host, pattern, route->conditions,
                                 route->guard, rewrite, route->service),
@@ -268,7 +268,7 @@ static void make_request(struct rnd *rnd, struct request *request)
 
 /* ---- the judge ------------------------------------------------------------------------------- */
 
-static bool host_has(const char *pattern, const char *host)
+static bool host_matches(const char *pattern, const char *host)
 {
     return pattern[0] == '\0' || strcmp(pattern, host) == 0 ||
            (pattern[0] == '*' && ends_with(host, pattern + 1));
@@ -283,8 +283,8 @@ static bool is_exception(const struct backend *backend, size_t opened, size_t pr
     char with_format[2 * TEXT_MAX];
     FORMAT(with_format, "%s%s", resource, star != NULL && backend->has_formats ? star + 1 : "");
     return is_subset(opened, protected_paths) &&
-           (star == NULL || star[1] == '\0' || pattern_has(pattern, resource) ||
-            (star[1] == '.' && pattern_has(pattern, with_format)));
+           (star == NULL || star[1] == '\0' || pattern_matches(pattern, resource) ||
+            (star[1] == '.' && pattern_matches(pattern, with_format)));
 }
 
 /* True if `guard` protects what the back end makes of a request that the open route has won. */
@@ -296,22 +296,22 @@ static bool is_protected(const struct backend *backend, const struct model_route
     if (guard->guard[0] != 'a' || (request->only_reads && strstr(guard->conditions, "POST"))) {
         return false;
     }
-    if (is_same_service && pattern_has(known.texts[guard->inner], resources[1]) &&
+    if (is_same_service && pattern_matches(known.texts[guard->inner], resources[1]) &&
         !is_exception(backend, open->inner, guard->inner, resources[1])) {
         return true;
     }
-    if (!host_has(guard->host, request->host) ||
-        !pattern_has(known.texts[guard->outer], resources[0])) {
+    if (!host_matches(guard->host, request->host) ||
+        !pattern_matches(known.texts[guard->outer], resources[0])) {
         return false;
     }
-    const bool is_other_site = !is_same_service && !host_has(open->host, guard->host);
+    const bool is_other_site = !is_same_service && !host_matches(open->host, guard->host);
     return !is_exception(backend, open->outer, guard->outer, resources[0]) ||
            (is_subset(guard->outer, open->outer) && open->guard[0] != 'p' && !is_other_site);
 }
 
 /* Returns the name of a back end at which the request reaches a protected resource, or NULL. */
-static const char *judge(const struct model *model, const struct request *request,
-                         const struct guard_outcome *verdict)
+static const char *find_bypassed_backend(const struct model *model, const struct request *request,
+                                         const struct guard_outcome *verdict)
 {
     const struct model_route *open = &model->routes[verdict->match.rule->route.id.data[1] - '0'];
     char rewritten[TEXT_MAX];
@@ -332,12 +332,12 @@ static const char *judge(const struct model *model, const struct request *reques
     return NULL;
 }
 
-struct totals {
+struct request_totals {
     uint64_t open;      /* requests that passed without credentials */
     uint64_t inherited; /* protected requests that an open route won, and that did not pass */
 };
 
-static void try_table(uint64_t seed, struct totals *totals)
+static void check_random_table(uint64_t seed, struct request_totals *totals)
 {
     struct rnd rnd;
     struct model model = {.count = 0};
@@ -360,7 +360,7 @@ static void try_table(uint64_t seed, struct totals *totals)
             continue;
         }
         const bool passes = verdict.guards.count == 0 && !verdict.guards.is_ambiguous;
-        const char *backend = judge(&model, &request, &verdict);
+        const char *backend = find_bypassed_backend(&model, &request, &verdict);
         if (passes && backend != NULL) {
             fail_msg("seed %llu: %s reaches a protected resource of %s by route %.*s\n%s",
                      (unsigned long long)seed, request.line, backend,
@@ -373,7 +373,7 @@ static void try_table(uint64_t seed, struct totals *totals)
     buf_done(&model.file);
 }
 
-static uint64_t number_from(const char *variable, uint64_t otherwise)
+static uint64_t number_from_env(const char *variable, uint64_t otherwise)
 {
     const char *text = getenv(variable);
     return text != NULL ? strtoull(text, NULL, 10) : otherwise;
@@ -382,11 +382,11 @@ static uint64_t number_from(const char *variable, uint64_t otherwise)
 static void no_request_without_credentials_reaches_a_protected_resource(void **state)
 {
     (void)state;
-    const uint64_t first = number_from("FLOTILLA_TEST_SEED", 1);
-    const uint64_t tables = number_from("FLOTILLA_TEST_TABLES", TABLES_DEFAULT);
-    struct totals totals = {0};
+    const uint64_t first = number_from_env("FLOTILLA_TEST_SEED", 1);
+    const uint64_t tables = number_from_env("FLOTILLA_TEST_TABLES", TABLES_DEFAULT);
+    struct request_totals totals = {0};
     for (uint64_t i = 0; i < tables; i++) {
-        try_table(first + i, &totals);
+        check_random_table(first + i, &totals);
     }
     print_message("%llu tables: %llu requests passed, and %llu inherited a guard\n",
                   (unsigned long long)tables, (unsigned long long)totals.open,

@@ -9,12 +9,12 @@
 #define SITE     "{id: site, match: /*, to: app}, "
 
 /* A request and its outcome: "open", a refusal, or the IDs of its guards. */
-struct example {
+struct guard_example {
     const char *request; /* METHOD URL, and optionally one header */
     const char *outcome;
 };
 
-static struct traffic_table *table_of(const char *more, const char *routes)
+static struct traffic_table *build_table(const char *more, const char *routes)
 {
     char text[2048];
     assert_in_range(snprintf(text, sizeof(text), POLICIES "%s\nroutes: [%s]", more, routes), 1,
@@ -22,7 +22,7 @@ static struct traffic_table *table_of(const char *more, const char *routes)
     return traffic_text_table(text);
 }
 
-static void describe(const struct guard_outcome *verdict, struct buf *to)
+static void describe_outcome(const struct guard_outcome *verdict, struct buf *to)
 {
     const struct traffic_guards *guards = &verdict->guards;
     struct writer w = writer_from_start(to);
@@ -41,14 +41,15 @@ static void describe(const struct guard_outcome *verdict, struct buf *to)
     assert_int_equal(w.err, ERR_OK);
 }
 
-static void expect_all(struct traffic_table *table, const struct example *examples, size_t count)
+static void expect_outcomes(struct traffic_table *table, const struct guard_example *examples,
+                            size_t count)
 {
     struct buf outcome;
     buf_init(&outcome, 256);
     for (size_t i = 0; i < count; i++) {
         struct guard_outcome verdict;
         assert_true(guard_rig_request(table, examples[i].request, &verdict));
-        describe(&verdict, &outcome);
+        describe_outcome(&verdict, &outcome);
         if (!bytes_eq_str(buf_bytes(&outcome), examples[i].outcome)) {
             fail_msg("%s: %.*s, expected %s", examples[i].request, BYTES_PRINT(buf_bytes(&outcome)),
                      examples[i].outcome);
@@ -59,8 +60,9 @@ static void expect_all(struct traffic_table *table, const struct example *exampl
 }
 
 #define EXPECT_WITH(more, routes, ...)                                                             \
-    expect_all(table_of(more, routes), (const struct example[]){__VA_ARGS__},                      \
-               sizeof((const struct example[]){__VA_ARGS__}) / sizeof(struct example))
+    expect_outcomes(build_table(more, routes), (const struct guard_example[]){__VA_ARGS__},        \
+                    sizeof((const struct guard_example[]){__VA_ARGS__}) /                          \
+                        sizeof(struct guard_example))
 #define EXPECT(routes, ...) EXPECT_WITH("", routes, __VA_ARGS__)
 
 /* clang-format off */
@@ -218,7 +220,7 @@ static void a_fixed_refusal_takes_the_other_spellings_of_its_path(void **state)
            {"GET http://h/.GIT/config", "blocked"}, {"GET http://h//.git", "blocked"},
            {"GET http://h/", "open"},               {"GET http://h/Old", "open"});
     struct guard_outcome verdict;
-    struct traffic_table *table = table_of("", SITE "{match: /a, respond: {status: 410, body: private}, auth: p}");
+    struct traffic_table *table = build_table("", SITE "{match: /a, respond: {status: 410, body: private}, auth: p}");
     assert_true(guard_rig_request(table, "GET http://h/A", &verdict));
     assert_non_null(verdict.guards.blocker);
     assert_ptr_equal(verdict.guards.verifier, verdict.guards.blocker);
@@ -230,7 +232,7 @@ static void a_fixed_refusal_takes_the_other_spellings_of_its_path(void **state)
 static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
 {
     (void)state;
-    struct traffic_table *table = table_of(
+    struct traffic_table *table = build_table(
         "", "{id: g, match: [a.test, b.test], to: app, auth: p},"
             "{id: warn-deny, match: a.test/feed, to: app, deny: 192.0.2.1},"
             "{id: first, match: 0.test, to: wiki, auth: p},"

@@ -73,7 +73,7 @@ static void grpc_and_buffer_never_are_not_buffered(void **state)
     rig_close();
 }
 
-static void the_gateway_asks_for_a_body_that_it_buffers(void **state)
+static void the_gateway_sends_continue_for_a_buffered_body(void **state)
 {
     (void)state;
     rig_open(1);
@@ -143,7 +143,7 @@ int main(void)
         cmocka_unit_test(an_unfinished_body_is_streamed_in_both_directions),
         cmocka_unit_test(unannounced_trailers_keep_a_body_chunked),
         cmocka_unit_test(grpc_and_buffer_never_are_not_buffered),
-        cmocka_unit_test(the_gateway_asks_for_a_body_that_it_buffers),
+        cmocka_unit_test(the_gateway_sends_continue_for_a_buffered_body),
         cmocka_unit_test(a_buffered_body_survives_a_refused_connection),
         cmocka_unit_test(buffer_always_rejects_a_body_that_stalls),
         cmocka_unit_test(buffered_bodies_count_against_the_budget),

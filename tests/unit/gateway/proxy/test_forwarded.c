@@ -5,7 +5,7 @@
 #include <string.h>
 
 /* Asks with these fields; the head that the instance gets. */
-static const char *seen(const char *fields)
+static const char *forwarded_head(const char *fields)
 {
     char request[600];
     struct peer *client = rig_client();
@@ -28,7 +28,7 @@ static void assert_has(const char *fields, const char *text, const char *line)
     }
 }
 
-static void the_last_one_that_is_no_proxy_is_the_client(void **state)
+static void the_last_untrusted_hop_is_the_client(void **state)
 {
     (void)state;
 
@@ -64,7 +64,7 @@ static void the_last_one_that_is_no_proxy_is_the_client(void **state)
     rig_open_behind_trusted("127.0.0.1,10.0.0.0/8,fd00::/8");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         char line[200];
-        const char *text = seen(cases[i].fields);
+        const char *text = forwarded_head(cases[i].fields);
         (void)snprintf(line, sizeof(line), "\r\nX-Real-IP: %s\r\n", cases[i].client);
         assert_has(cases[i].fields, text, line);
         (void)snprintf(line, sizeof(line), "\r\nX-Forwarded-For: %s127.0.0.1\r\n", cases[i].passed);
@@ -74,7 +74,7 @@ static void the_last_one_that_is_no_proxy_is_the_client(void **state)
     rig_close();
 }
 
-static void how_the_client_came_is_passed_on(void **state)
+static void the_original_scheme_and_host_are_forwarded(void **state)
 {
     (void)state;
 
@@ -94,18 +94,18 @@ static void how_the_client_came_is_passed_on(void **state)
     rig_open_behind_trusted("127.0.0.1");
     rig_traffic("routes: [{match: /x/*, to: web, rewrite: {strip: /x}}]");
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        assert_has(rows[i][0], seen(rows[i][0]), rows[i][1]);
+        assert_has(rows[i][0], forwarded_head(rows[i][0]), rows[i][1]);
     }
     rig_close();
 }
 
-static void others_are_not_believed(void **state)
+static void headers_of_untrusted_peers_are_replaced(void **state)
 {
     (void)state;
     rig_open_behind_trusted("10.0.0.0/8");
-    const char *text =
-        seen("X-Forwarded-For: 10.1.1.1\r\nForwarded: for=10.1.1.1\r\nX-Real-IP: 10.1.1.1\r\n"
-             "X-Forwarded-Proto: https\r\nX-Forwarded-Host: 10.1.1.1\r\nX-Forwarded-Port: 1\r\n");
+    const char *text = forwarded_head(
+        "X-Forwarded-For: 10.1.1.1\r\nForwarded: for=10.1.1.1\r\nX-Real-IP: 10.1.1.1\r\n"
+        "X-Forwarded-Proto: https\r\nX-Forwarded-Host: 10.1.1.1\r\nX-Forwarded-Port: 1\r\n");
     assert_null(strstr(text, "10.1.1.1"));
     assert_null(strstr(text, "X-Forwarded-Port"));
     assert_has("", text, "\r\nX-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\n");
@@ -141,7 +141,7 @@ static void limits_are_for_the_client_not_for_its_proxy(void **state)
 }
 
 /* Its clients come from elsewhere, on whatever machine it runs. */
-static void a_trusted_proxy_s_clients_name_no_services(void **state)
+static void proxied_clients_cannot_call_services_by_name(void **state)
 {
     (void)state;
     static const size_t one[] = {1};
@@ -160,11 +160,11 @@ static void a_trusted_proxy_s_clients_name_no_services(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_last_one_that_is_no_proxy_is_the_client),
-        cmocka_unit_test(how_the_client_came_is_passed_on),
-        cmocka_unit_test(others_are_not_believed),
+        cmocka_unit_test(the_last_untrusted_hop_is_the_client),
+        cmocka_unit_test(the_original_scheme_and_host_are_forwarded),
+        cmocka_unit_test(headers_of_untrusted_peers_are_replaced),
         cmocka_unit_test(limits_are_for_the_client_not_for_its_proxy),
-        cmocka_unit_test(a_trusted_proxy_s_clients_name_no_services),
+        cmocka_unit_test(proxied_clients_cannot_call_services_by_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -33,14 +33,14 @@ static void send_frame(struct peer *client, uint8_t type, uint8_t flags, uint32_
     peer_send(client, data, len);
 }
 
-static void ask(struct peer *client, uint32_t stream, const char *fields, bool whole)
+static void send_headers(struct peer *client, uint32_t stream, const char *fields, bool whole)
 {
     send_frame(client, HEADERS, END_HEADERS | (whole ? END_STREAM : 0), stream, fields,
                strlen(fields));
 }
 
 /* One that takes answers of any length. */
-static struct peer *client_of_http2(void)
+static struct peer *open_http2_client(void)
 {
     static const uint8_t any[] = {0, 4, 0x7f, 0xff, 0xff, 0xff}; /* INITIAL_WINDOW_SIZE */
     static const uint8_t more[] = {0x7f, 0, 0, 0};
@@ -51,33 +51,33 @@ static struct peer *client_of_http2(void)
     return client;
 }
 
-static uint32_t number_at(const char *text)
+static uint32_t read_u32_be(const char *text)
 {
     const uint8_t *at = (const uint8_t *)text;
     return (uint32_t)at[0] << 24 | (uint32_t)at[1] << 16 | (uint32_t)at[2] << 8 | at[3];
 }
 
 /* The sum of the first numbers in all frames of this type on the connection itself. */
-static uint32_t told(const struct peer *client, uint8_t type)
+static uint32_t sum_connection_frames(const struct peer *client, uint8_t type)
 {
     uint32_t sum = 0;
     for (size_t at = 0; at + FRAME_HEAD < client->len;) {
         const char *frame = client->text + at;
-        bool counts = (uint8_t)frame[3] == type && number_at(frame + 5) == 0;
-        sum += counts ? number_at(frame + FRAME_HEAD) : 0;
-        at += FRAME_HEAD + (number_at(frame) >> 8);
+        bool counts = (uint8_t)frame[3] == type && read_u32_be(frame + 5) == 0;
+        sum += counts ? read_u32_be(frame + FRAME_HEAD) : 0;
+        at += FRAME_HEAD + (read_u32_be(frame) >> 8);
     }
     return sum;
 }
 
 /* An answer has come to its end. */
-static bool is_answered(const struct peer *client)
+static bool has_complete_response(const struct peer *client)
 {
     bool ended = false;
     for (size_t at = 0; at + FRAME_HEAD <= client->len;) {
         const char *frame = client->text + at;
         ended = ended || (frame[3] == DATA && (frame[4] & END_STREAM) != 0);
-        at += FRAME_HEAD + (number_at(frame) >> 8);
+        at += FRAME_HEAD + (read_u32_be(frame) >> 8);
     }
     return ended;
 }
@@ -91,28 +91,28 @@ static void open_with_queue(void)
 }
 
 /* What has come of their bodies is the connection's to send again. */
-static void uploads_that_are_taken_back_leave_no_trace(void **state)
+static void cancelled_uploads_return_their_window(void **state)
 {
     (void)state;
     static const char piece[PIECE] = {0};
     open_with_queue();
-    struct peer *client = client_of_http2();
-    ask(client, 1, GET, true);
+    struct peer *client = open_http2_client();
+    send_headers(client, 1, GET, true);
     struct peer *conn = origin_request(0, 0, "\r\n\r\n");
     uint32_t sent = 0;
     for (uint32_t stream = 3; sent + 4 * PIECE <= WINDOW; stream += 2) {
-        ask(client, stream, POST, false);
+        send_headers(client, stream, POST, false);
         for (int i = 0; i < 4; i++, sent += PIECE) {
             send_frame(client, DATA, 0, stream, piece, PIECE);
         }
         send_frame(client, RESET, 0, stream, "\0\0\0\x08", 4);
     }
-    RIG_UNTIL(65535 + told(client, WINDOW_UPDATE) - sent >= WINDOW / 2);
+    RIG_UNTIL(65535 + sum_connection_frames(client, WINDOW_UPDATE) - sent >= WINDOW / 2);
     peer_say(conn, OK_ANSWER);
     rig_close();
 }
 
-static void wake_nobody(void *self)
+static void ignore_wake(void *self)
 {
     (void)self;
 }
@@ -124,17 +124,17 @@ static void held_uploads_leave_the_connection_its_window(void **state)
     static const char piece[PIECE] = {0};
     const struct gateway_deployment asleep = {.held = 100, .hold = CLK_S(100)};
     rig_open(0);
-    gateway_edge_set_waker(rig.edge, wake_nobody, NULL);
+    gateway_edge_set_waker(rig.edge, ignore_wake, NULL);
     gateway_edge_set_deployment(rig.edge, BYTES_LITERAL("web"), &asleep);
-    struct peer *client = client_of_http2();
+    struct peer *client = open_http2_client();
     uint32_t sent = 0;
     for (uint32_t stream = 1; sent + 4 * PIECE <= WINDOW; stream += 2) {
-        ask(client, stream, POST, false);
+        send_headers(client, stream, POST, false);
         for (int i = 0; i < 4; i++, sent += PIECE) {
             send_frame(client, DATA, 0, stream, piece, PIECE);
         }
     }
-    RIG_UNTIL(65535 + told(client, WINDOW_UPDATE) - sent >= WINDOW / 2);
+    RIG_UNTIL(65535 + sum_connection_frames(client, WINDOW_UPDATE) - sent >= WINDOW / 2);
     rig_service("web", (const size_t[]){0}, 1);
     struct peer *conn = origin_conn(0, 0);
     RIG_UNTIL(conn->total > (uint64_t)4 * PIECE);
@@ -142,17 +142,17 @@ static void held_uploads_leave_the_connection_its_window(void **state)
 }
 
 /* Else what it asks at this moment would be lost. */
-static void who_is_idle_hears_of_the_end(void **state)
+static void an_idle_client_gets_goaway_at_shutdown(void **state)
 {
     (void)state;
     rig_open(1);
     rig.origins[0].answer = OK_ANSWER;
-    struct peer *client = client_of_http2();
-    ask(client, 1, GET, true);
-    RIG_UNTIL(is_answered(client));
+    struct peer *client = open_http2_client();
+    send_headers(client, 1, GET, true);
+    RIG_UNTIL(has_complete_response(client));
     rig_stop();
     peer_wait_end(client);
-    assert_int_equal(told(client, GOAWAY), 1);
+    assert_int_equal(sum_connection_frames(client, GOAWAY), 1);
     rig_close();
 }
 
@@ -166,18 +166,18 @@ static void send_until_stalled(struct peer *from)
 }
 
 /* The client will ask another gateway, for it is told that nobody has looked at it. */
-static void what_comes_after_the_end_reaches_nobody(void **state)
+static void requests_after_goaway_are_not_forwarded(void **state)
 {
     (void)state;
     rig_open(1);
-    struct peer *client = client_of_http2();
-    ask(client, 1, GET, true);
+    struct peer *client = open_http2_client();
+    send_headers(client, 1, GET, true);
     struct peer *conn = origin_request(0, 0, "\r\n\r\n");
     client->paused = true;
     peer_say(conn, "HTTP/1.1 200 OK\r\nContent-Length: 69206016\r\n\r\n");
     send_until_stalled(conn);
     rig_stop();
-    ask(client, 3, POST, true);
+    send_headers(client, 3, POST, true);
     rig_settle();
     peer_close(conn);
     client->paused = false;
@@ -187,16 +187,16 @@ static void what_comes_after_the_end_reaches_nobody(void **state)
 }
 
 /* The kernel's buffer holds megabytes of the answers: it takes no more for a long time. */
-static void who_reads_slowly_is_not_given_up(void **state)
+static void a_slow_reader_does_not_time_out(void **state)
 {
     (void)state;
     struct gateway_limits limits = GATEWAY_LIMITS_DEFAULT;
     limits.body_timeout = CLK_S(1);
     rig_open_with(&limits, 1);
-    struct peer *client = client_of_http2();
+    struct peer *client = open_http2_client();
     client->paused = true;
     for (uint32_t i = 0; i < 2; i++) {
-        ask(client, 2 * i + 1, GET, true);
+        send_headers(client, 2 * i + 1, GET, true);
         peer_say(origin_request(0, i, "\r\n\r\n"),
                  "HTTP/1.1 200 OK\r\nContent-Length: 69206016\r\n\r\n");
         send_until_stalled(origin_conn(0, i));
@@ -220,13 +220,13 @@ static void who_reads_slowly_is_not_given_up(void **state)
 }
 
 /* It would have as many requests begun as it likes, whatever is said of those under way. */
-static void who_makes_mistakes_must_connect_anew(void **state)
+static void many_protocol_errors_end_the_connection(void **state)
 {
     (void)state;
     open_with_queue();
-    struct peer *client = client_of_http2();
+    struct peer *client = open_http2_client();
     for (uint32_t stream = 1; stream < 300; stream += 2) {
-        ask(client, stream, GET, true);
+        send_headers(client, stream, GET, true);
         send_frame(client, WINDOW_UPDATE, 0, stream, "\0\0\0\1", 4); /* beyond 2^31 - 1 */
     }
     peer_wait_end(client);
@@ -245,9 +245,9 @@ static void the_longest_head_passes(void **state)
     memcpy(answer + len, "\r\nok", 5);
     rig_open(1);
     rig.origins[0].answer = answer;
-    struct peer *client = client_of_http2();
-    ask(client, 1, GET, true);
-    RIG_UNTIL(is_answered(client));
+    struct peer *client = open_http2_client();
+    send_headers(client, 1, GET, true);
+    RIG_UNTIL(has_complete_response(client));
     rig_close();
 }
 
@@ -255,12 +255,12 @@ int main(void)
 {
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(uploads_that_are_taken_back_leave_no_trace),
+        cmocka_unit_test(cancelled_uploads_return_their_window),
         cmocka_unit_test(held_uploads_leave_the_connection_its_window),
-        cmocka_unit_test(who_is_idle_hears_of_the_end),
-        cmocka_unit_test(what_comes_after_the_end_reaches_nobody),
-        cmocka_unit_test(who_reads_slowly_is_not_given_up),
-        cmocka_unit_test(who_makes_mistakes_must_connect_anew),
+        cmocka_unit_test(an_idle_client_gets_goaway_at_shutdown),
+        cmocka_unit_test(requests_after_goaway_are_not_forwarded),
+        cmocka_unit_test(a_slow_reader_does_not_time_out),
+        cmocka_unit_test(many_protocol_errors_end_the_connection),
         cmocka_unit_test(the_longest_head_passes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -94,7 +94,7 @@ static void waiting_bodies_are_rejected_before_they_starve_other_requests(void *
 }
 
 /* Sends more; true when the socket is full. */
-static bool flood(struct peer *from)
+static bool send_until_full(struct peer *from)
 {
     (void)peer_try(from, ZEROES, PIECE);
     return peer_try(from, ZEROES, PIECE) == 0;
@@ -107,7 +107,7 @@ static void bodies_that_an_instance_does_not_read_count_against_the_budget(void 
     struct peer *client = rig_client();
     peer_say(client, UPLOAD);
     origin_request(0, 0, "\r\n\r\n")->paused = true;
-    RIG_UNTIL(flood(client) && rig_stats().held >= (size_t)4 * PIECE);
+    RIG_UNTIL(send_until_full(client) && rig_stats().held >= (size_t)4 * PIECE);
     rig_close();
 }
 
@@ -125,9 +125,9 @@ static void stalled_downloads_leave_buffers_for_other_requests(void **state)
     for (size_t n = 0; n < DOWNLOADS; n++) {
         open_response(n, DOWNLOAD_HEAD)->paused = true;
         do {
-            RIG_UNTIL(flood(origin_conn(0, n)));
+            RIG_UNTIL(send_until_full(origin_conn(0, n)));
             rig_settle();
-        } while (!flood(origin_conn(0, n)));
+        } while (!send_until_full(origin_conn(0, n)));
     }
     peer_wait(open_response(DOWNLOADS, OK_ANSWER), "ok");
     assert_int_equal(rig_stats().refused, 0);
