@@ -15,13 +15,13 @@ static struct bytes str(const char *text)
 
 /* ---- doing ----------------------------------------------------------------------------------- */
 
-static enum err share(struct world *w, const char *prefix, enum shared_config_keep keep)
+static enum err share_prefix(struct world *w, const char *prefix, enum shared_config_keep keep)
 {
     OK(shared_config_begin_encode(str(prefix), keep, &w->body));
     return world_run(w, SHARED_CONFIG_CMD_BEGIN);
 }
 
-static enum err about(struct world *w, uint16_t kind, const char *prefix)
+static enum err run_prefix_command(struct world *w, uint16_t kind, const char *prefix)
 {
     OK(shared_config_prefix_encode(str(prefix), &w->body));
     return world_run(w, kind);
@@ -29,11 +29,11 @@ static enum err about(struct world *w, uint16_t kind, const char *prefix)
 
 static struct world *shared_world(void **state)
 {
-    OK(share(*state, "c/", SHARED_CONFIG_KEEP_NEWER));
+    OK(share_prefix(*state, "c/", SHARED_CONFIG_KEEP_NEWER));
     return *state;
 }
 
-static enum err put(struct world *w, const char *key, const char *value)
+static enum err put_key(struct world *w, const char *key, const char *value)
 {
     OK(kv_put_encode(&(struct kv_put){.key = str(key), .value = str(value)}, &w->body));
     return world_run(w, KV_CMD_PUT);
@@ -51,7 +51,7 @@ static enum err remove_tree(struct world *w, const char *prefix)
     return world_run(w, KV_CMD_REMOVE_TREE);
 }
 
-static bool tidy(struct world *w)
+static bool run_gc_step(struct world *w)
 {
     OK(gc_step_encode(GC_ROWS, &w->body));
     OK(world_run(w, GC_CMD_STEP));
@@ -95,8 +95,8 @@ static enum err write_all(struct world *w, const char *prefix, const char *label
     write_all(w, prefix, label, (const char *const[]){__VA_ARGS__, NULL})
 
 /* addresses: a list of blobs. */
-static enum err readers(struct world *w, const char *prefix, uint32_t revision,
-                        const char *addresses)
+static enum err set_readers(struct world *w, const char *prefix, uint32_t revision,
+                            const char *addresses)
 {
     OK(shared_config_readers_encode(str(prefix), revision, str(addresses), &w->body));
     return world_run(w, SHARED_CONFIG_CMD_READERS);
@@ -119,21 +119,21 @@ static enum err count_difference(void *context, const struct shared_config_diffe
     return ERR_OK;
 }
 
-static size_t differences(struct world *w, enum shared_config_diff_kind gap)
+static size_t count_differences(struct world *w, enum shared_config_diff_kind gap)
 {
     size_t counts[SHARED_CONFIG_CONFLICT + 1] = {0};
     OK(shared_config_each_difference(&w->txn, str("c/"), count_difference, counts));
     return counts[gap];
 }
 
-static uint64_t version(struct world *w)
+static uint64_t latest_version(struct world *w)
 {
     struct shared_config_history history;
     OK(shared_config_history_get(&w->txn, &history));
     return history.last;
 }
 
-static size_t told(const struct world *w)
+static size_t count_reported_changes(const struct world *w)
 {
     return world_changes(w, TABLE_KV) + world_changes(w, TABLE_ZNODES);
 }
@@ -158,60 +158,60 @@ static void assert_history(struct world *w, const char *expected)
     assert_string_equal(text, expected);
 }
 
-static struct bytes address_is(void *context)
+static struct bytes fixed_reader_address(void *context)
 {
     return *(const struct bytes *)context;
 }
 
-struct seen {
+struct observed_view {
     uint64_t index; /* as a blocking query compares it */
     struct tree_stat stat;
 };
 
 /* Both views show this value to that reader. */
-static struct seen assert_sees(struct world *w, const char *reader, const char *path,
-                               const char *value)
+static struct observed_view assert_sees(struct world *w, const char *reader, const char *path,
+                                        const char *value)
 {
     struct bytes address = str(reader);
-    struct shared_config_ask ask = {
-        .name = str(path + 1), .address = address_is, .context = &address};
+    struct shared_config_ask query = {
+        .name = str(path + 1), .address = fixed_reader_address, .context = &address};
     struct shared_config_view view;
     struct kv_record record;
     struct tree_node node;
-    OK(kv_get(&w->txn, ask.name, &record));
-    OK(shared_config_view_get(&w->txn, &ask, &view));
+    OK(kv_get(&w->txn, query.name, &record));
+    OK(shared_config_view_get(&w->txn, &query, &view));
     uint64_t index = record.modify_index > view.index ? record.modify_index : view.index;
-    shared_config_view_key(&view, ask.name, &record);
+    shared_config_view_key(&view, query.name, &record);
     assert_true(bytes_eq_str(record.value, value));
-    ask.name = str(path);
-    OK(tree_get(&w->txn, ask.name, &node));
-    OK(shared_config_view_node(&w->txn, &ask, &node));
+    query.name = str(path);
+    OK(tree_get(&w->txn, query.name, &node));
+    OK(shared_config_view_node(&w->txn, &query, &node));
     assert_true(bytes_eq_str(node.data, value));
     assert_int_equal(node.stat.data_length, strlen(value));
-    return (struct seen){index, node.stat};
+    return (struct observed_view){index, node.stat};
 }
 
 /* ---- both views ------------------------------------------------------------------------------ */
 
-static void nothing_is_shared_before_beside_or_after(void **state)
+static void only_keys_under_a_shared_prefix_are_shared(void **state)
 {
     struct world *w = *state;
-    OK(put(w, "c/before", "1"));
+    OK(put_key(w, "c/before", "1"));
     assert_false(exists(w, "/c"));
     OK(delete_key(w, "c/before"));
-    OK(share(w, "c/", SHARED_CONFIG_KEEP_NEWER));
-    OK(put(w, "c2/a", "1"));
-    OK(put(w, "c", "1"));
-    OK(put(w, "c/folder/", "1"));
-    OK(put(w, "c/a//b", "1"));
+    OK(share_prefix(w, "c/", SHARED_CONFIG_KEEP_NEWER));
+    OK(put_key(w, "c2/a", "1"));
+    OK(put_key(w, "c", "1"));
+    OK(put_key(w, "c/folder/", "1"));
+    OK(put_key(w, "c/a//b", "1"));
     assert_children(w, "/", "zookeeper");
     make(w, "/c", "root");
     assert_key(w, "c", "1");
-    OK(put(w, "c/a", "1"));
-    OK(about(w, SHARED_CONFIG_CMD_END, "c/"));
-    OK(put(w, "c/a", "2"));
+    OK(put_key(w, "c/a", "1"));
+    OK(run_prefix_command(w, SHARED_CONFIG_CMD_END, "c/"));
+    OK(put_key(w, "c/a", "2"));
     assert_data(w, "/c/a", "1");
-    assert_int_equal(about(w, SHARED_CONFIG_CMD_END, "c/"), ERR_NOT_FOUND);
+    assert_int_equal(run_prefix_command(w, SHARED_CONFIG_CMD_END, "c/"), ERR_NOT_FOUND);
 }
 
 static void prefixes_are_folders_that_do_not_overlap(void **state)
@@ -219,14 +219,14 @@ static void prefixes_are_folders_that_do_not_overlap(void **state)
     struct world *w = shared_world(state);
     const char *const bad[] = {"", "/", "d", "/d/", "d//", "d/../", "zookeeper/", "zookeeper/q/"};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        assert_int_equal(share(w, bad[i], SHARED_CONFIG_KEEP_KEYS), ERR_BAD_INPUT);
+        assert_int_equal(share_prefix(w, bad[i], SHARED_CONFIG_KEEP_KEYS), ERR_BAD_INPUT);
     }
-    assert_int_equal(share(w, "c/d/", SHARED_CONFIG_KEEP_KEYS), ERR_CONFLICT);
-    OK(share(w, "c/", SHARED_CONFIG_KEEP_KEYS));
+    assert_int_equal(share_prefix(w, "c/d/", SHARED_CONFIG_KEEP_KEYS), ERR_CONFLICT);
+    OK(share_prefix(w, "c/", SHARED_CONFIG_KEEP_KEYS));
     for (int i = 1; i <= SHARED_CONFIG_PREFIXES_MAX; i++) {
         char prefix[16];
         (void)snprintf(prefix, sizeof(prefix), "p%d/", i);
-        assert_int_equal(share(w, prefix, SHARED_CONFIG_KEEP_KEYS),
+        assert_int_equal(share_prefix(w, prefix, SHARED_CONFIG_KEEP_KEYS),
                          i < SHARED_CONFIG_PREFIXES_MAX ? ERR_OK : ERR_TOO_LARGE);
     }
 }
@@ -234,7 +234,7 @@ static void prefixes_are_folders_that_do_not_overlap(void **state)
 static void a_write_is_in_both_views_at_its_entry(void **state)
 {
     struct world *w = shared_world(state);
-    OK(put(w, "c/app/db/url", "one"));
+    OK(put_key(w, "c/app/db/url", "one"));
     assert_data(w, "/c/app/db/url", "one");
     assert_int_equal(stat_at(w, "/c/app/db/url").mzxid, w->index);
     assert_key(w, "c/app/db", NULL);
@@ -246,25 +246,25 @@ static void a_write_is_in_both_views_at_its_entry(void **state)
     assert_history(w, "1/1 c/app/db/url ->one; 2/2 c/app/db/url one>two; 3/2 c/app/db/url two>-; ");
 }
 
-static void the_same_value_wakes_nobody(void **state)
+static void an_unchanged_value_triggers_no_watch(void **state)
 {
     struct world *w = shared_world(state);
-    OK(put(w, "c/a", "1"));
-    OK(put(w, "c/a", "1"));
-    assert_int_equal(told(w), 0);
+    OK(put_key(w, "c/a", "1"));
+    OK(put_key(w, "c/a", "1"));
+    assert_int_equal(count_reported_changes(w), 0);
     assert_int_equal(do_op(w, op_set("/c/a", "1", 0)), TREE_OK);
     assert_int_equal(answers.done[0].stat.version, 0);
-    assert_int_equal(told(w), 0);
+    assert_int_equal(count_reported_changes(w), 0);
     OK(CHANGE(w, "c/a", "1"));
-    assert_int_equal(told(w), 0);
-    assert_int_equal(version(w), 1);
+    assert_int_equal(count_reported_changes(w), 0);
+    assert_int_equal(latest_version(w), 1);
     assert_int_equal(do_op(w, op_set("/c/a", "1", 7)), TREE_BAD_VERSION);
     make(w, "/other", "1");
     assert_int_equal(do_op(w, op_set("/other", "1", 0)), TREE_OK);
-    assert_int_equal(told(w), 1);
+    assert_int_equal(count_reported_changes(w), 1);
 }
 
-static void flags_and_cas_are_the_keys_own(void **state)
+static void flags_and_cas_apply_only_to_keys(void **state)
 {
     struct world *w = shared_world(state);
     struct kv_record record;
@@ -289,8 +289,8 @@ static void empty_nodes_are_folders_until_they_are_set(void **state)
     assert_key(w, "c/a", NULL);
     assert_int_equal(do_op(w, op_set("/c/a", "", -1)), TREE_OK);
     assert_key(w, "c/a", "");
-    OK(put(w, "c/a/b", "parent"));
-    OK(put(w, "c/a/b/c/d", "leaf"));
+    OK(put_key(w, "c/a/b", "parent"));
+    OK(put_key(w, "c/a/b/c/d", "leaf"));
     OK(delete_key(w, "c/a/b"));
     assert_data(w, "/c/a/b", "");
     OK(delete_key(w, "c/a/b/c/d"));
@@ -304,7 +304,7 @@ static void a_multi_is_one_version_or_none(void **state)
 {
     struct world *w = shared_world(state);
     const struct tree_client anybody = {0};
-    OK(put(w, "c/a", "1"));
+    OK(put_key(w, "c/a", "1"));
     struct tree_op ops[] = {op_set("/c/a", "2", -1), op_create("/c/b", "3"),
                             op_set("/c/a", "4", -1), op_check("/c/none", -1)};
     assert_int_equal(do_ops(w, &anybody, ops, 4), TREE_NO_NODE);
@@ -314,27 +314,27 @@ static void a_multi_is_one_version_or_none(void **state)
     assert_history(w, "1/1 c/a ->1; 2/2 c/a 1>4; 2/2 c/b ->3; ");
 }
 
-static void access_lists_hold_for_keys(void **state)
+static void znode_acls_apply_to_keys(void **state)
 {
     struct world *w = shared_world(state);
     OK(CHANGE(w, "c/a", "1", "c/b", "2"));
     assert_int_equal(set_acl(w, "/c/b", TREE_READ), TREE_OK);
-    assert_int_equal(put(w, "c/b", "3"), ERR_DENIED);
+    assert_int_equal(put_key(w, "c/b", "3"), ERR_DENIED);
     assert_int_equal(CHANGE(w, "c/a", "3", "c/b", "3"), ERR_DENIED);
     assert_int_equal(w->change_count, 0);
     assert_key(w, "c/a", "1");
     assert_key(w, "c/b", "2");
     assert_int_equal(set_acl(w, "/c", TREE_READ), TREE_OK);
-    assert_int_equal(put(w, "c/new/key", "3"), ERR_DENIED);
+    assert_int_equal(put_key(w, "c/new/key", "3"), ERR_DENIED);
     assert_int_equal(remove_tree(w, ""), ERR_DENIED);
     assert_int_equal(set_acl(w, "/c/b", TREE_WRITE), TREE_OK);
     assert_int_equal(do_op(w, op_set("/c/b", "secret", -1)), TREE_OK);
     assert_key(w, "c/b", NULL);
-    assert_int_equal(put(w, "c/b", "3"), ERR_DENIED);
+    assert_int_equal(put_key(w, "c/b", "3"), ERR_DENIED);
     assert_history(w, "1/3 c/a ->1; 1/3 c/b ->2; 2/2 c/b 2>-; ");
 }
 
-static void what_does_not_last_is_no_key(void **state)
+static void ephemeral_and_ttl_znodes_are_not_keys(void **state)
 {
     struct world *w = shared_world(state);
     struct tree_client client = open_session(w);
@@ -343,14 +343,14 @@ static void what_does_not_last_is_no_key(void **state)
     op.node_kind = TREE_EPHEMERAL;
     assert_int_equal(do_op_as(w, &client, op), TREE_OK);
     assert_key(w, "c/lock", NULL);
-    assert_int_equal(put(w, "c/lock", "1"), ERR_CONFLICT);
-    assert_int_equal(put(w, "c/lock/below", "1"), ERR_CONFLICT);
+    assert_int_equal(put_key(w, "c/lock", "1"), ERR_CONFLICT);
+    assert_int_equal(put_key(w, "c/lock/below", "1"), ERR_CONFLICT);
     assert_int_equal(close_session(w, &client, TREE_AT_ONCE), TREE_OK);
-    OK(put(w, "c/lock", "1"));
+    OK(put_key(w, "c/lock", "1"));
     op = op_create("/c/box", "full");
     op.node_kind = TREE_CONTAINER;
     assert_int_equal(do_op(w, op), TREE_OK);
-    OK(put(w, "c/box/thing", "1"));
+    OK(put_key(w, "c/box/thing", "1"));
     OK(delete_key(w, "c/box/thing"));
     assert_key(w, "c/box", "full");
     OK(tree_reap_encode(str("/c/box"), &w->body));
@@ -378,7 +378,7 @@ static void nodes_have_the_limits_of_keys(void **state)
     assert_int_equal(do_op(w, op), TREE_TOO_LARGE);
     op.path.len--;
     assert_int_equal(do_op(w, op), TREE_OK);
-    assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
+    assert_int_equal(count_differences(w, SHARED_CONFIG_SAME), 0);
 }
 
 /* ---- many keys ------------------------------------------------------------------------------- */
@@ -388,19 +388,19 @@ static void put_many(struct world *w, int count)
     for (int i = 0; i < count; i++) {
         char key[32];
         (void)snprintf(key, sizeof(key), "c/app%d/k%d", i % 7, i);
-        OK(put(w, key, "key"));
+        OK(put_key(w, key, "key"));
     }
 }
 
-static void a_large_subtree_goes_in_steps_from_both_views(void **state)
+static void a_large_subtree_is_deleted_in_steps_from_both_views(void **state)
 {
     struct world *w = shared_world(state);
     put_many(w, SHARED_CONFIG_STEP_KEYS + 100);
-    OK(put(w, "c/app0/", ""));
-    OK(put(w, "elsewhere", "1"));
+    OK(put_key(w, "c/app0/", ""));
+    OK(put_key(w, "elsewhere", "1"));
     OK(remove_tree(w, ""));
     assert_int_equal(w->result.result.value, SHARED_CONFIG_UNFINISHED);
-    assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
+    assert_int_equal(count_differences(w, SHARED_CONFIG_SAME), 0);
     assert_key(w, "elsewhere", "1");
     OK(remove_tree(w, ""));
     assert_int_not_equal(w->result.result.value, SHARED_CONFIG_UNFINISHED);
@@ -412,29 +412,29 @@ static void a_large_subtree_goes_in_steps_from_both_views(void **state)
 
 static void make_differences(struct world *w)
 {
-    OK(put(w, "c/both", "key"));
+    OK(put_key(w, "c/both", "key"));
     make(w, "/c", "");
     make(w, "/c2", "beside");
     make(w, "/c/both", "znode");
     make(w, "/c/z", "parent");
     make(w, "/c/z/only", "znode");
     put_many(w, SHARED_CONFIG_STEP_KEYS + 300);
-    assert_int_equal(differences(w, SHARED_CONFIG_ONLY_KEY), SHARED_CONFIG_STEP_KEYS + 300);
-    assert_int_equal(differences(w, SHARED_CONFIG_ONLY_ZNODE), 2);
-    assert_int_equal(differences(w, SHARED_CONFIG_OTHER_VALUES), 1);
+    assert_int_equal(count_differences(w, SHARED_CONFIG_ONLY_KEY), SHARED_CONFIG_STEP_KEYS + 300);
+    assert_int_equal(count_differences(w, SHARED_CONFIG_ONLY_ZNODE), 2);
+    assert_int_equal(count_differences(w, SHARED_CONFIG_OTHER_VALUES), 1);
 }
 
-static void join(struct world *w, enum shared_config_keep keep)
+static void run_join(struct world *w, enum shared_config_keep keep)
 {
     make_differences(w);
-    OK(share(w, "c/", keep));
+    OK(share_prefix(w, "c/", keep));
     assert_int_equal(w->result.result.value, 1);
-    assert_int_equal(share(w, "d/", keep), ERR_FULL);
-    OK(put(w, "c/app6/k6", "meanwhile"));
+    assert_int_equal(share_prefix(w, "d/", keep), ERR_FULL);
+    OK(put_key(w, "c/app6/k6", "meanwhile"));
     make(w, "/c/new", "meanwhile");
-    while (tidy(w)) {
+    while (run_gc_step(w)) {
     }
-    assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
+    assert_int_equal(count_differences(w, SHARED_CONFIG_SAME), 0);
     assert_data(w, "/c/app6/k6", "meanwhile");
     assert_key(w, "c/new", "meanwhile");
     assert_data(w, "/c2", "beside");
@@ -443,34 +443,34 @@ static void join(struct world *w, enum shared_config_keep keep)
 
 static void a_join_keeps_the_keys(void **state)
 {
-    join(*state, SHARED_CONFIG_KEEP_KEYS);
+    run_join(*state, SHARED_CONFIG_KEEP_KEYS);
     assert_data(*state, "/c/both", "key");
     assert_false(exists(*state, "/c/z"));
 }
 
 static void a_join_keeps_the_znodes(void **state)
 {
-    join(*state, SHARED_CONFIG_KEEP_ZNODES);
+    run_join(*state, SHARED_CONFIG_KEEP_ZNODES);
     assert_key(*state, "c/both", "znode");
     assert_key(*state, "c/app0/k0", NULL);
 }
 
 static void a_join_without_a_side_loses_nothing_newer(void **state)
 {
-    join(*state, SHARED_CONFIG_KEEP_NEWER);
+    run_join(*state, SHARED_CONFIG_KEEP_NEWER);
     assert_key(*state, "c/both", "znode");
     assert_key(*state, "c/z/only", "znode");
     assert_data(*state, "/c/app0/k0", "key");
 }
 
-static enum err weigh_event(void *context, const struct shared_config_event *event)
+static enum err add_event_bytes(void *context, const struct shared_config_event *event)
 {
     size_t *bytes = context;
     *bytes += event->before.data.len + event->after.data.len;
     return ERR_OK;
 }
 
-static void the_history_forgets_its_oldest(void **state)
+static void the_history_drops_its_oldest_changes(void **state)
 {
     static char value[KV_VALUE_MAX];
     struct world *w = shared_world(state);
@@ -479,9 +479,9 @@ static void the_history_forgets_its_oldest(void **state)
     memset(value, 'x', sizeof(value) - 1);
     for (int i = 0; i < 40; i++) {
         value[0] = (char)('A' + i);
-        OK(put(w, "c/large", value));
+        OK(put_key(w, "c/large", value));
     }
-    OK(shared_config_each_event(&w->txn, str(""), weigh_event, &bytes));
+    OK(shared_config_each_event(&w->txn, str(""), add_event_bytes, &bytes));
     OK(shared_config_history_get(&w->txn, &history));
     assert_in_range(bytes, SHARED_CONFIG_HISTORY_BYTES - 3 * KV_VALUE_MAX,
                     SHARED_CONFIG_HISTORY_BYTES);
@@ -496,38 +496,38 @@ static struct world *released_world(void **state)
     struct world *w = shared_world(state);
     OK(CHANGE(w, "c/app/a", "old", "c/app/b", "old"));
     OK(RELEASE(w, "c/app/", "canary", "c/app/a", "newer"));
-    OK(readers(w, "c/app/", 1, "\4grey"));
+    OK(set_readers(w, "c/app/", 1, "\4grey"));
     return w;
 }
 
 static void a_release_is_seen_by_its_readers_alone(void **state)
 {
     struct world *w = released_world(state);
-    struct seen grey = assert_sees(w, "grey", "/c/app/a", "newer");
-    struct seen other = assert_sees(w, "other", "/c/app/a", "old");
+    struct observed_view grey = assert_sees(w, "grey", "/c/app/a", "newer");
+    struct observed_view other = assert_sees(w, "other", "/c/app/a", "old");
     assert_sees(w, "grey", "/c/app/b", "old");
     assert_int_equal(grey.index, w->index);
     assert_true(other.index < grey.index && other.stat.mzxid < grey.stat.mzxid);
     assert_int_equal(do_op(w, op_set("/c/app/a", "blind", grey.stat.version)), TREE_BAD_VERSION);
     OK(RELEASE(w, "c/app/", "canary", "c/app/a", "newer"));
-    OK(readers(w, "c/app/", 1, "\4more\4grey"));
+    OK(set_readers(w, "c/app/", 1, "\4more\4grey"));
     assert_int_equal(assert_sees(w, "grey", "/c/app/a", "newer").index, grey.index);
     OK(RELEASE(w, "c/app/", "canary", "c/app/b", "newest"));
     assert_int_equal(assert_sees(w, "grey", "/c/app/a", "old").index, w->index);
     assert_sees(w, "more", "/c/app/b", "newest");
-    assert_int_equal(readers(w, "c/app/", 1, ""), ERR_NOT_FOUND);
+    assert_int_equal(set_readers(w, "c/app/", 1, ""), ERR_NOT_FOUND);
     assert_int_equal(assert_sees(w, "other", "/c/app/a", "old").index, other.index);
 }
 
-static void who_leaves_a_release_sees_a_change(void **state)
+static void a_reader_that_leaves_a_release_sees_a_change(void **state)
 {
     struct world *w = released_world(state);
-    OK(readers(w, "c/app/", 1, "\4next"));
+    OK(set_readers(w, "c/app/", 1, "\4next"));
     uint64_t left = w->index;
     assert_int_equal(assert_sees(w, "grey", "/c/app/a", "old").stat.mzxid, left);
-    assert_int_equal(about(w, SHARED_CONFIG_CMD_END, "c/"), ERR_CONFLICT);
-    OK(about(w, SHARED_CONFIG_CMD_WITHDRAW, "c/app/"));
-    assert_int_equal(told(w), 0);
+    assert_int_equal(run_prefix_command(w, SHARED_CONFIG_CMD_END, "c/"), ERR_CONFLICT);
+    OK(run_prefix_command(w, SHARED_CONFIG_CMD_WITHDRAW, "c/app/"));
+    assert_int_equal(count_reported_changes(w), 0);
     assert_int_equal(assert_sees(w, "next", "/c/app/a", "old").index, w->index);
     OK(RELEASE(w, "c/app/", "another", "c/app/a", "newest"));
     assert_int_equal(assert_sees(w, "grey", "/c/app/a", "old").index, left);
@@ -535,16 +535,16 @@ static void who_leaves_a_release_sees_a_change(void **state)
 }
 
 /* A client that comes back compares them, and refreshes for each one that has moved. */
-static void numbers_of_keys_that_a_release_leaves_alone_stay(void **state)
+static void keys_outside_a_release_keep_their_indexes(void **state)
 {
     struct world *w = released_world(state);
-    const struct seen plain = assert_sees(w, "other", "/c/app/b", "old");
-    const struct seen beside = assert_sees(w, "grey", "/c/app/b", "old");
-    const struct seen before = assert_sees(w, "grey", "/c/app/a", "newer");
-    assert_int_equal(beside.index, plain.index);
-    assert_int_equal(beside.stat.mzxid, plain.stat.mzxid);
+    const struct observed_view plain = assert_sees(w, "other", "/c/app/b", "old");
+    const struct observed_view unreleased = assert_sees(w, "grey", "/c/app/b", "old");
+    const struct observed_view before = assert_sees(w, "grey", "/c/app/a", "newer");
+    assert_int_equal(unreleased.index, plain.index);
+    assert_int_equal(unreleased.stat.mzxid, plain.stat.mzxid);
     OK(RELEASE(w, "c/app/", "canary", "c/app/a", "newer", "c/app/b", "newer"));
-    const struct seen after = assert_sees(w, "grey", "/c/app/a", "newer");
+    const struct observed_view after = assert_sees(w, "grey", "/c/app/a", "newer");
     assert_int_equal(after.index, before.index);
     assert_int_equal(after.stat.mzxid, before.stat.mzxid);
     assert_int_equal(after.stat.version, before.stat.version);
@@ -558,7 +558,7 @@ static void a_key_that_was_released_long_ago_keeps_its_number(void **state)
     for (int i = 0; i < 2 * SHARED_CONFIG_RELEASE_KEYS; i++) {
         char key[32];
         (void)snprintf(key, sizeof(key), "c/app/k%d", i);
-        OK(put(w, key, "1"));
+        OK(put_key(w, key, "1"));
         OK(RELEASE(w, "c/app/", "canary", key, "2"));
         left = left != 0 ? left : w->index;
     }
@@ -569,14 +569,14 @@ static void a_promotion_is_one_change_for_all(void **state)
 {
     struct world *w = released_world(state);
     OK(RELEASE(w, "c/app/", "canary", "c/app/a", "new", "c/app/b", "new"));
-    OK(about(w, SHARED_CONFIG_CMD_PROMOTE, "c/app/"));
+    OK(run_prefix_command(w, SHARED_CONFIG_CMD_PROMOTE, "c/app/"));
     assert_int_equal(w->result.result.value, 2);
     assert_int_equal(assert_sees(w, "other", "/c/app/a", "new").index, w->index);
     assert_int_equal(assert_sees(w, "grey", "/c/app/b", "new").stat.version, 1);
-    assert_int_equal(about(w, SHARED_CONFIG_CMD_PROMOTE, "c/app/"), ERR_NOT_FOUND);
+    assert_int_equal(run_prefix_command(w, SHARED_CONFIG_CMD_PROMOTE, "c/app/"), ERR_NOT_FOUND);
 }
 
-static void releases_have_rules_and_a_bound(void **state)
+static void releases_are_validated_and_limited(void **state)
 {
     struct world *w = released_world(state);
     assert_int_equal(RELEASE(w, "c/app/", "other", "c/app/a", "1"), ERR_CONFLICT);
@@ -589,17 +589,17 @@ static void releases_have_rules_and_a_bound(void **state)
     char key[16];
     for (int i = 1; i <= SHARED_CONFIG_RELEASES_MAX; i++) {
         (void)snprintf(key, sizeof(key), "c/k%02d", i);
-        OK(put(w, key, "1"));
+        OK(put_key(w, key, "1"));
         assert_int_equal(RELEASE(w, key, "canary", key, "2"),
                          i < SHARED_CONFIG_RELEASES_MAX ? ERR_OK : ERR_TOO_LARGE);
     }
-    OK(about(w, SHARED_CONFIG_CMD_WITHDRAW, "c/k01"));
+    OK(run_prefix_command(w, SHARED_CONFIG_CMD_WITHDRAW, "c/k01"));
     OK(RELEASE(w, key, "canary", key, "2"));
 }
 
 /* ---- whatever is done ------------------------------------------------------------------------ */
 
-static void do_something(struct world *w, struct rnd *rnd, const struct tree_client *client)
+static void run_random_command(struct world *w, struct rnd *rnd, const struct tree_client *client)
 {
     static const char *const PATHS[] = {"/c",     "/c/a",     "/c/a/b", "/c/a/b/c", "/c/a-b",
                                         "/c/a/d", "/c/a/d/e", "/c/f",   "/c2",      "/c/a/"};
@@ -616,7 +616,7 @@ static void do_something(struct world *w, struct rnd *rnd, const struct tree_cli
     } else if (what < 8) {
         (void)do_ops(w, client, ops + what - 6, 2);
     } else if (what < 11) {
-        (void)put(w, path + 1, value);
+        (void)put_key(w, path + 1, value);
     } else if (what < 13) {
         (void)(what == 11 ? delete_key(w, path + 1) : remove_tree(w, path + 1));
     } else if (what == 13) {
@@ -636,7 +636,7 @@ static enum err check_event(void *context, const struct shared_config_event *eve
     struct shared_config_value now;
     uint64_t index = 0;
     OK(shared_config_value_get(&w->txn, event->key, &now, &index));
-    assert_true(event->version < version(w) || shared_config_value_eq(&now, &event->after));
+    assert_true(event->version < latest_version(w) || shared_config_value_eq(&now, &event->after));
     return ERR_OK;
 }
 
@@ -656,17 +656,18 @@ static void the_views_never_differ(void **state)
         struct world *w = world_new();
         struct rnd rnd;
         rnd_init(&rnd, seed);
-        OK(share(w, "c/", SHARED_CONFIG_KEEP_NEWER));
+        OK(share_prefix(w, "c/", SHARED_CONFIG_KEEP_NEWER));
         struct tree_client client = open_session(w);
         for (int i = 0; i < 200; i++) {
-            uint64_t before = version(w);
-            do_something(w, &rnd, &client);
+            uint64_t before = latest_version(w);
+            run_random_command(w, &rnd, &client);
             assert_true(w->result.result.err == ERR_OK || w->change_count == 0);
-            assert_true(version(w) <= before + (world_changes(w, TABLE_KV) > 0 ? 1 : 0));
-            assert_int_equal(differences(w, SHARED_CONFIG_SAME), 0);
+            assert_true(latest_version(w) <= before + (world_changes(w, TABLE_KV) > 0 ? 1 : 0));
+            assert_int_equal(count_differences(w, SHARED_CONFIG_SAME), 0);
             OK(kv_scan(&w->txn, str("c/"), check_key_has_node, w));
-            OK(version(w) > before ? shared_config_each_event(&w->txn, str(""), check_event, w)
-                                   : ERR_OK);
+            OK(latest_version(w) > before
+                   ? shared_config_each_event(&w->txn, str(""), check_event, w)
+                   : ERR_OK);
         }
         assert_counts(w);
         world_free(w);
@@ -676,27 +677,27 @@ static void the_views_never_differ(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        WORLD_TEST(nothing_is_shared_before_beside_or_after),
+        WORLD_TEST(only_keys_under_a_shared_prefix_are_shared),
         WORLD_TEST(prefixes_are_folders_that_do_not_overlap),
         WORLD_TEST(a_write_is_in_both_views_at_its_entry),
-        WORLD_TEST(the_same_value_wakes_nobody),
-        WORLD_TEST(flags_and_cas_are_the_keys_own),
+        WORLD_TEST(an_unchanged_value_triggers_no_watch),
+        WORLD_TEST(flags_and_cas_apply_only_to_keys),
         WORLD_TEST(empty_nodes_are_folders_until_they_are_set),
         WORLD_TEST(a_multi_is_one_version_or_none),
-        WORLD_TEST(access_lists_hold_for_keys),
-        WORLD_TEST(what_does_not_last_is_no_key),
+        WORLD_TEST(znode_acls_apply_to_keys),
+        WORLD_TEST(ephemeral_and_ttl_znodes_are_not_keys),
         WORLD_TEST(nodes_have_the_limits_of_keys),
-        WORLD_TEST(a_large_subtree_goes_in_steps_from_both_views),
+        WORLD_TEST(a_large_subtree_is_deleted_in_steps_from_both_views),
         WORLD_TEST(a_join_keeps_the_keys),
         WORLD_TEST(a_join_keeps_the_znodes),
         WORLD_TEST(a_join_without_a_side_loses_nothing_newer),
-        WORLD_TEST(the_history_forgets_its_oldest),
+        WORLD_TEST(the_history_drops_its_oldest_changes),
         WORLD_TEST(a_release_is_seen_by_its_readers_alone),
-        WORLD_TEST(who_leaves_a_release_sees_a_change),
-        WORLD_TEST(numbers_of_keys_that_a_release_leaves_alone_stay),
+        WORLD_TEST(a_reader_that_leaves_a_release_sees_a_change),
+        WORLD_TEST(keys_outside_a_release_keep_their_indexes),
         WORLD_TEST(a_key_that_was_released_long_ago_keeps_its_number),
         WORLD_TEST(a_promotion_is_one_change_for_all),
-        WORLD_TEST(releases_have_rules_and_a_bound),
+        WORLD_TEST(releases_are_validated_and_limited),
         cmocka_unit_test(the_views_never_differ),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
