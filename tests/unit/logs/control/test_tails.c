@@ -26,7 +26,7 @@ static atomic_uint written; /* messages */
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-struct pushing {
+struct test_push {
     struct ingest_push push; /* first */
     uint32_t node;
     const char *app;
@@ -38,45 +38,46 @@ struct pushing {
 
 static void on_pushed(struct ingest_push *push, enum err err)
 {
-    ((struct pushing *)push)->err = err;
+    ((struct test_push *)push)->err = err;
     say_done(NULL);
 }
 
-static void do_push(void *self)
+static void push_lines_on_edge(void *self)
 {
     static char text[LONG_LINE + 1];
-    struct pushing *pushing = self;
+    struct test_push *test_push = self;
     const struct ingest_sender sender = {.name = BYTES_LITERAL("test"), .may_resend = true};
-    CHECK(ingest_begin(parts[pushing->node].ingest, node_edge_at(cluster.nodes[pushing->node], 0),
-                       &sender, &pushing->push) == ERR_OK);
-    struct label labels[] = {{BYTES_LITERAL("app"), bytes_of_str(pushing->app)}};
-    batch_begin_stream(&pushing->push.writer, labels, 1);
-    for (int i = pushing->first; i < pushing->first + pushing->count; i++) {
-        (void)snprintf(text, sizeof(text), "%-*d", (int)pushing->bytes, i);
-        batch_add_line(&pushing->push.writer, zero + i, bytes_of_str(text), NULL, 0);
+    CHECK(ingest_begin(parts[test_push->node].ingest,
+                       node_edge_at(cluster.nodes[test_push->node], 0), &sender,
+                       &test_push->push) == ERR_OK);
+    struct label labels[] = {{BYTES_LITERAL("app"), bytes_of_str(test_push->app)}};
+    batch_begin_stream(&test_push->push.writer, labels, 1);
+    for (int i = test_push->first; i < test_push->first + test_push->count; i++) {
+        (void)snprintf(text, sizeof(text), "%-*d", (int)test_push->bytes, i);
+        batch_add_line(&test_push->push.writer, zero + i, bytes_of_str(text), NULL, 0);
     }
-    pushing->push.done = on_pushed;
-    ingest_commit(&pushing->push);
+    test_push->push.done = on_pushed;
+    ingest_commit(&test_push->push);
 }
 
-static void push_long(uint32_t node, const char *app, int first, int count, size_t bytes)
+static void push_padded_lines(uint32_t node, const char *app, int first, int count, size_t bytes)
 {
-    struct pushing pushing = {
+    struct test_push test_push = {
         .node = node, .app = app, .first = first, .count = count, .bytes = bytes};
-    test_on_edge(cluster.nodes[node], do_push, &pushing);
+    test_on_edge(cluster.nodes[node], push_lines_on_edge, &test_push);
     wait_done();
-    assert_int_equal(pushing.err, ERR_OK);
+    assert_int_equal(test_push.err, ERR_OK);
 }
 
-static void push(uint32_t node, const char *app, int first, int count)
+static void push_numbered_lines(uint32_t node, const char *app, int first, int count)
 {
-    push_long(node, app, first, count, 0);
+    push_padded_lines(node, app, first, count, 0);
 }
 
 /* ---- readers --------------------------------------------------------------------------------- */
 
 /* A tail and what it has received. It belongs to its edge thread. */
-struct reading {
+struct test_reader {
     struct tail tail; /* first */
     uint32_t node;
     enum err err;
@@ -90,7 +91,7 @@ struct reading {
     bool knows_dropped_stream;
 };
 
-static enum err write_numbers(const struct search_line *lines, size_t count, struct buf *to)
+static enum err encode_line_texts(const struct search_line *lines, size_t count, struct buf *to)
 {
     struct writer w = writer_of(to);
     for (size_t i = 0; i < count; i++) {
@@ -101,92 +102,93 @@ static enum err write_numbers(const struct search_line *lines, size_t count, str
     return w.err;
 }
 
-static void note_message(struct reading *reading, struct bytes message)
+static void record_message(struct test_reader *reader, struct bytes message)
 {
     while (message.len > 0) {
         size_t end = bytes_find(message, ',');
-        CHECK(buf_printf(&reading->lines, "%.*s,",
-                         (int)bytes_find(bytes_of(message.data, end), ' '),
+        CHECK(buf_printf(&reader->lines, "%.*s,", (int)bytes_find(bytes_of(message.data, end), ' '),
                          (const char *)message.data) == ERR_OK);
         message = bytes_from(message, end + 1);
-        reading->line_count++;
+        reader->line_count++;
     }
 }
 
 static void on_more(struct tail *tail)
 {
-    struct reading *reading = (struct reading *)tail;
-    for (struct tail_item news; !reading->is_slow && tail_next(tail, &news);) {
-        note_message(reading, news.message);
-        CHECK(buf_append(&reading->warnings, news.warnings) == ERR_OK);
-        reading->dropped_count += news.dropped_count;
-        reading->knows_dropped_stream |=
-            news.dropped.len > 0 && memmem(news.dropped.data, news.dropped.len, "app", 3) != NULL;
+    struct test_reader *reader = (struct test_reader *)tail;
+    for (struct tail_item item; !reader->is_slow && tail_next(tail, &item);) {
+        record_message(reader, item.message);
+        CHECK(buf_append(&reader->warnings, item.warnings) == ERR_OK);
+        reader->dropped_count += item.dropped_count;
+        reader->knows_dropped_stream |=
+            item.dropped.len > 0 && memmem(item.dropped.data, item.dropped.len, "app", 3) != NULL;
     }
 }
 
 static void on_begun(struct tail *tail, enum err err, const char *why)
 {
-    struct reading *reading = (struct reading *)tail;
-    reading->err = err_note_set(&reading->note, err, "%s", why);
-    reading->has_begun = true;
+    struct test_reader *reader = (struct test_reader *)tail;
+    reader->err = err_note_set(&reader->note, err, "%s", why);
+    reader->has_begun = true;
     if (err == ERR_OK) {
         on_more(tail);
     }
 }
 
-static void do_open(void *self)
+static void open_tail_on_edge(void *self)
 {
-    struct reading *reading = self;
-    reading->err = tail_open(tails[reading->node], node_edge_at(cluster.nodes[reading->node], 0),
-                             &reading->tail, &reading->note);
+    struct test_reader *reader = self;
+    reader->err = tail_open(tails[reader->node], node_edge_at(cluster.nodes[reader->node], 0),
+                            &reader->tail, &reader->note);
 }
 
-static void do_close(void *self)
+static void close_tail_on_edge(void *self)
 {
-    struct reading *reading = self;
-    tail_close(&reading->tail);
-    buf_done(&reading->lines);
-    buf_done(&reading->warnings);
+    struct test_reader *reader = self;
+    tail_close(&reader->tail);
+    buf_done(&reader->lines);
+    buf_done(&reader->warnings);
 }
 
-static void do_hurry(void *self)
+static void resume_slow_reader(void *self)
 {
-    ((struct reading *)self)->is_slow = false;
+    ((struct test_reader *)self)->is_slow = false;
     on_more(self);
 }
 
-static void on_its_edge(struct reading *reading, void (*fn)(void *self))
+static void run_on_reader_thread(struct test_reader *reader, void (*fn)(void *self))
 {
-    test_on_edge(cluster.nodes[reading->node], fn, reading);
+    test_on_edge(cluster.nodes[reader->node], fn, reader);
 }
 
-struct awaited {
-    const struct reading *reading;
+struct awaited_condition {
+    const struct test_reader *reading;
     uint64_t lines; /* given or dropped */
     const char *warning;
-    bool is_so;
+    bool is_met;
     bool is_warned;
 };
 
-static void do_look(void *self)
+static void check_awaited_condition(void *self)
 {
-    struct awaited *awaited = self;
-    const struct reading *reading = awaited->reading;
-    const struct buf *said = &reading->warnings;
-    awaited->is_warned = said->len > 0;
-    awaited->is_so = reading->has_begun &&
-                     reading->line_count + reading->dropped_count >= awaited->lines &&
-                     (awaited->warning == NULL ||
-                      (said->len > 0 &&
-                       memmem(said->data, said->len, awaited->warning, strlen(awaited->warning))));
+    struct awaited_condition *awaited = self;
+    const struct test_reader *reader = awaited->reading;
+    const struct buf *warnings = &reader->warnings;
+    awaited->is_warned = warnings->len > 0;
+    awaited->is_met =
+        reader->has_begun && reader->line_count + reader->dropped_count >= awaited->lines &&
+        (awaited->warning == NULL ||
+         (warnings->len > 0 &&
+          memmem(warnings->data, warnings->len, awaited->warning, strlen(awaited->warning))));
 }
 
 /* Whether it has had any warning. */
-static bool await(const struct reading *reading, uint64_t lines, const char *warning)
+static bool await_lines_and_warning(const struct test_reader *reader, uint64_t lines,
+                                    const char *warning)
 {
-    struct awaited awaited = {.reading = reading, .lines = lines, .warning = warning};
-    for (int i = 0; test_on_edge(cluster.nodes[reading->node], do_look, &awaited), !awaited.is_so;
+    struct awaited_condition awaited = {.reading = reader, .lines = lines, .warning = warning};
+    for (int i = 0; test_on_edge(cluster.nodes[reader->node], check_awaited_condition, &awaited),
+             !awaited.is_met;
          i++) {
         assert_true(i < TRIES);
         (void)usleep(PAUSE_US);
@@ -194,42 +196,45 @@ static bool await(const struct reading *reading, uint64_t lines, const char *war
     return awaited.is_warned;
 }
 
-static void start_reading(struct reading *reading, uint32_t node, const char *query, uint32_t limit)
+static void start_reader(struct test_reader *reader, uint32_t node, const char *query,
+                         uint32_t limit)
 {
-    *reading = (struct reading){.tail = {.query = bytes_of_str(query),
-                                         .start = zero + 1,
-                                         .limit = limit,
-                                         .write = write_numbers,
-                                         .begun = on_begun,
-                                         .more = on_more},
-                                .node = node};
-    buf_init(&reading->lines, SHOWN_MAX);
-    buf_init(&reading->warnings, SHOWN_MAX);
-    on_its_edge(reading, do_open);
+    *reader = (struct test_reader){.tail = {.query = bytes_of_str(query),
+                                            .start = zero + 1,
+                                            .limit = limit,
+                                            .write = encode_line_texts,
+                                            .begun = on_begun,
+                                            .more = on_more},
+                                   .node = node};
+    buf_init(&reader->lines, SHOWN_MAX);
+    buf_init(&reader->warnings, SHOWN_MAX);
+    run_on_reader_thread(reader, open_tail_on_edge);
 }
 
 /* Until it begins with all nodes: on a machine that is busy enough any of them may be silent. */
-static void open_whole(struct reading *reading, uint32_t node, const char *query, uint32_t limit)
+static void open_tail_with_all_nodes(struct test_reader *reader, uint32_t node, const char *query,
+                                     uint32_t limit)
 {
-    for (int i = 0; start_reading(reading, node, query, limit), await(reading, 0, NULL); i++) {
+    for (int i = 0;
+         start_reader(reader, node, query, limit), await_lines_and_warning(reader, 0, NULL); i++) {
         assert_true(i < TRIES);
-        on_its_edge(reading, do_close);
+        run_on_reader_thread(reader, close_tail_on_edge);
         (void)usleep(PAUSE_US);
     }
-    assert_int_equal(reading->err, ERR_OK);
+    assert_int_equal(reader->err, ERR_OK);
 }
 
-static void ends_with_lines(struct reading *reading, const char *expected)
+static void expect_lines_and_close(struct test_reader *reader, const char *expected)
 {
     uint64_t count = 0;
     for (const char *at = expected; *at != '\0'; at++) {
         count += *at == ',';
     }
-    (void)await(reading, count, NULL);
-    if (!bytes_eq_str(buf_bytes(&reading->lines), expected)) {
-        fail_msg("%.*s, not %s", BYTES_PRINT(buf_bytes(&reading->lines)), expected);
+    (void)await_lines_and_warning(reader, count, NULL);
+    if (!bytes_eq_str(buf_bytes(&reader->lines), expected)) {
+        fail_msg("%.*s, not %s", BYTES_PRINT(buf_bytes(&reader->lines)), expected);
     }
-    on_its_edge(reading, do_close);
+    run_on_reader_thread(reader, close_tail_on_edge);
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -250,7 +255,7 @@ static void close_node(uint32_t node)
     test_cluster_stop(&cluster, node);
 }
 
-static int start(void **state)
+static int start_cluster(void **state)
 {
     (void)state;
     zero = (int64_t)loop_wall_clock() * 1000000;
@@ -263,7 +268,7 @@ static int start(void **state)
     return 0;
 }
 
-static int stop(void **state)
+static int stop_cluster(void **state)
 {
     (void)state;
     for (uint32_t node = 0; node < NODES; node++) {
@@ -276,28 +281,28 @@ static int stop(void **state)
 /* ---- claims ---------------------------------------------------------------------------------- */
 
 /* Lines of different nodes come in any order: each step is awaited. */
-static void the_last_lines_come_first_and_then_those_of_every_node_once(void **state)
+static void history_precedes_the_live_lines_of_every_node(void **state)
 {
     (void)state;
-    push(1, "a", 0, 3);
-    push(2, "a", 3, 2);
-    struct reading all;
-    struct reading few;
-    open_whole(&all, 0, "{app=~`a|b`} != `7`", 100);
-    open_whole(&few, 0, "{app=`a`}", 3);
-    push(0, "a", 5, 1);
-    (void)await(&few, 4, NULL);
-    push(1, "a", 3, 2); /* again: a batch from before, and a live one */
-    push(1, "a", 5, 1);
-    push(1, "c", 9, 1);
-    push(1, "b", 6, 2);
-    (void)await(&all, 6, NULL);
-    push(2, "a", 8, 1);
-    ends_with_lines(&all, "1,2,3,4,5,6,8,");
-    ends_with_lines(&few, "2,3,4,5,8,");
+    push_numbered_lines(1, "a", 0, 3);
+    push_numbered_lines(2, "a", 3, 2);
+    struct test_reader all;
+    struct test_reader few;
+    open_tail_with_all_nodes(&all, 0, "{app=~`a|b`} != `7`", 100);
+    open_tail_with_all_nodes(&few, 0, "{app=`a`}", 3);
+    push_numbered_lines(0, "a", 5, 1);
+    (void)await_lines_and_warning(&few, 4, NULL);
+    push_numbered_lines(1, "a", 3, 2); /* again: a batch from before, and a live one */
+    push_numbered_lines(1, "a", 5, 1);
+    push_numbered_lines(1, "c", 9, 1);
+    push_numbered_lines(1, "b", 6, 2);
+    (void)await_lines_and_warning(&all, 6, NULL);
+    push_numbered_lines(2, "a", 8, 1);
+    expect_lines_and_close(&all, "1,2,3,4,5,6,8,");
+    expect_lines_and_close(&few, "2,3,4,5,8,");
 }
 
-static void no_line_is_lost_or_doubled_at_the_seam(void **state)
+static void no_line_is_lost_or_repeated_after_the_history(void **state)
 {
     (void)state;
 
@@ -305,20 +310,20 @@ static void no_line_is_lost_or_doubled_at_the_seam(void **state)
         OPENED = 12,
         PUSHED = 2 * OPENED
     };
-    static struct reading readings[OPENED];
+    static struct test_reader readings[OPENED];
     char expected[256] = "";
     for (int i = 1; i <= PUSHED; i++) {
         if (i % 2 == 0) {
-            start_reading(&readings[i / 2 - 1], (uint32_t)i / 2 % NODES, "{app=`seam`}", 100);
+            start_reader(&readings[i / 2 - 1], (uint32_t)i / 2 % NODES, "{app=`seam`}", 100);
         }
-        push(1, "seam", i, 1);
+        push_numbered_lines(1, "seam", i, 1);
         (void)snprintf(expected + strlen(expected), 16, "%d,", i);
     }
     for (int i = 0; i < OPENED; i++) {
-        if (await(&readings[i], 0, NULL)) {
-            on_its_edge(&readings[i], do_close); /* it has said what it lacks */
+        if (await_lines_and_warning(&readings[i], 0, NULL)) {
+            run_on_reader_thread(&readings[i], close_tail_on_edge); /* it has said what it lacks */
         } else {
-            ends_with_lines(&readings[i], expected);
+            expect_lines_and_close(&readings[i], expected);
         }
     }
 }
@@ -326,11 +331,11 @@ static void no_line_is_lost_or_doubled_at_the_seam(void **state)
 static void equal_tails_share_their_messages_and_too_many_are_refused(void **state)
 {
     (void)state;
-    struct reading *readings = mem_alloc_array(TAILS_MAX + 1, sizeof(*readings));
-    open_whole(&readings[0], 2, "{app=`many`}", 1);
+    struct test_reader *readings = mem_alloc_array(TAILS_MAX + 1, sizeof(*readings));
+    open_tail_with_all_nodes(&readings[0], 2, "{app=`many`}", 1);
     size_t count = 1;
     for (;
-         start_reading(&readings[count], 2, "{app=`many`}", 1), readings[count].tail.reader != NULL;
+         start_reader(&readings[count], 2, "{app=`many`}", 1), readings[count].tail.reader != NULL;
          count++) {
         assert_true(count < TAILS_MAX);
     }
@@ -338,23 +343,23 @@ static void equal_tails_share_their_messages_and_too_many_are_refused(void **sta
     assert_true(count > 1000);           /* those of the last case may not be released yet */
     for (size_t i = 0; i < count; i++) { /* most of them end before they have begun */
         if (i < 50) {
-            (void)await(&readings[i], 0, NULL);
+            (void)await_lines_and_warning(&readings[i], 0, NULL);
         } else {
-            on_its_edge(&readings[i], do_close);
+            run_on_reader_thread(&readings[i], close_tail_on_edge);
         }
     }
     written = 0;
-    push(2, "many", 0, 1); /* before the start: no search that is left finds it */
+    push_numbered_lines(2, "many", 0, 1); /* before the start: no search that is left finds it */
     for (size_t i = 0; i < 50; i++) {
-        ends_with_lines(&readings[i], "0,");
+        expect_lines_and_close(&readings[i], "0,");
     }
     assert_int_equal(written, 1);
-    start_reading(&readings[0], 2, "rate({app=`many`}[1m])", 1);
+    start_reader(&readings[0], 2, "rate({app=`many`}[1m])", 1);
     assert_int_equal(readings[0].err, ERR_BAD_INPUT);
     mem_free(readings);
 }
 
-static void a_slow_reader_is_told_what_it_has_lost_and_the_others_go_on(void **state)
+static void a_slow_reader_gets_a_drop_report_and_delays_no_other(void **state)
 {
     (void)state;
 
@@ -362,66 +367,69 @@ static void a_slow_reader_is_told_what_it_has_lost_and_the_others_go_on(void **s
         ROUNDS = 8,
         LINES = 12
     };
-    struct reading slow;
-    struct reading quick;
-    open_whole(&slow, 0, "{app=`slow`} | line_format `{{__line__}}{{repeat 2000 \" \"}}`", 1);
-    open_whole(&quick, 0, "{app=`slow`}", 1);
+    struct test_reader slow;
+    struct test_reader quick;
+    open_tail_with_all_nodes(&slow, 0,
+                             "{app=`slow`} | line_format `{{__line__}}{{repeat 2000 \" \"}}`", 1);
+    open_tail_with_all_nodes(&quick, 0, "{app=`slow`}", 1);
     slow.is_slow = true;
     for (int i = 0; i < ROUNDS; i++) {
-        push_long(i == 0 ? 1 : 0, "slow", i * LINES, LINES, LONG_LINE); /* the first in pieces */
-        (void)await(&quick, (uint64_t)(i + 1) * LINES, NULL);
+        /* the first in pieces */
+        push_padded_lines(i == 0 ? 1 : 0, "slow", i * LINES, LINES, LONG_LINE);
+        (void)await_lines_and_warning(&quick, (uint64_t)(i + 1) * LINES, NULL);
     }
     assert_int_equal(quick.line_count, ROUNDS * LINES);
-    on_its_edge(&slow, do_hurry);
-    (void)await(&slow, ROUNDS * LINES, NULL);
+    run_on_reader_thread(&slow, resume_slow_reader);
+    (void)await_lines_and_warning(&slow, ROUNDS * LINES, NULL);
     assert_int_equal(slow.line_count + slow.dropped_count, ROUNDS * LINES);
     assert_true(slow.dropped_count > 0 && slow.knows_dropped_stream);
-    on_its_edge(&slow, do_close);
-    on_its_edge(&quick, do_close);
+    run_on_reader_thread(&slow, close_tail_on_edge);
+    run_on_reader_thread(&quick, close_tail_on_edge);
 }
 
 /* All its lines would take seconds. */
-static void a_costly_query_is_cut_and_told_and_the_others_go_on(void **state)
+static void a_costly_query_is_throttled_and_delays_no_other(void **state)
 {
     (void)state;
-    struct reading costly;
-    struct reading cheap;
-    open_whole(&costly, 0,
-               "{app=`costly`} | line_format `{{repeat 9000 __line__ | upper}}` |~ `^(1+|.*x)$` "
-               "| line_format `1`",
-               1);
-    open_whole(&cheap, 0, "{app=`costly`} |= `99999`", 1);
-    push(0, "costly", 20000, 80000);
-    (void)await(&costly, 0, "its share of the processing time");
-    ends_with_lines(&cheap, "99999,");
-    push(0, "costly", 1, 1);
-    ends_with_lines(&costly, "1,");
+    struct test_reader costly;
+    struct test_reader cheap;
+    open_tail_with_all_nodes(
+        &costly, 0,
+        "{app=`costly`} | line_format `{{repeat 9000 __line__ | upper}}` |~ `^(1+|.*x)$` "
+        "| line_format `1`",
+        1);
+    open_tail_with_all_nodes(&cheap, 0, "{app=`costly`} |= `99999`", 1);
+    push_numbered_lines(0, "costly", 20000, 80000);
+    (void)await_lines_and_warning(&costly, 0, "its share of the processing time");
+    expect_lines_and_close(&cheap, "99999,");
+    push_numbered_lines(0, "costly", 1, 1);
+    expect_lines_and_close(&costly, "1,");
 }
 
-static void a_node_that_is_lost_is_named_and_followed_again(void **state)
+static void a_lost_node_is_reported_and_followed_again(void **state)
 {
     (void)state;
-    struct reading early;
-    struct reading late;
-    open_whole(&early, 0, "{app=`lost`}", 1);
+    struct test_reader early;
+    struct test_reader late;
+    open_tail_with_all_nodes(&early, 0, "{app=`lost`}", 1);
     close_node(2);
-    (void)await(&early, 0, "node 3 is not responding");
-    start_reading(&late, 0, "{app=`lost`}", 1);
-    (void)await(&late, 0, "node 3 is not responding");
+    (void)await_lines_and_warning(&early, 0, "node 3 is not responding");
+    start_reader(&late, 0, "{app=`lost`}", 1);
+    (void)await_lines_and_warning(&late, 0, "node 3 is not responding");
     test_cluster_start(&cluster, 2);
     open_node(2);
-    (void)await(&early, 0, "node 3 is now included in the tail");
-    push(2, "lost", 1, 1);
-    ends_with_lines(&early, "1,");
-    ends_with_lines(&late, "1,");
+    (void)await_lines_and_warning(&early, 0, "node 3 is now included in the tail");
+    push_numbered_lines(2, "lost", 1, 1);
+    expect_lines_and_close(&early, "1,");
+    expect_lines_and_close(&late, "1,");
 }
 
 /* Its address is another node's, so it never answers. */
-static void a_node_that_joins_is_named_before_it_answers(void **state)
+static void a_joining_node_is_reported_before_it_responds(void **state)
 {
     (void)state;
-    struct reading reading;
-    open_whole(&reading, 0, "{app=`joins`}", 1);
+    struct test_reader reader;
+    open_tail_with_all_nodes(&reader, 0, "{app=`joins`}", 1);
     char address[32];
     (void)snprintf(address, sizeof(address), "127.0.0.1:%u", (unsigned)cluster.ports[2]);
     const struct member member = {.node = NODES + 1,
@@ -439,20 +447,20 @@ static void a_node_that_joins_is_named_before_it_answers(void **state)
         (void)test_cluster_leader(&cluster);
     }
     buf_done(&command);
-    (void)await(&reading, 0, "node dora has joined");
-    on_its_edge(&reading, do_close);
+    (void)await_lines_and_warning(&reader, 0, "node dora has joined");
+    run_on_reader_thread(&reader, close_tail_on_edge);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_last_lines_come_first_and_then_those_of_every_node_once),
-        cmocka_unit_test(no_line_is_lost_or_doubled_at_the_seam),
+        cmocka_unit_test(history_precedes_the_live_lines_of_every_node),
+        cmocka_unit_test(no_line_is_lost_or_repeated_after_the_history),
         cmocka_unit_test(equal_tails_share_their_messages_and_too_many_are_refused),
-        cmocka_unit_test(a_costly_query_is_cut_and_told_and_the_others_go_on),
-        cmocka_unit_test(a_node_that_is_lost_is_named_and_followed_again),
-        cmocka_unit_test(a_slow_reader_is_told_what_it_has_lost_and_the_others_go_on),
-        cmocka_unit_test(a_node_that_joins_is_named_before_it_answers),
+        cmocka_unit_test(a_costly_query_is_throttled_and_delays_no_other),
+        cmocka_unit_test(a_lost_node_is_reported_and_followed_again),
+        cmocka_unit_test(a_slow_reader_gets_a_drop_report_and_delays_no_other),
+        cmocka_unit_test(a_joining_node_is_reported_before_it_responds),
     };
-    return cmocka_run_group_tests(tests, start, stop);
+    return cmocka_run_group_tests(tests, start_cluster, stop_cluster);
 }

@@ -11,7 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum format {
+enum push_format {
     LOKI_JSON,
     LOKI_PROTOBUF,
     OTEL_JSON,
@@ -32,7 +32,7 @@ static struct buf batch;
 static struct batch_writer writer;
 static struct err_note note;
 
-static struct bytes kept(struct buf *made)
+static struct bytes move_to_arena(struct buf *made)
 {
     struct bytes copy = bytes_of(arena_dup(&arena, buf_bytes(made)), made->len);
     buf_done(made);
@@ -40,7 +40,7 @@ static struct bytes kept(struct buf *made)
 }
 
 /* The parts end with one that has no data. */
-static struct bytes joined(size_t times, const struct bytes *parts)
+static struct bytes concat_repeated(size_t times, const struct bytes *parts)
 {
     struct buf made;
     buf_init(&made, BATCH_BYTES_MAX);
@@ -49,30 +49,30 @@ static struct bytes joined(size_t times, const struct bytes *parts)
             assert_int_equal(buf_append(&made, *part), ERR_OK);
         }
     }
-    return kept(&made);
+    return move_to_arena(&made);
 }
 
-#define TIMES(times, ...) joined(times, (struct bytes[]){__VA_ARGS__, {0}})
+#define TIMES(times, ...) concat_repeated(times, (struct bytes[]){__VA_ARGS__, {0}})
 #define ALL(...)          TIMES(1, __VA_ARGS__)
 
-static struct bytes field(uint64_t tag, uint64_t number, struct bytes bytes)
+static struct bytes encode_protobuf_field(uint64_t tag, uint64_t number, struct bytes bytes)
 {
     struct buf made;
     buf_init(&made, BATCH_BYTES_MAX);
     struct writer out = writer_of(&made);
     protobuf_write_field(&out, (struct protobuf_field){tag, number, bytes});
-    return kept(&made);
+    return move_to_arena(&made);
 }
 
 #define NONE                     BYTES_LITERAL("")
-#define IN(number, ...)          field(PROTOBUF_BYTES(number), 0, ALL(__VA_ARGS__))
+#define IN(number, ...)          encode_protobuf_field(PROTOBUF_BYTES(number), 0, ALL(__VA_ARGS__))
 #define TEXT(number, text)       IN(number, BYTES_LITERAL(text))
-#define INT(number, value)       field(PROTOBUF_VARINT(number), (uint64_t)(value), NONE)
-#define FIXED(number, value)     field(PROTOBUF_FIXED64(number), value, NONE)
+#define INT(number, value)       encode_protobuf_field(PROTOBUF_VARINT(number), (uint64_t)(value), NONE)
+#define FIXED(number, value)     encode_protobuf_field(PROTOBUF_FIXED64(number), value, NONE)
 #define PAIR(number, key, value) IN(number, TEXT(1, key), IN(2, value))
 
 /* Written with ' for ". */
-static struct bytes json(const char *text)
+static struct bytes json_from_single_quotes(const char *text)
 {
     uint8_t *copy = arena_dup(&arena, bytes_of_str(text));
     for (size_t i = 0; text[i] != '\0'; i++) {
@@ -81,7 +81,7 @@ static struct bytes json(const char *text)
     return bytes_of(copy, strlen(text));
 }
 
-static enum err decode(enum format format, struct bytes body)
+static enum err decode_push(enum push_format format, struct bytes body)
 {
     buf_clear(&batch);
     batch_writer_init(&writer, &batch);
@@ -102,9 +102,10 @@ static enum err decode(enum format format, struct bytes body)
     return otlp_read(OTLP_FORMATS[format], body, NOW_NS, &writer, &note);
 }
 
-static void expect(enum format format, struct bytes body, uint32_t refused, const char *lines)
+static void expect_decoded_lines(enum push_format format, struct bytes body, uint32_t refused,
+                                 const char *lines)
 {
-    assert_int_equal(decode(format, body), ERR_OK);
+    assert_int_equal(decode_push(format, body), ERR_OK);
     struct buf shown;
     buf_init(&shown, BATCH_BYTES_MAX);
     struct bytes streams = buf_bytes(&batch);
@@ -118,64 +119,75 @@ static void expect(enum format format, struct bytes body, uint32_t refused, cons
         }
     }
     assert_int_equal(buf_append(&shown, bytes_of("", 1)), ERR_OK);
-    assert_string_equal(kept(&shown).data, ALL(json(lines), bytes_of("", 1)).data);
+    assert_string_equal(move_to_arena(&shown).data,
+                        ALL(json_from_single_quotes(lines), bytes_of("", 1)).data);
     assert_int_equal(writer.refused, refused);
 }
 
-static void expect_bad(enum format format, struct bytes body, const char *words)
+static void expect_bad_input(enum push_format format, struct bytes body, const char *expected_text)
 {
-    assert_int_equal(decode(format, body), ERR_BAD_INPUT);
-    assert_non_null(strstr(note.text, words));
+    assert_int_equal(decode_push(format, body), ERR_BAD_INPUT);
+    assert_non_null(strstr(note.text, expected_text));
 }
 
 /* ---- Loki ------------------------------------------------------------------------------------ */
 
-static void both_forms_of_a_push_say_the_same(void **state)
+static void json_and_protobuf_pushes_give_the_same_lines(void **state)
 {
     (void)state;
     const char *lines = "{a_b='x\\ny', app='s', service_name='s'} 1000000002 one\t' {}\n"
                         "{a_b='x\\ny', app='s', service_name='s'} 3 two {id='7', k_='v'}\n";
-    expect(LOKI_JSON,
-           json("{'streams':[{'stream':{'app':'s','a.b':'x\\ny'},'values':[['1000000002',"
-                "'one\\t\\''],['3','two',{'k\\t':'\\u0076','id':'7'}]]}]}"),
-           0, lines);
-    expect(LOKI_JSON,
-           json(" {'x':[{}], 'streams':[{'values':[['1000000002','one\\t\\'',null],[3,'two',"
-                "{'k-':'v','id':7,'no':null},1]], 'y':1, 'stream':{'a.b':'x\\ny','app':'s'}},"
-                "{'stream':null,'values':null}]}\n"),
-           0, lines);
-    expect(LOKI_PROTOBUF,
-           IN(1, IN(2, IN(1, INT(1, 1), INT(2, 2)), TEXT(2, "one\t\"")), INT(3, 99),
-              IN(2, IN(3, TEXT(1, "k."), TEXT(2, "v")), IN(3, TEXT(2, "7"), TEXT(1, "id")),
-                 TEXT(2, "two"), IN(1, INT(2, 3)), BYTES_LITERAL("\x4d....")),
-              TEXT(1, "{app=\"s\", \"a.b\"=\"x\\ny\"}")),
-           0, lines);
+    expect_decoded_lines(
+        LOKI_JSON,
+        json_from_single_quotes(
+            "{'streams':[{'stream':{'app':'s','a.b':'x\\ny'},'values':[['1000000002',"
+            "'one\\t\\''],['3','two',{'k\\t':'\\u0076','id':'7'}]]}]}"),
+        0, lines);
+    expect_decoded_lines(
+        LOKI_JSON,
+        json_from_single_quotes(
+            " {'x':[{}], 'streams':[{'values':[['1000000002','one\\t\\'',null],[3,'two',"
+            "{'k-':'v','id':7,'no':null},1]], 'y':1, 'stream':{'a.b':'x\\ny','app':'s'}},"
+            "{'stream':null,'values':null}]}\n"),
+        0, lines);
+    expect_decoded_lines(
+        LOKI_PROTOBUF,
+        IN(1, IN(2, IN(1, INT(1, 1), INT(2, 2)), TEXT(2, "one\t\"")), INT(3, 99),
+           IN(2, IN(3, TEXT(1, "k."), TEXT(2, "v")), IN(3, TEXT(2, "7"), TEXT(1, "id")),
+              TEXT(2, "two"), IN(1, INT(2, 3)), BYTES_LITERAL("\x4d....")),
+           TEXT(1, "{app=\"s\", \"a.b\"=\"x\\ny\"}")),
+        0, lines);
 }
 
-static void a_bad_line_of_a_push_costs_only_itself(void **state)
+static void only_the_bad_line_of_a_push_is_rejected(void **state)
 {
     (void)state;
     const char *line = "{service_name='unknown_service'} 1 a {}\n";
-    expect(LOKI_JSON,
-           json("{'streams':[{'values':[['1.5','x'],['9223372036854775808','x'],['1','a']]}]}"), 2,
-           line);
+    expect_decoded_lines(
+        LOKI_JSON,
+        json_from_single_quotes(
+            "{'streams':[{'values':[['1.5','x'],['9223372036854775808','x'],['1','a']]}]}"),
+        2, line);
     assert_non_null(strstr(writer.why.text, "nanoseconds"));
-    expect(LOKI_JSON,
-           ALL(json("{'streams':[{'values':[['1','x',{"), TIMES(200, json("'k':'v',")),
-               json("'k':'v'}],['1','a']]}]}")),
-           1, line);
-    expect(LOKI_PROTOBUF,
-           IN(1, TEXT(1, "{}"), IN(2, IN(1, INT(1, INT64_MAX))), IN(2, IN(1, INT(1, -1))),
-              IN(2, IN(1, INT(2, 1)), TEXT(2, "a"))),
-           2, line);
+    expect_decoded_lines(LOKI_JSON,
+                         ALL(json_from_single_quotes("{'streams':[{'values':[['1','x',{"),
+                             TIMES(200, json_from_single_quotes("'k':'v',")),
+                             json_from_single_quotes("'k':'v'}],['1','a']]}]}")),
+                         1, line);
+    expect_decoded_lines(LOKI_PROTOBUF,
+                         IN(1, TEXT(1, "{}"), IN(2, IN(1, INT(1, INT64_MAX))),
+                            IN(2, IN(1, INT(1, -1))), IN(2, IN(1, INT(2, 1)), TEXT(2, "a"))),
+                         2, line);
 }
 
 static void expect_labels(const char *text, const char *lines)
 {
-    expect(LOKI_PROTOBUF, IN(1, IN(1, json(text)), IN(2, TEXT(2, "-"))), lines[0] == '\0', lines);
+    expect_decoded_lines(LOKI_PROTOBUF,
+                         IN(1, IN(1, json_from_single_quotes(text)), IN(2, TEXT(2, "-"))),
+                         lines[0] == '\0', lines);
 }
 
-static void the_text_of_labels_is_read_as_go_quotes_it_or_as_it_is(void **state)
+static void label_values_are_unquoted_as_in_go_or_taken_literally(void **state)
 {
     (void)state;
     expect_labels(" { job = '\\x41\\102\\u00e9\\U0001f600\\\\\\',' , } ",
@@ -191,21 +203,24 @@ static void the_text_of_labels_is_read_as_go_quotes_it_or_as_it_is(void **state)
     }
 }
 
-static void what_is_no_push_is_refused_with_its_place(void **state)
+static void a_malformed_push_is_rejected_with_its_offset(void **state)
 {
     (void)state;
-    expect_bad(LOKI_JSON, json(""), "at byte 0");
-    expect_bad(LOKI_JSON, json("{'lines':[]}"), "at byte 12");
-    expect_bad(LOKI_JSON, json("{'streams':[{'entries':[]}]}"), "at byte 26");
-    expect_bad(LOKI_JSON, json("{'streams':[{'stream':'a','values':[]}]}"), "at byte 22");
-    expect_bad(LOKI_JSON, json("{'streams':[{'values':[['1']]}]}"), "at byte 28");
-    expect_bad(LOKI_JSON, json("{'streams':[]}{}"), "at byte 14");
+    expect_bad_input(LOKI_JSON, json_from_single_quotes(""), "at byte 0");
+    expect_bad_input(LOKI_JSON, json_from_single_quotes("{'lines':[]}"), "at byte 12");
+    expect_bad_input(LOKI_JSON, json_from_single_quotes("{'streams':[{'entries':[]}]}"),
+                     "at byte 26");
+    expect_bad_input(LOKI_JSON, json_from_single_quotes("{'streams':[{'stream':'a','values':[]}]}"),
+                     "at byte 22");
+    expect_bad_input(LOKI_JSON, json_from_single_quotes("{'streams':[{'values':[['1']]}]}"),
+                     "at byte 28");
+    expect_bad_input(LOKI_JSON, json_from_single_quotes("{'streams':[]}{}"), "at byte 14");
     const struct bytes push = IN(1, TEXT(1, "{}"), IN(2, TEXT(2, "a")));
     for (size_t len = 1; len < push.len; len++) {
-        expect_bad(LOKI_PROTOBUF, bytes_of(push.data, len), "PushRequest");
+        expect_bad_input(LOKI_PROTOBUF, bytes_of(push.data, len), "PushRequest");
     }
-    expect_bad(LOKI_PROTOBUF, IN(1, TEXT(1, "{}"), IN(2, TEXT(3, "\x0b"))), "PushRequest");
-    expect_bad(LOKI_PROTOBUF, BYTES_LITERAL("\0\0"), "PushRequest");
+    expect_bad_input(LOKI_PROTOBUF, IN(1, TEXT(1, "{}"), IN(2, TEXT(3, "\x0b"))), "PushRequest");
+    expect_bad_input(LOKI_PROTOBUF, BYTES_LITERAL("\0\0"), "PushRequest");
 }
 
 /* ---- OTLP ------------------------------------------------------------------------------------ */
@@ -215,7 +230,8 @@ static void what_is_no_push_is_refused_with_its_place(void **state)
 
 static struct bytes json_records(struct bytes records)
 {
-    return ALL(json("{'resourceLogs':[{'scopeLogs':[{'logRecords':["), records, json("]}]}]}"));
+    return ALL(json_from_single_quotes("{'resourceLogs':[{'scopeLogs':[{'logRecords':["), records,
+               json_from_single_quotes("]}]}]}"));
 }
 
 static void attributes_become_labels_and_metadata_in_both_encodings(void **state)
@@ -228,31 +244,34 @@ static void attributes_become_labels_and_metadata_in_both_encodings(void **state
         "{cloud_region='eu', service_name='shop'} 6  {a='scope', event_name='e', "
         "k8s_pod_name='p', scope_name='lib'}\n"
         "{cloud_region='eu', service_name='shop'} 77  {a='resource', k8s_pod_name='p'}\n";
-    expect(OTEL_PROTOBUF,
-           IN(1,
-              IN(2,
-                 IN(2, FIXED(1, 5), FIXED(11, 6), INT(2, 9), TEXT(3, "INFO"),
-                    IN(5, TEXT(1, "paid")), PAIR(6, "a", TEXT(1, "record")), TEXT(9, "\x01\xff"),
-                    TEXT(10, "\x0a"), PAIR(6, "http", IN(6, PAIR(1, "code", INT(3, -200))))),
-                 IN(2, FIXED(11, 6), INT(2, 0), TEXT(9, "\0\0"), TEXT(12, "e")),
-                 IN(1, TEXT(1, "lib"), PAIR(3, "a", TEXT(1, "scope")))),
-              IN(2, TEXT(2, "")),
-              IN(1, PAIR(1, "service.name", TEXT(1, "shop")), PAIR(1, "a", TEXT(1, "resource")),
-                 PAIR(1, "k8s.pod.name", TEXT(1, "p")), PAIR(1, "cloud.region", TEXT(1, "eu")))),
-           0, lines);
-    expect(OTEL_JSON,
-           json("{'resourceLogs':[{'scopeLogs':[{'logRecords':[{'timeUnixNano':'5','new':[1],"
-                "'severityNumber':9,'severityText':'INFO','body':{'stringValue':'pai\\u0064'},"
-                "'traceId':'01FF','span_id':'0a','attributes':[{'key':'a','value':{'stringValue':"
-                "'record'}},{'value':{'kvlistValue':{'values':[{'key':'code','value':{'intValue':"
-                "'-200'}}]}},'key':'http'}]},{'observedTimeUnixNano':6,'traceId':'','body':null,"
-                "'eventName':'e'}],'scope':{'name':'lib','attributes':[{'key':'a','value':"
-                "{'stringValue':'scope'}}]}},{'logRecords':[{}]}],'resource':{'attributes':["
-                "{'key':'service.name','value':{'stringValue':'shop'}},"
-                "{'key':'a','value':{'stringValue':'resource'}},"
-                "{'key':'k8s.pod.name','value':{'stringValue':'p'}},"
-                "{'key':'cloud.region','value':{'stringValue':'eu'}}]}}]}"),
-           0, lines);
+    expect_decoded_lines(
+        OTEL_PROTOBUF,
+        IN(1,
+           IN(2,
+              IN(2, FIXED(1, 5), FIXED(11, 6), INT(2, 9), TEXT(3, "INFO"), IN(5, TEXT(1, "paid")),
+                 PAIR(6, "a", TEXT(1, "record")), TEXT(9, "\x01\xff"), TEXT(10, "\x0a"),
+                 PAIR(6, "http", IN(6, PAIR(1, "code", INT(3, -200))))),
+              IN(2, FIXED(11, 6), INT(2, 0), TEXT(9, "\0\0"), TEXT(12, "e")),
+              IN(1, TEXT(1, "lib"), PAIR(3, "a", TEXT(1, "scope")))),
+           IN(2, TEXT(2, "")),
+           IN(1, PAIR(1, "service.name", TEXT(1, "shop")), PAIR(1, "a", TEXT(1, "resource")),
+              PAIR(1, "k8s.pod.name", TEXT(1, "p")), PAIR(1, "cloud.region", TEXT(1, "eu")))),
+        0, lines);
+    expect_decoded_lines(
+        OTEL_JSON,
+        json_from_single_quotes(
+            "{'resourceLogs':[{'scopeLogs':[{'logRecords':[{'timeUnixNano':'5','new':[1],"
+            "'severityNumber':9,'severityText':'INFO','body':{'stringValue':'pai\\u0064'},"
+            "'traceId':'01FF','span_id':'0a','attributes':[{'key':'a','value':{'stringValue':"
+            "'record'}},{'value':{'kvlistValue':{'values':[{'key':'code','value':{'intValue':"
+            "'-200'}}]}},'key':'http'}]},{'observedTimeUnixNano':6,'traceId':'','body':null,"
+            "'eventName':'e'}],'scope':{'name':'lib','attributes':[{'key':'a','value':"
+            "{'stringValue':'scope'}}]}},{'logRecords':[{}]}],'resource':{'attributes':["
+            "{'key':'service.name','value':{'stringValue':'shop'}},"
+            "{'key':'a','value':{'stringValue':'resource'}},"
+            "{'key':'k8s.pod.name','value':{'stringValue':'p'}},"
+            "{'key':'cloud.region','value':{'stringValue':'eu'}}]}}]}"),
+        0, lines);
 }
 
 static void a_body_of_any_type_becomes_text(void **state)
@@ -260,17 +279,18 @@ static void a_body_of_any_type_becomes_text(void **state)
     (void)state;
     const char *lines = UNKNOWN "77 {'k':['a\\n',true,0.1,'NaN','AQI=',null]} {}\n" UNKNOWN
                                 "77 AQI= {}\n" UNKNOWN "77 1e+21 {}\n";
-    expect(OTEL_PROTOBUF,
-           RECORDS(IN(2, IN(5, IN(6, PAIR(1, "k",
-                                          IN(5, IN(1, TEXT(1, "a\n")), IN(1, INT(2, 1)),
-                                             IN(1, FIXED(4, 0x3fb999999999999a)),
-                                             IN(1, FIXED(4, 0x7ff8000000000000)),
-                                             IN(1, TEXT(7, "\1\2")), TEXT(1, "")))))),
-                   IN(2, IN(5, TEXT(7, "\1\2"))), IN(2, IN(5, FIXED(4, 0x444b1ae4d6e2ef50)))),
-           0, lines);
-    expect(
+    expect_decoded_lines(
+        OTEL_PROTOBUF,
+        RECORDS(IN(2, IN(5, IN(6, PAIR(1, "k",
+                                       IN(5, IN(1, TEXT(1, "a\n")), IN(1, INT(2, 1)),
+                                          IN(1, FIXED(4, 0x3fb999999999999a)),
+                                          IN(1, FIXED(4, 0x7ff8000000000000)),
+                                          IN(1, TEXT(7, "\1\2")), TEXT(1, "")))))),
+                IN(2, IN(5, TEXT(7, "\1\2"))), IN(2, IN(5, FIXED(4, 0x444b1ae4d6e2ef50)))),
+        0, lines);
+    expect_decoded_lines(
         OTEL_JSON,
-        json_records(json(
+        json_records(json_from_single_quotes(
             "{'body':{'kvlistValue':{'values':[{'key':'k','value':{'arrayValue':{'values':["
             "{'stringValue':'a\\n'},{'boolValue':true},{'doubleValue':0.1},{'doubleValue':'NaN'},"
             "{'bytesValue':'AQI='},{}]}}}]}}},{'body':{'bytesValue':'AQI='}},"
@@ -278,7 +298,7 @@ static void a_body_of_any_type_becomes_text(void **state)
         0, lines);
 }
 
-static void values_are_cut_at_a_depth(void **state)
+static void deeply_nested_values_are_truncated(void **state)
 {
     (void)state;
     struct bytes list = INT(3, 1);
@@ -287,33 +307,37 @@ static void values_are_cut_at_a_depth(void **state)
         list = IN(5, IN(1, list));
         map = IN(6, PAIR(1, "", map));
     }
-    expect(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, list))), 0,
-           UNKNOWN "77 [[[[[[[[[[[[[[[['...']]]]]]]]]]]]]]]] {}\n");
-    expect(OTEL_PROTOBUF, RECORDS(IN(2, PAIR(6, "", map))), 0, UNKNOWN "77  {}\n");
-    expect_bad(OTEL_JSON,
-               json_records(ALL(json("{'body':"), TIMES(50, json("{'arrayValue':{'values':[")),
-                                TIMES(50, json("]}}")), json("}"))),
-               "at byte");
+    expect_decoded_lines(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, list))), 0,
+                         UNKNOWN "77 [[[[[[[[[[[[[[[['...']]]]]]]]]]]]]]]] {}\n");
+    expect_decoded_lines(OTEL_PROTOBUF, RECORDS(IN(2, PAIR(6, "", map))), 0, UNKNOWN "77  {}\n");
+    expect_bad_input(
+        OTEL_JSON,
+        json_records(ALL(json_from_single_quotes("{'body':"),
+                         TIMES(50, json_from_single_quotes("{'arrayValue':{'values':[")),
+                         TIMES(50, json_from_single_quotes("]}}")), json_from_single_quotes("}"))),
+        "at byte");
 }
 
-static void an_oversized_record_costs_only_itself(void **state)
+static void only_an_oversized_record_is_rejected(void **state)
 {
     (void)state;
     const struct bytes controls = TIMES(BATCH_TEXT_MAX / 2, BYTES_LITERAL("\1"));
-    expect(OTEL_PROTOBUF,
-           RECORDS(IN(2, TIMES(BATCH_METADATA_MAX + 1, PAIR(6, "a", INT(3, 1)))),
-                   IN(2, IN(5, IN(5, IN(1, IN(1, controls))))), IN(2, IN(5, INT(3, 1)))),
-           2, UNKNOWN "77 1 {}\n");
+    expect_decoded_lines(OTEL_PROTOBUF,
+                         RECORDS(IN(2, TIMES(BATCH_METADATA_MAX + 1, PAIR(6, "a", INT(3, 1)))),
+                                 IN(2, IN(5, IN(5, IN(1, IN(1, controls))))),
+                                 IN(2, IN(5, INT(3, 1)))),
+                         2, UNKNOWN "77 1 {}\n");
 }
 
-static void an_oversized_resource_costs_only_its_records(void **state)
+static void only_the_records_of_an_oversized_resource_are_rejected(void **state)
 {
     (void)state;
     const struct bytes value = TIMES(BATCH_METADATA_BYTES_MAX, BYTES_LITERAL("v"));
-    expect(OTEL_PROTOBUF,
-           ALL(IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, TEXT(2, "")))),
-               RECORDS(TEXT(2, ""))),
-           10000, UNKNOWN "77  {}\n");
+    expect_decoded_lines(
+        OTEL_PROTOBUF,
+        ALL(IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, TEXT(2, "")))),
+            RECORDS(TEXT(2, ""))),
+        10000, UNKNOWN "77  {}\n");
 }
 
 /* These lines are refused for their time, and so would never fill the batch. */
@@ -323,45 +347,54 @@ static void attributes_times_records_end_at_the_limit_of_a_batch(void **state)
     const struct bytes value = TIMES(BATCH_METADATA_BYTES_MAX / 2, BYTES_LITERAL("v"));
     const struct bytes request =
         IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, IN(2, FIXED(1, UINT64_MAX)))));
-    assert_int_equal(decode(OTEL_PROTOBUF, request), ERR_TOO_LARGE);
+    assert_int_equal(decode_push(OTEL_PROTOBUF, request), ERR_TOO_LARGE);
     assert_true(writer.refused <= BATCH_BYTES_MAX / value.len);
     assert_non_null(strstr(note.text, "send smaller batches"));
 }
 
-static void a_malformed_item_costs_only_itself(void **state)
+static void only_a_malformed_item_is_rejected(void **state)
 {
     (void)state;
-    expect(LOKI_JSON,
-           json("{'streams':[7,{'entries':[]},{'stream':'a','values':[['1','x'],['2','y']]},"
-                "{'values':[['3'],null,['4','x','meta'],['5','\\q'],['6','kept']]}]}"),
-           8, UNKNOWN "6 kept {}\n");
+    expect_decoded_lines(
+        LOKI_JSON,
+        json_from_single_quotes(
+            "{'streams':[7,{'entries':[]},{'stream':'a','values':[['1','x'],['2','y']]},"
+            "{'values':[['3'],null,['4','x','meta'],['5','\\q'],['6','kept']]}]}"),
+        8, UNKNOWN "6 kept {}\n");
     assert_non_null(strstr(writer.why.text, "at byte 12"));
-    expect(
+    expect_decoded_lines(
         LOKI_PROTOBUF,
         ALL(TEXT(1, "\x0b"), IN(1, TEXT(1, "{}"), IN(2, TEXT(3, "\x0b")), IN(2, TEXT(2, "kept")))),
         2, UNKNOWN "0 kept {}\n");
-    expect(
+    expect_decoded_lines(
         OTEL_JSON,
-        json("{'resourceLogs':[{'resource':{'attributes':7},'scopeLogs':[{'logRecords':[{},{}]}]},"
-             "{'scopeLogs':[7,{'logRecords':[{'traceId':'AQI='},{'timeUnixNano':'-1'},"
-             "{'body':{'stringValue':'kept'}}]}]}]}"),
+        json_from_single_quotes(
+            "{'resourceLogs':[{'resource':{'attributes':7},'scopeLogs':[{'logRecords':[{},{}]}]},"
+            "{'scopeLogs':[7,{'logRecords':[{'traceId':'AQI='},{'timeUnixNano':'-1'},"
+            "{'body':{'stringValue':'kept'}}]}]}]}"),
         5, UNKNOWN "77 kept {}\n");
     assert_non_null(strstr(writer.why.text, "near attributes"));
-    expect(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, TEXT(5, "\x0a\x05"))), IN(2, IN(5, TEXT(1, "kept")))),
-           1, UNKNOWN "77 kept {}\n");
+    expect_decoded_lines(OTEL_PROTOBUF,
+                         RECORDS(IN(2, IN(5, TEXT(5, "\x0a\x05"))), IN(2, IN(5, TEXT(1, "kept")))),
+                         1, UNKNOWN "77 kept {}\n");
 }
 
-static void what_is_no_request_is_refused(void **state)
+static void a_body_that_is_not_a_request_is_rejected(void **state)
 {
     (void)state;
-    expect(OTEL_JSON, json("{}"), 0, "");
-    expect(OTEL_PROTOBUF, BYTES_LITERAL(""), 0, "");
-    expect_bad(OTEL_JSON, json_records(json("{'traceId':'AQI='}")), "near traceId");
-    expect_bad(OTEL_JSON, json_records(json("{'spanId':'abc'}")), "near spanId");
-    expect_bad(OTEL_JSON, json_records(json("{'attributes':{}}")), "near attributes");
-    expect_bad(OTEL_JSON, json_records(json("{'body':{'intValue':'x'}}")), "near intValue");
-    expect_bad(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, TEXT(5, "\x0a\x05")))), "not a protobuf");
-    expect_bad(OTEL_PROTOBUF, json("{'resourceLogs':[]}"), "application/json");
+    expect_decoded_lines(OTEL_JSON, json_from_single_quotes("{}"), 0, "");
+    expect_decoded_lines(OTEL_PROTOBUF, BYTES_LITERAL(""), 0, "");
+    expect_bad_input(OTEL_JSON, json_records(json_from_single_quotes("{'traceId':'AQI='}")),
+                     "near traceId");
+    expect_bad_input(OTEL_JSON, json_records(json_from_single_quotes("{'spanId':'abc'}")),
+                     "near spanId");
+    expect_bad_input(OTEL_JSON, json_records(json_from_single_quotes("{'attributes':{}}")),
+                     "near attributes");
+    expect_bad_input(OTEL_JSON, json_records(json_from_single_quotes("{'body':{'intValue':'x'}}")),
+                     "near intValue");
+    expect_bad_input(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, TEXT(5, "\x0a\x05")))), "not a protobuf");
+    expect_bad_input(OTEL_PROTOBUF, json_from_single_quotes("{'resourceLogs':[]}"),
+                     "application/json");
 }
 
 static void expect_written(enum err err, struct bytes expected)
@@ -371,7 +404,7 @@ static void expect_written(enum err err, struct bytes expected)
     buf_clear(&batch);
 }
 
-static void answers_have_the_encoding_of_the_request(void **state)
+static void responses_have_the_encoding_of_the_request(void **state)
 {
     (void)state;
     buf_clear(&batch);
@@ -379,16 +412,17 @@ static void answers_have_the_encoding_of_the_request(void **state)
         otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 0, "", &batch),
         BYTES_LITERAL(""));
     expect_written(otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 0, "", &batch),
-                   json("{}"));
+                   json_from_single_quotes("{}"));
     expect_written(
         otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 2, "no\xc3", &batch),
         BYTES_LITERAL("\x0a\x07\x08\x02\x12\x03no?"));
     expect_written(otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 2, "no", &batch),
-                   json("{'partialSuccess':{'rejectedLogRecords':'2','errorMessage':'no'}}"));
+                   json_from_single_quotes(
+                       "{'partialSuccess':{'rejectedLogRecords':'2','errorMessage':'no'}}"));
     expect_written(otlp_write_status(OTLP_PROTOBUF, 400, "no", &batch),
                    BYTES_LITERAL("\x08\x03\x12\x02no"));
     expect_written(otlp_write_status(OTLP_JSON, 503, "no", &batch),
-                   json("{'code':14,'message':'no'}"));
+                   json_from_single_quotes("{'code':14,'message':'no'}"));
 }
 
 /* ---- spans ----------------------------------------------------------------------------------- */
@@ -419,26 +453,29 @@ static void a_span_is_the_same_line_in_both_encodings(void **state)
         2, SPAN_IDS, TEXT(4, "12345678"), TEXT(5, "GET"), INT(6, 2), FIXED(7, 5999), FIXED(8, 9000),
         PAIR(9, "a", TEXT(1, "b")), IN(11, FIXED(1, 6000), TEXT(2, "e"), PAIR(3, "k", INT(2, 1))),
         PAIR(9, "n", INT(3, -5)), IN(13, SPAN_IDS), IN(15, TEXT(2, "no"), INT(3, 2)));
-    expect(SPANS_PROTOBUF, IN(1, IN(2, span, IN(1, TEXT(1, "lib"))), resource), 0, line);
-    expect(SPANS_JSON,
-           json("{'resourceSpans':[{'resource':{'attributes':[{'key':'service.name','value':{'"
-                "stringValue':'shop'}},"
-                "{'key':'service.version','value':{'intValue':7}},{'key':'service.instance.id','"
-                "value':{'stringValue':'i-1'}}]},"
-                "'scopeSpans':[{'scope':{'name':'lib'},'spans':[{'traceId':'" TRACE_HEX
-                "','spanId':'" SPAN_HEX "',"
-                "'parentSpanId':'3132333435363738','name':'GET','kind':2,'startTimeUnixNano':'5999'"
-                ",'endTimeUnixNano':9000,"
-                "'attributes':[{'key':'a','value':{'stringValue':'b'}},{'key':'n','value':{'"
-                "intValue':'-5'}}],"
-                "'events':[{'timeUnixNano':6000,'name':'e','attributes':[{'key':'k','value':{'"
-                "boolValue':true}}]}],"
-                "'links':[{'traceId':'" TRACE_HEX "','spanId':'" SPAN_HEX
-                "'}],'status':{'code':2,'message':'no'}}]}]}]}"),
-           0, line);
+    expect_decoded_lines(SPANS_PROTOBUF, IN(1, IN(2, span, IN(1, TEXT(1, "lib"))), resource), 0,
+                         line);
+    expect_decoded_lines(
+        SPANS_JSON,
+        json_from_single_quotes(
+            "{'resourceSpans':[{'resource':{'attributes':[{'key':'service.name','value':{'"
+            "stringValue':'shop'}},"
+            "{'key':'service.version','value':{'intValue':7}},{'key':'service.instance.id','"
+            "value':{'stringValue':'i-1'}}]},"
+            "'scopeSpans':[{'scope':{'name':'lib'},'spans':[{'traceId':'" TRACE_HEX
+            "','spanId':'" SPAN_HEX "',"
+            "'parentSpanId':'3132333435363738','name':'GET','kind':2,'startTimeUnixNano':'5999'"
+            ",'endTimeUnixNano':9000,"
+            "'attributes':[{'key':'a','value':{'stringValue':'b'}},{'key':'n','value':{'"
+            "intValue':'-5'}}],"
+            "'events':[{'timeUnixNano':6000,'name':'e','attributes':[{'key':'k','value':{'"
+            "boolValue':true}}]}],"
+            "'links':[{'traceId':'" TRACE_HEX "','spanId':'" SPAN_HEX
+            "'}],'status':{'code':2,'message':'no'}}]}]}]}"),
+        0, line);
 }
 
-static void an_invalid_span_costs_only_itself(void **state)
+static void only_an_invalid_span_is_rejected(void **state)
 {
     (void)state;
     const struct bytes good =
@@ -451,24 +488,27 @@ static void an_invalid_span_costs_only_itself(void **state)
                                 IN(2, SPAN_IDS, FIXED(7, 1000), TEXT(9, "\xff")),
                                 IN(2, SPAN_IDS, FIXED(7, 1000), PAIR(9, "k", large))};
     for (size_t i = 0; i < COUNT_OF(bad); i++) {
-        expect(SPANS_PROTOBUF, RECORDS(bad[i], good), 1, BARE_SPAN);
+        expect_decoded_lines(SPANS_PROTOBUF, RECORDS(bad[i], good), 1, BARE_SPAN);
     }
-    expect_bad(SPANS_PROTOBUF, json("{}"), "ExportTraceServiceRequest");
-    expect_bad(SPANS_JSON, json("{'resourceSpans':[{'scopeSpans':[{'spans':[{'spanId':'xy'}]}]}]}"),
-               "near spanId");
+    expect_bad_input(SPANS_PROTOBUF, json_from_single_quotes("{}"), "ExportTraceServiceRequest");
+    expect_bad_input(
+        SPANS_JSON,
+        json_from_single_quotes("{'resourceSpans':[{'scopeSpans':[{'spans':[{'spanId':'xy'}]}]}]}"),
+        "near spanId");
 }
 
 static void zipkin_members_become_those_of_a_span(void **state)
 {
     (void)state;
-    expect(
+    expect_decoded_lines(
         ZIPKIN,
-        json("[{'annotations':[{'value':'w\\u0073','timestamp':6}],'tags':{'error':'no','a':'b'},'"
-             "remoteEndpoint':{'port':80},"
-             "'traceId':'463AC35C9F6413AD','id':'2a','parentId':null,'name':'get','kind':'CLIENT','"
-             "timestamp':5.9,"
-             "'duration':3,'shared':true,'localEndpoint':{'serviceName':'shop'}},"
-             "{'traceId':'1','id':'2','tags':{},'annotations':[]}]"),
+        json_from_single_quotes(
+            "[{'annotations':[{'value':'w\\u0073','timestamp':6}],'tags':{'error':'no','a':'b'},'"
+            "remoteEndpoint':{'port':80},"
+            "'traceId':'463AC35C9F6413AD','id':'2a','parentId':null,'name':'get','kind':'CLIENT','"
+            "timestamp':5.9,"
+            "'duration':3,'shared':true,'localEndpoint':{'serviceName':'shop'}},"
+            "{'traceId':'1','id':'2','tags':{},'annotations':[]}]"),
         0,
         "{__span__='1', service_name='shop'} 5000 {'attributes':{'a':'b','peer.port':'80'},"
         "'events':[{'time_us':6,'name':'ws'}],'message':'no'} {duration_us='3', kind='client', "
@@ -476,22 +516,26 @@ static void zipkin_members_become_those_of_a_span(void **state)
         "span_id='000000000000002a', status='error', trace_id='0000000000000000463ac35c9f6413ad'}\n"
         "{__span__='1', service_name='unknown_service'} 77000 {} {duration_us='0', "
         "span_id='0000000000000002', trace_id='00000000000000000000000000000001'}\n");
-    expect(ZIPKIN,
-           json("[7,{'traceId':'1'},{'traceId':'1','id':'12345678901234567'},{'traceId':'1','id':'"
-                "1','tags':[]},"
-                "{'traceId':'1','id':'1','duration':-1},{'traceId':'" TRACE_HEX "','id':'" SPAN_HEX
-                "','timestamp':1}]"),
-           5, BARE_SPAN);
+    expect_decoded_lines(
+        ZIPKIN,
+        json_from_single_quotes(
+            "[7,{'traceId':'1'},{'traceId':'1','id':'12345678901234567'},{'traceId':'1','id':'"
+            "1','tags':[]},"
+            "{'traceId':'1','id':'1','duration':-1},{'traceId':'" TRACE_HEX "','id':'" SPAN_HEX
+            "','timestamp':1}]"),
+        5, BARE_SPAN);
     /* Many JSON parsers reject a key with a NUL, and an integer of more than 63 bits. */
-    expect(ZIPKIN,
-           json("[{'traceId':'1','id':'2','tags':{'a\\u0000':'b'}},{'traceId':'1','id':'3','"
-                "annotations':[{'timestamp':9223372036854775808}]}]"),
-           1,
-           "{__span__='1', service_name='unknown_service'} 77000 {'attributes':{'a':'b'}} "
-           "{duration_us='0', span_id='0000000000000002', "
-           "trace_id='00000000000000000000000000000001'}\n");
-    expect_bad(ZIPKIN, json("{}"), "JSON array");
-    expect_bad(ZIPKIN, json("[{'id':"), "at byte");
+    expect_decoded_lines(
+        ZIPKIN,
+        json_from_single_quotes(
+            "[{'traceId':'1','id':'2','tags':{'a\\u0000':'b'}},{'traceId':'1','id':'3','"
+            "annotations':[{'timestamp':9223372036854775808}]}]"),
+        1,
+        "{__span__='1', service_name='unknown_service'} 77000 {'attributes':{'a':'b'}} "
+        "{duration_us='0', span_id='0000000000000002', "
+        "trace_id='00000000000000000000000000000001'}\n");
+    expect_bad_input(ZIPKIN, json_from_single_quotes("{}"), "JSON array");
+    expect_bad_input(ZIPKIN, json_from_single_quotes("[{'id':"), "at byte");
 }
 
 /* ---- metrics --------------------------------------------------------------------------------- */
@@ -501,7 +545,7 @@ static void zipkin_members_become_those_of_a_span(void **state)
 #define METRICS(...) IN(1, IN(2, __VA_ARGS__))
 
 /* A packed list of `count` 64-bit items. */
-static struct bytes packed(uint64_t number, const void *items, size_t count)
+static struct bytes encode_packed_field(uint64_t number, const void *items, size_t count)
 {
     return IN(number, bytes_of(items, count * sizeof(uint64_t)));
 }
@@ -525,9 +569,10 @@ static void metric_names_get_their_units_as_in_prometheus(void **state)
         char lines[256];
         (void)snprintf(lines, sizeof(lines), "{__name__='%s'} 0 1 {}\n{__name__='%s'} 0 1 {}\n",
                        rows[i][2], rows[i][3]);
-        expect(METRICS_PROTOBUF,
-               METRICS(IN(2, head, IN(5, ONE)), IN(2, head, IN(7, ONE, CUMULATIVE, INT(3, 1)))), 0,
-               lines);
+        expect_decoded_lines(
+            METRICS_PROTOBUF,
+            METRICS(IN(2, head, IN(5, ONE)), IN(2, head, IN(7, ONE, CUMULATIVE, INT(3, 1)))), 0,
+            lines);
     }
 }
 
@@ -543,20 +588,23 @@ static void histograms_and_summaries_are_the_same_series_in_both_encodings(void 
                                 "{__name__='s_count'} 0 4 {}\n"
                                 "{__name__='s_sum'} 0 0 {}\n";
     const uint64_t two = UINT64_C(0x4000000000000000);
-    const struct bytes point =
-        IN(1, PAIR(9, "a.b", INT(3, 7)), FIXED(3, 2999999), FIXED(4, 6), FIXED(5, two),
-           packed(6, (uint64_t[]){1, 2}, 2), FIXED(6, 3), packed(7, (double[]){25e-6, 25e5}, 2));
-    expect(METRICS_PROTOBUF,
-           METRICS(IN(2, IN(9, point, CUMULATIVE), TEXT(1, "h")),
-                   IN(2, TEXT(1, "s"), IN(11, IN(1, FIXED(4, 4), IN(6, FIXED(2, two)))))),
-           0, lines);
-    expect(METRICS_JSON,
-           json("{'resourceMetrics':[{'scopeMetrics':[{'metrics':[{'name':'h','histogram':{"
-                "'aggregationTemporality':2,'dataPoints':[{'timeUnixNano':'2999999','count':'6',"
-                "'attributes':[{'key':'a.b','value':{'intValue':7}}],'sum':2,"
-                "'bucketCounts':['1',2,3],'explicitBounds':[25e-6,2500000]}]}},{'name':'s',"
-                "'summary':{'dataPoints':[{'count':4,'quantileValues':[{'value':2}]}]}}]}]}]}"),
-           0, lines);
+    const struct bytes point = IN(1, PAIR(9, "a.b", INT(3, 7)), FIXED(3, 2999999), FIXED(4, 6),
+                                  FIXED(5, two), encode_packed_field(6, (uint64_t[]){1, 2}, 2),
+                                  FIXED(6, 3), encode_packed_field(7, (double[]){25e-6, 25e5}, 2));
+    expect_decoded_lines(
+        METRICS_PROTOBUF,
+        METRICS(IN(2, IN(9, point, CUMULATIVE), TEXT(1, "h")),
+                IN(2, TEXT(1, "s"), IN(11, IN(1, FIXED(4, 4), IN(6, FIXED(2, two)))))),
+        0, lines);
+    expect_decoded_lines(
+        METRICS_JSON,
+        json_from_single_quotes(
+            "{'resourceMetrics':[{'scopeMetrics':[{'metrics':[{'name':'h','histogram':{"
+            "'aggregationTemporality':2,'dataPoints':[{'timeUnixNano':'2999999','count':'6',"
+            "'attributes':[{'key':'a.b','value':{'intValue':7}}],'sum':2,"
+            "'bucketCounts':['1',2,3],'explicitBounds':[25e-6,2500000]}]}},{'name':'s',"
+            "'summary':{'dataPoints':[{'count':4,'quantileValues':[{'value':2}]}]}}]}]}]}"),
+        0, lines);
 }
 
 static void a_resource_names_the_job_and_the_instance(void **state)
@@ -565,19 +613,21 @@ static void a_resource_names_the_job_and_the_instance(void **state)
     const struct bytes scope =
         IN(2, IN(2, TEXT(1, "g"), IN(5, IN(1, FIXED(6, 1), PAIR(7, "job", TEXT(1, "own"))))));
     const struct bytes name = PAIR(1, "service.name", TEXT(1, "shop"));
-    expect(METRICS_PROTOBUF,
-           IN(1, scope,
-              IN(1, name, PAIR(1, "service.namespace", TEXT(1, "eu")),
-                 PAIR(1, "service.instance.id", TEXT(1, "i")))),
-           0, "{__name__='g', exported_job='own', instance='i', job='eu/shop'} 0 1 {}\n");
-    expect(METRICS_PROTOBUF,
-           IN(1, scope,
-              IN(1, name, PAIR(1, "host.name", TEXT(1, "h")), PAIR(1, "process.pid", INT(3, 5)),
-                 PAIR(1, "host_name", TEXT(1, "again")), PAIR(1, "__name__", TEXT(1, "x")))),
-           0,
-           "{__name__='g', exported_job='own', instance='h:5', job='shop'} 0 1 {}\n"
-           "{__name__='target_info', host_name='h', instance='h:5', job='shop', process_pid='5'} "
-           "0 1 {}\n");
+    expect_decoded_lines(
+        METRICS_PROTOBUF,
+        IN(1, scope,
+           IN(1, name, PAIR(1, "service.namespace", TEXT(1, "eu")),
+              PAIR(1, "service.instance.id", TEXT(1, "i")))),
+        0, "{__name__='g', exported_job='own', instance='i', job='eu/shop'} 0 1 {}\n");
+    expect_decoded_lines(
+        METRICS_PROTOBUF,
+        IN(1, scope,
+           IN(1, name, PAIR(1, "host.name", TEXT(1, "h")), PAIR(1, "process.pid", INT(3, 5)),
+              PAIR(1, "host_name", TEXT(1, "again")), PAIR(1, "__name__", TEXT(1, "x")))),
+        0,
+        "{__name__='g', exported_job='own', instance='h:5', job='shop'} 0 1 {}\n"
+        "{__name__='target_info', host_name='h', instance='h:5', job='shop', process_pid='5'} "
+        "0 1 {}\n");
 }
 
 static void attributes_with_equal_label_names_are_joined(void **state)
@@ -587,17 +637,17 @@ static void attributes_with_equal_label_names_are_joined(void **state)
         IN(1, FIXED(6, 1), PAIR(7, "a_b", TEXT(1, "3")), PAIR(7, "城市", TEXT(1, "y")),
            PAIR(7, "a-b", TEXT(1, "1")), PAIR(7, "a0", TEXT(1, "0")), PAIR(7, "a.b", TEXT(1, "2")),
            PAIR(7, "地区", TEXT(1, "x")));
-    expect(METRICS_PROTOBUF, METRICS(IN(2, TEXT(1, "g"), IN(5, point))), 0,
-           "{__='x;y', __name__='g', a0='0', a_b='1;2;3'} 0 1 {}\n");
+    expect_decoded_lines(METRICS_PROTOBUF, METRICS(IN(2, TEXT(1, "g"), IN(5, point))), 0,
+                         "{__='x;y', __name__='g', a0='0', a_b='1;2;3'} 0 1 {}\n");
 }
 
-static void an_invalid_data_point_costs_only_itself(void **state)
+static void only_an_invalid_data_point_is_rejected(void **state)
 {
     (void)state;
 
     const struct {
         struct bytes data;
-        const char *words;
+        const char *expected_text;
     } rows[] = {
         {IN(7, ONE, INT(2, 1)), "bad is not cumulative"},
         {IN(10, IN(1, NONE), CUMULATIVE), "bad is an exponential histogram"},
@@ -612,10 +662,11 @@ static void an_invalid_data_point_costs_only_itself(void **state)
     };
 
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
-        expect(METRICS_PROTOBUF,
-               METRICS(IN(2, TEXT(1, "bad"), rows[i].data), IN(2, TEXT(1, "g"), IN(5, ONE))), 1,
-               "{__name__='g'} 0 1 {}\n");
-        assert_non_null(strstr(writer.why.text, rows[i].words));
+        expect_decoded_lines(
+            METRICS_PROTOBUF,
+            METRICS(IN(2, TEXT(1, "bad"), rows[i].data), IN(2, TEXT(1, "g"), IN(5, ONE))), 1,
+            "{__name__='g'} 0 1 {}\n");
+        assert_non_null(strstr(writer.why.text, rows[i].expected_text));
     }
 }
 
@@ -624,34 +675,34 @@ static void labels_times_quantiles_end_at_the_limit_of_a_batch(void **state)
     (void)state;
     const struct bytes point =
         IN(1, PAIR(7, "a", IN(1, TIMES(8000, BYTES_LITERAL("x")))), TIMES(3000, IN(6, NONE)));
-    assert_int_equal(decode(METRICS_PROTOBUF, METRICS(IN(2, TEXT(1, "s"), IN(11, point)))),
+    assert_int_equal(decode_push(METRICS_PROTOBUF, METRICS(IN(2, TEXT(1, "s"), IN(11, point)))),
                      ERR_TOO_LARGE);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(both_forms_of_a_push_say_the_same),
-        cmocka_unit_test(a_bad_line_of_a_push_costs_only_itself),
-        cmocka_unit_test(the_text_of_labels_is_read_as_go_quotes_it_or_as_it_is),
-        cmocka_unit_test(what_is_no_push_is_refused_with_its_place),
+        cmocka_unit_test(json_and_protobuf_pushes_give_the_same_lines),
+        cmocka_unit_test(only_the_bad_line_of_a_push_is_rejected),
+        cmocka_unit_test(label_values_are_unquoted_as_in_go_or_taken_literally),
+        cmocka_unit_test(a_malformed_push_is_rejected_with_its_offset),
         cmocka_unit_test(attributes_become_labels_and_metadata_in_both_encodings),
         cmocka_unit_test(a_body_of_any_type_becomes_text),
-        cmocka_unit_test(values_are_cut_at_a_depth),
-        cmocka_unit_test(an_oversized_record_costs_only_itself),
-        cmocka_unit_test(an_oversized_resource_costs_only_its_records),
-        cmocka_unit_test(a_malformed_item_costs_only_itself),
+        cmocka_unit_test(deeply_nested_values_are_truncated),
+        cmocka_unit_test(only_an_oversized_record_is_rejected),
+        cmocka_unit_test(only_the_records_of_an_oversized_resource_are_rejected),
+        cmocka_unit_test(only_a_malformed_item_is_rejected),
         cmocka_unit_test(attributes_times_records_end_at_the_limit_of_a_batch),
-        cmocka_unit_test(what_is_no_request_is_refused),
-        cmocka_unit_test(answers_have_the_encoding_of_the_request),
+        cmocka_unit_test(a_body_that_is_not_a_request_is_rejected),
+        cmocka_unit_test(responses_have_the_encoding_of_the_request),
         cmocka_unit_test(a_span_is_the_same_line_in_both_encodings),
-        cmocka_unit_test(an_invalid_span_costs_only_itself),
+        cmocka_unit_test(only_an_invalid_span_is_rejected),
         cmocka_unit_test(zipkin_members_become_those_of_a_span),
         cmocka_unit_test(metric_names_get_their_units_as_in_prometheus),
         cmocka_unit_test(histograms_and_summaries_are_the_same_series_in_both_encodings),
         cmocka_unit_test(a_resource_names_the_job_and_the_instance),
         cmocka_unit_test(attributes_with_equal_label_names_are_joined),
-        cmocka_unit_test(an_invalid_data_point_costs_only_itself),
+        cmocka_unit_test(only_an_invalid_data_point_is_rejected),
         cmocka_unit_test(labels_times_quantiles_end_at_the_limit_of_a_batch),
     };
     arena_init(&arena, 1 << 16, 1 << 28);

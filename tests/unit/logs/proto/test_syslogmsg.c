@@ -40,7 +40,7 @@ static void expect_frames(struct bytes stream, struct bytes expected)
     }
 }
 
-static void each_frame_tells_its_own_kind(void **state)
+static void the_framing_method_is_detected_for_each_frame(void **state)
 {
     (void)state;
     expect_frames(BYTES_LITERAL("6 <1>a\nb<2>c\r\n\n<3>d\0004 <4>e\n200 OK\n04 <5>f\n2027"),
@@ -49,7 +49,7 @@ static void each_frame_tells_its_own_kind(void **state)
     expect_frames(BYTES_LITERAL("1234567890 <1>a\n"), BYTES_LITERAL("1234567890 <1>a|"));
 }
 
-static void a_long_message_is_cut_and_the_next_is_whole(void **state)
+static void a_long_message_is_truncated_and_the_next_is_intact(void **state)
 {
     (void)state;
     struct buf stream;
@@ -146,7 +146,7 @@ static void structured_data_that_cannot_be_metadata_stays_text(void **state)
     }
 }
 
-static void any_part_of_rfc_3164_may_lack(void **state)
+static void every_part_of_an_rfc_3164_header_is_optional(void **state)
 {
     (void)state;
     expect_line("<34>Jan  1 00:00:00 web1 su[12]: no: way",
@@ -159,7 +159,7 @@ static void any_part_of_rfc_3164_may_lack(void **state)
                 "user.warning peer syslog 0|1 order is paid and on its way|{}");
 }
 
-static void what_may_be_an_id_is_no_label(void **state)
+static void a_possible_unique_id_does_not_become_a_label(void **state)
 {
     (void)state;
     expect_line("<14>order17: paid", "user.info peer syslog 0|order17: paid|{}");
@@ -168,7 +168,7 @@ static void what_may_be_an_id_is_no_label(void **state)
     expect_line("<14>Jan  1 00:00:00 id=17 ok", "user.info peer syslog 0|id=17 ok|{}");
 }
 
-static void what_is_no_syslog_is_a_line(void **state)
+static void text_that_is_not_syslog_becomes_a_line(void **state)
 {
     (void)state;
     expect_line("shop: hello", ". peer syslog 0|shop: hello|{}");
@@ -177,7 +177,7 @@ static void what_is_no_syslog_is_a_line(void **state)
     expect_line("\n", ". peer syslog 0||{}");
 }
 
-static void a_time_that_is_not_believed_is_kept_beside_that_of_the_arrival(void **state)
+static void an_implausible_timestamp_is_kept_as_metadata(void **state)
 {
     (void)state;
     expect_line("<14>1 2026-12-31T23:40:00.5Z h a - - - late", "user.info h a -1200000|late|{}");
@@ -246,14 +246,14 @@ static void a_late_message_keeps_its_time_in_the_configured_zone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_frame_tells_its_own_kind),
-        cmocka_unit_test(a_long_message_is_cut_and_the_next_is_whole),
+        cmocka_unit_test(the_framing_method_is_detected_for_each_frame),
+        cmocka_unit_test(a_long_message_is_truncated_and_the_next_is_intact),
         cmocka_unit_test(rfc_5424_has_labels_and_metadata),
         cmocka_unit_test(structured_data_that_cannot_be_metadata_stays_text),
-        cmocka_unit_test(any_part_of_rfc_3164_may_lack),
-        cmocka_unit_test(what_may_be_an_id_is_no_label),
-        cmocka_unit_test(what_is_no_syslog_is_a_line),
-        cmocka_unit_test(a_time_that_is_not_believed_is_kept_beside_that_of_the_arrival),
+        cmocka_unit_test(every_part_of_an_rfc_3164_header_is_optional),
+        cmocka_unit_test(a_possible_unique_id_does_not_become_a_label),
+        cmocka_unit_test(text_that_is_not_syslog_becomes_a_line),
+        cmocka_unit_test(an_implausible_timestamp_is_kept_as_metadata),
         cmocka_unit_test(a_docker_tag_is_not_a_host),
         cmocka_unit_test(a_python_log_prefix_is_not_a_docker_tag),
         cmocka_unit_test(a_late_message_keeps_its_time_in_the_configured_zone),
