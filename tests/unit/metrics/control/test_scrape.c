@@ -47,7 +47,7 @@ enum {
 static struct scrape_series_tracker all = {.seed = {1, 2}};
 static char stored[256];
 
-static void describe(const struct buf *batch)
+static void describe_stored_samples(const struct buf *batch)
 {
     struct bytes rest = buf_bytes(batch);
     size_t at = 0;
@@ -65,10 +65,10 @@ static void describe(const struct buf *batch)
 
 /* Runs a round with one target, or none if `scraper_node` is NOBODY. `page` is NULL if no scrape is
  * stored. Returns the names of the stored samples, with "-" before each marker. */
-static const char *run_round(raft_node_id asker, const char *page)
+static const char *run_round(raft_node_id scraper_node, const char *page)
 {
     const struct scrape_target target = {BYTES_LITERAL("j"), BYTES_LITERAL("i"),
-                                         .scraper_node = asker};
+                                         .scraper_node = scraper_node};
     const struct label labels[] = {{SCRAPE_LABEL_JOB, target.job},
                                    {SCRAPE_LABEL_INSTANCE, target.instance}};
     const int64_t time = all.round_time + (int64_t)CLK_S(15);
@@ -80,7 +80,7 @@ static const char *run_round(raft_node_id asker, const char *page)
         writers[i].has_binary_samples = true;
     }
     scrape_series_begin_round(&all, time);
-    if (asker != NOBODY) {
+    if (scraper_node != NOBODY) {
         scrape_series_list_target(&all, &target, SELF);
     }
     scrape_series_end_target_list(&all, &(struct controller_live_nodes){SELF, 2, {SELF, OTHER}});
@@ -92,17 +92,17 @@ static const char *run_round(raft_node_id asker, const char *page)
         scrape_series_copy_samples(&all, &target, buf_bytes(&batches[0]), time, &writers[1]);
     }
     scrape_series_mark_stale(&all, &writers[1]);
-    describe(&batches[1]);
+    describe_stored_samples(&batches[1]);
     buf_done(&batches[0]);
     buf_done(&batches[1]);
     return stored;
 }
 
 /* Runs a lookup that finds the series "old", or that fails. Returns the number of selectors. */
-static size_t look_up(bool succeeds)
+static size_t run_series_lookup(bool succeeds)
 {
-    uint8_t room[64];
-    struct buf key = {room, 0, sizeof(room), sizeof(room)};
+    uint8_t scratch[64];
+    struct buf key = {scratch, 0, sizeof(scratch), sizeof(scratch)};
     struct label labels[] = {{LABEL_METRIC, BYTES_LITERAL("old")},
                              {SCRAPE_LABEL_JOB, BYTES_LITERAL("j")},
                              {SCRAPE_LABEL_INSTANCE, BYTES_LITERAL("i")}};
@@ -118,7 +118,7 @@ static size_t look_up(bool succeeds)
     return count;
 }
 
-static int end(void **state)
+static int reset_series_tracker(void **state)
 {
     (void)state;
     scrape_series_done(&all);
@@ -126,7 +126,7 @@ static int end(void **state)
     return 0;
 }
 
-static void a_series_gets_one_marker_when_it_goes(void **state)
+static void a_series_gets_one_stale_marker_when_it_ends(void **state)
 {
     (void)state;
     assert_string_equal(run_round(SELF, "a 1\nb 1\na 2\ntimed 1 5"), "a b timed ");
@@ -141,22 +141,22 @@ static void a_target_that_moves_keeps_its_series(void **state)
 {
     (void)state;
     assert_string_equal(run_round(SELF, "a 1"), "a ");
-    assert_int_equal(look_up(true), 1);
+    assert_int_equal(run_series_lookup(true), 1);
     assert_string_equal(run_round(SELF, "a 1"), "a -old ");
-    assert_int_equal(look_up(true), 0);
+    assert_int_equal(run_series_lookup(true), 0);
     assert_string_equal(run_round(OTHER, NULL), "");
     assert_string_equal(run_round(SELF, "b 1"), "b ");
-    assert_int_equal(look_up(true), 1);
+    assert_int_equal(run_series_lookup(true), 1);
 }
 
 static void the_target_of_another_node_is_ended_after_a_lookup(void **state)
 {
     (void)state;
     assert_string_equal(run_round(OTHER, NULL), "");
-    assert_int_equal(look_up(true), 0);
+    assert_int_equal(run_series_lookup(true), 0);
     assert_string_equal(run_round(NOBODY, NULL), "");
-    assert_int_equal(look_up(false), 1);
-    assert_int_equal(look_up(true), 1);
+    assert_int_equal(run_series_lookup(false), 1);
+    assert_int_equal(run_series_lookup(true), 1);
     assert_string_equal(run_round(NOBODY, NULL), "-old ");
     assert_int_equal(all.bytes, 0);
 }
@@ -165,9 +165,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(redirects_stay_on_the_host_and_keep_tls),
-        cmocka_unit_test_teardown(a_series_gets_one_marker_when_it_goes, end),
-        cmocka_unit_test_teardown(a_target_that_moves_keeps_its_series, end),
-        cmocka_unit_test_teardown(the_target_of_another_node_is_ended_after_a_lookup, end),
+        cmocka_unit_test_teardown(a_series_gets_one_stale_marker_when_it_ends,
+                                  reset_series_tracker),
+        cmocka_unit_test_teardown(a_target_that_moves_keeps_its_series, reset_series_tracker),
+        cmocka_unit_test_teardown(the_target_of_another_node_is_ended_after_a_lookup,
+                                  reset_series_tracker),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
