@@ -130,7 +130,7 @@ static void flood(struct peer *peer, uint64_t blocks)
 }
 
 /* The first len bytes of the stream. */
-static void say(struct peer *peer, size_t len)
+static void send_text(struct peer *peer, size_t len)
 {
     peer->block = mem_alloc(len);
     for (size_t i = 0; i < len; i++) {
@@ -244,7 +244,7 @@ static void pair_done(struct pair *pair)
 
 /* ---- the same promises ----------------------------------------------------------------------- */
 
-static void much_passes_both_ways_at_once(void **state)
+static void bulk_data_flows_in_both_directions(void **state)
 {
     (void)state;
     for (enum kind kind = PLAIN; kind < KIND_COUNT; kind++) {
@@ -271,10 +271,10 @@ static void what_was_sent_before_the_handshake_leaves_after_it(void **state)
         conn_connect(&pair.client.conn, pair.loop, &pair.addr,
                      client_session(&pair, kind, "one.test"), CLK_S(20), on_connect);
         conn_recv_start(&pair.client.conn, on_recv);
-        say(&pair.client, 10);
+        send_text(&pair.client, 10);
         assert_false(pair.client.connected);
         pair_accept(&pair);
-        say(&pair.server, 20);
+        send_text(&pair.server, 20);
         conn_recv_start(&pair.server.conn, on_recv);
         LOOP_UNTIL(pair.loop, pair.server.received == 10 && pair.client.received == 20);
         assert_true(pair.client.connected);
@@ -282,7 +282,7 @@ static void what_was_sent_before_the_handshake_leaves_after_it(void **state)
     }
 }
 
-static void who_stops_gets_nothing_until_he_goes_on(void **state)
+static void a_stopped_receiver_gets_nothing_until_it_resumes(void **state)
 {
     (void)state;
     for (enum kind kind = PLAIN; kind < KIND_COUNT; kind++) {
@@ -306,20 +306,20 @@ static void who_stops_gets_nothing_until_he_goes_on(void **state)
     }
 }
 
-static void an_end_is_told_after_the_last_byte(void **state)
+static void end_of_stream_is_reported_after_the_last_byte(void **state)
 {
     (void)state;
     for (enum kind kind = PLAIN; kind < KIND_COUNT; kind++) {
         struct pair pair;
         pair_open(&pair, kind);
-        say(&pair.client, 50000);
+        send_text(&pair.client, 50000);
         conn_shutdown(&pair.client.conn);
         conn_recv_start(&pair.server.conn, on_recv);
         LOOP_UNTIL(pair.loop, pair.server.ended);
         assert_int_equal(pair.server.recv_err, ERR_OK);
         assert_true(pair.server.received == 50000);
         /* The other half is still open. */
-        say(&pair.server, 50000);
+        send_text(&pair.server, 50000);
         conn_recv_start(&pair.client.conn, on_recv);
         LOOP_UNTIL(pair.loop, pair.client.received == 50000);
         pair_done(&pair);
@@ -333,7 +333,7 @@ static void nothing_is_sent_after_the_end(void **state)
         struct pair pair;
         pair_open(&pair, kind);
         conn_shutdown(&pair.client.conn);
-        say(&pair.client, 10);
+        send_text(&pair.client, 10);
         assert_int_equal(pair.client.sends_done, 0);
         LOOP_UNTIL(pair.loop, pair.client.sends_done == 1);
         assert_int_equal(pair.client.send_err, ERR_CLOSED);
@@ -348,7 +348,7 @@ static void closing_ends_all_sends(void **state)
     for (enum kind kind = PLAIN; kind < KIND_COUNT; kind++) {
         struct pair pair;
         pair_open(&pair, kind);
-        say(&pair.client, 40 * 1000 * 1000);
+        send_text(&pair.client, 40 * 1000 * 1000);
         pair.client.more_iov = (struct iovec){pair.client.block, 1000};
         conn_send(&pair.client.conn, &pair.client.more, &pair.client.more_iov, 1, on_more_sent);
         for (int turn = 0; turn < 5; turn++) {
@@ -369,7 +369,7 @@ static void a_slow_peer_costs_little_memory(void **state)
     (void)state;
     struct pair pair;
     pair_open(&pair, CERTIFIED);
-    say(&pair.client, 40 * 1000 * 1000);
+    send_text(&pair.client, 40 * 1000 * 1000);
     for (int turn = 0; turn < 50; turn++) {
         loop_turn(pair.loop, 0);
     }
@@ -380,13 +380,13 @@ static void a_slow_peer_costs_little_memory(void **state)
 
 /* ---- what TLS adds --------------------------------------------------------------------------- */
 
-static void a_cut_is_no_end(void **state)
+static void a_truncated_session_is_an_error(void **state)
 {
     (void)state;
     struct pair pair;
     pair_open(&pair, CERTIFIED);
     conn_recv_start(&pair.server.conn, on_recv);
-    say(&pair.client, 10);
+    send_text(&pair.client, 10);
     LOOP_UNTIL(pair.loop, pair.server.received == 10);
     tcp_shutdown(&pair.client.conn.tcp);
     LOOP_UNTIL(pair.loop, pair.server.ended);
@@ -394,7 +394,7 @@ static void a_cut_is_no_end(void **state)
     pair_done(&pair);
 }
 
-static void closing_says_that_it_was_all(void **state)
+static void closing_sends_close_notify(void **state)
 {
     (void)state;
     struct pair pair;
@@ -420,7 +420,7 @@ static void dial_as(enum kind kind, const char *name, enum err expected, const c
     conn_connect(&pair.client.conn, pair.loop, &pair.addr, client_session(&pair, CERTIFIED, name),
                  CLK_S(20), on_connect);
     conn_recv_start(&pair.client.conn, on_recv);
-    say(&pair.client, 10);
+    send_text(&pair.client, 10);
     pair_accept(&pair);
     conn_recv_start(&pair.server.conn, on_recv);
     if (kind == PLAIN) {
@@ -445,7 +445,7 @@ static void dial_as(enum kind kind, const char *name, enum err expected, const c
     pair_done(&pair);
 }
 
-static void a_server_must_be_who_was_asked_for(void **state)
+static void the_server_must_match_the_requested_name(void **state)
 {
     (void)state;
     dial_as(CERTIFIED, "one.test", ERR_OK, "");
@@ -456,7 +456,7 @@ static void a_server_must_be_who_was_asked_for(void **state)
 }
 
 /* They are in a pipe here, and come when the test says so. */
-static void the_systems_authorities_are_read_beside_the_loop(void **state)
+static void system_cas_are_loaded_off_the_loop(void **state)
 {
     (void)state;
     struct pair pair;
@@ -579,7 +579,7 @@ static void a_server_knows_the_names_of_its_client(void **state)
     assert_int_equal(tls_context_trust(&trust, &pair.dials, &note), ERR_OK);
     conn_connect(&pair.client.conn, pair.loop, &pair.addr,
                  client_session(&pair, CERTIFIED, "one.test"), CLK_S(20), on_connect);
-    say(&pair.client, 1);
+    send_text(&pair.client, 1);
     pair_accept(&pair);
     conn_recv_start(&pair.server.conn, on_recv);
     LOOP_UNTIL(pair.loop, pair.server.received == 1);
@@ -594,7 +594,7 @@ static void a_server_knows_the_names_of_its_client(void **state)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static size_t ten_each(struct bytes plain)
+static size_t ten_byte_message_len(struct bytes plain)
 {
     return plain.len < 10 ? plain.len : 10;
 }
@@ -626,12 +626,12 @@ static void messages_share_a_record_unless_kept_apart(void **state)
         int fd = dup(pair.server.conn.tcp.fd);
         assert_true(fd >= 0);
         if (apart == 1) {
-            conn_keep_apart(&pair.client.conn, ten_each);
+            conn_keep_apart(&pair.client.conn, ten_byte_message_len);
         }
         conn_recv_stop(&pair.server.conn);
         peer_close(&pair.server);
         LOOP_UNTIL(pair.loop, pair.server.closed);
-        say(&pair.client, 95);
+        send_text(&pair.client, 95);
         LOOP_UNTIL(pair.loop, pair.client.sends_done == 1);
         assert_int_equal(count_records(fd, apart == 1 ? 95 + 10 * 22 : 95 + 22),
                          apart == 1 ? 10 : 1);
@@ -660,17 +660,17 @@ static int free_authority(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(much_passes_both_ways_at_once),
+        cmocka_unit_test(bulk_data_flows_in_both_directions),
         cmocka_unit_test(what_was_sent_before_the_handshake_leaves_after_it),
-        cmocka_unit_test(who_stops_gets_nothing_until_he_goes_on),
-        cmocka_unit_test(an_end_is_told_after_the_last_byte),
+        cmocka_unit_test(a_stopped_receiver_gets_nothing_until_it_resumes),
+        cmocka_unit_test(end_of_stream_is_reported_after_the_last_byte),
         cmocka_unit_test(nothing_is_sent_after_the_end),
         cmocka_unit_test(closing_ends_all_sends),
         cmocka_unit_test(a_slow_peer_costs_little_memory),
-        cmocka_unit_test(a_cut_is_no_end),
-        cmocka_unit_test(closing_says_that_it_was_all),
-        cmocka_unit_test(a_server_must_be_who_was_asked_for),
-        cmocka_unit_test(the_systems_authorities_are_read_beside_the_loop),
+        cmocka_unit_test(a_truncated_session_is_an_error),
+        cmocka_unit_test(closing_sends_close_notify),
+        cmocka_unit_test(the_server_must_match_the_requested_name),
+        cmocka_unit_test(system_cas_are_loaded_off_the_loop),
         cmocka_unit_test(a_silent_server_ends_the_handshake_in_time),
         cmocka_unit_test(names_choose_certificates),
         cmocka_unit_test(both_sides_agree_on_a_protocol),

@@ -58,7 +58,7 @@ static void done(struct job *job)
     w->order[w->ended++] = (int)(task - w->tasks);
 }
 
-static void give(struct world *w, int number, enum job_rank rank, const char *name)
+static void submit_task(struct world *w, int number, enum job_rank rank, const char *name)
 {
     struct task *task = &w->tasks[number];
     task->job = (struct job){.work = work, .done = done, .rank = rank, .name = name};
@@ -104,9 +104,9 @@ static int tear_down(void **state)
 static void a_short_job_does_not_wait_for_a_long_one(void **state)
 {
     struct world *w = *state;
-    give(w, 0, JOB_SNAPSHOT, NULL);
+    submit_task(w, 0, JOB_SNAPSHOT, NULL);
     wait_for(&w->tasks[0].begun);
-    give(w, 1, JOB_SHORT, NULL);
+    submit_task(w, 1, JOB_SHORT, NULL);
     go(&w->tasks[1].go);
     turn_until(w, 1);
     assert_int_equal(w->order[0], 1);
@@ -118,7 +118,7 @@ static void jobs_of_a_full_rank_keep_their_order(void **state)
 {
     struct world *w = *state;
     for (int i = 0; i < 4; i++) {
-        give(w, i, JOB_SHORT, NULL);
+        submit_task(w, i, JOB_SHORT, NULL);
     }
     for (int i = 3; i >= 0; i--) {
         go(&w->tasks[i].go);
@@ -133,10 +133,10 @@ static void operators_see_how_far_a_job_is(void **state)
 {
     struct world *w = *state;
     struct job_view views[4];
-    give(w, 0, JOB_SNAPSHOT, "snapshot");
+    submit_task(w, 0, JOB_SNAPSHOT, "snapshot");
     wait_for(&w->tasks[0].begun);
-    give(w, 1, JOB_SNAPSHOT, "another");
-    give(w, 2, JOB_SHORT, NULL);
+    submit_task(w, 1, JOB_SNAPSHOT, "another");
+    submit_task(w, 2, JOB_SHORT, NULL);
     assert_int_equal(workers_look(w->workers, views, 4), 2);
     assert_string_equal(views[0].name, "snapshot");
     assert_int_equal(views[0].bytes, 7);
@@ -151,14 +151,14 @@ static void operators_see_how_far_a_job_is(void **state)
 }
 
 /* One that runs, one that waits, and one whose end was not told yet. */
-static void a_job_that_was_stopped_is_not_told_of(void **state)
+static void a_stopped_job_gets_no_callback(void **state)
 {
     struct world *w = *state;
     go(&w->tasks[2].go);
-    give(w, 2, JOB_SHORT, NULL);
+    submit_task(w, 2, JOB_SHORT, NULL);
     wait_for(&w->tasks[2].begun);
-    give(w, 0, JOB_SNAPSHOT, NULL);
-    give(w, 1, JOB_SNAPSHOT, NULL);
+    submit_task(w, 0, JOB_SNAPSHOT, NULL);
+    submit_task(w, 1, JOB_SNAPSHOT, NULL);
     wait_for(&w->tasks[0].begun);
     jobs_stop(&w->tasks[1].job);
     go(&w->tasks[0].go);
@@ -166,7 +166,7 @@ static void a_job_that_was_stopped_is_not_told_of(void **state)
     jobs_stop(&w->tasks[2].job);
     jobs_stop(&w->tasks[3].job); /* was never given */
     go(&w->tasks[3].go);
-    give(w, 3, JOB_SHORT, NULL);
+    submit_task(w, 3, JOB_SHORT, NULL);
     turn_until(w, 1);
     assert_int_equal(w->order[0], 3);
     assert_int_equal(w->tasks[0].done + w->tasks[1].done + w->tasks[2].done, 0);
@@ -179,7 +179,7 @@ static void work_until_canceled(struct job *job)
     }
 }
 
-static void at_the_end_all_jobs_are_canceled_and_told(void **state)
+static void shutdown_cancels_and_completes_all_jobs(void **state)
 {
     struct world *w = *state;
     for (int i = 0; i < 4; i++) {
@@ -207,13 +207,13 @@ static void counted(struct job *job)
     ++*CONTAINER_OF(job, struct many, job)->ended;
 }
 
-static void there_are_so_many_jobs_and_no_more(void **state)
+static void the_number_of_jobs_is_limited(void **state)
 {
     struct world *w = *state;
     struct many *all = mem_alloc_array(MANY, sizeof(*all));
     int given = 0;
     int ended = 0;
-    give(w, 0, JOB_SHORT, NULL); /* the others wait for it */
+    submit_task(w, 0, JOB_SHORT, NULL); /* the others wait for it */
     wait_for(&w->tasks[0].begun);
     while (ended < MANY) {
         enum err err = ERR_OK;
@@ -241,10 +241,9 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(jobs_of_a_full_rank_keep_their_order, set_up, tear_down),
         cmocka_unit_test_setup_teardown(operators_see_how_far_a_job_is, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(a_job_that_was_stopped_is_not_told_of, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(at_the_end_all_jobs_are_canceled_and_told, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(there_are_so_many_jobs_and_no_more, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_stopped_job_gets_no_callback, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(shutdown_cancels_and_completes_all_jobs, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_number_of_jobs_is_limited, set_up, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

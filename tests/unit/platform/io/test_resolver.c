@@ -5,11 +5,11 @@
 #include "loop_test.h"
 
 enum {
-    ASKS = 20
+    LOOKUPS = 20
 };
 
 static struct {
-    struct resolver_lookup asks[ASKS];
+    struct resolver_lookup lookups[LOOKUPS];
     size_t answered;
     size_t found;
     enum err err;
@@ -17,9 +17,10 @@ static struct {
     bool closed;
 } seen;
 
-static void on_found(struct resolver_lookup *ask, enum err err, const struct resolver_result *found)
+static void on_found(struct resolver_lookup *lookup, enum err err,
+                     const struct resolver_result *found)
 {
-    assert_true(ask >= seen.asks && ask < seen.asks + ASKS);
+    assert_true(lookup >= seen.lookups && lookup < seen.lookups + LOOKUPS);
     seen.answered++;
     seen.err = err;
     seen.found += err == ERR_OK ? 1 : 0;
@@ -40,7 +41,7 @@ static void end(struct loop *loop, struct resolver *names)
     loop_free(loop);
 }
 
-static void only_names_are_names(void **state)
+static void only_valid_host_names_are_accepted(void **state)
 {
     (void)state;
     static const char *const names[] = {"a",    "orders-7f9c", "my_app.local",
@@ -55,13 +56,13 @@ static void only_names_are_names(void **state)
     }
 }
 
-static void this_machine_is_found_without_asking_anybody(void **state)
+static void localhost_resolves_without_a_name_server(void **state)
 {
     (void)state;
     struct loop *loop = test_loop();
     struct resolver *names = resolver_new(loop);
     memset(&seen, 0, sizeof(seen));
-    resolver_start_lookup(names, "localhost", &seen.asks[0], on_found);
+    resolver_start_lookup(names, "localhost", &seen.lookups[0], on_found);
     assert_int_equal(seen.answered, 0); /* never at once */
     LOOP_UNTIL(loop, seen.answered == 1);
     assert_int_equal(seen.err, ERR_OK);
@@ -70,39 +71,39 @@ static void this_machine_is_found_without_asking_anybody(void **state)
 }
 
 /* Whatever name servers this machine has, and whether they answer. */
-static void each_look_up_ends_once_or_is_cancelled(void **state)
+static void each_lookup_ends_once_or_is_cancelled(void **state)
 {
     (void)state;
     struct loop *loop = test_loop();
     struct resolver *names = resolver_new(loop);
     memset(&seen, 0, sizeof(seen));
-    for (size_t i = 0; i < ASKS; i++) {
+    for (size_t i = 0; i < LOOKUPS; i++) {
         char host[32];
         (void)snprintf(host, sizeof(host), "name-%zu.invalid", i);
-        resolver_start_lookup(names, host, &seen.asks[i], on_found);
+        resolver_start_lookup(names, host, &seen.lookups[i], on_found);
     }
     loop_turn(loop, 0);
     size_t cancelled = 0;
-    for (size_t i = 0; i < ASKS; i += 2) {
-        cancelled += seen.asks[i].query != NULL ? 1 : 0;
-        resolver_cancel(&seen.asks[i]);
+    for (size_t i = 0; i < LOOKUPS; i += 2) {
+        cancelled += seen.lookups[i].query != NULL ? 1 : 0;
+        resolver_cancel(&seen.lookups[i]);
     }
     resolver_cancel_all(names);
-    LOOP_UNTIL(loop, seen.answered == ASKS - cancelled);
+    LOOP_UNTIL(loop, seen.answered == LOOKUPS - cancelled);
     assert_int_equal(seen.found, 0);
-    resolver_start_lookup(names, "late.invalid", &seen.asks[0], on_found);
-    resolver_cancel(&seen.asks[0]);
+    resolver_start_lookup(names, "late.invalid", &seen.lookups[0], on_found);
+    resolver_cancel(&seen.lookups[0]);
     end(loop, names);
-    assert_int_equal(seen.answered, ASKS - cancelled);
+    assert_int_equal(seen.answered, LOOKUPS - cancelled);
 }
 
 int main(void)
 {
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_names_are_names),
-        cmocka_unit_test(this_machine_is_found_without_asking_anybody),
-        cmocka_unit_test(each_look_up_ends_once_or_is_cancelled),
+        cmocka_unit_test(only_valid_host_names_are_accepted),
+        cmocka_unit_test(localhost_resolves_without_a_name_server),
+        cmocka_unit_test(each_lookup_ends_once_or_is_cancelled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,7 @@
 #include <openssl/ssl.h>
 
 enum {
-    ROOM = 1024 * 1024,
+    BUFFER_BYTES = 1024 * 1024,
     HOUR_S = 60 * 60
 };
 
@@ -57,19 +57,19 @@ static void on_name(void *self, enum tls_name kind, struct bytes name)
 }
 
 /* Everything that one says goes to the other, until the client has read a byte of the server's. */
-static enum err talk(SSL *ssl, struct tls *tls)
+static enum err run_handshake(SSL *ssl, struct tls *tls)
 {
     struct buf wire;
     enum err err = ERR_INCOMPLETE;
     char byte = 0;
-    buf_init(&wire, ROOM);
+    buf_init(&wire, BUFFER_BYTES);
     while (SSL_read(ssl, &byte, 1) != 1 && (err == ERR_INCOMPLETE || err == ERR_OK)) {
-        char *said = NULL;
+        char *output = NULL;
         struct bytes plain = {0};
         struct bytes all = {0};
-        long len = BIO_get_mem_data(SSL_get_wbio(ssl), &said);
+        long len = BIO_get_mem_data(SSL_get_wbio(ssl), &output);
         bool open = tls_is_open(tls);
-        tls_feed(tls, bytes_of(said, (size_t)len));
+        tls_feed(tls, bytes_of(output, (size_t)len));
         err = tls_read(tls, &plain, NULL);
         assert_int_equal(BIO_reset(SSL_get_wbio(ssl)), 1);
         if (!open && tls_is_open(tls)) {
@@ -84,7 +84,7 @@ static enum err talk(SSL *ssl, struct tls *tls)
 }
 
 /* Takes up its last session, if that is allowed: ret_again. */
-static enum err try_to_come(struct client *client, struct tls_context *context, bool *ret_again)
+static enum err try_connect(struct client *client, struct tls_context *context, bool *ret_again)
 {
     SSL *ssl = SSL_new(client->ctx);
     struct tls *tls = tls_new(context, false);
@@ -94,7 +94,7 @@ static enum err try_to_come(struct client *client, struct tls_context *context, 
         assert_int_equal(SSL_set_session(ssl, client->session), 1);
     }
     client->name[0] = '\0';
-    enum err err = talk(ssl, tls);
+    enum err err = run_handshake(ssl, tls);
     if (err == ERR_OK) {
         tls_names(tls, on_name, client);
         *ret_again = SSL_session_reused(ssl) == 1;
@@ -107,14 +107,14 @@ static enum err try_to_come(struct client *client, struct tls_context *context, 
     return err;
 }
 
-static bool come(struct client *client, struct tls_context *context)
+static bool connect_and_check_resumed(struct client *client, struct tls_context *context)
 {
     bool again = false;
-    assert_int_equal(try_to_come(client, context, &again), ERR_OK);
+    assert_int_equal(try_connect(client, context, &again), ERR_OK);
     return again;
 }
 
-static struct tls_context *server(struct test_ca *clients)
+static struct tls_context *new_server_context(struct test_ca *clients)
 {
     struct tls_context *context = NULL;
     struct tls_files files = {.certificate = authority_path(&CA, "server", "crt"),
@@ -132,17 +132,19 @@ static const int VERSIONS[] = {TLS1_2_VERSION, TLS1_3_VERSION};
 static void keys_are_renewed(void **state)
 {
     (void)state;
-    struct tls_context *context = server(NULL);
+    struct tls_context *context = new_server_context(NULL);
     for (size_t i = 0; i < 2; i++) {
         struct client client;
         client_init(&client, VERSIONS[i]);
-        assert_false(come(&client, context));
+        assert_false(connect_and_check_resumed(&client, context));
         PASSED_S += 2 * HOUR_S;
-        assert_true(come(&client, context)); /* the key before the last one opens */
+        /* the key before the last one opens */
+        assert_true(connect_and_check_resumed(&client, context));
         PASSED_S += 2 * HOUR_S;
-        assert_true(come(&client, context)); /* and the answer had a ticket of the last one */
+        /* and the answer had a ticket of the last one */
+        assert_true(connect_and_check_resumed(&client, context));
         PASSED_S += 4 * HOUR_S;
-        assert_false(come(&client, context));
+        assert_false(connect_and_check_resumed(&client, context));
         client_done(&client);
     }
     tls_context_free(context);
@@ -151,39 +153,39 @@ static void keys_are_renewed(void **state)
 static void a_session_ends_with_the_certificate_that_was_shown(void **state)
 {
     (void)state;
-    struct tls_context *context = server(&CA);
+    struct tls_context *context = new_server_context(&CA);
     for (size_t i = 0; i < 2; i++) {
         struct client client;
         client_init(&client, VERSIONS[i]);
         PASSED_S = 0;
-        assert_false(come(&client, context));
+        assert_false(connect_and_check_resumed(&client, context));
         assert_string_equal(client.name, "ann");
         PASSED_S = HOUR_S - 60;
-        assert_true(come(&client, context));
+        assert_true(connect_and_check_resumed(&client, context));
         assert_string_equal(client.name, "ann");
         PASSED_S = HOUR_S + 60; /* a ticket that was renewed lasts no longer */
-        assert_false(come(&client, context));
+        assert_false(connect_and_check_resumed(&client, context));
         client_done(&client);
     }
     tls_context_free(context);
 }
 
-static void sessions_count_where_the_same_authorities_do(void **state)
+static void sessions_resume_only_with_the_same_cas(void **state)
 {
     (void)state;
-    struct tls_context *nobody = server(NULL);
-    struct tls_context *one = server(&CA);
-    struct tls_context *same = server(&CA);
-    struct tls_context *other = server(&OTHER);
+    struct tls_context *nobody = new_server_context(NULL);
+    struct tls_context *one = new_server_context(&CA);
+    struct tls_context *same = new_server_context(&CA);
+    struct tls_context *other = new_server_context(&OTHER);
     for (size_t i = 0; i < 2; i++) {
         struct client client;
         client_init(&client, VERSIONS[i]);
         PASSED_S = 0;
-        assert_false(come(&client, nobody));
-        assert_false(come(&client, one));
-        assert_true(come(&client, same));
+        assert_false(connect_and_check_resumed(&client, nobody));
+        assert_false(connect_and_check_resumed(&client, one));
+        assert_true(connect_and_check_resumed(&client, same));
         bool again = false;
-        assert_int_equal(try_to_come(&client, other, &again), ERR_DENIED);
+        assert_int_equal(try_connect(&client, other, &again), ERR_DENIED);
         client_done(&client);
     }
     tls_context_free(nobody);
@@ -197,7 +199,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_are_renewed),
         cmocka_unit_test(a_session_ends_with_the_certificate_that_was_shown),
-        cmocka_unit_test(sessions_count_where_the_same_authorities_do),
+        cmocka_unit_test(sessions_resume_only_with_the_same_cas),
     };
     authority_init(&CA);
     authority_init(&OTHER);

@@ -15,7 +15,7 @@ static enum err read_all(struct websocket_reader *reader, struct bytes input, co
     return err;
 }
 
-static void the_mask_goes_on_where_the_input_was_cut(void **state)
+static void unmasking_continues_across_split_input(void **state)
 {
     struct websocket_reader reader = {0};
     (void)state;
@@ -38,7 +38,7 @@ static void control_frames_come_between_the_parts_of_a_message(void **state)
     assert_true(bytes_eq_str(bytes_of(reader.ping.data, reader.ping.len), "x"));
 }
 
-static void what_a_client_may_not_send_is_refused(void **state)
+static void invalid_client_frames_are_rejected(void **state)
 {
     const struct bytes wrong[] = {
         BYTES_LITERAL("\x82\x01"),                           /* not masked */
@@ -79,9 +79,9 @@ static void a_head_has_the_shortest_length(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_mask_goes_on_where_the_input_was_cut),
+        cmocka_unit_test(unmasking_continues_across_split_input),
         cmocka_unit_test(control_frames_come_between_the_parts_of_a_message),
-        cmocka_unit_test(what_a_client_may_not_send_is_refused),
+        cmocka_unit_test(invalid_client_frames_are_rejected),
         cmocka_unit_test(a_head_has_the_shortest_length),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
