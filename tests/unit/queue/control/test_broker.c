@@ -23,10 +23,10 @@ static struct test_cluster cluster;
 
 struct instance_key;
 
-struct ear {
+struct test_subscriber {
     struct broker_sub sub;
     struct instance_key *instance_key;
-    _Atomic uint64_t heard;
+    _Atomic uint64_t received;
     _Atomic uint64_t declined;
     bool declines;
     bool ends_all; /* at its first message */
@@ -39,7 +39,7 @@ struct instance_key {
     struct node_edge *edge;
     struct broker *broker;
     struct broker_client client;
-    struct ear ears[SUBS];
+    struct test_subscriber ears[SUBS];
     struct broker_pause_gate gate;
     struct broker_interest_watch watch;
     _Atomic uint64_t stirred;
@@ -47,7 +47,7 @@ struct instance_key {
     void (*fn)(struct instance_key *instance_key);
     sem_t done;
     /* Of the call: */
-    struct ear *ear;
+    struct test_subscriber *ear;
     const char *subject;
     const char *queue;
     size_t size;
@@ -66,24 +66,25 @@ static sem_t may_go_on;
 
 static bool on_deliver(struct broker_sub *sub, const struct broker_msg *msg)
 {
-    struct ear *ear = CONTAINER_OF(sub, struct ear, sub);
-    if (ear->declines) {
-        ear->declined++;
+    struct test_subscriber *subscriber = CONTAINER_OF(sub, struct test_subscriber, sub);
+    if (subscriber->declines) {
+        subscriber->declined++;
         return false;
     }
-    (void)snprintf(ear->shown, sizeof(ear->shown), "%.*s %.*s", BYTES_PRINT(msg->shown),
-                   BYTES_PRINT(msg->reply));
-    for (size_t i = 0; ear->ends_all && i < SUBS; i++) {
-        broker_unsubscribe(ear->instance_key->broker, &ear->instance_key->ears[i].sub);
+    (void)snprintf(subscriber->shown, sizeof(subscriber->shown), "%.*s %.*s",
+                   BYTES_PRINT(msg->shown), BYTES_PRINT(msg->reply));
+    for (size_t i = 0; subscriber->ends_all && i < SUBS; i++) {
+        broker_unsubscribe(subscriber->instance_key->broker,
+                           &subscriber->instance_key->ears[i].sub);
     }
-    if (ear->holds) {
-        broker_pause_publisher(ear->instance_key->broker, &ear->instance_key->gate);
+    if (subscriber->holds) {
+        broker_pause_publisher(subscriber->instance_key->broker, &subscriber->instance_key->gate);
     }
-    ear->heard++;
+    subscriber->received++;
     return true;
 }
 
-static void go_on(struct broker_client *client)
+static void resume_client(struct broker_client *client)
 {
     static const uint8_t data[1024 * 1024];
     struct instance_key *instance_key = CONTAINER_OF(client, struct instance_key, client);
@@ -102,24 +103,26 @@ static void go_on(struct broker_client *client)
     instance_key->waits++;
 }
 
-static void run(void *self)
+static void run_on_edge(void *self)
 {
     struct instance_key *instance_key = self;
     if (instance_key->fn != NULL) {
         instance_key->fn(instance_key);
     }
-    go_on(&instance_key->client);
+    resume_client(&instance_key->client);
 }
 
-static void begin(struct instance_key *instance_key, void (*fn)(struct instance_key *instance_key))
+static void begin_edge_call(struct instance_key *instance_key,
+                            void (*fn)(struct instance_key *instance_key))
 {
     instance_key->fn = fn;
-    assert_int_equal(node_edge_post(instance_key->edge, run, instance_key), ERR_OK);
+    assert_int_equal(node_edge_post(instance_key->edge, run_on_edge, instance_key), ERR_OK);
 }
 
-static bool call(struct instance_key *instance_key, void (*fn)(struct instance_key *instance_key))
+static bool call_on_edge(struct instance_key *instance_key,
+                         void (*fn)(struct instance_key *instance_key))
 {
-    begin(instance_key, fn);
+    begin_edge_call(instance_key, fn);
     (void)sem_wait(&instance_key->done);
     return instance_key->result;
 }
@@ -134,12 +137,13 @@ static void do_subscribe(struct instance_key *instance_key)
                                             bytes_of_str(instance_key->queue)) == ERR_OK;
 }
 
-static struct ear *subscribe(size_t instance_key, size_t ear, const char *filter, const char *queue)
+static struct test_subscriber *subscribe(size_t instance_key, size_t subscriber, const char *filter,
+                                         const char *queue)
 {
-    catalog_watch[instance_key].ear = &catalog_watch[instance_key].ears[ear];
+    catalog_watch[instance_key].ear = &catalog_watch[instance_key].ears[subscriber];
     catalog_watch[instance_key].subject = filter;
     catalog_watch[instance_key].queue = queue;
-    assert_true(call(&catalog_watch[instance_key], do_subscribe));
+    assert_true(call_on_edge(&catalog_watch[instance_key], do_subscribe));
     return catalog_watch[instance_key].ear;
 }
 
@@ -148,7 +152,7 @@ static void begin_publish(size_t instance_key, const char *subject, uint64_t cou
     catalog_watch[instance_key].subject = subject;
     catalog_watch[instance_key].left = count;
     catalog_watch[instance_key].size = size;
-    begin(&catalog_watch[instance_key], NULL);
+    begin_edge_call(&catalog_watch[instance_key], NULL);
 }
 
 static void do_flush(struct instance_key *instance_key)
@@ -161,7 +165,7 @@ static bool publish(size_t instance_key, const char *subject, uint64_t count)
 {
     begin_publish(instance_key, subject, count, 10);
     (void)sem_wait(&catalog_watch[instance_key].done);
-    return call(&catalog_watch[instance_key], do_flush);
+    return call_on_edge(&catalog_watch[instance_key], do_flush);
 }
 
 static void do_unsubscribe(struct instance_key *instance_key)
@@ -171,16 +175,16 @@ static void do_unsubscribe(struct instance_key *instance_key)
     }
 }
 
-static void do_ask(struct instance_key *instance_key)
+static void do_query_interest(struct instance_key *instance_key)
 {
     instance_key->result = broker_has_interest(
         instance_key->broker, bytes_of_str(instance_key->subject), BYTES_LITERAL(""));
 }
 
-static bool knows(size_t instance_key, const char *subject)
+static bool edge_has_interest(size_t instance_key, const char *subject)
 {
     catalog_watch[instance_key].subject = subject;
-    return call(&catalog_watch[instance_key], do_ask);
+    return call_on_edge(&catalog_watch[instance_key], do_query_interest);
 }
 
 /* --- the cluster --- */
@@ -205,43 +209,43 @@ static void open_node(uint32_t node)
     for (uint32_t edge = 0; edge < EDGES; edge++) {
         struct instance_key *instance_key = &catalog_watch[node * EDGES + edge];
         *instance_key = (struct instance_key){.edge = node_edge_at(cluster.nodes[node], edge),
-                                              .client = {.resume = go_on}};
+                                              .client = {.resume = resume_client}};
         (void)sem_init(&instance_key->done, 0, 0);
-        (void)call(instance_key, do_open);
+        (void)call_on_edge(instance_key, do_open);
     }
 }
 
 static void close_node(uint32_t node)
 {
     for (uint32_t edge = 0; edge < EDGES; edge++) {
-        (void)call(&catalog_watch[node * EDGES + edge], do_close);
+        (void)call_on_edge(&catalog_watch[node * EDGES + edge], do_close);
     }
     test_cluster_stop(&cluster, node);
 }
 
-static int forget_all(void **state)
+static int reset_subscribers(void **state)
 {
     (void)state;
     for (size_t i = 0; i < SEATS; i++) {
-        (void)call(&catalog_watch[i], do_unsubscribe);
+        (void)call_on_edge(&catalog_watch[i], do_unsubscribe);
         memset(catalog_watch[i].ears, 0, sizeof(catalog_watch[i].ears));
         catalog_watch[i].client.no_echo = false;
     }
     return 0;
 }
 
-static void all_meet(void)
+static void wait_until_edges_connect(void)
 {
     for (size_t i = 0; i < SEATS; i++) {
         const char name[] = {(char)('0' + i), '\0'};
         (void)subscribe(i, SUBS - 1, name, "");
         for (size_t other = 0; other < SEATS; other++) {
-            EVENTUALLY(knows(other, name))
+            EVENTUALLY(edge_has_interest(other, name))
         }
     }
 }
 
-static int start(void **state)
+static int start_cluster(void **state)
 {
     (void)sem_init(&may_go_on, 0, 0);
     test_cluster_init(&cluster, NODES);
@@ -249,11 +253,11 @@ static int start(void **state)
     for (uint32_t node = 0; node < NODES; node++) {
         open_node(node);
     }
-    all_meet();
-    return forget_all(state);
+    wait_until_edges_connect();
+    return reset_subscribers(state);
 }
 
-static int stop(void **state)
+static int stop_cluster(void **state)
 {
     (void)state;
     for (uint32_t node = 0; node < NODES; node++) {
@@ -265,17 +269,17 @@ static int stop(void **state)
 
 /* --- claims --- */
 
-static void every_edge_knows_a_subscription_when_its_client_may_go_on(void **state)
+static void every_edge_knows_a_subscription_when_its_client_resumes(void **state)
 {
     for (size_t at = 0; at < SEATS; at++) {
-        struct ear *wide = subscribe(at, 0, "a.>", "");
-        struct ear *narrow = subscribe(at, 1, "a.b", "");
+        struct test_subscriber *wide = subscribe(at, 0, "a.>", "");
+        struct test_subscriber *narrow = subscribe(at, 1, "a.b", "");
         for (size_t from = 0; from < SEATS; from++) {
             assert_true(publish(from, "a.b", 1));
         }
-        (void)call(&catalog_watch[at], do_unsubscribe);
-        assert_int_equal(wide->heard, SEATS);
-        assert_int_equal(narrow->heard, SEATS);
+        (void)call_on_edge(&catalog_watch[at], do_unsubscribe);
+        assert_int_equal(wide->received, SEATS);
+        assert_int_equal(narrow->received, SEATS);
         assert_string_equal(wide->shown, "shown reply");
         for (size_t from = 0; from < SEATS; from++) {
             assert_false(publish(from, "a.b", 1));
@@ -287,23 +291,23 @@ static void every_edge_knows_a_subscription_when_its_client_may_go_on(void **sta
 static void a_queue_group_gets_each_message_once_and_its_members_share(void **state)
 {
     (void)state;
-    struct ear *members[] = {subscribe(0, 0, "q.*", "w"), subscribe(0, 1, "q.*", "w"),
-                             subscribe(1, 0, "q.>", "w"), subscribe(3, 0, "q.*", "w"),
-                             subscribe(3, 1, "q.a", "w"), subscribe(4, 0, "q.*", "w")};
-    struct ear *other = subscribe(3, 2, "q.*", "other");
-    struct ear *plain = subscribe(3, 3, "q.*", "");
+    struct test_subscriber *members[] = {subscribe(0, 0, "q.*", "w"), subscribe(0, 1, "q.*", "w"),
+                                         subscribe(1, 0, "q.>", "w"), subscribe(3, 0, "q.*", "w"),
+                                         subscribe(3, 1, "q.a", "w"), subscribe(4, 0, "q.*", "w")};
+    struct test_subscriber *other = subscribe(3, 2, "q.*", "other");
+    struct test_subscriber *plain = subscribe(3, 3, "q.*", "");
     assert_true(publish(0, "q.a", 6000));
     for (size_t i = 0; i < SEATS; i++) {
-        (void)call(&catalog_watch[i], do_unsubscribe);
+        (void)call_on_edge(&catalog_watch[i], do_unsubscribe);
     }
     uint64_t sum = 0;
     for (size_t i = 0; i < 6; i++) {
-        assert_in_range(members[i]->heard, 750, 1250);
-        sum += members[i]->heard;
+        assert_in_range(members[i]->received, 750, 1250);
+        sum += members[i]->received;
     }
     assert_int_equal(sum, 6000);
-    assert_int_equal(other->heard, 6000);
-    assert_int_equal(plain->heard, 6000);
+    assert_int_equal(other->received, 6000);
+    assert_int_equal(plain->received, 6000);
 }
 
 static void a_member_that_declines_or_wants_no_echo_is_passed_over(void **state)
@@ -311,13 +315,13 @@ static void a_member_that_declines_or_wants_no_echo_is_passed_over(void **state)
     (void)state;
     catalog_watch[0].client.no_echo = true;
     catalog_watch[2].ears[0].declines = true;
-    struct ear *own = subscribe(0, 0, "q", "w");
+    struct test_subscriber *own = subscribe(0, 0, "q", "w");
     assert_false(publish(0, "q", 1));
     (void)subscribe(2, 0, "q", "w");
-    struct ear *willing = subscribe(2, 1, "*", "w");
+    struct test_subscriber *willing = subscribe(2, 1, "*", "w");
     assert_true(publish(0, "q", 100));
-    EVENTUALLY(willing->heard == 100)
-    assert_int_equal(own->heard, 0);
+    EVENTUALLY(willing->received == 100)
+    assert_int_equal(own->received, 0);
 }
 
 static void a_message_that_comes_back_is_no_echo_either(void **state)
@@ -325,16 +329,16 @@ static void a_message_that_comes_back_is_no_echo_either(void **state)
     (void)state;
     catalog_watch[0].client.no_echo = true;
     catalog_watch[2].ears[0].declines = true;
-    struct ear *own = subscribe(0, 0, "q", "w");
-    struct ear *other = subscribe(2, 0, "q", "w");
+    struct test_subscriber *own = subscribe(0, 0, "q", "w");
+    struct test_subscriber *other = subscribe(2, 0, "q", "w");
     assert_true(publish(0, "q", 10));
     EVENTUALLY(other->declined == 10)
     assert_true(publish(2, "q", 1)); /* it travels behind them */
-    EVENTUALLY(own->heard > 0)
-    assert_int_equal(own->heard, 1);
+    EVENTUALLY(own->received > 0)
+    assert_int_equal(own->received, 1);
 }
 
-static void a_message_finds_the_one_willing_member_and_asks_no_edge_twice(void **state)
+static void a_message_finds_the_one_willing_member_and_tries_no_edge_twice(void **state)
 {
     (void)state;
     for (size_t i = 1; i < SEATS - 1; i++) {
@@ -345,26 +349,26 @@ static void a_message_finds_the_one_willing_member_and_asks_no_edge_twice(void *
     for (size_t i = 1; i < SEATS - 1; i++) {
         EVENTUALLY(catalog_watch[i].ears[0].declined >= 10)
     }
-    struct ear *willing = subscribe(SEATS - 1, 0, "q", "w");
+    struct test_subscriber *willing = subscribe(SEATS - 1, 0, "q", "w");
     assert_true(publish(0, "q", 200));
-    EVENTUALLY(willing->heard == 200)
+    EVENTUALLY(willing->received == 200)
     for (size_t i = 1; i < SEATS - 1; i++) {
         assert_in_range(catalog_watch[i].ears[0].declined, 10, 210);
     }
 }
 
-static void a_local_subscription_hears_its_own_edge_alone(void **state)
+static void a_local_subscription_receives_only_from_its_own_edge(void **state)
 {
     (void)state;
     catalog_watch[0].ears[0].sub.local = true;
-    struct ear *local = subscribe(0, 0, "l", "");
-    assert_false(knows(0, "l"));
+    struct test_subscriber *local = subscribe(0, 0, "l", "");
+    assert_false(edge_has_interest(0, "l"));
     assert_false(publish(1, "l", 1));
     assert_true(publish(0, "l", 1));
-    struct ear *plain = subscribe(0, 1, "l", "");
+    struct test_subscriber *plain = subscribe(0, 1, "l", "");
     assert_true(publish(1, "l", 1));
-    EVENTUALLY(plain->heard == 1)
-    assert_int_equal(local->heard, 1);
+    EVENTUALLY(plain->received == 1)
+    assert_int_equal(local->received, 1);
 }
 
 static void subscriptions_may_end_while_a_message_is_delivered(void **state)
@@ -376,8 +380,8 @@ static void subscriptions_may_end_while_a_message_is_delivered(void **state)
         (void)subscribe(0, i, filters[i], i == 3 ? "w" : "");
     }
     assert_false(publish(0, "e", 2));
-    const struct ear *ears = catalog_watch[0].ears;
-    assert_int_equal(ears[0].heard + ears[1].heard + ears[2].heard + ears[3].heard, 1);
+    const struct test_subscriber *ears = catalog_watch[0].ears;
+    assert_int_equal(ears[0].received + ears[1].received + ears[2].received + ears[3].received, 1);
 }
 
 static void on_changed(struct broker_interest_watch *watch)
@@ -396,17 +400,17 @@ static void do_unwatch(struct instance_key *instance_key)
     broker_watch_remove(instance_key->broker, &instance_key->watch);
 }
 
-static void a_watch_is_told_when_interest_comes_and_goes(void **state)
+static void a_watch_is_notified_when_interest_changes(void **state)
 {
     (void)state;
-    (void)call(&catalog_watch[0], do_watch);
+    (void)call_on_edge(&catalog_watch[0], do_watch);
     (void)subscribe(5, 0, "w.b", "");
     (void)subscribe(5, 1, "w.*", "");
     EVENTUALLY(catalog_watch[0].stirred == 1)
-    (void)call(&catalog_watch[5], do_unsubscribe);
+    (void)call_on_edge(&catalog_watch[5], do_unsubscribe);
     EVENTUALLY(catalog_watch[0].stirred == 2)
-    assert_false(knows(0, "w.a"));
-    (void)call(&catalog_watch[0], do_unwatch);
+    assert_false(edge_has_interest(0, "w.a"));
+    (void)call_on_edge(&catalog_watch[0], do_unwatch);
 }
 
 static void do_release(void *self)
@@ -420,33 +424,34 @@ static void a_subscriber_can_hold_a_publisher(void **state)
 {
     (void)state;
     catalog_watch[0].ears[0].holds = true;
-    struct ear *ear = subscribe(0, 0, "h", "");
+    struct test_subscriber *subscriber = subscribe(0, 0, "h", "");
     catalog_watch[0].waits = 0;
     begin_publish(0, "h", 5, 1);
     EVENTUALLY(catalog_watch[0].waits == 1)
-    assert_int_equal(ear->heard, 1);
+    assert_int_equal(subscriber->received, 1);
     assert_int_equal(node_edge_post(catalog_watch[0].edge, do_release, &catalog_watch[0]), ERR_OK);
     (void)sem_wait(&catalog_watch[0].done);
-    assert_int_equal(ear->heard, 5);
+    assert_int_equal(subscriber->received, 5);
 }
 
 static void a_subscriber_can_hold_those_on_other_edges_who_publish_to_it(void **state)
 {
     for (size_t place = 1; place <= 2; place++) { /* of the same node, and of another */
         catalog_watch[place].ears[0].holds = true;
-        struct ear *ear = subscribe(place, 0, "h.*", place == 1 ? "" : "q");
+        struct test_subscriber *subscriber = subscribe(place, 0, "h.*", place == 1 ? "" : "q");
         (void)subscribe(place, 1, "free", "");
         assert_true(publish(0, "h.a", 1) && publish(0, "free", 2));
         uint64_t waits = catalog_watch[0].waits;
         begin_publish(0, "h.b", 5, 1);
-        EVENTUALLY(ear->heard >= 2 && (catalog_watch[0].waits > waits || ear->heard == 6))
-        assert_int_equal(ear->heard, 2);
+        EVENTUALLY(subscriber->received >= 2 &&
+                   (catalog_watch[0].waits > waits || subscriber->received == 6))
+        assert_int_equal(subscriber->received, 2);
         assert_int_equal(
             node_edge_post(catalog_watch[place].edge, do_release, &catalog_watch[place]), ERR_OK);
         (void)sem_wait(&catalog_watch[0].done);
-        (void)call(&catalog_watch[0], do_flush);
-        assert_int_equal(ear->heard, 6);
-        (void)forget_all(state);
+        (void)call_on_edge(&catalog_watch[0], do_flush);
+        assert_int_equal(subscriber->received, 6);
+        (void)reset_subscribers(state);
     }
 }
 
@@ -458,7 +463,7 @@ static void do_block(void *self)
     (void)sem_wait(&may_go_on);
 }
 
-static void block(struct instance_key *instance_key, void (*fn)(void *self))
+static void block_edge(struct instance_key *instance_key, void (*fn)(void *self))
 {
     assert_int_equal(node_edge_post(instance_key->edge, fn, instance_key), ERR_OK);
     (void)sem_wait(&instance_key->done);
@@ -470,15 +475,15 @@ static void a_full_lane_makes_the_publisher_wait_and_loses_nothing(void **state)
     const size_t sizes[] = {1000, 1024 * 1024, 10000};
     for (size_t i = 0; i < 3; i++) {
         uint64_t count = (i == 0 ? 4u : 30u) * 1024 * 1024 / sizes[i];
-        struct ear *ear = subscribe(places[i], 0, "f", "");
-        block(&catalog_watch[places[i]], do_block);
+        struct test_subscriber *subscriber = subscribe(places[i], 0, "f", "");
+        block_edge(&catalog_watch[places[i]], do_block);
         catalog_watch[0].waits = 0;
         begin_publish(0, "f", count, sizes[i]);
         EVENTUALLY(catalog_watch[0].waits > 0)
         (void)sem_post(&may_go_on);
         (void)sem_wait(&catalog_watch[0].done);
-        EVENTUALLY(ear->heard == count)
-        (void)forget_all(state);
+        EVENTUALLY(subscriber->received == count)
+        (void)reset_subscribers(state);
     }
 }
 
@@ -491,27 +496,27 @@ static void do_leave_late(void *self)
 static void what_was_on_its_way_to_a_member_that_has_left_goes_to_another(void **state)
 {
     (void)state;
-    struct ear *stays = subscribe(2, 0, "q", "w");
-    struct ear *leaves = subscribe(1, 0, "q", "w");
-    block(&catalog_watch[1], do_leave_late);
+    struct test_subscriber *stays = subscribe(2, 0, "q", "w");
+    struct test_subscriber *leaves = subscribe(1, 0, "q", "w");
+    block_edge(&catalog_watch[1], do_leave_late);
     begin_publish(0, "q", 100, 10);
     (void)sem_wait(&catalog_watch[0].done);
     (void)sem_post(&may_go_on);
-    EVENTUALLY(stays->heard + leaves->heard == 100)
+    EVENTUALLY(stays->received + leaves->received == 100)
 }
 
 static void an_edge_that_does_not_answer_is_not_waited_for_and_catches_up(void **state)
 {
     (void)state;
-    block(&catalog_watch[4], do_block);
+    block_edge(&catalog_watch[4], do_block);
     (void)subscribe(0, 0, "s", "");
     (void)sem_post(&may_go_on);
-    EVENTUALLY(knows(4, "s"))
+    EVENTUALLY(edge_has_interest(4, "s"))
 }
 
 static struct broker_sub *crowd;
 
-static void do_crowd(struct instance_key *instance_key)
+static void do_fill_filters(struct instance_key *instance_key)
 {
     enum err err = ERR_OK;
     for (instance_key->size = 0; instance_key->size < MANY && err == ERR_OK;
@@ -525,7 +530,7 @@ static void do_crowd(struct instance_key *instance_key)
     }
 }
 
-static void do_uncrowd(struct instance_key *instance_key)
+static void do_remove_filters(struct instance_key *instance_key)
 {
     for (size_t i = 0; i < MANY; i++) {
         broker_unsubscribe(instance_key->broker, &crowd[i]);
@@ -541,9 +546,9 @@ static void an_edge_refuses_filters_beyond_its_bound(void **state)
     }
     crowd = mem_alloc_array(MANY, sizeof(*crowd));
     catalog_watch[0].subject = deep;
-    (void)call(&catalog_watch[0], do_crowd);
+    (void)call_on_edge(&catalog_watch[0], do_fill_filters);
     assert_in_range(catalog_watch[0].size, 100, 1000);
-    (void)call(&catalog_watch[0], do_uncrowd);
+    (void)call_on_edge(&catalog_watch[0], do_remove_filters);
     (void)subscribe(0, 0, deep, "");
     mem_free(crowd);
 }
@@ -551,14 +556,14 @@ static void an_edge_refuses_filters_beyond_its_bound(void **state)
 static void a_node_that_comes_back_learns_all_and_what_it_had_is_gone(void **state)
 {
     (void)state;
-    struct ear *stays = subscribe(1, 0, "stays", "w");
+    struct test_subscriber *stays = subscribe(1, 0, "stays", "w");
     (void)subscribe(5, 0, "goes", "");
     close_node(2);
-    EVENTUALLY(!knows(0, "goes"))
+    EVENTUALLY(!edge_has_interest(0, "goes"))
     open_node(2);
-    all_meet();
+    wait_until_edges_connect();
     assert_true(publish(5, "stays", 1));
-    EVENTUALLY(stays->heard == 1)
+    EVENTUALLY(stays->received == 1)
 }
 
 static uint64_t awaited_change;
@@ -578,7 +583,7 @@ static uint64_t first_change_after_restart(void)
     last->ear = &last->ears[0];
     last->subject = "first";
     last->queue = "";
-    assert_true(call(last, do_note_change));
+    assert_true(call_on_edge(last, do_note_change));
     return awaited_change;
 }
 
@@ -587,7 +592,7 @@ static void a_confirmation_for_an_earlier_process_matches_no_change(void **state
     (void)state;
     const uint64_t earlier = first_change_after_restart();
     const uint64_t later = first_change_after_restart();
-    all_meet();
+    wait_until_edges_connect();
     assert_int_not_equal(later, earlier);
 }
 
@@ -597,32 +602,33 @@ static void do_drop_lane(struct instance_key *instance_key)
     do_unsubscribe(instance_key); /* nobody at node 2 hears it */
 }
 
-static void interest_is_whole_again_after_a_lost_lane(void **state)
+static void interest_is_resynchronized_after_a_lost_lane(void **state)
 {
     (void)state;
     (void)subscribe(0, 0, "ends", "");
     (void)subscribe(3, 0, "stays", "");
-    (void)call(&catalog_watch[0], do_drop_lane);
+    (void)call_on_edge(&catalog_watch[0], do_drop_lane);
     (void)subscribe(0, 0, "begins", "");
     for (size_t i = 0; i < SEATS; i++) {
-        EVENTUALLY(knows(i, "begins") && knows(i, "stays") && !knows(i, "ends"))
+        EVENTUALLY(edge_has_interest(i, "begins") && edge_has_interest(i, "stays") &&
+                   !edge_has_interest(i, "ends"))
     }
-    all_meet();
+    wait_until_edges_connect();
 }
 
 int main(void)
 {
     test_skip_without_backend();
-#define CLAIM(name) cmocka_unit_test_teardown(name, forget_all)
+#define CLAIM(name) cmocka_unit_test_teardown(name, reset_subscribers)
     const struct CMUnitTest tests[] = {
-        CLAIM(every_edge_knows_a_subscription_when_its_client_may_go_on),
+        CLAIM(every_edge_knows_a_subscription_when_its_client_resumes),
         CLAIM(a_queue_group_gets_each_message_once_and_its_members_share),
         CLAIM(a_member_that_declines_or_wants_no_echo_is_passed_over),
         CLAIM(a_message_that_comes_back_is_no_echo_either),
-        CLAIM(a_message_finds_the_one_willing_member_and_asks_no_edge_twice),
-        CLAIM(a_local_subscription_hears_its_own_edge_alone),
+        CLAIM(a_message_finds_the_one_willing_member_and_tries_no_edge_twice),
+        CLAIM(a_local_subscription_receives_only_from_its_own_edge),
         CLAIM(subscriptions_may_end_while_a_message_is_delivered),
-        CLAIM(a_watch_is_told_when_interest_comes_and_goes),
+        CLAIM(a_watch_is_notified_when_interest_changes),
         CLAIM(a_subscriber_can_hold_a_publisher),
         CLAIM(a_subscriber_can_hold_those_on_other_edges_who_publish_to_it),
         CLAIM(a_full_lane_makes_the_publisher_wait_and_loses_nothing),
@@ -631,7 +637,7 @@ int main(void)
         CLAIM(an_edge_refuses_filters_beyond_its_bound),
         CLAIM(a_node_that_comes_back_learns_all_and_what_it_had_is_gone),
         CLAIM(a_confirmation_for_an_earlier_process_matches_no_change),
-        CLAIM(interest_is_whole_again_after_a_lost_lane),
+        CLAIM(interest_is_resynchronized_after_a_lost_lane),
     };
-    return cmocka_run_group_tests(tests, start, stop);
+    return cmocka_run_group_tests(tests, start_cluster, stop_cluster);
 }

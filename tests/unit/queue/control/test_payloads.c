@@ -36,7 +36,7 @@ enum {
         (void)usleep(10000);                                                                       \
     }
 
-struct fatal {
+struct fatal_error {
     _Atomic enum err why; /* a node has stopped by itself */
 };
 
@@ -47,7 +47,7 @@ struct rig {
     struct stream_batch batch;
     uint64_t last;
     size_t padding; /* behind the data of each message */
-    struct fatal fatal[CLUSTER_MAX];
+    struct fatal_error fatal[CLUSTER_MAX];
 };
 
 static void post(void *self)
@@ -58,7 +58,7 @@ static void post(void *self)
 static void on_fatal(void *self, enum err why, const char *text)
 {
     (void)text;
-    ((struct fatal *)self)->why = why;
+    ((struct fatal_error *)self)->why = why;
 }
 
 static void start_parts(struct rig *rig, uint32_t n)
@@ -70,13 +70,13 @@ static void start_parts(struct rig *rig, uint32_t n)
     assert_int_equal(groups_start(node, &rig->groups[n]), ERR_OK);
 }
 
-static void start(struct rig *rig, uint32_t n)
+static void start_node(struct rig *rig, uint32_t n)
 {
     test_cluster_start(&rig->cluster, n);
     start_parts(rig, n);
 }
 
-static void stop(struct rig *rig, uint32_t n)
+static void stop_node(struct rig *rig, uint32_t n)
 {
     sem_t done;
     (void)sem_init(&done, 0, 0);
@@ -90,7 +90,7 @@ static void stop(struct rig *rig, uint32_t n)
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-struct look {
+struct state_query {
     struct node *node;
     struct group group;
     struct stream stream;
@@ -99,7 +99,7 @@ struct look {
 
 static enum err take_role(void *self, const struct member *member)
 {
-    ((struct look *)self)->roles[member->node - 1] = member->role;
+    ((struct state_query *)self)->roles[member->node - 1] = member->role;
     return ERR_OK;
 }
 
@@ -118,36 +118,36 @@ static enum err get_stream(void *self, struct table_txn *txn)
     return stream_get(txn, STREAM, self);
 }
 
-static void look_on_edge(void *self)
+static void query_on_edge(void *self)
 {
-    struct look *look = self;
-    struct node_edge *edge = node_edge_at(look->node, 0);
-    if (node_peek(edge, 0, get_group, &look->group) != ERR_OK ||
-        node_peek(edge, 0, get_roles, look) != ERR_OK) {
-        look->group.id = 0;
+    struct state_query *query = self;
+    struct node_edge *edge = node_edge_at(query->node, 0);
+    if (node_peek(edge, 0, get_group, &query->group) != ERR_OK ||
+        node_peek(edge, 0, get_roles, query) != ERR_OK) {
+        query->group.id = 0;
     }
-    if (node_peek(edge, GROUP, get_stream, &look->stream) != ERR_OK) {
-        look->stream.id = 0;
+    if (node_peek(edge, GROUP, get_stream, &query->stream) != ERR_OK) {
+        query->stream.id = 0;
     }
 }
 
-static struct look look_at(struct rig *rig, uint32_t n)
+static struct state_query query_node_state(struct rig *rig, uint32_t n)
 {
-    struct look look = {.node = rig->cluster.nodes[n]};
-    test_on_edge(look.node, look_on_edge, &look);
-    return look;
+    struct state_query query = {.node = rig->cluster.nodes[n]};
+    test_on_edge(query.node, query_on_edge, &query);
+    return query;
 }
 
 static bool is_settled(struct rig *rig, uint32_t replicas)
 {
-    struct group group = look_at(rig, 0).group;
+    struct group group = query_node_state(rig, 0).group;
     return group.id == GROUP && group.state == GROUP_SERVING && group.replica_count == replicas &&
            group_is_settled(&group);
 }
 
 static uint32_t leader_of(struct rig *rig)
 {
-    return look_at(rig, 0).group.seen.leader - 1;
+    return query_node_state(rig, 0).group.seen.leader - 1;
 }
 
 /* All that is proposed here may be applied twice. */
@@ -160,7 +160,7 @@ static void propose(struct rig *rig, uint32_t n, raft_group_id group, uint16_t k
 
 static void commit(struct rig *rig)
 {
-    struct group group = look_at(rig, 0).group;
+    struct group group = query_node_state(rig, 0).group;
     propose(rig, group_wants(&group, 1) ? 0 : group.seen.leader - 1, GROUP, STREAM_CMD_BATCH,
             &rig->batch.body);
     stream_batch_clear(&rig->batch);
@@ -206,14 +206,14 @@ static void rig_done(struct rig *rig)
 {
     for (uint32_t n = 0; n < rig->cluster.size; n++) {
         if (rig->cluster.nodes[n] != NULL) {
-            stop(rig, n);
+            stop_node(rig, n);
         }
     }
     stream_batch_done(&rig->batch);
     test_cluster_done(&rig->cluster);
 }
 
-static struct bytes data_of(uint64_t seq, uint8_t to[DATA_BYTES])
+static struct bytes payload_of_seq(uint64_t seq, uint8_t to[DATA_BYTES])
 {
     memset(to, (int)(seq % 251), DATA_BYTES);
     put_u64(to, seq);
@@ -232,7 +232,7 @@ static void publish(struct rig *rig, uint64_t count)
 {
     uint8_t *data = mem_alloc(DATA_BYTES + rig->padding);
     for (uint64_t i = 1; i <= count; i++) {
-        (void)data_of(++rig->last, data);
+        (void)payload_of_seq(++rig->last, data);
         add_message(rig, rig->last, bytes_of(data, DATA_BYTES + rig->padding));
         if (i % BATCH == 0 || i == count || rig->padding > 0) {
             commit(rig);
@@ -243,7 +243,7 @@ static void publish(struct rig *rig, uint64_t count)
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-struct reading {
+struct read_probe {
     struct payloads_read read;
     struct payloads_read_item items[PAYLOADS_READ_MAX];
     struct node *node;
@@ -257,14 +257,14 @@ struct reading {
     uint64_t waits;
 };
 
-static void take(struct reading *r)
+static void copy_read_results(struct read_probe *r)
 {
     for (uint32_t i = 0; i < r->read.got; i++) {
         const struct payloads_read_item *item = &r->items[i];
         struct stream_message message;
         uint8_t data[DATA_BYTES];
         r->right += item->err == ERR_OK && stream_message_decode(item->message, &message) &&
-                    bytes_has_prefix(message.data, data_of(r->next + i, data));
+                    bytes_has_prefix(message.data, payload_of_seq(r->next + i, data));
         r->removed += item->err == ERR_NOT_FOUND;
         r->unreadable += item->err == ERR_CORRUPT;
     }
@@ -272,9 +272,9 @@ static void take(struct reading *r)
     payloads_read_end(&r->read);
 }
 
-static void read_on(void *self)
+static void continue_read(void *self)
 {
-    struct reading *r = self;
+    struct read_probe *r = self;
     while (r->next <= r->last) {
         for (r->read.count = 0;
              r->read.count < PAYLOADS_READ_MAX && r->next + r->read.count <= r->last;
@@ -288,31 +288,31 @@ static void read_on(void *self)
             r->waits++;
             return;
         }
-        take(r);
+        copy_read_results(r);
     }
     (void)sem_post(&r->done);
 }
 
 static void on_read(struct payloads_read *read)
 {
-    struct reading *r = CONTAINER_OF(read, struct reading, read);
-    take(r);
-    read_on(r);
+    struct read_probe *r = CONTAINER_OF(read, struct read_probe, read);
+    copy_read_results(r);
+    continue_read(r);
 }
 
 /* Good until the next call. */
-static const struct reading *read_all(struct rig *rig, uint32_t n)
+static const struct read_probe *read_all(struct rig *rig, uint32_t n)
 {
-    static struct reading r;
-    WAIT_UNTIL(look_at(rig, n).stream.last == rig->last);
-    r = (struct reading){.node = rig->cluster.nodes[n], .next = 1, .last = rig->last};
+    static struct read_probe r;
+    WAIT_UNTIL(query_node_state(rig, n).stream.last == rig->last);
+    r = (struct read_probe){.node = rig->cluster.nodes[n], .next = 1, .last = rig->last};
     r.read = (struct payloads_read){.group = GROUP,
                                     .stream = STREAM,
-                                    .born = look_at(rig, n).stream.born,
+                                    .born = query_node_state(rig, n).stream.born,
                                     .items = r.items,
                                     .done = on_read};
     (void)sem_init(&r.done, 0, 0);
-    test_on_edge(r.node, read_on, &r);
+    test_on_edge(r.node, continue_read, &r);
     assert_int_equal(sem_wait(&r.done), 0);
     (void)sem_destroy(&r.done);
     return &r;
@@ -344,7 +344,7 @@ static uint64_t bytes_in_blocks(struct rig *rig, uint32_t n)
 }
 
 /* Of the first message. Says which file has it. */
-static void spoil(struct rig *rig, uint32_t n, char path[256])
+static void corrupt_blocks(struct rig *rig, uint32_t n, char path[256])
 {
     glob_t found;
     find_blocks(rig, n, &found);
@@ -413,7 +413,7 @@ static void copy_snapshots(struct rig *rig, uint32_t from, uint32_t to)
 
 /* ---- states that are wrong ------------------------------------------------------------------- */
 
-struct saved {
+struct saved_tables {
     struct buf rows;
     struct writer w;
     enum table_id table;
@@ -421,7 +421,7 @@ struct saved {
 
 static enum err save_row(void *self, struct bytes key, struct bytes value)
 {
-    struct saved *saved = self;
+    struct saved_tables *saved = self;
     write_u8(&saved->w, (uint8_t)saved->table);
     write_blob(&saved->w, key);
     write_blob(&saved->w, value);
@@ -430,7 +430,7 @@ static enum err save_row(void *self, struct bytes key, struct bytes value)
 
 static enum err save_tables(void *self, struct table_txn *txn)
 {
-    struct saved *saved = self;
+    struct saved_tables *saved = self;
     saved->table = TABLE_STREAMS;
     TRY(table_each(txn, saved->table, bytes_of(NULL, 0), save_row, saved));
     saved->table = TABLE_STREAM_PARTS;
@@ -453,7 +453,7 @@ static struct store *open_state(struct rig *rig, uint32_t n)
 }
 
 /* The stream's rows, of a node that is stopped. */
-static void save_rows(struct rig *rig, uint32_t n, struct saved *saved)
+static void save_rows(struct rig *rig, uint32_t n, struct saved_tables *saved)
 {
     struct store *store = open_state(rig, n);
     buf_init(&saved->rows, 1024 * 1024);
@@ -463,7 +463,7 @@ static void save_rows(struct rig *rig, uint32_t n, struct saved *saved)
 }
 
 /* Each with at most so many bytes of its value. */
-static void put_rows_back(struct rig *rig, uint32_t n, struct saved *saved, size_t bytes)
+static void put_rows_back(struct rig *rig, uint32_t n, struct saved_tables *saved, size_t bytes)
 {
     struct store *store = open_state(rig, n);
     struct table_txn txn;
@@ -484,7 +484,7 @@ static void put_rows_back(struct rig *rig, uint32_t n, struct saved *saved, size
 
 /* ---- moves and restores ---------------------------------------------------------------------- */
 
-static void wish_move(struct rig *rig, uint32_t from, uint32_t to)
+static void request_replica_move(struct rig *rig, uint32_t from, uint32_t to)
 {
     struct buf body;
     buf_init(&body, 1024);
@@ -494,7 +494,7 @@ static void wish_move(struct rig *rig, uint32_t from, uint32_t to)
     buf_done(&body);
 }
 
-struct asking {
+struct completeness_probe {
     struct node *node;
     raft_node_id whom;
     raft_index index;
@@ -504,9 +504,9 @@ struct asking {
     sem_t done;
 };
 
-static void ask_on_controller_thread(void *self)
+static void probe_on_controller_thread(void *self)
 {
-    struct asking *a = self;
+    struct completeness_probe *a = self;
     a->none = payloads_group_is_empty(node_duties(a->node), GROUP, a->index);
     a->whole = payloads_replica_caught_up(node_duties(a->node), a->whom, GROUP, a->index);
     a->whole_again = payloads_replica_caught_up(node_duties(a->node), a->whom, GROUP, a->index);
@@ -514,12 +514,14 @@ static void ask_on_controller_thread(void *self)
 }
 
 /* Good until the next call. */
-static const struct asking *ask(struct rig *rig, uint32_t n, uint32_t whom, raft_index index)
+static const struct completeness_probe *probe_completeness(struct rig *rig, uint32_t n,
+                                                           uint32_t whom, raft_index index)
 {
-    static struct asking a;
-    a = (struct asking){.node = rig->cluster.nodes[n], .whom = whom + 1, .index = index};
+    static struct completeness_probe a;
+    a = (struct completeness_probe){
+        .node = rig->cluster.nodes[n], .whom = whom + 1, .index = index};
     (void)sem_init(&a.done, 0, 0);
-    assert_int_equal(node_edge_post(node_duties(a.node), ask_on_controller_thread, &a), ERR_OK);
+    assert_int_equal(node_edge_post(node_duties(a.node), probe_on_controller_thread, &a), ERR_OK);
     assert_int_equal(sem_wait(&a.done), 0);
     (void)sem_destroy(&a.done);
     return &a;
@@ -538,7 +540,7 @@ static raft_index log_begins_at(struct rig *rig, uint32_t n)
 }
 
 /* The third node, which is stopped, will need a snapshot. */
-static void leave_behind(struct rig *rig)
+static void make_replica_lag(struct rig *rig)
 {
     struct node_group_status status;
     publish(rig, 1);
@@ -573,7 +575,7 @@ static uint32_t stop_the_only_copy(struct rig *rig, uint32_t *ret_away)
     publish(rig, 1);
     struct node_group_status status;
     assert_true(test_group(rig->cluster.nodes[leader_of(rig)], GROUP, &status));
-    struct group group = look_at(rig, 0).group;
+    struct group group = query_node_state(rig, 0).group;
     uint32_t first = group.replicas[0] == 1 ? 1 : 0; /* node 0 is needed to look */
     for (uint32_t i = 0; i < 3; i++) {
         on[i] = group.replicas[(first + i) % 3] - 1;
@@ -585,20 +587,20 @@ static uint32_t stop_the_only_copy(struct rig *rig, uint32_t *ret_away)
     for (uint32_t i = 0; i < 3; i++) {
         assert_int_equal(read_all(rig, on[i])->right, rig->last);
     }
-    stop(rig, on[0]);
+    stop_node(rig, on[0]);
     for (uint32_t i = 1; i < 3; i++) {
-        stop(rig, on[i]);
+        stop_node(rig, on[i]);
         lose_blocks(rig, on[i]);
     }
-    start(rig, on[1]);
-    start(rig, on[2]);
+    start_node(rig, on[1]);
+    start_node(rig, on[2]);
     *ret_away = on[0];
     return fourth;
 }
 
 static enum raft_member_role role_in_group(struct rig *rig, uint32_t n)
 {
-    struct group group = look_at(rig, 0).group;
+    struct group group = query_node_state(rig, 0).group;
     return group_role_seen(&group, n + 1);
 }
 
@@ -607,18 +609,18 @@ static void remove_the_only_copy(struct rig *rig, uint32_t away, uint32_t succes
 {
     struct buf body;
     buf_init(&body, 1024);
-    WAIT_UNTIL(look_at(rig, 0).roles[away] == RAFT_VOTER);
+    WAIT_UNTIL(query_node_state(rig, 0).roles[away] == RAFT_VOTER);
     assert_int_equal(member_leave_encode(away + 1, &body), ERR_OK);
     WAIT_UNTIL(test_propose(rig->cluster.nodes[0], MEMBER_CMD_LEAVE, buf_bytes(&body)) == ERR_OK);
     buf_done(&body);
-    WAIT_UNTIL(look_at(rig, 0).roles[away] != RAFT_VOTER);
+    WAIT_UNTIL(query_node_state(rig, 0).roles[away] != RAFT_VOTER);
     WAIT_UNTIL(role_in_group(rig, successor) != RAFT_NOT_A_MEMBER);
-    assert_int_equal(look_at(rig, 0).roles[away], RAFT_LEARNER);
+    assert_int_equal(query_node_state(rig, 0).roles[away], RAFT_LEARNER);
     assert_int_equal(role_in_group(rig, away), RAFT_VOTER);
     assert_int_equal(role_in_group(rig, successor), RAFT_LEARNER);
 }
 
-struct copy {
+struct table_copy {
     struct node *node;
     struct restore_rows rows;
     enum table_id table;
@@ -627,13 +629,13 @@ struct copy {
 
 static enum err copy_row(void *self, struct bytes key, struct bytes value)
 {
-    struct copy *copy = self;
+    struct table_copy *copy = self;
     return restore_rows_add(&copy->rows, copy->table, key, value);
 }
 
 static enum err copy_tables(void *self, struct table_txn *txn)
 {
-    struct copy *copy = self;
+    struct table_copy *copy = self;
     copy->table = TABLE_STREAMS;
     TRY(table_each(txn, copy->table, bytes_of(NULL, 0), copy_row, copy));
     copy->table = TABLE_STREAM_PARTS;
@@ -642,7 +644,7 @@ static enum err copy_tables(void *self, struct table_txn *txn)
 
 static void copy_on_edge(void *self)
 {
-    struct copy *copy = self;
+    struct table_copy *copy = self;
     copy->err = node_peek(node_edge_at(copy->node, 0), GROUP, copy_tables, copy);
 }
 
@@ -650,7 +652,7 @@ static void copy_on_edge(void *self)
 static uint64_t fill_restore(struct rig *rig, struct buf *body)
 {
     uint32_t leader = leader_of(rig);
-    struct copy copy = {.node = rig->cluster.nodes[leader]};
+    struct table_copy copy = {.node = rig->cluster.nodes[leader]};
     uint64_t count = 0;
     restore_rows_init(&copy.rows, &APP_MACHINE);
     test_on_edge(copy.node, copy_on_edge, &copy);
@@ -659,7 +661,7 @@ static uint64_t fill_restore(struct rig *rig, struct buf *body)
     propose(rig, leader, GROUP, RESTORE_CMD_ANEW, body);
     for (uint64_t seq = 1; seq <= rig->last; seq++) {
         uint8_t stored[5 + DATA_BYTES] = {1, 0, 0, 0, 's'};
-        (void)data_of(seq, stored + 5);
+        (void)payload_of_seq(seq, stored + 5);
         assert_int_equal(
             restore_rows_add_message(&copy.rows, STREAM, seq, bytes_of(stored, sizeof(stored))),
             ERR_OK);
@@ -676,7 +678,7 @@ static uint64_t fill_restore(struct rig *rig, struct buf *body)
 
 /* ---- tests ----------------------------------------------------------------------------------- */
 
-static void one_node_gives_each_message_or_says_why_not(void **state)
+static void a_single_node_returns_each_message_or_an_error(void **state)
 {
     (void)state;
     struct rig rig;
@@ -684,13 +686,13 @@ static void one_node_gives_each_message_or_says_why_not(void **state)
     rig_init(&rig, 1, 1, 0);
     publish(&rig, 3000);
     assert_int_equal(read_all(&rig, 0)->right, 3000);
-    stop(&rig, 0);
-    start(&rig, 0);
+    stop_node(&rig, 0);
+    start_node(&rig, 0);
     publish(&rig, 10);
-    const struct reading *r = read_all(&rig, 0);
+    const struct read_probe *r = read_all(&rig, 0);
     assert_true(r->right == 3010 && r->waits >= 3);
 
-    spoil(&rig, 0, path);
+    corrupt_blocks(&rig, 0, path);
     r = read_all(&rig, 0);
     assert_true(r->right == 3009 && r->unreadable == 1);
     assert_int_equal(stream_write_delete_msg(&rig.batch, STREAM, 1), ERR_OK);
@@ -710,15 +712,15 @@ static void messages_that_go_soon_never_reach_a_block(void **state)
     struct rig rig;
     rig_init(&rig, 1, 1, 10);
     publish(&rig, 3000);
-    stop(&rig, 0);
+    stop_node(&rig, 0);
     assert_in_range(bytes_in_blocks(&rig, 0), 10 * DATA_BYTES, 310 * (DATA_BYTES + 100));
-    start(&rig, 0);
-    const struct reading *r = read_all(&rig, 0);
+    start_node(&rig, 0);
+    const struct read_probe *r = read_all(&rig, 0);
     assert_true(r->right >= 10 && r->right + r->removed == 3000);
     rig_done(&rig);
 }
 
-static void what_is_damaged_comes_from_another_replica_and_is_mended(void **state)
+static void corrupt_payloads_are_fetched_from_another_replica_and_repaired(void **state)
 {
     (void)state;
     struct rig rig;
@@ -726,16 +728,16 @@ static void what_is_damaged_comes_from_another_replica_and_is_mended(void **stat
     rig_init(&rig, 3, 3, 0);
     publish(&rig, 1000);
     assert_int_equal(read_all(&rig, 2)->right, 1000);
-    stop(&rig, 2);
-    spoil(&rig, 2, path);
-    start(&rig, 2);
+    stop_node(&rig, 2);
+    corrupt_blocks(&rig, 2, path);
+    start_node(&rig, 2);
     WAIT_UNTIL(read_all(&rig, 2)->right == 1000); /* once it is connected */
     WAIT_UNTIL(access(path, F_OK) != 0);
-    stop(&rig, 0);
-    stop(&rig, 1);
+    stop_node(&rig, 0);
+    stop_node(&rig, 1);
     assert_int_equal(read_all(&rig, 2)->right, 1000);
-    start(&rig, 0);
-    start(&rig, 1);
+    start_node(&rig, 0);
+    start_node(&rig, 1);
     rig_done(&rig);
 }
 
@@ -747,12 +749,12 @@ static void the_only_replica_goes_when_the_new_one_has_all_messages(void **state
     publish(&rig, 10000);
     uint32_t from = leader_of(&rig);
     uint32_t to = (from + 1) % 3;
-    wish_move(&rig, from, to);
+    request_replica_move(&rig, from, to);
     WAIT_UNTIL(is_settled(&rig, 1) && leader_of(&rig) == to);
-    stop(&rig, from);
-    const struct reading *r = read_all(&rig, to);
+    stop_node(&rig, from);
+    const struct read_probe *r = read_all(&rig, to);
     assert_true(r->right == 10000 && r->waits > 0);
-    start(&rig, from);
+    start_node(&rig, from);
     WAIT_UNTIL(bytes_in_blocks(&rig, from) == 0);
     rig_done(&rig);
 }
@@ -770,7 +772,7 @@ static void a_restore_keeps_its_messages_when_the_group_moves_meanwhile(void **s
     uint64_t count = fill_restore(&rig, &body);
     assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
     commit(&rig);
-    wish_move(&rig, from, to);
+    request_replica_move(&rig, from, to);
     WAIT_UNTIL(is_settled(&rig, 1) && leader_of(&rig) == to);
     assert_int_equal(restore_commit_encode(1, count, &body), ERR_OK);
     propose(&rig, to, GROUP, RESTORE_CMD_COMMIT, &body);
@@ -779,7 +781,7 @@ static void a_restore_keeps_its_messages_when_the_group_moves_meanwhile(void **s
     rig_done(&rig);
 }
 
-static void lose_patience(struct rig *rig)
+static void expire_absence_timeout(struct rig *rig)
 {
     struct buf body;
     buf_init(&body, 1024);
@@ -798,13 +800,13 @@ static void a_node_that_is_away_stays_while_it_may_have_the_only_copy(void **sta
     uint32_t to = stop_the_only_copy(&rig, &away);
     remove_the_only_copy(&rig, away, to);
     WAIT_UNTIL(incomplete_at(&rig, 0, to) == 1);
-    start(&rig, away);
+    start_node(&rig, away);
     WAIT_UNTIL(is_settled(&rig, 3) && role_in_group(&rig, away) == RAFT_NOT_A_MEMBER);
     WAIT_UNTIL(incomplete_at(&rig, 0, to) == 0);
     /* these nodes have no control/logstore_controller to say that no lines are left */
-    lose_patience(&rig);
-    WAIT_UNTIL(look_at(&rig, 0).roles[away] == RAFT_NOT_A_MEMBER);
-    stop(&rig, away);
+    expire_absence_timeout(&rig);
+    WAIT_UNTIL(query_node_state(&rig, 0).roles[away] == RAFT_NOT_A_MEMBER);
+    stop_node(&rig, away);
     assert_int_equal(read_all(&rig, to)->right, rig.last);
     rig_done(&rig);
 }
@@ -816,34 +818,34 @@ static void messages_that_nobody_has_any_more_keep_no_group_waiting(void **state
     uint32_t away = 0;
     uint32_t to = stop_the_only_copy(&rig, &away);
     remove_the_only_copy(&rig, away, to);
-    lose_patience(&rig);
+    expire_absence_timeout(&rig);
     WAIT_UNTIL(role_in_group(&rig, away) == RAFT_NOT_A_MEMBER);
-    stop(&rig, to); /* else it asks again after 30 s */
-    start(&rig, to);
+    stop_node(&rig, to); /* else it asks again after 30 s */
+    start_node(&rig, to);
     WAIT_UNTIL(is_settled(&rig, 3));
     assert_true(read_all(&rig, to)->unreadable > 0);
     rig_done(&rig);
 }
 
 /* It has all that anybody has, which is nothing. */
-static void an_answer_is_good_once_and_for_one_start(void **state)
+static void a_completeness_response_is_valid_once_and_for_one_start(void **state)
 {
     (void)state;
     struct rig rig;
     rig_init(&rig, 3, 1, 0);
     publish(&rig, 10);
     uint32_t on = leader_of(&rig);
-    uint32_t asker = (on + 1) % 3;
-    stop(&rig, on);
+    uint32_t requester = (on + 1) % 3;
+    stop_node(&rig, on);
     lose_blocks(&rig, on);
-    start(&rig, on);
-    const struct asking *answer = NULL;
-    WAIT_UNTIL((answer = ask(&rig, asker, on, 1))->whole);
+    start_node(&rig, on);
+    const struct completeness_probe *answer = NULL;
+    WAIT_UNTIL((answer = probe_completeness(&rig, requester, on, 1))->whole);
     assert_false(answer->whole_again);
-    WAIT_UNTIL(incomplete_at(&rig, asker, on) == 1);
-    stop(&rig, on);
-    WAIT_UNTIL(incomplete_at(&rig, asker, on) == 0);
-    assert_false(ask(&rig, asker, on, 1)->whole);
+    WAIT_UNTIL(incomplete_at(&rig, requester, on) == 1);
+    stop_node(&rig, on);
+    WAIT_UNTIL(incomplete_at(&rig, requester, on) == 0);
+    assert_false(probe_completeness(&rig, requester, on, 1)->whole);
     rig_done(&rig);
 }
 
@@ -852,18 +854,18 @@ static void a_state_that_differs_takes_its_messages_with_it(void **state)
 {
     (void)state;
     struct rig rig;
-    struct saved saved;
+    struct saved_tables saved;
     rig_init(&rig, 3, 3, 0);
     publish(&rig, 1);
     assert_int_equal(read_all(&rig, 2)->right, 1);
-    stop(&rig, 2);
+    stop_node(&rig, 2);
     save_rows(&rig, 2, &saved);
-    start(&rig, 2);
+    start_node(&rig, 2);
     publish(&rig, 1);
     assert_int_equal(read_all(&rig, 2)->right, 2);
-    stop(&rig, 2);
+    stop_node(&rig, 2);
     put_rows_back(&rig, 2, &saved, SIZE_MAX);
-    start(&rig, 2);
+    start_node(&rig, 2);
     add_message(&rig, 2, BYTES_LITERAL("refused"));
     commit(&rig);
     assert_int_equal(read_all(&rig, 2)->right, 1);
@@ -873,11 +875,12 @@ static void a_state_that_differs_takes_its_messages_with_it(void **state)
         assert_true(rig.last < 10000);
     }
     assert_int_equal(rig.fatal[2].why, ERR_DIVERGED);
-    stop(&rig, 2);
-    start(&rig, 2);
+    stop_node(&rig, 2);
+    start_node(&rig, 2);
     WAIT_UNTIL(read_all(&rig, 2)->right == rig.last); /* once it is connected */
     assert_int_equal(read_all(&rig, 0)->right, rig.last);
-    assert_int_equal(look_at(&rig, 2).stream.bytes, look_at(&rig, 0).stream.bytes);
+    assert_int_equal(query_node_state(&rig, 2).stream.bytes,
+                     query_node_state(&rig, 0).stream.bytes);
     rig_done(&rig);
 }
 
@@ -893,14 +896,14 @@ static void a_snapshot_waits_for_the_messages_that_only_the_log_has(void **state
         assert_int_equal(read_all(&rig, n)->right, 10);
     }
     for (uint32_t n = 0; n < 3; n++) {
-        stop(&rig, n);
+        stop_node(&rig, n);
         lose_blocks(&rig, n);
     }
     lose_state(&rig, 2);
-    start(&rig, 0);
-    start(&rig, 1);
-    leave_behind(&rig);
-    start(&rig, 2);
+    start_node(&rig, 0);
+    start_node(&rig, 1);
+    make_replica_lag(&rig);
+    start_node(&rig, 2);
     WAIT_UNTIL(read_all(&rig, 2)->right == rig.last);
     rig_done(&rig);
 }
@@ -911,67 +914,67 @@ static void a_start_passes_over_no_messages_for_a_file_that_was_received(void **
     struct rig rig;
     rig_init(&rig, 3, 3, 0);
     fill_log(&rig, 2);
-    stop(&rig, 2);
+    stop_node(&rig, 2);
     rig.cluster.snapshot_log_bytes = 0; /* it writes no more files */
-    start(&rig, 2);
+    start_node(&rig, 2);
     publish(&rig, 10);
     for (uint32_t n = 0; n < 3; n++) {
         assert_int_equal(read_all(&rig, n)->right, 10);
     }
     fill_log(&rig, 0);
     for (uint32_t n = 0; n < 3; n++) {
-        stop(&rig, n);
+        stop_node(&rig, n);
         lose_blocks(&rig, n);
     }
     lose_state(&rig, 2);
     copy_snapshots(&rig, 0, 2);
     for (uint32_t n = 0; n < 3; n++) {
-        start(&rig, n);
+        start_node(&rig, n);
     }
     assert_int_equal(read_all(&rig, 2)->right, 10);
     rig_done(&rig);
 }
 
 /* The others are away until it has heard that its state is wrong. */
-static void a_snapshot_does_not_mend_messages_that_may_be_wrong(void **state)
+static void a_snapshot_does_not_repair_messages_that_may_be_wrong(void **state)
 {
     (void)state;
     struct rig rig;
     rig_init(&rig, 3, 3, 0);
-    stop(&rig, 2);
-    leave_behind(&rig);
-    stop(&rig, 0);
-    stop(&rig, 1);
-    start(&rig, 2);
+    stop_node(&rig, 2);
+    make_replica_lag(&rig);
+    stop_node(&rig, 0);
+    stop_node(&rig, 1);
+    start_node(&rig, 2);
     payloads_mark_diverged(node_payloads(rig.cluster.nodes[2]), GROUP, 0);
-    start(&rig, 0);
-    start(&rig, 1);
+    start_node(&rig, 0);
+    start_node(&rig, 1);
     WAIT_UNTIL(rig.fatal[2].why == ERR_DIVERGED);
-    stop(&rig, 2);
-    start(&rig, 2);
+    stop_node(&rig, 2);
+    start_node(&rig, 2);
     WAIT_UNTIL(read_all(&rig, 2)->right == rig.last);
     rig_done(&rig);
 }
 
-static void blocks_are_cut_back_to_a_state_that_is_built_anew(void **state)
+static void blocks_are_truncated_to_a_rebuilt_state(void **state)
 {
     (void)state;
     struct rig rig;
-    struct saved saved;
+    struct saved_tables saved;
     glob_t found;
     rig_init(&rig, 3, 3, 0);
     publish(&rig, 10);
     assert_int_equal(read_all(&rig, 2)->right, 10);
-    stop(&rig, 2);
+    stop_node(&rig, 2);
     find_blocks(&rig, 2, &found);
     assert_int_equal(found.gl_pathc, 1);
     save_rows(&rig, 2, &saved);
     put_rows_back(&rig, 2, &saved, 1);
-    start(&rig, 2);
+    start_node(&rig, 2);
     publish(&rig, 1);
     WAIT_UNTIL(rig.fatal[2].why == ERR_DIVERGED);
-    stop(&rig, 2);
-    start(&rig, 2);
+    stop_node(&rig, 2);
+    start_node(&rig, 2);
     assert_int_not_equal(access(found.gl_pathv[0], F_OK), 0);
     globfree(&found);
     assert_int_equal(read_all(&rig, 2)->right, 11);
@@ -987,14 +990,14 @@ static void a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing(
     rig.padding = PAYLOADS_TAIL_MAX / 64;
     publish(&rig, 64);
     WAIT_UNTIL(rig.fatal[0].why != ERR_OK);
-    stop(&rig, 0);
-    start(&rig, 0);
+    stop_node(&rig, 0);
+    start_node(&rig, 0);
     assert_int_equal(read_all(&rig, 0)->right, 64);
     rig_done(&rig);
 }
 
 /* A replica may lead while it still loads its snapshot. */
-static void rows_that_are_behind_do_not_tell_that_there_are_no_streams(void **state)
+static void lagging_rows_do_not_report_a_group_as_empty(void **state)
 {
     (void)state;
     struct rig rig;
@@ -1003,8 +1006,8 @@ static void rows_that_are_behind_do_not_tell_that_there_are_no_streams(void **st
     assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
     commit(&rig);
     assert_true(test_group(rig.cluster.nodes[0], GROUP, &status));
-    WAIT_UNTIL(ask(&rig, 0, 0, status.commit)->none);
-    assert_false(ask(&rig, 0, 0, status.commit + 1000)->none);
+    WAIT_UNTIL(probe_completeness(&rig, 0, 0, status.commit)->none);
+    assert_false(probe_completeness(&rig, 0, 0, status.commit + 1000)->none);
     rig_done(&rig);
 }
 
@@ -1012,21 +1015,21 @@ int main(int argc, char **argv)
 {
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_node_gives_each_message_or_says_why_not),
+        cmocka_unit_test(a_single_node_returns_each_message_or_an_error),
         cmocka_unit_test(messages_that_go_soon_never_reach_a_block),
-        cmocka_unit_test(what_is_damaged_comes_from_another_replica_and_is_mended),
+        cmocka_unit_test(corrupt_payloads_are_fetched_from_another_replica_and_repaired),
         cmocka_unit_test(the_only_replica_goes_when_the_new_one_has_all_messages),
         cmocka_unit_test(a_restore_keeps_its_messages_when_the_group_moves_meanwhile),
         cmocka_unit_test(a_node_that_is_away_stays_while_it_may_have_the_only_copy),
         cmocka_unit_test(messages_that_nobody_has_any_more_keep_no_group_waiting),
-        cmocka_unit_test(an_answer_is_good_once_and_for_one_start),
+        cmocka_unit_test(a_completeness_response_is_valid_once_and_for_one_start),
         cmocka_unit_test(a_state_that_differs_takes_its_messages_with_it),
         cmocka_unit_test(a_snapshot_waits_for_the_messages_that_only_the_log_has),
         cmocka_unit_test(a_start_passes_over_no_messages_for_a_file_that_was_received),
-        cmocka_unit_test(a_snapshot_does_not_mend_messages_that_may_be_wrong),
-        cmocka_unit_test(blocks_are_cut_back_to_a_state_that_is_built_anew),
+        cmocka_unit_test(a_snapshot_does_not_repair_messages_that_may_be_wrong),
+        cmocka_unit_test(blocks_are_truncated_to_a_rebuilt_state),
         cmocka_unit_test(a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing),
-        cmocka_unit_test(rows_that_are_behind_do_not_tell_that_there_are_no_streams),
+        cmocka_unit_test(lagging_rows_do_not_report_a_group_as_empty),
     };
     cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);
     cmocka_set_skip_filter(argc > 2 ? argv[2] : NULL);

@@ -6,7 +6,7 @@
 
 #define NAME BYTES_LITERAL("c")
 
-static struct consumer_config worker(const char *name, const char *filters)
+static struct consumer_config worker_config(const char *name, const char *filters)
 {
     return (struct consumer_config){.name = bytes_of_str(name),
                                     .filters = bytes_of_str(filters),
@@ -17,7 +17,7 @@ static struct consumer_config worker(const char *name, const char *filters)
 
 static enum consumer_result_code put_worker(struct rig *r, const char *name, const char *filters)
 {
-    struct consumer_config config = worker(name, filters);
+    struct consumer_config config = worker_config(name, filters);
     return rig_put(r, &config).verdict;
 }
 
@@ -37,7 +37,8 @@ static struct consumer_result pull(struct rig *r, uint32_t count)
                   &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = count});
 }
 
-static enum consumer_result_code say(struct rig *r, enum consumer_op_kind kind, uint64_t seq)
+static enum consumer_result_code apply_ack_op(struct rig *r, enum consumer_op_kind kind,
+                                              uint64_t seq)
 {
     return rig_do(r, &(struct consumer_op){.kind = kind, .name = NAME, .seq = seq}).verdict;
 }
@@ -99,7 +100,7 @@ static void create_and_update_mean_what_they_say(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){.max_consumers = 1});
-    struct consumer_config config = worker("c", "");
+    struct consumer_config config = worker_config("c", "");
     struct consumer_op op = {
         .kind = CONSUMER_OP_PUT, .config = &config, .put = CONSUMER_PUT_UPDATE};
     assert_int_equal(rig_do(r, &op).verdict, CONSUMER_NOT_FOUND);
@@ -135,7 +136,7 @@ static void a_work_queue_gives_a_subject_to_one_consumer(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
-    struct consumer_config config = worker("c", "s.a s.b.*");
+    struct consumer_config config = worker_config("c", "s.a s.b.*");
     config.acks = CONSUMER_ACKS_ALL;
     assert_int_equal(rig_put(r, &config).verdict, CONSUMER_QUEUE_NEEDS_ACKS);
     config.acks = CONSUMER_ACKS_EXPLICIT;
@@ -148,7 +149,7 @@ static void a_work_queue_gives_a_subject_to_one_consumer(void **state)
     assert_int_equal(put_worker(r, "d", "s.*.x"), CONSUMER_CREATED);
 }
 
-static void the_floor_follows_the_oldest_that_is_out(void **state)
+static void the_ack_floor_follows_the_oldest_message_in_flight(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
@@ -156,12 +157,12 @@ static void the_floor_follows_the_oldest_that_is_out(void **state)
     publish_many(r, "s.a", 3);
     put_worker(r, "c", "s.a");
     expect_pull(r, 5, "3 4 5");
-    say(r, CONSUMER_OP_ACK, 4);
+    apply_ack_op(r, CONSUMER_OP_ACK, 4);
     assert_int_equal(rig_look(r, NAME).floor.seq, 0);
-    say(r, CONSUMER_OP_ACK, 3);
+    apply_ack_op(r, CONSUMER_OP_ACK, 3);
     assert_int_equal(rig_look(r, NAME).floor.seq, 4);
     assert_int_equal(rig_look(r, NAME).floor.consumer_seq, 2);
-    assert_int_equal(say(r, CONSUMER_OP_ACK, 3), CONSUMER_NOT_PENDING);
+    assert_int_equal(apply_ack_op(r, CONSUMER_OP_ACK, 3), CONSUMER_NOT_PENDING);
 }
 
 static void a_start_by_time_begins_with_the_first_that_is_not_older(void **state)
@@ -171,7 +172,7 @@ static void a_start_by_time_begins_with_the_first_that_is_not_older(void **state
     publish_many(r, "s.a", 2);
     r->now_ms += 10;
     publish_many(r, "s.a", 1);
-    struct consumer_config config = worker("c", "");
+    struct consumer_config config = worker_config("c", "");
     config.start = CONSUMER_START_TIME;
     config.start_time_ns = CLK_MS(r->now_ms);
     rig_put(r, &config);
@@ -182,7 +183,7 @@ static void back_off_spaces_deliveries_until_the_last(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
-    struct consumer_config config = worker("c", "");
+    struct consumer_config config = worker_config("c", "");
     config.max_deliver = 3;
     config.backoff_count = 2;
     config.backoff_ns[0] = CLK_MS(10);
@@ -202,27 +203,28 @@ static void back_off_spaces_deliveries_until_the_last(void **state)
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
 }
 
-static void a_letter_that_finds_no_room_loses_nothing(void **state)
+static void a_full_dead_letter_stream_loses_no_message(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
     rig_stream(r, RIG_DEAD, (struct stream_config){.max_messages = 1, .discard_new = true});
-    struct consumer_config config = worker("c", "");
+    struct consumer_config config = worker_config("c", "");
     config.dead = CONSUMER_DEAD_STREAM;
     rig_put(r, &config);
     publish_many(r, "s.a", 2);
     expect_pull(r, 2, "1 2");
-    struct consumer_op bury = {.kind = CONSUMER_OP_DEAD_LETTER,
-                               .name = NAME,
-                               .seq = 1,
-                               .letter = {.stream = RIG_DEAD, .subject = BYTES_LITERAL("dead.c")}};
-    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DONE);
-    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_NOT_PENDING);
-    bury.seq = 2;
-    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DEAD_LETTER_REJECTED);
+    struct consumer_op dead_letter = {
+        .kind = CONSUMER_OP_DEAD_LETTER,
+        .name = NAME,
+        .seq = 1,
+        .letter = {.stream = RIG_DEAD, .subject = BYTES_LITERAL("dead.c")}};
+    assert_int_equal(rig_do(r, &dead_letter).verdict, CONSUMER_DONE);
+    assert_int_equal(rig_do(r, &dead_letter).verdict, CONSUMER_NOT_PENDING);
+    dead_letter.seq = 2;
+    assert_int_equal(rig_do(r, &dead_letter).verdict, CONSUMER_DEAD_LETTER_REJECTED);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
     assert_false(rig_look(r, NAME).has_dead_letter);
-    assert_int_equal(say(r, CONSUMER_OP_ACK_LIVE, 2), CONSUMER_NOT_PENDING);
+    assert_int_equal(apply_ack_op(r, CONSUMER_OP_ACK_LIVE, 2), CONSUMER_NOT_PENDING);
 
     r->now_ms = rig_look(r, NAME).due_ms;
     expect_pull(r, 2, "");
@@ -231,7 +233,7 @@ static void a_letter_that_finds_no_room_loses_nothing(void **state)
     assert_int_equal(consumer_next_dead_letter(&r->txn, &consumer, r->now_ms, 0, &dying), ERR_OK);
     assert_int_equal(dying.cause, CONSUMER_CAUSE_TERMINATED);
     rig_stream(r, RIG_DEAD, (struct stream_config){0});
-    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DONE);
+    assert_int_equal(rig_do(r, &dead_letter).verdict, CONSUMER_DONE);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 0);
     assert_int_equal(rig_state(r, RIG_DEAD).messages, 2);
 }
@@ -240,36 +242,36 @@ static void a_busy_key_holds_up_its_own_messages_only(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
-    struct consumer_config config = worker("c", "");
+    struct consumer_config config = worker_config("c", "");
     config.key_tokens = UINT64_MAX;
     config.max_ack_pending = 2;
     rig_put(r, &config);
     publish_many(r, "s.a", 1000);
     publish_many(r, "s.b", 1);
     expect_pull(r, 9, "1 1001");
-    say(r, CONSUMER_OP_NAK, 1);
+    apply_ack_op(r, CONSUMER_OP_NAK, 1);
     expect_pull(r, 9, "1x2");
-    assert_int_equal(say(r, CONSUMER_OP_ACK, 2), CONSUMER_NOT_PENDING);
-    say(r, CONSUMER_OP_ACK, 1);
+    assert_int_equal(apply_ack_op(r, CONSUMER_OP_ACK, 2), CONSUMER_NOT_PENDING);
+    apply_ack_op(r, CONSUMER_OP_ACK, 1);
     expect_pull(r, 9, "2");
 
     publish_many(r, "s.a", CONSUMER_HELD_MAX);
-    say(r, CONSUMER_OP_ACK, 1001);
+    apply_ack_op(r, CONSUMER_OP_ACK, 1001);
     assert_int_equal(pull(r, 9).value, CONSUMER_STOP_PENDING);
     assert_int_equal(rig_look(r, NAME).held, CONSUMER_HELD_MAX);
     assert_false(rig_look(r, NAME).can_deliver);
 }
 
-static void a_place_can_be_given_until_the_first_delivery(void **state)
+static void the_position_can_be_set_until_the_first_delivery(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     put_worker(r, "c", "");
     publish_many(r, "s.a", 5);
-    assert_int_equal(say(r, CONSUMER_OP_MOVE, 5), CONSUMER_DONE);
-    assert_int_equal(say(r, CONSUMER_OP_MOVE, 4), CONSUMER_DONE);
+    assert_int_equal(apply_ack_op(r, CONSUMER_OP_MOVE, 5), CONSUMER_DONE);
+    assert_int_equal(apply_ack_op(r, CONSUMER_OP_MOVE, 4), CONSUMER_DONE);
     expect_pull(r, 9, "4 5");
-    assert_int_equal(say(r, CONSUMER_OP_MOVE, 1), CONSUMER_EXISTS);
+    assert_int_equal(apply_ack_op(r, CONSUMER_OP_MOVE, 1), CONSUMER_EXISTS);
 }
 
 static void nothing_is_left_of_deleted_consumers_and_streams(void **state)
@@ -279,7 +281,7 @@ static void nothing_is_left_of_deleted_consumers_and_streams(void **state)
     put_worker(r, "c", "s.a s.b.*");
     publish_many(r, "s.a", 500);
     pull(r, 500);
-    say(r, CONSUMER_OP_DELETE, 0);
+    apply_ack_op(r, CONSUMER_OP_DELETE, 0);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 0);
     assert_int_equal(consumer_rows(r), 1);
 
@@ -296,7 +298,7 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
-    struct consumer_config config = worker("c", "s.a");
+    struct consumer_config config = worker_config("c", "s.a");
     struct stream_batch whole;
     stream_batch_init(&whole);
     for (unsigned kind = 0; kind <= CONSUMER_OP_ACK_LIVE + 1; kind++) {
@@ -325,7 +327,7 @@ static uint64_t odd_number(struct rnd *rnd)
 
 static void add_odd_operation(struct rig *r, struct rnd *rnd)
 {
-    struct consumer_config config = worker("c", rnd_below(rnd, 2) == 0 ? "" : "s.* s.a");
+    struct consumer_config config = worker_config("c", rnd_below(rnd, 2) == 0 ? "" : "s.* s.a");
     config.start = (enum consumer_deliver_policy)rnd_below(rnd, 6);
     config.acks =
         rnd_below(rnd, 2) == 0 ? config.acks : (enum consumer_ack_policy)rnd_below(rnd, 2);
@@ -387,7 +389,7 @@ static void ten_thousand_consumers_cost_a_publish_no_more_than_one(void **state)
     for (int i = 0; i < 10000; i++) {
         char filter[32];
         (void)snprintf(filter, sizeof(filter), "s.%05d.*", i);
-        struct consumer_config config = worker(filter, filter);
+        struct consumer_config config = worker_config(filter, filter);
         rig_add(r, &(struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
         if (i % 1000 == 999) {
             rig_run(r);
@@ -431,7 +433,7 @@ static void a_paused_consumer_delivers_nothing_until_its_deadline(void **state)
     expect_pull(r, 1, "1");
 }
 
-static void a_tally_does_not_count_a_backlog_twice(void **state)
+static void a_count_cache_does_not_count_a_backlog_twice(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
@@ -441,7 +443,7 @@ static void a_tally_does_not_count_a_backlog_twice(void **state)
     struct consumer_count_cache tally = {0};
     for (uint64_t round = 1; round <= 3; round++) {
         pull(r, 1);
-        say(r, CONSUMER_OP_ACK, 10000 + round);
+        apply_ack_op(r, CONSUMER_OP_ACK, 10000 + round);
         publish_many(r, "s.b.x", 2);
         struct consumer consumer = rig_consumer(r, NAME);
         uint64_t count;
@@ -507,12 +509,13 @@ enum {
 };
 
 /* The operation for each of "0000", "0001", ..., as one entry. */
-static void crowd_does(struct rig *r, int count, struct consumer_op op, const char *filters)
+static void apply_op_to_all_consumers(struct rig *r, int count, struct consumer_op op,
+                                      const char *filters)
 {
     for (int i = 0; i < count; i++) {
         char name[16];
         (void)snprintf(name, sizeof(name), "%04d", i);
-        struct consumer_config config = worker(name, filters);
+        struct consumer_config config = worker_config(name, filters);
         op.name = config.name;
         op.config = &config;
         rig_add(r, &op);
@@ -520,52 +523,55 @@ static void crowd_does(struct rig *r, int count, struct consumer_op op, const ch
     rig_run(r);
 }
 
-static void acks_of_a_crowd_on_one_filter_do_not_ask_everybody_each_time(void **state)
+static void acks_of_many_consumers_on_one_filter_do_not_check_them_all(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
-    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.a");
+    apply_op_to_all_consumers(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.a");
     publish_many(r, "s.a", 1);
-    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 1}, "");
-    crowd_does(r, CROWD - 1, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1}, "");
+    apply_op_to_all_consumers(r, CROWD,
+                              (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 1}, "");
+    apply_op_to_all_consumers(r, CROWD - 1, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1},
+                              "");
     assert_in_range(rig_cost.reads, 1, 20 * CROWD);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
-    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1}, "");
+    apply_op_to_all_consumers(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1},
+                              "");
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 0);
 }
 
 static void ticks_finish_what_one_ack_of_all_lets_go(void **state)
 {
     struct rig *r = *state;
-    struct consumer_config config = worker("c", "s.a");
+    struct consumer_config config = worker_config("c", "s.a");
     config.acks = CONSUMER_ACKS_ALL;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
     rig_put(r, &config);
     publish_many(r, "s.a", 1000);
     pull(r, 1000);
-    config = worker("behind", "s.a");
+    config = worker_config("behind", "s.a");
     config.start = CONSUMER_START_SEQUENCE;
     config.start_seq = 901;
     rig_put(r, &config);
     for (int i = 0; i < 200; i++) {
         char name[16];
         (void)snprintf(name, sizeof(name), "new%d", i);
-        config = worker(name, "s.a");
+        config = worker_config(name, "s.a");
         config.start = CONSUMER_START_NEW;
         rig_put(r, &config);
     }
-    assert_int_equal(say(r, CONSUMER_OP_ACK, 1000), CONSUMER_DONE);
+    assert_int_equal(apply_ack_op(r, CONSUMER_OP_ACK, 1000), CONSUMER_DONE);
     assert_in_range(rig_cost.reads, 1, 50000);
     assert_int_equal(rig_look(r, NAME).ack_pending, 0);
     assert_int_equal(rig_state(r, RIG_STREAM).first, 901);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 100);
 }
 
-static void ticks_judge_the_publishes_that_an_entry_has_no_time_for(void **state)
+static void ticks_check_the_interest_that_an_entry_has_no_budget_for(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
-    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.*.x");
+    apply_op_to_all_consumers(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.*.x");
     for (int i = 1; i <= 300; i++) {
         rig_publish(r, i % 100 == 0 ? "s.a.x" : "s.a.y", 1);
     }
@@ -575,12 +581,12 @@ static void ticks_judge_the_publishes_that_an_entry_has_no_time_for(void **state
     assert_int_equal(rig_state(r, RIG_STREAM).last, 300);
 }
 
-static void what_nobody_wants_pushes_nothing_out(void **state)
+static void a_message_without_interest_evicts_nothing(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM,
                (struct stream_config){.retention = STREAM_INTEREST, .max_messages = 2});
-    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.*.x");
+    apply_op_to_all_consumers(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.*.x");
     rig_publish(r, "s.a.x", 1);
     publish_many(r, "s.a.y", 150);
     assert_int_equal(rig_state(r, RIG_STREAM).first, 1);
@@ -603,10 +609,10 @@ static void a_new_worker_is_compared_with_its_neighbours_only(void **state)
     assert_int_equal(put_worker(r, "d", "s.200.a"), CONSUMER_QUEUE_OVERLAP);
 }
 
-static void costly_pulls_are_asked_to_come_again_and_cheap_ones_pass(void **state)
+static void costly_pulls_must_be_retried_and_cheap_ones_pass(void **state)
 {
     struct rig *r = *state;
-    struct consumer_config config = worker("c", "");
+    struct consumer_config config = worker_config("c", "");
     config.key_tokens = UINT64_MAX;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     rig_put(r, &config);
@@ -654,12 +660,12 @@ int main(void)
         RIG_TEST(a_gap_is_passed_from_inside_and_with_the_same_filters),
         RIG_TEST(an_operation_for_a_deleted_consumer_spares_its_namesake),
         RIG_TEST(a_work_queue_gives_a_subject_to_one_consumer),
-        RIG_TEST(the_floor_follows_the_oldest_that_is_out),
+        RIG_TEST(the_ack_floor_follows_the_oldest_message_in_flight),
         RIG_TEST(a_start_by_time_begins_with_the_first_that_is_not_older),
         RIG_TEST(back_off_spaces_deliveries_until_the_last),
-        RIG_TEST(a_letter_that_finds_no_room_loses_nothing),
+        RIG_TEST(a_full_dead_letter_stream_loses_no_message),
         RIG_TEST(a_busy_key_holds_up_its_own_messages_only),
-        RIG_TEST(a_place_can_be_given_until_the_first_delivery),
+        RIG_TEST(the_position_can_be_set_until_the_first_delivery),
         RIG_TEST(nothing_is_left_of_deleted_consumers_and_streams),
         RIG_TEST(operations_cut_short_or_unknown_are_refused),
         cmocka_unit_test(no_operation_however_odd_stops_the_node),
@@ -667,14 +673,14 @@ int main(void)
         RIG_TEST(a_consumer_with_few_subjects_does_not_pass_over_the_others),
         RIG_TEST(a_batch_writes_each_row_once),
         RIG_TEST(a_paused_consumer_delivers_nothing_until_its_deadline),
-        RIG_TEST(a_tally_does_not_count_a_backlog_twice),
+        RIG_TEST(a_count_cache_does_not_count_a_backlog_twice),
         RIG_TEST(a_count_over_many_subjects_takes_steps_and_ends_in_a_busy_stream),
-        RIG_TEST(acks_of_a_crowd_on_one_filter_do_not_ask_everybody_each_time),
+        RIG_TEST(acks_of_many_consumers_on_one_filter_do_not_check_them_all),
         RIG_TEST(ticks_finish_what_one_ack_of_all_lets_go),
-        RIG_TEST(ticks_judge_the_publishes_that_an_entry_has_no_time_for),
-        RIG_TEST(what_nobody_wants_pushes_nothing_out),
+        RIG_TEST(ticks_check_the_interest_that_an_entry_has_no_budget_for),
+        RIG_TEST(a_message_without_interest_evicts_nothing),
         RIG_TEST(a_new_worker_is_compared_with_its_neighbours_only),
-        RIG_TEST(costly_pulls_are_asked_to_come_again_and_cheap_ones_pass),
+        RIG_TEST(costly_pulls_must_be_retried_and_cheap_ones_pass),
         RIG_TEST(subjects_that_all_need_a_search_for_their_oldest_take_turns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -39,7 +39,7 @@ struct naive_consumer {
     struct consumer_position cursor;
 };
 
-struct expected {
+struct expected_results {
     bool is_consumers;
     bool is_open; /* about a message that is gone: either answer is right */
     enum consumer_result_code verdict;
@@ -49,7 +49,7 @@ struct expected {
     struct consumer_delivery deliveries[2 * CONSUMER_BATCH_MAX];
 };
 
-struct story {
+struct model_run {
     struct rig *rig;
     struct rnd rnd;
     struct stream_config rules;
@@ -64,17 +64,17 @@ struct story {
 
     struct naive_consumer consumers[CONSUMERS];
     uint32_t count;
-    struct expected expected[OPS_MAX + 1];
+    struct expected_results expected[OPS_MAX + 1];
 };
 
-static uint64_t pick(struct story *s, uint64_t bound)
+static uint64_t random_below(struct model_run *s, uint64_t bound)
 {
     return rnd_below(&s->rnd, bound);
 }
 
-static struct expected *expect_next(struct story *s, bool is_consumers)
+static struct expected_results *expect_next(struct model_run *s, bool is_consumers)
 {
-    struct expected *e = &s->expected[s->count++];
+    struct expected_results *e = &s->expected[s->count++];
     e->is_consumers = is_consumers;
     e->is_open = e->has_stop = false;
     e->verdict = CONSUMER_DONE;
@@ -82,7 +82,7 @@ static struct expected *expect_next(struct story *s, bool is_consumers)
     return e;
 }
 
-static bool is_cursor(const struct story *s, const struct naive_consumer *c)
+static bool is_cursor(const struct model_run *s, const struct naive_consumer *c)
 {
     return c->config.acks == CONSUMER_ACKS_NONE && !c->config.is_durable &&
            s->rules.retention == STREAM_LIMITS;
@@ -93,7 +93,8 @@ static bool matches(const struct naive_consumer *c, uint8_t subject)
     return stream_filters_match(c->config.filters, bytes_of_str(subjects[subject]));
 }
 
-static bool wants(const struct story *s, const struct naive_consumer *c, uint64_t seq)
+static bool consumer_wants_message(const struct model_run *s, const struct naive_consumer *c,
+                                   uint64_t seq)
 {
     if (!s->messages[seq].is_live || !matches(c, s->messages[seq].subject)) {
         return false;
@@ -106,7 +107,7 @@ static bool wants(const struct story *s, const struct naive_consumer *c, uint64_
     return true;
 }
 
-static void remove_message(struct story *s, uint64_t seq)
+static void remove_message(struct model_run *s, uint64_t seq)
 {
     s->messages[seq].is_live = false;
     for (size_t i = 0; i < CONSUMERS; i++) {
@@ -114,7 +115,7 @@ static void remove_message(struct story *s, uint64_t seq)
     }
 }
 
-static bool is_needed(const struct story *s, uint64_t seq, uint8_t subject)
+static bool is_needed(const struct model_run *s, uint64_t seq, uint8_t subject)
 {
     for (size_t i = 0; i < CONSUMERS; i++) {
         const struct naive_consumer *c = &s->consumers[i];
@@ -125,7 +126,7 @@ static bool is_needed(const struct story *s, uint64_t seq, uint8_t subject)
     return false;
 }
 
-static void finish_message(struct story *s, struct naive_consumer *c, uint64_t seq)
+static void finish_message(struct model_run *s, struct naive_consumer *c, uint64_t seq)
 {
     c->pending[seq].is_there = false;
     if (s->rules.retention != STREAM_LIMITS && !is_needed(s, seq, s->messages[seq].subject)) {
@@ -134,7 +135,7 @@ static void finish_message(struct story *s, struct naive_consumer *c, uint64_t s
 }
 
 /* subject SUBJECTS: any. */
-static void keep_newest(struct story *s, uint64_t most, uint8_t subject)
+static void keep_newest(struct model_run *s, uint64_t most, uint8_t subject)
 {
     uint64_t kept = 0;
     for (uint64_t seq = s->last; most > 0 && seq > 0; seq--) {
@@ -145,15 +146,15 @@ static void keep_newest(struct story *s, uint64_t most, uint8_t subject)
     }
 }
 
-static void publish(struct story *s)
+static void publish(struct model_run *s)
 {
     if (s->last == MESSAGES_MAX) {
         return;
     }
-    uint8_t subject = (uint8_t)pick(s, SUBJECTS);
+    uint8_t subject = (uint8_t)random_below(s, SUBJECTS);
     uint64_t seq = ++s->last;
     s->messages[seq].subject = subject;
-    s->messages[seq].size = (uint8_t)pick(s, 50);
+    s->messages[seq].size = (uint8_t)random_below(s, 50);
     s->messages[seq].is_live = s->rules.retention != STREAM_INTEREST || is_needed(s, seq, subject);
     keep_newest(s, s->rules.max_per_subject, subject);
     keep_newest(s, s->rules.max_messages, SUBJECTS);
@@ -161,19 +162,20 @@ static void publish(struct story *s)
     expect_next(s, false);
 }
 
-static void remove_some(struct story *s)
+static void remove_some(struct model_run *s)
 {
-    uint64_t seq = 1 + pick(s, s->last + 1);
+    uint64_t seq = 1 + random_below(s, s->last + 1);
     if (seq > s->last || !s->messages[seq].is_live) {
         return;
     }
     expect_next(s, false);
-    if (pick(s, 8) > 0) {
+    if (random_below(s, 8) > 0) {
         assert_int_equal(stream_write_delete_msg(&s->rig->batch, RIG_STREAM, seq), ERR_OK);
         remove_message(s, seq);
         return;
     }
-    struct stream_purge purge = {.filter = bytes_of_str(filters[pick(s, 4)]), .below = seq + 1};
+    struct stream_purge purge = {.filter = bytes_of_str(filters[random_below(s, 4)]),
+                                 .below = seq + 1};
     assert_int_equal(stream_write_purge(&s->rig->batch, RIG_STREAM, &purge), ERR_OK);
     for (; seq > 0; seq--) {
         if (stream_filters_match(purge.filter, bytes_of_str(subjects[s->messages[seq].subject]))) {
@@ -188,18 +190,19 @@ static bool is_exhausted(const struct naive_consumer *c, const struct naive_pend
            (c->config.max_deliver > 0 && p->deliveries >= c->config.max_deliver);
 }
 
-static bool is_due(const struct story *s, const struct naive_pending *p)
+static bool is_due(const struct model_run *s, const struct naive_pending *p)
 {
     return p->is_there && !p->is_held && p->due_ms <= s->rig->now_ms;
 }
 
-static bool is_given_up(const struct story *s, const struct naive_consumer *c, uint64_t seq)
+static bool is_given_up(const struct model_run *s, const struct naive_consumer *c, uint64_t seq)
 {
     const struct naive_pending *p = &c->pending[seq];
     return is_due(s, p) && is_exhausted(c, p) && c->config.dead == CONSUMER_DEAD_NONE;
 }
 
-static uint64_t count_out(const struct story *s, const struct naive_consumer *c, bool held)
+static uint64_t count_in_flight(const struct model_run *s, const struct naive_consumer *c,
+                                bool held)
 {
     uint64_t count = 0;
     for (uint64_t seq = 1; seq <= c->seq; seq++) {
@@ -210,7 +213,7 @@ static uint64_t count_out(const struct story *s, const struct naive_consumer *c,
 }
 
 /* The key is the second token. */
-static bool key_is_busy(const struct story *s, const struct naive_consumer *c, uint64_t seq)
+static bool key_is_busy(const struct model_run *s, const struct naive_consumer *c, uint64_t seq)
 {
     for (uint64_t other = 1; c->config.key_tokens != 0 && other < seq; other++) {
         if (c->pending[other].is_there && !is_given_up(s, c, other) &&
@@ -221,7 +224,8 @@ static bool key_is_busy(const struct story *s, const struct naive_consumer *c, u
     return false;
 }
 
-static clk_ms deadline(const struct story *s, const struct naive_consumer *c, uint64_t deliveries)
+static clk_ms deadline(const struct model_run *s, const struct naive_consumer *c,
+                       uint64_t deliveries)
 {
     uint64_t ns = c->config.ack_wait_ns;
     if (c->config.backoff_count > 0) {
@@ -230,16 +234,16 @@ static clk_ms deadline(const struct story *s, const struct naive_consumer *c, ui
     return s->rig->now_ms + ns / CLK_MS(1);
 }
 
-struct round {
+struct delivery_round {
     struct naive_consumer *c;
-    struct expected *e;
+    struct expected_results *e;
     uint32_t count;
     uint64_t bytes;
     uint64_t out;
     bool is_too_large;
 };
 
-static bool send_one(struct story *s, struct round *r, uint64_t seq)
+static bool send_one(struct model_run *s, struct delivery_round *r, uint64_t seq)
 {
     uint64_t size = s->messages[seq].size + strlen(subjects[0]) + 3;
     if (size > r->bytes) {
@@ -261,7 +265,7 @@ static bool send_one(struct story *s, struct round *r, uint64_t seq)
     return true;
 }
 
-static void naive_pending_round(struct story *s, struct round *r)
+static void naive_pending_round(struct model_run *s, struct delivery_round *r)
 {
     struct naive_consumer *c = r->c;
     for (uint64_t seq = 1; seq <= c->seq; seq++) {
@@ -277,10 +281,10 @@ static void naive_pending_round(struct story *s, struct round *r)
     }
 }
 
-static void naive_deliver(struct story *s, struct round *r)
+static void naive_deliver(struct model_run *s, struct delivery_round *r)
 {
     struct naive_consumer *c = r->c;
-    r->out = count_out(s, c, false);
+    r->out = count_in_flight(s, c, false);
     naive_pending_round(s, r);
     r->e->has_stop = true;
     for (uint64_t seq = c->seq + 1; r->count > 0 && !r->is_too_large; seq++) {
@@ -290,7 +294,7 @@ static void naive_deliver(struct story *s, struct round *r)
             c->seq = is_full ? c->seq : s->last;
             return;
         }
-        if (!wants(s, c, seq)) {
+        if (!consumer_wants_message(s, c, seq)) {
             continue;
         }
         if (key_is_busy(s, c, seq)) {
@@ -303,21 +307,21 @@ static void naive_deliver(struct story *s, struct round *r)
     r->e->stop = r->is_too_large ? CONSUMER_STOP_BYTES : CONSUMER_STOP_COUNT;
 }
 
-static void deliver(struct story *s, struct naive_consumer *c)
+static void deliver(struct model_run *s, struct naive_consumer *c)
 {
     struct consumer_op op = {.kind = CONSUMER_OP_DELIVER,
                              .name = c->config.name,
-                             .count = (uint32_t)pick(s, pick(s, 3) == 0 ? 300 : 10),
-                             .bytes = pick(s, 4) == 0 ? 1 + pick(s, 200) : 0,
+                             .count = (uint32_t)random_below(s, random_below(s, 3) == 0 ? 300 : 10),
+                             .bytes = random_below(s, 4) == 0 ? 1 + random_below(s, 200) : 0,
                              .overhead = 3};
-    struct round r = {.c = c, .e = expect_next(s, true), .count = op.count};
+    struct delivery_round r = {.c = c, .e = expect_next(s, true), .count = op.count};
     r.bytes = op.bytes == 0 ? UINT64_MAX : op.bytes;
     naive_deliver(s, &r);
     rig_add(s->rig, &op);
 }
 
-static void naive_answer(struct story *s, struct naive_consumer *c, const struct consumer_op *op,
-                         struct expected *e)
+static void naive_ack(struct model_run *s, struct naive_consumer *c, const struct consumer_op *op,
+                      struct expected_results *e)
 {
     struct naive_pending *p = &c->pending[op->seq];
     bool is_stale = op->consumer_seq != p->consumer_seq && op->kind != CONSUMER_OP_PROGRESS &&
@@ -340,31 +344,31 @@ static void naive_answer(struct story *s, struct naive_consumer *c, const struct
     }
 }
 
-static void answer(struct story *s, struct naive_consumer *c)
+static void random_ack(struct model_run *s, struct naive_consumer *c)
 {
     static const enum consumer_op_kind kinds[] = {
         CONSUMER_OP_ACK,      CONSUMER_OP_ACK,  CONSUMER_OP_ACK,    CONSUMER_OP_NAK,
         CONSUMER_OP_PROGRESS, CONSUMER_OP_TERM, CONSUMER_OP_RETURN, CONSUMER_OP_DEAD_LETTER};
-    struct consumer_op op = {.kind = kinds[pick(s, 8)],
+    struct consumer_op op = {.kind = kinds[random_below(s, 8)],
                              .name = c->config.name,
-                             .seq = 1 + pick(s, c->seq + 1),
-                             .delay_ms = pick(s, 100),
+                             .seq = 1 + random_below(s, c->seq + 1),
+                             .delay_ms = random_below(s, 100),
                              .letter = {.stream = RIG_DEAD, .subject = BYTES_LITERAL("dead.x")}};
-    bool seeks = pick(s, 8) > 0;
+    bool seeks = random_below(s, 8) > 0;
     while (seeks && op.seq < c->seq && !c->pending[op.seq].is_there) {
         op.seq++;
     }
     if (op.seq > s->last || (op.kind == CONSUMER_OP_DEAD_LETTER && !s->messages[op.seq].is_live)) {
         return;
     }
-    op.consumer_seq = c->pending[op.seq].consumer_seq + (pick(s, 8) == 0);
+    op.consumer_seq = c->pending[op.seq].consumer_seq + (random_below(s, 8) == 0);
     op.consumer_seq += op.consumer_seq == 0;
     rig_add(s->rig, &op);
-    struct expected *e = expect_next(s, true);
+    struct expected_results *e = expect_next(s, true);
     e->is_open = !s->messages[op.seq].is_live;
     bool is_done = op.kind == CONSUMER_OP_ACK || op.kind == CONSUMER_OP_TERM;
     if (!is_done || c->config.acks == CONSUMER_ACKS_EXPLICIT) {
-        naive_answer(s, c, &op, e);
+        naive_ack(s, c, &op, e);
         return;
     }
     e->is_open = true;
@@ -375,45 +379,45 @@ static void answer(struct story *s, struct naive_consumer *c)
     }
 }
 
-static void invent_config(struct story *s, size_t number, struct consumer_config *config)
+static void random_config(struct model_run *s, size_t number, struct consumer_config *config)
 {
     bool is_queue = s->rules.retention == STREAM_WORK_QUEUE;
     *config = (struct consumer_config){
         .name = bytes_of_str(names[number]),
-        .filters = bytes_of_str(is_queue ? subjects[number] : filters[pick(s, 6)]),
-        .is_durable = pick(s, 2) == 0,
-        .start = is_queue ? CONSUMER_START_ALL : (enum consumer_deliver_policy)pick(s, 6),
-        .start_seq = 1 + pick(s, s->last + 5),
-        .acks = is_queue || pick(s, 2) == 0 ? CONSUMER_ACKS_EXPLICIT
-                                            : (enum consumer_ack_policy)pick(s, 2),
-        .ack_wait_ns = CLK_MS(50 + pick(s, 2000)),
-        .max_deliver = pick(s, 4),
-        .max_ack_pending = pick(s, 2) == 0 ? 1 + pick(s, 20) : 1000,
-        .backoff_count = pick(s, 4) == 0 ? 2 : 0,
+        .filters = bytes_of_str(is_queue ? subjects[number] : filters[random_below(s, 6)]),
+        .is_durable = random_below(s, 2) == 0,
+        .start = is_queue ? CONSUMER_START_ALL : (enum consumer_deliver_policy)random_below(s, 6),
+        .start_seq = 1 + random_below(s, s->last + 5),
+        .acks = is_queue || random_below(s, 2) == 0 ? CONSUMER_ACKS_EXPLICIT
+                                                    : (enum consumer_ack_policy)random_below(s, 2),
+        .ack_wait_ns = CLK_MS(50 + random_below(s, 2000)),
+        .max_deliver = random_below(s, 4),
+        .max_ack_pending = random_below(s, 2) == 0 ? 1 + random_below(s, 20) : 1000,
+        .backoff_count = random_below(s, 4) == 0 ? 2 : 0,
         .backoff_ns = {CLK_MS(30), CLK_MS(200)}};
     if (config->acks == CONSUMER_ACKS_EXPLICIT) {
-        config->key_tokens = pick(s, 3) == 0 ? 2 : 0;
-        config->dead = pick(s, 3) == 0 ? CONSUMER_DEAD_STREAM : CONSUMER_DEAD_NONE;
+        config->key_tokens = random_below(s, 3) == 0 ? 2 : 0;
+        config->dead = random_below(s, 3) == 0 ? CONSUMER_DEAD_STREAM : CONSUMER_DEAD_NONE;
     }
 }
 
-static void create(struct story *s, size_t number)
+static void create(struct model_run *s, size_t number)
 {
     struct naive_consumer *c = &s->consumers[number];
     memset(c, 0, sizeof(*c));
-    invent_config(s, number, &c->config);
+    random_config(s, number, &c->config);
     c->exists = true;
     bool from_end = c->config.start == CONSUMER_START_NEW || c->config.start == CONSUMER_START_LAST;
     c->seq = from_end ? s->last : 0;
     for (uint64_t seq = 1; c->config.start == CONSUMER_START_LAST && seq <= s->last; seq++) {
-        c->seq = wants(s, c, seq) ? seq - 1 : c->seq;
+        c->seq = consumer_wants_message(s, c, seq) ? seq - 1 : c->seq;
     }
     if (c->config.start == CONSUMER_START_SEQUENCE) {
         c->seq = c->config.start_seq > s->last ? s->last : c->config.start_seq - 1;
     }
     if (c->config.start == CONSUMER_START_LAST_PER_SUBJECT) {
         c->lasts_upto = s->last;
-        while (c->seq < s->last && !wants(s, c, c->seq + 1)) {
+        while (c->seq < s->last && !consumer_wants_message(s, c, c->seq + 1)) {
             c->seq++;
         }
     }
@@ -423,16 +427,16 @@ static void create(struct story *s, size_t number)
     c->cursor = made.delivered;
 }
 
-static void change_consumers(struct story *s)
+static void change_consumers(struct model_run *s)
 {
-    size_t number = pick(s, s->rules.retention == STREAM_WORK_QUEUE ? SUBJECTS : CONSUMERS);
+    size_t number = random_below(s, s->rules.retention == STREAM_WORK_QUEUE ? SUBJECTS : CONSUMERS);
     struct naive_consumer *c = &s->consumers[number];
     if (!c->exists) {
         create(s, number);
-    } else if (pick(s, 3) > 0) {
-        c->config.max_ack_pending = 1 + pick(s, 400);
+    } else if (random_below(s, 3) > 0) {
+        c->config.max_ack_pending = 1 + random_below(s, 400);
         if (s->rules.retention == STREAM_LIMITS) {
-            c->config.filters = bytes_of_str(filters[pick(s, 6)]);
+            c->config.filters = bytes_of_str(filters[random_below(s, 6)]);
         }
         assert_int_equal(rig_put(s->rig, &c->config).verdict, CONSUMER_DONE);
     } else {
@@ -445,10 +449,10 @@ static void change_consumers(struct story *s)
     }
 }
 
-static void compare_results(struct story *s)
+static void compare_results(struct model_run *s)
 {
     for (uint32_t i = 0; i < s->count; i++) {
-        const struct expected *e = &s->expected[i];
+        const struct expected_results *e = &s->expected[i];
         if (!e->is_consumers) {
             rig_stream_result(s->rig);
             continue;
@@ -468,11 +472,12 @@ static void compare_results(struct story *s)
     s->count = 0;
 }
 
-static void move_cursor(struct story *s, struct naive_consumer *c, const struct consumer *real)
+static void move_cursor(struct model_run *s, struct naive_consumer *c, const struct consumer *real)
 {
     struct consumer_delivery deliveries[20];
-    struct consumer_fetch take = {.count = (uint32_t)pick(s, 20), .deliveries = deliveries};
-    struct round r = {.c = c, .e = expect_next(s, true), .count = take.count, .bytes = UINT64_MAX};
+    struct consumer_fetch take = {.count = (uint32_t)random_below(s, 20), .deliveries = deliveries};
+    struct delivery_round r = {
+        .c = c, .e = expect_next(s, true), .count = take.count, .bytes = UINT64_MAX};
     naive_deliver(s, &r);
     assert_int_equal(consumer_cursor_fetch(&s->rig->txn, real, &c->cursor, &take), ERR_OK);
     assert_int_equal(take.taken, r.e->count);
@@ -481,11 +486,13 @@ static void move_cursor(struct story *s, struct naive_consumer *c, const struct 
     s->count = 0;
 }
 
-static struct consumer_status naive_look(const struct story *s, const struct naive_consumer *c,
-                                         uint64_t wanted, uint64_t *ret_oldest)
+static struct consumer_status naive_status(const struct model_run *s,
+                                           const struct naive_consumer *c, uint64_t wanted,
+                                           uint64_t *ret_oldest)
 {
-    struct consumer_status o = {
-        .ack_pending = count_out(s, c, false), .held = count_out(s, c, true), .due_ms = CLK_NEVER};
+    struct consumer_status o = {.ack_pending = count_in_flight(s, c, false),
+                                .held = count_in_flight(s, c, true),
+                                .due_ms = CLK_NEVER};
     o.is_full = o.ack_pending >= c->config.max_ack_pending;
     o.can_deliver = wanted > 0 && !o.is_full;
     for (uint64_t seq = c->seq; seq > 0; seq--) {
@@ -506,7 +513,7 @@ static struct consumer_status naive_look(const struct story *s, const struct nai
     return o;
 }
 
-static void compare_consumer(struct story *s, struct naive_consumer *c)
+static void compare_consumer(struct model_run *s, struct naive_consumer *c)
 {
     struct consumer real = rig_consumer(s->rig, c->config.name);
     assert_int_equal(real.is_cursor, is_cursor(s, c));
@@ -515,44 +522,45 @@ static void compare_consumer(struct story *s, struct naive_consumer *c)
     }
     uint64_t wanted = 0;
     for (uint64_t seq = c->seq + 1; seq <= s->last; seq++) {
-        wanted += wants(s, c, seq);
+        wanted += consumer_wants_message(s, c, seq);
     }
-    uint64_t told;
+    uint64_t reported;
     uint64_t after = real.is_cursor ? c->cursor.seq : real.delivered.seq;
-    assert_int_equal(consumer_count_pending(&s->rig->txn, &real, after, &c->tally, &told), ERR_OK);
-    assert_int_equal(told, wanted);
+    assert_int_equal(consumer_count_pending(&s->rig->txn, &real, after, &c->tally, &reported),
+                     ERR_OK);
+    assert_int_equal(reported, wanted);
     if (real.is_cursor) {
         return;
     }
     uint64_t oldest = UINT64_MAX;
-    struct consumer_status naive = naive_look(s, c, wanted, &oldest);
-    struct consumer_status outlook = rig_look(s->rig, c->config.name);
-    assert_int_equal(outlook.ack_pending, naive.ack_pending);
-    assert_int_equal(outlook.redelivered, naive.redelivered);
-    assert_int_equal(outlook.held, naive.held);
-    assert_int_equal(outlook.is_full, naive.is_full);
-    assert_int_equal(outlook.can_deliver, naive.can_deliver);
-    assert_int_equal(outlook.can_give_up, naive.can_give_up);
-    assert_int_equal(outlook.has_dead_letter, naive.has_dead_letter);
-    assert_int_equal(outlook.due_ms, naive.due_ms);
-    assert_true(outlook.floor.seq < oldest);
-    assert_true(oldest != UINT64_MAX || outlook.floor.consumer_seq == c->consumer_seq);
+    struct consumer_status naive = naive_status(s, c, wanted, &oldest);
+    struct consumer_status status = rig_look(s->rig, c->config.name);
+    assert_int_equal(status.ack_pending, naive.ack_pending);
+    assert_int_equal(status.redelivered, naive.redelivered);
+    assert_int_equal(status.held, naive.held);
+    assert_int_equal(status.is_full, naive.is_full);
+    assert_int_equal(status.can_deliver, naive.can_deliver);
+    assert_int_equal(status.can_give_up, naive.can_give_up);
+    assert_int_equal(status.has_dead_letter, naive.has_dead_letter);
+    assert_int_equal(status.due_ms, naive.due_ms);
+    assert_true(status.floor.seq < oldest);
+    assert_true(oldest != UINT64_MAX || status.floor.consumer_seq == c->consumer_seq);
     struct consumer_pending_msg dying;
     assert_int_equal(consumer_next_dead_letter(&s->rig->txn, &real, s->rig->now_ms, 0, &dying),
                      naive.has_dead_letter ? ERR_OK : ERR_NOT_FOUND);
 }
 
-static void one_entry(struct story *s)
+static void apply_random_entry(struct model_run *s)
 {
-    for (uint64_t ops = 1 + pick(s, OPS_MAX); ops > 0; ops--) {
-        struct naive_consumer *c = &s->consumers[pick(s, CONSUMERS)];
-        uint64_t dice = pick(s, 100);
+    for (uint64_t ops = 1 + random_below(s, OPS_MAX); ops > 0; ops--) {
+        struct naive_consumer *c = &s->consumers[random_below(s, CONSUMERS)];
+        uint64_t dice = random_below(s, 100);
         if (dice < 45) {
             publish(s);
         } else if (dice < 47) {
             remove_some(s);
         } else if (c->exists && !is_cursor(s, c)) {
-            (dice < 60 ? deliver : answer)(s, c);
+            (dice < 60 ? deliver : random_ack)(s, c);
         }
     }
     if (s->count > 0) {
@@ -561,9 +569,9 @@ static void one_entry(struct story *s)
     }
 }
 
-static void tell_story(uint64_t seed)
+static void run_random_scenario(uint64_t seed)
 {
-    struct story *s = mem_alloc(sizeof(*s));
+    struct model_run *s = mem_alloc(sizeof(*s));
     s->rig = rig_new();
     rnd_init(&s->rnd, seed);
     s->rules = (struct stream_config){.retention = (enum stream_retention)(seed % 3),
@@ -572,18 +580,18 @@ static void tell_story(uint64_t seed)
     rig_stream(s->rig, RIG_STREAM, s->rules);
     rig_stream(s->rig, RIG_DEAD, (struct stream_config){0});
     for (int step = 0; step < 400; step++) {
-        if (pick(s, 10) == 0) {
+        if (random_below(s, 10) == 0) {
             change_consumers(s);
         }
-        one_entry(s);
-        s->rig->now_ms += pick(s, 30);
+        apply_random_entry(s);
+        s->rig->now_ms += random_below(s, 30);
         uint64_t live = 0;
         for (uint64_t seq = 1; seq <= s->last; seq++) {
             live += s->messages[seq].is_live;
         }
         assert_int_equal(rig_state(s->rig, RIG_STREAM).messages, live);
         assert_int_equal(rig_state(s->rig, RIG_DEAD).messages, s->letters);
-        struct naive_consumer *c = &s->consumers[pick(s, CONSUMERS)];
+        struct naive_consumer *c = &s->consumers[random_below(s, CONSUMERS)];
         if (c->exists) {
             compare_consumer(s, c);
         }
@@ -596,7 +604,7 @@ static void consumers_do_what_naive_ones_do(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
-        tell_story(seed);
+        run_random_scenario(seed);
     }
 }
 

@@ -32,7 +32,7 @@ static void assert_refused(struct stream_result result, uint16_t error, const ch
 
 /* ---- the directory --------------------------------------------------------------------------- */
 
-static struct stream_result ask(struct world *w, uint16_t kind, enum err encoded)
+static struct stream_result run_directory_command(struct world *w, uint16_t kind, enum err encoded)
 {
     struct stream_result result = {.error = 0};
     assert_int_equal(encoded, ERR_OK);
@@ -44,7 +44,7 @@ static struct stream_result ask(struct world *w, uint16_t kind, enum err encoded
 
 static struct stream_result create(struct world *w, struct stream_config config)
 {
-    return ask(w, STREAM_CMD_CREATE, stream_create_encode(&config, 2, &w->body));
+    return run_directory_command(w, STREAM_CMD_CREATE, stream_create_encode(&config, 2, &w->body));
 }
 
 static struct stream_result create_on(struct world *w, const char *name, const char *subjects)
@@ -54,17 +54,18 @@ static struct stream_result create_on(struct world *w, const char *name, const c
 
 static struct stream_result update(struct world *w, struct stream_config config)
 {
-    return ask(w, STREAM_CMD_UPDATE, stream_update_encode(&config, &w->body));
+    return run_directory_command(w, STREAM_CMD_UPDATE, stream_update_encode(&config, &w->body));
 }
 
-static struct stream_result mark(struct world *w, const char *name)
+static struct stream_result mark_deleting(struct world *w, const char *name)
 {
-    return ask(w, STREAM_CMD_DELETE, stream_delete_encode(str(name), &w->body));
+    return run_directory_command(w, STREAM_CMD_DELETE, stream_delete_encode(str(name), &w->body));
 }
 
-static struct stream_result forget(struct world *w, const char *name, uint64_t id)
+static struct stream_result remove_dir_entry(struct world *w, const char *name, uint64_t id)
 {
-    return ask(w, STREAM_CMD_FORGET, stream_remove_entry_encode(str(name), id, &w->body));
+    return run_directory_command(w, STREAM_CMD_FORGET,
+                                 stream_remove_entry_encode(str(name), id, &w->body));
 }
 
 static struct stream_dir_entry entry_of(struct world *w, const char *name)
@@ -94,18 +95,18 @@ static void a_stream_is_created_once_and_its_id_never_comes_back(void **state)
     struct stream_result again = create_on(w, "A", "A");
     assert_true(again.error == 0 && !again.flag && again.value == entry.id);
     assert_int_equal(create_on(w, "A", "b").error, STREAM_E_NAME_IN_USE);
-    assert_int_equal(forget(w, "A", entry.id).error, STREAM_E_GENERAL);
+    assert_int_equal(remove_dir_entry(w, "A", entry.id).error, STREAM_E_GENERAL);
 
-    assert_true(mark(w, "A").flag);
-    assert_false(mark(w, "A").flag);
+    assert_true(mark_deleting(w, "A").flag);
+    assert_false(mark_deleting(w, "A").flag);
     assert_int_equal(create_on(w, "A", "").error, STREAM_E_UNAVAILABLE);
     assert_true(create_on(w, "B", "A").flag);
     assert_int_equal(entries_in(w, 2), 2);
-    assert_int_equal(forget(w, "A", entry.id).error, 0);
+    assert_int_equal(remove_dir_entry(w, "A", entry.id).error, 0);
     assert_int_equal(entries_in(w, 0), 1);
-    assert_int_equal(mark(w, "A").error, STREAM_E_NOT_FOUND);
+    assert_int_equal(mark_deleting(w, "A").error, STREAM_E_NOT_FOUND);
     assert_true(create_on(w, "A", "a").value > entry.id);
-    assert_int_equal(forget(w, "A", entry.id).error, 0);
+    assert_int_equal(remove_dir_entry(w, "A", entry.id).error, 0);
     assert_false(entry_of(w, "A").deleting);
 }
 
@@ -174,7 +175,7 @@ static void all_streams_together_are_bounded_in_bytes(void **state)
                    "insufficient memory resources available");
     assert_true(put_many(w, "T", 1, "").flag);
     assert_int_equal(put_many(w, "T", 16, tail).error, STREAM_E_MEMORY);
-    assert_int_equal(forget(w, "S0", mark(w, "S0").value).error, 0);
+    assert_int_equal(remove_dir_entry(w, "S0", mark_deleting(w, "S0").value).error, 0);
     assert_true(put_many(w, "T", 16, tail).flag);
 }
 
@@ -191,7 +192,7 @@ static void a_stream_is_compared_with_a_limited_number_of_subjects(void **state)
     struct stream_config config = {.name = str("B"), .subjects = buf_bytes(&list)};
     assert_int_equal(create(w, config).error, STREAM_E_RESOURCES);
 
-    assert_int_equal(forget(w, "A", mark(w, "A").value).error, 0);
+    assert_int_equal(remove_dir_entry(w, "A", mark_deleting(w, "A").value).error, 0);
     assert_int_equal(buf_printf(&list, " A.*.x"), ERR_OK);
     config.subjects = buf_bytes(&list);
     assert_true(create(w, config).flag);
@@ -200,7 +201,7 @@ static void a_stream_is_compared_with_a_limited_number_of_subjects(void **state)
     buf_done(&list);
 }
 
-static void unsound_configurations_are_refused_in_words_that_clients_know(void **state)
+static void invalid_configurations_get_the_errors_that_clients_expect(void **state)
 {
     struct world *w = *state;
 
@@ -232,7 +233,7 @@ static void unsound_configurations_are_refused_in_words_that_clients_know(void *
     assert_int_equal(entries_in(w, 0), 0);
 }
 
-static void a_seal_is_for_ever(void **state)
+static void a_sealed_stream_cannot_be_unsealed(void **state)
 {
     struct world *w = *state;
     struct stream_config config = {.name = str("A"), .max_age_ns = CLK_S(5)};
@@ -261,27 +262,33 @@ static void a_stream_and_its_dead_letters_get_one_group(void **state)
     (void)stream_test_group(w);
     uint32_t other = stream_test_group(w);
     uint64_t id = create(w, stream).value;
-    assert_true(ask(w, STREAM_CMD_CREATE, stream_create_encode(&dead, other, &w->body)).flag);
-    assert_true(mark(w, "A").flag);
-    (void)forget(w, "A", id);
-    assert_true(ask(w, STREAM_CMD_CREATE, stream_create_encode(&stream, other, &w->body)).flag);
+    assert_true(
+        run_directory_command(w, STREAM_CMD_CREATE, stream_create_encode(&dead, other, &w->body))
+            .flag);
+    assert_true(mark_deleting(w, "A").flag);
+    (void)remove_dir_entry(w, "A", id);
+    assert_true(
+        run_directory_command(w, STREAM_CMD_CREATE, stream_create_encode(&stream, other, &w->body))
+            .flag);
     assert_int_equal(entries_in(w, 2), 2);
-    assert_true(mark(w, "A").flag && mark(w, "A-dead").flag);
-    (void)forget(w, "A", entry_of(w, "A").id);
-    assert_true(ask(w, STREAM_CMD_CREATE, stream_create_encode(&stream, other, &w->body)).flag);
+    assert_true(mark_deleting(w, "A").flag && mark_deleting(w, "A-dead").flag);
+    (void)remove_dir_entry(w, "A", entry_of(w, "A").id);
+    assert_true(
+        run_directory_command(w, STREAM_CMD_CREATE, stream_create_encode(&stream, other, &w->body))
+            .flag);
     assert_int_equal(entry_of(w, "A").group, other);
 }
 
 /* ---- operations ------------------------------------------------------------------------------ */
 
-static struct stream_publish on(const char *subject)
+static struct stream_publish publish_on_subject(const char *subject)
 {
     return (struct stream_publish){.message = {.subject = str(subject), .data = str("data")}};
 }
 
 static struct stream_result publish_with(struct world *w, const char *name, const char *value)
 {
-    struct stream_publish publish = on("s.0");
+    struct stream_publish publish = publish_on_subject("s.0");
     stream_publish_parse_header(&publish, str(name), str(value));
     return stream_test_publish(w, ID, &publish);
 }
@@ -336,10 +343,10 @@ static void headers_are_conditions(void **state)
     assert_int_equal(stream_test_get(w, ID).messages, 1);
 }
 
-static void rules_of_the_stream_refuse(void **state)
+static void the_stream_configuration_rejects_forbidden_operations(void **state)
 {
     struct world *w = *state;
-    struct stream_publish spaced = on("a b");
+    struct stream_publish spaced = publish_on_subject("a b");
     stream_test_configure(w, ID, (struct stream_config){.max_message_size = 3});
     assert_int_equal(publish_with(w, "", "").error, STREAM_E_MESSAGE_SIZE);
     assert_int_equal(stream_test_publish(w, ID, &spaced).error, STREAM_E_BAD_REQUEST);
@@ -392,7 +399,7 @@ static void a_full_batch_takes_nothing_more_and_a_broken_one_does_nothing(void *
 {
     struct world *w = *state;
     struct stream_batch batch;
-    struct stream_publish publish = on("a");
+    struct stream_publish publish = publish_on_subject("a");
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     stream_batch_init(&batch);
     for (uint32_t i = 0; i < STREAM_BATCH_OPS; i++) {
@@ -431,7 +438,7 @@ static void long_purges_go_in_steps(void **state)
     assert_int_equal(publish_with(w, "", "").value, 1000000);
 }
 
-static void ticks_finish_what_new_limits_ask_for(void **state)
+static void ticks_finish_the_removals_that_new_limits_require(void **state)
 {
     struct world *w = *state;
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
@@ -474,7 +481,7 @@ static void the_longest_subjects_are_kept_apart(void **state)
     memset(subject, 'x', STREAM_SUBJECT_MAX);
     for (int i = 0; i < 40; i++) {
         subject[STREAM_SUBJECT_MAX - 1] = (char)('a' + i % 20);
-        struct stream_publish publish = on(subject);
+        struct stream_publish publish = publish_on_subject(subject);
         assert_int_equal(stream_test_publish(w, ID, &publish).error, 0);
     }
     assert_int_equal(stream_test_get(w, ID).subjects, 20);
@@ -498,7 +505,7 @@ static void more_subjects_than_an_entry_holds_are_all_counted(void **state)
 static void copies_keep_sequence_and_time_until_the_stream_has_its_own(void **state)
 {
     struct world *w = *state;
-    struct stream_publish copy = on("a");
+    struct stream_publish copy = publish_on_subject("a");
     stream_test_configure(w, ID, (struct stream_config){.retention = STREAM_INTEREST});
     copy.copy_sequence = UINT64_C(1) << 40;
     copy.copy_time_ns = 12345;
@@ -518,7 +525,7 @@ static void copies_keep_sequence_and_time_until_the_stream_has_its_own(void **st
 static void a_message_that_is_moved_is_in_one_stream(void **state)
 {
     struct world *w = *state;
-    struct stream_publish move = on("a");
+    struct stream_publish move = publish_on_subject("a");
     stream_test_configure(w, ID, (struct stream_config){.max_messages = 1, .discard_new = true});
     stream_test_configure(w, OTHER, (struct stream_config){.max_bytes = 0});
     stream_test_fill(w, OTHER, 3, 1);
@@ -565,13 +572,13 @@ static bool restore(struct world *w, struct restore_rows *rows)
 }
 
 /* With gaps, ids, an old row generation, a dropped stream and one that is being deleted. */
-static void make_past(struct world *w)
+static void fill_streams_for_restore(struct world *w)
 {
     struct stream_batch batch;
     (void)stream_test_group(w);
     assert_true(create_on(w, "A", "a.*").flag);
     assert_true(create_on(w, "B", "b").flag);
-    assert_true(mark(w, "B").flag);
+    assert_true(mark_deleting(w, "B").flag);
     assert_true(create_on(w, "C", "b").flag);
     stream_test_configure(w, OTHER, (struct stream_config){.max_bytes = 0});
     stream_test_fill(w, OTHER, 20, 2);
@@ -588,7 +595,7 @@ static void make_past(struct world *w)
 
 static uint64_t born_of_message;
 
-static void note_message(struct apply_sink *self, const struct apply_message *message)
+static void record_message(struct apply_sink *self, const struct apply_message *message)
 {
     (void)self;
     assert_true(message->stream == ID && message->seq == 351);
@@ -601,11 +608,11 @@ static void a_restore_brings_streams_with_their_messages(void **state)
     struct world *w = *state;
     struct world *from = world_new();
     struct restore_rows rows;
-    make_past(from);
+    fill_streams_for_restore(from);
     rows_of(from, &rows, 0);
     assert_int_equal(restore_rows_add_message(&rows, ID, 351, bytes_of(stored, sizeof(stored) - 1)),
                      ERR_OK);
-    w->sink.message = note_message;
+    w->sink.message = record_message;
     assert_true(restore(w, &rows));
     w->sink.message = NULL;
     struct stream was = stream_test_get(from, ID);
@@ -716,11 +723,11 @@ static void a_marker_that_does_not_fit_evicts_nothing(void **state)
     expect_after(w, 51000, 2, 2, 1);
 }
 
-static void a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams(void **state)
+static void a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams(void **state)
 {
     struct world *from = *state;
     size_t refused = 0;
-    make_past(from);
+    fill_streams_for_restore(from);
     for (size_t without = 1; without <= 5 + stream_test_rows(from, TABLE_STREAM_PARTS); without++) {
         struct world *w = world_new();
         struct restore_rows rows;
@@ -821,7 +828,7 @@ static void batches_replies_and_rows_have_golden_bytes(void **state)
                                    1, 0, 0, 0,  'a', 'd', 'a', 't', 'a'};
     static const uint8_t reply[] = {0, 1};
     struct world *w = *state;
-    struct stream_publish publish = on("a");
+    struct stream_publish publish = publish_on_subject("a");
     struct stream_batch batch;
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     publish.msg_id = str("i");
@@ -832,7 +839,7 @@ static void batches_replies_and_rows_have_golden_bytes(void **state)
     assert_true(bytes_eq(w->result.reply, bytes_of(reply, sizeof(reply))));
     world_free(w);
     w = *state = world_new();
-    make_past(w);
+    fill_streams_for_restore(w);
     assert_int_equal(world_digest(w).low, UINT64_C(0x84b8f092884e6e78));
 }
 
@@ -970,16 +977,16 @@ int main(void)
         WORLD_TEST(a_cluster_has_a_limited_number_of_streams),
         WORLD_TEST(all_streams_together_are_bounded_in_bytes),
         WORLD_TEST(a_stream_is_compared_with_a_limited_number_of_subjects),
-        WORLD_TEST(unsound_configurations_are_refused_in_words_that_clients_know),
-        WORLD_TEST(a_seal_is_for_ever),
+        WORLD_TEST(invalid_configurations_get_the_errors_that_clients_expect),
+        WORLD_TEST(a_sealed_stream_cannot_be_unsealed),
         WORLD_TEST(a_stream_and_its_dead_letters_get_one_group),
         WORLD_TEST(headers_are_conditions),
-        WORLD_TEST(rules_of_the_stream_refuse),
+        WORLD_TEST(the_stream_configuration_rejects_forbidden_operations),
         WORLD_TEST(late_configurations_change_nothing),
         WORLD_TEST(a_batch_writes_few_rows_and_reports_once),
         WORLD_TEST(a_full_batch_takes_nothing_more_and_a_broken_one_does_nothing),
         WORLD_TEST(long_purges_go_in_steps),
-        WORLD_TEST(ticks_finish_what_new_limits_ask_for),
+        WORLD_TEST(ticks_finish_the_removals_that_new_limits_require),
         WORLD_TEST(old_messages_and_ids_go_by_ticks),
         WORLD_TEST(the_longest_subjects_are_kept_apart),
         WORLD_TEST(more_subjects_than_an_entry_holds_are_all_counted),
@@ -994,7 +1001,7 @@ int main(void)
         WORLD_TEST(a_marker_outlives_max_age_and_a_restore),
         WORLD_TEST(markers_for_many_keys_take_several_ticks),
         WORLD_TEST(a_marker_that_does_not_fit_evicts_nothing),
-        WORLD_TEST(a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams),
+        WORLD_TEST(a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams),
         WORLD_TEST(consumers_come_back_whole_or_not_at_all),
         WORLD_TEST(pages_that_wait_for_a_tick_do_not_come_back),
         WORLD_TEST(batches_replies_and_rows_have_golden_bytes),

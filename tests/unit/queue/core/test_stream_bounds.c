@@ -10,7 +10,7 @@ enum {
     SEARCH_READS = 9000 /* of an entry, at most */
 };
 
-static struct consumer_config worker(const char *name, const char *filters)
+static struct consumer_config worker_config(const char *name, const char *filters)
 {
     return (struct consumer_config){.name = bytes_of_str(name),
                                     .filters = bytes_of_str(filters),
@@ -112,7 +112,7 @@ static void the_message_before_a_deleted_last_is_searched_in_steps_and_once(void
 
 static void ack_far_last(struct rig *r, enum stream_retention retention)
 {
-    struct consumer_config config = worker("c", "s.a");
+    struct consumer_config config = worker_config("c", "s.a");
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = retention});
     rig_put(r, &config);
     uint64_t last = publish_far_last(r);
@@ -163,7 +163,8 @@ static void purges_share_the_time_of_an_entry(void **state)
 static void a_start_at_the_last_is_searched_in_steps_and_misses_nothing(void **state)
 {
     struct rig *r = *state;
-    struct consumer_config configs[] = {worker("c", "s.*.y s.*.x"), worker("none", "s.*.z")};
+    struct consumer_config configs[] = {worker_config("c", "s.*.y s.*.x"),
+                                        worker_config("none", "s.*.z")};
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     publish_subjects(r, 9000, 10000);
     rig_publish(r, "s.other", 1);
@@ -207,7 +208,7 @@ static void costly_consumers_are_made_by_several_entries(void **state)
     for (int i = 0; i < 30; i++) {
         char name[16];
         (void)snprintf(name, sizeof(name), "%d", i);
-        struct consumer_config config = worker(name, "s.*.x");
+        struct consumer_config config = worker_config(name, "s.*.x");
         config.start = CONSUMER_START_LAST_PER_SUBJECT;
         add_put(r, &config);
     }
@@ -254,7 +255,7 @@ static void acks_of_all_leave_their_pages_to_ticks(void **state)
     size_t rows = 0;
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
     for (size_t i = 0; i < 4; i++) {
-        struct consumer_config config = worker(names[i], "");
+        struct consumer_config config = worker_config(names[i], "");
         config.acks = CONSUMER_ACKS_ALL;
         rig_put(r, &config);
     }
@@ -271,10 +272,10 @@ static void acks_of_all_leave_their_pages_to_ticks(void **state)
     rig_run(r);
     assert_in_range(rig_cost.consumer_writes, 1, 80);
     for (size_t i = 0; i < 4; i++) {
-        struct consumer_status outlook = rig_look(r, bytes_of_str(names[i]));
+        struct consumer_status status = rig_look(r, bytes_of_str(names[i]));
         assert_int_equal(rig_result(r).verdict, CONSUMER_DONE);
-        assert_int_equal(outlook.ack_pending, 100 - i);
-        assert_int_equal(outlook.floor.seq, 7900 + i);
+        assert_int_equal(status.ack_pending, 100 - i);
+        assert_int_equal(status.floor.seq, 7900 + i);
     }
     assert_int_equal(rig_state(r, RIG_STREAM).first, 7901);
     assert_int_equal(table_each(&r->txn, TABLE_CONSUMERS, (struct bytes){0}, count_row, &rows),
@@ -287,7 +288,7 @@ static enum consumer_result_code put_many(struct rig *r, const char *name, const
                                           int from, int count)
 {
     struct buf filters;
-    struct consumer_config config = worker(name, "");
+    struct consumer_config config = worker_config(name, "");
     buf_init(&filters, STREAM_SUBJECTS_BYTES);
     for (int i = 0; i < count; i++) {
         assert_int_equal(buf_printf(&filters, "%s%s.%d", i > 0 ? " " : "", head, from + i), ERR_OK);
@@ -311,7 +312,7 @@ static void a_worker_is_compared_with_a_limited_number_of_filters(void **state)
     assert_int_equal(put_many(r, "e", "s.*", 2000, 2), CONSUMER_CREATED);
 }
 
-static void publishes_that_must_ask_everybody_are_refused_in_the_end(void **state)
+static void publishes_that_check_every_consumer_are_eventually_rejected(void **state)
 {
     struct rig *r = *state;
     struct stream_result result = {.error = 0};
@@ -370,7 +371,7 @@ static void a_stream_has_a_limited_number_of_consumers(void **state)
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     for (int i = 1; i < CONSUMER_PER_STREAM_MAX; i++) {
         (void)snprintf(name, sizeof(name), "%06d", i);
-        const struct consumer_config config = worker(name, "");
+        const struct consumer_config config = worker_config(name, "");
         add_put(r, &config);
         if (i % 100 == 0 || i == CONSUMER_PER_STREAM_MAX - 1) {
             run_steps(r, UINT32_MAX);
@@ -408,7 +409,7 @@ static void only_a_consumer_with_long_lists_needs_level_4_to_be_restored(void **
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     for (int more = 0; more < 2; more++) {
         int rows = 0;
-        struct consumer_config config = worker("backoff", "");
+        struct consumer_config config = worker_config("backoff", "");
         config.backoff_count = (uint32_t)(CONSUMER_BACKOFF_LEVEL_3 + more);
         (void)rig_put(r, &config);
         (void)put_many(r, "filters", "s", 0, CONSUMER_FILTERS_LEVEL_3 + more);
@@ -433,7 +434,7 @@ int main(void)
         RIG_TEST(a_count_reads_each_subject_once_and_no_row_for_a_message),
         RIG_TEST(acks_of_all_leave_their_pages_to_ticks),
         RIG_TEST(a_worker_is_compared_with_a_limited_number_of_filters),
-        RIG_TEST(publishes_that_must_ask_everybody_are_refused_in_the_end),
+        RIG_TEST(publishes_that_check_every_consumer_are_eventually_rejected),
         RIG_TEST(the_consumers_of_a_group_are_bounded_in_bytes),
         RIG_TEST(a_stream_has_a_limited_number_of_consumers),
         RIG_TEST(unacknowledged_messages_are_limited_without_max_ack_pending),

@@ -29,7 +29,7 @@ enum {
     SINGLE_FILTERS = FILTER_COUNT - 2
 };
 
-struct kept {
+struct model_message {
     bool live;
     uint32_t subject;
     uint32_t size;
@@ -59,17 +59,17 @@ struct model {
     uint64_t id_sequence[IDS];
     clk_ms id_ms[IDS];
     struct stream_result wanted[OPS_MAX];
-    struct kept kept[SEQUENCES];
+    struct model_message kept[SEQUENCES];
 };
 
-static uint64_t below(struct model *m, uint64_t bound)
+static uint64_t random_below(struct model *m, uint64_t bound)
 {
     return rnd_below(&m->rnd, bound);
 }
 
 static bool one_in(struct model *m, uint64_t count)
 {
-    return below(m, count) == 0;
+    return random_below(m, count) == 0;
 }
 
 /* ---- the naive stream ------------------------------------------------------------------------ */
@@ -97,9 +97,9 @@ static uint64_t first_of_all(struct model *m)
     return m->first;
 }
 
-static void take_out(struct model *m, uint64_t sequence, bool by_consumers)
+static void remove_message(struct model *m, uint64_t sequence, bool by_consumers)
 {
-    struct kept *kept = &m->kept[sequence];
+    struct model_message *kept = &m->kept[sequence];
     m->erased += !by_consumers && sequence != first_of_all(m) ? 1 : 0;
     kept->live = false;
     m->counts[kept->subject]--;
@@ -122,7 +122,7 @@ static uint64_t end_of(const struct model *m, uint32_t subject, bool last)
 static void trim_subject(struct model *m, uint32_t subject, uint64_t most)
 {
     while (most > 0 && m->counts[subject] > most) {
-        take_out(m, end_of(m, subject, false), false);
+        remove_message(m, end_of(m, subject, false), false);
     }
 }
 
@@ -134,11 +134,11 @@ static void trim(struct model *m)
             (c->max_bytes > 0 && m->bytes > c->max_bytes) ||
             (c->max_age_ns > 0 &&
              m->kept[first_of_all(m)].time_ns + c->max_age_ns <= CLK_MS(m->w->time_ms)))) {
-        take_out(m, first_of_all(m), false);
+        remove_message(m, first_of_all(m), false);
     }
 }
 
-static bool has_no_room(const struct model *m, uint32_t subject, uint32_t size)
+static bool exceeds_limits(const struct model *m, uint32_t subject, uint32_t size)
 {
     const struct stream_config *c = &m->entry.config;
     bool replaces = c->max_per_subject > 0 && m->counts[subject] >= c->max_per_subject;
@@ -149,12 +149,13 @@ static bool has_no_room(const struct model *m, uint32_t subject, uint32_t size)
             (c->max_bytes > 0 && m->bytes + weight_of(size) - freed > c->max_bytes));
 }
 
-static void keep(struct model *m, uint32_t subject, uint32_t size, enum stream_rollup rollup)
+static void store_message(struct model *m, uint32_t subject, uint32_t size,
+                          enum stream_rollup rollup)
 {
     while (rollup == STREAM_ROLLUP_ALL && m->messages > 0) {
-        take_out(m, first_of_all(m), false);
+        remove_message(m, first_of_all(m), false);
     }
-    m->kept[++m->last] = (struct kept){true, subject, size, m->last_ns};
+    m->kept[++m->last] = (struct model_message){true, subject, size, m->last_ns};
     m->counts[subject]++;
     m->messages++;
     m->stored++;
@@ -163,8 +164,8 @@ static void keep(struct model *m, uint32_t subject, uint32_t size, enum stream_r
     trim(m);
 }
 
-static struct stream_result take(struct model *m, const struct stream_publish *p, uint32_t subject,
-                                 uint32_t id)
+static struct stream_result apply_publish(struct model *m, const struct stream_publish *p,
+                                          uint32_t subject, uint32_t id)
 {
     uint32_t size = (uint32_t)(STREAM_STORED_HEAD + p->message.subject.len + p->message.data.len);
     if (id > 0 && m->id_sequence[id] > 0 && m->w->time_ms - m->id_ms[id] < WINDOW_MS) {
@@ -177,7 +178,7 @@ static struct stream_result take(struct model *m, const struct stream_publish *p
     if (p->expected_msg_id.len > 0 && p->expected_msg_id.len != m->last_id) {
         return (struct stream_result){.error = STREAM_E_WRONG_MSG_ID};
     }
-    if (has_no_room(m, subject, size)) {
+    if (exceeds_limits(m, subject, size)) {
         return (struct stream_result){.error = STREAM_E_STORE_FAILED};
     }
     uint64_t now_ns = CLK_MS(m->w->time_ms);
@@ -188,12 +189,12 @@ static struct stream_result take(struct model *m, const struct stream_publish *p
     if (m->entry.config.retention == STREAM_INTEREST && !is_needed(m, m->last + 1)) {
         m->last++;
     } else {
-        keep(m, subject, size, p->rollup);
+        store_message(m, subject, size, p->rollup);
     }
     return (struct stream_result){.value = m->last};
 }
 
-static bool is_chosen(const struct model *m, const struct stream_selection *choice, uint64_t at)
+static bool is_selected(const struct model *m, const struct stream_selection *choice, uint64_t at)
 {
     uint32_t subject = m->kept[at].subject;
     return m->kept[at].live && at >= choice->from && (choice->to == 0 || at <= choice->to) &&
@@ -203,24 +204,26 @@ static bool is_chosen(const struct model *m, const struct stream_selection *choi
 
 /* ---- operations: each is written, and done to the naive stream ------------------------------- */
 
-static uint64_t some_sequence(struct model *m)
+static uint64_t random_sequence(struct model *m)
 {
     uint64_t first = first_of_all(m);
-    return one_in(m, 4) ? m->last : first - 1 + below(m, m->last + 3 - first);
+    return one_in(m, 4) ? m->last : first - 1 + random_below(m, m->last + 3 - first);
 }
 
-static struct stream_result some_publish(struct model *m)
+static struct stream_result random_publish(struct model *m)
 {
     static const char text[IDS + 10] = "ids differ by their length";
     uint32_t subject =
-        (uint32_t)below(m, one_in(m, 2) ? m->subject_count : 1 + m->subject_count / 9);
-    uint32_t id = one_in(m, 6) ? (uint32_t)below(m, IDS) : 0;
+        (uint32_t)random_below(m, one_in(m, 2) ? m->subject_count : 1 + m->subject_count / 9);
+    uint32_t id = one_in(m, 6) ? (uint32_t)random_below(m, IDS) : 0;
     struct stream_publish p = {
-        .message = {bytes_of_str(m->subjects[subject]), {NULL, 0}, bytes_of(text, below(m, 40))},
+        .message = {bytes_of_str(m->subjects[subject]),
+                    {NULL, 0},
+                    bytes_of(text, random_below(m, 40))},
         .msg_id = bytes_of(text, id),
-        .expected_msg_id = bytes_of(text, one_in(m, 20) ? m->last_id + below(m, 2) : 0),
+        .expected_msg_id = bytes_of(text, one_in(m, 20) ? m->last_id + random_below(m, 2) : 0),
         .expects_last = one_in(m, 20),
-        .expected_last = m->last + below(m, 2),
+        .expected_last = m->last + random_below(m, 2),
         .expects_subject_last = one_in(m, 8),
         .expected_subject_last = one_in(m, 3) ? 0 : end_of(m, subject, true),
         .rollup = one_in(m, 1500) ? STREAM_ROLLUP_ALL
@@ -228,36 +231,36 @@ static struct stream_result some_publish(struct model *m)
                                   : STREAM_ROLLUP_NONE,
     };
     assert_int_equal(stream_write_publish(&m->batch, STREAM_TEST_ID, &p), ERR_OK);
-    return take(m, &p, subject, id);
+    return apply_publish(m, &p, subject, id);
 }
 
-static struct stream_result some_purge(struct model *m)
+static struct stream_result random_purge(struct model *m)
 {
-    struct stream_purge purge = {.filter = bytes_of_str(FILTERS[below(m, SINGLE_FILTERS)])};
+    struct stream_purge purge = {.filter = bytes_of_str(FILTERS[random_below(m, SINGLE_FILTERS)])};
     struct stream_selection choice = {.filters = purge.filter};
     struct stream_result result = {.error = 0};
-    purge.below = one_in(m, 2) ? some_sequence(m) : 0;
-    purge.keep = purge.below == 0 ? below(m, 1 + m->messages / (1 + below(m, 9))) : 0;
+    purge.below = one_in(m, 2) ? random_sequence(m) : 0;
+    purge.keep = purge.below == 0 ? random_below(m, 1 + m->messages / (1 + random_below(m, 9))) : 0;
     assert_int_equal(stream_write_purge(&m->batch, STREAM_TEST_ID, &purge), ERR_OK);
     uint64_t end = purge.below > 0 ? purge.below : m->last + 1;
     for (uint64_t left = purge.keep; left > 0 && end > 1;) {
-        left -= is_chosen(m, &choice, --end) ? 1 : 0;
+        left -= is_selected(m, &choice, --end) ? 1 : 0;
     }
     for (uint64_t at = m->first; at < end; at++) {
-        if (is_chosen(m, &choice, at)) {
-            take_out(m, at, false);
+        if (is_selected(m, &choice, at)) {
+            remove_message(m, at, false);
             result.value++;
         }
     }
     return result;
 }
 
-static struct stream_result some_erase(struct model *m)
+static struct stream_result random_erase(struct model *m)
 {
-    uint64_t at = some_sequence(m);
+    uint64_t at = random_sequence(m);
     assert_int_equal(stream_write_delete_msg(&m->batch, STREAM_TEST_ID, at), ERR_OK);
     if (is_live(m, at)) {
-        take_out(m, at, false);
+        remove_message(m, at, false);
         return (struct stream_result){.error = 0};
     }
     bool inside = at >= first_of_all(m) && at <= m->last;
@@ -265,31 +268,31 @@ static struct stream_result some_erase(struct model *m)
                                                   : STREAM_E_DELETE_FAILED};
 }
 
-static struct stream_result some_acknowledgement(struct model *m)
+static struct stream_result random_acknowledgement(struct model *m)
 {
     uint8_t op = one_in(m, 20) ? OP_REVIEW : OP_RELEASE;
-    uint64_t ends[2] = {some_sequence(m), 0};
+    uint64_t ends[2] = {random_sequence(m), 0};
     enum stream_retention retention = m->entry.config.retention;
-    ends[1] = ends[0] + (op == OP_REVIEW ? below(m, 200) : 0);
+    ends[1] = ends[0] + (op == OP_REVIEW ? random_below(m, 200) : 0);
     assert_int_equal(stream_write_op(&m->batch, op, STREAM_TEST_ID, bytes_of(ends, sizeof(ends))),
                      ERR_OK);
     for (uint64_t at = ends[0]; at <= ends[1] && retention != STREAM_LIMITS; at++) {
         bool unasked = op == OP_RELEASE && retention == STREAM_WORK_QUEUE;
         if (is_live(m, at) && (unasked || !is_needed(m, at))) {
-            take_out(m, at, true);
+            remove_message(m, at, true);
         }
     }
     return (struct stream_result){.error = 0};
 }
 
-static struct stream_result some_configuration(struct model *m)
+static struct stream_result random_configuration(struct model *m)
 {
     static const uint64_t per_subject[] = {0, 0, 0, 1, 2, 5, 64, 70};
     struct stream_config *c = &m->entry.config;
-    c->max_messages = one_in(m, 3) ? 1 + below(m, 600) : 0;
-    c->max_bytes = one_in(m, 4) ? 100 + below(m, 40000) : 0;
-    c->max_age_ns = one_in(m, 4) ? CLK_MS(4500 + 1000 * below(m, 20)) : 0;
-    c->max_per_subject = per_subject[below(m, 8)];
+    c->max_messages = one_in(m, 3) ? 1 + random_below(m, 600) : 0;
+    c->max_bytes = one_in(m, 4) ? 100 + random_below(m, 40000) : 0;
+    c->max_age_ns = one_in(m, 4) ? CLK_MS(4500 + 1000 * random_below(m, 20)) : 0;
+    c->max_per_subject = per_subject[random_below(m, 8)];
     c->discard_new = one_in(m, 4);
     c->discard_new_per_subject = c->discard_new && c->max_per_subject > 0 && one_in(m, 3);
     m->entry.version++;
@@ -301,17 +304,17 @@ static struct stream_result some_configuration(struct model *m)
     return (struct stream_result){.flag = true};
 }
 
-static struct stream_result some_operation(struct model *m)
+static struct stream_result random_operation(struct model *m)
 {
     if (one_in(m, 30)) {
         assert_int_equal(stream_write_tick(&m->batch), ERR_OK);
         trim(m);
         return (struct stream_result){.error = 0};
     }
-    return one_in(m, 8)     ? some_acknowledgement(m)
-           : one_in(m, 8)   ? some_erase(m)
-           : one_in(m, 400) ? some_purge(m)
-                            : some_publish(m);
+    return one_in(m, 8)     ? random_acknowledgement(m)
+           : one_in(m, 8)   ? random_erase(m)
+           : one_in(m, 400) ? random_purge(m)
+                            : random_publish(m);
 }
 
 /* ---- the real one ---------------------------------------------------------------------------- */
@@ -388,19 +391,20 @@ static void run_batch(struct model *m)
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-static void compare_choice(struct model *m, const struct stream *stream)
+static void compare_selection(struct model *m, const struct stream *stream)
 {
-    struct stream_selection choice = {.filters = bytes_of_str(FILTERS[below(m, FILTER_COUNT)])};
+    struct stream_selection choice = {.filters =
+                                          bytes_of_str(FILTERS[random_below(m, FILTER_COUNT)])};
     struct stream_cursor cursor;
     struct stream_msg_meta item;
     uint64_t count = 0;
     uint64_t counted = 0;
-    choice.from = one_in(m, 2) ? some_sequence(m) : 0;
-    choice.to = one_in(m, 3) ? some_sequence(m) : 0;
-    choice.lasts_to = one_in(m, 3) ? some_sequence(m) : 0;
+    choice.from = one_in(m, 2) ? random_sequence(m) : 0;
+    choice.to = one_in(m, 3) ? random_sequence(m) : 0;
+    choice.lasts_to = one_in(m, 3) ? random_sequence(m) : 0;
     stream_cursor_init(&cursor, &m->w->txn, stream, &choice);
     for (uint64_t at = m->first; at <= m->last + 1; at++) {
-        if (at <= m->last && !is_chosen(m, &choice, at)) {
+        if (at <= m->last && !is_selected(m, &choice, at)) {
             continue;
         }
         enum err err = ERR_INCOMPLETE;
@@ -424,15 +428,16 @@ static void compare_choice(struct model *m, const struct stream *stream)
 static void compare_points(struct model *m, const struct stream *stream)
 {
     struct table_txn *txn = &m->w->txn;
-    struct stream_selection choice = {.filters = bytes_of_str(FILTERS[below(m, SINGLE_FILTERS)])};
+    struct stream_selection choice = {.filters =
+                                          bytes_of_str(FILTERS[random_below(m, SINGLE_FILTERS)])};
     struct stream_msg_meta item;
-    uint64_t from = some_sequence(m);
+    uint64_t from = random_sequence(m);
     uint64_t got = 0;
     uint64_t mask = 0;
     uint64_t at = m->last;
     assert_int_equal(stream_msg_meta_get(txn, stream, from, &item),
                      is_live(m, from) ? ERR_OK : ERR_NOT_FOUND);
-    while (at > 0 && !is_chosen(m, &choice, at)) {
+    while (at > 0 && !is_selected(m, &choice, at)) {
         at--;
     }
     struct stream_subject_search search = {.found = 0};
@@ -452,7 +457,7 @@ static void compare_points(struct model *m, const struct stream *stream)
         assert_int_equal(got, at);
         assert_int_equal(mask >> i & 1, is_live(m, at + i));
     }
-    uint64_t time_ns = m->kept[from].time_ns + below(m, 2);
+    uint64_t time_ns = m->kept[from].time_ns + random_below(m, 2);
     for (at = 1; at <= m->last && !(m->kept[at].live && m->kept[at].time_ns >= time_ns);) {
         at++;
     }
@@ -481,7 +486,7 @@ static void compare(struct model *m)
     }
     assert_int_equal(stream.subjects, subjects);
     for (int i = 0; i < 3; i++) {
-        compare_choice(m, &stream);
+        compare_selection(m, &stream);
         compare_points(m, &stream);
     }
 }
@@ -490,11 +495,11 @@ static void compare(struct model *m)
 static void run_entry(struct model *m, bool configures)
 {
     uint64_t erased = configures ? 0 : stream_test_get(m->w, STREAM_TEST_ID).interior_removals;
-    m->w->time_ms += 1000 * below(m, 2);
-    m->coin += below(m, 2);
+    m->w->time_ms += 1000 * random_below(m, 2);
+    m->coin += random_below(m, 2);
     m->erased = 0;
-    for (uint64_t i = 0, count = 1 + below(m, one_in(m, 4) ? 3 : OPS_MAX); i < count; i++) {
-        m->wanted[i] = configures && i == 0 ? some_configuration(m) : some_operation(m);
+    for (uint64_t i = 0, count = 1 + random_below(m, one_in(m, 4) ? 3 : OPS_MAX); i < count; i++) {
+        m->wanted[i] = configures && i == 0 ? random_configuration(m) : random_operation(m);
     }
     run_batch(m);
     compare(m);

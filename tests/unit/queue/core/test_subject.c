@@ -92,7 +92,7 @@ static void overlap_and_subset_are_what_the_subjects_say(void **state)
 }
 
 /* Entries of `held` come and go, and the tree is searched for those of `queries`. */
-static void compare_with_a_list(const struct names *held, const struct names *asked, bool under)
+static void compare_with_a_list(const struct names *held, const struct names *queries, bool under)
 {
     struct subject_entry entries[NAMES_MAX] = {0};
     struct subject_tree *tree = subject_tree_new(SEED);
@@ -106,7 +106,7 @@ static void compare_with_a_list(const struct names *held, const struct names *as
         } else if (round % 30 == 0) {
             subject_tree_add(tree, &entries[i], name(held, i));
         }
-        struct bytes text = name(asked, rnd_below(&rnd, asked->count));
+        struct bytes text = name(queries, rnd_below(&rnd, queries->count));
         struct subject_match_list found =
             under ? subject_tree_match_filter(tree, text) : subject_tree_match(tree, text);
         int times[NAMES_MAX] = {0};

@@ -19,7 +19,7 @@ static const struct blocks_stream_key orders = {.group = 2, .stream = 7, .born =
 struct rig {
     struct mem_disk *disk;
     struct blocks *blocks;
-    struct blocks_liveness judge;
+    struct blocks_liveness liveness;
     struct blocks_reader reader;
     const struct blocks_stream_key *key;
     bool dead[SEQS];
@@ -36,10 +36,10 @@ static struct bytes text_of(const struct blocks_stream_key *key, uint64_t seq, u
     return bytes_of(to, len);
 }
 
-static bool next_alive(struct blocks_liveness *judge, uint64_t from,
+static bool next_alive(struct blocks_liveness *liveness, uint64_t from,
                        struct blocks_seq_mask *ret_span)
 {
-    const struct rig *rig = CONTAINER_OF(judge, struct rig, judge);
+    const struct rig *rig = CONTAINER_OF(liveness, struct rig, liveness);
     while (from < SEQS && rig->dead[from]) {
         from++;
     }
@@ -62,7 +62,7 @@ static struct rig *rig_on(struct mem_disk *disk)
     struct rig *rig = mem_alloc(sizeof(*rig));
     rig->disk = disk;
     rig->key = &orders;
-    rig->judge = (struct blocks_liveness){.next = next_alive, .is_complete = true};
+    rig->liveness = (struct blocks_liveness){.next = next_alive, .is_complete = true};
     reopen(rig);
     return rig;
 }
@@ -136,13 +136,13 @@ static uint64_t used(struct rig *rig)
     return mem_disk_used(rig->disk);
 }
 
-static void tidy(struct rig *rig)
+static void compact_all(struct rig *rig)
 {
     int calls = 0;
     do {
-        assert_int_equal(blocks_compact(rig->blocks, rig->key, &rig->judge, NULL), ERR_OK);
+        assert_int_equal(blocks_compact(rig->blocks, rig->key, &rig->liveness, NULL), ERR_OK);
         assert_true(++calls < 100);
-    } while (rig->judge.again);
+    } while (rig->liveness.again);
 }
 
 static void remove_all_but_each(struct rig *rig, uint64_t upto, uint64_t each)
@@ -212,7 +212,7 @@ static void what_was_synced_survives_a_crash_at_any_byte(void **state)
         before = count;
         if (bytes % 64 == 0) { /* the log is applied again */
             append(after, 366, 400);
-            tidy(after);
+            compact_all(after);
             assert_int_equal(present(after, 1, 400), 400);
         }
         rig_free(after);
@@ -293,7 +293,7 @@ static void scrub_all(struct rig *rig)
     }
 }
 
-static void the_scrubber_finds_damage_and_the_file_goes_once_it_is_mended(void **state)
+static void the_scrubber_finds_corruption_and_the_file_is_deleted_after_repair(void **state)
 {
     (void)state;
     struct rig *rig = rig_on(mem_disk_new(1));
@@ -306,15 +306,15 @@ static void the_scrubber_finds_damage_and_the_file_goes_once_it_is_mended(void *
     assert_true(mem_disk_forget(rig->disk, "2-7-b-3.blk"));
     scrub_all(rig);
     assert_int_equal(blocks_stats(rig->blocks).damaged_files, 3);
-    rig->judge.is_complete = false;
-    tidy(rig);
+    rig->liveness.is_complete = false;
+    compact_all(rig);
     assert_int_equal(blocks_stats(rig->blocks).damaged_files, 3);
     assert_in_range(present(rig, 1, 1000), 700, 800);
     for (uint64_t seq = 1; seq <= 1000; seq++) {
         assert_true(rig->found[seq] || try_append(rig, BLOCKS_OLD, seq, seq) == ERR_OK);
     }
-    rig->judge.is_complete = true;
-    tidy(rig);
+    rig->liveness.is_complete = true;
+    compact_all(rig);
     assert_int_equal(blocks_stats(rig->blocks).damaged_files, 0);
     mem_disk_crash(rig->disk, MEM_DISK_LOST);
     reopen(rig);
@@ -331,13 +331,13 @@ static void files_go_whole_when_their_messages_have_gone(void **state)
     uint64_t written = blocks_stats(rig->blocks).written;
     for (uint64_t upto = 10; upto <= 3000; upto += 10) { /* a queue at work */
         remove_all_but_each(rig, upto, 0);
-        assert_int_equal(blocks_compact(rig->blocks, rig->key, &rig->judge, NULL), ERR_OK);
+        assert_int_equal(blocks_compact(rig->blocks, rig->key, &rig->liveness, NULL), ERR_OK);
     }
     assert_int_equal(blocks_stats(rig->blocks).written, written);
     assert_in_range(used(rig), written / 4, written / 4 + FILE_BYTES);
     assert_alive_are_there(rig, 4000);
     remove_all_but_each(rig, 4000, 0);
-    tidy(rig);
+    compact_all(rig);
     assert_null(mem_disk_name(rig->disk, 0));
     assert_int_equal(blocks_stats(rig->blocks).bytes, 0);
     rig_free(rig);
@@ -358,7 +358,7 @@ static void sparse_files_are_compacted_and_no_failure_of_that_loses_anything(voi
             mem_disk_fail(tried->disk, step % MEM_DISK_FAULTS, (int)step / MEM_DISK_FAULTS);
         }
         for (int i = 0;
-             i < 4 && blocks_compact(tried->blocks, &orders, &tried->judge, NULL) == ERR_OK;) {
+             i < 4 && blocks_compact(tried->blocks, &orders, &tried->liveness, NULL) == ERR_OK;) {
             i++;
         }
         mem_disk_fail(tried->disk, step % MEM_DISK_FAULTS, -1);
@@ -368,7 +368,7 @@ static void sparse_files_are_compacted_and_no_failure_of_that_loses_anything(voi
         rig_free(tried);
     }
     remove_all_but_each(rig, 1000, 10);
-    tidy(rig);
+    compact_all(rig);
     assert_alive_are_there(rig, 1000);
     assert_true(used(rig) < full / 7);
     rig_free(rig);
@@ -383,7 +383,7 @@ static void what_many_starts_have_written_again_and_again_is_kept_once(void **st
         mem_disk_crash(rig->disk, MEM_DISK_KILLED);
         reopen(rig);
     }
-    tidy(rig);
+    compact_all(rig);
     assert_true(blocks_stats(rig->blocks).files <= 10 && used(rig) < FILE_BYTES);
     mem_disk_crash(rig->disk, MEM_DISK_LOST);
     reopen(rig);
@@ -437,7 +437,7 @@ static void a_group_is_synced_and_forgotten_by_itself(void **state)
     rig_free(rig);
 }
 
-static void nothing_above_a_cut_comes_back(void **state)
+static void truncated_messages_do_not_come_back(void **state)
 {
     (void)state;
     struct rig *rig = rig_on(mem_disk_new(1));
@@ -473,7 +473,7 @@ static void a_record_by_itself_is_bound_to_its_stream(void **state)
 }
 
 /* As a node does it: after a crash all that was not synced is appended again. */
-static void random_stories_lose_nothing_that_was_synced(void **state)
+static void random_operations_lose_nothing_that_was_synced(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 40; seed++) {
@@ -493,7 +493,8 @@ static void random_stories_lose_nothing_that_was_synced(void **state)
                     rig->dead[at + i] |= at + i <= synced && rnd_below(&rnd, 10) > 0;
                 }
             } else if (what < 8) {
-                assert_int_equal(blocks_compact(rig->blocks, &orders, &rig->judge, NULL), ERR_OK);
+                assert_int_equal(blocks_compact(rig->blocks, &orders, &rig->liveness, NULL),
+                                 ERR_OK);
             } else if (what < 9) {
                 sync_all(rig);
                 synced = last;
@@ -518,15 +519,15 @@ int main(void)
         cmocka_unit_test(a_flipped_bit_costs_one_message_at_most),
         cmocka_unit_test(a_file_under_another_name_gives_nothing),
         cmocka_unit_test(a_record_inside_of_a_torn_message_is_no_message),
-        cmocka_unit_test(the_scrubber_finds_damage_and_the_file_goes_once_it_is_mended),
+        cmocka_unit_test(the_scrubber_finds_corruption_and_the_file_is_deleted_after_repair),
         cmocka_unit_test(files_go_whole_when_their_messages_have_gone),
         cmocka_unit_test(sparse_files_are_compacted_and_no_failure_of_that_loses_anything),
         cmocka_unit_test(what_many_starts_have_written_again_and_again_is_kept_once),
         cmocka_unit_test(a_full_disk_takes_the_messages_later_and_a_failed_sync_is_final),
         cmocka_unit_test(a_group_is_synced_and_forgotten_by_itself),
-        cmocka_unit_test(nothing_above_a_cut_comes_back),
+        cmocka_unit_test(truncated_messages_do_not_come_back),
         cmocka_unit_test(a_record_by_itself_is_bound_to_its_stream),
-        cmocka_unit_test(random_stories_lose_nothing_that_was_synced),
+        cmocka_unit_test(random_operations_lose_nothing_that_was_synced),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

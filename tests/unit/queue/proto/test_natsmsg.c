@@ -55,7 +55,7 @@ static void operations_are_read_whole_and_written_in_one_form(void **state)
     }
 }
 
-static void each_fault_is_told_as_soon_as_it_shows(void **state)
+static void each_protocol_error_is_reported_as_early_as_possible(void **state)
 {
     static const struct {
         const char *text;
@@ -133,7 +133,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(operations_are_read_whole_and_written_in_one_form),
-        cmocka_unit_test(each_fault_is_told_as_soon_as_it_shows),
+        cmocka_unit_test(each_protocol_error_is_reported_as_early_as_possible),
         cmocka_unit_test(a_block_gives_its_status_and_its_fields),
         cmocka_unit_test(no_text_makes_a_line_of_its_own_in_a_block),
     };
