@@ -75,23 +75,23 @@ static void power_off(uint32_t id)
     world->at[id].booted_us = world->now_us;
 }
 
-static void exchange(uint32_t asker, uint32_t peer)
+static void exchange(uint32_t requester, uint32_t peer)
 {
     uint8_t request[CLOCKS_MESSAGE_BYTES];
     uint8_t response[CLOCKS_MESSAGE_BYTES];
     bool responds = false;
-    clocks_encode_request(reading_of(asker), request);
-    assert_int_equal(clocks_handle_message(clocks_of(peer), reading_of(peer), asker,
+    clocks_encode_request(reading_of(requester), request);
+    assert_int_equal(clocks_handle_message(clocks_of(peer), reading_of(peer), requester,
                                            bytes_of(request, sizeof(request)), response, &responds),
                      ERR_OK);
     assert_true(responds);
     world->now_us += world->delay_us;
-    assert_int_equal(clocks_handle_message(clocks_of(asker), reading_of(asker), peer,
+    assert_int_equal(clocks_handle_message(clocks_of(requester), reading_of(requester), peer,
                                            bytes_of(response, sizeof(response)), request,
                                            &responds),
                      ERR_OK);
     assert_false(responds);
-    clocks_update(clocks_of(asker), reading_of(asker));
+    clocks_update(clocks_of(requester), reading_of(requester));
 }
 
 static void tick(uint32_t id)

@@ -102,7 +102,7 @@ static struct level_raise_inputs view_of(struct world *w)
     return view;
 }
 
-static void it_rises_an_hour_after_all_know_it_or_at_once_when_it_is_new(void **state)
+static void the_level_rises_after_an_hour_or_at_once_in_a_new_cluster(void **state)
 {
     struct level_raise_inputs view = view_of(*state);
     view.known_since = CLK_S(10);
@@ -127,7 +127,7 @@ static void a_second_upgrade_starts_the_waiting_period_again(void **state)
     assert_true(level_raise_is_due(&view, 2 * LEVEL_RAISE_DELAY));
 }
 
-static void it_is_kept_at_the_level_that_was_said(void **state)
+static void a_hold_keeps_the_requested_level(void **state)
 {
     struct world *w = *state;
     assert_int_equal(level_hold_encode(LEVEL_FIRST, &w->body), ERR_OK);
@@ -147,9 +147,9 @@ int main(void)
         WORLD_TEST(other_settings_are_no_level),
         WORLD_TEST(a_large_setting_needs_the_third_level_and_can_be_restored),
         WORLD_TEST(a_replacement_needs_the_previous_value),
-        WORLD_TEST(it_rises_an_hour_after_all_know_it_or_at_once_when_it_is_new),
+        WORLD_TEST(the_level_rises_after_an_hour_or_at_once_in_a_new_cluster),
         WORLD_TEST(a_second_upgrade_starts_the_waiting_period_again),
-        WORLD_TEST(it_is_kept_at_the_level_that_was_said),
+        WORLD_TEST(a_hold_keeps_the_requested_level),
         cmocka_unit_test(a_command_is_of_the_level_of_its_kind_or_of_its_bodys_version),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

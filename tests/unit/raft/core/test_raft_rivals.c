@@ -207,7 +207,7 @@ static void failover_over_slow_links_takes_a_few_round_trips(void **state)
     assert_in_range(slowest_failover_ms(5, 0, 30), 1, 9 * 60);
 }
 
-static void failover_works_beside_released_voters(void **state)
+static void failover_works_with_released_voters(void **state)
 {
     (void)state;
     for (uint32_t latency_ms = 0; latency_ms <= 30; latency_ms += 30) {
@@ -252,7 +252,7 @@ int main(void)
         cmocka_unit_test(follower_lets_a_candidate_that_it_rejected_finish),
         cmocka_unit_test(failover_never_waits_for_an_election_timeout),
         cmocka_unit_test(failover_over_slow_links_takes_a_few_round_trips),
-        cmocka_unit_test(failover_works_beside_released_voters),
+        cmocka_unit_test(failover_works_with_released_voters),
         cmocka_unit_test(rival_that_cannot_win_blocks_nobody),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

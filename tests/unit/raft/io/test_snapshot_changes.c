@@ -265,7 +265,7 @@ static void rows_that_change_over_and_over_never_make_it_write_the_others(void *
     }
 }
 
-static void a_chain_has_an_end(void **state)
+static void the_length_of_a_chain_is_limited(void **state)
 {
     struct bench *b = *state;
     for (int files = 2; files <= SNAPSHOT_CHAIN_MAX; files++) {
@@ -286,7 +286,7 @@ static void a_file_is_whole_when_most_has_changed_or_little_is_there(void **stat
     assert_int_equal(write_next(b).base, 0);
 }
 
-static void on_a_short_disk_what_is_deleted_makes_room(void **state)
+static void deleting_rows_frees_space_on_a_nearly_full_disk(void **state)
 {
     struct bench *b = *state;
     remove_keys(b, 0, KEYS / 10);
@@ -332,7 +332,7 @@ static void a_chain_is_read_from_any_offset_and_after_it_was_removed(void **stat
     mem_free(bytes);
 }
 
-static void pruning_keeps_what_the_kept_ones_rest_on(void **state)
+static void pruning_keeps_the_bases_of_retained_snapshots(void **state)
 {
     struct bench *b = *state;
     while (b->index < SNAPSHOT_CHAIN_MAX + 1) {
@@ -350,7 +350,7 @@ static void pruning_keeps_what_the_kept_ones_rest_on(void **state)
     expect_the_state(b, &info);
 }
 
-static void what_rests_on_a_removed_file_goes_with_it(void **state)
+static void removing_a_base_removes_its_dependents(void **state)
 {
     struct bench *b = *state;
     char name[SNAPSHOT_NAME_MAX];
@@ -377,7 +377,7 @@ static enum err check_alone(struct bench *b, raft_index index)
     return err;
 }
 
-static void damage_in_the_base_is_named_and_nothing_new_rests_on_it(void **state)
+static void a_corrupt_base_is_reported_and_not_reused(void **state)
 {
     struct bench *b = *state;
     char name[SNAPSHOT_NAME_MAX];
@@ -425,7 +425,7 @@ static void a_base_that_is_missing_or_another_is_named(void **state)
 }
 
 /* Although the base is there: it is this node's, and the file is somebody else's. */
-static void changes_alone_are_taken_from_nobody(void **state)
+static void an_incremental_file_is_rejected_without_its_base(void **state)
 {
     struct bench *b = *state;
     uint8_t bytes[1000];
@@ -460,17 +460,17 @@ int main(void)
         CASE(a_chain_is_loaded_as_its_state),
         CASE(any_story_of_changes_gives_the_state),
         CASE(rows_that_change_over_and_over_never_make_it_write_the_others),
-        CASE(a_chain_has_an_end),
+        CASE(the_length_of_a_chain_is_limited),
         CASE(a_file_is_whole_when_most_has_changed_or_little_is_there),
-        CASE(on_a_short_disk_what_is_deleted_makes_room),
+        CASE(deleting_rows_frees_space_on_a_nearly_full_disk),
         CASE(a_file_that_is_not_the_newest_is_whole),
         CASE(a_chain_is_read_from_any_offset_and_after_it_was_removed),
-        CASE(pruning_keeps_what_the_kept_ones_rest_on),
-        CASE(what_rests_on_a_removed_file_goes_with_it),
-        CASE(damage_in_the_base_is_named_and_nothing_new_rests_on_it),
+        CASE(pruning_keeps_the_bases_of_retained_snapshots),
+        CASE(removing_a_base_removes_its_dependents),
+        CASE(a_corrupt_base_is_reported_and_not_reused),
         CASE(each_damaged_byte_of_the_changes_shows),
         CASE(a_base_that_is_missing_or_another_is_named),
-        CASE(changes_alone_are_taken_from_nobody),
+        CASE(an_incremental_file_is_rejected_without_its_base),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,51 +9,53 @@
 
 #include <stdlib.h>
 
-struct ear {
+struct lane_receiver {
     struct lanes_handler handler;
     struct lanes_address from;
     uint32_t next; /* number of the next message */
     size_t len;    /* of the last one */
     uint8_t last;  /* its last byte */
     size_t longest;
-    uint32_t rooms;
+    uint32_t writable_calls;
     uint32_t losses;
 };
 
-static inline void ear_message(struct lanes_handler *handler, struct lanes_address from,
-                               struct bytes body)
+static inline void receiver_on_message(struct lanes_handler *handler, struct lanes_address from,
+                                       struct bytes body)
 {
-    struct ear *ear = CONTAINER_OF(handler, struct ear, handler);
+    struct lane_receiver *receiver = CONTAINER_OF(handler, struct lane_receiver, handler);
     assert_true(body.len >= 4);
-    assert_int_equal(get_u32(body.data), ear->next);
-    ear->next++;
-    ear->from = from;
-    ear->len = body.len;
-    ear->longest = body.len > ear->longest ? body.len : ear->longest;
-    ear->last = body.data[body.len - 1];
+    assert_int_equal(get_u32(body.data), receiver->next);
+    receiver->next++;
+    receiver->from = from;
+    receiver->len = body.len;
+    receiver->longest = body.len > receiver->longest ? body.len : receiver->longest;
+    receiver->last = body.data[body.len - 1];
 }
 
-static inline void ear_room(struct lanes_handler *handler, raft_node_id node)
+static inline void receiver_on_writable(struct lanes_handler *handler, raft_node_id node)
 {
     (void)node;
-    CONTAINER_OF(handler, struct ear, handler)->rooms++;
+    CONTAINER_OF(handler, struct lane_receiver, handler)->writable_calls++;
 }
 
-static inline void ear_lost(struct lanes_handler *handler, raft_node_id node)
+static inline void receiver_on_lost(struct lanes_handler *handler, raft_node_id node)
 {
     (void)node;
-    CONTAINER_OF(handler, struct ear, handler)->losses++;
+    CONTAINER_OF(handler, struct lane_receiver, handler)->losses++;
 }
 
-static inline void ear_open(struct ear *ear, struct lanes *lanes, enum lanes_kind kind)
+static inline void receiver_init(struct lane_receiver *receiver, struct lanes *lanes,
+                                 enum lanes_kind kind)
 {
-    *ear = (struct ear){.handler = {ear_message, ear_room, ear_lost}};
-    lanes_set_handler(lanes, kind, &ear->handler);
+    *receiver = (struct lane_receiver){
+        .handler = {receiver_on_message, receiver_on_writable, receiver_on_lost}};
+    lanes_set_handler(lanes, kind, &receiver->handler);
 }
 
 /* Sends a numbered message. `len` is from 4 to the kind's maximum. */
-static inline enum err ear_tell(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
-                                uint32_t number, size_t len)
+static inline enum err send_numbered_message(struct lanes *lanes, struct lanes_address to,
+                                             enum lanes_kind kind, uint32_t number, size_t len)
 {
     uint8_t small[256] = {0};
     uint8_t *body = len <= sizeof(small) ? small : calloc(1, len);

@@ -23,7 +23,7 @@ static bool meet(struct rig *rig, raft_node_id peer)
     return rig_greet(rig, peer, OLD);
 }
 
-static void start_often_unheard(struct rig *rig)
+static void restart_often_in_isolation(struct rig *rig)
 {
     for (int i = 0; i < STARTS; i++) {
         rig_restart_alone(rig, OLD, NULL);
@@ -45,14 +45,14 @@ static struct rig *with_an_old_copy(void)
     rig_run(rig, CLK_MS(100));
     rig_restart_alone(rig, OLD, copy);
     mem_free(copy);
-    start_often_unheard(rig);
+    restart_often_in_isolation(rig);
     uint64_t has = wal_durable_sequence(rig->nodes[OLD].wal);
     assert_true(has > remembered(rig, 1) && has > remembered(rig, 2));
     return rig;
 }
 
 /* Found by the simulator: a committed entry was lost. */
-static void an_old_copy_is_found_however_often_it_has_started_unheard(void **state)
+static void an_old_copy_is_detected_after_isolated_restarts(void **state)
 {
     (void)state;
     struct rig *rig = with_an_old_copy();
@@ -66,7 +66,7 @@ static void an_old_copy_is_found_however_often_it_has_started_unheard(void **sta
     rig_free(rig);
 }
 
-static void an_old_copy_that_dies_when_it_is_told_is_found_again(void **state)
+static void an_old_copy_that_crashes_on_detection_is_detected_again(void **state)
 {
     (void)state;
     struct rig *rig = with_an_old_copy();
@@ -74,7 +74,7 @@ static void an_old_copy_that_dies_when_it_is_told_is_found_again(void **state)
     engine_turn(rig->nodes[1].engine, rig->now, 1000);
     assert_true(rig_take_frames(&rig->nodes[OLD]));
     assert_true(rig_view(rig, OLD, 1).repairing);
-    start_often_unheard(rig);
+    restart_often_in_isolation(rig);
     assert_false(rig_view(rig, OLD, 1).repairing);
     assert_false(meet(rig, 1));
     rig_free(rig);
@@ -87,17 +87,17 @@ static void a_peer_that_has_forgotten_hides_no_old_copy_from_another(void **stat
     rig_restart_alone(rig, 1, NULL);
     assert_true(meet(rig, 1));
     rig_run(rig, CLK_MS(100));
-    start_often_unheard(rig);
+    restart_often_in_isolation(rig);
     assert_false(meet(rig, 2));
     rig_free(rig);
 }
 
-static void a_node_that_has_lost_nothing_is_trusted_whoever_has_heard_it(void **state)
+static void a_node_that_has_lost_nothing_is_always_trusted(void **state)
 {
     (void)state;
     struct rig *rig = rig_new(3);
     for (uint32_t round = 0; round < 12; round++) {
-        start_often_unheard(rig);
+        restart_often_in_isolation(rig);
         raft_node_id peer = 1 + round / 3 % 2;
         assert_true(meet(rig, peer));
         if (round % 3 == 0) { /* it is heard, and hears nothing */
@@ -115,7 +115,7 @@ static void followers_learn_how_much_each_other_has(void **state)
 {
     (void)state;
     struct rig *rig = rig_new(3);
-    start_often_unheard(rig);
+    restart_often_in_isolation(rig);
     rig_run(rig, CLK_S(2));
     uint64_t has = wal_durable_sequence(rig->nodes[OLD].wal);
     raft_node_id follower = rig_leader(rig, 1) == 1 ? 2 : 1;
@@ -129,10 +129,10 @@ static void followers_learn_how_much_each_other_has(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_old_copy_is_found_however_often_it_has_started_unheard),
-        cmocka_unit_test(an_old_copy_that_dies_when_it_is_told_is_found_again),
+        cmocka_unit_test(an_old_copy_is_detected_after_isolated_restarts),
+        cmocka_unit_test(an_old_copy_that_crashes_on_detection_is_detected_again),
         cmocka_unit_test(a_peer_that_has_forgotten_hides_no_old_copy_from_another),
-        cmocka_unit_test(a_node_that_has_lost_nothing_is_trusted_whoever_has_heard_it),
+        cmocka_unit_test(a_node_that_has_lost_nothing_is_always_trusted),
         cmocka_unit_test(followers_learn_how_much_each_other_has),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -37,26 +37,28 @@ static void every_edge_reaches_every_edge(void **state)
 {
     (void)state;
     struct net *net = net_with_lanes();
-    struct ear ears[2][2];
+    struct lane_receiver ears[2][2];
     for (uint32_t i = 0; i < 4; i++) {
-        ear_open(&ears[i / 2][i % 2], edge_of(net, i / 2 + 1, i % 2), LANES_LEASE);
+        receiver_init(&ears[i / 2][i % 2], edge_of(net, i / 2 + 1, i % 2), LANES_LEASE);
     }
     for (uint32_t i = 0; i < 8; i++) {
         raft_node_id from = i / 4 + 1;
         const struct lanes_address to = {3 - from, i % 2};
-        struct ear *ear = &ears[to.node - 1][to.edge];
-        uint32_t next = ear->next;
-        assert_int_equal(ear_tell(edge_of(net, from, i / 2 % 2), to, LANES_LEASE, next, 100),
-                         ERR_OK);
-        LOOP_UNTIL(net->loop, ear->next == next + 1);
-        assert_int_equal(ear->from.node, from);
-        assert_int_equal(ear->from.edge, i / 2 % 2);
-        assert_int_equal(ear->len, 100);
+        struct lane_receiver *receiver = &ears[to.node - 1][to.edge];
+        uint32_t next = receiver->next;
+        assert_int_equal(
+            send_numbered_message(edge_of(net, from, i / 2 % 2), to, LANES_LEASE, next, 100),
+            ERR_OK);
+        LOOP_UNTIL(net->loop, receiver->next == next + 1);
+        assert_int_equal(receiver->from.node, from);
+        assert_int_equal(receiver->from.edge, i / 2 % 2);
+        assert_int_equal(receiver->len, 100);
     }
     const struct lanes_address controller_thread = {2, LANES_CONTROLLER_THREAD};
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), controller_thread, LANES_LEASE, 2, 5), ERR_OK);
+    assert_int_equal(
+        send_numbered_message(edge_of(net, 1, 0), controller_thread, LANES_LEASE, 2, 5), ERR_OK);
     const struct lanes_address nobody = {2, 9};
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), nobody, LANES_LEASE, 9, 5), ERR_OK);
+    assert_int_equal(send_numbered_message(edge_of(net, 1, 0), nobody, LANES_LEASE, 9, 5), ERR_OK);
     LOOP_UNTIL(net->loop, ears[1][1].next == 3);
     net_free(net);
 }
@@ -75,19 +77,19 @@ static void nodes_may_have_different_numbers_of_edges(void **state)
     for (uint32_t i = 0; i < 3; i++) {
         LOOP_UNTIL(net->loop, can_send(net, 2, i, 1));
     }
-    struct ear ears[2];
-    ear_open(&ears[0], edge_of(net, 1, 0), LANES_REQUEST);
-    ear_open(&ears[1], edge_of(net, 2, 2), LANES_REQUEST);
+    struct lane_receiver ears[2];
+    receiver_init(&ears[0], edge_of(net, 1, 0), LANES_REQUEST);
+    receiver_init(&ears[1], edge_of(net, 2, 2), LANES_REQUEST);
     const struct lanes_address there = {2, 2};
     const struct lanes_address here = {1, 0};
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), there, LANES_REQUEST, 0, 4), ERR_OK);
-    assert_int_equal(ear_tell(edge_of(net, 2, 2), here, LANES_REQUEST, 0, 4), ERR_OK);
+    assert_int_equal(send_numbered_message(edge_of(net, 1, 0), there, LANES_REQUEST, 0, 4), ERR_OK);
+    assert_int_equal(send_numbered_message(edge_of(net, 2, 2), here, LANES_REQUEST, 0, 4), ERR_OK);
     LOOP_UNTIL(net->loop, ears[0].next == 1 && ears[1].next == 1);
     assert_int_equal(ears[0].from.edge, 2);
     net_free(net);
 }
 
-static void one_without_lanes_is_left_alone(void **state)
+static void a_node_without_lanes_is_not_dialled(void **state)
 {
     (void)state;
     struct net *net = mem_alloc(sizeof(*net));
@@ -114,31 +116,31 @@ static uint32_t fill(struct lanes *lanes, struct lanes_address to, enum lanes_ki
                      uint32_t first, size_t len)
 {
     uint32_t next = first;
-    while (ear_tell(lanes, to, kind, next, len) == ERR_OK) {
+    while (send_numbered_message(lanes, to, kind, next, len) == ERR_OK) {
         next++;
         assert_true(next < 1000000);
     }
-    assert_int_equal(ear_tell(lanes, to, kind, next, len), ERR_FULL);
+    assert_int_equal(send_numbered_message(lanes, to, kind, next, len), ERR_FULL);
     return next;
 }
 
-static void a_full_lane_refuses_and_tells_of_room(void **state)
+static void a_full_lane_rejects_and_later_reports_writable(void **state)
 {
     (void)state;
     struct net *net = net_with_lanes();
-    struct ear sender;
-    struct ear receiver;
-    ear_open(&sender, edge_of(net, 1, 0), LANES_LEASE);
+    struct lane_receiver sender;
+    struct lane_receiver receiver;
+    receiver_init(&sender, edge_of(net, 1, 0), LANES_LEASE);
     for (uint32_t edge = 0; edge < 2; edge++) { /* edge 1 is reached over a ring that is shorter */
         const struct lanes_address to = {2, edge};
-        ear_open(&receiver, edge_of(net, 2, edge), LANES_LEASE);
+        receiver_init(&receiver, edge_of(net, 2, edge), LANES_LEASE);
         uint32_t next = 0;
         for (uint32_t round = 0; round < 3; round++) {
-            sender.rooms = 0;
+            sender.writable_calls = 0;
             next = fill(edge_of(net, 1, 0), to, LANES_LEASE, next, 1000);
             assert_true(next > 500);
             assert_true(can_send(net, 1, 0, 2)); /* the other kinds have their own room */
-            LOOP_UNTIL(net->loop, sender.rooms == 1);
+            LOOP_UNTIL(net->loop, sender.writable_calls == 1);
         }
         LOOP_UNTIL(net->loop, receiver.next == next);
     }
@@ -149,17 +151,20 @@ static void large_messages_arrive_whole_and_hold_nobody_up(void **state)
 {
     (void)state;
     struct net *net = net_with_lanes();
-    struct ear large;
-    struct ear small;
+    struct lane_receiver large;
+    struct lane_receiver small;
     for (uint32_t edge = 0; edge < 2; edge++) {
         const struct lanes_address to = {2, edge};
         size_t len = lanes_kind_info(LANES_RESPONSE)->max;
-        ear_open(&large, edge_of(net, 2, edge), LANES_RESPONSE);
-        ear_open(&small, edge_of(net, 2, edge), LANES_LEASE);
-        assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, len), ERR_OK);
-        assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 1, 10), ERR_OK);
+        receiver_init(&large, edge_of(net, 2, edge), LANES_RESPONSE);
+        receiver_init(&small, edge_of(net, 2, edge), LANES_LEASE);
+        assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, len),
+                         ERR_OK);
+        assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_RESPONSE, 1, 10),
+                         ERR_OK);
         for (uint32_t i = 0; i < 20; i++) {
-            assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_LEASE, i, 100), ERR_OK);
+            assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_LEASE, i, 100),
+                             ERR_OK);
             LOOP_UNTIL(net->loop, small.next == i + 1);
             assert_int_equal(large.next, 0);
         }
@@ -179,15 +184,15 @@ static void both_directions_are_busy_at_once(void **state)
         BURST = 100
     };
     struct net *net = net_with_lanes();
-    struct ear ears[2];
-    ear_open(&ears[0], edge_of(net, 1, 0), LANES_LEASE);
-    ear_open(&ears[1], edge_of(net, 2, 0), LANES_LEASE);
+    struct lane_receiver ears[2];
+    receiver_init(&ears[0], edge_of(net, 1, 0), LANES_LEASE);
+    receiver_init(&ears[1], edge_of(net, 2, 0), LANES_LEASE);
     uint32_t sent[2] = {0};
     for (uint32_t round = 0; round < ROUNDS; round++) {
         for (uint32_t i = 0; i < 2 * BURST; i++) {
             const struct lanes_address to = {2 - i % 2, 0};
-            enum err err = ear_tell(edge_of(net, 1 + i % 2, 0), to, LANES_LEASE, sent[i % 2],
-                                    4 + i * 37 % 900);
+            enum err err = send_numbered_message(edge_of(net, 1 + i % 2, 0), to, LANES_LEASE,
+                                                 sent[i % 2], 4 + i * 37 % 900);
             assert_true(err == ERR_OK || err == ERR_FULL);
             sent[i % 2] += err == ERR_OK ? 1 : 0;
         }
@@ -200,23 +205,25 @@ static void both_directions_are_busy_at_once(void **state)
 
 /* --- ends --- */
 
-static void who_sends_is_told_when_a_node_has_gone(void **state)
+static void senders_are_notified_when_a_node_is_lost(void **state)
 {
     (void)state;
     struct net *net = net_with_lanes();
-    struct ear sender;
-    struct ear receiver;
+    struct lane_receiver sender;
+    struct lane_receiver receiver;
     const struct lanes_address to = {2, 0};
-    ear_open(&sender, edge_of(net, 1, 0), LANES_RESPONSE);
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 1024 * 1024), ERR_OK);
+    receiver_init(&sender, edge_of(net, 1, 0), LANES_RESPONSE);
+    assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 1024 * 1024),
+                     ERR_OK);
     loop_turn(net->loop, 0);
     end_stop(net->ends[2]);
     LOOP_UNTIL(net->loop, sender.losses == 1);
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 10), ERR_CLOSED);
+    assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 10),
+                     ERR_CLOSED);
     end_start(net->ends[2], &TWO_EDGES);
-    ear_open(&receiver, edge_of(net, 2, 0), LANES_RESPONSE);
+    receiver_init(&receiver, edge_of(net, 2, 0), LANES_RESPONSE);
     LOOP_UNTIL(net->loop, can_send(net, 1, 0, 2));
-    assert_int_equal(ear_tell(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 10), ERR_OK);
+    assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 10), ERR_OK);
     LOOP_UNTIL(net->loop, receiver.next == 1);
     assert_int_equal(receiver.len, 10);
     assert_int_equal(sender.losses, 1);
@@ -224,16 +231,16 @@ static void who_sends_is_told_when_a_node_has_gone(void **state)
 }
 
 /* Whichever side it ends on, the one that dials makes another one. */
-static void a_lane_that_ends_alone_is_made_anew(void **state)
+static void a_closed_lane_is_reconnected(void **state)
 {
     (void)state;
     struct net *net = net_with_lanes();
     for (raft_node_id node = 1; node <= 2; node++) {
-        struct ear ear;
-        ear_open(&ear, edge_of(net, 3 - node, 0), LANES_REQUEST);
+        struct lane_receiver receiver;
+        receiver_init(&receiver, edge_of(net, 3 - node, 0), LANES_REQUEST);
         lanes_drop(edge_of(net, node, 0), 3 - node);
         assert_false(can_send(net, node, 0, 3 - node));
-        LOOP_UNTIL(net->loop, ear.losses == 1);
+        LOOP_UNTIL(net->loop, receiver.losses == 1);
         LOOP_UNTIL(net->loop, can_send(net, 1, 0, 2) && can_send(net, 2, 0, 1));
         lanes_set_handler(edge_of(net, 3 - node, 0), LANES_REQUEST, NULL);
     }
@@ -246,7 +253,7 @@ static void a_lane_that_ends_alone_is_made_anew(void **state)
 struct hostile {
     struct loop *loop;
     struct lanes *lanes;
-    struct ear ear;
+    struct lane_receiver receiver;
     int fd;
     bool closed;
 };
@@ -276,7 +283,7 @@ static void hostile_open(struct hostile *hostile)
     hostile->fd = fds[1];
     hostile->lanes = lanes_new(&cfg);
     lanes_meet(&hostile->lanes, 1);
-    ear_open(&hostile->ear, hostile->lanes, LANES_LEASE);
+    receiver_init(&hostile->receiver, hostile->lanes, LANES_LEASE);
     const struct peers_lane lane = {
         .node = 5, .level = 2, .dialled = true, .ticket = 7, .fd = fds[0]};
     lanes_take(hostile->lanes, &lane);
@@ -292,14 +299,14 @@ static void hostile_close(struct hostile *hostile)
 }
 
 /* Says the bytes; they end the lane or not. */
-static void say(const void *data, size_t len, bool ends, uint32_t heard)
+static void send_raw_and_expect(const void *data, size_t len, bool ends, uint32_t received)
 {
     struct hostile hostile;
     hostile_open(&hostile);
     raw_send(hostile.fd, data, len);
-    LOOP_UNTIL(hostile.loop, hostile.closed || (!ends && hostile.ear.next == heard));
+    LOOP_UNTIL(hostile.loop, hostile.closed || (!ends && hostile.receiver.next == received));
     assert_int_equal(hostile.closed, ends);
-    assert_int_equal(hostile.ear.next, heard);
+    assert_int_equal(hostile.receiver.next, received);
     hostile_close(&hostile);
 }
 
@@ -317,30 +324,30 @@ static size_t frame_of(uint8_t *dest, uint8_t kind, uint8_t flags, const void *b
     return 16 + len;
 }
 
-static void what_is_malformed_ends_the_lane(void **state)
+static void malformed_input_closes_the_lane(void **state)
 {
     (void)state;
     uint8_t frame[256];
     const uint8_t zero[64] = {0};
     size_t len = frame_of(frame, LANES_LEASE, 0, zero, 4);
-    say(frame, len, false, 1);
+    send_raw_and_expect(frame, len, false, 1);
     frame[16] ^= 1; /* its checksum is wrong */
-    say(frame, len, true, 0);
+    send_raw_and_expect(frame, len, true, 0);
     put_u32(frame, 16 * 1024); /* too long with its head */
-    say(frame, len, true, 0);
+    send_raw_and_expect(frame, len, true, 0);
     len = frame_of(frame, LANES_KINDS, 0, zero, 4);
-    say(frame, len, true, 0);
+    send_raw_and_expect(frame, len, true, 0);
     len = frame_of(frame, LANES_LEASE, 0, zero, 4);
     put_u32(frame + 8, 5); /* longer than the frame */
     put_u32(frame + 4, crc32c(crc32c(0, frame, 4), frame + 8, 12));
-    say(frame, len, true, 0);
+    send_raw_and_expect(frame, len, true, 0);
     const uint8_t credit[9] = {LANES_LEASE, 1}; /* for a byte that nobody has sent */
     len = frame_of(frame, LANES_INTERNAL, 0, credit, sizeof(credit));
-    say(frame, len, true, 0);
+    send_raw_and_expect(frame, len, true, 0);
 }
 
 /* Parts of a message that never ends, and more than the window: memory is bounded. */
-static void more_than_may_be_under_way_ends_the_lane(void **state)
+static void exceeding_the_window_closes_the_lane(void **state)
 {
     (void)state;
     size_t max = lanes_kind_info(LANES_LEASE)->max;
@@ -350,9 +357,9 @@ static void more_than_may_be_under_way_ends_the_lane(void **state)
     for (size_t sent = 0; sent <= max; sent += sizeof(part)) {
         len += frame_of(frames + len, LANES_LEASE, 1, part, sizeof(part));
     }
-    say(frames, len, true, 0);
+    send_raw_and_expect(frames, len, true, 0);
     frames[len - 1] = 0;
-    say(frames, len - 16 - sizeof(part), false, 0);
+    send_raw_and_expect(frames, len - 16 - sizeof(part), false, 0);
 }
 
 /* --- who sends at the end of a turn --- */
@@ -370,12 +377,13 @@ static void send_late(struct loop_hook *hook)
     if (late->due) {
         const struct lanes_address to = {5, 0};
         late->due = false;
-        assert_int_equal(ear_tell(late->edge->lanes, to, LANES_LEASE, late->next++, 100), ERR_OK);
+        assert_int_equal(
+            send_numbered_message(late->edge->lanes, to, LANES_LEASE, late->next++, 100), ERR_OK);
     }
 }
 
 /* Until nothing is left to do but to wait. */
-static void come_to_rest(struct loop *loop)
+static void run_until_idle(struct loop *loop)
 {
     for (int turn = 0; turn < 10; turn++) {
         loop_turn(loop, 0);
@@ -384,19 +392,19 @@ static void come_to_rest(struct loop *loop)
 
 /* As a node's edge does, whose hook comes after that of its lanes. What does not leave by itself
  * waits for the next second, and long before the last one has left the silent lane is given up. */
-static void what_the_end_of_a_turn_sends_leaves_by_itself(void **state)
+static void messages_sent_by_a_turn_hook_are_flushed(void **state)
 {
     (void)state;
     struct hostile edge;
     struct late late = {.edge = &edge};
-    uint8_t heard[1024];
+    uint8_t received[1024];
     hostile_open(&edge);
     loop_hook_add(edge.loop, &late.hook, send_late);
     for (int round = 0; round < 20; round++) {
-        come_to_rest(edge.loop);
+        run_until_idle(edge.loop);
         late.due = true;
         loop_turn(edge.loop, 0);
-        while (recv(edge.fd, heard, sizeof(heard), MSG_DONTWAIT) < 100) {
+        while (recv(edge.fd, received, sizeof(received), MSG_DONTWAIT) < 100) {
             assert_false(edge.closed);
             loop_turn(edge.loop, CLK_NEVER);
         }
@@ -413,20 +421,20 @@ int main(void)
         cmocka_unit_test(every_edge_reaches_every_edge),
         WITH_SECRET(every_edge_reaches_every_edge),
         cmocka_unit_test(nodes_may_have_different_numbers_of_edges),
-        cmocka_unit_test(one_without_lanes_is_left_alone),
-        cmocka_unit_test(a_full_lane_refuses_and_tells_of_room),
-        WITH_SECRET(a_full_lane_refuses_and_tells_of_room),
+        cmocka_unit_test(a_node_without_lanes_is_not_dialled),
+        cmocka_unit_test(a_full_lane_rejects_and_later_reports_writable),
+        WITH_SECRET(a_full_lane_rejects_and_later_reports_writable),
         cmocka_unit_test(large_messages_arrive_whole_and_hold_nobody_up),
         WITH_SECRET(large_messages_arrive_whole_and_hold_nobody_up),
         cmocka_unit_test(both_directions_are_busy_at_once),
         WITH_SECRET(both_directions_are_busy_at_once),
-        cmocka_unit_test(who_sends_is_told_when_a_node_has_gone),
-        WITH_SECRET(who_sends_is_told_when_a_node_has_gone),
-        cmocka_unit_test(a_lane_that_ends_alone_is_made_anew),
-        WITH_SECRET(a_lane_that_ends_alone_is_made_anew),
-        cmocka_unit_test(what_is_malformed_ends_the_lane),
-        cmocka_unit_test(more_than_may_be_under_way_ends_the_lane),
-        cmocka_unit_test(what_the_end_of_a_turn_sends_leaves_by_itself),
+        cmocka_unit_test(senders_are_notified_when_a_node_is_lost),
+        WITH_SECRET(senders_are_notified_when_a_node_is_lost),
+        cmocka_unit_test(a_closed_lane_is_reconnected),
+        WITH_SECRET(a_closed_lane_is_reconnected),
+        cmocka_unit_test(malformed_input_closes_the_lane),
+        cmocka_unit_test(exceeding_the_window_closes_the_lane),
+        cmocka_unit_test(messages_sent_by_a_turn_hook_are_flushed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
