@@ -184,10 +184,10 @@ struct consumer rig_consumer(struct rig *r, struct bytes name)
     return consumer;
 }
 
-struct consumer_status rig_look(struct rig *r, struct bytes name)
+struct consumer_status rig_consumer_status(struct rig *r, struct bytes name)
 {
     struct consumer consumer = rig_consumer(r, name);
-    struct consumer_status outlook;
-    assert_int_equal(consumer_get_status(&r->txn, &consumer, r->now_ms, &outlook), ERR_OK);
-    return outlook;
+    struct consumer_status status;
+    assert_int_equal(consumer_get_status(&r->txn, &consumer, r->now_ms, &status), ERR_OK);
+    return status;
 }

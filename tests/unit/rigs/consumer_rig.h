@@ -54,6 +54,6 @@ struct consumer_result rig_put(struct rig *r, const struct consumer_config *conf
 
 struct stream rig_state(struct rig *r, uint64_t id);
 struct consumer rig_consumer(struct rig *r, struct bytes name);
-struct consumer_status rig_look(struct rig *r, struct bytes name);
+struct consumer_status rig_consumer_status(struct rig *r, struct bytes name);
 
 #endif

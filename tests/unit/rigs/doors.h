@@ -20,7 +20,7 @@
 #include <string.h>
 
 enum {
-    DOORS_NODES_MAX = 3
+    FRONTEND_RIG_NODES_MAX = 3
 };
 
 struct doors_node {
@@ -43,7 +43,7 @@ struct doors_node {
 struct doors {
     char dir[128];
     uint32_t size;
-    struct doors_node nodes[DOORS_NODES_MAX];
+    struct doors_node nodes[FRONTEND_RIG_NODES_MAX];
 };
 
 /* Starts size nodes and waits until every member is in the table, and all are at the newest

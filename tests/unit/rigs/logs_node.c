@@ -12,7 +12,7 @@ __attribute__((constructor)) static void init_done(void)
     (void)sem_init(&done, 0, 0);
 }
 
-void say_done(void *unused)
+void signal_done(void *unused)
 {
     (void)unused;
     (void)sem_post(&done);
@@ -41,12 +41,12 @@ void logs_node_start(struct logs_node *parts, struct node *node)
 
 void logs_node_stop(struct logs_node *parts)
 {
-    searches_stop(parts->searches, say_done, NULL);
+    searches_stop(parts->searches, signal_done, NULL);
     wait_done();
-    ingest_stop(parts->ingest, say_done, NULL);
+    ingest_stop(parts->ingest, signal_done, NULL);
     wait_done();
-    logstore_controller_stop(parts->logs, say_done, NULL);
+    logstore_controller_stop(parts->logs, signal_done, NULL);
     wait_done();
-    gossip_stop(parts->gossip, say_done, NULL);
+    gossip_stop(parts->gossip, signal_done, NULL);
     wait_done();
 }

@@ -17,8 +17,8 @@ struct logs_node {
 void logs_node_start(struct logs_node *parts, struct node *node);
 void logs_node_stop(struct logs_node *parts);
 
-/* Each say_done, on any thread, lets one wait_done return. */
-void say_done(void *unused);
+/* Each signal_done, on any thread, lets one wait_done return. */
+void signal_done(void *unused);
 void wait_done(void);
 /* The same without waiting; false: nothing was said. */
 bool is_done(void);

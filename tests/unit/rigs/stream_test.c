@@ -14,7 +14,7 @@ struct reader stream_test_run(struct world *w, struct stream_batch *batch)
     return reader_of(w->result.reply);
 }
 
-struct stream_result stream_test_one(struct world *w, struct stream_batch *batch)
+struct stream_result stream_test_run_one_op(struct world *w, struct stream_batch *batch)
 {
     struct reader reply = stream_test_run(w, batch);
     struct stream_result result = {.error = 0};
@@ -33,7 +33,7 @@ void stream_test_configure(struct world *w, uint64_t id, struct stream_config co
     entry.config.duplicate_window_ns += config.duplicate_window_ns == 0 ? CLK_S(120) : 0;
     stream_batch_init(&batch);
     assert_int_equal(stream_write_configure(&batch, &entry), ERR_OK);
-    assert_true(stream_test_one(w, &batch).flag);
+    assert_true(stream_test_run_one_op(w, &batch).flag);
 }
 
 struct stream_result stream_test_publish(struct world *w, uint64_t id,
@@ -42,7 +42,7 @@ struct stream_result stream_test_publish(struct world *w, uint64_t id,
     struct stream_batch batch;
     stream_batch_init(&batch);
     assert_int_equal(stream_write_publish(&batch, id, publish), ERR_OK);
-    return stream_test_one(w, &batch);
+    return stream_test_run_one_op(w, &batch);
 }
 
 void stream_test_fill(struct world *w, uint64_t id, uint32_t count, uint32_t subjects)
@@ -62,7 +62,7 @@ void stream_test_fill(struct world *w, uint64_t id, uint32_t count, uint32_t sub
     stream_batch_done(&batch);
 }
 
-uint32_t stream_test_settle(struct world *w)
+uint32_t stream_test_run_ticks(struct world *w)
 {
     for (uint32_t ticks = 0;; ticks++) {
         struct stream_batch batch;
@@ -74,7 +74,7 @@ uint32_t stream_test_settle(struct world *w)
         assert_true(ticks < 10000);
         stream_batch_init(&batch);
         assert_int_equal(stream_write_tick(&batch), ERR_OK);
-        assert_int_equal(stream_test_one(w, &batch).error, 0);
+        assert_int_equal(stream_test_run_one_op(w, &batch).error, 0);
     }
 }
 
@@ -113,7 +113,7 @@ static enum err count_row(void *context, struct bytes key, struct bytes value)
     return ERR_OK;
 }
 
-size_t stream_test_rows(struct world *w, enum table_id table)
+size_t stream_test_count_rows(struct world *w, enum table_id table)
 {
     size_t count = 0;
     assert_int_equal(table_each(&w->txn, table, bytes_of(NULL, 0), count_row, &count), ERR_OK);

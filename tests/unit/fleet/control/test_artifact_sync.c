@@ -114,7 +114,7 @@ static void start_artifact_sync(uint32_t node, clk_ns grace)
     OK(artifact_sync_start(cluster.nodes[node],
                            &(struct artifact_sync_cfg){.grace = grace, .spawner = &spawner},
                            &parts[node], &note));
-    OK(node_edge_post(node_duties(cluster.nodes[node]), say_done, NULL)); /* it has opened */
+    OK(node_edge_post(node_duties(cluster.nodes[node]), signal_done, NULL)); /* it has opened */
     wait_done();
 }
 
@@ -122,10 +122,10 @@ static void start_artifact_sync(uint32_t node, clk_ns grace)
 static void stop_artifact_sync(uint32_t node)
 {
     for (uint32_t i = 0; i < node_edge_count(cluster.nodes[node]); i++) {
-        OK(node_edge_post(node_edge_at(cluster.nodes[node], i), say_done, NULL));
+        OK(node_edge_post(node_edge_at(cluster.nodes[node], i), signal_done, NULL));
         wait_done();
     }
-    artifact_sync_stop(parts[node], say_done, NULL);
+    artifact_sync_stop(parts[node], signal_done, NULL);
     wait_done();
 }
 
@@ -154,7 +154,7 @@ static void on_upload_done(struct artifact_sync_put *put, enum err err, const ch
 {
     (void)text;
     sending.err = err;
-    say_done(put);
+    signal_done(put);
 }
 
 static void start_upload(void *self)
@@ -194,7 +194,7 @@ static void on_request_status(struct artifact_sync_request *want, enum err err, 
     (void)snprintf(wanting.text, sizeof(wanting.text), "%s", text);
     wanting.was_missed |= is_missed;
     if (err == ERR_OK || is_missed) {
-        say_done(want);
+        signal_done(want);
     }
 }
 
@@ -209,7 +209,7 @@ static void request_sample(void *self)
 static void withdraw_request(void *self)
 {
     artifact_sync_withdraw(&wanting.want);
-    say_done(self);
+    signal_done(self);
 }
 
 static void run_on_controller_thread(uint32_t node, void (*fn)(void *self))
@@ -372,7 +372,7 @@ static void peek_retirement(void *body)
 static void refresh_disk_space(void *node)
 {
     (void)node_room_look(node_duties(node));
-    say_done(node);
+    signal_done(node);
 }
 
 static void a_full_disk_evicts_failed_releases_and_rejects_uploads(void **state)

@@ -39,7 +39,7 @@ struct test_push {
 static void on_pushed(struct ingest_push *push, enum err err)
 {
     ((struct test_push *)push)->err = err;
-    say_done(NULL);
+    signal_done(NULL);
 }
 
 static void push_lines_on_edge(void *self)
@@ -249,7 +249,7 @@ static void open_node(uint32_t node)
 
 static void close_node(uint32_t node)
 {
-    tails_stop(tails[node], say_done, NULL);
+    tails_stop(tails[node], signal_done, NULL);
     wait_done();
     logs_node_stop(&parts[node]);
     test_cluster_stop(&cluster, node);

@@ -158,10 +158,10 @@ static void the_ack_floor_follows_the_oldest_message_in_flight(void **state)
     put_worker(r, "c", "s.a");
     expect_pull(r, 5, "3 4 5");
     apply_ack_op(r, CONSUMER_OP_ACK, 4);
-    assert_int_equal(rig_look(r, NAME).floor.seq, 0);
+    assert_int_equal(rig_consumer_status(r, NAME).floor.seq, 0);
     apply_ack_op(r, CONSUMER_OP_ACK, 3);
-    assert_int_equal(rig_look(r, NAME).floor.seq, 4);
-    assert_int_equal(rig_look(r, NAME).floor.consumer_seq, 2);
+    assert_int_equal(rig_consumer_status(r, NAME).floor.seq, 4);
+    assert_int_equal(rig_consumer_status(r, NAME).floor.consumer_seq, 2);
     assert_int_equal(apply_ack_op(r, CONSUMER_OP_ACK, 3), CONSUMER_NOT_PENDING);
 }
 
@@ -195,7 +195,7 @@ static void back_off_spaces_deliveries_until_the_last(void **state)
     expect_pull(r, 1, "");
     r->now_ms += 1;
     expect_pull(r, 1, "1x2");
-    assert_int_equal(rig_look(r, NAME).due_ms, r->now_ms + 50);
+    assert_int_equal(rig_consumer_status(r, NAME).due_ms, r->now_ms + 50);
     r->now_ms += 50;
     expect_pull(r, 1, "1x3");
     r->now_ms += 50;
@@ -223,10 +223,10 @@ static void a_full_dead_letter_stream_loses_no_message(void **state)
     dead_letter.seq = 2;
     assert_int_equal(rig_do(r, &dead_letter).verdict, CONSUMER_DEAD_LETTER_REJECTED);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
-    assert_false(rig_look(r, NAME).has_dead_letter);
+    assert_false(rig_consumer_status(r, NAME).has_dead_letter);
     assert_int_equal(apply_ack_op(r, CONSUMER_OP_ACK_LIVE, 2), CONSUMER_NOT_PENDING);
 
-    r->now_ms = rig_look(r, NAME).due_ms;
+    r->now_ms = rig_consumer_status(r, NAME).due_ms;
     expect_pull(r, 2, "");
     struct consumer consumer = rig_consumer(r, NAME);
     struct consumer_pending_msg dying;
@@ -258,8 +258,8 @@ static void a_busy_key_holds_up_its_own_messages_only(void **state)
     publish_many(r, "s.a", CONSUMER_HELD_MAX);
     apply_ack_op(r, CONSUMER_OP_ACK, 1001);
     assert_int_equal(pull(r, 9).value, CONSUMER_STOP_PENDING);
-    assert_int_equal(rig_look(r, NAME).held, CONSUMER_HELD_MAX);
-    assert_false(rig_look(r, NAME).can_deliver);
+    assert_int_equal(rig_consumer_status(r, NAME).held, CONSUMER_HELD_MAX);
+    assert_false(rig_consumer_status(r, NAME).can_deliver);
 }
 
 static void the_position_can_be_set_until_the_first_delivery(void **state)
@@ -415,7 +415,7 @@ static void a_batch_writes_each_row_once(void **state)
     }
     rig_run(r);
     assert_int_equal(rig_cost.consumer_writes, 8 + 1);
-    assert_int_equal(rig_look(r, NAME).floor.seq, 1000);
+    assert_int_equal(rig_consumer_status(r, NAME).floor.seq, 1000);
 }
 
 static void a_paused_consumer_delivers_nothing_until_its_deadline(void **state)
@@ -496,7 +496,7 @@ static void a_consumer_with_few_subjects_does_not_pass_over_the_others(void **st
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     put_worker(r, "c", "s.mine.* s.ours.>");
     publish_many(r, "s.other", 10000);
-    assert_false(rig_look(r, NAME).can_deliver);
+    assert_false(rig_consumer_status(r, NAME).can_deliver);
     publish_many(r, "s.mine.x", 1);
     publish_many(r, "s.other", 10000);
     expect_pull(r, 2, "10001");
@@ -562,7 +562,7 @@ static void ticks_finish_what_one_ack_of_all_lets_go(void **state)
     }
     assert_int_equal(apply_ack_op(r, CONSUMER_OP_ACK, 1000), CONSUMER_DONE);
     assert_in_range(rig_cost.reads, 1, 50000);
-    assert_int_equal(rig_look(r, NAME).ack_pending, 0);
+    assert_int_equal(rig_consumer_status(r, NAME).ack_pending, 0);
     assert_int_equal(rig_state(r, RIG_STREAM).first, 901);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 100);
 }

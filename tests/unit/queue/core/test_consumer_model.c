@@ -534,7 +534,7 @@ static void compare_consumer(struct model_run *s, struct naive_consumer *c)
     }
     uint64_t oldest = UINT64_MAX;
     struct consumer_status naive = naive_status(s, c, wanted, &oldest);
-    struct consumer_status status = rig_look(s->rig, c->config.name);
+    struct consumer_status status = rig_consumer_status(s->rig, c->config.name);
     assert_int_equal(status.ack_pending, naive.ack_pending);
     assert_int_equal(status.redelivered, naive.redelivered);
     assert_int_equal(status.held, naive.held);

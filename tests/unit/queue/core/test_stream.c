@@ -298,7 +298,7 @@ static struct stream_result erase(struct world *w, uint64_t sequence)
     struct stream_batch batch;
     stream_batch_init(&batch);
     assert_int_equal(stream_write_delete_msg(&batch, ID, sequence), ERR_OK);
-    return stream_test_one(w, &batch);
+    return stream_test_run_one_op(w, &batch);
 }
 
 /* To its end; *ret_steps may be NULL. */
@@ -308,7 +308,7 @@ static struct stream_result purge(struct world *w, struct stream_purge what, uin
     stream_batch_init(&batch);
     assert_int_equal(stream_write_purge(&batch, ID, &what), ERR_OK);
     for (uint32_t steps = 1;; steps++) {
-        struct stream_result result = stream_test_one(w, &batch);
+        struct stream_result result = stream_test_run_one_op(w, &batch);
         if (!result.again) {
             *(ret_steps != NULL ? ret_steps : &steps) = steps;
             return result;
@@ -373,16 +373,16 @@ static void late_configurations_change_nothing(void **state)
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     stream_batch_init(&batch);
     assert_int_equal(stream_write_configure(&batch, &old), ERR_OK);
-    assert_false(stream_test_one(w, &batch).flag);
+    assert_false(stream_test_run_one_op(w, &batch).flag);
     assert_int_equal(publish_with(w, "", "").value, 1);
     stream_batch_init(&batch);
     assert_int_equal(stream_write_drop(&batch, ID), ERR_OK);
-    assert_true(stream_test_one(w, &batch).flag);
+    assert_true(stream_test_run_one_op(w, &batch).flag);
     assert_true(w->change_count == 1 && w->changes[0].deleted);
-    (void)stream_test_settle(w);
+    (void)stream_test_run_ticks(w);
     stream_batch_init(&batch);
     assert_int_equal(stream_write_configure(&batch, &old), ERR_OK);
-    assert_int_equal(stream_test_one(w, &batch).error, STREAM_E_NOT_FOUND);
+    assert_int_equal(stream_test_run_one_op(w, &batch).error, STREAM_E_NOT_FOUND);
 }
 
 static void a_batch_writes_few_rows_and_reports_once(void **state)
@@ -392,7 +392,7 @@ static void a_batch_writes_few_rows_and_reports_once(void **state)
     stream_test_fill(w, ID, STREAM_BATCH_OPS, 2);
     assert_int_equal(w->change_count, 1);
     assert_int_equal(w->changes[0].what, STREAM_CHANGE_STORED | STREAM_CHANGE_REMOVED);
-    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1 + 11 + 2 * 2);
+    assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), 1 + 11 + 2 * 2);
 }
 
 static void a_full_batch_takes_nothing_more_and_a_broken_one_does_nothing(void **state)
@@ -432,8 +432,8 @@ static void long_purges_go_in_steps(void **state)
     assert_int_equal(purge(w, (struct stream_purge){str("s.>"), 0, 0}, &steps).value, MANY);
     assert_int_equal(steps, 1);
     assert_int_equal(stream_test_get(w, ID).first, 3 * MANY + 1);
-    assert_true(stream_test_settle(w) > 0);
-    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1);
+    assert_true(stream_test_run_ticks(w) > 0);
+    assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), 1);
     assert_int_equal(purge(w, (struct stream_purge){.below = 1000000}, NULL).value, 0);
     assert_int_equal(publish_with(w, "", "").value, 1000000);
 }
@@ -444,10 +444,10 @@ static void ticks_finish_the_removals_that_new_limits_require(void **state)
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     stream_test_fill(w, ID, 2 * MANY, 2);
     stream_test_configure(w, ID, (struct stream_config){.max_messages = MANY});
-    assert_true(stream_test_settle(w) > 0);
+    assert_true(stream_test_run_ticks(w) > 0);
     assert_int_equal(stream_test_get(w, ID).first, MANY + 1);
     stream_test_configure(w, ID, (struct stream_config){.max_per_subject = 3});
-    assert_true(stream_test_settle(w) > 0);
+    assert_true(stream_test_run_ticks(w) > 0);
     assert_int_equal(stream_test_get(w, ID).first, 2 * MANY - 5);
     assert_int_equal(stream_test_get(w, ID).messages, 6);
 }
@@ -464,13 +464,13 @@ static void old_messages_and_ids_go_by_ticks(void **state)
     w->time_ms += 1000;
     assert_int_equal(publish_with(w, "Nats-Msg-Id", "one").value, MANY + 1);
     w->time_ms += 8500;
-    assert_true(stream_test_settle(w) > 1);
+    assert_true(stream_test_run_ticks(w) > 1);
     assert_int_equal(stream_test_get(w, ID).messages, 1);
     w->time_ms += 2000;
-    (void)stream_test_settle(w);
+    (void)stream_test_run_ticks(w);
     assert_int_equal(stream_next_tick_time(&w->txn, &due_ms), ERR_OK);
     assert_int_equal(due_ms, UINT64_MAX);
-    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 2); /* its entry and last id */
+    assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), 2); /* its entry and last id */
 }
 
 static void the_longest_subjects_are_kept_apart(void **state)
@@ -487,8 +487,8 @@ static void the_longest_subjects_are_kept_apart(void **state)
     assert_int_equal(stream_test_get(w, ID).subjects, 20);
     assert_int_equal(purge(w, (struct stream_purge){.filter = str(subject)}, NULL).value, 1);
     assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).value, 19);
-    (void)stream_test_settle(w);
-    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1);
+    (void)stream_test_run_ticks(w);
+    assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), 1);
 }
 
 static void more_subjects_than_an_entry_holds_are_all_counted(void **state)
@@ -497,7 +497,7 @@ static void more_subjects_than_an_entry_holds_are_all_counted(void **state)
     stream_test_configure(w, ID, (struct stream_config){.max_messages = 3000});
     stream_test_fill(w, ID, 3 * STREAM_BATCH_OPS, 5000);
     assert_int_equal(stream_test_get(w, ID).subjects, 3000);
-    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1 + 25 + 2 * 3000);
+    assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), 1 + 25 + 2 * 3000);
 }
 
 /* ---- copies and moves ------------------------------------------------------------------------ */
@@ -584,7 +584,7 @@ static void fill_streams_for_restore(struct world *w)
     stream_test_fill(w, OTHER, 20, 2);
     stream_batch_init(&batch);
     assert_int_equal(stream_write_drop(&batch, OTHER), ERR_OK);
-    assert_true(stream_test_one(w, &batch).flag);
+    assert_true(stream_test_run_one_op(w, &batch).flag);
     stream_test_configure(w, ID, (struct stream_config){.max_age_ns = CLK_S(200)});
     stream_test_fill(w, ID, 50, 2);
     assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).value, 50);
@@ -629,7 +629,7 @@ static void a_restore_brings_streams_with_their_messages(void **state)
     assert_int_equal(create_on(w, "D", "a.b").error, STREAM_E_OVERLAP);
     assert_true(create_on(w, "D", "d").value > entry_of(from, "C").id);
     w->time_ms += 201000;
-    (void)stream_test_settle(w);
+    (void)stream_test_run_ticks(w);
     assert_int_equal(stream_test_get(w, ID).messages, 0);
     world_free(from);
 }
@@ -648,7 +648,7 @@ static void expect_after(struct world *w, clk_ms ms, uint64_t first, uint64_t la
                          uint64_t messages)
 {
     w->time_ms += ms;
-    (void)stream_test_settle(w);
+    (void)stream_test_run_ticks(w);
     const struct stream stream = stream_test_get(w, ID);
     assert_int_equal(stream.first, first);
     assert_int_equal(stream.last, last);
@@ -704,7 +704,7 @@ static void markers_for_many_keys_take_several_ticks(void **state)
     stream_test_configure(
         w, ID, (struct stream_config){.max_age_ns = CLK_S(100), .marker_ttl_ns = CLK_S(100)});
     w->time_ms += 101000;
-    assert_in_range(stream_test_settle(w), 5, 100);
+    assert_in_range(stream_test_run_ticks(w), 5, 100);
     expect_after(w, 0, KEYS + 1, KEYS + KEYS, KEYS);
     expect_after(w, 101000, KEYS + KEYS + 1, KEYS + KEYS, 0);
 }
@@ -728,7 +728,8 @@ static void a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams(void 
     struct world *from = *state;
     size_t refused = 0;
     fill_streams_for_restore(from);
-    for (size_t without = 1; without <= 5 + stream_test_rows(from, TABLE_STREAM_PARTS); without++) {
+    for (size_t without = 1; without <= 5 + stream_test_count_rows(from, TABLE_STREAM_PARTS);
+         without++) {
         struct world *w = world_new();
         struct restore_rows rows;
         rows_of(from, &rows, without);
@@ -736,7 +737,7 @@ static void a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams(void 
         (void)publish_with(w, "Nats-Expected-Last-Msg-Id", "one");
         (void)purge(w, (struct stream_purge){str("s.*"), 0, 1}, NULL);
         w->time_ms += 201000;
-        (void)stream_test_settle(w);
+        (void)stream_test_run_ticks(w);
         world_free(w);
     }
     assert_int_equal(refused, 4); /* the stream's row, and the names of its three subjects */
@@ -749,7 +750,7 @@ static struct consumer_result consume(struct world *w, struct consumer_op op)
     op.name = str("c");
     stream_batch_init(&batch);
     assert_int_equal(consumer_write_batch_op(&batch, ID, &op), ERR_OK);
-    struct stream_result got = stream_test_one(w, &batch);
+    struct stream_result got = stream_test_run_one_op(w, &batch);
     assert_true(got.error != 0 || consumer_result_decode(got.more, &result) == ERR_OK);
     return result;
 }
@@ -770,14 +771,14 @@ static void consumers_come_back_whole_or_not_at_all(void **state)
     stream_test_fill(from, ID, 300, 1);
     (void)consume(from, deliver);
     (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 2});
-    size_t before = 1 + stream_test_rows(from, TABLE_STREAM_PARTS);
-    size_t count = stream_test_rows(from, TABLE_CONSUMERS);
+    size_t before = 1 + stream_test_count_rows(from, TABLE_STREAM_PARTS);
+    size_t count = stream_test_count_rows(from, TABLE_CONSUMERS);
     for (size_t without = before + 1; without <= before + count + 1; without++) {
         struct world *w = world_new();
         struct restore_rows rows;
         rows_of(from, &rows, without);
         refused += restore(w, &rows) ? 0 : 1;
-        (void)stream_test_settle(w);
+        (void)stream_test_run_ticks(w);
         w->time_ms += 2000;
         struct consumer_result result = consume(w, deliver);
         struct consumer_delivery got = {0};
@@ -785,7 +786,8 @@ static void consumers_come_back_whole_or_not_at_all(void **state)
             assert_true(consumer_result_next(&result, &got));
             assert_true(got.seq == seq && got.deliveries == (seq <= 200 ? 2 : 1));
         }
-        assert_true(without <= before + count || stream_test_rows(w, TABLE_CONSUMERS) == count);
+        assert_true(without <= before + count ||
+                    stream_test_count_rows(w, TABLE_CONSUMERS) == count);
         (void)publish_with(w, "", "");
         (void)consume(w, (struct consumer_op){.kind = CONSUMER_OP_DELETE});
         world_free(w);
@@ -805,7 +807,7 @@ static void pages_that_wait_for_a_tick_do_not_come_back(void **state)
         (void)consume(from, deliver);
     }
     (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 9990});
-    assert_true(stream_test_rows(from, TABLE_CONSUMERS) > 10);
+    assert_true(stream_test_count_rows(from, TABLE_CONSUMERS) > 10);
     for (int is_deleted = 0; is_deleted < 2; is_deleted++) {
         struct world *w = world_new();
         struct restore_rows rows;
@@ -835,7 +837,7 @@ static void batches_replies_and_rows_have_golden_bytes(void **state)
     stream_batch_init(&batch);
     assert_int_equal(stream_write_publish(&batch, ID, &publish), ERR_OK);
     assert_true(bytes_eq(buf_bytes(&batch.body), bytes_of(body, sizeof(body))));
-    (void)stream_test_one(w, &batch);
+    (void)stream_test_run_one_op(w, &batch);
     assert_true(bytes_eq(w->result.reply, bytes_of(reply, sizeof(reply))));
     world_free(w);
     w = *state = world_new();
@@ -875,7 +877,7 @@ static struct stream_result relay_in(struct world *w, uint64_t origin, uint64_t 
                                           .history = *history,
                                           .messages = buf_bytes(&messages)};
     assert_int_equal(stream_write_relay(&batch, ID, &relay), ERR_OK);
-    struct stream_result result = stream_test_one(w, &batch);
+    struct stream_result result = stream_test_run_one_op(w, &batch);
     stream_batch_done(&batch);
     buf_done(&messages);
     return result;
@@ -934,7 +936,7 @@ static void each_recovery_starts_an_epoch_and_the_newest_are_kept(void **state)
         stream_test_fill(w, ID, 1, 1);
         stream_batch_init(&batch);
         assert_int_equal(stream_write_epoch(&batch, ID, epoch), ERR_OK);
-        assert_int_equal(stream_test_one(w, &batch).error, 0);
+        assert_int_equal(stream_test_run_one_op(w, &batch).error, 0);
         stream_batch_done(&batch);
     }
     assert_int_equal(stream_history_get(&w->txn, ID, &history), ERR_OK);
@@ -965,7 +967,7 @@ static void the_positions_of_removed_sources_are_bounded(void **state)
         configure_source(w, name);
         assert_true(relay_one(w, OTHER, 0).flag);
     }
-    assert_in_range(stream_test_rows(w, TABLE_STREAM_PARTS), 4 * STREAM_ORIGINS_MAX,
+    assert_in_range(stream_test_count_rows(w, TABLE_STREAM_PARTS), 4 * STREAM_ORIGINS_MAX,
                     4 * STREAM_ORIGINS_MAX + 32);
 }
 

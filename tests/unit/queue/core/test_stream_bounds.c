@@ -116,12 +116,12 @@ static void ack_far_last(struct rig *r, enum stream_retention retention)
     rig_stream(r, RIG_STREAM, (struct stream_config){.retention = retention});
     rig_put(r, &config);
     uint64_t last = publish_far_last(r);
-    while (rig_look(r, NAME).ack_pending < 3) {
+    while (rig_consumer_status(r, NAME).ack_pending < 3) {
         rig_do(r, &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = 3});
     }
     rig_add(r, &(struct consumer_op){.kind = CONSUMER_OP_ACK, .name = NAME, .seq = last});
     run_steps(r, SEARCH_READS);
-    assert_int_equal(rig_look(r, NAME).ack_pending, 2);
+    assert_int_equal(rig_consumer_status(r, NAME).ack_pending, 2);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, FAR + 2);
     assert_int_equal(subject_of(r, "s.a").last, 2 * STREAM_RANGE);
 }
@@ -272,7 +272,7 @@ static void acks_of_all_leave_their_pages_to_ticks(void **state)
     rig_run(r);
     assert_in_range(rig_cost.consumer_writes, 1, 80);
     for (size_t i = 0; i < 4; i++) {
-        struct consumer_status status = rig_look(r, bytes_of_str(names[i]));
+        struct consumer_status status = rig_consumer_status(r, bytes_of_str(names[i]));
         assert_int_equal(rig_result(r).verdict, CONSUMER_DONE);
         assert_int_equal(status.ack_pending, 100 - i);
         assert_int_equal(status.floor.seq, 7900 + i);
@@ -394,7 +394,7 @@ static void unacknowledged_messages_are_limited_without_max_ack_pending(void **s
         assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_COUNT);
     }
     assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_PENDING);
-    assert_int_equal(rig_look(r, NAME).ack_pending, CONSUMER_PENDING_MAX);
+    assert_int_equal(rig_consumer_status(r, NAME).ack_pending, CONSUMER_PENDING_MAX);
 }
 
 static enum err count_level_4_row(void *context, struct bytes key, struct bytes value)

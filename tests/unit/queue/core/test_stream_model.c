@@ -531,11 +531,11 @@ static void run_seed(uint64_t seed)
         run_entry(m, i == 0 || one_in(m, 20));
     }
     assert_int_equal(stream_write_drop(&m->batch, STREAM_TEST_ID), ERR_OK);
-    assert_true(stream_test_one(m->w, &m->batch).flag);
+    assert_true(stream_test_run_one_op(m->w, &m->batch).flag);
     m->w->time_ms += UINT64_C(2) * 60 * 60 * 1000;
-    (void)stream_test_settle(m->w);
-    assert_int_equal(stream_test_rows(m->w, TABLE_STREAM_PARTS), 0);
-    assert_int_equal(stream_test_rows(m->w, TABLE_STREAMS), 0);
+    (void)stream_test_run_ticks(m->w);
+    assert_int_equal(stream_test_count_rows(m->w, TABLE_STREAM_PARTS), 0);
+    assert_int_equal(stream_test_count_rows(m->w, TABLE_STREAMS), 0);
     world_free(m->w);
     test_free(m);
 }

@@ -38,7 +38,7 @@ static void run_request(void *self)
 {
     struct url_fetch_request *request = self;
     request->fn(request->self);
-    say_done(NULL);
+    signal_done(NULL);
 }
 
 static void on_controller_thread(uint32_t node, void (*fn)(void *self), void *self)
@@ -60,7 +60,7 @@ struct putting {
 static void on_put(struct logstore_put_request *put, enum err err)
 {
     ((struct putting *)put)->err = err;
-    say_done(NULL);
+    signal_done(NULL);
 }
 
 static void do_put(void *self)
@@ -116,7 +116,7 @@ static void on_found(struct search *search, enum err err, const struct search_re
                                     result->warnings[i]);
         }
     }
-    say_done(NULL);
+    signal_done(NULL);
 }
 
 static void do_start(void *self)
@@ -202,7 +202,7 @@ static void start_searches(uint32_t node)
 static void stop_searches(uint32_t node)
 {
     if (searches[node] != NULL) {
-        searches_stop(searches[node], say_done, NULL);
+        searches_stop(searches[node], signal_done, NULL);
         wait_done();
         searches[node] = NULL;
         metrics_init(node_metrics(cluster.nodes[node])); /* entries have gone with them */
@@ -221,7 +221,7 @@ static void start_lines(uint32_t node)
 static void stop_lines(uint32_t node)
 {
     stop_searches(node);
-    logstore_controller_stop(logs[node], say_done, NULL);
+    logstore_controller_stop(logs[node], signal_done, NULL);
     wait_done();
 }
 
@@ -229,7 +229,7 @@ static void close_node(uint32_t node)
 {
     if (cluster.nodes[node] != NULL) {
         stop_lines(node);
-        gossip_stop(gossips[node], say_done, NULL);
+        gossip_stop(gossips[node], signal_done, NULL);
         wait_done();
         test_cluster_stop(&cluster, node);
     }
@@ -467,7 +467,7 @@ static void hog_work(struct job *job)
 static void hog_done(struct job *job)
 {
     (void)job;
-    say_done(NULL);
+    signal_done(NULL);
 }
 
 static void do_hog(void *self)

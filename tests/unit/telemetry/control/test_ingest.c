@@ -16,7 +16,7 @@ static int64_t now;
 static void on_pushed(struct ingest_push *push, enum err err)
 {
     CHECK(err == ERR_OK);
-    say_done(push);
+    signal_done(push);
 }
 
 static enum err begin(struct ingest_push *push, const char *name)
@@ -146,7 +146,7 @@ static void on_found(struct search *search, enum err err, const struct search_re
         counting->moved += labels_get(metadata, BYTES_LITERAL("user")).len > 0;
         counting->beside += labels_get(metadata, BYTES_LITERAL("user_extracted")).len > 0;
     }
-    say_done(NULL);
+    signal_done(NULL);
 }
 
 static void do_search(void *self)
