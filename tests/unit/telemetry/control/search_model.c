@@ -97,7 +97,7 @@ void model_bulk(struct buf *record, const char *app, int64_t time, size_t lines,
     segment_record_finish(record->data, record->len, bytes_of(NULL, 0));
 }
 
-struct search_request model_question(struct model *model, enum model_query query)
+struct search_request model_search_request(struct model *model, enum model_query query)
 {
     struct rnd *rnd = &model->rnd;
     int64_t start = (int64_t)rnd_below(rnd, 6);

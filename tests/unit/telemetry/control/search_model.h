@@ -53,7 +53,7 @@ enum model_query {
 void model_init(struct model *model, int64_t zero, size_t count);
 void model_done(struct model *model);
 /* Limit, direction and times are random. */
-struct search_request model_question(struct model *model, enum model_query query);
+struct search_request model_search_request(struct model *model, enum model_query query);
 /* Both are owned by the caller (mem_free). */
 char *model_expected(const struct model *model, enum model_query query,
                      const struct search_request *question);

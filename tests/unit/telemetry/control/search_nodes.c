@@ -51,7 +51,7 @@ static void on_controller_thread(uint32_t node, void (*fn)(void *self), void *se
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-struct putting {
+struct put_operation {
     struct logstore_put_request put; /* first */
     uint32_t node;
     enum err err;
@@ -59,19 +59,20 @@ struct putting {
 
 static void on_put(struct logstore_put_request *put, enum err err)
 {
-    ((struct putting *)put)->err = err;
+    ((struct put_operation *)put)->err = err;
     signal_done(NULL);
 }
 
 static void do_put(void *self)
 {
-    struct putting *putting = self;
+    struct put_operation *putting = self;
     logstore_controller_put(logs[putting->node], &putting->put);
 }
 
 static void put(uint32_t node, const struct buf *record)
 {
-    struct putting putting = {.put = {.record = buf_bytes(record), .done = on_put}, .node = node};
+    struct put_operation putting = {.put = {.record = buf_bytes(record), .done = on_put},
+                                    .node = node};
     on_controller_thread(node, do_put, &putting);
     wait_done();
     assert_int_equal(putting.err, ERR_OK);
@@ -87,7 +88,7 @@ static void put_bulk(uint32_t node, const char *app, int64_t time, size_t lines,
 
 /* ---- searches -------------------------------------------------------------------------------- */
 
-struct asking {
+struct test_search {
     struct search search; /* first */
     struct search_request question;
     uint32_t node;
@@ -103,17 +104,18 @@ struct asking {
 static void on_found(struct search *search, enum err err, const struct search_result *result,
                      const char *why)
 {
-    struct asking *asking = (struct asking *)search;
-    asking->err = err;
-    (void)snprintf(asking->why, sizeof(asking->why), "%s", why);
+    struct test_search *test_search = (struct test_search *)search;
+    test_search->err = err;
+    (void)snprintf(test_search->why, sizeof(test_search->why), "%s", why);
     if (err == ERR_OK) {
-        asking->kept = result;
-        asking->shown = model_shown(&model, result);
-        asking->line_count = result->line_count;
-        asking->is_partial = result->is_partial;
+        test_search->kept = result;
+        test_search->shown = model_shown(&model, result);
+        test_search->line_count = result->line_count;
+        test_search->is_partial = result->is_partial;
         for (size_t i = 0, len = 0; i < result->warning_count; i++) {
-            len += (size_t)snprintf(asking->warnings + len, sizeof(asking->warnings) - len, "%s\n",
-                                    result->warnings[i]);
+            len +=
+                (size_t)snprintf(test_search->warnings + len, sizeof(test_search->warnings) - len,
+                                 "%s\n", result->warnings[i]);
         }
     }
     signal_done(NULL);
@@ -121,9 +123,9 @@ static void on_found(struct search *search, enum err err, const struct search_re
 
 static void do_start(void *self)
 {
-    struct asking *asking = self;
-    const struct search_request *question = &asking->question;
-    struct search *search = &asking->search;
+    struct test_search *test_search = self;
+    const struct search_request *question = &test_search->question;
+    struct search *search = &test_search->search;
     *search = (struct search){.kind = question->kind,
                               .texts = question->texts,
                               .text_count = question->text_count,
@@ -134,11 +136,11 @@ static void do_start(void *self)
                               .keeps_result = search->keeps_result,
                               .is_urgent = search->is_urgent,
                               .done = on_found};
-    mem_free(asking->shown);
-    asking->shown = NULL;
-    asking->warnings[0] = '\0';
-    asking->err =
-        search_start(searches[asking->node], node_edge_at(cluster.nodes[asking->node], 0), search);
+    mem_free(test_search->shown);
+    test_search->shown = NULL;
+    test_search->warnings[0] = '\0';
+    test_search->err = search_start(searches[test_search->node],
+                                    node_edge_at(cluster.nodes[test_search->node], 0), search);
 }
 
 static void do_cancel(void *self)
@@ -146,50 +148,50 @@ static void do_cancel(void *self)
     search_cancel(self);
 }
 
-static void ask(struct asking *asking)
+static void run_search(struct test_search *search)
 {
-    test_on_edge(cluster.nodes[asking->node], do_start, asking);
+    test_on_edge(cluster.nodes[search->node], do_start, search);
     wait_done();
 }
 
-static struct asking asking_of(uint32_t node, const char *text, uint32_t limit)
+static struct test_search make_test_search(uint32_t node, const char *text, uint32_t limit)
 {
-    return (struct asking){.node = node,
-                           .question = {.limit = limit,
-                                        .grid = {0, model.zero + 100 * SECOND, 0},
-                                        .texts = {bytes_of_str(text)},
-                                        .text_count = 1}};
+    return (struct test_search){.node = node,
+                                .question = {.limit = limit,
+                                             .grid = {0, model.zero + 100 * SECOND, 0},
+                                             .texts = {bytes_of_str(text)},
+                                             .text_count = 1}};
 }
 
 /* Queries until there are so many warnings and this is in them: on a machine that is busy enough
  * any node may be silent. */
-static void ask_until(struct asking *asking, size_t count, const char *warning)
+static void search_until_warnings(struct test_search *search, size_t count, const char *warning)
 {
     for (int i = 0; i < TRIES; i++) {
-        ask(asking);
-        assert_int_equal(asking->err, ERR_OK);
+        run_search(search);
+        assert_int_equal(search->err, ERR_OK);
         size_t warnings = 0;
-        for (const char *at = asking->warnings; *at != '\0'; at++) {
+        for (const char *at = search->warnings; *at != '\0'; at++) {
             warnings += *at == '\n' ? 1 : 0;
         }
-        if (warnings == count && strstr(asking->warnings, warning) != NULL) {
-            assert_int_equal(asking->is_partial, count > 0);
+        if (warnings == count && strstr(search->warnings, warning) != NULL) {
+            assert_int_equal(search->is_partial, count > 0);
             return;
         }
         (void)usleep(50000);
     }
-    fail_msg("not %zu warnings with \"%s\" but: %s", count, warning, asking->warnings);
+    fail_msg("not %zu warnings with \"%s\" but: %s", count, warning, search->warnings);
 }
 
 static void shows_the_model(uint32_t node, enum model_query query, size_t count,
                             const char *warning)
 {
-    struct asking asking = {.node = node, .question = model_question(&model, query)};
-    ask_until(&asking, count, warning);
-    char *expected = model_expected(&model, query, &asking.question);
-    assert_string_equal(asking.shown, expected);
+    struct test_search search = {.node = node, .question = model_search_request(&model, query)};
+    search_until_warnings(&search, count, warning);
+    char *expected = model_expected(&model, query, &search.question);
+    assert_string_equal(search.shown, expected);
     mem_free(expected);
-    mem_free(asking.shown);
+    mem_free(search.shown);
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -299,7 +301,7 @@ static int stop(void **state)
 
 /* ---- node 3, played by the test -------------------------------------------------------------- */
 
-enum play {
+enum fake_peer {
     PLAY_SILENCE, /* after its list, as all of them */
     PLAY_NONSENSE,
     PLAY_DAMAGE
@@ -307,17 +309,17 @@ enum play {
 
 static struct {
     struct lanes_handler handler;
-    _Atomic enum play play;
+    _Atomic enum fake_peer play;
     _Atomic int reads;
     _Atomic int cancels;
 } player;
 
-static struct lanes *player_lanes(void)
+static struct lanes *fake_peer_lanes(void)
 {
     return node_lanes(node_duties(cluster.nodes[2]));
 }
 
-static void player_answer(raft_node_id node, uint64_t tag, struct bytes answer, size_t size)
+static void fake_peer_respond(raft_node_id node, uint64_t tag, struct bytes answer, size_t size)
 {
     struct buf piece;
     buf_init(&piece, 1024);
@@ -326,12 +328,13 @@ static void player_answer(raft_node_id node, uint64_t tag, struct bytes answer, 
     write_u64(&to, tag);
     write_u32(&to, (uint32_t)size);
     write_raw(&to, answer);
-    (void)search_send_message(player_lanes(), node, buf_bytes(&piece));
+    (void)search_send_message(fake_peer_lanes(), node, buf_bytes(&piece));
     buf_done(&piece);
 }
 
 /* It says that it is the origin of one unit. */
-static void player_hear(struct lanes_handler *handler, struct lanes_address from, struct bytes body)
+static void fake_peer_receive(struct lanes_handler *handler, struct lanes_address from,
+                              struct bytes body)
 {
     (void)handler;
     uint64_t tag = get_u64(body.data + 1);
@@ -341,37 +344,37 @@ static void player_hear(struct lanes_handler *handler, struct lanes_address from
     if (body.data[0] == WIRE_LIST) {
         search_encode_unit_list(7, true, &(struct logstore_unit_info){7, 1, 0, INT64_MAX, true, 0},
                                 1, &to);
-        player_answer(from.node, tag, buf_bytes(&answer), answer.len);
+        fake_peer_respond(from.node, tag, buf_bytes(&answer), answer.len);
     } else if (body.data[0] == WIRE_READ && player.play >= PLAY_NONSENSE) {
         search_write_open_error(ERR_IO, &answer);
-        player_answer(from.node, tag, buf_bytes(&answer),
-                      answer.len - (player.play == PLAY_NONSENSE ? 1 : 0));
+        fake_peer_respond(from.node, tag, buf_bytes(&answer),
+                          answer.len - (player.play == PLAY_NONSENSE ? 1 : 0));
     }
     player.reads += body.data[0] == WIRE_READ ? 1 : 0;
     player.cancels += body.data[0] == WIRE_CANCEL ? 1 : 0;
     buf_done(&answer);
 }
 
-static void do_play(void *self)
+static void install_fake_peer(void *self)
 {
-    player.handler.message = player_hear;
-    lanes_set_handler(player_lanes(), LANES_SEARCH, self);
+    player.handler.message = fake_peer_receive;
+    lanes_set_handler(fake_peer_lanes(), LANES_SEARCH, self);
 }
 
-static int play_begin(void **state)
+static int fake_peer_begin(void **state)
 {
     (void)state;
     stop_searches(2);
-    on_controller_thread(2, do_play, &player.handler);
+    on_controller_thread(2, install_fake_peer, &player.handler);
     player.reads = player.cancels = 0;
     player.play = PLAY_SILENCE;
     return 0;
 }
 
-static int play_end(void **state)
+static int fake_peer_end(void **state)
 {
     (void)state;
-    on_controller_thread(2, do_play, NULL);
+    on_controller_thread(2, install_fake_peer, NULL);
     start_searches(2);
     return 0;
 }
@@ -393,24 +396,24 @@ static void lines_older_than_the_retention_are_not_shown(void **state)
     (void)state;
     put_bulk(0, "old", model.zero - RETENTION_S * SECOND, 1, 8);
     put_bulk(0, "old", model.zero, 2, 8);
-    struct asking asking = asking_of(1, "{app=\"old\"}", 10);
-    ask_until(&asking, 0, "");
-    assert_int_equal(asking.line_count, 2);
-    mem_free(asking.shown);
+    struct test_search search = make_test_search(1, "{app=\"old\"}", 10);
+    search_until_warnings(&search, 0, "");
+    assert_int_equal(search.line_count, 2);
+    mem_free(search.shown);
 }
 
 static void do_start_dashboard(void *self)
 {
     for (size_t i = 0; i < DASHBOARD; i++) {
-        do_start((struct asking *)self + i);
+        do_start((struct test_search *)self + i);
     }
 }
 
 static bool dashboard_was_whole(void)
 {
-    struct asking *all = mem_alloc_array(DASHBOARD, sizeof(*all));
+    struct test_search *all = mem_alloc_array(DASHBOARD, sizeof(*all));
     for (size_t i = 0; i < DASHBOARD; i++) {
-        all[i] = asking_of(0, "{app=\"bulk\"}", i < 7 ? BULK_UNITS * BULK_LINES : 3);
+        all[i] = make_test_search(0, "{app=\"bulk\"}", i < 7 ? BULK_UNITS * BULK_LINES : 3);
     }
     test_on_edge(cluster.nodes[0], do_start_dashboard, all);
     for (size_t i = 0; i < DASHBOARD; i++) {
@@ -439,20 +442,20 @@ static void a_dashboard_with_large_answers_gets_them_all(void **state)
 static void a_kept_result_stays_and_a_wrong_query_says_why(void **state)
 {
     (void)state;
-    struct asking asking = asking_of(0, "vector(1)+vector(1)", 0);
-    asking.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
-    asking.search.keeps_result = true;
-    ask(&asking);
-    struct asking wrong = asking_of(0, "{app=", 1);
-    ask(&wrong);
+    struct test_search search = make_test_search(0, "vector(1)+vector(1)", 0);
+    search.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
+    search.search.keeps_result = true;
+    run_search(&search);
+    struct test_search wrong = make_test_search(0, "{app=", 1);
+    run_search(&wrong);
     assert_true(wrong.err == ERR_BAD_INPUT && wrong.why[0] != '\0');
     static const uint8_t too_long[SEARCH_REQUEST_BYTES_MAX];
     wrong.question.texts[0] = bytes_of(too_long, sizeof(too_long));
-    ask(&wrong);
+    run_search(&wrong);
     assert_int_equal(wrong.err, ERR_TOO_LARGE);
-    assert_int_equal((int)asking.kept->series.series[0].points[0].value, 2);
-    test_on_edge(cluster.nodes[0], do_cancel, &asking);
-    mem_free(asking.shown);
+    assert_int_equal((int)search.kept->series.series[0].points[0].value, 2);
+    test_on_edge(cluster.nodes[0], do_cancel, &search);
+    mem_free(search.shown);
 }
 
 static struct job hogs[REPLIES_AT_ONCE];
@@ -489,18 +492,18 @@ static void end_hogs(void)
 }
 
 /* These searches cannot end, for the workers are taken; one that reads nothing can. */
-static void ask_behind_long_ones(size_t count, bool is_urgent)
+static void search_behind_long_ones(size_t count, bool is_urgent)
 {
-    struct asking *all = mem_alloc_array(count, sizeof(*all));
+    struct test_search *all = mem_alloc_array(count, sizeof(*all));
     on_controller_thread(0, do_hog, node_duties(cluster.nodes[0]));
     for (size_t i = 0; i < count; i++) {
-        all[i].question = model_question(&model, MODEL_COUNTS);
+        all[i].question = model_search_request(&model, MODEL_COUNTS);
         test_on_edge(cluster.nodes[0], do_start, &all[i]);
     }
-    struct asking brief = asking_of(0, "vector(1)", 0);
+    struct test_search brief = make_test_search(0, "vector(1)", 0);
     brief.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
     brief.search.is_urgent = is_urgent;
-    ask(&brief);
+    run_search(&brief);
     assert_true(brief.err == ERR_OK && brief.shown != NULL);
     mem_free(brief.shown);
     for (size_t i = 0; i < count; i++) {
@@ -514,20 +517,20 @@ static void ask_behind_long_ones(size_t count, bool is_urgent)
 static void long_searches_let_a_short_one_pass(void **state)
 {
     (void)state;
-    ask_behind_long_ones(8, false);
-    ask_behind_long_ones(40, true);
+    search_behind_long_ones(8, false);
+    search_behind_long_ones(40, true);
 }
 
 /* Node 2's workers are taken until a later search, which does not need them, has given up on the
  * silent one. */
 static bool slow_member_was_waited_for(void)
 {
-    struct asking slow = {.question = model_question(&model, MODEL_COUNTS)};
-    struct asking later = asking_of(0, "{app=\"a\"}", 1);
+    struct test_search slow = {.question = model_search_request(&model, MODEL_COUNTS)};
+    struct test_search later = make_test_search(0, "{app=\"a\"}", 1);
     later.question.grid.start = model.zero + 99 * SECOND;
     on_controller_thread(1, do_hog, node_duties(cluster.nodes[1]));
     test_on_edge(cluster.nodes[0], do_start, &slow);
-    ask(&later);
+    run_search(&later);
     end_hogs();
     wait_done();
     assert_int_equal(slow.err, ERR_OK);
@@ -560,22 +563,22 @@ static void a_member_that_fails_midway_is_named(void **state)
 static void a_search_that_reaches_its_time_says_so(void **state)
 {
     (void)state;
-    struct asking asking = asking_of(0, "{app=\"a\"}", 1000);
-    asking.search.time = CLK_MS(200);
-    for (int i = 0; i < TRIES && (asking.line_count == 0 || asking.err != ERR_OK); i++) {
-        ask(&asking);
+    struct test_search search = make_test_search(0, "{app=\"a\"}", 1000);
+    search.search.time = CLK_MS(200);
+    for (int i = 0; i < TRIES && (search.line_count == 0 || search.err != ERR_OK); i++) {
+        run_search(&search);
     }
-    assert_true(asking.line_count > 0 && asking.is_partial);
-    assert_non_null(strstr(asking.warnings, "reached its time limit"));
-    mem_free(asking.shown);
+    assert_true(search.line_count > 0 && search.is_partial);
+    assert_non_null(strstr(search.warnings, "reached its time limit"));
+    mem_free(search.shown);
 }
 
 static void do_flood_and_cancel(void *self)
 {
-    struct asking *all = self;
+    struct test_search *all = self;
     size_t count = 0;
     do {
-        all[count] = asking_of(0, "{app=\"a\"}", 1);
+        all[count] = make_test_search(0, "{app=\"a\"}", 1);
         do_start(&all[count]);
     } while (all[count].err == ERR_OK && ++count < 200);
     all[0].line_count = count;
@@ -587,20 +590,20 @@ static void do_flood_and_cancel(void *self)
 static void a_cancel_reaches_the_members_and_too_many_searches_are_refused(void **state)
 {
     (void)state;
-    struct asking asking = asking_of(0, "{app=\"a\"}", 1000);
-    test_on_edge(cluster.nodes[0], do_start, &asking);
+    struct test_search search = make_test_search(0, "{app=\"a\"}", 1000);
+    test_on_edge(cluster.nodes[0], do_start, &search);
     for (int i = 0; i < TRIES * 5 && player.reads == 0 && !is_done(); i++) {
         (void)usleep(10000);
     }
-    test_on_edge(cluster.nodes[0], do_cancel, &asking);
+    test_on_edge(cluster.nodes[0], do_cancel, &search);
     /* Unless it has ended by silence first. */
-    for (int i = 0; i < TRIES * 5 && player.cancels == 0 && asking.shown == NULL; i++) {
+    for (int i = 0; i < TRIES * 5 && player.cancels == 0 && search.shown == NULL; i++) {
         (void)usleep(10000);
     }
-    assert_true(player.cancels > 0 || asking.shown != NULL);
+    assert_true(player.cancels > 0 || search.shown != NULL);
     (void)is_done();
-    mem_free(asking.shown);
-    struct asking *all = mem_alloc_array(200, sizeof(*all));
+    mem_free(search.shown);
+    struct test_search *all = mem_alloc_array(200, sizeof(*all));
     test_on_edge(cluster.nodes[0], do_flood_and_cancel, all);
     assert_in_range(all[0].line_count, 100, 128);
     mem_free(all);
@@ -608,7 +611,7 @@ static void a_cancel_reaches_the_members_and_too_many_searches_are_refused(void 
     start_searches(0);
 }
 
-static void do_talk_nonsense(void *self)
+static void send_malformed_requests(void *self)
 {
     struct rnd *rnd = self;
     for (int i = 0; i < 300; i++) {
@@ -616,7 +619,7 @@ static void do_talk_nonsense(void *self)
         for (size_t j = 0; j < sizeof(message); j++) {
             message[j] = (uint8_t)rnd_below(rnd, j == 0 ? 8 : j < WIRE_HEAD_BYTES + 50 ? 2 : 256);
         }
-        (void)search_send_message(player_lanes(), 1,
+        (void)search_send_message(fake_peer_lanes(), 1,
                                   bytes_of(message, rnd_below(rnd, sizeof(message))));
     }
 }
@@ -625,7 +628,7 @@ static void requests_that_make_no_sense_do_no_harm(void **state)
 {
     (void)state;
     player.play = PLAY_DAMAGE;
-    on_controller_thread(2, do_talk_nonsense, &model.rnd);
+    on_controller_thread(2, send_malformed_requests, &model.rnd);
     shows_the_model(0, MODEL_COUNTS, 1, "carol");
 }
 
@@ -646,10 +649,10 @@ static void members_that_are_gone_are_named_and_their_copies_are_read(void **sta
         shows_the_model(0, query, 1, "node 2 is not connected");
     }
     close_node(2);
-    struct asking asking = asking_of(0, "{app=\"old\"}", 10);
-    ask_until(&asking, 3, "cannot reach a quorum (1 of 3 voters respond)");
-    assert_int_equal(asking.line_count, 2);
-    mem_free(asking.shown);
+    struct test_search search = make_test_search(0, "{app=\"old\"}", 10);
+    search_until_warnings(&search, 3, "cannot reach a quorum (1 of 3 voters respond)");
+    assert_int_equal(search.line_count, 2);
+    mem_free(search.shown);
 }
 
 /* Last: there is nobody who could mend it. */
@@ -666,13 +669,13 @@ static void a_file_that_somebody_has_removed_is_damage(void **state)
         (void)unlink(found.gl_pathv[i]);
     }
     globfree(&found);
-    struct asking asking = asking_of(0, "{app=\"old\"}", 10);
-    ask(&asking);
-    assert_non_null(strstr(asking.warnings, "node 1 has a corrupt or unreadable log file"));
-    mem_free(asking.shown);
+    struct test_search search = make_test_search(0, "{app=\"old\"}", 10);
+    run_search(&search);
+    assert_non_null(strstr(search.warnings, "node 1 has a corrupt or unreadable log file"));
+    mem_free(search.shown);
 }
 
-#define PLAYED(name) cmocka_unit_test_setup_teardown(name, play_begin, play_end)
+#define PLAYED(name) cmocka_unit_test_setup_teardown(name, fake_peer_begin, fake_peer_end)
 
 int search_nodes_run(void)
 {

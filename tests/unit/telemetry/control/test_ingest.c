@@ -69,7 +69,7 @@ static void do_flood(void *self)
     }
 }
 
-static void a_sender_with_its_share_under_way_waits_and_another_goes_on(void **state)
+static void a_sender_at_its_quota_waits_and_another_continues(void **state)
 {
     (void)state;
     static struct flood flood;
@@ -85,7 +85,7 @@ static void a_sender_with_its_share_under_way_waits_and_another_goes_on(void **s
 
 /* ---- what is refused ------------------------------------------------------------------------- */
 
-struct mixed {
+struct mixed_push {
     struct ingest_push push;
     const char *sender;
     unsigned users;
@@ -96,7 +96,7 @@ struct mixed {
 
 static void do_push_mixed(void *self)
 {
-    struct mixed *mixed = self;
+    struct mixed_push *mixed = self;
     struct ingest_push *push = &mixed->push;
     char names[BATCH_METADATA_MAX][24] = {"user"};
     struct label metadata[BATCH_METADATA_MAX];
@@ -118,18 +118,18 @@ static void do_push_mixed(void *self)
 }
 
 /* False: the values were forgotten midway. */
-static bool push_mixed(struct mixed *mixed, clk_ms hour)
+static bool push_mixed(struct mixed_push *mixed, clk_ms hour)
 {
     test_on_edge(cluster.nodes[0], do_push_mixed, mixed);
     wait_done();
     return hour == loop_wall_clock() / INGEST_VALUES_TIME_MS;
 }
 
-struct counting {
+struct label_count_search {
     struct search search; /* first */
     size_t kept;
-    size_t moved;  /* with their label as metadata */
-    size_t beside; /* and with metadata of that name */
+    size_t moved;   /* with their label as metadata */
+    size_t renamed; /* and with metadata of that name */
     size_t all;
 };
 
@@ -137,14 +137,14 @@ static void on_found(struct search *search, enum err err, const struct search_re
                      const char *why)
 {
     (void)why;
-    struct counting *counting = (struct counting *)search;
+    struct label_count_search *counting = (struct label_count_search *)search;
     CHECK(err == ERR_OK);
     counting->all = result->line_count;
     for (size_t i = 0; i < result->line_count; i++) {
         counting->kept += bytes_eq_str(result->lines[i].text, "kept") ? 1 : 0;
         const struct bytes metadata = result->lines[i].metadata;
         counting->moved += labels_get(metadata, BYTES_LITERAL("user")).len > 0;
-        counting->beside += labels_get(metadata, BYTES_LITERAL("user_extracted")).len > 0;
+        counting->renamed += labels_get(metadata, BYTES_LITERAL("user_extracted")).len > 0;
     }
     signal_done(NULL);
 }
@@ -169,7 +169,7 @@ static clk_ms this_hour(void)
 static void labels_become_metadata_and_all_counts_once(void **state)
 {
     (void)state;
-    struct mixed mixed = {
+    struct mixed_push mixed = {
         .sender = "shop", .users = INGEST_VALUES_MAX + 2, .names = 1, .time = now, .last = now};
     const clk_ms hour = this_hour();
     for (int i = 0; i < 2; i++) {
@@ -179,25 +179,25 @@ static void labels_become_metadata_and_all_counts_once(void **state)
         assert_int_equal(mixed.push.writer.refused, 0);
         assert_non_null(strstr(mixed.push.writer.why.text, "the label user"));
     }
-    struct counting counting = {0};
+    struct label_count_search counting = {0};
     test_on_edge(cluster.nodes[0], do_search, &counting);
     wait_done();
     assert_int_equal(counting.all, mixed.users + 1);
     assert_int_equal(counting.moved, 2);
-    assert_int_equal(counting.beside, 1);
+    assert_int_equal(counting.renamed, 1);
     assert_int_equal(counting.kept, counting.all);
 }
 
 static size_t count_found(void)
 {
-    struct counting counting = {0};
+    struct label_count_search counting = {0};
     test_on_edge(cluster.nodes[0], do_search, &counting);
     wait_done();
     return counting.all;
 }
 
 /* The push is sent twice, and counts once. */
-static void loses_one_line(struct mixed mixed, const char *why)
+static void loses_one_line(struct mixed_push mixed, const char *why)
 {
     const size_t before = count_found();
     const clk_ms hour = this_hour();
@@ -216,15 +216,16 @@ static void a_bad_line_costs_only_itself(void **state)
 {
     (void)state;
     loses_one_line(
-        (struct mixed){.sender = "ahead", .users = 1, .time = now, .last = now + 25 * HOUR},
+        (struct mixed_push){.sender = "ahead", .users = 1, .time = now, .last = now + 25 * HOUR},
         "timestamp too new");
-    loses_one_line((struct mixed){.sender = "old", .users = 1, .time = now, .last = now - 2 * HOUR},
-                   "timestamp too old");
-    loses_one_line((struct mixed){.sender = "full",
-                                  .users = INGEST_VALUES_MAX + 1,
-                                  .names = BATCH_METADATA_MAX,
-                                  .time = now,
-                                  .last = now},
+    loses_one_line(
+        (struct mixed_push){.sender = "old", .users = 1, .time = now, .last = now - 2 * HOUR},
+        "timestamp too old");
+    loses_one_line((struct mixed_push){.sender = "full",
+                                       .users = INGEST_VALUES_MAX + 1,
+                                       .names = BATCH_METADATA_MAX,
+                                       .time = now,
+                                       .last = now},
                    "metadata exceeds");
 }
 
@@ -268,7 +269,7 @@ static void a_stream_that_outgrows_the_batch_leaves_space_for_the_others(void **
 static void the_streams_of_the_node_itself_are_never_too_many(void **state)
 {
     (void)state;
-    struct mixed mixed = {
+    struct mixed_push mixed = {
         .sender = "node", .users = INGEST_VALUES_MAX + 2, .time = now, .last = now};
     (void)push_mixed(&mixed, 0);
     assert_string_equal(mixed.push.writer.why.text, "");
@@ -351,7 +352,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(too_many_services_in_spans_keep_the_marker_and_spare_the_logs),
-        cmocka_unit_test(a_sender_with_its_share_under_way_waits_and_another_goes_on),
+        cmocka_unit_test(a_sender_at_its_quota_waits_and_another_continues),
         cmocka_unit_test(labels_become_metadata_and_all_counts_once),
         cmocka_unit_test(a_bad_line_costs_only_itself),
         cmocka_unit_test(a_stream_that_outgrows_the_batch_leaves_space_for_the_others),

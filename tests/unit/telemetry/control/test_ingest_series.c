@@ -7,8 +7,8 @@ static struct err_note why;
 
 static enum err admit(uint64_t sender, const char *job, uint32_t number, clk_ms now_ms)
 {
-    uint8_t room[64];
-    struct buf labels = {room, 0, sizeof(room), sizeof(room)};
+    uint8_t scratch[64];
+    struct buf labels = {scratch, 0, sizeof(scratch), sizeof(scratch)};
     struct label list[] = {{LABEL_METRIC, BYTES_LITERAL("m")},
                            {BYTES_LITERAL("job"), bytes_of_str(job)},
                            {BYTES_LITERAL("user"), bytes_of(&number, sizeof(number))}};

@@ -16,7 +16,7 @@ enum {
     FILES_MAX = 96
 };
 
-struct held {
+struct held_unit {
     struct logstore_unit_info unit;
     uint8_t holder;
     struct disk_file *file;
@@ -27,7 +27,7 @@ struct world {
     struct model model;
     struct mem_disk *disk;
     struct part_reader *reader;
-    struct held files[FILES_MAX];
+    struct held_unit files[FILES_MAX];
     size_t file_count;
     bool is_gone[HOLDERS];
     bool is_whole[HOLDERS];
@@ -86,7 +86,7 @@ static struct disk_file *file_with(struct world *w, char kind, struct bytes cont
     return file;
 }
 
-static void seal(struct world *w, struct held *held)
+static void seal(struct world *w, struct held_unit *held)
 {
     struct disk_file *part = file_with(w, 'p', bytes_of(NULL, 0));
     struct part_summary summary;
@@ -98,13 +98,13 @@ static void seal(struct world *w, struct held *held)
 }
 
 /* A segment of these records, as that unit of that origin. */
-static struct held *hold(struct world *w, uint8_t holder, uint8_t origin, uint64_t number,
-                         struct bytes records)
+static struct held_unit *add_unit_copy(struct world *w, uint8_t holder, uint8_t origin,
+                                       uint64_t number, struct bytes records)
 {
     assert_true(w->file_count < FILES_MAX);
-    struct held held = {{origin + 1u, number, INT64_MAX, 0, false, records.len},
-                        holder,
-                        file_with(w, 's', records)};
+    struct held_unit held = {{origin + 1u, number, INT64_MAX, 0, false, records.len},
+                             holder,
+                             file_with(w, 's', records)};
     struct segment_record record;
     for (; records.len > 0; records = bytes_from(records, record.size)) {
         assert_int_equal(segment_head_read(records, &record), ERR_OK);
@@ -115,24 +115,24 @@ static struct held *hold(struct world *w, uint8_t holder, uint8_t origin, uint64
     return &w->files[w->file_count++];
 }
 
-static struct held *hold_bulk(struct world *w, uint64_t number, int second, size_t lines,
-                              size_t bytes)
+static struct held_unit *add_bulk_unit(struct world *w, uint64_t number, int second, size_t lines,
+                                       size_t bytes)
 {
     struct buf record;
     model_bulk(&record, "a", ZERO + second * SECOND, lines, bytes);
-    struct held *held = hold(w, 0, 0, number, buf_bytes(&record));
+    struct held_unit *held = add_unit_copy(w, 0, 0, number, buf_bytes(&record));
     buf_done(&record);
     return held;
 }
 
 /* ---- a search, as search_run.c makes it ------------------------------------------------------ */
 
-static void agenda_of(struct world *w, struct search_time_range times, struct read_plan *agenda)
+static void build_read_plan(struct world *w, struct search_time_range times, struct read_plan *plan)
 {
     for (size_t holder = 0; holder < HOLDERS; holder++) {
         struct logstore_unit_info units[FILES_MAX];
         size_t count = 0;
-        for (const struct held *held = w->files; held < w->files + w->file_count; held++) {
+        for (const struct held_unit *held = w->files; held < w->files + w->file_count; held++) {
             if (held->holder == holder && held->unit.oldest <= times.to &&
                 held->unit.newest >= times.from) {
                 units[count++] = held->unit;
@@ -144,18 +144,17 @@ static void agenda_of(struct world *w, struct search_time_range times, struct re
         search_encode_unit_list(holder + 1u, w->is_whole[holder], units, count, &to);
         /* One that is gone has gone before it was asked, or afterwards. */
         if (!w->is_gone[holder] || rnd_below(&w->model.rnd, 2) == 0) {
-            assert_int_equal(read_plan_add_units(agenda, (uint8_t)holder, buf_bytes(&list)),
-                             ERR_OK);
+            assert_int_equal(read_plan_add_units(plan, (uint8_t)holder, buf_bytes(&list)), ERR_OK);
         }
-        agenda->lost |= (uint64_t)w->is_gone[holder] << holder;
+        plan->lost |= (uint64_t)w->is_gone[holder] << holder;
         buf_done(&list);
     }
-    read_plan_sort(agenda, merger_query(w->gather));
+    read_plan_sort(plan, merger_query(w->gather));
 }
 
 /* The question travels. */
-static void answer_of(struct world *w, const struct held *held,
-                      const struct search_request *question, struct buf *answer)
+static void unit_response_of(struct world *w, const struct held_unit *held,
+                             const struct search_request *question, struct buf *answer)
 {
     struct buf sent;
     buf_init(&sent, SEARCH_REQUEST_BYTES_MAX);
@@ -173,9 +172,9 @@ static void answer_of(struct world *w, const struct held *held,
     w->opened++;
 }
 
-static const struct held *held_for(const struct world *w, const struct read_step *step)
+static const struct held_unit *find_held_unit(const struct world *w, const struct read_step *step)
 {
-    const struct held *held = w->files;
+    const struct held_unit *held = w->files;
     while (held->holder != step->holder || held->unit.origin != step->unit.origin ||
            held->unit.number != step->unit.number) {
         held++;
@@ -184,8 +183,8 @@ static const struct held *held_for(const struct world *w, const struct read_step
 }
 
 /* Up to so many units are asked for at once, and their answers come in any order. */
-static enum err read_agenda(struct world *w, struct read_plan *agenda,
-                            struct search_request *question, size_t at_once)
+static enum err execute_read_plan(struct world *w, struct read_plan *plan,
+                                  struct search_request *question, size_t at_once)
 {
     struct read_step *steps[8];
     struct buf answers[8];
@@ -194,21 +193,21 @@ static enum err read_agenda(struct world *w, struct read_plan *agenda,
     while (err != ERR_FULL && err != ERR_BAD_INPUT && err != ERR_TOO_LARGE) {
         question->times = merger_relevant_range(w->gather);
         while (count < at_once &&
-               (steps[count] = read_plan_start_next(agenda, question->times, 0)) != NULL) {
-            answer_of(w, held_for(w, steps[count]), question, &answers[count]);
+               (steps[count] = read_plan_start_next(plan, question->times, 0)) != NULL) {
+            unit_response_of(w, find_held_unit(w, steps[count]), question, &answers[count]);
             count++;
         }
         if (count == 0) {
-            assert_int_equal(agenda->first, agenda->count);
+            assert_int_equal(plan->first, plan->count);
             return ERR_OK;
         }
         size_t next = rnd_below(&w->model.rnd, count);
-        struct merger_input input = read_plan_merger_input(agenda, steps[next]);
+        struct merger_input input = read_plan_merger_input(plan, steps[next]);
         input.response = buf_bytes(&answers[next]);
         err = merger_add_response(w->gather, &input, &w->note);
         assert_int_not_equal(err, ERR_MISMATCH);
         w->damaged += err == ERR_CORRUPT ? 1 : 0;
-        read_plan_finish_step(agenda, steps[next], err == ERR_OK);
+        read_plan_finish_step(plan, steps[next], err == ERR_OK);
         buf_done(&answers[next]);
         steps[next] = steps[--count];
         answers[next] = answers[count];
@@ -228,16 +227,16 @@ static enum err search_with(struct world *w, struct search_request question, siz
     if (err != ERR_OK) {
         return err;
     }
-    struct read_plan agenda = {0};
+    struct read_plan plan = {0};
     struct progress progress = {0};
-    agenda_of(w, merger_relevant_range(w->gather), &agenda);
-    err = read_agenda(w, &agenda, &question, at_once);
-    read_plan_done(&agenda);
+    build_read_plan(w, merger_relevant_range(w->gather), &plan);
+    err = execute_read_plan(w, &plan, &question, at_once);
+    read_plan_done(&plan);
     TRY(err);
     return merger_finish(w->gather, &progress, &w->result, &w->note);
 }
 
-static struct search_request question_of(const char *text, uint32_t limit)
+static struct search_request make_search_request(const char *text, uint32_t limit)
 {
     return (struct search_request){.backward = true,
                                    .limit = limit,
@@ -250,7 +249,7 @@ static struct search_request question_of(const char *text, uint32_t limit)
 static void all_queries_show_the_model(struct world *w)
 {
     for (enum model_query query = 0; query < MODEL_QUERIES; query++) {
-        struct search_request question = model_question(&w->model, query);
+        struct search_request question = model_search_request(&w->model, query);
         assert_int_equal(search_with(w, question, rnd_range(&w->model.rnd, 1, 8)), ERR_OK);
         char *expected = model_expected(&w->model, query, &question);
         char *shown = model_shown(&w->model, &w->result);
@@ -280,7 +279,8 @@ static void spread_unit(struct world *w, uint8_t origin, uint64_t number)
             assert_int_equal(buf_append(&records, buf_bytes(&batch->record)), ERR_OK);
             batch->counts |= !w->is_gone[holder];
         }
-        struct held *held = count > 0 ? hold(w, holder, origin, number, buf_bytes(&records)) : NULL;
+        struct held_unit *held =
+            count > 0 ? add_unit_copy(w, holder, origin, number, buf_bytes(&records)) : NULL;
         if (held != NULL && rnd_below(rnd, 2) == 0) {
             seal(w, held);
         }
@@ -352,7 +352,7 @@ static void spread_resent_entries(struct world *w)
                        &units[i < HOLDERS ? i : rnd_below(rnd, HOLDERS)]);
     }
     for (uint8_t i = 0; i < (uint8_t)HOLDERS; i++) {
-        struct held *held = hold(w, i, i, 1, buf_bytes(&units[i]));
+        struct held_unit *held = add_unit_copy(w, i, i, 1, buf_bytes(&units[i]));
         if (rnd_below(rnd, 2) == 0) {
             seal(w, held);
         }
@@ -368,7 +368,7 @@ static void resent_entries_count_once_and_keep_their_order_of_arrival(void **sta
         model_init(&w->model, ZERO, 12);
         spread_resent_entries(w);
         const enum model_query query = (enum model_query)(round % MODEL_STREAMS);
-        struct search_request question = model_question(&w->model, query);
+        struct search_request question = model_search_request(&w->model, query);
         question.backward = false;
         question.dedup = (struct entry_dedup){.is_on = true, .seed = {7, 8}};
         assert_int_equal(search_with(w, question, 3), ERR_OK);
@@ -412,11 +412,13 @@ static void copies_and_units_that_cannot_matter_are_not_opened(void **state)
     for (int i = 0; i < 40; i++) {
         struct buf record;
         model_bulk(&record, "a", ZERO + (i + 1) * SECOND, 10, 8);
-        seal(w, hold(w, (uint8_t)(i % 3), (uint8_t)(i % 3), (uint64_t)i, buf_bytes(&record)));
-        (void)hold(w, (uint8_t)((i + 1) % 3), (uint8_t)(i % 3), (uint64_t)i, buf_bytes(&record));
+        seal(w,
+             add_unit_copy(w, (uint8_t)(i % 3), (uint8_t)(i % 3), (uint64_t)i, buf_bytes(&record)));
+        (void)add_unit_copy(w, (uint8_t)((i + 1) % 3), (uint8_t)(i % 3), (uint64_t)i,
+                            buf_bytes(&record));
         buf_done(&record);
     }
-    struct search_request question = question_of("{app=\"a\"}", 15);
+    struct search_request question = make_search_request("{app=\"a\"}", 15);
     for (int i = 0; i < 2; i++) {
         question.backward = i == 0;
         assert_int_equal(search_with(w, question, 1), ERR_OK);
@@ -424,8 +426,8 @@ static void copies_and_units_that_cannot_matter_are_not_opened(void **state)
         assert_int_equal(w->result.lines[0].time, ZERO + (i == 0 ? 40 : 1) * SECOND);
         assert_true(w->opened == 2);
     }
-    assert_int_equal(search_with(w, question_of("count_over_time({app=\"a\"}[100s])", 0), 4),
-                     ERR_OK);
+    assert_int_equal(
+        search_with(w, make_search_request("count_over_time({app=\"a\"}[100s])", 0), 4), ERR_OK);
     assert_int_equal((int)w->result.series.series[0].points[0].value, 400);
     assert_int_equal(w->opened, 40);
 }
@@ -443,11 +445,11 @@ static void a_damaged_unit_adds_only_what_no_sound_one_has(void **state)
             assert_int_equal(buf_append(&records, buf_bytes(&w->model.batches[i].record)), ERR_OK);
             ends[i] = records.len;
         }
-        (void)hold(w, 1, 0, 1, bytes_of(records.data, ends[1]));
+        (void)add_unit_copy(w, 1, 0, 1, bytes_of(records.data, ends[1]));
         records.data[ends[0] - 1] ^= 1; /* which the copy has */
         records.data[ends[2] - 1] ^= 1; /* which nobody has */
         w->model.batches[2].counts = false;
-        struct held *own = hold(w, 0, 0, 1, buf_bytes(&records));
+        struct held_unit *own = add_unit_copy(w, 0, 0, 1, buf_bytes(&records));
         if (is_sealed) {
             seal(w, own);
         }
@@ -461,16 +463,17 @@ static void a_damaged_unit_adds_only_what_no_sound_one_has(void **state)
 static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **state)
 {
     struct world *w = *state;
-    const struct search_request question = question_of("count_over_time({app=\"a\"}[100s])", 0);
+    const struct search_request question =
+        make_search_request("count_over_time({app=\"a\"}[100s])", 0);
     struct buf answers[2];
     struct buf record;
     model_bulk(&record, "a", ZERO + SECOND, 10, 8);
-    answer_of(w, hold(w, 1, 0, 1, buf_bytes(&record)), &question, &answers[1]);
+    unit_response_of(w, add_unit_copy(w, 1, 0, 1, buf_bytes(&record)), &question, &answers[1]);
     struct buf fewer;
     model_bulk(&fewer, "a", ZERO + SECOND, 3, 8);
     memcpy(fewer.data, record.data, SEGMENT_HEAD_BYTES);
     segment_record_update_head(fewer.data, fewer.len);
-    answer_of(w, hold(w, 0, 0, 1, buf_bytes(&fewer)), &question, &answers[0]);
+    unit_response_of(w, add_unit_copy(w, 0, 0, 1, buf_bytes(&fewer)), &question, &answers[0]);
     answers[0].data[0] = UNIT_RESPONSE_CORRUPT;
     assert_int_equal(merger_new(&question, (struct hash_seed){0}, &w->gather, &w->note), ERR_OK);
     for (size_t i = 0; i < 2; i++) {
@@ -486,24 +489,24 @@ static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **s
     buf_done(&fewer);
 }
 
-static void lines_without_room_leave_no_gap_and_the_result_is_partial(void **state)
+static void truncated_lines_leave_no_gap_and_the_result_is_partial(void **state)
 {
     struct world *w = *state;
     w->answer_max = 5000;
-    (void)hold_bulk(w, 1, 1, 5, 8);
-    (void)hold_bulk(w, 2, 2, 20, 1000);
-    (void)hold_bulk(w, 3, 3, 2, 8);
+    (void)add_bulk_unit(w, 1, 1, 5, 8);
+    (void)add_bulk_unit(w, 2, 2, 20, 1000);
+    (void)add_bulk_unit(w, 3, 3, 2, 8);
     for (int i = 0; i < 8; i++) {
-        assert_int_equal(search_with(w, question_of("{app=\"a\"}", 100), 3), ERR_OK);
+        assert_int_equal(search_with(w, make_search_request("{app=\"a\"}", 100), 3), ERR_OK);
         assert_true(w->result.is_partial);
         assert_int_equal(w->result.line_count, 2 + 4);
         assert_memory_equal(w->result.lines[5].text.data, "16 ", 3);
     }
-    assert_int_equal(search_with(w, question_of("{app=\"a\"}", 6), 1), ERR_OK);
+    assert_int_equal(search_with(w, make_search_request("{app=\"a\"}", 6), 1), ERR_OK);
     assert_int_equal(w->result.line_count, 6);
     assert_false(w->result.is_partial);
     w->answer_max = 500;
-    assert_int_equal(search_with(w, question_of("{app=\"a\"}", 100), 1), ERR_OK);
+    assert_int_equal(search_with(w, make_search_request("{app=\"a\"}", 100), 1), ERR_OK);
     assert_true(w->result.is_partial);
 }
 
@@ -512,41 +515,44 @@ static void lines_without_room_leave_no_gap_and_the_result_is_partial(void **sta
 static void too_many_series_are_an_error_and_too_many_cells_a_partial_result(void **state)
 {
     struct world *w = *state;
-    (void)hold_bulk(w, 1, 1, 500, 8);
-    assert_int_equal(search_with(w, question_of(BY_NUMBER, 0), 1), ERR_OK);
+    (void)add_bulk_unit(w, 1, 1, 500, 8);
+    assert_int_equal(search_with(w, make_search_request(BY_NUMBER, 0), 1), ERR_OK);
     assert_int_equal(w->result.series.count, 500);
     assert_false(w->result.is_partial);
-    (void)hold_bulk(w, 2, 2, 5000, 8); /* more than are open at once */
-    assert_int_equal(search_with(w, question_of(BY_NUMBER, 0), 1), ERR_TOO_LARGE);
+    (void)add_bulk_unit(w, 2, 2, 5000, 8); /* more than are open at once */
+    assert_int_equal(search_with(w, make_search_request(BY_NUMBER, 0), 1), ERR_TOO_LARGE);
     assert_non_null(strstr(w->note.text, "5000 series"));
     w->answer_max = 5000;
-    assert_int_equal(search_with(w, question_of(BY_NUMBER, 0), 1), ERR_OK);
+    assert_int_equal(search_with(w, make_search_request(BY_NUMBER, 0), 1), ERR_OK);
     assert_true(w->result.is_partial);
 }
 
 static void a_line_with_an_error_fails_a_metric_query_with_advice(void **state)
 {
     struct world *w = *state;
-    (void)hold_bulk(w, 1, 1, 3, 8);
-    assert_int_equal(search_with(w, question_of("count_over_time({app=\"a\"}|json[100s])", 0), 1),
-                     ERR_BAD_INPUT);
+    (void)add_bulk_unit(w, 1, 1, 3, 8);
+    assert_int_equal(
+        search_with(w, make_search_request("count_over_time({app=\"a\"}|json[100s])", 0), 1),
+        ERR_BAD_INPUT);
     assert_non_null(strstr(w->note.text, "'JSONParserErr'"));
     assert_non_null(strstr(w->note.text, "| __error__=\"\""));
     assert_int_equal(
-        search_with(w, question_of("count_over_time({app=\"a\"}|json|__error__=\"\"[100s])", 0), 1),
+        search_with(
+            w, make_search_request("count_over_time({app=\"a\"}|json|__error__=\"\"[100s])", 0), 1),
         ERR_OK);
-    assert_int_equal(search_with(w, question_of("{app=\"a\"}|json", 9), 1), ERR_OK);
+    assert_int_equal(search_with(w, make_search_request("{app=\"a\"}|json", 9), 1), ERR_OK);
     assert_int_equal(w->result.line_count, 3);
 }
 
 static void a_wrong_query_is_refused_also_where_there_are_no_lines(void **state)
 {
     struct world *w = *state;
-    assert_int_equal(search_with(w, question_of("{app=", 1), 1), ERR_BAD_INPUT);
-    assert_int_equal(search_with(w, question_of("{app=~\"(\"}", 1), 1), ERR_BAD_INPUT);
-    assert_int_equal(search_with(w, question_of("rate({app=~\"(\"}[1s])", 1), 1), ERR_BAD_INPUT);
-    assert_int_equal(search_with(w, question_of("{app=\"a\"}", 0), 1), ERR_BAD_INPUT);
-    assert_int_equal(search_with(w, question_of("{app=\"a\"}", SEARCH_LIMIT_MAX + 1), 1),
+    assert_int_equal(search_with(w, make_search_request("{app=", 1), 1), ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, make_search_request("{app=~\"(\"}", 1), 1), ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, make_search_request("rate({app=~\"(\"}[1s])", 1), 1),
+                     ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, make_search_request("{app=\"a\"}", 0), 1), ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, make_search_request("{app=\"a\"}", SEARCH_LIMIT_MAX + 1), 1),
                      ERR_BAD_INPUT);
 }
 
@@ -555,11 +561,11 @@ static void streams_and_templates_count_a_unit_once(void **state)
     struct world *w = *state;
     struct buf record;
     model_bulk(&record, "a", ZERO + SECOND, 7, 8);
-    (void)hold(w, 1, 0, 1, buf_bytes(&record));
-    seal(w, hold(w, 2, 0, 1, buf_bytes(&record)));
+    (void)add_unit_copy(w, 1, 0, 1, buf_bytes(&record));
+    seal(w, add_unit_copy(w, 2, 0, 1, buf_bytes(&record)));
     buf_done(&record);
-    (void)hold_bulk(w, 2, 2, 3, 8);
-    struct search_request question = question_of("", 0);
+    (void)add_bulk_unit(w, 2, 2, 3, 8);
+    struct search_request question = make_search_request("", 0);
     question.text_count = 0;
     for (question.kind = SEARCH_STREAMS; question.kind <= SEARCH_TEMPLATES; question.kind++) {
         assert_int_equal(search_with(w, question, 3), ERR_OK);
@@ -580,16 +586,16 @@ static void a_selector_that_costs_too_much_fails_a_listing(void **state)
     char app[2000] = {0};
     struct buf record;
     model_bulk(&record, memset(app, 'a', sizeof(app) - 1), ZERO + SECOND, 1, 8);
-    (void)hold(w, 0, 0, 1, buf_bytes(&record));
+    (void)add_unit_copy(w, 0, 0, 1, buf_bytes(&record));
     buf_done(&record);
-    struct search_request question = question_of("{app=~`.*(a?){900}\\d`}", 0);
+    struct search_request question = make_search_request("{app=~`.*(a?){900}\\d`}", 0);
     for (question.kind = SEARCH_STREAMS; question.kind <= SEARCH_TEMPLATES; question.kind++) {
         assert_int_equal(search_with(w, question, 1), ERR_TOO_LARGE);
         assert_non_null(strstr(w->note.text, "expression"));
     }
 }
 
-static enum err see(struct seen_batches *seen, uint64_t number, int64_t time)
+static enum err add_seen_batch(struct seen_batches *seen, uint64_t number, int64_t time)
 {
     struct batch_id id = {{0}};
     put_u64(id.bytes, hash_u64(number));
@@ -603,32 +609,33 @@ static void batches_are_remembered_as_long_as_they_can_come_again(void **state)
     for (uint64_t i = 0; i < 100000; i++) {
         int64_t time = (10000 - (int64_t)i / 10) * SECOND;
         seen.horizon = time + 50 * SECOND;
-        assert_int_equal(see(&seen, i, time), ERR_OK);
-        assert_int_equal(see(&seen, i >= 500 ? i - 500 : 0, time), ERR_EXISTS);
+        assert_int_equal(add_seen_batch(&seen, i, time), ERR_OK);
+        assert_int_equal(add_seen_batch(&seen, i >= 500 ? i - 500 : 0, time), ERR_EXISTS);
     }
-    assert_int_equal(see(&seen, 95, 0), ERR_EXISTS);
+    assert_int_equal(add_seen_batch(&seen, 95, 0), ERR_EXISTS);
     assert_true(seen_batches_memory(&seen) <= (size_t)32 * 1024);
     enum err err = ERR_OK;
     for (uint64_t i = 100000; err == ERR_OK; i++) {
-        err = see(&seen, i, 0);
+        err = add_seen_batch(&seen, i, 0);
     }
     assert_int_equal(err, ERR_FULL);
     assert_true(seen.count > 700000 && seen_batches_memory(&seen) == (size_t)16 * 1024 * 1024);
     seen_batches_done(&seen);
 }
 
-static void no_answer_however_spoiled_does_harm(void **state)
+static void malformed_responses_do_no_harm(void **state)
 {
     struct world *w = *state;
     struct rnd *rnd = &w->model.rnd;
     model_init(&w->model, ZERO, 1);
-    const struct held *held = hold(w, 0, 0, 1, buf_bytes(&w->model.batches[0].record));
+    const struct held_unit *held =
+        add_unit_copy(w, 0, 0, 1, buf_bytes(&w->model.batches[0].record));
     size_t refused = 0;
     for (int i = 0; i < 100 * MODEL_QUERIES; i++) {
         struct search_request question =
-            model_question(&w->model, (enum model_query)(i % MODEL_QUERIES));
+            model_search_request(&w->model, (enum model_query)(i % MODEL_QUERIES));
         struct buf answer;
-        answer_of(w, held, &question, &answer);
+        unit_response_of(w, held, &question, &answer);
         answer.data[rnd_below(rnd, answer.len)] = (uint8_t)rnd_below(rnd, i % 5 == 0 ? 256 : 5);
         answer.len = i % 7 == 0 ? rnd_below(rnd, answer.len) : answer.len;
         struct result_merger *gather = NULL;
@@ -642,13 +649,12 @@ static void no_answer_however_spoiled_does_harm(void **state)
         merger_free(gather);
     }
     assert_true(refused > 0);
-    struct read_plan agenda = {0};
-    assert_int_equal(read_plan_add_units(&agenda, 0, BYTES_LITERAL("short")), ERR_MISMATCH);
-    assert_int_equal(read_plan_add_units(&agenda, 0, BYTES_LITERAL("half of a unit")),
-                     ERR_MISMATCH);
+    struct read_plan plan = {0};
+    assert_int_equal(read_plan_add_units(&plan, 0, BYTES_LITERAL("short")), ERR_MISMATCH);
+    assert_int_equal(read_plan_add_units(&plan, 0, BYTES_LITERAL("half of a unit")), ERR_MISMATCH);
 }
 
-static void members_of_level_one_are_not_asked_and_those_who_join_are(void **state)
+static void level_one_members_are_skipped_and_joining_ones_are_queried(void **state)
 {
     (void)state;
     static const struct node_status status = {
@@ -660,15 +666,15 @@ static void members_of_level_one_are_not_asked_and_those_who_join_are(void **sta
                                     {.node = 4, .role = RAFT_LEARNER}}},
         .peer_count = 2,
         .peers = {{.id = 1, .connected = true, .level = 1}, {.id = 4, .level = 1}}};
-    static const struct node_soft_status soft = {.member_count = 2,
-                                                 .members = {{.id = 3}, {.id = 9}}};
+    static const struct node_soft_status ap_status = {.member_count = 2,
+                                                      .members = {{.id = 3}, {.id = 9}}};
     struct queried_members members;
-    search_select_members(&status, &soft, 1, &members);
+    search_select_members(&status, &ap_status, 1, &members);
     assert_true(members.count == 3 && members.voters == 3 && members.old_voters_there == 1);
     assert_true(members.holders[0].node == 2 && members.holders[1].node == 3 &&
                 members.holders[2].node == 9);
     /* What they said last is outdated when the cluster's level has risen. */
-    search_select_members(&status, &soft, 2, &members);
+    search_select_members(&status, &ap_status, 2, &members);
     assert_true(members.count == 5 && members.old_voters_there == 0);
 }
 
@@ -683,15 +689,15 @@ int main(void)
         CASE(copies_and_units_that_cannot_matter_are_not_opened),
         CASE(a_damaged_unit_adds_only_what_no_sound_one_has),
         CASE(a_batch_is_not_taken_from_a_damaged_answer_that_comes_first),
-        CASE(lines_without_room_leave_no_gap_and_the_result_is_partial),
+        CASE(truncated_lines_leave_no_gap_and_the_result_is_partial),
         CASE(too_many_series_are_an_error_and_too_many_cells_a_partial_result),
         CASE(a_line_with_an_error_fails_a_metric_query_with_advice),
         CASE(a_wrong_query_is_refused_also_where_there_are_no_lines),
         CASE(streams_and_templates_count_a_unit_once),
         CASE(a_selector_that_costs_too_much_fails_a_listing),
         CASE(batches_are_remembered_as_long_as_they_can_come_again),
-        CASE(no_answer_however_spoiled_does_harm),
-        CASE(members_of_level_one_are_not_asked_and_those_who_join_are),
+        CASE(malformed_responses_do_no_harm),
+        CASE(level_one_members_are_skipped_and_joining_ones_are_queried),
     };
     return cmocka_run_group_tests(tests, NULL, NULL) + search_nodes_run();
 }

@@ -27,7 +27,7 @@ struct world {
 };
 
 /* What a scan has given: a sum over the lines, which no order changes. */
-struct seen {
+struct scan_totals {
     struct part_scan scan; /* first */
     struct bytes only;     /* the wanted streams have it in their labels */
     uint64_t lines;
@@ -133,36 +133,36 @@ static bool has(struct bytes text, struct bytes piece)
            (text.len > 0 && memmem(text.data, text.len, piece.data, piece.len) != NULL);
 }
 
-static uint64_t chained(uint64_t before, struct bytes more)
+static uint64_t chain_hash(uint64_t before, struct bytes more)
 {
     return hash_bytes((struct hash_seed){before, 1}, more);
 }
 
-static void count_line(struct seen *seen, const struct part_line *line)
+static void count_line(struct scan_totals *seen, const struct part_line *line)
 {
     const struct part_hints *hints = &seen->scan.hints;
-    uint64_t hash = chained((uint64_t)line->line.time + line->line.text.len, line->labels);
-    hash = chained(hash, bytes_of(line->id, BATCH_ID_BYTES));
-    hash = hints->no_text ? hash : chained(hash, line->line.text);
-    seen->sum += hints->no_metadata ? hash : chained(hash, line->line.metadata);
+    uint64_t hash = chain_hash((uint64_t)line->line.time + line->line.text.len, line->labels);
+    hash = chain_hash(hash, bytes_of(line->id, BATCH_ID_BYTES));
+    hash = hints->no_text ? hash : chain_hash(hash, line->line.text);
+    seen->sum += hints->no_metadata ? hash : chain_hash(hash, line->line.metadata);
     seen->lines++;
 }
 
 static bool on_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct seen *seen = (void *)scan;
+    struct scan_totals *seen = (void *)scan;
     seen->stream_lines += stream->lines;
     return has(stream->labels, seen->only);
 }
 
 static enum err on_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct seen *seen = (void *)scan;
+    struct scan_totals *seen = (void *)scan;
     count_line(seen, line);
     if (line->stream < sizeof(seen->streams) / sizeof(seen->streams[0])) {
         uint64_t *known = &seen->streams[line->stream];
-        assert_true(*known == 0 || *known == chained(0, line->labels));
-        *known = chained(0, line->labels);
+        assert_true(*known == 0 || *known == chain_hash(0, line->labels));
+        *known = chain_hash(0, line->labels);
     }
     if (seen->texts != NULL) {
         assert_true(seen->lines == 1 || line->order > seen->last_order);
@@ -176,18 +176,18 @@ static enum err on_line(struct part_scan *scan, const struct part_line *line)
 static enum err on_template(struct part_scan *scan, const struct part_stream_stats *lines,
                             struct bytes text)
 {
-    struct seen *seen = (void *)scan;
+    struct scan_totals *seen = (void *)scan;
     return buf_printf(seen->texts, "%d %.*s\n", (int)lines->lines, BYTES_PRINT(text));
 }
 
-static struct seen *everything(void)
+static struct scan_totals *everything(void)
 {
-    struct seen *seen = mem_alloc(sizeof(*seen));
+    struct scan_totals *seen = mem_alloc(sizeof(*seen));
     seen->scan = (struct part_scan){.to = INT64_MAX, .stream = on_stream, .line = on_line};
     return seen;
 }
 
-static enum err scan_file(struct world *w, const char *name, struct seen *seen)
+static enum err scan_file(struct world *w, const char *name, struct scan_totals *seen)
 {
     const struct part_file file = {opened(w, name), strcmp(name, "part") == 0, w->segment.len};
     seen->lines = seen->sum = seen->stream_lines = 0;
@@ -198,7 +198,7 @@ static enum err scan_file(struct world *w, const char *name, struct seen *seen)
     return err;
 }
 
-static bool model_wants(const struct seen *seen, const struct part_line *line)
+static bool model_wants(const struct scan_totals *seen, const struct part_line *line)
 {
     const struct part_hints *hints = &seen->scan.hints;
     bool wants = has(line->labels, seen->only) && line->line.time >= seen->scan.from &&
@@ -216,7 +216,7 @@ static bool model_wants(const struct seen *seen, const struct part_line *line)
 }
 
 /* How many lines the model has for this question; both files have given the same. */
-static uint64_t all_agree(struct world *w, struct seen *seen, enum err of_segment)
+static uint64_t all_agree(struct world *w, struct scan_totals *seen, enum err of_segment)
 {
     seen->lines = seen->sum = 0;
     struct segment_record record;
@@ -294,10 +294,10 @@ static void random_segment(struct world *w, uint64_t batches, char kept[KEPT][TE
     seal(w);
 }
 
-static uint64_t random_question(struct world *w, char kept[KEPT][TEXT_BYTES])
+static uint64_t random_scan_params(struct world *w, char kept[KEPT][TEXT_BYTES])
 {
     struct rnd *rnd = &w->rnd;
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     struct bytes needles[2];
     const struct bytes text = bytes_of_str(kept[rnd_below(rnd, KEPT)]);
     for (size_t i = 0; i < 2; i++) {
@@ -334,7 +334,7 @@ static void segment_part_and_model_agree(void **state)
         random_segment(w, round == 0 ? 600 : rnd_range(&w->rnd, 1, 6), kept);
         assert_int_equal(verify(w), ERR_OK);
         for (int i = 0; i < (round == 0 ? 12 : 40); i++) {
-            found += random_question(w, kept) > 0;
+            found += random_scan_params(w, kept) > 0;
         }
     }
     assert_true(found > 500);
@@ -381,7 +381,7 @@ static void filters_and_times_spare_blocks(void **state)
     trace_of(4321, trace);
     const struct bytes needles[] = {bytes_of_str(trace), bytes_of(trace + 3, 24),
                                     BYTES_LITERAL("order=104321 ")};
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     for (size_t i = 0; i < 3; i++) {
         seen->scan.hints = (struct part_hints){.needles = &needles[i], .needle_count = 1};
         assert_int_equal(all_agree(w, seen, ERR_OK), 1);
@@ -402,7 +402,7 @@ static void filters_and_times_spare_blocks(void **state)
     mem_free(seen);
 }
 
-static void a_segment_is_read_from_its_end_when_asked(void **state)
+static void a_backward_scan_reads_a_segment_from_its_end(void **state)
 {
     struct world *w = *state;
     for (int i = 0; i < 20000; i++) {
@@ -412,7 +412,7 @@ static void a_segment_is_read_from_its_end_when_asked(void **state)
         end_batch(w);
     }
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     seen->scan.backward = true;
     assert_int_equal(all_agree(w, seen, ERR_OK), 20000);
     seen->narrows = true;
@@ -437,7 +437,7 @@ static void the_largest_lines_and_times_are_kept(void **state)
     add_line(w, 0, "", "");
     end_batch(w);
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     assert_int_equal(all_agree(w, seen, ERR_OK), 7);
     mem_free(seen);
     mem_free(text);
@@ -457,14 +457,14 @@ static void any_number_of_streams_is_kept(void **state)
     }
     end_batch(w);
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     seen->only = BYTES_LITERAL("m1");
     assert_true(all_agree(w, seen, ERR_OK) > 10000);
     assert_int_equal(seen->stream_lines, count + 50);
     mem_free(seen);
 }
 
-static void gives(struct world *w, const char *name, struct seen *seen, const char *expected)
+static void gives(struct world *w, const char *name, struct scan_totals *seen, const char *expected)
 {
     struct buf texts;
     buf_init(&texts, 1 << 20);
@@ -491,7 +491,7 @@ static void lines_are_sorted_and_those_of_one_time_keep_their_order(void **state
     add_line(w, T0, "first", "");
     end_batch(w);
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     gives(w, "part", seen, "a;first;z;y;x;");
     gives(w, "segment", seen, "z;y;a;x;first;");
     const struct part_summary expected = {w->segment.len, T0, T0 + 9, 5, 9, 0};
@@ -504,7 +504,7 @@ static void lines_are_sorted_and_those_of_one_time_keep_their_order(void **state
     mem_free(seen);
 }
 
-static void templates_keep_what_has_happened(void **state)
+static void templates_keep_the_event_text(void **state)
 {
     static const char *const lines[] = {
         "ts=2026-01-02T03:04:05Z level=info msg=\"order 17 placed\" user=ann note=\"a b\"",
@@ -524,7 +524,7 @@ static void templates_keep_what_has_happened(void **state)
     add_line(w, T0, "1", "");
     end_batch(w);
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     seen->scan.line = NULL;
     seen->scan.template = on_template;
     const char *expected =
@@ -577,11 +577,11 @@ static void a_template_does_not_depend_on_the_offset_in_the_line(void **state)
         line[offset - 1] = ' ';
         bytes_copy(line + offset, pattern);
         line[offset + bytes_find(pattern, '#')] = (uint8_t)i;
-        uint8_t rooms[2][PART_TEMPLATE_BYTES_MAX];
+        uint8_t buffers[2][PART_TEMPLATE_BYTES_MAX];
         const struct bytes alone =
-            part_derive_template(bytes_of(line + offset, pattern.len), rooms[0]);
+            part_derive_template(bytes_of(line + offset, pattern.len), buffers[0]);
         const struct bytes moved =
-            part_derive_template(bytes_of(line, offset + pattern.len), rooms[1]);
+            part_derive_template(bytes_of(line, offset + pattern.len), buffers[1]);
         assert_true(bytes_has_prefix(moved, BYTES_LITERAL("k=<_> ")));
         assert_true(bytes_eq(bytes_from(moved, 6), alone));
     }
@@ -592,11 +592,12 @@ static void only_whole_keys_describe_the_event(void **state)
     const struct bytes kept =
         BYTES_LITERAL("msg=a ERR=a lvl=a log=a body=a Level=a error=a event=a "
                       "message=a severity=a exception=a");
-    uint8_t room[PART_TEMPLATE_BYTES_MAX];
+    uint8_t scratch[PART_TEMPLATE_BYTES_MAX];
     (void)state;
-    assert_true(bytes_eq(part_derive_template(kept, room), kept));
-    assert_true(bytes_eq_str(part_derive_template(BYTES_LITERAL("sg=a blog=a label=a g=a"), room),
-                             "sg=<_> blog=<_> label=<_> g=<_>"));
+    assert_true(bytes_eq(part_derive_template(kept, scratch), kept));
+    assert_true(
+        bytes_eq_str(part_derive_template(BYTES_LITERAL("sg=a blog=a label=a g=a"), scratch),
+                     "sg=<_> blog=<_> label=<_> g=<_>"));
 }
 
 /* ---- faults ---------------------------------------------------------------------------------- */
@@ -619,7 +620,7 @@ static void a_damaged_record_costs_only_itself(void **state)
     const size_t size = write_three_batches(w);
     memcpy(w->model.data + size, w->model.data + 2 * size, size);
     w->model.len -= size;
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     for (size_t at = size; at < 2 * size; at += 3) {
         w->segment.data[at] ^= 4;
         seen->scan.backward = at % 2 == 0;
@@ -638,7 +639,7 @@ static void a_record_that_is_cut_is_not_there_but_a_short_file_is_damaged(void *
     w->model.len = 2 * w->record.len;
     w->segment.len--;
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     assert_int_equal(all_agree(w, seen, ERR_OK), 2);
     w->segment.len++;
     assert_int_equal(seal_as(w, "part", NULL), ERR_OK);
@@ -672,7 +673,7 @@ static void a_damaged_block_costs_only_its_lines(void **state)
     struct world *w = *state;
     write_requests(w);
     assert_true(mem_disk_flip(w->disk, "part", 5000, 0));
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     assert_int_equal(scan_file(w, "part", seen), ERR_CORRUPT);
     assert_in_range(seen->lines, 8800, 9100);
     seen->scan.hints.no_text = seen->scan.hints.no_metadata = true;
@@ -688,7 +689,7 @@ static void a_cancel_and_the_disk_end_the_work(void **state)
     seal(w);
     struct progress progress = {0};
     progress_cancel(&progress);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     seen->scan.progress = &progress;
     assert_int_equal(scan_file(w, "part", seen), ERR_CANCELED);
     assert_int_equal(scan_file(w, "segment", seen), ERR_CANCELED);
@@ -744,7 +745,7 @@ static void samples_keep_every_bit_beside_lines(void **state)
         end_batch(w);
     }
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     assert_int_equal(all_agree(w, seen, ERR_OK), 1506);
     assert_int_equal(w->summary.lines, 1506);
     seen->scan.to = INT64_MAX / 2;
@@ -773,7 +774,7 @@ static void more_series_and_samples_than_the_tables_hold_are_kept(void **state)
     }
     end_batch(w);
     seal(w);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     assert_int_equal(all_agree(w, seen, ERR_OK), series_count + sample_count);
     assert_in_range(mem_disk_content(w->disk, "part").len, 1, series_count + 3 * sample_count);
     const struct bytes name = BYTES_LITERAL("m100000");
@@ -838,7 +839,7 @@ static void assert_texts(struct world *w, const char *only, const char *expected
 {
     struct buf texts;
     buf_init(&texts, 4096);
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     seen->only = bytes_of_str(only);
     seen->texts = &texts;
     assert_int_equal(scan_file(w, "part", seen), ERR_OK);
@@ -851,8 +852,8 @@ static void a_purge_removes_exactly_the_matching_lines(void **state)
 {
     struct world *w = *state;
     char kept[KEPT][TEXT_BYTES] = {{0}};
-    struct seen *all = everything();
-    struct seen *matching = everything();
+    struct scan_totals *all = everything();
+    struct scan_totals *matching = everything();
     const struct bytes needle = BYTES_LITERAL("error");
     matching->only = BYTES_LITERAL("shop");
     matching->scan.hints = (struct part_hints){.needles = &needle, .needle_count = 1};
@@ -899,7 +900,7 @@ static void a_purge_keeps_the_order_and_the_lines_that_fail_to_parse(void **stat
 static void a_purge_keeps_samples_and_spans_that_are_not_selected(void **state)
 {
     struct world *w = *state;
-    struct seen *seen = everything();
+    struct scan_totals *seen = everything();
     for (int batch = 0; batch < 20; batch++) {
         begin_batch(w);
         for (int i = 0; i < 50; i++) {
@@ -938,11 +939,11 @@ int main(void)
         CASE(segment_part_and_model_agree),
         CASE(the_same_segment_gives_the_same_bytes),
         CASE(filters_and_times_spare_blocks),
-        CASE(a_segment_is_read_from_its_end_when_asked),
+        CASE(a_backward_scan_reads_a_segment_from_its_end),
         CASE(the_largest_lines_and_times_are_kept),
         CASE(any_number_of_streams_is_kept),
         CASE(lines_are_sorted_and_those_of_one_time_keep_their_order),
-        CASE(templates_keep_what_has_happened),
+        CASE(templates_keep_the_event_text),
         CASE(a_template_does_not_depend_on_the_offset_in_the_line),
         CASE(only_whole_keys_describe_the_event),
         CASE(a_damaged_record_costs_only_itself),

@@ -38,7 +38,7 @@ struct files {
 };
 
 /* Sums over everything that a scan has given. */
-struct seen {
+struct scan_totals {
     struct part_scan scan;
     uint64_t lines;
     uint64_t line_sum;
@@ -74,7 +74,7 @@ static struct request_entry entry_of(struct rnd *rnd, size_t number)
 /* Appends a record with the packs in the given form, between two other streams. */
 static void add_record(struct buf *to, enum form form, struct bytes packs, uint64_t salt)
 {
-    static uint8_t room[REQUEST_LINE_BYTES_MAX];
+    static uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     const size_t start = to->len;
     struct writer head = writer_of(to);
     assert_non_null(writer_take(&head, SEGMENT_HEAD_BYTES));
@@ -89,7 +89,7 @@ static void add_record(struct buf *to, enum form form, struct bytes packs, uint6
         struct request_cursor cursor;
         for (request_cursor_init(&cursor, &pack);
              form == AS_TEXT && request_cursor_next(&cursor);) {
-            batch_add_line(&writer, time, request_line_render(&cursor.entry, room), NULL, 0);
+            batch_add_line(&writer, time, request_line_render(&cursor.entry, scratch), NULL, 0);
         }
         if (form == AS_PACKS) {
             batch_add_line(&writer, time, pack.whole, NULL, 0);
@@ -165,33 +165,33 @@ static int files_down(void **state)
     return 0;
 }
 
-static uint64_t chained(uint64_t before, struct bytes more)
+static uint64_t chain_hash(uint64_t before, struct bytes more)
 {
     return hash_bytes((struct hash_seed){before, 1}, more);
 }
 
 static bool on_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct seen *seen = CONTAINER_OF(scan, struct seen, scan);
-    seen->stream_sum += chained(0, stream->labels) * (stream->lines << 32 | stream->text_bytes);
+    struct scan_totals *seen = CONTAINER_OF(scan, struct scan_totals, scan);
+    seen->stream_sum += chain_hash(0, stream->labels) * (stream->lines << 32 | stream->text_bytes);
     return true;
 }
 
 static enum err on_template(struct part_scan *scan, const struct part_stream_stats *lines,
                             struct bytes text)
 {
-    struct seen *seen = CONTAINER_OF(scan, struct seen, scan);
+    struct scan_totals *seen = CONTAINER_OF(scan, struct scan_totals, scan);
     seen->template_sum +=
-        chained(chained(0, lines->labels), text) * (lines->lines << 32 | lines->text_bytes);
+        chain_hash(chain_hash(0, lines->labels), text) * (lines->lines << 32 | lines->text_bytes);
     return ERR_OK;
 }
 
 static enum err on_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct seen *seen = CONTAINER_OF(scan, struct seen, scan);
-    uint64_t hash = chained((uint64_t)line->line.time + line->line.text.len, line->labels);
-    hash = chained(hash, bytes_of(line->id, BATCH_ID_BYTES));
-    seen->line_sum += scan->hints.no_text ? hash : chained(hash, line->line.text);
+    struct scan_totals *seen = CONTAINER_OF(scan, struct scan_totals, scan);
+    uint64_t hash = chain_hash((uint64_t)line->line.time + line->line.text.len, line->labels);
+    hash = chain_hash(hash, bytes_of(line->id, BATCH_ID_BYTES));
+    seen->line_sum += scan->hints.no_text ? hash : chain_hash(hash, line->line.text);
     seen->lines++;
     if (bytes_eq_str(labels_get(line->labels, LABEL_SERVICE), "gateway")) {
         assert_true(line->line.time != seen->time || line->batch != seen->batch ||
@@ -203,12 +203,12 @@ static enum err on_line(struct part_scan *scan, const struct part_line *line)
     return ERR_OK;
 }
 
-static struct seen scan_file(struct files *files, enum form form, bool is_sealed,
-                             struct part_scan scan, enum err expected)
+static struct scan_totals scan_file(struct files *files, enum form form, bool is_sealed,
+                                    struct part_scan scan, enum err expected)
 {
     const struct part_file file = {open_file(files, (is_sealed ? PARTS : SEGMENTS)[form]),
                                    is_sealed, files->segments[form].len};
-    struct seen seen = {.scan = scan};
+    struct scan_totals seen = {.scan = scan};
     seen.scan.to = scan.to > 0 ? scan.to : INT64_MAX;
     seen.scan.stream = on_stream;
     seen.scan.line = on_line;
@@ -220,11 +220,11 @@ static struct seen scan_file(struct files *files, enum form form, bool is_sealed
 }
 
 /* Returns what the part with packs has given. */
-static struct seen both_forms_agree(struct files *files, struct part_scan scan)
+static struct scan_totals both_forms_agree(struct files *files, struct part_scan scan)
 {
-    struct seen packed = {.lines = 0};
+    struct scan_totals packed = {.lines = 0};
     for (int is_sealed = 0; is_sealed < 2; is_sealed++) {
-        const struct seen text = scan_file(files, AS_TEXT, is_sealed, scan, ERR_OK);
+        const struct scan_totals text = scan_file(files, AS_TEXT, is_sealed, scan, ERR_OK);
         packed = scan_file(files, AS_PACKS, is_sealed, scan, ERR_OK);
         assert_int_equal(packed.lines, text.lines);
         assert_int_equal(packed.line_sum, text.line_sum);
@@ -234,7 +234,7 @@ static struct seen both_forms_agree(struct files *files, struct part_scan scan)
     return packed;
 }
 
-static struct seen search(struct files *files, struct bytes needle)
+static struct scan_totals search(struct files *files, struct bytes needle)
 {
     return both_forms_agree(files,
                             (struct part_scan){.hints = {.needles = &needle, .needle_count = 1}});
@@ -262,7 +262,7 @@ static void a_search_for_an_id_reads_one_block(void **state)
                                 BYTES_LITERAL("\"request_id\":\"" UUID "\""),
                                 bytes_from(BYTES_LITERAL(DIGEST), 9)};
     for (size_t i = 0; i < COUNT_OF(ids); i++) {
-        const struct seen seen = search(files, ids[i]);
+        const struct scan_totals seen = search(files, ids[i]);
         assert_int_equal(seen.lines, 1);
         assert_int_equal(seen.scan.blocks_read, 1);
         assert_true(seen.scan.blocks_skipped >= 3);
@@ -272,7 +272,7 @@ static void a_search_for_an_id_reads_one_block(void **state)
 static void every_piece_of_a_line_finds_that_line(void **state)
 {
     struct files *files = *state;
-    static uint8_t room[REQUEST_LINE_BYTES_MAX];
+    static uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     const struct request_entry entry = {.time_ms = T0_MS + 123,
                                         .texts = {[REQUEST_CLIENT] = BYTES_LITERAL("10.0.0.7"),
                                                   [REQUEST_PATH] = BYTES_LITERAL("/a\\\"b"),
@@ -282,13 +282,13 @@ static void every_piece_of_a_line_finds_that_line(void **state)
                                         .trace_id = {0xab, 0xcd, 0xef},
                                         .flags = REQUEST_HAS_TRACE | REQUEST_HAS_PARENT |
                                                  REQUEST_HAS_GRPC_STATUS | REQUEST_IS_SAMPLED};
-    struct request_packer packer = request_packer_at(room);
+    struct request_packer packer = request_packer_at(scratch);
     request_packer_add(&packer, &entry);
     buf_clear(&files->segments[AS_PACKS]);
-    add_record(&files->segments[AS_PACKS], AS_PACKS, bytes_of(room, (size_t)(packer.end - room)),
-               0);
+    add_record(&files->segments[AS_PACKS], AS_PACKS,
+               bytes_of(scratch, (size_t)(packer.end - scratch)), 0);
     (void)seal(files, AS_PACKS);
-    const struct bytes line = request_line_render(&entry, room);
+    const struct bytes line = request_line_render(&entry, scratch);
     for (size_t len = 2; len <= 10; len += 4) {
         for (size_t at = 0; at + len <= line.len; at++) {
             const struct bytes needle = bytes_of(line.data + at, len);
@@ -349,7 +349,7 @@ static void a_malformed_pack_is_reported_and_costs_only_itself(void **state)
                BATCHES);
     (void)seal(files, AS_PACKS);
     for (int is_sealed = 0; is_sealed < 2; is_sealed++) {
-        const struct seen seen =
+        const struct scan_totals seen =
             scan_file(files, AS_PACKS, is_sealed, (struct part_scan){.from = 0}, ERR_CORRUPT);
         assert_int_equal(seen.lines, BATCHES * (BATCH_ENTRIES + 2) + 2);
         /* A search for a path does not decode the packs that lack it. */

@@ -25,7 +25,7 @@ struct row {
 };
 
 static struct arena arena;
-static struct buf said;
+static struct buf printed;
 static struct logql_rig_line lines[LINES_MAX];
 static size_t line_count;
 
@@ -33,7 +33,7 @@ static int begin(void **state)
 {
     (void)state;
     arena_init(&arena, 4096, MEMORY);
-    buf_init(&said, MEMORY);
+    buf_init(&printed, MEMORY);
     line_count = 0;
     return 0;
 }
@@ -42,7 +42,7 @@ static int end(void **state)
 {
     (void)state;
     arena_done(&arena);
-    buf_done(&said);
+    buf_done(&printed);
     return 0;
 }
 
@@ -61,9 +61,9 @@ static struct bytes set_of(const char *selector)
     for (const struct ql_matcher *m = log.matchers; m != NULL; m = m->next) {
         list[count++] = (struct label){m->name, m->value};
     }
-    buf_clear(&said);
-    assert_int_equal(labels_encode(list, count, &said), ERR_OK);
-    return kept(buf_bytes(&said));
+    buf_clear(&printed);
+    assert_int_equal(labels_encode(list, count, &printed), ERR_OK);
+    return kept(buf_bytes(&printed));
 }
 
 static void add(struct bytes labels, int64_t time, struct bytes text)
@@ -73,10 +73,10 @@ static void add(struct bytes labels, int64_t time, struct bytes text)
 }
 
 /* A line for each word, at 10 s, 20 s and so on; none for "_". */
-static void load(const char *selector, const char *words)
+static void load(const char *selector, const char *text)
 {
     struct bytes labels = set_of(selector);
-    struct bytes rest = bytes_of_str(words);
+    struct bytes rest = bytes_of_str(text);
     for (int64_t time = 10 * SECOND; rest.len > 0; time += 10 * SECOND) {
         struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
         if (!bytes_eq_str(word, "_")) {
@@ -87,16 +87,16 @@ static void load(const char *selector, const char *words)
 }
 
 /* Without the level that every line has. */
-static const char *ask(struct logql_rig rig, const char *query)
+static const char *run_query(struct logql_rig rig, const char *query)
 {
     rig.lines = lines;
     rig.count = line_count;
     rig.memory_max = MEMORY;
-    buf_clear(&said);
-    assert_int_equal(buf_printf(&said, "!"), ERR_OK);
-    bool is_refused = logql_rig_query(&rig, bytes_of_str(query), &said) != ERR_OK;
-    assert_int_equal(buf_printf(&said, "%c", 0), ERR_OK);
-    char *text = (char *)said.data + !is_refused;
+    buf_clear(&printed);
+    assert_int_equal(buf_printf(&printed, "!"), ERR_OK);
+    bool is_refused = logql_rig_query(&rig, bytes_of_str(query), &printed) != ERR_OK;
+    assert_int_equal(buf_printf(&printed, "%c", 0), ERR_OK);
+    char *text = (char *)printed.data + !is_refused;
     static const char level[] = ", detected_level=\"unknown\"";
     for (char *at = NULL; (at = strstr(text, level)) != NULL;) {
         memmove(at, at + strlen(level), strlen(at + strlen(level)) + 1);
@@ -112,7 +112,7 @@ static void check(const struct row *rows, size_t count, struct logql_rig rig)
     for (size_t i = 0; i < 2 * count; i++) {
         const struct row *row = &rows[i / 2];
         rig.is_backward = i % 2 == 1;
-        const char *text = ask(rig, row->query);
+        const char *text = run_query(rig, row->query);
         if (row->expected[0] == '!' ? text[0] != '!' || strstr(text, row->expected + 1) == NULL
                                     : strcmp(text, row->expected) != 0) {
             fail_msg("%s gives %s", row->query, text);
@@ -378,7 +378,7 @@ static int by_value(const void *a, const void *b)
     return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
 }
 
-static double plainly(size_t window, double *values, size_t count)
+static double compute_naively(size_t window, double *values, size_t count)
 {
     double n = (double)count;
     double sum = 0;
@@ -406,7 +406,7 @@ static void check_window(size_t window, const double *values, struct logql_rig r
 {
     char query[64];
     (void)snprintf(query, sizeof(query), "%sm[%ds]) + 0", windows[window], range);
-    const char *text = ask(rig, query);
+    const char *text = run_query(rig, query);
     text += *text != '\0' ? strlen("{}") : 0;
     for (int64_t now = rig.grid.start / SECOND; now <= rig.grid.end / SECOND;
          now += rig.grid.step / SECOND) {
@@ -419,7 +419,8 @@ static void check_window(size_t window, const double *values, struct logql_rig r
         if (count > 0) {
             char *rest = NULL;
             assert_int_equal(strtol(text, &rest, 10), now);
-            assert_true(fabs(strtod(rest + 1, &rest) - plainly(window, seen, count)) < 1e-9);
+            assert_true(fabs(strtod(rest + 1, &rest) - compute_naively(window, seen, count)) <
+                        1e-9);
             text = rest;
         }
     }
@@ -517,10 +518,10 @@ static void grids_and_leaves_have_limits(void **state)
     assert_int_equal(plan("1", (struct metric_eval_grid){0, METRIC_EVAL_STEPS_MAX + 1, 1}, &none),
                      ERR_TOO_LARGE);
     for (size_t i = 0; i <= METRIC_EVAL_LEAVES_MAX; i++) {
-        assert_int_equal(buf_printf(&said, "rate(" A "[1m]) + "), ERR_OK);
+        assert_int_equal(buf_printf(&printed, "rate(" A "[1m]) + "), ERR_OK);
     }
-    assert_int_equal(buf_printf(&said, "1%c", 0), ERR_OK);
-    assert_int_equal(plan((const char *)said.data, (struct metric_eval_grid){0}, &none),
+    assert_int_equal(buf_printf(&printed, "1%c", 0), ERR_OK);
+    assert_int_equal(plan((const char *)printed.data, (struct metric_eval_grid){0}, &none),
                      ERR_TOO_LARGE);
 }
 

@@ -199,7 +199,7 @@ static void check_rows(struct rig *rig, const struct row *rows, size_t count,
 
 /* clang-format off */
 
-static void line_filters_judge_the_text(void **state)
+static void line_filters_match_the_text(void **state)
 {
     static const struct row rows[] = {
         {"|= `bc`", "abcd", "yes"}, {"|= `bd`", "abcd", "no"}, {"|= ``", "", "yes"},
@@ -305,7 +305,7 @@ static void label_filters_know_units_and_errors(void **state)
 
 #define FORMAT(template) "| logfmt | line_format `" template "`"
 
-static void templates_are_gos(void **state)
+static void templates_behave_as_in_go(void **state)
 {
     static const struct row rows[] = {
         {FORMAT("{{.a}}-{{ .none }}-{{.host}} {{__line__}}"), "a=1", "1--h a=1"},
@@ -604,11 +604,11 @@ int main(void)
 {
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_up, rig_down)
     const struct CMUnitTest tests[] = {
-        WITH_RIG(line_filters_judge_the_text),
+        WITH_RIG(line_filters_match_the_text),
         WITH_RIG(parsers_make_labels),
         WITH_RIG(a_name_is_in_one_set),
         WITH_RIG(label_filters_know_units_and_errors),
-        WITH_RIG(templates_are_gos),
+        WITH_RIG(templates_behave_as_in_go),
         WITH_RIG(the_level_is_detected),
         WITH_RIG(a_series_keeps_what_its_grouping_says),
         WITH_RIG(what_is_wrong_is_refused_by_name),

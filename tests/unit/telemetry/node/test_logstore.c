@@ -16,14 +16,14 @@ enum {
     STORAGE = 7,
     PEER = 2,
     OTHER_PEER = 3,
-    TELL = 1, /* kinds of messages: logstore_priv.h */
+    INVENTORY = 1, /* kinds of messages: logstore_priv.h */
     OFFER = 2,
     PIECE = 3,
     IS_SEALED = 3,
     IS_OPEN = 5
 };
 
-struct pushed {
+struct test_put {
     struct logstore_put_request put;
     struct buf record;
     int outcome; /* enum err; -1: none yet */
@@ -38,7 +38,7 @@ static struct {
     clk_ns now;
     uint32_t segment_bytes;
     uint64_t seed;
-    struct pushed puts[PUTS_MAX];
+    struct test_put puts[PUTS_MAX];
     size_t put_count;
     size_t offers; /* to PEER */
 } rig;
@@ -143,14 +143,14 @@ static void pass_seconds(int seconds)
 
 static void on_done(struct logstore_put_request *put, enum err err)
 {
-    CONTAINER_OF(put, struct pushed, put)->outcome = (int)err;
+    CONTAINER_OF(put, struct test_put, put)->outcome = (int)err;
 }
 
 /* One line; its time is its number, from 1. */
-static struct pushed *make_put(size_t text_bytes)
+static struct test_put *make_put(size_t text_bytes)
 {
     static uint8_t text[BATCH_TEXT_MAX];
-    struct pushed *pushed = &rig.puts[rig.put_count++];
+    struct test_put *pushed = &rig.puts[rig.put_count++];
     struct label label = {BYTES_LITERAL("app"), BYTES_LITERAL("shop")};
     struct batch_writer writer;
     memset(text, 'x', text_bytes);
@@ -167,16 +167,16 @@ static struct pushed *make_put(size_t text_bytes)
     return pushed;
 }
 
-static struct pushed *put(size_t text_bytes)
+static struct test_put *put(size_t text_bytes)
 {
-    struct pushed *pushed = make_put(text_bytes);
+    struct test_put *pushed = make_put(text_bytes);
     logstore_put(rig.store, &pushed->put);
     return pushed;
 }
 
 static int put_and_wait(size_t text_bytes)
 {
-    const struct pushed *pushed = put(text_bytes);
+    const struct test_put *pushed = put(text_bytes);
     settle();
     return pushed->outcome;
 }
@@ -282,7 +282,7 @@ static void a_damaged_part_is_listed_for_the_times_of_what_it_has_lost(void **st
 }
 
 /* As a search does that has its list from before this node lost its disk. */
-static void a_store_without_a_directory_can_be_asked_for_a_unit(void **state)
+static void opening_a_unit_without_a_directory_is_safe(void **state)
 {
     (void)state;
     struct part_file file;
@@ -353,7 +353,7 @@ static void a_failed_sync_costs_the_segment_and_some_seconds(void **state)
     assert_int_equal(logstore_status(rig.store).units, 2);
 }
 
-static void the_oldest_units_give_way_and_no_room_refuses(void **state)
+static void the_oldest_units_are_evicted_and_a_full_disk_rejects_puts(void **state)
 {
     (void)state;
     logstore_set_limit(rig.store, 4000);
@@ -380,15 +380,15 @@ static void a_directory_that_is_put_back_does_not_name_new_lines_as_before(void 
     assert_int_not_equal(only_unit().number, number);
 }
 
-static void hear(struct buf *message)
+static void deliver_message(struct buf *message)
 {
     logstore_receive(rig.store, PEER, buf_bytes(message));
     buf_clear(message);
     settle();
 }
 
-static void hear_offer(struct buf *message, const struct logstore_unit_info *unit,
-                       size_t part_bytes)
+static void deliver_offer(struct buf *message, const struct logstore_unit_info *unit,
+                          size_t part_bytes)
 {
     struct writer to = writer_of(message);
     write_u8(&to, OFFER);
@@ -400,17 +400,17 @@ static void hear_offer(struct buf *message, const struct logstore_unit_info *uni
     write_u32(&to, (uint32_t)unit->size);
     write_u64(&to, 1);
     write_u64(&to, part_bytes);
-    hear(message);
+    deliver_message(message);
 }
 
-static void hear_piece(struct buf *message, uint64_t offset, struct bytes piece)
+static void deliver_piece(struct buf *message, uint64_t offset, struct bytes piece)
 {
     struct writer to = writer_of(message);
     write_u8(&to, PIECE);
     write_u64(&to, 1);
     write_u64(&to, offset);
     write_raw(&to, piece);
-    hear(message);
+    deliver_message(message);
 }
 
 static void a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is(void **state)
@@ -429,9 +429,9 @@ static void a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is(void 
     rig.disk = older;
     restart(MEM_DISK_LOST);
     logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
-    hear_offer(&message, &unit, part.len);
+    deliver_offer(&message, &unit, part.len);
     mem_disk_fail(rig.disk, MEM_DISK_FAULT_NAME, 1); /* after the renaming */
-    hear_piece(&message, 0, part);
+    deliver_piece(&message, 0, part);
     assert_int_equal(only_unit().size, part.len);
     assert_int_equal(logstore_status(rig.store).damaged, 1);
     pass_seconds(1);
@@ -447,13 +447,13 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
     struct buf message;
     buf_init(&message, 4096);
     logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
-    hear_offer(&message,
-               &(struct logstore_unit_info){.origin = STORAGE + 1, .number = 1, .size = 1}, 0);
+    deliver_offer(&message,
+                  &(struct logstore_unit_info){.origin = STORAGE + 1, .number = 1, .size = 1}, 0);
     uint64_t size = 0;
     for (int i = 0; i < 2; i++) {
         const struct bytes record = make_put(3000)->put.record;
         mem_disk_fail(rig.disk, MEM_DISK_FAULT_SYNC, i - 1);
-        hear_piece(&message, size, record);
+        deliver_piece(&message, size, record);
         size += record.len;
     }
     assert_int_equal(only_unit().size, size / 2);
@@ -465,12 +465,12 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
 }
 
 /* A whole inventory: of that part, or (NULL) of nothing. */
-static void hear_listing(raft_node_id from, const struct logstore_unit_info *part)
+static void deliver_listing(raft_node_id from, const struct logstore_unit_info *part)
 {
     struct buf message;
     buf_init(&message, 4096);
     struct writer to = writer_of(&message);
-    write_u8(&to, TELL);
+    write_u8(&to, INVENTORY);
     memset(writer_take(&to, 6 * 8 + SEGMENT_PLACEMENT_NODES / 8), 0,
            6 * 8 + SEGMENT_PLACEMENT_NODES / 8);
     write_u8(&to, 1);
@@ -487,7 +487,7 @@ static void hear_listing(raft_node_id from, const struct logstore_unit_info *par
     settle();
 }
 
-static void who_leaves_hands_over_what_nobody_has_who_stays(void **state)
+static void a_leaving_node_hands_over_its_unreplicated_units(void **state)
 {
     (void)state;
     bool leaves[SEGMENT_PLACEMENT_NODES] = {[1] = true};
@@ -496,8 +496,8 @@ static void who_leaves_hands_over_what_nobody_has_who_stays(void **state)
     settle();
     const struct logstore_unit_info part = only_unit();
     logstore_set_members(rig.store, (raft_node_id[]){PEER, OTHER_PEER}, 2);
-    hear_listing(OTHER_PEER, &part);
-    hear_listing(PEER, NULL);
+    deliver_listing(OTHER_PEER, &part);
+    deliver_listing(PEER, NULL);
     logstore_set_leaving(rig.store, leaves);
     settle();
     assert_false(logstore_status(rig.store).is_handing_over);
@@ -508,7 +508,7 @@ static void who_leaves_hands_over_what_nobody_has_who_stays(void **state)
     assert_true(logstore_status(rig.store).is_handing_over);
     settle();
     assert_int_equal(rig.offers, 1);
-    hear_listing(PEER, &part);
+    deliver_listing(PEER, &part);
     assert_false(logstore_status(rig.store).is_handing_over);
 
     pass_seconds(299); /* the one who has it falls silent */
@@ -533,7 +533,7 @@ static void malformed_messages_harm_nothing(void **state)
         for (uint64_t left = rnd_below(&rnd, 200); left > 0; left--) {
             write_u8(&to, rnd_below(&rnd, 8) == 0 ? (uint8_t)rnd_u64(&rnd) : 0);
         }
-        hear(&message);
+        deliver_message(&message);
         pass_seconds(i % 20 == 0);
     }
     assert_int_equal(only_unit().newest, 1);
@@ -686,15 +686,15 @@ int main(void)
         CASE(a_blank_sector_before_later_writes_is_damage_and_cuts_nothing),
         CASE(a_torn_end_is_no_damage_though_the_start_could_not_read_it),
         CASE(a_damaged_part_is_listed_for_the_times_of_what_it_has_lost),
-        CASE(a_store_without_a_directory_can_be_asked_for_a_unit),
+        CASE(opening_a_unit_without_a_directory_is_safe),
         CASE(a_segment_that_was_sealed_meanwhile_is_opened_as_its_part),
         CASE(puts_wait_while_sealing_is_behind),
         CASE(a_failed_sync_costs_the_segment_and_some_seconds),
-        CASE(the_oldest_units_give_way_and_no_room_refuses),
+        CASE(the_oldest_units_are_evicted_and_a_full_disk_rejects_puts),
         CASE(a_directory_that_is_put_back_does_not_name_new_lines_as_before),
         CASE(a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is),
         CASE(what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start),
-        CASE(who_leaves_hands_over_what_nobody_has_who_stays),
+        CASE(a_leaving_node_hands_over_its_unreplicated_units),
         CASE(malformed_messages_harm_nothing),
         CASE(a_deletion_seals_and_purges_the_open_segment),
         CASE(a_failed_purge_keeps_the_part_and_is_retried),

@@ -5,18 +5,18 @@
 #include <math.h>
 
 #define COUNT(table) (sizeof(table) / sizeof((table)[0]))
-#define SAY(...)     assert_int_equal(buf_printf(&said, __VA_ARGS__), ERR_OK)
+#define SAY(...)     assert_int_equal(buf_printf(&printed, __VA_ARGS__), ERR_OK)
 
 struct row {
     const char *query;
     const char *expected;
 };
 
-static struct buf said;
+static struct buf printed;
 static const char *const compares[] = {"=", "!=", "=~", "!~", ">", ">=", "<", "<="};
 static const char *const units[] = {"", "n", "s", "B", "ip"};
 
-static void say_matchers(const struct ql_matcher *m, bool has_values)
+static void print_matchers(const struct ql_matcher *m, bool has_values)
 {
     for (; m != NULL; m = m->next) {
         SAY("%.*s", BYTES_PRINT(m->name));
@@ -27,13 +27,13 @@ static void say_matchers(const struct ql_matcher *m, bool has_values)
     }
 }
 
-static void say_cond(const struct logql_label_filter *c)
+static void print_cond(const struct logql_label_filter *c)
 {
     if (c->left != NULL) {
         SAY("(");
-        say_cond(c->left);
+        print_cond(c->left);
         SAY("%s", c->is_or ? " or " : " and ");
-        say_cond(c->right);
+        print_cond(c->right);
         SAY(")");
     } else if (c->unit == QL_TEXT || c->unit == QL_IP) {
         SAY("%.*s%s%s'%.*s'", BYTES_PRINT(c->name), compares[c->op], units[c->unit],
@@ -43,13 +43,13 @@ static void say_cond(const struct logql_label_filter *c)
     }
 }
 
-static void say_log(const struct ql_selection *log)
+static void print_log(const struct ql_selection *log)
 {
     static const char *const kinds[] = {"has",     "re",     "fits",   "json", "logfmt",
                                         "pattern", "regexp", "unpack", "if",   "line",
                                         "label",   "plain",  "drop",   "keep", "unwrap"};
     SAY("{");
-    say_matchers(log->matchers, true);
+    print_matchers(log->matchers, true);
     SAY("}");
     for (const struct logql_stage *s = log->stages; s != NULL; s = s->next) {
         SAY(" %s%s%s%s%s:", s->is_negated ? "!" : "", kinds[s->kind], s->is_strict ? "+strict" : "",
@@ -65,14 +65,14 @@ static void say_log(const struct ql_selection *log)
                 BYTES_PRINT(a->text));
         }
         if (s->cond != NULL) {
-            say_cond(s->cond);
+            print_cond(s->cond);
         }
-        say_matchers(s->matchers, true);
+        print_matchers(s->matchers, true);
     }
 }
 
 /* Which function it is, the evaluator's tests show. */
-static void say_expr(const struct ql_expr *e)
+static void print_expr(const struct ql_expr *e)
 {
     static const char *const signs[] = {"or", "and", "unless", "==", "!=", ">", ">=", "<",
                                         "<=", "+",   "-",      "*",  "/",  "%", "^"};
@@ -84,17 +84,17 @@ static void say_expr(const struct ql_expr *e)
     SAY("(%s%s", e->kind == QL_BINARY ? signs[e->binary] : kinds[e->kind], e->is_bool ? "?" : "");
     if (e->grouping != NULL && (e->kind != QL_BINARY || e->grouping->names != NULL)) {
         SAY(" %s:", e->grouping->is_without ? "without" : "by");
-        say_matchers(e->grouping->names, false);
+        print_matchers(e->grouping->names, false);
     }
     if (e->many != QL_MANY_NONE) {
         SAY(" %s:", e->many == QL_MANY_LEFT ? "left" : "right");
-        say_matchers(e->included, false);
+        print_matchers(e->included, false);
     }
     const struct ql_expr *children[] = {e->input, e->right, e->parameters[0], e->parameters[1]};
     for (size_t i = 0; i < COUNT(children); i++) {
         if (children[i] != NULL) {
             SAY(" ");
-            say_expr(children[i]);
+            print_expr(children[i]);
         }
     }
     for (const struct ql_string_operand *o = e->texts; o != NULL; o = o->next) {
@@ -102,7 +102,7 @@ static void say_expr(const struct ql_expr *e)
     }
     if (e->kind == QL_RANGE) {
         SAY(" %g@%g ", (double)e->range / 1e9, (double)e->offset / 1e9);
-        say_log(&e->log);
+        print_log(&e->log);
     }
     SAY(")");
 }
@@ -114,14 +114,14 @@ static enum err parse(struct bytes text, enum ql_dialect dialect, size_t memory)
     struct err_note note = {{0}};
     struct ql_query query;
     arena_init(&arena, 4096, memory);
-    buf_clear(&said);
+    buf_clear(&printed);
     enum err err = ql_parse(text, dialect, &arena, &query, &note);
     if (err != ERR_OK) {
         SAY("%s", note.text);
     } else if (query.log != NULL) {
-        say_log(query.log);
+        print_log(query.log);
     } else {
-        say_expr(query.expr);
+        print_expr(query.expr);
     }
     SAY("%c", 0);
     arena_done(&arena);
@@ -136,7 +136,7 @@ static void check_trees(const struct row *rows, size_t count, enum ql_dialect di
         for (size_t memory = 16; err == ERR_TOO_LARGE; memory += 16) {
             err = parse(text, dialect, memory);
         }
-        assert_string_equal((const char *)said.data, rows[i].expected);
+        assert_string_equal((const char *)printed.data, rows[i].expected);
         for (size_t len = 0; len < text.len; len++) {
             err = parse(bytes_of(text.data, len), dialect, 1 << 20);
             assert_true(err == ERR_OK || err == ERR_BAD_INPUT);
@@ -148,8 +148,8 @@ static void check_refusals(const struct row *rows, size_t count, enum ql_dialect
 {
     for (size_t i = 0; i < count; i++) {
         enum err err = parse(bytes_of_str(rows[i].query), dialect, 1 << 20);
-        if (err != ERR_BAD_INPUT || strstr((const char *)said.data, rows[i].expected) == NULL) {
-            fail_msg("%s: %s", rows[i].query, (const char *)said.data);
+        if (err != ERR_BAD_INPUT || strstr((const char *)printed.data, rows[i].expected) == NULL) {
+            fail_msg("%s: %s", rows[i].query, (const char *)printed.data);
         }
     }
 }
@@ -381,8 +381,8 @@ int main(void)
         cmocka_unit_test(a_selector_alone_may_be_empty),
         cmocka_unit_test(values_are_read_as_go_writes_them),
     };
-    buf_init(&said, 1 << 20);
+    buf_init(&printed, 1 << 20);
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    buf_done(&said);
+    buf_done(&printed);
     return failed;
 }
