@@ -11,7 +11,7 @@
 #define ID       "4bf92f3577b34da6a3ce929d0e0e4736"
 #define START_US INT64_C(1700000000000000)
 
-struct rig {
+struct trace_rig {
     struct trace_lookup *reading;
     struct trace_query query;
     struct buf text;
@@ -19,7 +19,7 @@ struct rig {
 };
 
 /* Span IDs are given as numbers, and 0 is none. Times are relative to START_US. */
-struct given_span {
+struct test_span {
     const char *service;
     const char *name;
     unsigned id;
@@ -32,16 +32,16 @@ struct given_span {
     const char *trace;
 };
 
-static int rig_up(void **state)
+static int set_up_rig(void **state)
 {
-    struct rig *rig = *state = mem_alloc(sizeof(*rig));
+    struct trace_rig *rig = *state = mem_alloc(sizeof(*rig));
     buf_init(&rig->text, 64 << 20);
     return 0;
 }
 
-static int rig_down(void **state)
+static int tear_down_rig(void **state)
 {
-    struct rig *rig = *state;
+    struct trace_rig *rig = *state;
     if (rig->reading != NULL) {
         trace_lookup_free(rig->reading);
     }
@@ -51,7 +51,7 @@ static int rig_down(void **state)
     return 0;
 }
 
-static void begin(struct rig *rig, struct trace_request request)
+static void begin_lookup(struct trace_rig *rig, struct trace_request request)
 {
     assert_true(trace_id_parse(BYTES_LITERAL(ID), request.id));
     request.start = START_US * 1000;
@@ -60,7 +60,7 @@ static void begin(struct rig *rig, struct trace_request request)
 }
 
 /* Begins the next query, which must be valid and contain `part`. */
-static void expect_query(struct rig *rig, const char *part)
+static void expect_query(struct trace_rig *rig, const char *part)
 {
     struct arena arena;
     struct ql_query parsed;
@@ -82,7 +82,7 @@ static struct label label_of(const char *name, const char *value)
     return (struct label){bytes_of_str(name), bytes_of_str(value != NULL ? value : "")};
 }
 
-static void give_row(struct rig *rig, struct trace_result_row row, struct label *labels,
+static void feed_row(struct trace_rig *rig, struct trace_result_row row, struct label *labels,
                      size_t count, struct label *metadata, size_t metadata_count)
 {
     buf_clear(&rig->text);
@@ -96,7 +96,7 @@ static void give_row(struct rig *rig, struct trace_result_row row, struct label 
     trace_lookup_add_row(rig->reading, &row);
 }
 
-static void give_span(struct rig *rig, struct given_span span)
+static void feed_span(struct trace_rig *rig, struct test_span span)
 {
     char id[17];
     char parent[17];
@@ -115,26 +115,27 @@ static void give_span(struct rig *rig, struct given_span span)
     const struct trace_result_row row = {.time = (START_US + span.start_us) * 1000,
                                          .text =
                                              bytes_of_str(span.text != NULL ? span.text : "{}")};
-    give_row(rig, row, labels, 1, metadata, COUNT_OF(metadata));
+    feed_row(rig, row, labels, 1, metadata, COUNT_OF(metadata));
 }
 
-#define SPAN(...) give_span(rig, (struct given_span){.service = __VA_ARGS__})
+#define SPAN(...) feed_span(rig, (struct test_span){.service = __VA_ARGS__})
 
-static void give_line(struct rig *rig, const char *service, int64_t time_us, const char *text)
+static void feed_log_line(struct trace_rig *rig, const char *service, int64_t time_us,
+                          const char *text)
 {
     struct label labels[] = {label_of("service_name", service)};
     const struct trace_result_row row = {.time = (START_US + time_us) * 1000,
                                          .text = bytes_of_str(text)};
-    give_row(rig, row, labels, 1, NULL, 0);
+    feed_row(rig, row, labels, 1, NULL, 0);
 }
 
-static void give_sample(struct rig *rig, const char *client, const char *server, double value)
+static void feed_sample(struct trace_rig *rig, const char *client, const char *server, double value)
 {
     struct label labels[] = {label_of("client", client), label_of("server", server)};
-    give_row(rig, (struct trace_result_row){.value = value}, labels, 2, NULL, 0);
+    feed_row(rig, (struct trace_result_row){.value = value}, labels, 2, NULL, 0);
 }
 
-static enum err finish(struct rig *rig)
+static enum err finish_lookup(struct trace_rig *rig)
 {
     struct err_note note = {""};
     while (trace_lookup_next_query(rig->reading, &rig->query)) {
@@ -147,7 +148,8 @@ static enum err finish(struct rig *rig)
 }
 
 /* Compares the values of the space-separated `keys` in each item of `list`. */
-static void assert_rows(struct rig *rig, const json_t *list, const char *keys, const char *expected)
+static void assert_rows(struct trace_rig *rig, const json_t *list, const char *keys,
+                        const char *expected)
 {
     buf_clear(&rig->text);
     JSON_IN_FOREACH (item, list) {
@@ -166,14 +168,14 @@ static void assert_rows(struct rig *rig, const json_t *list, const char *keys, c
     assert_string_equal(rig->text.data, expected);
 }
 
-static const json_t *member(const struct rig *rig, const char *key)
+static const json_t *json_member(const struct trace_rig *rig, const char *key)
 {
     return json_object_get(rig->response, key);
 }
 
-static void begin_with_spans(struct rig *rig, bool as_jaeger)
+static void begin_with_spans(struct trace_rig *rig, bool as_jaeger)
 {
-    begin(rig, (struct trace_request){.kind = TRACE_BY_ID, .as_jaeger = as_jaeger});
+    begin_lookup(rig, (struct trace_request){.kind = TRACE_BY_ID, .as_jaeger = as_jaeger});
     expect_query(rig, "flotilla-gateway");
     expect_query(rig, "| trace_id=\"" ID "\"");
 }
@@ -192,12 +194,12 @@ static void ids_are_padded_and_lower_case(void **state)
 static void an_unknown_trace_is_not_found(void **state)
 {
     begin_with_spans(*state, false);
-    assert_int_equal(finish(*state), ERR_NOT_FOUND);
+    assert_int_equal(finish_lookup(*state), ERR_NOT_FOUND);
 }
 
 static void every_distinct_span_appears_once_in_tree_order(void **state)
 {
-    struct rig *rig = *state;
+    struct trace_rig *rig = *state;
     begin_with_spans(rig, false);
     SPAN("a", "late", 2, 1, 50, 10);
     SPAN("b", "leaf", 4, 3, 60, 100);
@@ -208,23 +210,23 @@ static void every_distinct_span_appears_once_in_tree_order(void **state)
     SPAN("c", "cycle-1", 6, 7, 80, 1);
     SPAN("c", "cycle-2", 7, 6, 81, 1);
     SPAN("c", "self", 8, 8, 90, 1);
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "spans"), "name depth parent_missing",
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "spans"), "name depth parent_missing",
                 "root 0 false;early 1 false;leaf 2 false;late 1 false;orphan 0 true;"
                 "cycle-1 0 true;cycle-2 1 false;self 0 true;");
-    assert_int_equal(json_integer_value(member(rig, "duration_us")), 160);
+    assert_int_equal(json_integer_value(json_member(rig, "duration_us")), 160);
 }
 
 static void a_shared_server_span_becomes_a_child_of_its_client(void **state)
 {
-    struct rig *rig = *state;
+    struct trace_rig *rig = *state;
     begin_with_spans(rig, false);
     SPAN("back", "query", 3, 2, 30, 10);
     SPAN("back", "serve", 2, 1, 20, 30, "server");
     SPAN("front", "call", 2, 1, 10, 50, "client");
     SPAN("front", "root", 1, 0, 0, 100, "server");
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "spans"), "name span_id parent_id",
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "spans"), "name span_id parent_id",
                 "root 0000000000000001 ;call 0000000000000002 0000000000000001;"
                 "serve 0000000000000004 0000000000000002;"
                 "query 0000000000000003 0000000000000004;");
@@ -232,49 +234,49 @@ static void a_shared_server_span_becomes_a_child_of_its_client(void **state)
 
 static void an_access_line_is_a_span_and_logs_lie_between_spans(void **state)
 {
-    struct rig *rig = *state;
-    begin(rig, (struct trace_request){.kind = TRACE_BY_ID});
+    struct trace_rig *rig = *state;
+    begin_lookup(rig, (struct trace_request){.kind = TRACE_BY_ID});
     expect_query(rig, ID);
-    give_line(rig, "flotilla-gateway", 90000,
-              "{\"trace_id\":\"" ID "\",\"span_id\":\"0000000000000001\",\"method\":\"GET\","
-              "\"path\":\"/a\\\"b\",\"status\":504,\"reason\":\"timeout\",\"service\":\"cart\","
-              "\"duration_us\":90000}");
-    give_line(rig, "flotilla-gateway", 0, "{\"trace_id\":\"" ID "\",\"status\":200}");
-    give_line(rig, "flotilla-gateway", 0, "not JSON " ID);
+    feed_log_line(rig, "flotilla-gateway", 90000,
+                  "{\"trace_id\":\"" ID "\",\"span_id\":\"0000000000000001\",\"method\":\"GET\","
+                  "\"path\":\"/a\\\"b\",\"status\":504,\"reason\":\"timeout\",\"service\":\"cart\","
+                  "\"duration_us\":90000}");
+    feed_log_line(rig, "flotilla-gateway", 0, "{\"trace_id\":\"" ID "\",\"status\":200}");
+    feed_log_line(rig, "flotilla-gateway", 0, "not JSON " ID);
     expect_query(rig, "__span__");
     SPAN("cart", "serve", 2, 1, 1000, 80000, "server");
     SPAN("cart", "load", 3, 2, 10000, 10000);
     SPAN("cart", "save", 4, 2, 40000, 10000);
     expect_query(rig, "|= \"" ID "\"");
-    give_line(rig, "cart", 5000, "first");
-    give_line(rig, "cart", 15000, "loading");
-    give_line(rig, "cart", 30000, "between");
-    give_line(rig, "mailer", 200000, "later");
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "spans"), "name callee error message",
+    feed_log_line(rig, "cart", 5000, "first");
+    feed_log_line(rig, "cart", 15000, "loading");
+    feed_log_line(rig, "cart", 30000, "between");
+    feed_log_line(rig, "mailer", 200000, "later");
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "spans"), "name callee error message",
                 "GET /a\"b cart true HTTP 504 timeout;serve  false ;load  false ;save  false ;");
-    assert_int_equal(json_integer_value(member(rig, "start_us")), START_US);
-    assert_rows(rig, member(rig, "logs"), "text position depth",
+    assert_int_equal(json_integer_value(json_member(rig, "start_us")), START_US);
+    assert_rows(rig, json_member(rig, "logs"), "text position depth",
                 "first 2 2;loading 3 3;between 3 2;later 4 0;");
 }
 
 /* A process's output is stamped when it is read, which can be after its next call has begun. */
 static void a_log_line_precedes_the_later_spans_of_a_call(void **state)
 {
-    struct rig *rig = *state;
+    struct trace_rig *rig = *state;
     begin_with_spans(rig, false);
     SPAN("front", "call", 1, 0, 0, 90000, "client");
     SPAN("back", "serve", 2, 1, 100, 80000, "server");
     SPAN("back", "load", 3, 2, 5000, 10000);
     expect_query(rig, "|= \"" ID "\"");
-    give_line(rig, "front", 200, "calling");
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "logs"), "text position depth", "calling 2 1;");
+    feed_log_line(rig, "front", 200, "calling");
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "logs"), "text position depth", "calling 2 1;");
 }
 
 static void a_failed_span_without_a_message_shows_its_http_status(void **state)
 {
-    struct rig *rig = *state;
+    struct trace_rig *rig = *state;
     begin_with_spans(rig, false);
     SPAN("a", "new", 1, 0, 1, 9, .status = "error",
          .text = "{\"attributes\":{\"http.response.status_code\":500}}");
@@ -283,34 +285,35 @@ static void a_failed_span_without_a_message_shows_its_http_status(void **state)
     SPAN("a", "odd", 3, 0, 3, 9, .status = "error",
          .text = "{\"attributes\":{\"http.status_code\":200}}");
     SPAN("a", "fine", 4, 0, 4, 9, .text = "{\"attributes\":{\"http.status_code\":404}}");
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "spans"), "name message", "new HTTP 500;old HTTP 502;odd ;fine ;");
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "spans"), "name message",
+                "new HTTP 500;old HTTP 502;odd ;fine ;");
 }
 
-static void a_huge_trace_is_cut_with_a_warning(void **state)
+static void a_huge_trace_is_truncated_with_a_warning(void **state)
 {
-    struct rig *rig = *state;
+    struct trace_rig *rig = *state;
     begin_with_spans(rig, false);
     for (unsigned i = 1; i <= rig->query.limit; i++) {
         SPAN("a", "deep", i, i - 1, i, 1);
     }
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_int_equal(json_array_size(member(rig, "spans")), TRACE_SPANS_MAX);
-    assert_true(json_is_true(member(rig, "truncated")));
-    assert_int_equal(json_array_size(member(rig, "warnings")), 1);
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_int_equal(json_array_size(json_member(rig, "spans")), TRACE_SPANS_MAX);
+    assert_true(json_is_true(json_member(rig, "truncated")));
+    assert_int_equal(json_array_size(json_member(rig, "warnings")), 1);
 }
 
 static void a_search_quotes_its_conditions_and_reads_the_newest_traces(void **state)
 {
     static const char OLD[] = "000000000000000000000000000000aa";
-    struct rig *rig = *state;
-    begin(rig, (struct trace_request){.kind = TRACE_SEARCH,
-                                      .service = BYTES_LITERAL("a\"} or `"),
-                                      .only_errors = true,
-                                      .min_duration_us = 5,
-                                      .tags = {label_of("url.path", "/\\")},
-                                      .tag_count = 1,
-                                      .limit = 1});
+    struct trace_rig *rig = *state;
+    begin_lookup(rig, (struct trace_request){.kind = TRACE_SEARCH,
+                                             .service = BYTES_LITERAL("a\"} or `"),
+                                             .only_errors = true,
+                                             .min_duration_us = 5,
+                                             .tags = {label_of("url.path", "/\\")},
+                                             .tag_count = 1,
+                                             .limit = 1});
     expect_query(rig, "service_name=\"a\\\"} or `\"} | status=\"error\" | duration_us >= 5 |= ");
     SPAN("a", "old", 1, 0, 0, 10, .trace = OLD);
     SPAN("a", "pay", 2, 1, 20, 10);
@@ -320,8 +323,9 @@ static void a_search_quotes_its_conditions_and_reads_the_newest_traces(void **st
     SPAN("front", "order", 1, 0, 10, 50, .status = "error");
     SPAN("a", "pay", 2, 1, 20, 10, .status = "error",
          .text = "{\"events\":[{\"attributes\":{\"exception.message\":\"no \\\"card\\\"\"}}]}");
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "traces"), "trace_id service name spans errors services cause",
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "traces"),
+                "trace_id service name spans errors services cause",
                 ID " front order 2 2 [\"a\",\"front\"] "
                    "{\"service\":\"a\",\"name\":\"pay\",\"message\":\"no \\\"card\\\"\"};");
 }
@@ -329,8 +333,8 @@ static void a_search_quotes_its_conditions_and_reads_the_newest_traces(void **st
 static void a_huge_trace_does_not_hide_the_other_matches(void **state)
 {
     static const char SMALL[] = "000000000000000000000000000000aa";
-    struct rig *rig = *state;
-    begin(rig, (struct trace_request){.kind = TRACE_SEARCH, .limit = 2});
+    struct trace_rig *rig = *state;
+    begin_lookup(rig, (struct trace_request){.kind = TRACE_SEARCH, .limit = 2});
     expect_query(rig, "__span__");
     SPAN("a", "small", 1, 0, 0, 10, .trace = SMALL);
     SPAN("a", "huge", 1, 0, 1, 10);
@@ -340,29 +344,30 @@ static void a_huge_trace_does_not_hide_the_other_matches(void **state)
     for (unsigned i = 1; i <= rig->query.limit; i++) {
         SPAN("a", "child", i + 1, 1, i + 1, 1);
     }
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "traces"), "name", "huge;small;");
-    assert_true(json_is_true(member(rig, "truncated")));
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "traces"), "name", "huge;small;");
+    assert_true(json_is_true(json_member(rig, "truncated")));
 }
 
 static void conditions_that_are_too_long_are_rejected(void **state)
 {
     static char name[40000];
     memset(name, 'x', sizeof(name));
-    begin(*state, (struct trace_request){
-                      .kind = TRACE_SEARCH, .service = bytes_of(name, sizeof(name)), .limit = 1});
-    assert_int_equal(finish(*state), ERR_TOO_LARGE);
+    begin_lookup(*state, (struct trace_request){.kind = TRACE_SEARCH,
+                                                .service = bytes_of(name, sizeof(name)),
+                                                .limit = 1});
+    assert_int_equal(finish_lookup(*state), ERR_TOO_LARGE);
 }
 
 static void jaeger_gets_typed_tags_and_the_root_first(void **state)
 {
-    struct rig *rig = *state;
+    struct trace_rig *rig = *state;
     begin_with_spans(rig, true);
     SPAN("a", "child", 2, 1, 10, 10);
     SPAN("z", "root", 1, 0, 0, 30, "server", "error",
          "{\"attributes\":{\"i\":-5,\"f\":1.5,\"b\":true,\"s\":\"x\",\"l\":[1],\"error\":\"\"}}");
-    assert_int_equal(finish(rig), ERR_OK);
-    const json_t *spans = json_object_get(json_array_get(member(rig, "data"), 0), "spans");
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    const json_t *spans = json_object_get(json_array_get(json_member(rig, "data"), 0), "spans");
     assert_rows(rig, spans, "operationName processID", "root p2;child p1;");
     assert_rows(rig, json_object_get(json_array_get(spans, 0), "tags"), "key type value",
                 "i int64 -5;f float64 1.5;b bool true;s string x;l string [1];"
@@ -371,32 +376,33 @@ static void jaeger_gets_typed_tags_and_the_root_first(void **state)
 
 static void the_map_prefers_the_gateway_and_gains_edges_from_spans(void **state)
 {
-    struct rig *rig = *state;
-    begin(rig, (struct trace_request){.kind = TRACE_MAP});
+    struct trace_rig *rig = *state;
+    begin_lookup(rig, (struct trace_request){.kind = TRACE_MAP});
     expect_query(rig, "traces_service_graph_request_total[100000ms]");
-    give_sample(rig, "web", "cart", 200);
-    give_sample(rig, "web", "idle", 0);
+    feed_sample(rig, "web", "cart", 200);
+    feed_sample(rig, "web", "idle", 0);
     expect_query(rig, "_failed_total");
-    give_sample(rig, "web", "cart", 50);
+    feed_sample(rig, "web", "cart", 50);
     expect_query(rig, "histogram_quantile(0.5");
-    give_sample(rig, "web", "cart", __builtin_nan(""));
+    feed_sample(rig, "web", "cart", __builtin_nan(""));
     expect_query(rig, "histogram_quantile(0.95");
-    give_sample(rig, "web", "cart", 0.25);
+    feed_sample(rig, "web", "cart", 0.25);
     expect_query(rig, "__span__");
     SPAN("web", "", 1, 0, 0, 100);
     SPAN("cart", "", 2, 1, 0, 90);
     SPAN("stock", "", 3, 2, 0, 10);
     SPAN("stock", "", 4, 2, 0, 30, .status = "error");
     SPAN("stock", "", 5, 4, 0, 7, "client", .text = "{\"attributes\":{\"db.system\":\"redis\"}}");
-    assert_int_equal(finish(rig), ERR_OK);
-    assert_rows(rig, member(rig, "edges"), "client server source requests errors p50_us p95_us",
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "edges"),
+                "client server source requests errors p50_us p95_us",
                 "cart stock traces 2 1 10 30;stock redis traces 1 0 7 7;"
                 "web cart gateway 200 50 0 250000;");
 }
 
 int main(void)
 {
-#define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_up, rig_down)
+#define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, set_up_rig, tear_down_rig)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ids_are_padded_and_lower_case),
         WITH_RIG(an_unknown_trace_is_not_found),
@@ -405,7 +411,7 @@ int main(void)
         WITH_RIG(an_access_line_is_a_span_and_logs_lie_between_spans),
         WITH_RIG(a_log_line_precedes_the_later_spans_of_a_call),
         WITH_RIG(a_failed_span_without_a_message_shows_its_http_status),
-        WITH_RIG(a_huge_trace_is_cut_with_a_warning),
+        WITH_RIG(a_huge_trace_is_truncated_with_a_warning),
         WITH_RIG(a_search_quotes_its_conditions_and_reads_the_newest_traces),
         WITH_RIG(a_huge_trace_does_not_hide_the_other_matches),
         WITH_RIG(conditions_that_are_too_long_are_rejected),
