@@ -18,7 +18,7 @@ enum {
 static natsConnection *links[NODES];
 static jsCtx *contexts[NODES];
 
-static void hold_at(bool holds, const char *claim, int line)
+static void check_claim(bool holds, const char *claim, int line)
 {
     if (!holds) {
         const char *last = nats_GetLastError(NULL);
@@ -28,15 +28,15 @@ static void hold_at(bool holds, const char *claim, int line)
     }
 }
 
-#define HOLDS(claim) hold_at((claim), #claim, __LINE__)
-#define WORKS(call)  hold_at((call) == NATS_OK, #call, __LINE__)
+#define HOLDS(claim) check_claim((claim), #claim, __LINE__)
+#define WORKS(call)  check_claim((call) == NATS_OK, #call, __LINE__)
 /* Until it does: while there is no leader, or interest has not spread. */
 #define IN_THE_END(claim)                                                                          \
     for (int64_t end = nats_Now() + LIMIT_MS; !(claim); nats_Sleep(20)) {                          \
-        hold_at(nats_Now() < end, #claim, __LINE__);                                               \
+        check_claim(nats_Now() < end, #claim, __LINE__);                                           \
     }
 
-static void ask_for(const char *fault, const char *whom)
+static void request_fault(const char *fault, const char *whom)
 {
     char answer[16];
     (void)printf("! %s %s\n", fault, whom);
@@ -119,7 +119,7 @@ static void requests_with_headers_are_answered_by_a_queue_group(void)
 }
 
 /* The next one of a subscription has this sequence. */
-static void next_is(natsSubscription *sub, int sequence)
+static void expect_next_message(natsSubscription *sub, int sequence)
 {
     natsMsg *msg = NULL;
     jsMsgMetaData *meta = NULL;
@@ -159,7 +159,7 @@ static void a_stream_is_filled_pulled_and_read_in_order(void)
     ordered.Ordered = true;
     WORKS(js_SubscribeSync(&sub, contexts[0], "jobs.*", NULL, &ordered, NULL));
     for (int i = 1; i <= MANY; i++) {
-        next_is(sub, i);
+        expect_next_message(sub, i);
     }
     natsSubscription_Destroy(sub);
 }
@@ -215,15 +215,15 @@ static void a_stream_outlives_its_leader(void)
         if (number == 50) {
             jsStreamInfo *info = NULL;
             WORKS(js_GetStreamInfo(&info, contexts[0], "life", NULL, NULL));
-            ask_for("kill", info->Cluster->Leader);
+            request_fault("kill", info->Cluster->Leader);
             jsStreamInfo_Destroy(info);
         }
     }
-    ask_for("heal", "");
+    request_fault("heal", "");
     natsSubscription *sub = NULL;
     WORKS(js_SubscribeSync(&sub, contexts[0], "life", NULL, NULL, NULL));
     for (int i = 1; i <= 100; i++) {
-        next_is(sub, i);
+        expect_next_message(sub, i);
     }
     natsSubscription_Destroy(sub);
 }
