@@ -23,7 +23,7 @@ static void add_line(struct reader *from, struct buf *lines)
     CHECK(buf_append(lines, bytes_of(&line, sizeof(line))) == ERR_OK);
 }
 
-static void answer(struct reader *from, const struct buf *lines)
+static void answer_query(struct reader *from, const struct buf *lines)
 {
     struct logql_rig rig = {.lines = (const void *)lines->data,
                             .count = lines->len / sizeof(struct logql_rig_line),
@@ -56,7 +56,7 @@ int main(void)
         if (kind == 'l') {
             add_line(&from, &lines);
         } else if (kind == 'q') {
-            answer(&from, &lines);
+            answer_query(&from, &lines);
         } else {
             buf_clear(&lines);
             arena_reset(&requests);
