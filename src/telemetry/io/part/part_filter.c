@@ -65,7 +65,7 @@ static inline uint64_t token_byte_mask(uint64_t eight)
     return ((digits | letters | eight) & EACH_BYTE(0x80)) * UINT64_C(0x0002040810204081) >> 56;
 }
 
-/* Returns a mask like token_bits, for sixteen bytes. */
+/* Returns a mask like token_byte_mask, for sixteen bytes. */
 static inline uint64_t token_byte_mask_16(const uint8_t *sixteen)
 {
 #if defined(__SSE2__)
@@ -78,7 +78,7 @@ static inline uint64_t token_byte_mask_16(const uint8_t *sixteen)
                                           _mm_cmplt_epi8(small, _mm_set1_epi8('z' + 1)));
     return (uint32_t)_mm_movemask_epi8(_mm_or_si128(_mm_or_si128(digits, letters), bytes));
 #else
-    return token_bits(get_u64(sixteen)) | token_bits(get_u64(sixteen + 8)) << 8;
+    return token_byte_mask(get_u64(sixteen)) | token_byte_mask(get_u64(sixteen + 8)) << 8;
 #endif
 }
 

@@ -119,7 +119,7 @@ static size_t classify_line_bytes(struct bytes line, struct char_class_bitmaps *
 
 #else
 
-static size_t shape_map(struct bytes line, struct shape_maps *maps)
+static size_t classify_line_bytes(struct bytes line, struct char_class_bitmaps *maps)
 {
     (void)line;
     (void)maps;
