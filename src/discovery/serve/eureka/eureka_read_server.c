@@ -19,7 +19,8 @@
 
 #define FOLLOW_TIME      CLK_S(5)
 #define CLEANUP_INTERVAL CLK_S(60)
-#define UNUSED_TIME      CLK_S(300) /* a format's cached pieces are freed after this long without use */
+/* a format's cached pieces are freed after this long without use */
+#define UNUSED_TIME CLK_S(300)
 /* a client is not disconnected until its response has been in transit this long */
 #define SLOW_TIME CLK_S(1)
 

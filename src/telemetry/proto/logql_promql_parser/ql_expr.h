@@ -3,8 +3,8 @@
  * Only the evaluator (metric_eval.h) reads this tree. The parser has already checked the types, so
  * operands described below as scalars or vectors have that type. QL_RANGE_RAW can occur only at
  * the root. */
-#ifndef QL_PROMQL_PARSER_QL_EXPR_H
-#define QL_PROMQL_PARSER_QL_EXPR_H
+#ifndef LOGQL_PROMQL_PARSER_QL_EXPR_H
+#define LOGQL_PROMQL_PARSER_QL_EXPR_H
 
 #include "logql_promql_parser/ql_parser.h"
 

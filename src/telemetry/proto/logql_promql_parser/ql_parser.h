@@ -7,8 +7,8 @@
  *
  * Sources: the manuals of Loki 3 and Prometheus 3. docs/reference/logql.md lists what is not
  * supported. */
-#ifndef QL_PROMQL_PARSER_QL_PARSER_H
-#define QL_PROMQL_PARSER_QL_PARSER_H
+#ifndef LOGQL_PROMQL_PARSER_QL_PARSER_H
+#define LOGQL_PROMQL_PARSER_QL_PARSER_H
 
 #include "mem/mem.h"
 

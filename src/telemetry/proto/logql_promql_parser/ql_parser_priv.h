@@ -3,8 +3,8 @@
  * The parser uses recursive descent with one token of lookahead. It keeps the first error, and from
  * then on behaves as if the input had ended. Every loop therefore terminates, and only the entry
  * points need to check for errors. */
-#ifndef QL_PROMQL_PARSER_QL_PARSER_PRIV_H
-#define QL_PROMQL_PARSER_QL_PARSER_PRIV_H
+#ifndef LOGQL_PROMQL_PARSER_QL_PARSER_PRIV_H
+#define LOGQL_PROMQL_PARSER_QL_PARSER_PRIV_H
 
 #include "logql_promql_parser/ql_expr.h"
 

@@ -55,7 +55,7 @@ static struct bytes concat_repeated(size_t times, const struct bytes *parts)
 #define TIMES(times, ...) concat_repeated(times, (struct bytes[]){__VA_ARGS__, {0}})
 #define ALL(...)          TIMES(1, __VA_ARGS__)
 
-static struct bytes encode_protobuf_field(uint64_t tag, uint64_t number, struct bytes bytes)
+static struct bytes encode_field(uint64_t tag, uint64_t number, struct bytes bytes)
 {
     struct buf made;
     buf_init(&made, BATCH_BYTES_MAX);
@@ -65,10 +65,10 @@ static struct bytes encode_protobuf_field(uint64_t tag, uint64_t number, struct 
 }
 
 #define NONE                     BYTES_LITERAL("")
-#define IN(number, ...)          encode_protobuf_field(PROTOBUF_BYTES(number), 0, ALL(__VA_ARGS__))
+#define IN(number, ...)          encode_field(PROTOBUF_BYTES(number), 0, ALL(__VA_ARGS__))
 #define TEXT(number, text)       IN(number, BYTES_LITERAL(text))
-#define INT(number, value)       encode_protobuf_field(PROTOBUF_VARINT(number), (uint64_t)(value), NONE)
-#define FIXED(number, value)     encode_protobuf_field(PROTOBUF_FIXED64(number), value, NONE)
+#define INT(number, value)       encode_field(PROTOBUF_VARINT(number), (uint64_t)(value), NONE)
+#define FIXED(number, value)     encode_field(PROTOBUF_FIXED64(number), value, NONE)
 #define PAIR(number, key, value) IN(number, TEXT(1, key), IN(2, value))
 
 /* Written with ' for ". */
