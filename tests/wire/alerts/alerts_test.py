@@ -123,7 +123,7 @@ def until(what: str, condition: Any) -> Any:
 def a_cluster_without_receivers_evaluates_no_builtin_rule() -> None:
     check(api("GET", "/v1/flotilla/rules").json() == {"rules": []}, "the stored rules are not empty")
     builtin = api("GET", "/v1/flotilla/alerts").json()["rules"]
-    check([one["state"] for one in builtin] == ["inactive"] * 6, f"{builtin}")
+    check({one["state"] for one in builtin} == {"inactive"}, f"{builtin}")
 
 
 def a_webhook_gets_alertmanagers_payload_after_visible_retries() -> None:

@@ -121,6 +121,7 @@ static void on_notification_response(struct url_fetch *call, enum err err, struc
     }
     mutex_lock(&runtime->rules->lock);
     clear_delivery_failure(&runtime->delivery);
+    runtime->delivery.is_heartbeat_due = false;
     runtime->delivery.accepted_ms = clk_cluster_ms();
     alerts_mark_notified(&runtime->alerts);
     alert_rules_unlock_and_publish(runtime->rules);
@@ -143,7 +144,10 @@ static void send_notification(struct rule_runtime *runtime, const struct receive
         record_delivery_failure(runtime, problem);
         return;
     }
-    if (notification_write(&notification, &request, &note) != ERR_OK) {
+    const enum err err = delivery->is_heartbeat_due
+                             ? notification_write_constant(&notification, &request, &note)
+                             : notification_write(&notification, &request, &note);
+    if (err != ERR_OK) {
         record_delivery_failure(runtime, note.text);
     } else {
         rules->fetcher =
@@ -207,7 +211,9 @@ static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver
         clear_delivery_failure(delivery);
     }
     delivery->destination = destination;
+    delivery->is_heartbeat_due = delivery->is_heartbeat_due && sends;
     const bool is_needed = alerts_need_notification(&runtime->alerts, sends) ||
+                           delivery->is_heartbeat_due ||
                            (sends && needs_resending(runtime, receiver, now_ms));
     if (!is_needed) {
         clear_delivery_failure(delivery);

@@ -37,12 +37,15 @@ static void remove_rule_runtime(struct rule_runtime *runtime)
 
 static void evaluate_next_rule(struct loop_timer *timer);
 
-/* Returns the rule that is due for evaluation first, or NULL if there are no rules. */
+/* Returns the rule that is due for evaluation first, or NULL. While a query is running, only rules
+ * without a query can be evaluated, so a slow log store does not delay them. */
 static struct rule_runtime *earliest_due_rule(struct alert_rules *rules)
 {
     struct rule_runtime *first = NULL;
     LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
-        first = first == NULL || runtime->due < first->due ? runtime : first;
+        if (rules->evaluating == NULL || runtime->rule.source != RULE_SOURCE_QUERY) {
+            first = first == NULL || runtime->due < first->due ? runtime : first;
+        }
     }
     return first;
 }
@@ -51,7 +54,7 @@ static void schedule_next_evaluation(struct alert_rules *rules)
 {
     const struct rule_runtime *first = earliest_due_rule(rules);
     loop_timer_cancel(rules->controller.loop, &rules->eval_timer);
-    if (first != NULL && rules->evaluating == NULL) {
+    if (first != NULL) {
         loop_timer_set(rules->controller.loop, &rules->eval_timer,
                        first->due > rules->first_eval_at ? first->due : rules->first_eval_at,
                        evaluate_next_rule);
@@ -141,28 +144,9 @@ static void drain_removed_rule(struct rule_runtime *runtime)
     }
 }
 
-static void evaluate_next_rule(struct loop_timer *timer)
+static void start_rule_query(struct rule_runtime *runtime)
 {
-    struct alert_rules *rules = CONTAINER_OF(timer, struct alert_rules, eval_timer);
-    struct rule_runtime *runtime = earliest_due_rule(rules);
-    CHECK(runtime != NULL);
-    runtime->due = loop_now(rules->controller.loop) + CLK_MS(runtime->rule.every_ms);
-    /* A node that still has alerts for the rule keeps evaluating it, so that it can report their
-     * resolution. */
-    const bool evaluates = elect_sender(rules) || runtime->alerts.count > 0;
-    if (runtime->is_removed) {
-        drain_removed_rule(runtime);
-        schedule_next_evaluation(rules);
-        return;
-    }
-    if (!evaluates) {
-        mutex_lock(&rules->lock);
-        runtime->is_evaluated = runtime->has_failed = false;
-        runtime->eval_problem.text[0] = '\0';
-        alert_rules_unlock_and_publish(rules);
-        schedule_next_evaluation(rules);
-        return;
-    }
+    struct alert_rules *rules = runtime->rules;
     const int64_t now = (int64_t)CLK_MS(loop_wall_ms(rules->controller.loop));
     rules->evaluating = runtime;
     rules->search = (struct search){.kind = SEARCH_QUERY,
@@ -178,6 +162,31 @@ static void evaluate_next_rule(struct loop_timer *timer)
     if (err != ERR_OK) {
         on_rule_evaluated(&rules->search, err, NULL, err_text(err));
     }
+}
+
+static void evaluate_next_rule(struct loop_timer *timer)
+{
+    struct alert_rules *rules = CONTAINER_OF(timer, struct alert_rules, eval_timer);
+    struct rule_runtime *runtime = earliest_due_rule(rules);
+    CHECK(runtime != NULL);
+    runtime->due = loop_now(rules->controller.loop) + CLK_MS(runtime->rule.every_ms);
+    /* A node that still has alerts for the rule keeps evaluating it, so that it can report their
+     * resolution. */
+    const bool evaluates = elect_sender(rules) || runtime->alerts.count > 0;
+    if (runtime->is_removed) {
+        drain_removed_rule(runtime);
+    } else if (!evaluates) {
+        mutex_lock(&rules->lock);
+        runtime->is_evaluated = runtime->has_failed = false;
+        runtime->eval_problem.text[0] = '\0';
+        alert_rules_unlock_and_publish(rules);
+    } else if (runtime->rule.source == RULE_SOURCE_HEARTBEAT) {
+        runtime->delivery.is_heartbeat_due = true;
+        apply_evaluation(runtime, &(struct metric_eval_result){0}, "");
+    } else {
+        start_rule_query(runtime);
+    }
+    schedule_next_evaluation(rules);
 }
 
 /* ---- loading rules from the table ------------------------------------------------------------ */
@@ -197,9 +206,11 @@ static void set_rule_definition(struct rule_runtime *runtime, const struct rule 
     runtime->stored = *stored;
     CHECK(rule_decode(rule->name, buf_bytes(stored), &runtime->rule));
     runtime->rule.is_builtin = rule->is_builtin;
-    runtime->is_removed = false;
+    runtime->rule.source = rule->source;
+    runtime->is_removed = runtime->delivery.is_heartbeat_due = false;
     runtime->due = loop_now(rules->controller.loop);
     runtime->has_failed =
+        rule->source == RULE_SOURCE_QUERY &&
         rule_detect_dialect(rule->query, &runtime->dialect, &runtime->eval_problem) != ERR_OK;
     alert_rules_unlock_and_publish(rules);
 }
@@ -226,7 +237,8 @@ static enum err load_stored_rule(void *context, const struct rule *rule)
     buf_init(&stored, SETTING_LARGE_MAX);
     CHECK_OK(rule_encode(rule, &stored));
     runtime->is_stored = true;
-    if (runtime->is_removed || !bytes_eq(buf_bytes(&stored), buf_bytes(&runtime->stored))) {
+    if (runtime->is_removed || runtime->rule.is_builtin != rule->is_builtin ||
+        !bytes_eq(buf_bytes(&stored), buf_bytes(&runtime->stored))) {
         set_rule_definition(runtime, rule, &stored);
     } else {
         buf_done(&stored);

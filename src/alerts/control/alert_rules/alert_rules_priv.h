@@ -16,6 +16,7 @@
 struct alert_delivery {
     struct url_fetch fetch;
     bool is_sending;
+    bool is_heartbeat_due;             /* until the receiver accepts the heartbeat */
     enum receiver_format format;       /* of the request in progress */
     char receiver[ALERT_NAME_MAX + 1]; /* name of the last request's receiver */
     uint64_t destination;              /* hash of the receiver's URL and format; 0 without one */
@@ -47,7 +48,7 @@ struct rule_runtime {
     bool must_save;       /* the replicated record may differ from `alerts` */
 };
 
-/* The alerting controller of one node. It evaluates one rule at a time, and has at most one
+/* The alerting controller of one node. It runs one query at a time, and has at most one
  * proposal in progress. */
 struct alert_rules {
     struct controller controller;

@@ -17,7 +17,8 @@
     " offset 10m) or increase(" RESTARTS "[10m])"
 
 enum {
-    BUILTIN_EVERY_MS = 30000
+    BUILTIN_EVERY_MS = 30000,
+    HEARTBEAT_EVERY_MS = 60000
 };
 
 static const struct builtin_rule {
@@ -26,29 +27,38 @@ static const struct builtin_rule {
     uint64_t for_ms;
     const char *severity;
     const char *summary;
+    enum rule_source source;
 } BUILTIN_RULES[] = {
     {"flotilla-certificate-expiry",
      "max by (name) (flotilla_gateway_certificate_expiry_seconds) - time() < 7 * 86400",
      MINUTES(10), "warning",
-     "The certificate for {{ $labels.name }} expires in {{ $value | humanizeDuration }}"},
+     "The certificate for {{ $labels.name }} expires in {{ $value | humanizeDuration }}",
+     RULE_SOURCE_QUERY},
     {"flotilla-clock-skew", "max by (instance) (abs(flotilla_clock_skew_milliseconds)) / 1000 > 2",
      MINUTES(2), "warning",
-     "The clock of node {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"},
+     "The clock of node {{ $labels.instance }} is off by {{ $value | humanizeDuration }}",
+     RULE_SOURCE_QUERY},
     {"flotilla-consumer-lag",
      "max by (stream, consumer) (flotilla_queue_consumer_lag_seconds) > 300", MINUTES(5), "warning",
      "Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} is "
-     "{{ $value | humanizeDuration }} behind"},
+     "{{ $value | humanizeDuration }} behind",
+     RULE_SOURCE_QUERY},
     {"flotilla-crash-loop", "sum by (service) (" RECENT_RESTARTS ") >= 3", 0, "critical",
      "Instances of {{ $labels.service }} restarted {{ $value | printf \"%.0f\" }} times in 10 "
-     "minutes"},
+     "minutes",
+     RULE_SOURCE_QUERY},
     {"flotilla-disk-space",
      "min by (instance) (flotilla_disk_free_bytes) < 2 * max by (instance) "
      "(flotilla_disk_reserve_bytes)",
      MINUTES(2), "critical",
-     "Node {{ $labels.instance }} has only {{ $value | humanize1024 }}B of free disk space"},
+     "Node {{ $labels.instance }} has only {{ $value | humanize1024 }}B of free disk space",
+     RULE_SOURCE_QUERY},
     {"flotilla-error-rate",
      ERRORS " / sum by (service) (rate(" REQUESTS "[2m])) > 0.05 and " ERRORS " > 0.05", MINUTES(1),
-     "critical", "{{ $value | humanizePercentage }} of the requests to {{ $labels.service }} fail"},
+     "critical", "{{ $value | humanizePercentage }} of the requests to {{ $labels.service }} fail",
+     RULE_SOURCE_QUERY},
+    {"flotilla-heartbeat", "vector(1)", 0, "none",
+     "The cluster is running and can send notifications", RULE_SOURCE_HEARTBEAT},
 };
 
 static enum err read_builtin_options(struct table_txn *txn, const struct builtin_rule *builtin,
@@ -66,9 +76,14 @@ static enum err read_builtin_options(struct table_txn *txn, const struct builtin
     stored.receiver = read_blob(&from, ALERT_NAME_MAX);
     const bool is_stored = version == ALERT_STORE_VERSION && reader_ok(&from) &&
                            rule_check_durations(stored.for_ms, stored.every_ms, NULL) == ERR_OK;
-    *ret_options = is_stored ? stored
-                             : (struct builtin_options){.for_ms = builtin->for_ms,
-                                                        .every_ms = BUILTIN_EVERY_MS};
+    const bool is_heartbeat = builtin->source == RULE_SOURCE_HEARTBEAT;
+    const struct builtin_options defaults = {.for_ms = builtin->for_ms,
+                                             .every_ms = is_heartbeat ? HEARTBEAT_EVERY_MS
+                                                                      : BUILTIN_EVERY_MS};
+    *ret_options = is_stored ? stored : defaults;
+    if (is_heartbeat && ret_options->receiver.len == 0) {
+        ret_options->receiver = BYTES_LITERAL(RECEIVER_HEARTBEAT);
+    }
     return ERR_OK;
 }
 
@@ -115,6 +130,7 @@ static enum err visit_builtin_rule(struct table_txn *txn, const struct builtin_r
                         .every_ms = options.every_ms,
                         .query = bytes_of_str(builtin->query),
                         .receiver = options.receiver,
+                        .source = builtin->source,
                         .is_builtin = true,
                         .is_disabled = options.mode == BUILTIN_DISABLED};
     (void)snprintf(rule.name, sizeof(rule.name), "%s", builtin->name);

@@ -295,6 +295,24 @@ enum err notification_write(const struct notification *n, struct notification_re
                : err_note_set(note, ERR_TOO_LARGE, "the alert labels are too long to send");
 }
 
+enum err notification_write_constant(const struct notification *n,
+                                     struct notification_request *ret_request,
+                                     struct err_note *note)
+{
+    const struct metric_eval_point point = {.value = 1};
+    struct metric_eval_series series = {bytes_of(NULL, 0), &point, 1};
+    struct rule rule = *n->rule;
+    rule.for_ms = 0;
+    struct alert_set alerts = {0};
+    (void)alerts_apply_evaluation(
+        &alerts, &(struct metric_eval_result){.series = &series, .count = 1}, &rule, n->now_ms);
+    const enum err err = notification_write(
+        &(struct notification){n->receiver, &rule, &alerts, n->console, n->now_ms}, ret_request,
+        note);
+    alerts_done(&alerts);
+    return err;
+}
+
 enum err notification_write_test(const struct receiver *receiver, const char *console,
                                  clk_ms now_ms, struct notification_request *ret_request,
                                  struct err_note *note)
@@ -307,14 +325,8 @@ enum err notification_write_test(const struct receiver *receiver, const char *co
     const struct rule rule = {.name = "flotilla-test",
                               .query = BYTES_LITERAL("vector(1)"),
                               .annotations = buf_bytes(&annotations)};
-    const struct metric_eval_point point = {.value = 1};
-    struct metric_eval_series series = {bytes_of(NULL, 0), &point, 1};
-    struct alert_set alerts = {0};
-    (void)alerts_apply_evaluation(
-        &alerts, &(struct metric_eval_result){.series = &series, .count = 1}, &rule, now_ms);
-    const enum err err = notification_write(
-        &(struct notification){receiver, &rule, &alerts, console, now_ms}, ret_request, note);
-    alerts_done(&alerts);
+    const enum err err = notification_write_constant(
+        &(struct notification){receiver, &rule, NULL, console, now_ms}, ret_request, note);
     buf_done(&annotations);
     return err;
 }

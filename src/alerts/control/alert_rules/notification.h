@@ -30,6 +30,10 @@ struct notification_request {
 ERR_CHECKED enum err notification_write(const struct notification *notification,
                                         struct notification_request *ret_request,
                                         struct err_note *note);
+/* Like notification_write, for one firing alert of the rule instead of `notification->alerts`. */
+ERR_CHECKED enum err notification_write_constant(const struct notification *notification,
+                                                 struct notification_request *ret_request,
+                                                 struct err_note *note);
 /* Like notification_write, for a firing alert named "flotilla-test". */
 ERR_CHECKED enum err notification_write_test(const struct receiver *receiver, const char *console,
                                              clk_ms now_ms,

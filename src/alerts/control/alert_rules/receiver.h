@@ -12,6 +12,8 @@
 
 /* the receiver of the rules that name no receiver and have no webhook */
 #define RECEIVER_DEFAULT "default"
+/* the receiver of the heartbeat, unless its options name another */
+#define RECEIVER_HEARTBEAT "heartbeat"
 
 enum {
     RECEIVERS_MAX = 64,

@@ -20,6 +20,12 @@ enum {
     RULE_EVERY_DEFAULT_MS = 15000
 };
 
+/* What the evaluation of a rule does. */
+enum rule_source {
+    RULE_SOURCE_QUERY,    /* runs `query`, as every stored rule does */
+    RULE_SOURCE_HEARTBEAT /* raises no alert, but makes a heartbeat notification due */
+};
+
 /* All slices are borrowed, and all except `query` may be empty. */
 struct rule {
     char name[ALERT_NAME_MAX + 1];
@@ -32,6 +38,7 @@ struct rule {
     struct bytes labels;      /* a label set (labels.h) of templates (alert_template.h) */
     struct bytes annotations; /* like `labels` */
     /* The remaining fields are set by builtin_rules.h. */
+    enum rule_source source;
     bool is_builtin;
     bool is_disabled; /* switched off by an operator */
     bool is_inactive; /* not evaluated, because it is disabled or has no receiver */
