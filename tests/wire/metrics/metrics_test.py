@@ -318,6 +318,21 @@ def a_bad_series_costs_only_itself() -> None:
     check("only remote write 1.0" in write(field(5, b"")).text(), "version 2 is accepted as an empty request")
 
 
+def the_earliest_and_latest_times_of_go_clients_cover_all_samples() -> None:
+    def find(start: str, end: str) -> rig.Answer:
+        params = urllib.parse.urlencode({"match[]": "timeless", "start": start, "end": end})
+        return rig.ask(CLUSTER.nodes[0].http, "GET", f"/prometheus/api/v1/series?{params}")
+
+    equal(write(time_series({"__name__": "timeless"}, 1, now_ms())).status, 204)
+    becomes("timeless", [1], 0)
+    for start, end in (("-9223309901257974", "9223309901257974"), ("-9223372036854776", "9223372036854776"),
+                       ("-292273086-05-16T16:47:06Z", "292277025-08-18T07:12:54.999999999Z"),
+                       ("0001-01-01T00:00:00Z", "9999-12-31T23:59:59Z"), ("1970-01-01T00:00:00+08:00", "292277025-08-17T23:12:54.999-08:00")):
+        wait_until(f"{start} to {end}", lambda start=start, end=end: find(start, end).json().get("data") == [{"__name__": "timeless"}])
+    for end in ("9999-13-01T00:00:00Z", "2027-02-29T00:00:00Z", "9999-12-31", "27-01-01T00:00:00Z", "-", "9999-" + "1" * 100):
+        check("is not a valid time" in find("0", end).text(), end)
+
+
 def series_beyond_the_limit_are_rejected_and_other_senders_go_on() -> None:
     now = now_ms()
     head, tail = time_series({"__name__": "flood", "job": "flood", "user": "######"}, 1, now).split(b"######")
@@ -362,6 +377,7 @@ CASES = [scrapes_give_the_same_series_as_in_prometheus,
          otlp_ends_series_and_rejects_only_what_is_wrong,
          acknowledged_samples_survive_the_loss_of_each_node,
          a_bad_series_costs_only_itself,
+         the_earliest_and_latest_times_of_go_clients_cover_all_samples,
          series_beyond_the_limit_are_rejected_and_other_senders_go_on,
          pushing_needs_the_intake_permission]
 

@@ -7,9 +7,16 @@
 
 #define TIME_MAX (INT64_C(1) << 62) /* in ns since 1970; falls in the year 2116 */
 #define SPAN_MAX (INT64_C(1) << 61)
+/* Prometheus's latest time and INT64_MAX milliseconds, in seconds. Go clients send these values to
+ * mean "no end". Read as nanoseconds, they would be in 1970. */
+#define NO_END_MIN UINT64_C(9223309901257974)
+#define NO_END_MAX UINT64_C(9223372036854776)
 
 enum {
     SECONDS_DIGITS_MAX = 10,
+    YEAR_DIGITS_MIN = 4,
+    FIRST_YEAR = 1970,
+    LAST_YEAR = 2116, /* of TIME_MAX */
     DEFAULT_STEPS = 250,
     VALUE_SHOWN_MAX = 60
 };
@@ -114,6 +121,33 @@ static bool read_seconds(struct bytes text, double *ret_seconds)
     return ql_read_number(text, QL_NUMBER, ret_seconds) && !__builtin_isnan(*ret_seconds);
 }
 
+/* Reads a timestamp before 1970 as 0, and a timestamp after LAST_YEAR as TIME_MAX. The year may
+ * have a sign and more than four digits, like the earliest and latest times of Prometheus. */
+static bool read_distant_time(struct bytes text, int64_t *ret_ns)
+{
+    const bool is_negative = bytes_has_prefix(text, BYTES_LITERAL("-"));
+    text = bytes_from(text, is_negative ? 1 : 0);
+    const size_t digits = bytes_find(text, '-');
+    uint64_t year = 0;
+    uint64_t ns = 0;
+    char in_leap_year[64];
+    const int len = snprintf(in_leap_year, sizeof(in_leap_year), "2000%.*s",
+                             BYTES_PRINT(bytes_from(text, digits)));
+    if (digits < YEAR_DIGITS_MIN || text_parse_u64(bytes_of(text.data, digits), &year) != ERR_OK ||
+        len >= (int)sizeof(in_leap_year) ||
+        text_parse_utc_ns(bytes_of_str(in_leap_year), &ns) != ERR_OK) {
+        return false;
+    }
+    /* A time zone can put the first hours of FIRST_YEAR before the epoch. */
+    const bool is_early =
+        is_negative || year < FIRST_YEAR || bytes_has_prefix(text, BYTES_LITERAL("1970-01-01"));
+    if (!is_early && year <= LAST_YEAR) {
+        return false;
+    }
+    *ret_ns = is_early ? 0 : TIME_MAX;
+    return true;
+}
+
 int64_t telemetry_param_time(struct telemetry_params *params, const char *name, int64_t fallback)
 {
     struct bytes text = telemetry_param(params, name);
@@ -124,7 +158,12 @@ int64_t telemetry_param_time(struct telemetry_params *params, const char *name, 
     }
     if ((text.len > SECONDS_DIGITS_MAX && text_parse_u64(text, &ns) == ERR_OK) ||
         text_parse_utc_ns(text, &ns) == ERR_OK) {
-        return ns < TIME_MAX ? (int64_t)ns : TIME_MAX;
+        const bool is_no_end = ns >= NO_END_MIN && ns <= NO_END_MAX;
+        return ns < TIME_MAX && !is_no_end ? (int64_t)ns : TIME_MAX;
+    }
+    int64_t distant_ns = 0;
+    if (read_distant_time(text, &distant_ns)) {
+        return distant_ns;
     }
     if (read_seconds(text, &seconds)) {
         return ns_of_seconds(seconds, TIME_MAX);
