@@ -303,6 +303,21 @@ def as_python_reads(body):
                             for app in root.iter("application")]}
 
 
+def slashes_in_an_instance_id_need_no_escapes() -> None:
+    client = nodes()[0].eureka_client
+    for name in ("slashed/10.0.0.1:8091", "http://host:8080/status/a/b/c/d"):
+        path = f"/apps/slashed/{name}"
+        client.register(instance("slashed", name))
+        client.done("PUT", f"{path}?status=UP")
+        client.done("PUT", f"{path}/status/?value=OUT_OF_SERVICE")
+        client.done("PUT", f"{path}/metadata?color=red")
+        one = client.done("GET", f"{path}/").json()["instance"]
+        equal((one["instanceId"], one["status"], one["metadata"]["color"]), (name, "OUT_OF_SERVICE", "red"))
+        client.done("DELETE", f"{path}/misspelled", status=404)
+        client.done("DELETE", path)
+        equal(client.one("slashed", name), None)
+
+
 def the_requests_of_the_java_and_python_clients_get_what_they_need():
     node, known = nodes()[0], {}
     for line in (npm_clients.SOURCE / "eureka_recorded.txt").read_text().splitlines():
@@ -710,7 +725,7 @@ def npm(folder):
 CASES = [an_instance_comes_back_as_eureka_writes_it, responses_are_xml_unless_json_is_requested,
          what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named, heartbeats_go_by_timestamps_and_never_into_the_log,
          an_override_outlasts_registrations_and_metadata_is_merged, what_is_registered_is_in_the_next_poll_and_deltas_always_add_up,
-         the_requests_of_the_java_and_python_clients_get_what_they_need,
+         the_requests_of_the_java_and_python_clients_get_what_they_need, slashes_in_an_instance_id_need_no_escapes,
          a_lease_ends_when_it_says_and_self_preservation_is_shown, consul_and_eureka_see_each_other_with_one_override,
          a_consul_check_that_stays_critical_deregisters_an_instance,
          apps_whose_names_have_one_hash_keep_their_ids, an_id_that_another_protocols_instance_would_have_is_listed_once,

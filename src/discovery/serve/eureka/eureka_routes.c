@@ -1,6 +1,6 @@
 /* Routes Eureka's HTTP paths to their handlers, and handles the requests that change one instance.
  *
- * A path is split into segments before it is percent-decoded, because an instance ID may contain a
+ * A path is split into segments before it is percent-decoded, because a name may contain an escaped
  * slash. Empty segments are ignored, because clients join their base URL and the rest of the path
  * in many different ways. */
 #include "eureka/eureka_priv.h"
@@ -281,6 +281,20 @@ struct path_segments {
     size_t count;
 };
 
+/* True if `segment` is a further part of the instance ID in /apps/APP/ID, because the client did
+ * not escape a slash in the ID. `rest` is the path after the segment. */
+static bool continues_instance_id(const struct path_segments *before, struct bytes segment,
+                                  struct bytes rest)
+{
+    if (before->count != 3 || !bytes_eq_str(before->at[0], "apps")) {
+        return false;
+    }
+    while (bytes_has_prefix(rest, BYTES_LITERAL("/"))) {
+        rest = bytes_from(rest, 1);
+    }
+    return rest.len > 0 || !(bytes_eq_str(segment, "status") || bytes_eq_str(segment, "metadata"));
+}
+
 /* Splits a path into segments and strips the "/eureka/v2" prefix. Returns false if it is not a
  * Eureka path. */
 static bool split_path(struct bytes path, struct path_segments *ret_segments)
@@ -297,6 +311,8 @@ static bool split_path(struct bytes path, struct path_segments *ret_segments)
         }
         if (segments.count == 0 && part < 2) {
             passed = part + 1;
+        } else if (segment.len > 0 && continues_instance_id(&segments, segment, path)) {
+            segments.at[2].len = (size_t)(segment.data - segments.at[2].data) + segment.len;
         } else if (segment.len > 0) {
             segments.at[segments.count++] = segment;
         }
