@@ -182,6 +182,32 @@ def similar_names_are_listed_separately() -> None:
             one["event"] == "instance_came" for one in get(FIRST, f"flotilla/services/{name.upper()}/history")["changes"]))
 
 
+def long_ids_are_abbreviated_visibly() -> None:
+    name = long_name("abbreviated")
+    ids = [f"{name}-{i}" for i in range(2)]
+    for instance_id in ids:
+        write(FIRST, "agent/service/register", {"Name": name, "ID": instance_id})
+    wait_until("the history tells the instances apart", lambda: 2 == len(
+        {one["instance"] for one in get(FIRST, f"flotilla/services/{name}/history")["changes"] if "..." in one.get("instance", "")}))
+    equal(cli("service", "deregister", name, ids[0]).count("n... "), 2)
+
+
+def a_dubbo_application_lists_each_interface_once() -> None:
+    name, interfaces = long_name("dubbo"), [f"com.example.Api{i}" for i in range(4)]
+    paths = ["/dubbo"]
+    for interface in interfaces:
+        urls = (f"dubbo://127.0.0.1:20880/{interface}?application={name}&version={i}" for i in range(4))
+        paths += [f"/dubbo/{interface}", f"/dubbo/{interface}/providers"]
+        paths += [f"/dubbo/{interface}/providers/{urllib.parse.quote(url, safe='')}" for url in urls]
+    link = jute.Link(CLUSTER.zookeeper)
+    link.connect()
+    link.ask([("create", path, b"", jute.OPEN, 0) for path in paths])
+    equal([link.hear().error for _ in paths], [0] * len(paths))
+    link.close()
+    wait_until("each interface is listed once", lambda: [interfaces] == [
+        sorted(one["Service"]["Meta"].values()) for one in get(FIRST, f"health/service/{name}")])
+
+
 def the_newest_of_duplicate_registrations_is_shown() -> None:
     name = long_name("duplicate")
     for i in range(6):
@@ -306,6 +332,7 @@ def the_released_limits_apply_below_feature_version_4() -> None:
 
 CASES = [a_consul_service_is_checked_routed_and_deregistered_in_both_modes, a_eureka_service_is_renewed_routed_and_canceled_in_both_modes,
          similar_names_have_separate_breakers, similar_names_are_listed_separately, the_newest_of_duplicate_registrations_is_shown,
+         long_ids_are_abbreviated_visibly, a_dubbo_application_lists_each_interface_once,
          blocking_queries_dns_and_the_curator_mirror_handle_long_names, an_agent_registers_and_deregisters_a_long_name,
          longer_names_and_ids_are_rejected_with_the_limit, transactions_sessions_and_backups_keep_long_ids,
          the_released_limits_apply_below_feature_version_4]

@@ -233,8 +233,8 @@ static struct bytes truncate_text(struct bytes text, size_t most)
     return text;
 }
 
-/* Returns a service name as entries have it. A long name does not fit in a slot, and becomes its
- * beginning, "..." and a hash that ignores case, so that each service keeps its own history. */
+/* Returns a service name or an instance ID as entries have it. A long name does not fit in a slot,
+ * and becomes its beginning, "..." and a hash that ignores case, so that names stay distinct. */
 static struct bytes abbreviate_text(struct bytes name, char dest[NAME_WHOLE_MAX])
 {
     if (name.len <= NAME_WHOLE_MAX) {
@@ -269,9 +269,11 @@ static bool format_entry(struct buf *to, uint64_t number, const struct changes_e
         /* Keep the service name whole if possible, because queries filter by it. */
         char name[NAME_WHOLE_MAX];
         const bool whole = most >= TEXT_LAST && strcmp(field->key, "service") == 0;
-        json_out_field_bytes(&out, field->key,
-                             whole ? abbreviate_text(field->value, name)
-                                   : truncate_text(field->value, most));
+        const bool is_long_id =
+            field->value.len > TEXT_FIRST && strcmp(field->key, "instance") == 0;
+        const struct bytes value =
+            whole || is_long_id ? abbreviate_text(field->value, name) : field->value;
+        json_out_field_bytes(&out, field->key, whole ? value : truncate_text(value, most));
     }
     json_out_object_end(&out);
     return out.err == ERR_OK;

@@ -11,6 +11,7 @@
 
 enum {
     CHECK_OUTPUT_SHOWN_MAX = 160, /* maximum bytes of a health check's output that are shown */
+    NAME_SHOWN_MAX = 300,         /* the same for a name or an ID in a confirmation prompt */
     VALUES_MAX = 32,
     TEXT_MAX = 2048, /* fits a service name or an instance ID with some text */
     BODY_MAX = 32
@@ -477,8 +478,11 @@ static int deregister_instance(const struct cli_work *work, const json_t *servic
     const char *protocol = client_text(instance, "protocol");
     char place[TEXT_MAX];
     char what[TEXT_MAX];
-    (void)snprintf(what, sizeof(what), "instance %.300s of service %.300s (%.300s)",
-                   client_text(instance, "id"), client_text(service, "name"),
+    const char *id = client_text(instance, "id");
+    const char *name = client_text(service, "name");
+    (void)snprintf(what, sizeof(what), "instance %.*s%s of service %.*s%s (%.300s)", NAME_SHOWN_MAX,
+                   id, strlen(id) > NAME_SHOWN_MAX ? "..." : "", NAME_SHOWN_MAX, name,
+                   strlen(name) > NAME_SHOWN_MAX ? "..." : "",
                    format_instance_address(instance, place));
     text_hide_controls((uint8_t *)what, strlen(what));
     if (strcmp(protocol, "fleet") == 0) {

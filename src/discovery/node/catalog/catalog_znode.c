@@ -180,6 +180,16 @@ struct dubbo_instance_builder {
     size_t seen;
 };
 
+static bool has_meta_value(struct registry_list meta, struct bytes value)
+{
+    for (struct registry_pair pair; registry_pair_next(&meta, &pair);) {
+        if (bytes_eq(pair.value, value)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Adds one provider's interface to the instance's metadata. Returns ERR_INCOMPLETE to stop the scan
  * at a limit. */
 static enum err add_dubbo_interface(void *context, struct bytes key, struct bytes value)
@@ -189,7 +199,9 @@ static enum err add_dubbo_interface(void *context, struct bytes key, struct byte
     struct registry_list *meta = &provided->instance.meta;
     struct bytes interface = bytes_from(key, 1 + provided->instance.id.len + 1);
     interface.len = bytes_find(interface, 0);
-    bool again = meta->count > 0 && bytes_eq(provided->last, interface);
+    /* The providers of an interface are adjacent only if their keys are short enough to sort. */
+    const bool again = (meta->count > 0 && bytes_eq(provided->last, interface)) ||
+                       (key.len > TABLE_KEY_ORDERED && has_meta_value(*meta, interface));
     provided->last = interface;
     if (++provided->seen > PROVIDERS_SEEN_MAX || (!again && meta->count == REGISTRY_META_MAX)) {
         return ERR_INCOMPLETE;
