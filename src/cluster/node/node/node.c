@@ -315,3 +315,13 @@ struct discovery *node_discovery(const struct node *node)
 {
     return atomic_load(&node->discovery);
 }
+
+void node_problem_monitor_set(struct node *node, struct problem_monitor *monitor)
+{
+    atomic_store(&node->problem_monitor, monitor);
+}
+
+struct problem_monitor *node_problem_monitor(const struct node *node)
+{
+    return atomic_load(&node->problem_monitor);
+}

@@ -154,6 +154,11 @@ struct discovery;
 void node_discovery_set(struct node *node, struct discovery *discovery);
 struct discovery *node_discovery(const struct node *node);
 
+/* Set and get the node's problem monitor; NULL if none is running. */
+struct problem_monitor;
+void node_problem_monitor_set(struct node *node, struct problem_monitor *monitor);
+struct problem_monitor *node_problem_monitor(const struct node *node);
+
 enum {
     NODE_KEY_BYTES = 32
 };

@@ -440,6 +440,7 @@ struct node {
     struct cluster_clock *clock;        /* the edge threads read it until the node is freed */
     struct health *_Atomic health;
     struct discovery *_Atomic discovery;
+    struct problem_monitor *_Atomic problem_monitor;
     struct soft_queue soft;
     uint64_t ap_notified_count; /* ap_queue_visible_count at the last NODE_EVENT_SOFT */
     _Atomic uint64_t side; /* node_side.heard in the high 32 bits, node_side.members in the low */

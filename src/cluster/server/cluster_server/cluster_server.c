@@ -10,6 +10,7 @@
 #include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "members/members.h"
+#include "problem_monitor/problem_monitor.h"
 #include "token_cache/token_cache.h"
 #include "token_expiry/token_expiry.h"
 
@@ -205,6 +206,7 @@ static void mount_api(const struct frontend_edge *at)
 
 /* ---- tables ---------------------------------------------------------------------------------- */
 
+COMPONENT_START_STOP(cluster_server, problem_monitor, &self->problem_monitor)
 COMPONENT_START_STOP(cluster_server, gossip, &self->gossip)
 COMPONENT_START_STOP(cluster_server, members, build_version(),
                      self->plan->guest != NULL ? self->plan->guest->meta : bytes_of(NULL, 0),
@@ -223,6 +225,7 @@ static const struct listener LISTENERS[] = {
 static const struct component COMPONENTS[] = {
     {100, "node", COMPONENT_BASE, start_node, .stop = stop_node, .reload = reload_secret,
      .prepare_stop = transfer_leadership, .let_go = release_data_directory},
+    {105, "problems", COMPONENT_BASE, start_problem_monitor, .stop = stop_problem_monitor},
     {110, "certificates", COMPONENT_BASE, open_certificates, .release = release_certificates, .reload = reload_certificates},
     {130, "gossip", COMPONENT_BASE, start_gossip, .stop = stop_gossip},
     {310, "edges", COMPONENT_FRONTEND, frontends_open, frontends_close, .release = frontends_release},

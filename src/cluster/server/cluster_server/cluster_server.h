@@ -34,6 +34,7 @@ struct cluster_server {
 
     struct node *node;
     struct certificates certificates;
+    struct problem_monitor *problem_monitor;
     struct gossip *gossip;
     struct frontends *frontends;
     struct members *members;

@@ -113,6 +113,7 @@ enum peers_frame_kind {
     PEERS_FRAME_ANSWER = 12,  /* LOG, from feature level 2: the response to an ASK */
     PEERS_FRAME_PROPOSE = 13, /* LOG, from feature level 2: a forwarded proposal (node_forward.c) */
     PEERS_FRAME_CLOCK = 14,   /* LOG, between binaries of feature level 3 or later: see clocks.h */
+    PEERS_FRAME_PROBLEMS = 15, /* LOG, between binaries of feature level 4: problem_report.h */
     PEERS_FRAME_KINDS
 };
 

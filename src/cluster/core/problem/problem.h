@@ -1,0 +1,134 @@
+/* A problem: a state of the cluster that an operator must know of (ADR 0113).
+ *
+ * A problem is identified by its code, its subject and its part. Its texts are not stored: they are
+ * made from the code's templates (codes.h) and the parameters. */
+#ifndef PROBLEM_PROBLEM_H
+#define PROBLEM_PROBLEM_H
+
+#include "bytes/bytes.h"
+#include "clk/clk.h"
+#include "problem/codes.h"
+
+enum problem_code {
+#define X(id, ...) id,
+    PROBLEM_CODES(X)
+#undef X
+    PROBLEM_CODE_COUNT
+};
+
+enum problem_severity {
+    PROBLEM_WARNING = 1, /* needs attention, but not at night */
+    PROBLEM_CRITICAL = 2 /* requests fail, or data is at risk */
+};
+
+/* The kind of a problem's subject. It decides which permission a token needs to see the problem. */
+enum problem_subject {
+    PROBLEM_OF_CLUSTER, /* the subject is empty */
+    PROBLEM_OF_NODE,
+    PROBLEM_OF_SERVICE, /* a registered or deployed service, or a job */
+    PROBLEM_OF_STREAM,
+    PROBLEM_OF_CERTIFICATE,
+    PROBLEM_OF_ALERTING /* a rule or a receiver */
+};
+
+/* A problem with the trait AFTER_X is grouped under a problem with the trait IS_X. */
+enum problem_trait {
+    IS_QUORUM = 1 << 0,
+    IS_GROUP = 1 << 1,
+    IS_NODE = 1 << 2,    /* explains only problems that involve one of its nodes */
+    IS_DISK = 1 << 3,    /* explains only problems that involve one of its nodes */
+    IS_SERVICE = 1 << 4, /* explains only problems with the same subject */
+    AFTER_SHIFT = 8,
+    AFTER_QUORUM = IS_QUORUM << AFTER_SHIFT,
+    AFTER_GROUP = IS_GROUP << AFTER_SHIFT,
+    AFTER_NODE = IS_NODE << AFTER_SHIFT,
+    AFTER_DISK = IS_DISK << AFTER_SHIFT,
+    AFTER_SERVICE = IS_SERVICE << AFTER_SHIFT,
+    /* Only the node that finds the problem can know of it, so that node reports it to the others.
+     * Without this trait, every node must find the problem by itself. */
+    IS_LOCAL = 1 << 16
+};
+
+/* One row of codes.h. */
+struct problem_kind {
+    const char *name;
+    enum problem_subject subject;
+    enum problem_severity severity;
+    uint32_t delay_s;
+    unsigned traits;
+    const char *summary;
+    const char *cause;
+    const char *next_step;
+};
+
+extern const struct problem_kind PROBLEM_KINDS[PROBLEM_CODE_COUNT];
+
+enum {
+    PROBLEM_PARAMS_MAX = 6,
+    PROBLEM_VALUE_MAX = 512, /* bytes of a subject, a part or a text parameter; the rest is cut */
+    PROBLEM_TEXT_MAX = 4096, /* enough for every result of problem_text */
+    PROBLEM_NODE_WORDS = 4
+};
+
+struct problem_param {
+    const char *name; /* NULL ends the parameters */
+    bool is_text;
+    struct bytes text;
+    uint64_t number;
+};
+
+/* clang-format off */
+#define PROBLEM_NUMBER(name, value) {(name), false, {NULL, 0}, (value)}
+#define PROBLEM_BYTES(name, slice)  {(name), true, (slice), 0}
+#define PROBLEM_STRING(name, text)  {(name), true, bytes_of_str(text), 0}
+
+/* clang-format on */
+
+struct problem {
+    enum problem_code code;
+    /* The name of the node, service, stream, certificate or rule. If it is empty in a problem of a
+     * node, the subject is the node that finds the problem. */
+    struct bytes subject;
+    struct bytes part; /* distinguishes problems of one subject, such as a stream's consumers */
+    enum problem_severity severity; /* 0 selects the code's severity */
+    clk_ms since_ms;                /* wall clock time of the start; 0 selects the first sighting */
+    struct problem_param params[PROBLEM_PARAMS_MAX];
+    /* The nodes that the problem involves; see problem_involve. A local problem that names no node
+     * involves the node that finds it. */
+    uint64_t nodes[PROBLEM_NODE_WORDS];
+
+    /* The list sets the remaining fields. */
+    /* The problem that this one is a consequence of, or NULL. A root has no root itself. */
+    const struct problem *root;
+    /* the highest severity of this problem and its consequences */
+    enum problem_severity group_severity;
+    clk_ns found_at;
+};
+
+/* Records that the problem involves the node with this ID, which is at most 255. */
+static inline void problem_involve(struct problem *problem, uint32_t node)
+{
+    CHECK(node < 64 * PROBLEM_NODE_WORDS);
+    problem->nodes[node / 64] |= UINT64_C(1) << (node % 64);
+}
+
+static inline const struct problem_kind *problem_kind_of(const struct problem *problem)
+{
+    return &PROBLEM_KINDS[problem->code];
+}
+
+/* Returns "warning" or "critical". */
+const char *problem_severity_name(enum problem_severity severity);
+/* Returns "cluster", "node", "service", "stream", "certificate" or "alerting". */
+const char *problem_subject_name(enum problem_subject subject);
+/* Returns the parameter with this name, or NULL. */
+const struct problem_param *problem_param(const struct problem *problem, struct bytes name);
+/* Returns a hash of the code's name, the subject and the part. It is the same on all nodes. */
+uint64_t problem_id(const struct problem *problem);
+/* Appends `pattern`, one of the code's templates, with {subject}, {part} and each {parameter}
+ * replaced. A number whose name ends in _bytes or _ms is written as a size or a duration. Control
+ * characters are replaced. Error: ERR_FULL. */
+ERR_CHECKED enum err problem_text(const struct problem *problem, const char *pattern,
+                                  struct buf *to);
+
+#endif

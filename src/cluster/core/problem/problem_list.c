@@ -1,0 +1,160 @@
+/* Stores, merges and groups problems. See problem_list.h. */
+#include "problem/problem_list.h"
+
+#include "text/text.h"
+
+void problem_list_init(struct problem_list *list)
+{
+    *list = (struct problem_list){0};
+    arena_init(&list->strings, 4096, SIZE_MAX / 8); /* the number of problems bounds the size */
+}
+
+void problem_list_clear(struct problem_list *list)
+{
+    mem_free(list->at);
+    arena_done(&list->strings);
+    problem_list_init(list);
+}
+
+/* The copy is followed by a zero byte. */
+static struct bytes copy_text(struct problem_list *list, struct bytes text)
+{
+    text = text_truncate(text, PROBLEM_VALUE_MAX);
+    uint8_t *copy = arena_alloc(&list->strings, text.len + 1);
+    CHECK(copy != NULL);
+    bytes_copy(copy, text);
+    copy[text.len] = 0;
+    return bytes_of(copy, text.len);
+}
+
+static int compare_keys(const struct problem *a, const struct problem *b)
+{
+    if (a->code != b->code) {
+        return a->code < b->code ? -1 : 1;
+    }
+    const int by_subject = bytes_cmp(a->subject, text_truncate(b->subject, PROBLEM_VALUE_MAX));
+    return by_subject != 0 ? by_subject
+                           : bytes_cmp(a->part, text_truncate(b->part, PROBLEM_VALUE_MAX));
+}
+
+/* Returns the position of the first problem that is not less than `key`. */
+static size_t position_of(const struct problem_list *list, const struct problem *key)
+{
+    size_t low = 0;
+    size_t high = list->count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (compare_keys(&list->at[middle], key) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+const struct problem *problem_list_find(const struct problem_list *list, const struct problem *key)
+{
+    const size_t at = position_of(list, key);
+    return at < list->count && compare_keys(&list->at[at], key) == 0 ? &list->at[at] : NULL;
+}
+
+static void merge_problem(struct problem *into, const struct problem *other)
+{
+    for (size_t i = 0; i < PROBLEM_NODE_WORDS; i++) {
+        into->nodes[i] |= other->nodes[i];
+    }
+    if (other->since_ms != 0 && (into->since_ms == 0 || other->since_ms < into->since_ms)) {
+        into->since_ms = other->since_ms;
+    }
+    into->severity = other->severity > into->severity ? other->severity : into->severity;
+}
+
+static void copy_strings(struct problem_list *list, struct problem *problem)
+{
+    problem->subject = copy_text(list, problem->subject);
+    problem->part = copy_text(list, problem->part);
+    for (size_t i = 0; i < PROBLEM_PARAMS_MAX && problem->params[i].name != NULL; i++) {
+        struct problem_param *param = &problem->params[i];
+        param->name = (const char *)copy_text(list, bytes_of_str(param->name)).data;
+        param->text = copy_text(list, param->text);
+    }
+}
+
+void problem_add(struct problem_list *list, const struct problem *problem)
+{
+    struct problem copy = *problem;
+    copy.root = NULL;
+    copy.severity = copy.severity != 0 ? copy.severity : problem_kind_of(&copy)->severity;
+    const size_t at = position_of(list, &copy);
+    if (at < list->count && compare_keys(&list->at[at], &copy) == 0) {
+        merge_problem(&list->at[at], &copy);
+        return;
+    }
+    if (list->added[copy.code] == PROBLEMS_PER_CODE_MAX) {
+        list->omitted[copy.code]++;
+        return;
+    }
+    list->added[copy.code]++;
+    if (list->count == list->capacity) {
+        list->capacity = 2 * list->capacity + 8;
+        list->at = mem_resize(list->at, list->capacity * sizeof(*list->at));
+    }
+    memmove(&list->at[at + 1], &list->at[at], (list->count++ - at) * sizeof(*list->at));
+    copy_strings(list, &copy);
+    list->at[at] = copy;
+}
+
+void problem_list_carry_over(struct problem_list *list, const struct problem_list *previous,
+                             clk_ns now, clk_ms now_ms)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        struct problem *problem = &list->at[i];
+        const struct problem *known = problem_list_find(previous, problem);
+        problem->found_at = known != NULL ? known->found_at : now;
+        problem->since_ms = problem->since_ms != 0 ? problem->since_ms : now_ms;
+        if (known != NULL) {
+            problem->since_ms = min_u64(problem->since_ms, known->since_ms);
+        }
+    }
+}
+
+bool problem_is_due(const struct problem *problem, clk_ns now)
+{
+    return now >= problem->found_at + CLK_S(problem_kind_of(problem)->delay_s);
+}
+
+static bool shares_node(const struct problem *a, const struct problem *b)
+{
+    uint64_t shared = 0;
+    for (size_t i = 0; i < PROBLEM_NODE_WORDS; i++) {
+        shared |= a->nodes[i] & b->nodes[i];
+    }
+    return shared != 0;
+}
+
+static bool explains(const struct problem *cause, const struct problem *problem)
+{
+    const unsigned links = problem_kind_of(cause)->traits &
+                           (problem_kind_of(problem)->traits >> AFTER_SHIFT) & UINT8_MAX;
+    return (links & (IS_QUORUM | IS_GROUP)) != 0 ||
+           ((links & (IS_NODE | IS_DISK)) != 0 && shares_node(cause, problem)) ||
+           ((links & IS_SERVICE) != 0 && bytes_eq(cause->subject, problem->subject));
+}
+
+void problem_list_group(struct problem_list *list)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        struct problem *problem = &list->at[i];
+        problem->group_severity = problem->severity;
+        for (size_t k = 0; list->at[k].code < problem->code && problem->root == NULL; k++) {
+            const struct problem *cause = &list->at[k];
+            if (explains(cause, problem)) {
+                problem->root = cause->root != NULL ? cause->root : cause;
+            }
+        }
+        if (problem->root != NULL && problem->severity > problem->root->group_severity) {
+            list->at[problem->root - list->at].group_severity = problem->severity;
+        }
+    }
+}

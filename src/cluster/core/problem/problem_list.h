@@ -1,0 +1,41 @@
+/* A list of problems, which owns copies of their strings. It merges equal problems, remembers when
+ * each was first found, and groups consequences under their causes. */
+#ifndef PROBLEM_PROBLEM_LIST_H
+#define PROBLEM_PROBLEM_LIST_H
+
+#include "mem/mem.h"
+#include "problem/problem.h"
+
+enum {
+    /* Limit (count): The listed problems with one code. The rest are only counted. */
+    PROBLEMS_PER_CODE_MAX = 200
+};
+
+struct problem_list {
+    struct problem *at; /* ordered by code, subject and part */
+    size_t count;
+    uint32_t omitted[PROBLEM_CODE_COUNT]; /* problems beyond PROBLEMS_PER_CODE_MAX */
+    /* The remaining fields are private. */
+    uint32_t added[PROBLEM_CODE_COUNT];
+    size_t capacity;
+    struct arena strings;
+};
+
+void problem_list_init(struct problem_list *list);
+/* Frees the memory, and leaves an empty list. */
+void problem_list_clear(struct problem_list *list);
+/* Adds a copy of the problem, with its strings. If the list has an equal problem, that one keeps
+ * its parameters, and gets the nodes of both, the earlier start and the higher severity. */
+void problem_add(struct problem_list *list, const struct problem *problem);
+/* Returns the problem with the code, subject and part of `key`, or NULL. */
+const struct problem *problem_list_find(const struct problem_list *list, const struct problem *key);
+/* Sets `found_at` and any missing `since_ms`: from `previous`, the list of the last round,
+ * or to the present for a problem that is new. */
+void problem_list_carry_over(struct problem_list *list, const struct problem_list *previous,
+                             clk_ns now, clk_ms now_ms);
+/* True if the problem has lasted for its code's delay. */
+bool problem_is_due(const struct problem *problem, clk_ns now);
+/* Sets `root` and `group_severity`. Add nothing afterwards. */
+void problem_list_group(struct problem_list *list);
+
+#endif
