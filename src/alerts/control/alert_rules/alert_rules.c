@@ -332,12 +332,16 @@ static void open_rules_controller(struct controller *controller)
     rules->first_eval_at = loop_now(controller->loop) + FIRST_EVALUATION_DELAY;
     controller_watch(controller, 0, TABLE_SETTINGS, BYTES_LITERAL(ALERT_STORE_PREFIX),
                      on_rule_change);
+    rules->problem_source =
+        (struct problem_source){.name = "alerting", .collect = alert_rules_collect_problems};
+    problem_source_add(controller->node, &rules->problem_source);
     schedule_rules_reload(rules);
 }
 
 static void close_rules_controller(struct controller *controller)
 {
     struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
+    problem_source_remove(controller->node, &rules->problem_source);
     loop_timer_cancel(controller->loop, &rules->read_timer);
     loop_timer_cancel(controller->loop, &rules->eval_timer);
     loop_timer_cancel(controller->loop, &rules->save_timer);

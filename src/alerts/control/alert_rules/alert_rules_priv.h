@@ -8,6 +8,7 @@
 #include "alert_rules/receiver.h"
 #include "controller/controller.h"
 #include "mutex/mutex.h"
+#include "problem_monitor/problem_monitor.h"
 #include "url_fetch/url_fetch.h"
 
 #include <pthread.h>
@@ -61,6 +62,7 @@ struct alert_rules {
     struct loop_timer eval_timer;
     struct loop_timer save_timer;
     clk_ns first_eval_at;
+    struct problem_source problem_source;
     struct search search;
     /* rule whose search is in progress; NULL if no search is running */
     struct rule_runtime *evaluating;
@@ -90,6 +92,9 @@ struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *na
 /* Releases the lock and notifies the subscribers of TOPIC_RULES. Call after changing state that the
  * API shows. */
 void alert_rules_unlock_and_publish(struct alert_rules *rules);
+/* Lists the stored rules that fire or fail, and the notifications that are not delivered. */
+ERR_CHECKED enum err alert_rules_collect_problems(struct problem_source *source,
+                                                  struct problem_list *found);
 
 /* ---- alert_notify.c -------------------------------------------------------------------------- */
 

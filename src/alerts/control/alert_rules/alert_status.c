@@ -1,6 +1,8 @@
-/* Reports the state of the alerting rules to the API. See alert_rules.h. */
+/* Reports the state of the alerting rules to the API and to the list of problems. See
+ * alert_rules.h. */
 #include "alert_rules/alert_rules_priv.h"
 #include "change_notify/change_notify.h"
+#include "clk/clk_now.h"
 
 struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *name)
 {
@@ -90,4 +92,61 @@ raft_node_id alert_rules_sender_node(struct alert_rules *rules)
     const raft_node_id sender = rules->sender;
     mutex_unlock(&rules->lock);
     return sender;
+}
+
+/* ---- problems -------------------------------------------------------------------------------- */
+
+static void add_firing_problem(const struct rule_runtime *runtime, struct problem_list *found)
+{
+    const struct alert *first = NULL;
+    size_t count = 0;
+    for (size_t i = 0; i < runtime->alerts.count; i++) {
+        const struct alert *alert = &runtime->alerts.at[i];
+        if (alert->state == ALERT_FIRING && !alert->is_silenced) {
+            first = first == NULL || alert->since_ms < first->since_ms ? alert : first;
+            count++;
+        }
+    }
+    if (first != NULL) {
+        problem_add(found,
+                    &(struct problem){
+                        .code = PROBLEM_ALERT_FIRING,
+                        .subject = bytes_of_str(runtime->rule.name),
+                        .since_ms = clk_shift(first->since_ms, clk_cluster_offset_ms()),
+                        .params = {PROBLEM_NUMBER("alerts", count + runtime->alerts.overflow)}});
+    }
+}
+
+/* All rules of one receiver have the same problem. */
+static void add_delivery_problem(const struct rule_runtime *runtime, struct problem_list *found)
+{
+    const struct rule *rule = &runtime->rule;
+    const bool has_webhook = rule->webhook.len > 0;
+    problem_add(found,
+                &(struct problem){
+                    .code = PROBLEM_NOTIFICATION_UNDELIVERED,
+                    .subject = has_webhook ? bytes_of_str(rule->name) : receiver_name_of_rule(rule),
+                    .part = bytes_of_str(has_webhook ? "rule" : "receiver"),
+                    .params = {PROBLEM_STRING("detail", runtime->delivery.problem.text)}});
+}
+
+enum err alert_rules_collect_problems(struct problem_source *source, struct problem_list *found)
+{
+    struct alert_rules *rules = CONTAINER_OF(source, struct alert_rules, problem_source);
+    LIST_FOREACH_ENTRY (const struct rule_runtime, runtime, &rules->runtimes, link) {
+        if (runtime->delivery.problem.text[0] != '\0') {
+            add_delivery_problem(runtime, found);
+        }
+        if (runtime->rule.is_builtin || runtime->is_removed) {
+            continue;
+        }
+        add_firing_problem(runtime, found);
+        if (runtime->has_failed) {
+            problem_add(found, &(struct problem){.code = PROBLEM_RULE_FAILING,
+                                                 .subject = bytes_of_str(runtime->rule.name),
+                                                 .params = {PROBLEM_STRING(
+                                                     "detail", runtime->eval_problem.text)}});
+        }
+    }
+    return ERR_OK;
 }

@@ -191,7 +191,5 @@ enum err receiver_of_rule(struct table_txn *txn, const struct rule *rule,
                                           .url = rule->webhook};
         return ERR_OK;
     }
-    return receiver_get(txn,
-                        rule->receiver.len > 0 ? rule->receiver : BYTES_LITERAL(RECEIVER_DEFAULT),
-                        ret_receiver);
+    return receiver_get(txn, receiver_name_of_rule(rule), ret_receiver);
 }

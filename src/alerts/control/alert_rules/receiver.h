@@ -49,6 +49,12 @@ struct receiver {
     struct bytes credentials;
 };
 
+/* Returns the name of the receiver of a rule that has no webhook. */
+static inline struct bytes receiver_name_of_rule(const struct rule *rule)
+{
+    return rule->receiver.len > 0 ? rule->receiver : BYTES_LITERAL(RECEIVER_DEFAULT);
+}
+
 /* Recognizes a service by its URL. Returns RECEIVER_WEBHOOK for other URLs. */
 enum receiver_format receiver_format_of_url(struct bytes url);
 /* Validates a receiver that a user has entered, and sets its format. `format` is a name from

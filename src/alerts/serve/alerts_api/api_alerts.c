@@ -156,8 +156,7 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     }
     enum err err = receiver_of_rule(txn, &rule, &receiver);
     if (err == ERR_NOT_FOUND) {
-        const struct bytes name =
-            rule.receiver.len > 0 ? rule.receiver : BYTES_LITERAL(RECEIVER_DEFAULT);
+        const struct bytes name = receiver_name_of_rule(&rule);
         return err_note_set(&target->note, err, "receiver \"%.*s\" does not exist",
                             BYTES_PRINT(text_truncate(name, ALERT_NAME_MAX)));
     }

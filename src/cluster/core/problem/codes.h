@@ -52,6 +52,19 @@
       "Run \"flotilla certificate ls\", and renew or replace the certificate.")                    \
     /* backups */                                                                                  \
     /* alerting */                                                                                 \
+    X(PROBLEM_NOTIFICATION_UNDELIVERED, "notification_undelivered", ALERTING, CRITICAL, 15,        \
+      IS_LOCAL,                                                                                    \
+      "Notifications of the {part} {subject} are not delivered",                                   \
+      "{detail}",                                                                                  \
+      "Run \"flotilla {part}s test {subject}\", and correct the URL or repair the network.")       \
+    X(PROBLEM_RULE_FAILING, "rule_failing", ALERTING, WARNING, 10, IS_LOCAL,                       \
+      "Alerting rule {subject} cannot be evaluated",                                               \
+      "{detail}",                                                                                  \
+      "Run \"flotilla rules ls\", and correct the rule's query.")                                  \
+    X(PROBLEM_ALERT_FIRING, "alert_firing", ALERTING, WARNING, 0, IS_LOCAL,                        \
+      "Alerting rule {subject} is firing",                                                         \
+      "Firing alerts that are not silenced: {alerts}.",                                            \
+      "Run \"flotilla alerts ls\".")                                                               \
     /* the end of the table */
 /* clang-format on */
 
