@@ -1,8 +1,8 @@
 /* Manages the leases of Eureka instances. An AP instance uses the lease of its own record in the AP
  * store; a CP instance has a separate lease record.
  *
- *   heartbeat --> ap_store_renew_lease      lease expires --> too few others? -yes-> kept for
- *   KEPT_MS more
+ *   heartbeat --> ap_store_renew_lease
+ *                                 lease expires --> too few others? -yes-> kept for KEPT_MS more
  *                                                        | no <----------------------+
  *                                 AP: retired; CP: marked as ended, and its removal proposed
  *

@@ -1,9 +1,8 @@
 /* Executes the steps of a planned command (discovery_plan.c) in sequence.
  *
  *   step for the replicated state:  node_propose
- *   step for the AP store:          controller thread --> discovery_apply_to_ap_store -->
- *   gossip_wait
- *                                   --> back to the edge thread
+ *   step for the AP store:          controller thread --> discovery_apply_to_ap_store
+ *                                   --> gossip_wait --> back to the edge thread
  *
  * The client gets the result of the first step of its own command that was not rejected, unless
  * some step could not be executed. */

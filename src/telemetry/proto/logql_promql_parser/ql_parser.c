@@ -1,4 +1,6 @@
 /* Parses and type-checks metric queries, and contains the parser's entry points. */
+#include "logql_promql_parser/ql_parser.h"
+
 #include "logql_promql_parser/ql_parser_priv.h"
 #include "text/text.h"
 
