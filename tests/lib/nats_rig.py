@@ -101,7 +101,7 @@ def wait_serving(ports, streams=True):
     """Until what is published at any of them reaches all, and each can make a stream."""
     links = [rig.wait_until("the NATS port is open", lambda port=port: Link(port), rig.START_LIMIT_S) for port in ports]
 
-    def all_hear():
+    def wait_all_receive():
         for link in links:
             link.publish("rig.hello")
             link.others = link.flush()
@@ -115,7 +115,7 @@ def wait_serving(ports, streams=True):
 
     for link in links:
         link.send("SUB rig.hello hello\r\n")
-    rig.wait_until("all nodes hear each other", all_hear, rig.START_LIMIT_S)
+    rig.wait_until("all nodes hear each other", wait_all_receive, rig.START_LIMIT_S)
     for port in ports if streams else ():
         def ready(port=port):
             with Link(port, timeout_s=2) as link:

@@ -94,10 +94,10 @@ def only_valid_tokens_reach_the_service():
 def keys_outlast_an_outage_and_follow_a_rotation():
     with protected() as (gateway, _, port):
         with provider(port, "first"):
-            seen, unseen = token(port), token(port)
+            seen, uncached = token(port), token(port)
             for _ in range(32):  # new connections reach every I/O thread
                 expect(gateway, seen, 200)
-        expect(gateway, unseen, 200)
+        expect(gateway, uncached, 200)
         with provider(port, "second"):
             expect(gateway, token(port), 200)
             newer = token(port)

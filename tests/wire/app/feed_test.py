@@ -329,7 +329,7 @@ def a_restore_changes_everything():
     wait_until("it is counted no more", lambda: do(node, "GET", "/v1/flotilla/summary?search=later")["matching"] == 0)
 
 
-def tokens_hear_of_what_they_may_read():
+def tokens_receive_changes_of_what_they_may_read():
     node = shared(1).nodes[0]
     root = do(node, "PUT", "/v1/acl/bootstrap")["SecretID"]
     policy = do(node, "PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'gateway = "read" key_prefix "a" { policy = "read" } service "Mine" { policy = "read" }'}, root)
@@ -357,7 +357,7 @@ def tokens_hear_of_what_they_may_read():
 CASES = [each_topic_reports_the_changes_that_it_covers, changes_outside_the_tables_are_reported_once_readable, the_summary_follows_every_protocol,
          a_cursor_keeps_what_was_not_reported, no_change_is_missed_from_edge_to_edge, a_snapshot_that_is_installed_changes_everything, it_needs_no_leader,
          the_summary_is_filtered_and_paged, what_is_no_topic_is_refused, an_edge_that_begins_to_follow_knows_nothing_of_before, those_who_wait_are_counted,
-         a_restore_changes_everything, tokens_hear_of_what_they_may_read, a_restored_directory_does_not_repeat_the_process_id_in_cursors]
+         a_restore_changes_everything, tokens_receive_changes_of_what_they_may_read, a_restored_directory_does_not_repeat_the_process_id_in_cursors]
 
 if __name__ == "__main__":
     with STACK:

@@ -100,7 +100,7 @@ def the_keys_of_an_issuer_are_found_by_discovery():
     login("found", quick(claims()), 500, "the auth method's server failed")
 
 
-def what_an_issuer_has_mended_counts_at_once():
+def an_issuers_correction_applies_at_once():
     issuer, page = shared["issuer"], "/.well-known/openid-configuration"
     for number, (path, wrong) in enumerate((("/keys", b"<html>closed</html>"), (page, b"{}"),
                                             (page, json.dumps({"issuer": issuer.url, "jwks_uri": issuer.url + "/moved"}).encode()))):
@@ -294,7 +294,7 @@ def logins_go_on_when_the_leader_stops_in_the_middle_of_one():
         check(not any(secret in node.log() for secret in (issuer.account, *issuer.users)), "a secret is in the log")
 
 
-CASES = [each_algorithm_counts_with_its_own_kind_of_key, the_keys_of_an_issuer_are_found_by_discovery, what_an_issuer_has_mended_counts_at_once,
+CASES = [each_algorithm_counts_with_its_own_kind_of_key, the_keys_of_an_issuer_are_found_by_discovery, an_issuers_correction_applies_at_once,
          times_issuer_and_audience_are_judged, what_cannot_work_is_refused, rules_give_what_the_claims_select,
          a_claim_that_is_missing_is_not_in_value, kubernetes_reviews_tokens_and_its_secret_is_for_writers,
          a_login_does_not_outlast_a_change_of_its_method, tokens_end_by_logout_by_time_and_with_their_method,

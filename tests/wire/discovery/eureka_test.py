@@ -545,7 +545,7 @@ class Foreign(http.server.ThreadingHTTPServer):
         return self.received[-1]
 
 
-def real_servers_hear_of_our_clients_and_of_nobody_else():
+def real_servers_learn_of_our_clients_and_of_nobody_else():
     peer = Foreign()
     with alone(eureka_peers=peer.url) as node:
         client = node.eureka_client
@@ -731,7 +731,7 @@ CASES = [an_instance_comes_back_as_eureka_writes_it, responses_are_xml_unless_js
          apps_whose_names_have_one_hash_keep_their_ids, an_id_that_another_protocols_instance_would_have_is_listed_once,
          a_consul_blocking_query_waits_for_changes_of_one_app, programs_need_no_token_against_forgery_and_foreign_pages_are_refused,
          a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2, a_batch_of_a_peer_is_taken_in_its_order,
-         real_servers_hear_of_our_clients_and_of_nobody_else,
+         real_servers_learn_of_our_clients_and_of_nobody_else,
          import_copies_and_follows_and_leaves_alone_who_has_changed_over, the_password_is_a_token_and_lists_show_what_it_may_read,
          a_change_renders_one_page_and_slow_clients_hold_bounded_memory, the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback,
          the_usual_port_is_left_out_when_another_program_has_it, a_node_that_is_alone_takes_ap_services_and_refuses_cp_ones]

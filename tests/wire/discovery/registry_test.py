@@ -457,7 +457,7 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
     register(alone, "free", "gone", 7009)
     register(alone, "probed", "p", app.port, Check={"HTTP": f"http://127.0.0.1:{app.port}/", "Interval": "100ms"})
     all_show("probed", [app.port])
-    keeper = in_znode(next(node for node in cluster.nodes if node is not alone), "kept", "k", 7004)
+    znode_owner = in_znode(next(node for node in cluster.nodes if node is not alone), "kept", "k", 7004)
     for service, port in (("kept", 7004), ("firm", 7001), ("free", 7009)):
         all_show(service, [port])
     with cluster.cut(alone) as others:
@@ -491,7 +491,7 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
     for node in cluster.nodes:
         wait_until("all of the small side is there",
                    lambda node=node: (by_consul(node, "free", ""), outputs(node, "firm")) == ([7001, 7002, 7003], ["alone"]))
-    keeper.close()
+    znode_owner.close()
     app.stop()
 
 
@@ -550,7 +550,7 @@ def mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it():
     consul(alone, "PUT", "flotilla/settings/zookeeper.mirror.plain", {"value": ""})
 
 
-def the_side_that_hears_an_instance_wins_after_a_cut():
+def the_side_that_gets_heartbeats_wins_after_a_partition():
     alone, *others = cluster.nodes
     for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("beats", 7003, 4)):
         alone.eureka_client.register(eureka_rig.instance("lively", name, port, lease))
@@ -602,7 +602,7 @@ def apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut():
     all_show(large, [7003, 7004])
 
 
-def what_is_soft_outlasts_the_death_of_all_nodes():
+def ap_instances_survive_the_death_of_all_nodes():
     one = cluster.nodes[0]
     set_mode(one, "lasting", "AP")
     register(one, "lasting", "l", 7001, Check={"TTL": "1h"})
@@ -631,8 +631,8 @@ CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_the
          a_backup_has_modes_and_what_is_cp,
          leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
          both_sides_of_a_cut_go_on_and_agree_after_it, a_service_that_becomes_cp_in_a_cut_loses_nothing_of_the_small_side,
-         mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it, the_side_that_hears_an_instance_wins_after_a_cut,
-         apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut, what_is_soft_outlasts_the_death_of_all_nodes]
+         mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it, the_side_that_gets_heartbeats_wins_after_a_partition,
+         apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut, ap_instances_survive_the_death_of_all_nodes]
 
 if __name__ == "__main__":
     with Cluster(PROGRAM) as cluster:

@@ -340,7 +340,7 @@ def a_container_survives_a_crash_and_an_upgrade_of_the_server():
     fleet.remove("steady", "later")
 
 
-def killing_the_keeper_the_shim_or_everything_leaves_nothing():
+def killing_the_monitor_the_shim_or_everything_leaves_nothing():
     instance = worker("victim", run="setsid sleep 999 & sleep 999")
     for kill in (lambda: os.kill(instance["pid"], signal.SIGKILL), lambda: signal_shims(node.directory, signal.SIGKILL, "victim"), node.lose_power):
         wait_until("it has forked", lambda: len(descendants(instance["pid"])) >= 4)
@@ -366,8 +366,8 @@ def killing_the_runtime_during_a_start_leaves_nothing():
         wait_until("the container is created", lambda: stall.read_text())
         instance = fleet.wait_instance("stalled", "it is placed", lambda it: True)
         shim, = [entry.name for entry in pathlib.Path("/proc").glob("[0-9]*") if is_shim_of(entry, instance)]
-        keeper, tag = descendants(int(shim))[1], tag_of(instance)
-        pids = descendants(keeper)
+        container_monitor, tag = descendants(int(shim))[1], tag_of(instance)
+        pids = descendants(container_monitor)
         os.kill(next(pid for pid in pids if b"start" in pathlib.Path(f"/proc/{pid}/cmdline").read_bytes()), signal.SIGKILL)
     finally:
         stall.unlink()
@@ -421,7 +421,7 @@ def containers_also_run_where_only_cgroup_version_2_is_mounted():
         return  # every other case shows that
     script = 'umount -l /sys/fs/cgroup && mount -t cgroup2 none /sys/fs/cgroup && exec "$@"'
     done = subprocess.run(["unshare", "-m", "-n", "sh", "-c", script, "sh", sys.executable, __file__, sys.argv[1],
-                           "killing_the_keeper_the_shim_or_everything_leaves_nothing"], capture_output=True, text=True, timeout=300, check=False)
+                           "killing_the_monitor_the_shim_or_everything_leaves_nothing"], capture_output=True, text=True, timeout=300, check=False)
     check(done.returncode == 0 and "\nok 1" in done.stdout, done.stdout + done.stderr)
 
 
@@ -444,7 +444,7 @@ CASES = [an_image_supplies_the_command_user_directory_and_environment, a_contain
          tests_run_in_the_image_and_a_failed_release_leaves_the_stable_one,
          a_release_command_and_the_arguments_of_a_run_reach_a_container,
          a_request_wakes_a_container_and_a_job_reports_its_exit_code, a_container_survives_a_crash_and_an_upgrade_of_the_server,
-         killing_the_keeper_the_shim_or_everything_leaves_nothing, killing_the_runtime_during_a_start_leaves_nothing,
+         killing_the_monitor_the_shim_or_everything_leaves_nothing, killing_the_runtime_during_a_start_leaves_nothing,
          an_exclusive_container_ends_with_its_lease_while_its_shim_hangs, a_release_waits_for_a_missing_runtime_and_the_running_one_stays,
          containers_also_run_where_only_cgroup_version_2_is_mounted, keys_that_a_container_cannot_have_are_rejected]
 

@@ -55,7 +55,7 @@ def start(cluster, **flags):
     return port
 
 
-def a_page_and_a_program_hear_each_other():
+def a_page_and_a_program_exchange_messages():
     with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
         port, node = start(cluster), cluster.nodes[0]
         page, large = Page(port, "http://localhost:5173"), b"x" * 300000
@@ -115,7 +115,7 @@ def the_file_of_a_nats_server_opens_it_with_its_users_and_no_wider():
         equal(node.stop(), 0)
 
 
-CASES = [a_page_and_a_program_hear_each_other, only_pages_of_named_origins_connect, the_file_of_a_nats_server_opens_it_with_its_users_and_no_wider]
+CASES = [a_page_and_a_program_exchange_messages, only_pages_of_named_origins_connect, the_file_of_a_nats_server_opens_it_with_its_users_and_no_wider]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
