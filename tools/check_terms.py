@@ -1,16 +1,19 @@
 #!/usr/bin/env python3
-"""Terms gate: the manual, the program's messages and the console use no retired term.
+"""Terms gate: the manual, the program's messages, the console and identifiers use no retired term.
 
-Public identifiers keep their released spelling, so the gate skips code in Markdown, a word that is part of an identifier
-or path, and a string literal that is one lower-case word.
+Public names keep their released spelling, so in texts the gate skips code in Markdown, a word that is part of an identifier
+or path, and a string literal that is one lower-case word. Identifiers in C and Python are checked word by word, except in the
+files of tools/lint_exempt.txt and in the names that those files use.
 """
 
+import ast
 import pathlib
 import re
 import sys
 from collections.abc import Iterator
 
-from gatelib import TOKEN, Gate, c_files
+from check_lint import exempt_files
+from gatelib import C_FOLDERS, TOKEN, Gate, c_files
 
 # Only terms that have no ordinary use in this field. docs/glossary.md has the whole vocabulary.
 RETIRED = {
@@ -28,6 +31,31 @@ RETIRED = {
 }
 PATTERNS = [(re.compile(r"(?<![\w/.{=-])" + term.replace(" ", r"\s+") + r"(?![\w=/-]|\.\w)", re.IGNORECASE), standard)
             for term, standard in RETIRED.items()]
+RETIRED_IN_IDENTIFIERS = {word: standard for forms, standard in {
+    "ask asks asked asking asker": "request",
+    "look looks looked looking": "scan, check or poll",
+    "room rooms": "capacity, scratch or free_bytes",
+    "tell tells told telling said": "notify, report or message",
+    "words": "args or text",
+    "wish wishes wished": "desired or options",
+    "hear hears heard": "received or reachable",
+    "news": "notification or update",
+    "door doors": "listener or frontend",
+    "outlet outlets inlet inlets": "delivery or transfer",
+    "grave graves burial bury buried": "dead_letter",
+    "tour tours": "scan",
+    "census": "counts",
+    "life": "lifetime or runner",
+    "keeper": "monitor",
+    "upset": "resync",
+    "soft": "ap",
+    "anew": "again",
+    "mend mends mended": "repair",
+    "unseen": "unreachable",
+}.items() for word in forms.split()}
+WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
+# AT(field) is the offsetof of flag tables.
+C_NAME = re.compile(r"^#include.*|(?:(?P<member>\.|->|\bAT\()|(?P<tag>\b(?:struct|enum) ))?\b(?P<name>[A-Za-z_]\w*)", re.MULTILINE)
 PAGES = ("*.md", "docs/**/*.md", "console/*.md", "demo/*.md", "examples/*/*.md", "src/*/*.md")
 MARKDOWN_CODE = re.compile(r"^```.*?^```|`[^`\n]+`|\]\([^)\s]+\)", re.DOTALL | re.MULTILINE)
 SCRIPT_TOKEN = re.compile(r"""/\*.*?\*/|//[^\n]*|(?P<text>"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`(?:\\.|[^`\\])*`)""", re.DOTALL)
@@ -51,6 +79,47 @@ def texts(root: pathlib.Path) -> Iterator[tuple[pathlib.Path, str, list[tuple[in
             yield path, source, list(literals(source, token))
 
 
+def retired_word(identifier: str) -> str | None:
+    return next((word for word in map(str.lower, WORD.findall(identifier)) if word in RETIRED_IN_IDENTIFIERS), None)
+
+
+def c_names(path: pathlib.Path) -> Iterator[tuple[int, str, bool]]:
+    """Yields the line of each identifier, the identifier, and whether another file could have declared it."""
+    code = TOKEN.sub(lambda match: "\n" * match.group().count("\n") or " ", path.read_text())
+    retired = {name for name in set(re.findall(r"\w+", code)) if retired_word(name)}
+    for match in C_NAME.finditer(code) if retired else ():
+        if (name := match["name"]) in retired and not name.endswith("_H"):
+            is_shared = path.suffix == ".h" or "_" in name or bool(match["member"] or match["tag"])
+            yield code.count("\n", 0, match.start()) + 1, name, is_shared
+
+
+def python_names(path: pathlib.Path, is_exempt: bool) -> Iterator[tuple[int, str, bool]]:
+    """Yields what c_names does. Outside exempt files only definitions count, since other names may be a library's."""
+    for node in ast.walk(ast.parse(path.read_text())):
+        is_stored = isinstance(getattr(node, "ctx", None), ast.Store)
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)) or (is_exempt and isinstance(node, ast.alias)):
+            yield node.lineno, node.name, True
+        elif isinstance(node, ast.Attribute) and (is_stored or is_exempt):
+            yield node.lineno, node.attr, True
+        elif isinstance(node, ast.keyword) and node.arg and is_exempt:
+            yield node.lineno, node.arg, True
+        elif isinstance(node, ast.arg):
+            yield node.lineno, node.arg, False
+        elif isinstance(node, ast.Name) and is_stored:
+            yield node.lineno, node.id, node.id.isupper()
+
+
+def check_identifiers(gate: Gate, names: dict[pathlib.Path, list[tuple[int, str, bool]]], exempt: set[pathlib.Path]) -> None:
+    """Rejects the first use of each name with a retired word in each file. All files are of one language."""
+    kept = {name for path in exempt & names.keys() for _, name, _ in names[path]}
+    for path in sorted(names.keys() - exempt):
+        reported = set()
+        for line, name, is_shared in names[path]:
+            if (word := retired_word(name)) and not (is_shared and name in kept) and name not in reported:
+                reported.add(name)
+                gate.refuse(path, line, f'{name} has the retired word "{word}": use {RETIRED_IN_IDENTIFIERS[word]}')
+
+
 def main() -> int:
     gate = Gate("terms", __doc__)
     gate.arguments()
@@ -61,6 +130,10 @@ def main() -> int:
                 for match in pattern.finditer(text):
                     line = source.count("\n", 0, offset + match.start()) + 1
                     gate.refuse(path, line, f'"{" ".join(match.group().split())}" is a retired term: write "{standard}"')
+    exempt = exempt_files(gate.root)
+    scripts = [path for folder in (*C_FOLDERS, "tools", "demo", "examples") for path in (gate.root / folder).rglob("*.py")]
+    check_identifiers(gate, {path: list(c_names(path)) for path in c_files(gate.root)}, exempt)
+    check_identifiers(gate, {path: list(python_names(path, path in exempt)) for path in scripts}, exempt)
     return gate.verdict()
 
 

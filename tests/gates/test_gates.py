@@ -230,6 +230,11 @@ CASES = {
         ("retired_term_in_a_page_is_refused", {"docs/guides/a.md": "# A\n\nOpen the Door.\n"}, 'docs/guides/a.md:3: "Door"'),
         ("term_across_lines_is_refused", {"README.md": "It is in the soft\nmap.\n"}, "README.md:1: "),
         ("retired_term_in_a_message_is_refused", core_file('const char *text = "start it anew";\n'), 'raft.c:5: "anew"'),
+        ("retired_word_in_a_type_is_refused", core_file("struct push_outlet;\n"), 'raft.c:5: push_outlet has the retired word "outlet"'),
+        ("retired_word_in_python_is_refused", {"tests/a.py": "class FrontDoor:\n    pass\n"}, 'a.py:1: FrontDoor has the retired word "door"'),
+        ("only_the_names_of_exempt_files_are_kept",
+         {**core_file("void f(struct web_ask *request);\nvoid g(struct web_ask *ask);\n"), "src/core/raft/old.c": "struct web_ask *ask;\n",
+          "tools/lint_exempt.txt": "src/core/raft old.c\n"}, 'raft.c:6: ask has the retired word "ask": use request\nterms: 1 offences'),
         ("retired_term_in_the_console_is_refused", {"console/a.js": 'h("th", "Doors");\n'}, 'console/a.js:1: "Doors"'),
     ],
     "translations": [
