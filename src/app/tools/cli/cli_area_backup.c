@@ -36,7 +36,10 @@ static const struct flag FLAGS_BACKUP[] = {
     {"addr", FLAG_TEXT, "[https://]HOST[:PORT]",
      "Node to connect to (default FLOTILLA_ADDR, then 127.0.0.1:8500)",
      offsetof(struct cli_backup_options, addr)},
-    CLI_FLAG_TOKEN_OF(cli_backup_options)};
+    CLI_FLAG_TOKEN_OF(cli_backup_options),
+    {"secret-file", FLAG_TEXT, "FILE",
+     "Cluster secret; without ACLs, required to save release archives from another machine",
+     offsetof(struct cli_backup_options, secret_file)}};
 static const struct flag FLAGS_SNAPSHOT_SAVE[] = {
     {"timeout", FLAG_SECONDS, "DURATION", "Timeout for the whole transfer (default 1h)",
      offsetof(struct cli_options, timeout_s)},
@@ -69,14 +72,15 @@ static const struct flag FLAGS_RECOVER[] = {
 
 static const struct cli_command COMMANDS[] = {
     {"backup", "DIR", "Write a dated backup to a directory and delete the oldest ones",
-     "Writes DIR/flotilla-YYYYMMDDTHHMMSSZ.snap in the same way as snapshot save. Older backups are\n"
-     "deleted only after the new one is complete, verified and on disk. The Debian package runs this\n"
+     "Writes DIR/flotilla-YYYYMMDDTHHMMSSZ.snap in the same way as snapshot save, and copies\n"
+     "new release archives and images to DIR/archives. Older backups, and the archives that only they\n"
+     "need, are deleted after the new one is complete, verified and on disk. The Debian package runs this\n"
      "command daily for /var/backups/flotilla; systemctl start flotilla-backup runs it immediately.\n"
      "Root and the node's user need no token when they connect locally through a loopback address.\n"
-     "A backup does not contain logs, AP instances, release archives or the nodes' own files: their\n"
+     "A backup does not contain logs, AP instances, volumes or the nodes' own files: their\n"
      "configuration, certificates and cluster secret. Service secrets cannot be decrypted without the\n"
      "cluster secret, so keep a copy of it.\n"
-     "Exit codes: 0 success; 1 failure; 2 usage error; 3 the server did not respond.\n",
+     "Exit codes: 0 success; 1 failed or incomplete; 2 usage error; 3 the server did not respond.\n",
      "  flotilla backup /var/backups/flotilla\n"
      "  flotilla backup /mnt/backups --keep 30 --addr 10.0.0.1:8500 --token-file root.token\n",
      FLAGS_OF(FLAGS_BACKUP), .run = cli_backup},
@@ -85,7 +89,7 @@ static const struct cli_command COMMANDS[] = {
      "acknowledged before the command started. With --stale it contains the node's local state, which\n"
      "works even without a leader. FILE appears only when it is complete, verified and on disk.\n"
      "The backup contains key/value data, znodes, services, checks, routes, settings, members and the\n"
-     "contents of the data groups.\n"
+     "contents of the data groups. Use flotilla backup to include release archives and images.\n"
      "Exit codes: 0 success; 1 failure (FILE is not written); 2 usage error; 3 the server did not\n"
      "respond.\n",
      "  flotilla snapshot save backup.snap\n"
@@ -99,13 +103,24 @@ static const struct cli_command COMMANDS[] = {
      "is not changed. Nothing changes until the whole backup has been verified.\n"
      "With --data, the restore is offline and creates the data directory for the only voter of a new\n"
      "cluster. Start that node with flotilla server --data DIR --id N, and join the other nodes with\n"
-     "empty directories. The new cluster rejects nodes of the old one.\n"
+     "empty directories. The new cluster rejects nodes of the old one. The backup's services and jobs\n"
+     "start with the node. Both kinds of restore take release archives and images from the folder\n"
+     "archives beside FILE.\n"
      "See \"Backup and restore\" in docs/guides/recovery.md.\n"
      "Exit codes: 0 success; 1 rejected or failed; 2 usage error; 3 the server did not respond (the\n"
      "restore may still take effect).\n",
      "  flotilla snapshot restore backup.snap --addr 127.0.0.1:8500\n"
      "  flotilla snapshot restore backup.snap --data /var/lib/flotilla --id 1\n",
      FLAGS_OF(FLAGS_SNAPSHOT_RESTORE), .run = cli_snapshot_restore},
+    {"snapshot verify", "FILE_OR_DIR", "Test that a backup can be restored, without starting anything",
+     "For a directory of flotilla backup, the command tests the newest backup. It verifies all\n"
+     "checksums and stream messages, loads the state into a temporary directory (TMPDIR, by default\n"
+     "/var/tmp), and checks the release archives and images that the state names. It contacts no node\n"
+     "and starts no service or job.\n"
+     "Exit codes: 0 restorable; 1 corrupt, incomplete or unreadable; 2 usage error.\n",
+     "  flotilla snapshot verify /var/backups/flotilla\n"
+     "  flotilla snapshot verify backups/flotilla-20260101T000000Z.snap\n",
+     NO_FLAGS, .run = cli_snapshot_verify},
     {"snapshot inspect", "FILE_OR_DIR", "Verify snapshot files and show their contents",
      "FILE_OR_DIR is a snapshot file, a directory of snapshot files, or a node's data directory. The\n"
      "command changes nothing. It reads every byte and verifies checksums, order, counts and the\n"
@@ -147,6 +162,7 @@ static const char TEXT[] =
     "permanently lost.\n"
     "  flotilla snapshot save backup.snap\n"
     "  flotilla backup /mnt/backups          write a dated backup and keep the newest ones\n"
+    "  flotilla snapshot verify /mnt/backups test the newest backup without starting anything\n"
     "  systemctl list-timers 'flotilla*'     show the package's daily backup to /var/backups/flotilla\n";
 /* clang-format on */
 

@@ -6,9 +6,11 @@
  * bounded in all: one piece, or the system's pages of the file. */
 #include "cli/cli_backup.h"
 
+#include "archive_backup/archive_backup.h"
 #include "cleanup/orphans.h"
 #include "cli/cli_priv.h"
 #include "cli_common/cli_dump.h"
+#include "cli_common/cli_progress.h"
 #include "disk/disk.h"
 #include "file/file.h"
 #include "group/group.h"
@@ -84,11 +86,13 @@ struct whole {
     struct recover_backup backup;
     struct snapshot_parts parts;
     struct snapshot_info *infos; /* of the parts */
+    struct archive_list archives;
 };
 
 static void whole_done(struct whole *whole)
 {
     snapshot_parts_done(&whole->parts);
+    archive_list_done(&whole->archives);
     mem_free(whole->infos);
     mem_free(whole->backup.groups);
 }
@@ -112,6 +116,7 @@ static enum err verify(const struct place *place, struct whole *whole, struct er
             rows = (struct snapshot_rows){.row = find_time,
                                           .context = &whole->backup.groups[i - 1].time_ms};
         }
+        cli_progress_step(0, "verifying part %u of %u of the backup", i + 1, whole->parts.count);
         err = payloads_backup_read(&part, &rows, NULL, &whole->infos[i], note);
         bool meta = err == ERR_OK && whole->infos[i].group == META_GROUP;
         if (err == ERR_OK && (!meta || whole->infos[i].meta.index == 0) && i == 0) {
@@ -127,8 +132,10 @@ static enum err verify(const struct place *place, struct whole *whole, struct er
 
 /* ---- save ------------------------------------------------------------------------------------ */
 
-/* The part is whole and synced: verifies it, and gives it its name. */
-static int publish(const struct client *client, const char *part, const char *path)
+/* The part is whole and synced: verifies it, and gives it its name. Saves its archives first,
+ * unless `ret_archives_code` is NULL. */
+static int publish(const struct client *client, const char *part, const char *path,
+                   int *ret_archives_code)
 {
     struct place place;
     struct whole whole = {0};
@@ -136,6 +143,12 @@ static int publish(const struct client *client, const char *part, const char *pa
     enum err err = place_of(part, &place);
     if (err == ERR_OK) {
         err = verify(&place, &whole, &note);
+    }
+    if (err == ERR_OK && ret_archives_code != NULL) {
+        err = archive_list_read(part, &whole.archives, &note);
+    }
+    if (err == ERR_OK && ret_archives_code != NULL) {
+        *ret_archives_code = archive_backup_save(client, &whole.archives, part);
     }
     struct snapshot_info info = err == ERR_OK ? whole.infos[0] : (struct snapshot_info){0};
     uint32_t groups = whole.parts.count;
@@ -162,7 +175,8 @@ static int publish(const struct client *client, const char *part, const char *pa
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-int cli_backup_save(const struct client *client, const char *path, bool stale, uint64_t *ret_lost)
+int cli_backup_save(const struct client *client, const char *path, bool stale, bool with_archives,
+                    struct cli_backup_gaps *ret_gaps)
 {
     char part[PATH_BYTES];
     struct place place;
@@ -181,14 +195,14 @@ int cli_backup_save(const struct client *client, const char *path, bool stale, u
     int code = cli_snapshot_download(client, stale, fd);
     off_t size = lseek(fd, 0, SEEK_CUR);
     if (code == CLIENT_OK) {
-        code = cli_backup_groups(client, stale, fd, (uint64_t)size, ret_lost);
+        code = cli_backup_groups(client, stale, fd, (uint64_t)size, &ret_gaps->lost_groups);
     }
     if (code == CLIENT_OK && fsync(fd) != 0) {
         code = cli_backup_unwritten(client, part, strerrordesc_np(errno));
     }
     (void)close(fd);
     if (code == CLIENT_OK) {
-        code = publish(client, part, path);
+        code = publish(client, part, path, with_archives ? &ret_gaps->archives_code : NULL);
     }
     if (code != CLIENT_OK) {
         (void)unlink(part);
@@ -209,8 +223,12 @@ int cli_snapshot_save(const struct cli_call *call)
         return cli_usage(call, "--timeout must be at least 1 second");
     }
     code = cli_open(call, &client, options.addr, options.token_file, options.timeout_s);
-    uint64_t lost = 0;
-    return code == CLIENT_OK ? cli_backup_save(&client, words.at[0], options.stale, &lost) : code;
+    CLIENT_TRY(code);
+    struct cli_backup_gaps gaps = {0};
+    cli_progress_start(call->title);
+    code = cli_backup_save(&client, words.at[0], options.stale, false, &gaps);
+    cli_progress_stop();
+    return code;
 }
 
 /* ---- restore into a running cluster ---------------------------------------------------------- */
@@ -257,8 +275,34 @@ static int send_file(const struct client *client, const char *path)
     if (map == MAP_FAILED) {
         return client_fail(client, CLIENT_FAILED, "%s: %s", path, strerrordesc_np(cause));
     }
+    cli_progress_step(0, "restoring the state");
     int code = upload(client, path, bytes_of(map, size));
     (void)munmap(map, size);
+    return code;
+}
+
+/* Uploads the archives before the state, so that services start at once. Nodes delete archives that
+ * no release names after a while, so they are checked again after a restore that may be long. */
+static int send_backup(const struct client *client, const char *path)
+{
+    struct archive_list archives = {0};
+    struct err_note note = {{0}};
+    int code = CLIENT_OK;
+    if (!cli_is_archive(path) && archive_list_read(path, &archives, &note) != ERR_OK) {
+        code = client_fail(client, CLIENT_FAILED, "%s", note.text);
+    }
+    if (code == CLIENT_OK) {
+        code = archive_restore_online(client, &archives, path, false);
+    }
+    if (code == CLIENT_OK) {
+        code = send_file(client, path);
+    }
+    if (code == CLIENT_OK && archive_restore_online(client, &archives, path, true) != CLIENT_OK) {
+        (void)client_fail(client, CLIENT_OK,
+                          "warning: the state was restored, but its release archives could not be "
+                          "checked: see flotilla ps");
+    }
+    archive_list_done(&archives);
     return code;
 }
 
@@ -274,9 +318,11 @@ static int restore_online(const struct cli_call *call, const struct cli_recover_
         return cli_usage(call, "the file path or name is too long, or --timeout is too large");
     }
     int code = cli_open(call, &client, options->addr, options->token_file, timeout_s);
+    cli_progress_start(call->title);
     if (code == CLIENT_OK && !cli_is_archive(path) && verify(&place, &whole, &note) != ERR_OK) {
         code = client_fail(&client, CLIENT_FAILED, "%s", note.text);
     }
+    cli_progress_stop();
     whole_done(&whole);
     if (code == CLIENT_OK && options->secret_file != NULL) {
         code = client_secret_file(&client, options->secret_file);
@@ -287,7 +333,10 @@ static int restore_online(const struct cli_call *call, const struct cli_recover_
     const struct cli_work work = {.call = call, .client = client, .options.yes = options->yes};
     CLIENT_TRY(cli_confirm(&work, "Replace all data of the cluster at %s with the backup %s?",
                            client.addr_text, path));
-    return send_file(&client, path);
+    cli_progress_start(call->title);
+    code = send_backup(&client, path);
+    cli_progress_stop();
+    return code;
 }
 
 /* ---- restore into a new cluster -------------------------------------------------------------- */
@@ -327,6 +376,7 @@ static enum err copy(const struct place *from, const char *data, const struct sn
         if (err == ERR_OK) {
             err = len > 0 ? snapshot_sink_write(sink, at, bytes_of(piece, len), note)
                           : ERR_INCOMPLETE;
+            cli_progress_add(len);
         }
     }
     if (err == ERR_OK) {
@@ -334,6 +384,7 @@ static enum err copy(const struct place *from, const char *data, const struct sn
     }
     if (err == ERR_OK && part->messages > 0) {
         const struct payloads_backup_part whole = {source_dir, from->base, part};
+        cli_progress_step(0, "copying the messages of data group %u", info->group);
         err = payloads_backup_read(&whole, NULL, data, &copied, note);
     }
     mem_free(piece);
@@ -353,6 +404,8 @@ static enum err copy_all(const struct place *place, const char *data, struct who
     backup->group_count = whole->parts.count - 1;
     for (uint32_t i = 0; i < whole->parts.count && err == ERR_OK; i++) {
         const struct snapshot_info *info = &whole->infos[i];
+        cli_progress_step(info->size_bytes, "copying part %u of %u of the backup", i + 1,
+                          whole->parts.count);
         err = copy(place, data, &whole->parts.list[i], info, note);
         if (i > 0) {
             backup->groups[i - 1].group = info->group;
@@ -362,15 +415,26 @@ static enum err copy_all(const struct place *place, const char *data, struct who
     return err;
 }
 
-static enum err found(const struct cli_recover_options *options, const struct place *place,
-                      struct whole *whole, uint64_t *ret_cluster, struct err_note *note)
+struct offline_restore {
+    const struct cli_call *call;
+    const struct cli_recover_options *options;
+    const char *path; /* of the file as it was given, which has the archives beside it */
+};
+
+static enum err found(const struct offline_restore *job, const char *path,
+                      const struct place *place, struct whole *whole, uint64_t *ret_cluster,
+                      struct err_note *note)
 {
+    const struct cli_recover_options *options = job->options;
     struct loop_config cfg = {.backend = LOOP_BACKEND_EPOLL};
     struct loop *loop = NULL;
     struct disk_loop *disk = NULL;
     uint64_t random[2];
     process_random(random, sizeof(random));
     enum err err = verify(place, whole, note);
+    if (err == ERR_OK) {
+        err = archive_list_read(path, &whole->archives, note);
+    }
     if (err == ERR_OK) {
         err = loop_new(&cfg, &loop, note);
     }
@@ -384,6 +448,10 @@ static enum err found(const struct cli_recover_options *options, const struct pl
         err = copy_all(place, options->data, whole, note);
     }
     if (err == ERR_OK) {
+        err = archive_restore_offline(job->call->title, &whole->archives, job->path, options->data,
+                                      note);
+    }
+    if (err == ERR_OK) {
         err = orphans_note_predecessor(disk_loop_base(disk), &whole->backup.meta.config,
                                        whole->backup.node, note);
     }
@@ -394,11 +462,6 @@ static enum err found(const struct cli_recover_options *options, const struct pl
     loop_free(loop);
     return err;
 }
-
-struct offline_restore {
-    const struct cli_call *call;
-    const struct cli_recover_options *options;
-};
 
 static int restore(void *context, const char *path)
 {
@@ -414,14 +477,26 @@ static int restore(void *context, const char *path)
     }
     enum err err = process_become_owner(options->data, PROCESS_KEEP_READING, &note);
     if (err == ERR_OK) {
-        err = found(options, &place, &whole, &cluster, &note);
+        cli_progress_start(call->title);
+        err = found(context, path, &place, &whole, &cluster, &note);
+        cli_progress_stop();
     }
+    const uint32_t services = whole.archives.active_services;
     raft_index index = whole.backup.meta.index;
     whole_done(&whole);
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title,
                       note.text[0] != '\0' ? note.text : err_text(err));
         return CLIENT_FAILED;
+    }
+    if (services > 0) {
+        (void)fflush(stdout);
+        (void)fprintf(
+            stderr,
+            "%s: warning: the backup's services and jobs (%u) will start with this node, "
+            "even if they still run in the old cluster. To prevent that, start the node with "
+            "--fleet off. To test a backup, use flotilla snapshot verify.\n",
+            call->title, services);
     }
     (void)printf("%s: node %u is the only voter of the new cluster %016llx, with the state up to "
                  "entry %llu. Start it:\n  flotilla server --id %u --data %s\n",
@@ -456,5 +531,5 @@ int cli_snapshot_restore(const struct cli_call *call)
         return restore_online(call, &options, words.at[0]);
     }
     return cli_with_bare_file(call, words.at[0], restore,
-                              &(struct offline_restore){call, &options});
+                              &(struct offline_restore){call, &options, words.at[0]});
 }

@@ -11,20 +11,33 @@ enum {
 struct cli_backup_options {
     const char *addr;
     const char *token_file;
+    const char *secret_file;
     uint64_t keep;
     uint64_t timeout_s;
 };
 
+/* What a saved backup lacks. */
+struct cli_backup_gaps {
+    uint64_t lost_groups;
+    int archives_code; /* the exit code of archive_backup_save */
+};
+
 /* Downloads a backup to PATH.part, verifies it and renames it to `path`. Prints a summary of its
  * contents, or the error. With `stale`, the backup is of the contacted node's local state, which
- * may be out of date. Sets `*ret_lost` to the number of data groups that are missing from the
- * backup because they are lost. Returns the exit code. */
-int cli_backup_save(const struct client *client, const char *path, bool stale, uint64_t *ret_lost);
+ * may be out of date. With `with_archives`, saves the archives of its releases beside it before the
+ * rename. Returns the exit code, which is CLIENT_OK also for a backup with gaps. */
+int cli_backup_save(const struct client *client, const char *path, bool stale, bool with_archives,
+                    struct cli_backup_gaps *ret_gaps);
 /* Appends the snapshots of the data groups, and then the list of the file's parts, to the backup
  * file `fd`, which already holds `size` bytes. Defined in cli_backup_groups.c. */
 int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t size,
                       uint64_t *ret_lost);
 
+/* Writes to `dest` the path of the newest dated backup in a directory. Returns false if there is
+ * none. */
+bool cli_backup_find_newest(const char *dir_path, char *dest, size_t size);
+
 int cli_backup(const struct cli_call *call);
+int cli_snapshot_verify(const struct cli_call *call);
 
 #endif

@@ -4,6 +4,7 @@
  * Each group's state is a separate snapshot file, downloaded in chunks from the one node that the
  * command is connected to. A list of the parts ends the backup (see snapshot_file.h). */
 #include "cli/cli_backup.h"
+#include "cli_common/cli_progress.h"
 #include "file/file.h"
 #include "store/snapshot_file.h"
 #include "text/text.h"
@@ -77,6 +78,7 @@ static int download_chunk(struct group_download *download, bool *ret_done)
         code = report_write_failure(download->client);
     }
     download->size += piece.len;
+    cli_progress_add(piece.len);
     if (text_parse_u64(http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Size")),
                        &download->rows_size) != ERR_OK) {
         download->rows_size = download->size;
@@ -147,6 +149,7 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
         struct group_download download = {
             .client = client, .stale = stale, .fd = fd, .group = client_number(row, "id")};
         if (group_needs_backup(row, &lost)) {
+            cli_progress_step(0, "downloading data group %zu of %zu", i + 1, json_array_size(rows));
             code = download_group_snapshot(&download, size, &known);
         }
         if (download.size > 0 && !download.gone) {

@@ -1,8 +1,8 @@
 /* Implements `flotilla backup`: writes a timestamped backup to a directory with cli_backup_save,
- * and deletes the oldest backups there.
+ * and deletes the oldest backups there, and the archives that no backup needs any more.
  *
- *   1. No complete backup is deleted until the new backup is complete, contains all data groups,
- *      and is on disk.
+ *   1. No complete backup is deleted until the new backup is complete, contains all data groups
+ *      and required archives, and is on disk.
  *   2. The new backup is always kept, even if its name sorts as older, because the clock may have
  *      gone back.
  *   3. Files whose names do not match the backup name pattern are not touched.
@@ -10,6 +10,8 @@
  *      killed command. */
 #include "cli/cli_backup.h"
 
+#include "archive_backup/archive_backup.h"
+#include "cli_common/cli_progress.h"
 #include "loop/loop.h"
 #include "text/text.h"
 
@@ -28,9 +30,7 @@
 #define DATED_NAMES "flotilla-" FOUR_DIGITS FOUR_DIGITS "T" FOUR_DIGITS "[0-9][0-9]Z.snap"
 
 enum {
-    KEEP_DEFAULT = 7,
-    /* twice a small node's disk reserve (docs/guides/recovery.md) */
-    NODE_RESERVE_BYTES = 256 * 1024 * 1024
+    KEEP_DEFAULT = 7
 };
 
 struct backup_dir {
@@ -47,6 +47,24 @@ static void list_backup_files(const struct backup_dir *dir, const char *names, g
     (void)snprintf(pattern, sizeof(pattern), "/proc/self/fd/%d/%s", dir->fd, names);
     *ret_found = (glob_t){0};
     (void)glob(pattern, 0, NULL, ret_found);
+}
+
+bool cli_backup_find_newest(const char *dir_path, char *dest, size_t size)
+{
+    const struct backup_dir dir = {.fd = open(dir_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+    glob_t backups;
+    if (dir.fd < 0) {
+        return false;
+    }
+    list_backup_files(&dir, DATED_NAMES, &backups);
+    const bool is_found = backups.gl_pathc > 0;
+    if (is_found) {
+        (void)snprintf(dest, size, "%s%s", dir_path,
+                       strrchr(backups.gl_pathv[backups.gl_pathc - 1], '/'));
+    }
+    globfree(&backups);
+    (void)close(dir.fd);
+    return is_found;
 }
 
 static int open_backup_dir(struct backup_dir *dir)
@@ -80,7 +98,8 @@ static int check_free_space(const struct backup_dir *dir, const glob_t *before)
     struct statvfs disk;
     if (before->gl_pathc == 0 || stat(before->gl_pathv[before->gl_pathc - 1], &last) != 0 ||
         fstatvfs(dir->fd, &disk) != 0 ||
-        disk.f_bavail * disk.f_frsize >= 2 * (uint64_t)last.st_size + NODE_RESERVE_BYTES) {
+        disk.f_bavail * disk.f_frsize >=
+            2 * (uint64_t)last.st_size + ARCHIVE_BACKUP_RESERVE_BYTES) {
         return CLIENT_OK;
     }
     return client_fail(dir->client, CLIENT_FAILED,
@@ -107,8 +126,9 @@ static int delete_oldest_backups(const struct backup_dir *dir, const glob_t *bac
                                dir->path, name, strerrordesc_np(errno));
         }
     }
+    archive_backup_prune(dir->client->command, dir->path);
     (void)printf("%llu %s in %s\n"
-                 "Backups do not contain logs, AP instances, release archives, node configuration, "
+                 "Backups do not contain logs, AP instances, volumes, node configuration, "
                  "certificate files or the cluster secret.\n",
                  (unsigned long long)kept, kept == 1 ? "backup is" : "backups are", dir->path);
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
@@ -122,19 +142,25 @@ static int save_and_rotate_backups(const struct backup_dir *dir, uint64_t keep)
     (void)snprintf(path, sizeof(path), "%s/flotilla-%.4s%.2s%.5s%.2s%.2sZ.snap", dir->path, now,
                    now + 5, now + 8, now + 14, now + 17);
     glob_t backups;
-    uint64_t lost = 0;
+    struct cli_backup_gaps gaps = {0};
     list_backup_files(dir, DATED_NAMES, &backups);
     int code = check_free_space(dir, &backups);
     globfree(&backups);
     if (code == CLIENT_OK) {
-        code = cli_backup_save(dir->client, path, false, &lost);
+        code = cli_backup_save(dir->client, path, false, true, &gaps);
     }
-    if (code == CLIENT_OK && lost > 0) {
+    if (code == CLIENT_OK && gaps.lost_groups > 0) {
         code = client_next(client_fail(dir->client, CLIENT_FAILED,
                                        "no older backup was deleted, because only older backups "
                                        "contain the lost data groups"),
                            "copy the older backups elsewhere, or restore one; flotilla groups ls "
                            "lists the lost groups, and flotilla groups remove GROUP abandons one");
+    }
+    if (code == CLIENT_OK && gaps.archives_code != CLIENT_OK) {
+        code = client_next(client_fail(dir->client, gaps.archives_code,
+                                       "the backup has the state, but lacks release archives; no "
+                                       "older backup was deleted"),
+                           "correct the problem above, and run the backup again");
     }
     if (code == CLIENT_OK) {
         /* Another program may have moved backups away meanwhile. Those do not count as kept. */
@@ -162,11 +188,17 @@ int cli_backup(const struct cli_call *call)
     }
     code = cli_open(call, &client, options.addr, options.token_file, options.timeout_s);
     CLIENT_TRY(code);
-    client_find_key(&client);
+    if (options.secret_file != NULL) {
+        CLIENT_TRY(client_secret_file(&client, options.secret_file));
+    } else {
+        client_find_key(&client);
+    }
     struct backup_dir dir = {.client = &client, .path = args.at[0], .fd = -1};
     code = open_backup_dir(&dir);
     if (code == CLIENT_OK) {
+        cli_progress_start(call->title);
         code = save_and_rotate_backups(&dir, options.keep);
+        cli_progress_stop();
     }
     if (dir.fd >= 0) {
         (void)close(dir.fd);

@@ -7,6 +7,7 @@ app_sources += files(
   'cli_backup.c',
   'cli_backup_rotation.c',
   'cli_backup_groups.c',
+  'cli_backup_verify.c',
   'cli_changes.c',
   'cli_complete.c',
   'cli_help.c',

@@ -1,5 +1,6 @@
 /* Downloads a snapshot from a node into a file. */
 #include "cli_common/cli_common.h"
+#include "cli_common/cli_progress.h"
 #include "file/file.h"
 
 /* The file that receives the response body. */
@@ -12,6 +13,7 @@ static enum err write_downloaded_piece(void *context, struct bytes piece)
 {
     struct download_file *sink = context;
     sink->err = file_write_fd(sink->fd, piece);
+    cli_progress_add(piece.len);
     return sink->err;
 }
 
@@ -32,6 +34,7 @@ int cli_snapshot_download(const struct client *client, bool stale, int fd)
                                                            : "/v1/snapshot?format=flotilla"));
     call.take = write_downloaded_piece;
     call.take_context = &sink;
+    cli_progress_step(0, "downloading the state");
     enum err err = http_call(&call, &reply, &note);
     if (sink.err != ERR_OK) {
         return cli_backup_unwritten(client, "cannot write the backup on this machine",

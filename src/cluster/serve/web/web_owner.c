@@ -58,6 +58,7 @@ bool web_is_backup_with_node_key(const struct web_ask *request)
     struct bytes behind_id = bytes_from(request->rest, bytes_find(request->rest, '/'));
     return request->http->method == HTTP1_METHOD_GET &&
            (strcmp(route, "/v1/snapshot") == 0 || strcmp(route, "/v1/flotilla/groups") == 0 ||
+            strcmp(route, "/v1/fleet/archives/*") == 0 ||
             (strcmp(route, "/v1/flotilla/groups/*") == 0 &&
              bytes_eq_str(behind_id, "/snapshot"))) &&
            has_node_key(request);

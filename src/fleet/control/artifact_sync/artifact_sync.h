@@ -109,7 +109,12 @@ struct artifact_sync_upload_info {
     uint64_t bytes; /* size of the packed artifact; 0 if unknown */
     bool is_patch;  /* the data is a patch against `base`; see artifact_frames.h */
     struct artifact_hash base;
+    /* no data follows, and only this node must obtain a verified copy from the other nodes */
+    bool is_for_this_node;
 };
+
+/* Returns the node's store, which any thread may read. */
+const struct artifact_store *artifact_sync_store(const struct artifact_sync *artifacts);
 
 /* Calls artifact_store_read_index for a stored artifact. Blocks; may be called on any thread. */
 ERR_CHECKED enum err artifact_sync_read_index(const struct artifact_sync *artifacts,

@@ -87,11 +87,11 @@ void artifact_sync_fetch_piece(struct artifact_sync_operation *op)
             return;
         }
     }
-    artifact_sync_op_end(
-        op, err_note_set(&op->task.note, ERR_NOT_FOUND,
-                         "none of the %zu reachable nodes has them, and backups do not include "
-                         "them: deploy the same files again, or start a node that has them",
-                         op->sources.count));
+    artifact_sync_op_end(op,
+                         err_note_set(&op->task.note, ERR_NOT_FOUND,
+                                      "none of the %zu reachable nodes has them: "
+                                      "deploy the same files again, or start a node that has them",
+                                      op->sources.count));
 }
 
 void artifact_sync_report_corruption(struct artifact_sync_operation *op)

@@ -44,6 +44,7 @@ struct artifact_sync_upload {
     enum err err;
     uint64_t offset; /* number of received bytes that have been written */
     bool is_patch;
+    bool is_for_this_node;
     struct artifact_patch_state patch;
     struct buf buffered;
     bool is_ended;
@@ -148,8 +149,8 @@ static void mark_replica_failed(struct artifact_sync_upload *upload, struct uplo
                                 enum err err, struct bytes why)
 {
     replica->state = err;
-    upload->err = err_note_set(&upload->task.note, err,
-                               "cannot store the files on a quorum of voters; node %u: %.*s",
+    upload->err = err_note_set(&upload->task.note, err, "cannot store the files%s; node %u: %.*s",
+                               upload->is_for_this_node ? "" : " on a quorum of voters",
                                replica->id, BYTES_PRINT(why));
 }
 
@@ -229,10 +230,14 @@ static void start_replication(struct artifact_sync_upload *upload)
     for (uint32_t i = 0; i < config->count; i++) {
         const raft_node_id id = config->members[i].node;
         const struct node_peer_status *peer = node_status_peer(status, id);
-        if (artifact_sync_is_replica(config, id) || (id == status->self && upload->offset > 0)) {
+        const bool is_target = upload->is_for_this_node
+                                   ? id == status->self
+                                   : artifact_sync_is_replica(config, id) ||
+                                         (id == status->self && upload->offset > 0);
+        if (is_target) {
             upload->replicas[upload->replica_count++] = (struct upload_replica){
                 .id = id,
-                .votes = raft_member_votes(&config->members[i]),
+                .votes = upload->is_for_this_node || raft_member_votes(&config->members[i]),
                 .is_reachable =
                     id == status->self || (peer != NULL && peer->last_heard_ms < NODE_SILENT_MS),
                 .state = ERR_INCOMPLETE,
@@ -363,6 +368,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
         .store = artifacts->store,
         .task = task,
         .is_patch = info->is_patch,
+        .is_for_this_node = info->is_for_this_node,
         .patch = {.base = info->base}};
     upload->task.store = &upload->store;
     upload->task.progress = &upload->job.progress;
@@ -376,6 +382,11 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
     list_push_back(&thread->uploads, &upload->link);
     put->upload = upload;
     return ERR_OK;
+}
+
+const struct artifact_store *artifact_sync_store(const struct artifact_sync *artifacts)
+{
+    return &artifacts->store;
 }
 
 enum err artifact_sync_read_index(const struct artifact_sync *artifacts,

@@ -13,7 +13,7 @@
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static enum err decode_fleet_value(struct bytes value, struct fleet_row *row)
+enum err fleet_value_decode(struct bytes value, struct fleet_row *row)
 {
     struct reader r = reader_of(value);
     bool known = read_u8(&r) == FLEET_ROW_VERSION;
@@ -34,7 +34,7 @@ enum err fleet_get_row(struct table_txn *txn, enum fleet_row_kind kind, struct b
         return ERR_NOT_FOUND;
     }
     TRY(table_get(txn, TABLE_FLEET, fleet_key_encode(kind, name, number, key), &value));
-    return decode_fleet_value(value, ret_row);
+    return fleet_value_decode(value, ret_row);
 }
 
 struct row_visitor {
@@ -49,7 +49,7 @@ static enum err visit_fleet_row(void *context, struct bytes key, struct bytes va
     if (!fleet_key_decode(key, &row)) {
         return ERR_CORRUPT;
     }
-    TRY(decode_fleet_value(value, &row));
+    TRY(fleet_value_decode(value, &row));
     return walk->visit(walk->context, &row);
 }
 
@@ -238,7 +238,7 @@ enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *
     if (bytes_eq(key, FLEET_TOTALS_KEY)) {
         return w.err;
     }
-    if (!fleet_key_decode(key, &row) || decode_fleet_value(value, &row) != ERR_OK) {
+    if (!fleet_key_decode(key, &row) || fleet_value_decode(value, &row) != ERR_OK) {
         return ERR_CORRUPT;
     }
     fleet_row_write(&w, &row);
@@ -248,7 +248,7 @@ enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *
 uint32_t fleet_restore_level(struct bytes key, struct bytes value)
 {
     struct fleet_row row;
-    if (!fleet_key_decode(key, &row) || decode_fleet_value(value, &row) != ERR_OK) {
+    if (!fleet_key_decode(key, &row) || fleet_value_decode(value, &row) != ERR_OK) {
         return LEVEL_SECOND;
     }
     if (row.kind == FLEET_ARGUMENTS) {

@@ -351,6 +351,8 @@ struct bytes fleet_instance_id(struct bytes name, uint32_t number, char dest[FLE
 /* Decodes the kind, name and number from a table key, as delivered by the change feed. Returns
  * false if the key is not that of a fleet row. */
 bool fleet_key_decode(struct bytes key, struct fleet_row *ret_row);
+/* Decodes a table value into a row whose key has been decoded. Error: ERR_CORRUPT. */
+ERR_CHECKED enum err fleet_value_decode(struct bytes value, struct fleet_row *row);
 /* Reads one row. The returned row's name points to the `name` argument. Errors: ERR_NOT_FOUND,
  * ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err fleet_get_row(struct table_txn *txn, enum fleet_row_kind kind,

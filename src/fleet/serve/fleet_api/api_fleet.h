@@ -36,6 +36,7 @@ void api_fleet_handle_service(const struct web_ask *request);
 void api_fleet_list_nodes(const struct web_ask *request);
 void api_fleet_drain_node(const struct web_ask *request);
 void api_fleet_locate_key(const struct web_ask *request);
+void api_archive_download(const struct web_ask *request);
 void api_artifact_upload(const struct web_ask *request);
 void api_artifact_frames(const struct web_ask *request);
 void api_tunnel_forward(const struct web_ask *request);
