@@ -5,6 +5,7 @@ modules = [
   'proto/http1',
   'proto/websocket',
   'core/limit',
+  'core/suspicion',
   'io/conn',
   'io/file',
   'io/http',

@@ -59,7 +59,8 @@ static void open_member(struct member *member, uint32_t id, struct ap_time now)
 {
     static const uint32_t all[] = {1, 2, 3};
     const struct ap_cfg cfg = {.node = id, .records_max = 6, .bytes_max = 400};
-    const struct ap_env env = {member, keep_message, count_visible_records, grace_period_by_key};
+    const struct ap_env env = {member, keep_message, count_visible_records, grace_period_by_key,
+                               NULL};
     *member = (struct member){.id = id, .store = ap_store_new(&cfg, &env, now)};
     buf_init(&member->sent, SIZE_MAX);
     ap_store_set_members(member->store, now, all, 3);
@@ -128,7 +129,7 @@ static void load_own_file(struct member *member, struct ap_time now)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct ap_time now = {CLK_S(1), 1000};
+    struct ap_time now = {CLK_S(1), 1000, 0};
     struct reader r = reader_of(bytes_of(data, size));
     struct member fuzzed;
     struct member honest;

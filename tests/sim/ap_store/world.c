@@ -213,7 +213,7 @@ struct ap_time host_now(const struct host *host)
 {
     const clk_ns now = host->world->now;
     return (struct ap_time){now + CLK_S(host->id), /* each has its own beginning */
-                            WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms};
+                            WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms, 0};
 }
 
 bool host_runs(const struct host *host)
@@ -268,7 +268,7 @@ void host_start(struct host *host)
     const struct ap_cfg cfg = {.node = host->id,
                                .seed = {rnd_u64(&world->rnd), rnd_u64(&world->rnd)},
                                .records_max = world->records_max};
-    const struct ap_env env = {host, send_message, check_change, check_lease_expiry};
+    const struct ap_env env = {host, send_message, check_change, check_lease_expiry, NULL};
     world_trace(world, "n%u starts", host->id);
     host->store = ap_store_new(&cfg, &env, host_now(host));
     /* else it beats like a released version */

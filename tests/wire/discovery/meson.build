@@ -15,6 +15,7 @@ rows = {
   'wire_curator_mirror': {'args': [flotilla_exe, wire_build / 'mirror']},
   'wire_long_names': {'timeout': 400},
   'wire_names': {},
+  'wire_overload': {},
   'wire_prepared_query': {},
   'wire_registry': {'timeout': 400},
   'wire_service': {},

@@ -5,6 +5,7 @@
 #include "clk/clk_now.h"
 #include "gossip/gossip_priv.h"
 #include "log/log.h"
+#include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "mutex/mutex.h"
 
@@ -23,7 +24,8 @@ struct ap_store *gossip_ap_store(struct gossip *gossip)
 
 struct ap_time gossip_now(const struct gossip *gossip)
 {
-    return (struct ap_time){loop_now(gossip->controller.loop), clk_cluster_ms()};
+    const struct loop *loop = gossip->controller.loop;
+    return (struct ap_time){loop_now(loop), clk_cluster_ms(), loop_suspicion_lag(loop)};
 }
 
 void gossip_keep(struct gossip *gossip, struct gossip_keeper *hooks)
@@ -62,6 +64,12 @@ static uint64_t on_lease_expired(void *self, const struct soft_record *record)
 {
     struct gossip *gossip = self;
     return gossip->hooks != NULL ? gossip->hooks->due(gossip->hooks, record) : 1000;
+}
+
+static bool may_postpone_expiry(void *self, const struct soft_record *record)
+{
+    struct gossip_keeper *hooks = ((struct gossip *)self)->hooks;
+    return hooks != NULL && hooks->may_postpone != NULL && hooks->may_postpone(hooks, record);
 }
 
 static bool may_log_warning(struct gossip *gossip)
@@ -181,6 +189,15 @@ static void on_gossip_round(struct loop_timer *timer)
     loop_timer_round(gossip->controller.loop, timer, AP_ROUND, on_gossip_round);
 }
 
+static enum err collect_overload(struct problem_source *source, struct problem_list *found)
+{
+    const struct loop *loop = CONTAINER_OF(source, struct gossip, overload)->controller.loop;
+    if (suspicion_is_overloaded(loop_suspicion(loop), loop_now(loop))) {
+        problem_add(found, &(struct problem){.code = PROBLEM_NODE_OVERLOADED});
+    }
+    return ERR_OK;
+}
+
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 static void start_gossip_rounds(struct gossip *gossip)
@@ -235,10 +252,13 @@ static void open_gossip(struct controller *controller)
     struct rnd *rnd = loop_rnd(gossip->controller.loop);
     const struct ap_cfg cfg = {.node = node_config(gossip->controller.node)->id,
                                .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
-    const struct ap_env env = {gossip, send_by_lane, on_record_changed, on_lease_expired};
+    const struct ap_env env = {gossip, send_by_lane, on_record_changed, on_lease_expired,
+                               may_postpone_expiry};
     gossip->store = ap_store_new(&cfg, &env, gossip_now(gossip));
     gossip->listener.event = on_catalog_event;
     node_listen(gossip->controller.edge, &gossip->listener);
+    gossip->overload = (struct problem_source){.name = "overload", .collect = collect_overload};
+    problem_source_add(controller->node, &gossip->overload);
     gossip_file_open(gossip);
     continue_loading(gossip);
 }
@@ -254,6 +274,7 @@ static void close_gossip(struct controller *controller)
 {
     struct gossip *gossip = CONTAINER_OF(controller, struct gossip, controller);
     gossip->is_stopping = true;
+    problem_source_remove(controller->node, &gossip->overload);
     gossip_waits_stop(gossip);
     (void)ap_store_run_due_work(gossip->store, gossip_now(gossip));
     lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP, NULL);

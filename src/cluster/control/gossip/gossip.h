@@ -42,6 +42,8 @@ struct gossip_keeper {
     bool (*changed)(struct gossip_keeper *hooks, const struct soft_record *is,
                     const struct soft_record *was);
     uint64_t (*due)(struct gossip_keeper *hooks, const struct soft_record *record);
+    /* May be NULL. */
+    bool (*may_postpone)(struct gossip_keeper *hooks, const struct soft_record *record);
 };
 
 /* Sets the callbacks for the AP store's records. NULL removes them. */

@@ -18,6 +18,7 @@
 
 #include "controller/controller.h"
 #include "gossip/gossip.h"
+#include "problem_monitor/problem_monitor.h"
 
 #include "ap_store_queue/ap_store_queue.h"
 #include "disk/disk.h"
@@ -82,6 +83,7 @@ struct gossip {
     struct lanes_handler waits_handler;
     struct node_listener listener;
     struct loop_hook hook;
+    struct problem_source overload;
     struct loop_timer timer; /* the AP store's timer; during loading, the timeout for the catalog */
     struct loop_timer round;
     clk_ns timer_at;

@@ -96,7 +96,7 @@ static enum err look_at(void *context, const struct member *member)
         return ERR_OK;
     }
     uint64_t silence_ms = node_peer_silence_ms(members->node, member->node);
-    bool silent = silence_ms >= MEMBERS_UNSEEN_AFTER_MS;
+    bool silent = node_peer_suspicion_ms(members->edge, member->node) >= MEMBERS_UNSEEN_AFTER_MS;
     if (member->state == MEMBER_ALIVE && !silent && members->alive_count < MEMBERS_JUDGED_MAX) {
         members->alive[members->alive_count++] = member->node;
     }

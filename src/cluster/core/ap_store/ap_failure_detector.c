@@ -59,6 +59,7 @@ void ap_peer_record_contact(struct ap_store *store, struct ap_peer *peer, uint64
     }
     peer->received_at = store->now;
     peer->received_real = store->real;
+    peer->dead_from = store->lease_now + AP_SILENCE;
     if (!ap_node_set_has(&store->reachable, peer->node)) {
         store->detect_at = 0;
     }
@@ -159,6 +160,8 @@ static void update_reachability(struct ap_store *store)
         } else if (is_recent_contact(store, peer->since)) {
             ap_node_set_add(&unsure, peer->node);
             reachability = AP_UNKNOWN;
+        } else if (store->lease_now < peer->dead_from) {
+            reachability = AP_SILENT;
         } else {
             reachability = reachability_via_peers(store, peer->node);
         }

@@ -37,7 +37,7 @@ static void expire_lease(struct ap_store *store, struct ap_entry *entry)
 {
     struct soft_record record = entry->record;
     uint64_t grant_ms = store->env.due(store->env.self, &entry->record);
-    clk_ns until = grant_ms == SOFT_FOR_EVER ? CLK_NEVER : store->now + ap_lease_ns(grant_ms);
+    clk_ns until = grant_ms == SOFT_FOR_EVER ? CLK_NEVER : store->lease_now + ap_lease_ns(grant_ms);
     if (grant_ms == 0 || !record.lapsed) {
         store->counts.lapses += !record.lapsed;
         record.lapsed = true;
@@ -58,17 +58,18 @@ static clk_ns expire_due_leases(struct maintenance_step *step)
     if (store->now < store->maintenance.leases_held_until) {
         return store->maintenance.leases_held_until;
     }
-    while ((timer = heap_min(&store->index.timers)) != NULL && timer->key <= store->now &&
+    while ((timer = heap_min(&store->index.timers)) != NULL && timer->key <= store->lease_now &&
            step_has_budget(step)) {
         struct ap_entry *entry = CONTAINER_OF(timer, struct ap_entry, timer);
-        if (entry->until > store->now) {
-            heap_set(&store->index.timers, timer, entry->until);
+        const clk_ns end = ap_lease_end(store, entry);
+        if (end > store->lease_now) {
+            heap_set(&store->index.timers, timer, end);
         } else {
             step_charge_write(step, entry);
             expire_lease(store, entry);
         }
     }
-    return timer != NULL ? timer->key : CLK_NEVER;
+    return timer != NULL ? timer->key + (store->now - store->lease_now) : CLK_NEVER;
 }
 
 /* Confirms this node's confirmed records again after a member became unreachable (rule 3). Skips
@@ -116,7 +117,7 @@ static void take_record_over(struct maintenance_step *step, struct ap_entry *ent
     step_charge_write(step, entry);
     store->counts.take_overs++;
     ap_write_maintenance(store, entry, entry->record,
-                         store->now + ap_lease_ns(entry->record.lease_ms));
+                         store->lease_now + ap_lease_ns(entry->record.lease_ms));
 }
 
 /* True if this node must take over the record from a dead owner or an earlier incarnation. A record

@@ -31,6 +31,14 @@ void ap_stamp_clock_raise(struct ap_store *store, clk_ms clock)
     }
 }
 
+/* The lease clock never steps back. If the suspicion clock does, the lease clock waits for it. */
+static void advance_lease_clock(struct ap_store *store, clk_ns passed, clk_ns lag)
+{
+    const clk_ns lost = min_u64(lag > store->lag ? lag - store->lag : 0, passed);
+    store->lag += lost;
+    store->lease_now += passed < PAUSE_FROM ? passed - lost : min_u64(passed - lost, AP_ROUND);
+}
+
 void ap_advance_clocks(struct ap_store *store, struct ap_time now)
 {
     if (now.ns + AP_EPOCH <= store->real) {
@@ -39,6 +47,7 @@ void ap_advance_clocks(struct ap_store *store, struct ap_time now)
     clk_ns passed = now.ns + AP_EPOCH - store->real;
     store->real += passed;
     store->now += passed < PAUSE_FROM ? passed : AP_ROUND;
+    advance_lease_clock(store, passed, now.lag);
     if (passed >= PAUSE_FROM) {
         store->counts.pauses++;
         store->maintenance.leases_held_until = store->now + AP_SILENCE;
@@ -54,7 +63,7 @@ clk_ns ap_lease_ns(uint64_t ms)
 clk_ns ap_alive_until(const struct ap_store *store, const struct ap_entry *old, uint64_t lease_ms)
 {
     clk_ns end = old->renewed + ap_lease_ns(lease_ms);
-    return lease_ms != 0 && end > store->real ? store->now + (end - store->real) : 0;
+    return lease_ms != 0 && end > store->real ? store->lease_now + (end - store->real) : 0;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -129,7 +138,7 @@ enum err ap_store_put(struct ap_store *store, struct ap_time now, const struct a
     ap_advance_clocks(store, now);
     TRY(prepare_write(store, write, &old, &record));
     record.stamp = next_stamp(store, old != NULL ? &old->record : NULL);
-    write_with_next_dot(store, old, record, store->now + ap_lease_ns(record.lease_ms));
+    write_with_next_dot(store, old, record, store->lease_now + ap_lease_ns(record.lease_ms));
     store->index.slots[store->index.slot_count - 1].entry->renewed = store->real;
     return ERR_OK;
 }
@@ -158,7 +167,7 @@ enum err ap_store_amend(struct ap_store *store, struct ap_time now, const struct
         record.seen = old->record.seen;
         record.term = old->record.term;
     }
-    ap_write_maintenance(store, old, record, store->now + ap_lease_ns(record.lease_ms));
+    ap_write_maintenance(store, old, record, store->lease_now + ap_lease_ns(record.lease_ms));
     return ERR_OK;
 }
 
@@ -185,7 +194,7 @@ static bool is_confirmed(const struct soft_record *record)
 void ap_renew_locally(struct ap_store *store, struct ap_entry *entry)
 {
     const struct soft_record *record = &entry->record;
-    clk_ns until = store->now + ap_lease_ns(record->lease_ms);
+    clk_ns until = store->lease_now + ap_lease_ns(record->lease_ms);
     entry->renewed = store->real;
     if (is_confirmed(record) && ap_owns_record(store, record)) {
         entry->until = until;
@@ -271,6 +280,8 @@ struct ap_store *ap_store_new(const struct ap_cfg *cfg, const struct ap_env *env
     store->env = *env;
     rnd_init(&store->rnd, hash_bytes(cfg->seed, BYTES_LITERAL("incarnation")));
     store->real = store->now = store->started = store->clock_real = now.ns + AP_EPOCH;
+    store->lease_now = store->now;
+    store->lag = now.lag;
     store->clock = min_u64(now.wall, WALL_MAX);
     store->last.owner = cfg->node;
     store->last.incarnation = incarnation_above(store, store->clock << RANDOM_BITS);

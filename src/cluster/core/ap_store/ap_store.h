@@ -44,7 +44,11 @@
  *      elsewhere: the record still names its origin (the write that set its value), which the
  *      other nodes have seen but no longer hold. By then an origin beyond a gap in the vector
  *      also counts as seen, whether its writer has restarted or has left.
- *   8. While a node's process is paused, its lease timers and failure detection do not advance. */
+ *   8. While a node's process is paused, its lease timers and failure detection do not advance.
+ *      Leases and the verdict that a member is dead also follow the suspicion clock (suspicion.h).
+ *   9. If many leases are about to expire together, or several members have just become
+ *      unreachable, an expiring lease is extended once, by one to two lease periods and at most
+ *      30 s. */
 #ifndef AP_STORE_AP_STORE_H
 #define AP_STORE_AP_STORE_H
 
@@ -74,6 +78,7 @@ struct ap_store;
 struct ap_time {
     clk_ns ns;
     clk_ms wall;
+    clk_ns lag; /* how far the suspicion clock is behind `ns` */
 };
 
 struct ap_dot {
@@ -119,6 +124,8 @@ struct ap_env {
      * there should end. Returns 0 to retire (remove) the record; otherwise the milliseconds for
      * which it stays as lapsed, or SOFT_FOR_EVER. */
     uint64_t (*due)(void *self, const struct soft_record *record);
+    /* Returns whether rule 9 applies to the record. If NULL, the rule applies to no record. */
+    bool (*may_postpone)(void *self, const struct soft_record *record);
 };
 
 struct ap_cfg {
@@ -170,7 +177,7 @@ ERR_CHECKED enum err ap_store_renew_lease(struct ap_store *store, struct ap_time
 enum ap_reachability {
     AP_UNKNOWN,   /* not a member, or this node has only just started */
     AP_REACHABLE, /* reachable from this node; also this node itself */
-    AP_SILENT,    /* unreachable from this node, but reachable from another */
+    AP_SILENT,    /* unreachable from here, but another node reaches it or this node is slow */
     AP_DEAD
 };
 

@@ -8,7 +8,8 @@
  *      until the vector catches up or this node takes the record over (ap_maintenance.c).
  *   3. A record is never modified. It is replaced by a new record with the next arrival number.
  *
- * There are two clocks: `real` always runs, and `now` stops while the process is paused. On both,
+ * There are three clocks: `real` always runs, `now` stops while the process is paused, and
+ * `lease_now` also slows down with the suspicion clock. On all of them,
  * time 0 is further in the past than any lease lasts. */
 #ifndef AP_STORE_AP_STORE_PRIV_H
 #define AP_STORE_AP_STORE_PRIV_H
@@ -20,7 +21,8 @@
 
 enum {
     AP_PAGE_BYTES = 128 * 1024, /* no more records are added to a message once it has this size */
-    AP_PAGE_SCAN_MAX = 8192     /* maximum number of records examined in one step of a scan */
+    AP_LEASE_CLASSES = 64,
+    AP_PAGE_SCAN_MAX = 8192 /* maximum number of records examined in one step of a scan */
 };
 
 #define AP_EPOCH           (UINT64_C(1) << 60) /* offset of `store->real` from the caller's clock */
@@ -48,6 +50,7 @@ struct ap_entry {
     /* When to call the `due` callback, if this node monitors the record's lease. A renewal changes
      * only this field; `timer` is rescheduled when it fires too early. */
     clk_ns until;
+    clk_ns grace_end; /* replaces `until` if it is later (rule 9); both use `lease_now` */
     struct heap_node timer;
     struct list removal; /* link in the list of removals, if the record is removed */
     uint8_t bytes[];
@@ -78,7 +81,8 @@ struct ap_peer {
     clk_ns since;         /* when the peer became a member */
     clk_ns received_at;   /* time of the peer's last message, on the `store->now` clock */
     clk_ns received_real;
-    bool in_touch; /* the peer was reachable and is not known to have become unreachable */
+    clk_ns dead_from; /* the earliest verdict of death, on the `store->lease_now` clock */
+    bool in_touch;    /* the peer was reachable and is not known to have become unreachable */
 
     /* The contents of the peer's last heartbeat. */
     bool has_heartbeat;
@@ -111,6 +115,13 @@ struct ap_peer {
     struct buf touches;
 };
 
+/* The numbers of running leases and of suspects among them, by a hash of the lease's length. */
+struct ap_lease_counts {
+    clk_ns valid_until;
+    uint32_t leases[AP_LEASE_CLASSES];
+    uint32_t suspects[AP_LEASE_CLASSES];
+};
+
 /* Progress of the background maintenance (ap_maintenance.c), as cursors over arrival numbers. */
 struct ap_maintenance {
     bool may_take_over;
@@ -123,6 +134,7 @@ struct ap_maintenance {
     clk_ns stray_since;
     clk_ns step_at;
     clk_ns leases_held_until;
+    struct ap_lease_counts lease_counts;
 
     /* Removals up to this arrival number are the next to be forgotten (rule 7 in ap_store.h). */
     uint64_t forget_end;
@@ -146,6 +158,8 @@ struct ap_store {
 
     clk_ns real;
     clk_ns now;
+    clk_ns lease_now;
+    clk_ns lag; /* the part of the suspicion clock's lag that `lease_now` has made up for */
     clk_ns started;
     clk_ms clock; /* value of the clock for record stamps at the time `clock_real` */
     clk_ns clock_real;
@@ -203,7 +217,7 @@ void ap_write_maintenance(struct ap_store *store, struct ap_entry *old, struct s
 /* Writes the record as confirmed alive, with a lease that ends at `until`. */
 void ap_write_confirmed(struct ap_store *store, struct ap_entry *old, struct soft_record record,
                         clk_ns until);
-/* Returns when the lease that started at old->renewed ends, on the `store->now` clock. Returns 0 if
+/* Returns when the lease that started at old->renewed ends, on the `lease_now` clock. Returns 0 if
  * the lease has already ended. */
 clk_ns ap_alive_until(const struct ap_store *store, const struct ap_entry *old, uint64_t lease_ms);
 /* Renews the entry on this node, without forwarding the renewal to its owner. */
@@ -290,6 +304,11 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
                                 const struct ap_node_set *differing);
 bool ap_receive_audit(struct ap_store *store, struct ap_peer *peer, struct reader *r);
 bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct reader *r);
+
+/* ---- ap_mass_failure.c --- */
+
+/* Returns when the entry's lease ends. Extends a lease that is due during a mass failure. */
+clk_ns ap_lease_end(struct ap_store *store, struct ap_entry *entry);
 
 /* ---- ap_maintenance.c ---------------------------------------------------------------------- */
 

@@ -22,6 +22,11 @@
       "{detail}",                                                                                  \
       "Run \"flotilla doctor\" on that machine. If it is lost for good, run \"flotilla members "   \
       "remove {subject}\".")                                                                       \
+    X(PROBLEM_NODE_OVERLOADED, "node_overloaded", NODE, WARNING, 0, IS_LOCAL,                      \
+      "{subject} is overloaded",                                                                   \
+      "The server runs late most of the time. It has extended its timeouts, so it detects "        \
+      "failures more slowly.",                                                                     \
+      "Give the server more CPU time, or set CPU limits on the services of that machine.")         \
     X(PROBLEM_CLOCK_SKEW, "clock_skew", NODE, WARNING, 0, 0,                                       \
       "The clock of {subject} is {skew_ms} {direction}",                                           \
       "The cluster ignores this clock, but applications on that machine see the wrong time.",      \

@@ -4,6 +4,7 @@
  * at the end of the turn: that is where batches form, without ever waiting for one. */
 #include "check/check.h"
 #include "log/log.h"
+#include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
 
@@ -367,6 +368,8 @@ static void peers_hello(void *self, raft_node_id to, struct engine_hello *ret_he
 static void heard(struct node *node, raft_node_id from)
 {
     atomic_store_explicit(&node->peer_heard[from], loop_now(node->core.loop), memory_order_relaxed);
+    atomic_store_explicit(&node->suspicion_contact[from], loop_suspicion_now(node->core.loop),
+                          memory_order_relaxed);
 }
 
 static enum err peers_up(void *self, const struct engine_hello *hello, bool *ret_trusted,

@@ -1,5 +1,6 @@
 /* Edges: proposals and their results, the ring's other end, posts from other threads, events. */
 #include "check/check.h"
+#include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
 #include "process/process.h"
@@ -349,6 +350,7 @@ enum err node_edge_start(struct node *node, uint32_t number, struct err_note *no
     if (err != ERR_OK) {
         return err;
     }
+    loop_share_delays(edge->loop, node->core.loop);
     each_request_table(edge, init_request_table);
     map_init(&edge->watch_sets, 256);
     list_init(&edge->batches);

@@ -140,6 +140,9 @@ bool node_status_is_well(const struct node_status *status, raft_node_id node, ui
 /* Returns the milliseconds since this node last received a message from the peer, or UINT64_MAX if
  * it never has. Callable on any edge thread. */
 uint64_t node_peer_silence_ms(const struct node *node, raft_node_id peer);
+/* Like node_peer_silence_ms, but on the suspicion clock (suspicion.h). Use it to decide that the
+ * peer has failed. Call it on the edge's thread. */
+uint64_t node_peer_suspicion_ms(const struct node_edge *edge, raft_node_id peer);
 /* True if this node leads the meta group and has committed an entry of its own term. The result may
  * be slightly stale. Callable on any edge thread. */
 bool node_is_leader(const struct node *node);

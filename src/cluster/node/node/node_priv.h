@@ -476,6 +476,7 @@ struct node {
     /* Since when no leader can be elected, as clk_ns; 0 if there is a leader or may soon be one. */
     _Atomic uint64_t cut_off_since;
     _Atomic uint64_t peer_heard[NODE_ID_MAX + 1];
+    _Atomic uint64_t suspicion_contact[NODE_ID_MAX + 1]; /* the same on the suspicion clock */
     pthread_mutex_t status_lock;
     struct node_status status;
     char members_wait[NODE_REFUSED_MAX]; /* protected by status_lock */

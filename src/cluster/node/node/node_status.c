@@ -1,5 +1,6 @@
 /* What the core thread publishes for everybody: a picture of the cluster, at most 50 ms old. */
 #include "check/check.h"
+#include "loop/loop_delay.h"
 #include "node/node_priv.h"
 
 #include <stdio.h>
@@ -195,6 +196,18 @@ uint64_t node_peer_silence_ms(const struct node *node, raft_node_id peer)
     }
     clk_ns now = loop_clock(); /* whichever thread asks */
     return now > heard ? (now - heard) / CLK_MS(1) : 0;
+}
+
+uint64_t node_peer_suspicion_ms(const struct node_edge *edge, raft_node_id peer)
+{
+    CHECK(peer > 0 && peer <= NODE_ID_MAX);
+    const clk_ns contact =
+        atomic_load_explicit(&edge->node->suspicion_contact[peer], memory_order_relaxed);
+    if (contact == 0) {
+        return UINT64_MAX;
+    }
+    const clk_ns now = loop_suspicion_now(edge->loop);
+    return now > contact ? (now - contact) / CLK_MS(1) : 0;
 }
 
 bool node_is_cut_off(const struct node *node)

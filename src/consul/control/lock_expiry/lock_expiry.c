@@ -13,6 +13,7 @@
 #include "catalog/catalog.h"
 #include "controller/controller.h"
 #include "lock/lock.h"
+#include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 #include "sessions/sessions_keep.h"
@@ -201,7 +202,7 @@ static enum err update_session_lease(void *context, const struct lock_session *s
 static enum err track_member_reachability(void *context, const struct member *member)
 {
     struct lock_expiry *locks = context;
-    clk_ns now = loop_now(locks->controller.loop);
+    clk_ns now = loop_suspicion_now(locks->controller.loop);
     if (member->node > MEMBER_COUNT_MAX) {
         return ERR_OK;
     }
@@ -210,7 +211,7 @@ static enum err track_member_reachability(void *context, const struct member *me
         *since = 0;
     } else if (*since == 0) {
         *since = now;
-    } else if (*since != CLK_NEVER && now - *since >= UNREACHABLE_GRACE) {
+    } else if (*since != CLK_NEVER && now >= *since + UNREACHABLE_GRACE) {
         *since = CLK_NEVER;
         queue_bound_sessions(locks, member->node, LOCK_NODE_CHECK);
     }

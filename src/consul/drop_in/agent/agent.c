@@ -98,7 +98,9 @@ static void on_heartbeat_response(struct agent_rpc *rpc, enum err err)
         agent_sync_start_registering(agent->syncer, "");
         agent_catalog_resync_all(agent);
     }
-    agent->is_disconnected = err == ERR_REFUSED || (agent->is_disconnected && !done);
+    /* Slow servers have lost nothing, and registering everything again would add to their load. */
+    agent->is_disconnected =
+        (err == ERR_REFUSED && !rpc->met_slow_server) || (agent->is_disconnected && !done);
     agent_checks_fetch(agent);
     agent_store_run_next_op(agent);
     loop_timer_after(agent->loop, &agent->heartbeat_timer, pause, on_heartbeat_timer);

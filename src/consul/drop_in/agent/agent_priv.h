@@ -49,6 +49,7 @@ struct agent_rpc {
     clk_ns until;
     bool is_sent;
     bool canceled;
+    bool met_slow_server; /* an attempt reached a server and then timed out */
 };
 
 /* Starts the request. Its on_done callback is called later, never from within this call. */
@@ -149,6 +150,8 @@ struct agent {
     struct net_addr server;   /* the current server; len is 0 if none is chosen */
     size_t choices;           /* the number of available servers when last counted */
     struct list rpcs;
+    /* recent timeouts of heartbeats, less the fast responses since; scales the agent's timeouts */
+    uint32_t slow_heartbeats;
     struct http_field own_fields[2]; /* headers with the agent's name and token */
     struct bytes default_token;      /* used for clients that send no token */
     /* storage for the agent token and the default token, if set through the API */

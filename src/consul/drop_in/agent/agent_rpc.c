@@ -8,6 +8,32 @@
 #define CALL_TIMEOUT    CLK_MS(2500)
 #define RETRY_PAUSE     CLK_MS(100)
 
+enum {
+    TIMEOUT_FACTOR_MAX = 4
+};
+
+/* Returns the factor for the timeouts of the agent's own requests. One timeout suggests a failed
+ * server. More suggest overload, which each new connection and each repeated request adds to. */
+static uint32_t timeout_factor(const struct agent *agent)
+{
+    return agent->slow_heartbeats > 1 ? agent->slow_heartbeats : 1;
+}
+
+static void record_attempt_speed(struct agent_rpc *rpc, enum err err, clk_ns took)
+{
+    struct agent *agent = rpc->agent;
+    const bool is_slow = err == ERR_TIMEOUT && rpc->fetch.connected;
+    rpc->met_slow_server = rpc->met_slow_server || is_slow;
+    if (rpc != &agent->heartbeat.rpc) {
+        return;
+    }
+    if (is_slow && agent->slow_heartbeats < TIMEOUT_FACTOR_MAX) {
+        agent->slow_heartbeats++;
+    } else if (err == ERR_OK && took < CALL_TIMEOUT / 4 && agent->slow_heartbeats > 0) {
+        agent->slow_heartbeats--;
+    }
+}
+
 /* Chooses a server at random, so that agents spread across the servers. Avoids the current server
  * if there is an alternative. */
 static void choose_server(struct agent *agent)
@@ -104,6 +130,7 @@ static void on_attempt_done(struct http_fetch *fetch, enum err err)
         err == ERR_TOO_LARGE || err == ERR_FULL ||
         (err == ERR_BAD_INPUT && fetch->reason == HTTP1_REASON_NONE && fetch->refusal[0] == '\0');
     rpc->is_sent = false;
+    record_attempt_speed(rpc, err, now - rpc->began);
     agent->reached_server = agent->reached_server || err == ERR_OK;
     if (rpc->canceled || own_fault) {
         finish_rpc(rpc, rpc->canceled ? ERR_CANCELED : err);
@@ -156,6 +183,7 @@ void agent_rpc_start(struct agent *agent, struct agent_rpc *rpc)
     CHECK(!agent_rpc_in_flight(rpc));
     rpc->agent = agent;
     rpc->canceled = false;
+    rpc->met_slow_server = false;
     rpc->until = loop_now(agent->loop) + rpc->retry_timeout;
     if (agent->keys != NULL) {
         const struct tls_keys keys = keyring_keys(agent->keyring);
@@ -186,16 +214,17 @@ void agent_rpc_cancel(struct agent_rpc *rpc)
 void agent_own_rpc_start(struct agent *agent, struct agent_own_rpc *call, enum http1_method method,
                          size_t target_len, void (*on_done)(struct agent_rpc *rpc, enum err err))
 {
+    const clk_ns timeout = CALL_TIMEOUT * timeout_factor(agent);
     call->rpc =
         (struct agent_rpc){.fetch = {.method = method,
                                      .target = bytes_of(call->text.data, target_len),
                                      .body = bytes_from(buf_bytes(&call->text), target_len),
                                      .fields = agent->own_fields,
                                      .field_count = agent->own_fields[1].value.len > 0 ? 2 : 1,
-                                     .timeout = CALL_TIMEOUT,
+                                     .timeout = timeout,
                                      .body_max = CONSUL_AGENT_CHECKS_BYTES_MAX},
                            .idempotent = true,
-                           .retry_timeout = CALL_TIMEOUT + CLK_MS(500),
+                           .retry_timeout = timeout + CLK_MS(500),
                            .on_done = on_done};
     agent_rpc_start(agent, &call->rpc);
 }

@@ -103,10 +103,7 @@ static void handle_discovery_result(struct agent_sync *syncer, const struct net_
     }
 }
 
-/* Returns the caller whose connections use `keys`. Connections are kept between rounds, because a
- * TLS handshake costs far more than a greeting, and every agent greets every server. */
-static struct http_caller *http_caller_for_keys(struct agent_sync *syncer,
-                                                const struct tls_keys *keys)
+struct http_caller *agent_sync_caller(struct agent_sync *syncer, const struct tls_keys *keys)
 {
     if (syncer->caller == NULL || memcmp(keys, &syncer->caller_keys, sizeof(*keys)) != 0) {
         http_caller_free(syncer->caller);
@@ -154,7 +151,7 @@ static bool discover_servers(struct agent_sync *syncer, struct err_note *note)
                                              .timeout = GREETING_TIMEOUT,
                                              .body_max = SERVER_LIST_MESSAGE_MAX};
     }
-    http_caller_run(http_caller_for_keys(syncer, &keys), calls, called, results);
+    http_caller_run(agent_sync_caller(syncer, &keys), calls, called, results);
     for (size_t i = 0; i < called; i++) {
         handle_discovery_result(syncer, &calls[i].addr, &results[i], note);
         http_reply_done(&results[i].reply);

@@ -186,6 +186,15 @@ static bool choose_api_address(struct agent_sync *syncer, struct net_addr *ret_f
     return count > 0;
 }
 
+static enum err call_server(struct agent_sync *syncer, const struct tls_keys *keys,
+                            const struct http_call *call, struct http_reply *ret_reply)
+{
+    struct http_result result;
+    http_caller_run(agent_sync_caller(syncer, keys), call, 1, &result);
+    *ret_reply = result.reply;
+    return result.err;
+}
+
 /* Sends an API request. Returns ERR_OK for status 200, and ERR_DENIED, with the reason in `note`,
  * if the cluster rejects the request. Other errors may be temporary. The caller must free `reply`
  * in all cases. */
@@ -225,7 +234,7 @@ static enum err send_api_request(struct agent_sync *syncer, const struct api_req
     call.body = buf_bytes(&body);
     if (err == ERR_OK) {
         bool can = choose_api_address(syncer, &call.addr) && may_send_requests(syncer);
-        err = can ? http_call(&call, reply, NULL) : ERR_REFUSED;
+        err = can ? call_server(syncer, &keys, &call, reply) : ERR_REFUSED;
     }
     buf_done(&target);
     buf_done(&body);

@@ -40,12 +40,16 @@ struct agent_sync {
     json_t *registered;
     /* Maps a server's address to the set of join addresses that resolved to it in this round. */
     json_t *joins_at;
-    struct http_caller *caller; /* the connections to the servers; NULL before the first greeting */
+    struct http_caller *caller; /* the connections to the servers; NULL before the first request */
     struct tls_keys caller_keys;
     bool first_token_due;
     clk_ns pause;               /* current retry delay; 0 if the last round left no work */
     struct err_note last_error; /* the last logged error from contacting the servers */
 };
+
+/* Returns the caller whose connections use `keys`. Connections are kept between requests, because a
+ * TLS handshake costs a server far more than a greeting or a registration. */
+struct http_caller *agent_sync_caller(struct agent_sync *syncer, const struct tls_keys *keys);
 
 /* Loads the list of services and checks that a previous run of the process registered. Defined in
  * agent_sync_define.c. */

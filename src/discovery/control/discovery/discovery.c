@@ -77,6 +77,16 @@ static uint64_t on_record_due(struct gossip_keeper *keeper, const struct soft_re
     return SOFT_FOR_EVER;
 }
 
+/* Eureka's leases have their own self-preservation, and the checks of a dead node have failed for a
+ * known reason. */
+static bool may_postpone_expiry(struct gossip_keeper *keeper, const struct soft_record *record)
+{
+    struct discovery *d = CONTAINER_OF(keeper, struct discovery, keeper);
+    struct catalog_about about;
+    return catalog_key_parse(record->key, &about) && about.kind == CATALOG_RECORD_HEALTH &&
+           ap_store_reachability(gossip_ap_store(d->gossip), about.node) != AP_DEAD;
+}
+
 /* ---- life ------------------------------------------------------------------------------------ */
 
 static void on_second(struct loop_timer *timer)
@@ -108,7 +118,8 @@ enum err discovery_start(struct node *node, struct gossip *gossip, struct discov
     d->edge = node_duties(node);
     d->loop = node_edge_loop(d->edge);
     d->gossip = gossip;
-    d->keeper = (struct gossip_keeper){.changed = on_record_changed, .due = on_record_due};
+    d->keeper = (struct gossip_keeper){
+        .changed = on_record_changed, .due = on_record_due, .may_postpone = may_postpone_expiry};
     process_random(&d->seed, sizeof(d->seed));
     list_init(&d->proposals);
     enum err err = node_edge_post(d->edge, open_on_duties, d);

@@ -77,6 +77,8 @@ struct bytes discovery_write_consistency(struct node_edge *edge, enum registry_m
  * the check's TTL. The other fields identify a check of the catalog: node, id, epoch, type, TTL,
  * instance id and service. Returns ERR_FULL or ERR_STOPPING on failure. */
 ERR_CHECKED enum err discovery_judge(struct node *node, const struct registry_check *check);
+/* True if discovery_judge would only restart the TTL, because the result is already recorded. */
+bool discovery_is_renewal(struct node *node, const struct registry_check *check);
 /* Withdraws the result that discovery_judge recorded, so that the check has its registered status
  * again. */
 void discovery_withdraw_result(struct node *node, const struct registry_check *check);

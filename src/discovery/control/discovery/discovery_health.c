@@ -37,6 +37,21 @@ static bool record_matches_write(const struct soft_record *record, const struct 
            bytes_eq(record->value, write->value);
 }
 
+/* True if the write changes nothing, and therefore gives the catalog no work. */
+static bool is_renewal(const struct ap_store *store, const struct ap_write *write)
+{
+    const struct soft_record *record = ap_store_get(store, write->key);
+    return record_matches_write(record, write) && !record->lapsed;
+}
+
+bool discovery_is_renewal(struct node *node, const struct registry_check *check)
+{
+    struct health_record record;
+    struct discovery *d = node_discovery(node);
+    make_health_record(check, &record);
+    return d != NULL && is_renewal(gossip_ap_store(d->gossip), &record.write);
+}
+
 enum err discovery_put_or_renew_record(struct discovery *d, const struct ap_write *write)
 {
     struct ap_store *map = gossip_ap_store(d->gossip);
@@ -50,11 +65,14 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
     uint8_t key[CATALOG_KEY_MAX];
     struct health_record record;
     struct discovery *d = node_discovery(node);
-    if (d == NULL || ap_queue_is_behind(node_ap_queue(node))) {
-        return d == NULL ? ERR_STOPPING : ERR_FULL;
+    if (d == NULL) {
+        return ERR_STOPPING;
     }
     struct ap_store *map = gossip_ap_store(d->gossip);
     make_health_record(check, &record);
+    if (ap_queue_is_behind(node_ap_queue(node)) && !is_renewal(map, &record.write)) {
+        return ERR_FULL;
+    }
     if (check->status != REGISTRY_CRITICAL && check->instance_id.len > 0) {
         /* Renew the instance's record, so that the other side of a partition, which cannot reach
          * the instance, cannot remove it for this side too. */

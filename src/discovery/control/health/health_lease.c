@@ -128,11 +128,15 @@ static void renew_softly(struct renewal *renewal, struct registry_check *check)
 {
     char text[REGISTRY_OUTPUT_MAX + 1];
     struct node *node = renewal->health->node;
+    const struct registry_check shown = *check;
     check->status = renewal->status;
     check->output =
         health_shorten(renewal->health, check->def.output_max, output_of(renewal), text);
+    /* A heartbeat that changes nothing does not wait behind other writes. */
+    bool is_shown = shown.status == check->status && bytes_eq(shown.output, check->output) &&
+                    discovery_is_renewal(node, check);
     enum err err = discovery_judge(node, check);
-    if (err != ERR_OK) {
+    if (err != ERR_OK || is_shown) {
         answer(renewal, err);
         return;
     }

@@ -17,7 +17,6 @@ enum {
     PAUSE_MIN_MS = 100, /* minimum pause between attempts, whatever the registered interval */
     FIRST_WITHIN_MS = 500,
     FIRSTS_PER_MS = 2,
-    IGNORED_TIMEOUTS_MAX = 2,
     FIRST_AGAIN_MS = 1000,
     TIMEOUT_MS = 10000, /* Default timeout. This value and SCRIPT_TIMEOUT_MS are Consul's. */
     SCRIPT_TIMEOUT_MS = 30000
@@ -163,17 +162,14 @@ static void on_stall_timer(struct loop_timer *timer);
 
 static void arm_stall_timer(struct prober *prober)
 {
-    if (prober->network_slots.free < PROBER_ATTEMPTS_MAX && !loop_timer_is_set(&prober->tick)) {
-        prober->tick_due = loop_now(prober->loop) + TICK;
-        loop_timer_set(prober->loop, &prober->tick, prober->tick_due, on_stall_timer);
+    if (prober->network_slots.free < PROBER_ATTEMPTS_MAX) {
+        loop_timer_ensure(prober->loop, &prober->tick, TICK, on_stall_timer);
     }
 }
 
 static void on_stall_timer(struct loop_timer *timer)
 {
-    struct prober *prober = CONTAINER_OF(timer, struct prober, tick);
-    prober->stalled += loop_now(prober->loop) - prober->tick_due;
-    arm_stall_timer(prober);
+    arm_stall_timer(CONTAINER_OF(timer, struct prober, tick));
 }
 
 static void start_attempt(struct probe *probe)
@@ -182,8 +178,8 @@ static void start_attempt(struct probe *probe)
     slots_for_probe(probe)->free--;
     prober->never_run -= probe->has_run ? 0 : 1;
     arm_stall_timer(prober);
-    probe->started_at = loop_now(prober->loop);
-    probe->stalled_before = prober->stalled;
+    suspicion_start_attempt(&probe->attempts, loop_now(prober->loop),
+                            loop_suspicion_lag(prober->loop));
     probe->has_run = true;
     probe->untried = probe->other_count;
     probe->state = PROBE_RUNNING;
@@ -233,7 +229,7 @@ static bool splits_timeout_among_addrs(const struct probe *probe)
 clk_ns probe_connect_timeout(const struct probe *probe)
 {
     clk_ns timeout = CLK_MS(probe->def.timeout_ms);
-    clk_ns spent = loop_now(probe->prober->loop) - probe->started_at;
+    clk_ns spent = loop_now(probe->prober->loop) - probe->attempts.started_at;
     if (!splits_timeout_among_addrs(probe) || spent >= timeout) {
         return timeout;
     }
@@ -313,15 +309,10 @@ static uint64_t next_pause_ms(struct probe *probe)
 
 static bool should_ignore_timeout(struct probe *probe, enum registry_status status)
 {
-    const struct prober *prober = probe->prober;
-    clk_ns timeout = CLK_MS(probe->def.timeout_ms);
-    bool was_late_here = status == REGISTRY_CRITICAL && probe->kind != &PROBE_SCRIPT &&
-                         loop_now(prober->loop) - probe->started_at >= timeout &&
-                         prober->stalled - probe->stalled_before >= timeout / 2;
-    probe->ignored_timeouts = was_late_here && probe->ignored_timeouts < IGNORED_TIMEOUTS_MAX
-                                  ? (uint8_t)(probe->ignored_timeouts + 1)
-                                  : 0;
-    return probe->ignored_timeouts > 0;
+    const struct loop *loop = probe->prober->loop;
+    return suspicion_excuses_attempt(&probe->attempts, status == REGISTRY_CRITICAL,
+                                     CLK_MS(probe->def.timeout_ms), loop_now(loop),
+                                     loop_suspicion_lag(loop));
 }
 
 void probe_finish_attempt(struct probe *probe, enum registry_status status, struct bytes output)
@@ -378,7 +369,7 @@ const char *probe_error_text(enum err err)
 void probe_connect_failed(struct probe *probe, enum err err, const char *refusal)
 {
     bool is_late =
-        loop_now(probe->prober->loop) - probe->started_at >= CLK_MS(probe->def.timeout_ms);
+        loop_now(probe->prober->loop) - probe->attempts.started_at >= CLK_MS(probe->def.timeout_ms);
     if ((err == ERR_TIMEOUT && is_late) || err == ERR_FULL || probe->is_stopped ||
         probe->untried == 0 || refusal[0] != '\0') {
         probe_fail(probe, refusal[0] != '\0' ? refusal : probe_error_text(err));

@@ -20,8 +20,8 @@
  *   3. Beyond PROBER_ATTEMPTS_MAX concurrent attempts, or PROBER_SCRIPTS_MAX scripts, checks wait
  *      for a free slot. The timeout starts when the check gets the slot.
  *   4. A program is started only if may_run_script is set.
- *   5. A timeout is ignored if this loop was stalled for half of it, but at most twice in a row. An
- *      overloaded process must not declare all of its targets dead. */
+ *   5. A timeout is ignored if this process was too slow to give the target half of it
+ *      (suspicion.h). An overloaded process must not declare all of its targets dead. */
 #ifndef PROBER_PROBER_H
 #define PROBER_PROBER_H
 

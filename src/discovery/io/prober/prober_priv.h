@@ -9,6 +9,7 @@
 #define PROBER_PROBER_PRIV_H
 
 #include "http/http_client.h"
+#include "loop/loop_delay.h"
 #include "prober/prober.h"
 #include "resolver/resolver.h"
 #include "text/url.h"
@@ -36,11 +37,9 @@ struct prober {
     struct probe_slots network_slots;
     struct probe_slots script_slots;
     struct loop_call assign_slots;
-    struct loop_timer tick; /* measures loop stalls while any attempt is in progress */
-    clk_ns tick_due;
-    clk_ns stalled;     /* total time by which ticks have been late */
-    uint32_t probes;    /* number of probes not yet freed */
-    uint32_t never_run; /* number of probes that have not made their first attempt */
+    struct loop_timer tick; /* lets the loop notice its delays while any attempt is in progress */
+    uint32_t probes;        /* number of probes not yet freed */
+    uint32_t never_run;     /* number of probes that have not made their first attempt */
     void (*on_closed)(void *self);
     void *on_closed_self;
 };
@@ -90,10 +89,7 @@ struct probe {
     uint8_t other_count;
     uint8_t untried;    /* number of `others` not yet tried in this attempt */
     clk_ns known_until; /* when the addresses resolved from the host name expire */
-    clk_ns started_at;
-    clk_ns stalled_before; /* value of prober->stalled at `started_at` */
-    /* consecutive timeouts that were ignored because the loop had stalled */
-    uint8_t ignored_timeouts;
+    struct suspicion_attempts attempts;
     uint16_t port;
     uint32_t successes;
     uint32_t failures;

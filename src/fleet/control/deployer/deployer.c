@@ -11,6 +11,7 @@
 #include "controller/controller.h"
 #include "load_report/load_report.h"
 #include "log/log.h"
+#include "loop/loop_delay.h"
 #include "machine/machine.h"
 #include "member/member.h"
 #include "node/node_ext.h"
@@ -61,6 +62,7 @@ struct deployer {
     struct release_analysis *analysis;
     clk_ns elected_at;
     clk_ms elected_ms;
+    clk_ns lag_at_election; /* loop_suspicion_lag at `elected_at` */
     /* wall-clock offset at the last time that a clock step caused all services to be evaluated */
     int64_t date_offset_ms;
     struct map services;
@@ -270,6 +272,17 @@ static clk_ms node_unreachable_ms(const struct deployer *deployer, raft_node_id 
     return silence < led_for ? silence : led_for;
 }
 
+/* Returns the part of a node's silence that this node's own delays explain. */
+static clk_ms node_excused_ms(const struct deployer *deployer, raft_node_id node, clk_ms silent_ms)
+{
+    const clk_ns now = loop_suspicion_now(deployer->controller.loop) + deployer->lag_at_election;
+    const clk_ms led_for =
+        now > deployer->elected_at ? (now - deployer->elected_at) / CLK_MS(1) : 0;
+    const clk_ms suspicion_ms = node_peer_suspicion_ms(deployer->controller.edge, node);
+    const clk_ms counted_ms = suspicion_ms < led_for ? suspicion_ms : led_for;
+    return silent_ms > counted_ms ? silent_ms - counted_ms : 0;
+}
+
 static enum err add_rollout_member(void *context, const struct member *member)
 {
     struct deployer *deployer = context;
@@ -281,6 +294,7 @@ static enum err add_rollout_member(void *context, const struct member *member)
             .id = member->node,
             .name = member->name,
             .silent_ms = silent_ms,
+            .excused_ms = node_excused_ms(deployer, member->node, silent_ms),
             .leaving = member->state == MEMBER_LEFT,
             .steady_ms = rollout_track_outages(presence, silent_ms, plan_clock_ms(deployer))};
     }
@@ -319,6 +333,8 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms);
     }
+    rollout_postpone_losses(deployer->members, deployer->member_count, deployer->presences,
+                            deployer->lost_ms);
     uint64_t rebalances = 0;
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_FLEET_REBALANCE, &rebalances);
@@ -430,6 +446,7 @@ static void evaluate_stale_services(struct loop_timer *timer)
         deployer->analysis = release_analysis_new(&deployer->release_analysis_cfg);
         deployer->elected_at = loop_now(deployer->controller.loop);
         deployer->elected_ms = clk_meta_ms();
+        deployer->lag_at_election = loop_suspicion_lag(deployer->controller.loop);
         deployer->all_are_stale = true;
         memset(deployer->presences, 0, sizeof(deployer->presences));
     }
@@ -458,8 +475,9 @@ static void on_deployer_tick(struct loop_timer *timer)
         const clk_ms silence = node_unreachable_ms(deployer, member->id);
         const clk_ms before = deployer->silences[i];
         deployer->silences[i] = silence;
-        bool was_lost = before >= deployer->lost_ms;
-        bool is_lost = silence >= deployer->lost_ms;
+        const clk_ms limit_ms = deployer->lost_ms + member->postponed_ms + member->excused_ms;
+        bool was_lost = before >= limit_ms && rollout_member_is_lost(member, deployer->lost_ms);
+        bool is_lost = silence >= limit_ms;
         if ((silence >= SILENT_MS || before >= SILENT_MS || member->silent_ms >= SILENT_MS) &&
             !(was_lost && is_lost)) {
             schedule_all_services(deployer, 0);

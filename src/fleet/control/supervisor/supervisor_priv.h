@@ -33,6 +33,7 @@
 #include "http/http_client.h"
 #include "lifecycle/lifecycle.h"
 #include "load_report/load_report.h"
+#include "loop/loop_delay.h"
 #include "manifest/manifest_network.h"
 #include "place/place.h"
 #include "shim/shim.h"
@@ -92,6 +93,7 @@ struct supervised_probe {
     struct supervised_instance *instance;
     struct loop_timer timer;
     struct probe_request *request; /* the network request in progress; NULL if there is none */
+    struct suspicion_attempts attempts;
     bool is_pending;
 };
 

@@ -48,7 +48,15 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
 {
     struct lifecycle *lifecycle = &it->lifecycle;
     const bool was_ready = lifecycle->is_ready;
+    const struct loop *loop = it->supervisor->controller.loop;
+    const struct manifest_probe *given =
+        probe == LIFECYCLE_READY ? &it->manifest.health.ready : &it->manifest.health.live;
     it->probes[probe].is_pending = false;
+    if (suspicion_excuses_attempt(&it->probes[probe].attempts, !passes, given->timeout,
+                                  loop_now(loop), loop_suspicion_lag(loop))) {
+        supervised_probes_schedule(it);
+        return;
+    }
     passes = passes || (probe == LIFECYCLE_READY && supervised_is_worker(it) &&
                         lifecycle_probe_method(lifecycle, probe) == LIFECYCLE_METHOD_CONNECT);
     lifecycle_record_probe(lifecycle, probe, passes);
@@ -261,6 +269,8 @@ static void on_probe_due(struct loop_timer *timer)
     const enum lifecycle_probe_method kind = lifecycle_probe_method(&it->lifecycle, which);
     const struct manifest_probe *given =
         which == LIFECYCLE_READY ? &it->manifest.health.ready : &it->manifest.health.live;
+    const struct loop *loop = it->supervisor->controller.loop;
+    suspicion_start_attempt(&probe->attempts, loop_now(loop), loop_suspicion_lag(loop));
     probe->is_pending = true;
     if (kind == LIFECYCLE_METHOD_RUN) {
         shim_run_probe(it->shim, which, given->run, given->timeout);

@@ -3,6 +3,7 @@ core_sources += files(
   'rollout_release_command.c',
   'rollout_instance.c',
   'rollout_job.c',
+  'rollout_mass_failure.c',
   'rollout_rebalance.c',
   'rollout_release.c',
   'rollout_capacity.c',

@@ -53,6 +53,8 @@ struct rollout_member {
     bool leaving; /* true if the node is leaving the cluster; it is then treated as draining */
     /* earliest time at which instances may be moved to this node; see rollout_track_outages */
     clk_ms steady_ms;
+    clk_ms excused_ms;   /* the part of `silent_ms` that the leader's own delays explain */
+    clk_ms postponed_ms; /* added to `lost_ms` during a mass failure */
 };
 
 /* The leader's record of one member's outages. Zeroed when a node becomes leader. */
@@ -60,7 +62,18 @@ struct rollout_outage_history {
     bool is_reachable;
     uint32_t outages;
     clk_ms steady_ms;
+    bool is_overdue;     /* the current outage has lasted for `lost_ms` */
+    clk_ms postponed_ms; /* valid if `is_overdue` */
 };
+
+/* Returns the member's silence without the part that the leader's own delays explain. */
+clk_ms rollout_member_silence_ms(const struct rollout_member *member);
+/* True if the member's instances must be started elsewhere. */
+bool rollout_member_is_lost(const struct rollout_member *member, clk_ms lost_ms);
+/* Sets `postponed_ms` of all members, to at most `lost_ms`; call before each plan. `histories` is
+ * indexed by member ID. */
+void rollout_postpone_losses(struct rollout_member *members, size_t count,
+                             struct rollout_outage_history *histories, clk_ms lost_ms);
 
 /* Updates a member's outage record; call before each plan. Returns the member's steady_ms, the
  * earliest time at which instances may be moved to it. Each further outage makes the wait

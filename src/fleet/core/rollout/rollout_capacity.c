@@ -47,8 +47,8 @@ void rollout_load_machines(struct rollout_planning_round *round)
             .name = member->name,
             .has_offer = err == ERR_OK,
             .offer = row.node,
-            .is_lost = member->silent_ms >= input->lost_ms,
-            .is_unreachable = member->silent_ms >= quiet_ms || was_never_reached,
+            .is_lost = rollout_member_is_lost(member, input->lost_ms),
+            .is_unreachable = rollout_member_silence_ms(member) >= quiet_ms || was_never_reached,
             .is_draining = member->leaving || row.node.draining,
             .steady_ms = member->steady_ms,
         };

@@ -8,6 +8,7 @@
  *   rollout_release_command.c  runs the `release` command
  *   rollout_servers.c          starts and stops server instances to match the phase and the count
  *   rollout_rebalance.c        moves instances to even out their spread
+ *   rollout_mass_failure.c     decides when unreachable nodes count as lost
  *   rollout_job.c              handles job schedules, runs and tasks
  *   rollout_capacity.c         tracks the free capacity of nodes, and places instances
  *   rollout_volume.c           keeps instances on the node of their volumes

@@ -1,6 +1,7 @@
 /* Sessions that nobody looks after; see sessions.h. */
 #include "sessions/sessions.h"
 
+#include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "sessions/sessions_priv.h"
 
@@ -12,7 +13,7 @@ static struct sessions_view view_now(const struct sessions *sessions)
 {
     struct sessions_view view = {.leads = node_is_leader(sessions->node)};
     for (raft_node_id id = 1; view.leads && id <= NODE_ID_MAX; id++) {
-        if (node_peer_silence_ms(sessions->node, id) > NODE_SILENT_MS) {
+        if (node_peer_suspicion_ms(sessions->edge, id) > NODE_SILENT_MS) {
             view.away[id / 8] |= (uint8_t)(1u << (id % 8));
         }
     }
@@ -54,7 +55,7 @@ static void on_snapshot(struct node_reading *reading, enum err err,
                                       .context = sessions};
     if (err == ERR_OK) {
         err = session_leases_adopt(&sessions->keep.leases, snapshot->txn, &care,
-                                   loop_now(sessions->loop));
+                                   loop_suspicion_now(sessions->loop));
     }
     sessions->stale = err != ERR_OK;
     sessions_held_tell_everywhere(sessions->held, sessions->keep.leases.in_table);
@@ -92,7 +93,7 @@ static void on_event(struct node_listener *listener, enum node_event event)
     struct sessions *sessions = CONTAINER_OF(listener, struct sessions, listener);
     sessions->stale = true;
     if (event == NODE_EVENT_LEADER) { /* nobody could reach the cluster meanwhile */
-        session_leases_renew(&sessions->keep.leases, loop_now(sessions->loop));
+        session_leases_renew(&sessions->keep.leases, loop_suspicion_now(sessions->loop));
         loop_timer_set(sessions->loop, &sessions->timer, loop_now(sessions->loop), on_timer);
     }
 }

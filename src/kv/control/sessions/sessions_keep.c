@@ -1,6 +1,7 @@
 /* Leases at work; see sessions_keep.h. */
 #include "sessions/sessions_keep.h"
 
+#include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "tree/tree.h"
 
@@ -186,7 +187,7 @@ static void on_timer(struct loop_timer *timer)
         return;
     }
     while (keep->end_count < ENDS_MAX &&
-           session_lease_due(&keep->leases, loop_now(loop), AGAIN, &due)) {
+           session_lease_due(&keep->leases, loop_suspicion_now(loop), AGAIN, &due)) {
         if (keep->on_due(keep, due.id)) {
             propose_end(keep, &due);
         }
@@ -198,6 +199,7 @@ void sessions_keep_arm(struct sessions_keep *keep)
 {
     clk_ns at = session_lease_next(&keep->leases);
     clk_ns now = loop_now(node_edge_loop(keep->edge));
+    at += at != CLK_NEVER ? loop_suspicion_lag(node_edge_loop(keep->edge)) : 0;
     at = at > now ? at : now; /* one that has waited for its turn is no sign of a late thread */
     if (at != CLK_NEVER && keep->late == 0 && keep->end_count < ENDS_MAX &&
         (!loop_timer_is_set(&keep->timer) || at < keep->timer_at)) {
@@ -213,13 +215,14 @@ void sessions_keep_put(struct sessions_keep *keep, const struct session *session
     if (keep->held != NULL && !session_lease_has(&keep->leases, session->id, 0)) {
         hold(keep->held, session->id);
     }
-    session_lease_put(&keep->leases, session, loop_now(node_edge_loop(keep->edge)));
+    session_lease_put(&keep->leases, session, loop_suspicion_now(node_edge_loop(keep->edge)));
     sessions_keep_arm(keep);
 }
 
 void sessions_keep_heard(struct sessions_keep *keep, uint64_t session)
 {
-    (void)session_lease_touch(&keep->leases, session, loop_now(node_edge_loop(keep->edge)));
+    (void)session_lease_touch(&keep->leases, session,
+                              loop_suspicion_now(node_edge_loop(keep->edge)));
 }
 
 void sessions_keep_changed(struct sessions_keep *keep, const struct apply_change *change)

@@ -2,7 +2,7 @@
  *
  * It runs on an edge's thread. Each frontend uses it for the sessions of its clients, and the
  * session controller uses it for orphaned sessions. The leases themselves are in the core session
- * module; this file adds the timer and the proposals.
+ * module; this file adds the timer and the proposals. The leases use loop_suspicion_now.
  *
  * The session table is authoritative, so the owner of a tracker must pass the table's changes to
  * sessions_keep_changed. */

@@ -43,6 +43,7 @@ static void loop_discard(struct loop *loop)
         (void)close(loop->wake_fd);
     }
     heap_done(&loop->timers);
+    loop_delays_done(loop);
     mem_free(loop);
 }
 
@@ -59,6 +60,7 @@ enum err loop_new(const struct loop_config *config, struct loop **ret_loop, stru
     rnd_init(&loop->rnd, config->seed);
     loop->now = loop_clock();
     loop->poll_at = CLK_NEVER;
+    loop_delays_init(loop);
     uint32_t chunks = config->recv_chunks != 0 ? config->recv_chunks : LOOP_CHUNKS_DEFAULT;
     uint32_t size =
         config->recv_chunk_size != 0 ? config->recv_chunk_size : LOOP_CHUNK_SIZE_DEFAULT;
@@ -269,6 +271,7 @@ void loop_turn(struct loop *loop, clk_ns max_wait)
     if (!loop->bound) {
         loop->ops->bind(loop);
         loop->bound = true;
+        loop->now = loop_clock();
     }
     loop->stats.turns++;
     clk_ns timeout = wait_time(loop, max_wait);
@@ -278,6 +281,12 @@ void loop_turn(struct loop *loop, clk_ns max_wait)
             timeout = 0;
         }
     }
+    clk_ns due = loop->now; /* without a sleep, the whole previous turn delays this one */
+    if (timeout > 0) {
+        const clk_ns idle_at = loop_clock();
+        loop_delays_update(loop, loop->now, idle_at);
+        due = timeout < CLK_NEVER - idle_at ? idle_at + timeout : CLK_NEVER;
+    }
     loop->ops->wait(loop, timeout);
     bool notified = false;
     if (atomic_load_explicit(&loop->wake_state, memory_order_relaxed) != LOOP_AWAKE) {
@@ -285,6 +294,7 @@ void loop_turn(struct loop *loop, clk_ns max_wait)
     }
     loop->now = loop_clock();
     loop->wall_ms = 0;
+    loop_delays_update(loop, due, loop->now);
     loop->ops->dispatch(loop);
     if (notified && loop->ops->collect != NULL) {
         loop->ops->collect(loop);

@@ -22,7 +22,9 @@
 #include "loop/inbox.h"
 #include "loop/loop.h"
 #include "loop/tcp.h"
+#include "suspicion/suspicion.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 enum {
@@ -121,6 +123,24 @@ struct loop_ops {
 extern const struct loop_ops loop_uring_ops;
 extern const struct loop_ops loop_epoll_ops;
 
+/* The delays of one or several loops (loop_delay.h). */
+struct loop_delay_monitor {
+    pthread_mutex_t lock;
+    uint32_t loop_count; /* the last loop frees the monitor */
+    struct suspicion suspicion;
+    _Atomic uint64_t slow_until; /* a copy that shows changes without the lock */
+};
+
+struct loop_delays {
+    struct loop_delay_monitor *monitor;
+    struct suspicion copy;
+};
+
+void loop_delays_init(struct loop *loop);
+void loop_delays_done(struct loop *loop);
+/* Records a delay if `now` is well after `due`, and refreshes the loop's copy of the monitor. */
+void loop_delays_update(struct loop *loop, clk_ns due, clk_ns now);
+
 /* The state of one event loop. loop.h says which thread may use it. */
 struct loop {
     const struct loop_ops *ops;
@@ -144,6 +164,7 @@ struct loop {
     struct inflow_budget *inflow;
     struct rnd rnd;
     struct loop_stats stats;
+    struct loop_delays delays;
     size_t active;
     uint32_t early_ops;
     bool bound;

@@ -1,4 +1,5 @@
 /* The door on one edge: listening, following the node, sending at the end of a turn, stopping. */
+#include "loop/loop_delay.h"
 #include "setting/setting.h"
 #include "zookeeper/zk_priv.h"
 
@@ -99,7 +100,7 @@ static void on_event(struct node_listener *listener, enum node_event event)
         on_lagged(edge);
         break;
     case NODE_EVENT_LEADER: /* nobody could reach the cluster meanwhile */
-        session_leases_renew(&edge->keep.leases, loop_now(edge->loop));
+        session_leases_renew(&edge->keep.leases, loop_suspicion_now(edge->loop));
         break;
     case NODE_EVENT_STOPPING:
     case NODE_EVENT_SOFT:

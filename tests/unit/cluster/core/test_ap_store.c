@@ -19,6 +19,8 @@ struct host {
     bool paused;
     bool is_released; /* sends only the heartbeats of the released versions */
     int64_t skew_ms;
+    bool is_slow; /* its suspicion clock runs at a quarter of the speed */
+    clk_ns lag;
     struct buf inbox; /* sender, message */
     struct buf file;
     uint32_t changes;
@@ -34,6 +36,7 @@ static struct {
     clk_ns now;
     bool cut[NODES_MAX + 1][NODES_MAX + 1];
     uint64_t grant_ms; /* to what has not lapsed yet */
+    bool postpones;
     uint64_t sent_bytes;
 
     struct {
@@ -50,7 +53,8 @@ static struct ap_store *store_at(uint32_t id)
 static struct ap_time now_at(uint32_t id)
 {
     return (struct ap_time){net.now,
-                            WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms};
+                            WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms,
+                            net.hosts[id].lag};
 }
 
 static bool on_send(void *self, uint32_t to, struct bytes message)
@@ -83,6 +87,13 @@ static uint64_t on_due(void *self, const struct soft_record *record)
     return record->lapsed ? 0 : net.grant_ms;
 }
 
+static bool may_postpone(void *self, const struct soft_record *record)
+{
+    (void)self;
+    (void)record;
+    return net.postpones;
+}
+
 static void update_member_list(uint32_t id)
 {
     uint32_t all[NODES_MAX];
@@ -96,7 +107,7 @@ static void start_node(uint32_t id)
 {
     struct host *host = &net.hosts[id];
     const struct ap_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
-    const struct ap_env env = {host, on_send, on_changed, on_due};
+    const struct ap_env env = {host, on_send, on_changed, on_due, may_postpone};
     host->store = ap_store_new(&cfg, &env, now_at(id));
     struct reader r = reader_of(buf_bytes(&host->file));
     while (reader_left(&r) > 0) {
@@ -134,6 +145,7 @@ static void take_turns(void)
 {
     for (uint32_t id = 1; id <= net.count; id++) {
         struct host *host = &net.hosts[id];
+        host->lag += host->is_slow ? CLK_US(750) : 0;
         if (host->store == NULL || host->paused) {
             continue;
         }
@@ -499,6 +511,76 @@ static void a_pause_ends_no_lease_and_kills_nobody(void **state)
     run_for_ms(1000);
     assert_true(all_have("a", "1"));
     assert_int_equal(ap_store_reachability(store_at(1), 2), AP_REACHABLE);
+}
+
+static void a_slow_node_extends_leases_and_is_slow_to_declare_a_death(void **state)
+{
+    (void)state;
+    start_cluster(3);
+    put(1, "a", "1", 3000);
+    net.hosts[1].is_slow = true;
+    crash_node(3);
+    run_for_ms(6000);
+    assert_int_equal(ap_store_reachability(store_at(1), 3), AP_SILENT);
+    assert_int_equal(ap_store_reachability(store_at(2), 3), AP_DEAD);
+    assert_int_equal(ap_store_reachability(store_at(2), 1), AP_REACHABLE);
+    run_for_ms(5900);
+    assert_int_equal(ap_store_reachability(store_at(1), 3), AP_DEAD);
+    assert_true(all_have("a", "1"));
+    run_for_ms(200);
+    assert_true(all_have("a", NULL));
+}
+
+static void put_leases(uint32_t first, uint32_t end, uint64_t lease_ms)
+{
+    for (char key[16]; first < end; first++) {
+        (void)snprintf(key, sizeof(key), "%u", first);
+        put(1, key, "1", lease_ms);
+    }
+}
+
+static void leases_that_end_together_are_extended_once(void **state)
+{
+    (void)state;
+    net.postpones = true;
+    start_cluster(1);
+    put_leases(0, 40, 2000);
+    put_leases(40, 1000, 100 * LEASE_MS); /* leases of another kind do not hide the failure */
+    run_for_ms(3990);
+    assert_int_equal(counts_at(1).lapses, 0);
+    run_for_ms(1000);
+    assert_in_range(counts_at(1).lapses, 1, 39);
+    run_for_ms(1020);
+    assert_int_equal(counts_at(1).lapses, 40);
+}
+
+static void a_few_leases_among_many_expire_on_time(void **state)
+{
+    (void)state;
+    net.postpones = true;
+    start_cluster(1);
+    put_leases(0, 9, 2000);
+    run_for_ms(1000);
+    put_leases(9, 40, 2000);
+    run_for_ms(1010);
+    assert_int_equal(counts_at(1).lapses, 9);
+}
+
+static void the_loss_of_two_members_extends_leases_for_a_while(void **state)
+{
+    (void)state;
+    net.postpones = true;
+    start_cluster(5);
+    put(1, "a", "1", 3000);
+    crash_node(4);
+    crash_node(5);
+    run_for_ms(5900);
+    assert_true(all_have("a", "1"));
+    run_for_ms(25000);
+    assert_true(all_have("a", NULL));
+    put(1, "a", "1", 3000);
+    run_for_ms(3010);
+    assert_true(all_have("a", NULL));
 }
 
 static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
@@ -988,6 +1070,10 @@ int main(void)
         CASE(a_renewal_that_was_lost_on_its_way_still_counts),
         CASE(a_renewal_does_not_undo_a_retirement),
         CASE(a_pause_ends_no_lease_and_kills_nobody),
+        CASE(a_slow_node_extends_leases_and_is_slow_to_declare_a_death),
+        CASE(leases_that_end_together_are_extended_once),
+        CASE(a_few_leases_among_many_expire_on_time),
+        CASE(the_loss_of_two_members_extends_leases_for_a_while),
         CASE(nothing_is_taken_over_from_the_far_end_of_a_chain),
         CASE(a_removal_is_remembered_while_a_member_is_away),
         CASE(an_old_file_brings_no_forgotten_record_back),
