@@ -157,12 +157,18 @@
       "The service secrets were re-encrypted with the leader's current cluster secrets.")          \
     X(LOG_SECRETS_UNDECRYPTABLE, "sealed_unopened", ERROR,                                               \
       "The leader cannot decrypt some service secrets. The detail says what to do.")               \
+    X(LOG_EVENTS_DROPPED, "events_dropped", WARN, \
+      "Standard error did not accept data for a while, so some events are missing from it. Check " \
+      "the disk or the program that receives it.") \
     /* peers, membership and security */                                                           \
     X(LOG_PEER_UP, "peer_up", INFO,                                                                \
       "A connection to another node of the cluster was established.")                              \
     X(LOG_PEER_DOWN, "peer_down", WARN,                                                            \
       "The connection to another node of the cluster was lost, and this node reconnects. If the "  \
       "connection stays down, check the other node.")                                              \
+    X(LOG_PEER_RELAYED, "peer_relayed", WARN, \
+      "This node cannot reach another node directly, and is connected to it through a third node. " \
+      "Check the network between the two.") \
     X(LOG_PEERS_AWAITED, "peers_awaited", WARN,                                                    \
       "The node still knows no leader several seconds after startup. The event lists the "         \
       "missing peers and the addresses that it tries.")                                            \

@@ -5,6 +5,7 @@
 #include "log/log.h"
 
 #include "clk/clk_now.h"
+#include "log/log_queue.h"
 #include "log/log_tap.h"
 #include "text/text.h"
 
@@ -202,10 +203,7 @@ static void send_line(struct line *line)
     }
     log_tell_follower(bytes_of(line->text, line->len));
     int fd = atomic_load_explicit(&log_fd, memory_order_acquire);
-    ssize_t written;
-    do {
-        written = write(fd, line->text, line->len);
-    } while (written < 0 && errno == EINTR);
+    log_queue_write(fd, bytes_of(line->text, line->len));
 }
 
 /* Starts a line; false when the event's level is not wanted. */

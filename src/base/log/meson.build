@@ -1,1 +1,1 @@
-base_sources += files('log.c', 'log_tap.c')
+base_sources += files('log.c', 'log_queue.c', 'log_tap.c')

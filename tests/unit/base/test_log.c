@@ -1,5 +1,6 @@
 /* Tests of base/log: the line's form, quoting, levels, threads. */
 #include "log/log.h"
+#include "log/log_queue.h"
 
 #include "death.h"
 #include "test.h"
@@ -11,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 static const char *const symbols[LOG_ID_COUNT] = {
 #define X(id, name, level, sentence) #id,
@@ -261,6 +263,42 @@ static void levels_are_parsed_without_case(void **state)
     assert_int_equal(level, LOG_LEVEL_WARN);
 }
 
+enum {
+    FLOOD_LINES = 20000 /* more than a pipe and the queue hold together */
+};
+
+static void *flood_through_the_queue(void *unused)
+{
+    log_queue_use();
+    for (int i = 0; i < FLOOD_LINES; i++) {
+        log_event(LOG_PEER_UP, "node=%d", i);
+    }
+    return unused;
+}
+
+static void a_blocked_destination_does_not_block_a_thread_that_uses_the_queue(void **state)
+{
+    (void)state;
+    int ends[2];
+    pthread_t thread;
+    char line[LOG_LINE_MAX];
+    assert_int_equal(pipe(ends), 0);
+    log_init(ends[1], LOG_LEVEL_INFO);
+    assert_int_equal(pthread_create(&thread, NULL, flood_through_the_queue, NULL), 0);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+
+    FILE *reader = fdopen(ends[0], "r");
+    assert_non_null(reader);
+    long accounted = 0;
+    while (accounted < FLOOD_LINES) {
+        assert_non_null(fgets(line, sizeof(line), reader));
+        const char *count = strstr(line, "events_dropped count=");
+        accounted += count != NULL ? strtol(strchr(count, '=') + 1, NULL, 10) : 1;
+    }
+    assert_int_equal(accounted, FLOOD_LINES);
+    assert_int_equal(fclose(reader), 0); /* the writer thread may still be inside its last write */
+}
+
 int main(void)
 {
 #define LOG_TEST(name) cmocka_unit_test_setup_teardown(name, open_log, close_log)
@@ -277,6 +315,7 @@ int main(void)
         LOG_TEST(events_below_the_least_level_are_not_written),
         LOG_TEST(logging_keeps_errno),
         LOG_TEST(lines_of_several_threads_do_not_mix),
+        LOG_TEST(a_blocked_destination_does_not_block_a_thread_that_uses_the_queue),
         cmocka_unit_test(event_names_are_their_ids_in_lower_case),
         cmocka_unit_test(levels_are_parsed_without_case),
     };

@@ -14,6 +14,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import faultfs  # noqa: E402
 import rig  # noqa: E402
+import upstream  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM, LIBRARY = (pathlib.Path(argument).resolve() for argument in sys.argv[1:3])
@@ -67,6 +68,12 @@ def a_stalled_disk_moves_leadership_and_loses_nothing():
         keys, old = set(), cluster.wait_leader()
         others = [node for node in cluster.nodes if node is not old]
         write(old, keys, "before")
+        upstream.Instance("web", "web-1").register(others[0])
+
+        def gateway_status():
+            return rig.ask(old.gateway, "GET", "/", headers={"X-Service": "web"}).status
+
+        rig.wait_until("the gateway serves", lambda: gateway_status() == 200)
         old.disk.stall()
         started = time.monotonic()
         for number, node in enumerate(others):
@@ -78,6 +85,7 @@ def a_stalled_disk_moves_leadership_and_loses_nothing():
 
         def writes_on():
             write(others[len(keys) % 2], keys, f"on/{len(keys)}")
+            check(gateway_status() == 200, "the gateway of the stalled node failed a request")
             rig.check_calm(not old.leads() and heir.wait_status()["role"] == "leader", "leadership moved again while the disk hung")
             return len(keys) > 20 and time.monotonic() > started + STALL_S
 

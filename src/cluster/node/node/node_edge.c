@@ -1,5 +1,6 @@
 /* Edges: proposals and their results, the ring's other end, posts from other threads, events. */
 #include "check/check.h"
+#include "log/log_queue.h"
 #include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
@@ -299,6 +300,9 @@ static void on_lanes_closed(void *self)
 static void *thread_main(void *arg)
 {
     struct node_edge *edge = arg;
+    if (edge != node_duties(edge->node)) {
+        log_queue_use();
+    }
     loop_run(edge->loop);
     bool closed = edge->resting;
     if (!closed) {

@@ -10,8 +10,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -87,17 +89,47 @@ static enum err discard(struct store *store, struct err_note *note)
     return ERR_OK;
 }
 
-/* LMDB would make its lock file a sparse map: give it blocks, as the data. A lock file of an
+static off_t lock_file_bytes(const struct store *store)
+{
+    return (off_t)(store->cfg.readers_max + LOCK_SLOTS_EXTRA) * LOCK_SLOT_BYTES;
+}
+
+/* Every read writes to LMDB's reader table, which is a mapping of the lock file. A write to a
+ * mapped file can wait for the disk, so readers would stop when the disk stalls. The lock file is
+ * therefore a link to a file in memory. Returns false if this system does not allow that. */
+static bool link_lock_to_memory(const struct store *store)
+{
+    char path[32];
+    (void)snprintf(path, sizeof(path), "/proc/self/fd/%d", store->lock_memory_fd);
+    return store->lock_memory_fd >= 0 &&
+           ftruncate(store->lock_memory_fd, lock_file_bytes(store)) == 0 &&
+           access(path, R_OK | W_OK) == 0 && symlinkat(path, store->dir_fd, LOCK_NAME) == 0;
+}
+
+/* LMDB has its own descriptor by now, and the link would mislead whoever copies the directory. */
+static void unlink_lock_from_memory(struct store *store)
+{
+    char first = 0;
+    if (store->lock_memory_fd < 0) {
+        return;
+    }
+    if (readlinkat(store->dir_fd, LOCK_NAME, &first, 1) > 0) {
+        (void)unlinkat(store->dir_fd, LOCK_NAME, 0);
+    }
+    (void)close(store->lock_memory_fd);
+    store->lock_memory_fd = -1;
+}
+
+/* LMDB would make a lock file on disk a sparse map: give it blocks, as the data. A lock file of an
  * earlier process says nothing, the directory lock tells that nobody else is here. */
 static enum err create_lock_file(struct store *store, struct err_note *note)
 {
     enum err err = fs_remove(store->dir_fd, LOCK_NAME);
-    if (err == ERR_OK) {
+    if (err == ERR_OK && !link_lock_to_memory(store)) {
         int fd = openat(store->dir_fd, LOCK_NAME, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
         err = fd >= 0 ? ERR_OK : err_from_errno(errno);
         if (fd >= 0) {
-            off_t size = (off_t)(store->cfg.readers_max + LOCK_SLOTS_EXTRA) * LOCK_SLOT_BYTES;
-            int rc = posix_fallocate(fd, 0, size);
+            int rc = posix_fallocate(fd, 0, lock_file_bytes(store));
             err = rc == 0 ? ERR_OK : err_from_errno(rc);
             (void)close(fd);
         }
@@ -339,6 +371,7 @@ enum err store_open(const char *dir, const struct store_cfg *cfg, struct store *
     store->slots = mem_alloc_sparse(cfg->readers_max * sizeof(struct store_reader_slot));
     bool trusted = false;
     enum err err = lock_dir(store, note);
+    store->lock_memory_fd = err == ERR_OK ? memfd_create(LOCK_NAME, MFD_CLOEXEC) : -1;
     if (err == ERR_OK) {
         err = create_lock_file(store, note);
     }
@@ -348,6 +381,7 @@ enum err store_open(const char *dir, const struct store_cfg *cfg, struct store *
     if (err == ERR_OK && !trusted) {
         err = open_empty(store, note);
     }
+    unlink_lock_from_memory(store);
     if (err == ERR_OK) {
         err = open_database(store, note);
     }

@@ -21,8 +21,9 @@
  *   5. A read snapshot never changes, and the pages that it needs are not reused. A read that is
  *      never ended makes the file grow with every commit; store_stats counts such readers.
  *
- * Files in the directory: data.mdb and lock.mdb (LMDB's own), and clean (the mark, see
- * docs/internals/disk-format.md). The directory itself is locked (flock) while the store is open.
+ * Files in the directory: data.mdb (LMDB's own), and clean (the mark, see
+ * docs/internals/disk-format.md). LMDB's lock.mdb is in memory where the system allows it, so that
+ * reads never write to the disk. The directory itself is locked (flock) while the store is open.
  *
  * Limits: the map is only an address range, using neither memory nor disk, and it cannot grow while
  * any thread reads. So it is twice as large as the disk from the start, and the disk fills up first

@@ -106,6 +106,7 @@ struct store {
     uint32_t magic;
     struct store_cfg cfg;
     char *dir;
+    int lock_memory_fd; /* the file in memory behind LOCK_NAME, while store_open runs */
     int dir_fd;
     MDB_env *env;
     MDB_dbi dbi;

@@ -46,6 +46,25 @@ static void fresh_directory_is_empty_and_untrusted(void **state)
     close_store(store, false);
 }
 
+/* A write to a mapped file can wait for a stalled disk, and every read writes to the table. */
+static void the_reader_table_is_not_mapped_from_the_disk(void **state)
+{
+    struct fixture *f = *state;
+    struct store *store = open_store(f->dir, false);
+    FILE *maps = fopen("/proc/self/maps", "re");
+    assert_non_null(maps);
+    int tables = 0;
+    for (char line[1024]; fgets(line, sizeof(line), maps) != NULL;) {
+        if (strstr(line, "lock.mdb") != NULL) {
+            assert_non_null(strstr(line, "/memfd:"));
+            tables++;
+        }
+    }
+    assert_int_equal(fclose(maps), 0);
+    assert_int_equal(tables, 1);
+    close_store(store, false);
+}
+
 static void rows_survive_a_clean_stop(void **state)
 {
     struct fixture *f = *state;
@@ -1011,6 +1030,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(fresh_directory_is_empty_and_untrusted),
+        CASE(the_reader_table_is_not_mapped_from_the_disk),
         CASE(rows_survive_a_clean_stop),
         CASE(nothing_is_believed_after_an_unclean_stop),
         CASE(incomplete_content_gets_no_mark),
