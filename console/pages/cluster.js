@@ -103,7 +103,7 @@ function summary(source) {
 
 function buttons(member, status, room) {
   return member.state !== 'left' && [
-    member.role === 'voter' && !member.leader && actionButton(t`Transfer leadership`, actions.transfer(member, status)),
+    member.role === 'voter' && !member.leader && actionButton(t`Transfer leadership`, actions.transfer(member)),
     member.wish === 'voter' ? actionButton(t`Demote`, actions.demote(member)) : actionButton(t`Promote`, actions.promote(member)),
     room?.offers && (room.draining ? actionButton(t`Undrain`, actions.undrain(member)) : actionButton(t`Drain`, actions.drain(member))),
     actionButton(t`Remove`, actions.remove(member)),

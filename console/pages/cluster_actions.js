@@ -1,23 +1,15 @@
 /* What can be done to members, data groups and settings: actions for lib/action.js. */
 import { del, path, put } from '../lib/api.js';
-import { h } from '../lib/dom.js';
 import { words } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
-import { consoleAt, nameOf } from '../lib/nodes.js';
+import { nameOf } from '../lib/nodes.js';
 
 const choices = members => Object.fromEntries(members.map(member => [member.id, nameOf(member)]));
 
-/* Only the leader can hand over, and a page talks to its own node only. */
-export function transfer(member, status) {
-  const action = { title: t`Transfer leadership to ${nameOf(member)}`, command: ['members', 'transfer', member.id] };
-  if (status.role === 'leader') {
-    return { ...action, about: t`No requests fail during the transfer.`, run: () => put('/v1/flotilla/leader', { node: member.id }), done: t`Leadership transfer started` };
-  }
-  const leader = status.members.find(one => one.leader);
-  const there = leader && consoleAt(leader, status);
-  const its = there && h('a', { href: there }, t`the console of ${leader.name}`);
-  return { ...action, about: its ? t`Only the leader can transfer leadership. Run the command below, or open ${its}.` : t`Only the leader can transfer leadership. Run the command below.` };
-}
+export const transfer = member => ({
+  title: t`Transfer leadership to ${nameOf(member)}`, about: t`No requests fail during the transfer.`, command: ['members', 'transfer', member.id],
+  run: () => put('/v1/flotilla/leader', { node: member.id }), done: t`Leadership transfer started`,
+});
 
 export const promote = member => ({
   title: t`Promote ${nameOf(member)}`, about: t`The node becomes a voter once it has caught up with the leader.`, command: ['members', 'promote', member.id],

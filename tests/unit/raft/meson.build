@@ -9,7 +9,7 @@ rows = [
   {'layer': 'io', 'names': ['disk_loop'], 'backends': loop_backends, 'timeout': 120},
   {'layer': 'io', 'names': ['wal', 'wal_crash', 'wal_groups', 'wal_inspect', 'wal_scrub', 'identity'],
     'with': wal_rig, 'timeout': 120},
-  {'layer': 'node', 'names': ['peers', 'peers_join', 'lanes', 'lanes_far'],
+  {'layer': 'node', 'names': ['peers', 'peers_join', 'peers_relay', 'lanes', 'lanes_far'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'node', 'names': ['transfer'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600, 'link_args': '-Wl,--wrap=snapshot_sink_write'},

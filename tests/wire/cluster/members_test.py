@@ -488,14 +488,15 @@ def leadership_goes_where_it_is_sent():
         rig.check_calm(target.leads(), "the one that was named leads")
         hands_over(members_command(leader, "transfer"))
         wait_until("somebody else leads", lambda: target.wait_status()["role"] != "leader")
-        answer = rig.ask(target.http, "PUT", "/v1/flotilla/leader", b'{"node": 1}')
-        rig.check_calm(answer.status == 503 and answer.headers["X-Flotilla-Reason"] == "not_leader", answer.text())
         leader = cluster.wait_leader()
+        follower = next(node for node in cluster.nodes if node is not leader)
+        cluster.wait_caught_up(follower)
         for body, status, text in ((b'{"node": 99}', 404, "no such member"), (b'{"node": 999}', 400, ""), (b'{"nobody": 1}', 400, ""),
                                    (f'{{"node": {leader.number}}}'.encode(), 400, "that node is already the leader\"")):
-            answer = rig.ask(leader.http, "PUT", "/v1/flotilla/leader", body)
-            rig.check_calm(answer.status != 503, answer.text())
-            check(answer.status == status and text in answer.text(), f"{body}: {answer.status} {answer.text()}")
+            for node in (leader, follower):
+                answer = rig.ask(node.http, "PUT", "/v1/flotilla/leader", body)
+                rig.check_calm(answer.status != 503, answer.text())
+                check(answer.status == status and text in answer.text(), f"{body}: {answer.status} {answer.text()}")
 
 
 def a_rolling_restart_fails_no_request_that_is_tried_twice():

@@ -6,6 +6,7 @@ rows = {
   'wire_clocks': {'tags': ['released'], 'parts': 2, 'args': [flotilla_exe, wall_clock_lib], 'timeout': 900,
     'priority': 1},
   'wire_cluster_limits': {'tags': ['released']},
+  'wire_forward': {'timeout': 400},
   'wire_groups': {'parts': 2, 'timeout': 500, 'priority': 2},
   'wire_machines': {'tags': ['smoke'], 'timeout': 400},
   'wire_members': {'parts': 3, 'timeout': 400, 'priority': 2},

@@ -272,9 +272,7 @@ def the_lead_is_handed_over_and_a_server_leaves():
     heir, other = (node for node in shared["nodes"] if node is not leader)
     wait_until("all are healthy", lambda: call(other, "GET operator/autopilot/health", status=None).json()["FailureTolerance"] == 1)
     target = "operator/raft/transfer-leader?id=" + servers(other)[f"n{heir.number}"]["ID"]
-    sent = call(other, "POST " + target, status=None)
-    check_calm((sent.status, sent.headers.get("Location")) == (307, f"http://127.0.0.1:{leader.http}/v1/{target}"), f"{sent.status} {sent.headers}")
-    handed = call(leader, "POST " + target, status=None)
+    handed = call(other, "POST " + target, status=None)
     check_calm(handed.status == 200, f"{handed.status} {handed.text()}")
     equal(handed.json(), {"Success": True})
     wait_until("another one leads", lambda: any(row["Leader"] for name, row in servers(other).items() if name != f"n{leader.number}"))

@@ -30,6 +30,9 @@ static void write_peer(struct json_out *out, const struct node_status *status,
                        const struct node_peer_status *peer)
 {
     json_out_field_bool(out, "connected", peer->connected);
+    if (peer->via != 0) {
+        json_out_field_u64(out, "via", peer->via);
+    }
     json_out_key(out, "last_heard_ms");
     if (peer->last_heard_ms == UINT64_MAX) {
         json_out_null(out);

@@ -1,4 +1,5 @@
-/* Sends the same request to all cluster members, for `flotilla status` and `flotilla top`.
+/* Sends the same request to all cluster members, for `flotilla status` and `flotilla top`, or to
+ * the leader alone.
  *
  * The contacted node relays the request over its peer connections, because the HTTP ports of nodes
  * on other machines may be unreachable from the CLI. A member is queried directly at its own
@@ -143,4 +144,41 @@ json_t *cli_ask_members(const struct client *client, const json_t *members, cons
     query_members_directly(&queries, target);
     mem_free(queries.calls);
     return queries.responses;
+}
+
+/* ---- requests to the leader ------------------------------------------------------------------ */
+
+json_t *cli_leader_get(const struct client *client, const json_t *leader, const char *target)
+{
+    if (leader == NULL) {
+        return NULL;
+    }
+    json_t *members = json_array();
+    (void)json_array_append_new(members, json_deep_copy(leader));
+    json_t *responses = cli_ask_members(client, members, target);
+    json_t *response = json_array_get(responses, 0);
+    response = json_is_object(response) ? json_incref(response) : NULL;
+    json_decref(responses);
+    json_decref(members);
+    return response;
+}
+
+enum err cli_leader_put(const struct client *client, const json_t *leader, const char *target,
+                        const char *body, struct http_reply *ret_reply, struct err_note *note)
+{
+    struct client direct;
+    struct http_reply reply;
+    struct err_note unused = {{0}};
+    TRY(client_try(client, HTTP1_METHOD_PUT, bytes_of_str(target), bytes_of_str(body), ret_reply,
+                   note));
+    const struct bytes reason = http_reply_header(ret_reply, BYTES_LITERAL("X-Flotilla-Reason"));
+    const struct bytes address = bytes_of_str(client_text(leader, "http_address"));
+    if (bytes_eq_str(reason, err_name(ERR_NOT_LEADER)) &&
+        client_open_other(client, address, &direct) == CLIENT_OK &&
+        client_try(&direct, HTTP1_METHOD_PUT, bytes_of_str(target), bytes_of_str(body), &reply,
+                   &unused) == ERR_OK) {
+        http_reply_done(ret_reply);
+        *ret_reply = reply;
+    }
+    return ERR_OK;
 }

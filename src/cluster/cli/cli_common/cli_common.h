@@ -124,6 +124,14 @@ const json_t *cli_row(const json_t *rows, const char *key, uint64_t number);
  * to. A member that cannot be reached that way is queried directly at its own address. Returns an
  * array in the order of `members`; each element is the member's response or an error string. */
 json_t *cli_ask_members(const struct client *client, const json_t *members, const char *target);
+/* Sends GET `target` to the member whose row is `leader`, as cli_ask_members does. Returns the
+ * response, which the caller owns, or NULL if `leader` is NULL or has not responded. */
+json_t *cli_leader_get(const struct client *client, const json_t *leader, const char *target);
+/* Like client_try, for a PUT that the contacted node forwards to the leader. If that node cannot
+ * forward it, the request is sent to the HTTP address in the member row `leader`. */
+ERR_CHECKED enum err cli_leader_put(const struct client *client, const json_t *leader,
+                                    const char *target, const char *body,
+                                    struct http_reply *ret_reply, struct err_note *note);
 #define CLI_OTHER_NODE "a different node responds at its address"
 /* Sleeps for `ms` milliseconds, which must be less than 1000. */
 void cli_pause_ms(long ms);

@@ -150,10 +150,8 @@ int cli_groups_ls(const struct cli_call *call)
     return code;
 }
 
-int cli_groups_lost_without(const struct client *client, uint64_t node)
+void cli_groups_lost_without(const json_t *table, uint64_t node)
 {
-    json_t *table = NULL;
-    int code = client_json(client, bytes_of_str(TARGET), &table);
     const json_t *rows = json_object_get(table, "groups");
     size_t count = 0;
     for (size_t i = 0; i < json_array_size(rows); i++) {
@@ -170,8 +168,6 @@ int cli_groups_lost_without(const struct client *client, uint64_t node)
                      "%llu\" to restore them\n",
                      (unsigned long long)node);
     }
-    json_decref(table);
-    return code;
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */

@@ -35,33 +35,14 @@ static const json_t *leader_of(const json_t *table)
     return NULL;
 }
 
-/* The leader's view, or else that of the node that was asked; ret_client: who gave it. */
-static int ask_table(const struct client *first, json_t **ret_table, struct client *ret_client)
+/* The leader's view, or else that of the contacted node. */
+static int ask_table(const struct client *first, json_t **ret_table)
 {
     json_t *table = NULL;
-    json_t *better = NULL;
-    int code = client_json(first, bytes_of_str(TARGET), &table);
-    if (code != CLIENT_OK) {
-        return code;
-    }
-    *ret_client = *first;
-    const json_t *leader = leader_of(table);
-    struct client other;
-    struct http_reply reply;
-    struct err_note unused = {{0}};
-    if (leader != NULL &&
-        client_open_other(first, bytes_of_str(client_text(leader, "http_address")), &other) ==
-            CLIENT_OK &&
-        client_try(&other, HTTP1_METHOD_GET, bytes_of_str(TARGET), (struct bytes){NULL, 0}, &reply,
-                   &unused) == ERR_OK) {
-        if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &better) == ERR_OK) {
-            *ret_client = other;
-            json_decref(table);
-            table = better;
-        }
-        http_reply_done(&reply);
-    }
-    *ret_table = table;
+    CLIENT_TRY(client_json(first, bytes_of_str(TARGET), &table));
+    json_t *better = cli_leader_get(first, leader_of(table), TARGET);
+    *ret_table = better != NULL ? better : json_incref(table);
+    json_decref(table);
     return CLIENT_OK;
 }
 
@@ -145,14 +126,13 @@ static int print_table(const struct cli_work *work, const json_t *table, bool le
 int cli_members_ls(const struct cli_call *call)
 {
     struct cli_work work;
-    struct client leader;
     json_t *table = NULL;
     int code = cli_begin(call, 0, 0, &work);
     if (work.ended) {
         return code;
     }
     bool led = true;
-    code = ask_table(&work.client, &table, &leader);
+    code = ask_table(&work.client, &table);
     if (code == CLIENT_OK && leader_of(table) == NULL) {
         code = ask_without_leader(&work, &table, &led);
     }
@@ -227,12 +207,11 @@ static bool is_done(const struct wait *wait, const json_t *table)
 }
 
 /* A leader whose heir is busy soon leads on: who is cut off from writes for long is no leader. */
-static void ask_leader_again(const struct client *leader, const char *body)
+static void ask_leader_again(const struct client *first, const json_t *table, const char *body)
 {
     struct http_reply reply;
     struct err_note unused = {{0}};
-    if (client_try(leader, HTTP1_METHOD_PUT, bytes_of_str(LEADER_TARGET), bytes_of_str(body),
-                   &reply, &unused) == ERR_OK) {
+    if (cli_leader_put(first, leader_of(table), LEADER_TARGET, body, &reply, &unused) == ERR_OK) {
         http_reply_done(&reply);
     }
 }
@@ -245,8 +224,7 @@ static int wait_for(const struct cli_work *work, const struct wait *wait)
     bool begun = false;
     for (uint64_t i = 0; i < polls; i++) {
         json_t *table = NULL;
-        struct client leader;
-        int code = ask_table(&work->client, &table, &leader);
+        int code = ask_table(&work->client, &table);
         if (code != CLIENT_OK) {
             return code;
         }
@@ -260,6 +238,9 @@ static int wait_for(const struct cli_work *work, const struct wait *wait)
         standing = waits[0] != '\0' ? standing + 1 : 0;
         if (waits[0] != '\0') {
             (void)snprintf(reason, sizeof(reason), "%s", waits);
+        }
+        if (again && !done) {
+            ask_leader_again(&work->client, table, wait->leader);
         }
         json_decref(table);
         if (done) {
@@ -275,9 +256,6 @@ static int wait_for(const struct cli_work *work, const struct wait *wait)
             (void)printf("%s: change requested; %s\n", wait->word, reason);
             return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
         }
-        if (again) {
-            ask_leader_again(&leader, wait->leader);
-        }
         cli_pause_ms(POLL_MS);
     }
     return client_fail(&work->client, CLIENT_FAILED,
@@ -289,8 +267,7 @@ static int wait_for(const struct cli_work *work, const struct wait *wait)
 static int resolve(const struct cli_work *work, const char *word, bool unknown, uint64_t *ret_id)
 {
     json_t *table = NULL;
-    struct client leader;
-    int code = ask_table(&work->client, &table, &leader);
+    int code = ask_table(&work->client, &table);
     if (code != CLIENT_OK) {
         return code;
     }
@@ -311,21 +288,25 @@ int cli_member_id(const struct cli_work *work, const char *word, uint64_t *ret_i
     return resolve(work, word, false, ret_id);
 }
 
-/* Who says what is newest: the leader, when there is one. */
-static int find_leader(const struct cli_work *work, struct client *ret_leader)
+/* Reads `target` from the leader, whose state is the newest, if there is one. */
+static int read_newest(const struct cli_work *work, const char *target, json_t **ret_json)
 {
     json_t *table = NULL;
-    int code = ask_table(&work->client, &table, ret_leader);
+    CLIENT_TRY(ask_table(&work->client, &table));
+    *ret_json = cli_leader_get(&work->client, leader_of(table), target);
     json_decref(table);
-    return code;
+    return *ret_json != NULL ? CLIENT_OK
+                             : client_json(&work->client, bytes_of_str(target), ret_json);
 }
 
 /* Who was dead has given nothing away before it went. */
 static int tell_lost_groups(const struct cli_work *work, uint64_t id)
 {
-    struct client leader;
-    int code = find_leader(work, &leader);
-    return code == CLIENT_OK ? cli_groups_lost_without(&leader, id) : code;
+    json_t *groups = NULL;
+    CLIENT_TRY(read_newest(work, "/v1/flotilla/groups", &groups));
+    cli_groups_lost_without(groups, id);
+    json_decref(groups);
+    return CLIENT_OK;
 }
 
 static int ask_for(const struct cli_work *work, enum http1_method method, const char *body,
@@ -403,11 +384,7 @@ int cli_members_demote(const struct cli_call *call)
 static int was_worker(const struct cli_work *work, uint64_t id, bool *ret_worker)
 {
     json_t *table = NULL;
-    struct client leader;
-    int code = find_leader(work, &leader);
-    if (code == CLIENT_OK) {
-        code = client_json(&leader, BYTES_LITERAL("/v1/flotilla/members?all"), &table);
-    }
+    int code = read_newest(work, "/v1/flotilla/members?all", &table);
     *ret_worker = strcmp(client_text(row_of_id(table, id), "wish"), "worker") == 0;
     json_decref(table);
     return code;
@@ -439,6 +416,19 @@ int cli_members_add(const struct cli_call *call)
     return ask_for(&work, HTTP1_METHOD_PUT, body, &wait);
 }
 
+static int request_transfer(const struct client *first, const json_t *leader, const char *body)
+{
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    enum err err = cli_leader_put(first, leader, LEADER_TARGET, body, &reply, &note);
+    if (err != ERR_OK) {
+        return client_unanswered(first, err, &note);
+    }
+    int code = reply.status == 200 ? CLIENT_OK : client_refused(first, &reply);
+    http_reply_done(&reply);
+    return code;
+}
+
 int cli_members_transfer(const struct cli_call *call)
 {
     struct cli_work work;
@@ -447,8 +437,7 @@ int cli_members_transfer(const struct cli_call *call)
         return code;
     }
     json_t *table = NULL;
-    struct client leader;
-    code = ask_table(&work.client, &table, &leader);
+    code = ask_table(&work.client, &table);
     if (code != CLIENT_OK) {
         return code;
     }
@@ -464,7 +453,6 @@ int cli_members_transfer(const struct cli_call *call)
                         .word = "leadership:",
                         .became = "transferred to another node",
                         .not = client_number(present, "id")};
-    json_decref(table);
     if (work.words.count > 0) {
         wait.word = work.words.at[0];
         wait.became = "is now the leader";
@@ -474,9 +462,8 @@ int cli_members_transfer(const struct cli_call *call)
     (void)snprintf(body, sizeof(body), "{\"node\": %llu}", (unsigned long long)wait.id);
     wait.leader = body;
     if (code == CLIENT_OK) {
-        leader.command = call->title;
-        code =
-            client_do(&leader, HTTP1_METHOD_PUT, bytes_of_str(LEADER_TARGET), bytes_of_str(body));
+        code = request_transfer(&work.client, present, body);
     }
+    json_decref(table);
     return code == CLIENT_OK ? wait_for(&work, &wait) : code;
 }

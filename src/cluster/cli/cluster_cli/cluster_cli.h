@@ -38,9 +38,9 @@ static inline struct cluster_cli_options *cluster_options(const struct cli_work 
 /* Resolves a cluster member's name or ID to its ID. Prints an error and returns CLIENT_FAILED if
  * there is no such member. */
 int cli_member_id(const struct cli_work *work, const char *word, uint64_t *ret_id);
-/* Prints the data groups, if any, that are lost because `node` was removed. `client` must be
- * connected to the leader. */
-int cli_groups_lost_without(const struct client *client, uint64_t node);
+/* Prints the data groups, if any, that are lost because `node` was removed. `table` is the
+ * leader's response to GET /v1/flotilla/groups. */
+void cli_groups_lost_without(const json_t *table, uint64_t node);
 /* If the cluster is not at the highest feature level, appends a line that says what the raise is
  * waiting for. `level` is the "level" object of a status response. */
 enum err cli_add_level(const json_t *level, struct buf *to);

@@ -615,6 +615,11 @@ struct node_ask {
  * returns ERR_TOO_LARGE or ERR_FULL, nothing was sent. */
 ERR_CHECKED enum err node_ask_start(struct node_edge *edge, raft_node_id to, struct bytes target,
                                     struct node_ask *request);
+/* Requests that the node `leader` transfers the leadership of group 1, as by node_transfer_start.
+ * The `status` of the response is the enum err of the transfer. The request fails with
+ * ERR_UNSUPPORTED if that node's binary is below feature level 4. */
+ERR_CHECKED enum err node_transfer_forward(struct node_edge *edge, raft_node_id leader,
+                                           raft_node_id to, struct node_ask *request);
 /* Cancels the request's callback. */
 void node_remote_cancel(struct node_ask *request);
 
@@ -681,6 +686,7 @@ struct node_status {
     struct node_peer_status {
         raft_node_id id;
         bool connected;
+        raft_node_id via; /* the node that relays the connection; 0 if there is none */
         bool trusted;
         /* Feature level of the peer's binary as last reported; 0 if not reported since this node
          * started. */

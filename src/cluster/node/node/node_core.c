@@ -420,6 +420,9 @@ static enum err peers_frame(void *self, raft_node_id from, enum peers_channel ch
     if (kind == PEERS_FRAME_SNAPSHOT) {
         return transfer_frame(node->transfer, from, body);
     }
+    if (kind == PEERS_FRAME_TRANSFER) {
+        return node_transfer_receive(node, from, body);
+    }
     if (kind == PEERS_FRAME_ANSWER) {
         return node_ask_answered(node, from, body);
     }

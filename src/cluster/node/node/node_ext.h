@@ -146,6 +146,8 @@ uint64_t node_peer_suspicion_ms(const struct node_edge *edge, raft_node_id peer)
 /* True if this node leads the meta group and has committed an entry of its own term. The result may
  * be slightly stale. Callable on any edge thread. */
 bool node_is_leader(const struct node *node);
+/* Returns the leader of group 1 as this node knows it, or 0. May be called on any thread. */
+raft_node_id node_leader(const struct node *node);
 
 /* Set and get the node's health checker, which node_lease_renew uses; NULL if none is running. */
 struct health;

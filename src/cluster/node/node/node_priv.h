@@ -363,6 +363,9 @@ void node_remote_reply_busy(struct node_edge *edge, raft_node_id from, struct by
 /* Responds "busy" to a request because the controller thread is overloaded. Runs on the core
  * thread. */
 void node_ask_refuse(struct node *node, raft_node_id from, struct bytes question);
+/* Handles a PEERS_FRAME_TRANSFER. Returns ERR_BAD_INPUT if the frame is malformed. */
+ERR_CHECKED enum err node_transfer_receive(struct node *node, raft_node_id from,
+                                           struct bytes frame);
 void node_ask_on_msg(struct node *node, const struct core_msg *msg);
 /* Routes a response frame to the edge that sent the request. Returns ERR_BAD_INPUT if the frame is
  * malformed. */

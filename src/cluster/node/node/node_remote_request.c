@@ -2,9 +2,10 @@
  * thread. On the remote node, control/api_relay produces the response.
  *
  * Frames:
- *   ASK:     tag u64 | timeout in ms u32 | target of a GET
- *   PROPOSE: tag u64 | see node_forward.c
- *   ANSWER:  tag u64 | status u16 | fields u8 | {name, value: blobs} ... | body
+ *   ASK:      tag u64 | timeout in ms u32 | target of a GET
+ *   PROPOSE:  tag u64 | see node_forward.c
+ *   TRANSFER: tag u64 | id of the new leader of group 1 u32
+ *   ANSWER:   tag u64 | status u16 | fields u8 | {name, value: blobs} ... | body
  *
  * Status 0 means that the API did not respond, and the body says why. ANSWER_BUSY means that the
  * request was not processed. */
@@ -22,6 +23,8 @@ enum {
     /* minimum feature level; older versions close the connection on an unknown frame */
     LEVEL_OF_RELAY = 2
 };
+
+#define TRANSFER_TIMEOUT CLK_S(10)
 
 /* ---- on an edge thread ----------------------------------------------------------------------- */
 
@@ -87,11 +90,27 @@ enum err node_ask_start(struct node_edge *edge, raft_node_id to, struct bytes ta
     return err;
 }
 
-static void encode_busy_response(struct bytes question, uint8_t dest[ANSWER_HEAD])
+enum err node_transfer_forward(struct node_edge *edge, raft_node_id leader, raft_node_id to,
+                               struct node_ask *request)
+{
+    CHECK(request->done != NULL && leader != edge->node->cfg.id);
+    struct buf question;
+    buf_init(&question, sizeof(uint32_t));
+    struct writer w = writer_of(&question);
+    write_u32(&w, to);
+    CHECK(w.err == ERR_OK);
+    request->to = leader;
+    request->time = TRANSFER_TIMEOUT;
+    enum err err = node_remote_send(request, edge, PEERS_FRAME_TRANSFER, &question);
+    buf_done(&question);
+    return err;
+}
+
+static void encode_empty_response(struct bytes question, uint16_t status, uint8_t dest[ANSWER_HEAD])
 {
     memset(dest, 0, ANSWER_HEAD);
     memcpy(dest, question.data, TAG_BYTES);
-    put_u16(dest + TAG_BYTES, ANSWER_BUSY);
+    put_u16(dest + TAG_BYTES, status);
 }
 
 void node_remote_reply_busy(struct node_edge *edge, raft_node_id from, struct bytes question)
@@ -100,7 +119,7 @@ void node_remote_reply_busy(struct node_edge *edge, raft_node_id from, struct by
     if (question.len < TAG_BYTES || edge->resting) {
         return;
     }
-    encode_busy_response(question, busy);
+    encode_empty_response(question, ANSWER_BUSY, busy);
     enum err err = node_frame_send(edge, from, PEERS_FRAME_ANSWER, bytes_of(busy, sizeof(busy)));
     /* on ERR_FULL the requester waits until its deadline */
     CHECK(err == ERR_OK || err == ERR_FULL);
@@ -170,10 +189,11 @@ void node_ask_on_msg(struct node *node, const struct core_msg *msg)
         node_core_frame(node, msg->to, msg->frame_kind, bytes_of(msg->bytes, msg->body_len));
         return;
     }
+    const uint32_t level = msg->frame_kind == PEERS_FRAME_TRANSFER ? LEVEL_FOURTH : LEVEL_OF_RELAY;
     enum err err = peers_status_get(node->peers, msg->to, &peer);
     if (err == ERR_OK && !peer.connected) {
         err = ERR_CLOSED;
-    } else if (err == ERR_OK && peer.level < LEVEL_OF_RELAY) {
+    } else if (err == ERR_OK && peer.level < level) {
         err = ERR_UNSUPPORTED;
     } else if (err == ERR_OK && !peers_send(node->peers, msg->to, PEERS_LOG, msg->frame_kind,
                                             bytes_of(msg->bytes, msg->body_len))) {
@@ -188,10 +208,25 @@ void node_ask_refuse(struct node *node, raft_node_id from, struct bytes question
 {
     uint8_t busy[ANSWER_HEAD];
     if (question.len >= TAG_BYTES && from != node->cfg.id) {
-        encode_busy_response(question, busy);
+        encode_empty_response(question, ANSWER_BUSY, busy);
         (void)peers_send(node->peers, from, PEERS_LOG, PEERS_FRAME_ANSWER,
                          bytes_of(busy, sizeof(busy)));
     }
+}
+
+enum err node_transfer_receive(struct node *node, raft_node_id from, struct bytes frame)
+{
+    uint8_t response[ANSWER_HEAD];
+    if (frame.len < TAG_BYTES + sizeof(uint32_t) || get_u32(frame.data + TAG_BYTES) > NODE_ID_MAX) {
+        return ERR_BAD_INPUT;
+    }
+    enum err err = engine_transfer(node->engine, loop_now(node->core.loop), META_GROUP,
+                                   get_u32(frame.data + TAG_BYTES));
+    encode_empty_response(frame, (uint16_t)err, response);
+    /* If the response is lost, the requester waits until its deadline. */
+    (void)peers_send(node->peers, from, PEERS_LOG, PEERS_FRAME_ANSWER,
+                     bytes_of(response, sizeof(response)));
+    return ERR_OK;
 }
 
 enum err node_ask_answered(struct node *node, raft_node_id from, struct bytes frame)

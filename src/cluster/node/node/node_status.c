@@ -20,6 +20,7 @@ static void publish_peers(struct node *node, struct node_status *status)
         struct node_peer_status *out = &status->peers[status->peer_count++];
         *out = (struct node_peer_status){.id = id,
                                          .connected = seen.connected,
+                                         .via = seen.via,
                                          .trusted = engine_trusts(node->engine, id),
                                          .storage_id = seen.storage_id,
                                          .level = seen.level,
@@ -223,6 +224,11 @@ bool node_is_cut_off(const struct node *node)
                        now >= side.whole_until + CLK_MS(NODE_SILENT_MS) &&
                        atomic_load_explicit(&node->leader, memory_order_relaxed) == 0;
     return is_minority || (since != 0 && now >= since + CLK_MS(NODE_SILENT_MS));
+}
+
+raft_node_id node_leader(const struct node *node)
+{
+    return atomic_load_explicit(&node->leader, memory_order_relaxed);
 }
 
 bool node_is_leader(const struct node *node)

@@ -7,6 +7,7 @@
 #include "consul_acl/consul_acl.h"
 #include "external_node/external_node_departed.h"
 #include "filter/filter.h"
+#include "level/level.h"
 #include "member/member_autopilot.h"
 #include "process/process.h"
 #include "text/text.h"
@@ -213,8 +214,8 @@ void consul_raft_peer(const struct web_ask *request)
     respond_using_servers(request, remove_peer);
 }
 
-/* Redirects the client to the leader, because only the leader can transfer leadership. Rejects the
- * request if the client cannot reach the leader. */
+/* Redirects the client to the leader, which may not accept a forwarded transfer below feature level
+ * 4. Rejects the request if the client cannot reach the leader. */
 static void redirect_to_leader(const struct web_ask *request, const struct member *leader,
                                const struct server_row *to)
 {
@@ -246,7 +247,8 @@ static void transfer_leadership(const struct web_ask *request, const struct raft
     }
     for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
          row++) {
-        if (row->leads && row->member.node == consul_cfg(request)->id) {
+        if (row->leads && (row->member.node == consul_cfg(request)->id ||
+                           node_level(request->frontend->web->node) >= LEVEL_FOURTH)) {
             web_lead(request, to == NULL ? 0 : to->member.node, "Success");
             return;
         }

@@ -47,6 +47,7 @@ static void on_tick(struct loop_timer *timer)
     struct peers *peers = CONTAINER_OF(timer, struct peers, tick);
     clk_ns now = loop_now(peers->loop);
     loop_timer_round(peers->loop, &peers->tick, CLK_MS(PEERS_ALIVE_MS), on_tick);
+    peers_detour_tick(peers);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         if (peers->peers[i].id != 0 && peers->peers[i].id < peers->self) {
             peers_dial_lower(&peers->peers[i]);

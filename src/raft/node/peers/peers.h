@@ -4,7 +4,8 @@
  * Each pair of nodes has exactly one LOG connection (Raft, proposals, leases) and one BULK
  * connection (snapshots), so a snapshot never delays a heartbeat. The node with the lower id dials
  * at once; the other node dials after waiting for up to a second. The node that dialled LOG also
- * dials the other connections. peers_search.c searches for peers whose address has changed.
+ * dials the other connections. peers_search.c searches for peers whose address has changed. Two
+ * nodes that cannot reach each other connect through a third (peers_detour.c, peers_relay.c).
  *
  * Each connection begins with a hello from both sides. A peer of another cluster, with another
  * protocol version or with this node's own id is rejected with a reason before anything else is
@@ -37,7 +38,8 @@
  *       68    4 lowest feature level of all binaries that have started on the directory
  *       72    1 number of the node's edge threads that need a lane; 0 if missing
  *       73    1 number of this lane
- *       74      later versions may append; ignored
+ *       74    4 id of the node that relays this connection; missing if it is direct
+ *       78      later versions may append; ignored
  *
  * Two nodes have as many lanes (lanes.h) as the larger of their numbers of edge threads. Lanes are
  * dialled like BULK, and handed over (env->lane) once both sides are identified. No lanes are
@@ -114,6 +116,11 @@ enum peers_frame_kind {
     PEERS_FRAME_PROPOSE = 13, /* LOG, from feature level 2: a forwarded proposal (node_forward.c) */
     PEERS_FRAME_CLOCK = 14,   /* LOG, between binaries of feature level 3 or later: see clocks.h */
     PEERS_FRAME_PROBLEMS = 15, /* LOG, between binaries of feature level 4: problem_report.h */
+    /* The following four kinds are sent between binaries of feature level 4 or later. */
+    PEERS_FRAME_RELAY = 16,       /* sent instead of a hello, and its response (peers_relay.c) */
+    PEERS_FRAME_RELAY_QUERY = 17, /* LOG: consumed by this module (peers_detour.c) */
+    PEERS_FRAME_RELAY_OFFER = 18, /* LOG: the response to a RELAY_QUERY */
+    PEERS_FRAME_TRANSFER = 19,    /* LOG: a leadership transfer (node_remote_request.c) */
     PEERS_FRAME_KINDS
 };
 
@@ -235,6 +242,7 @@ void peers_reset(struct peers *peers, raft_node_id node);
 struct peers_status {
     bool connected;
     bool trusted;
+    raft_node_id via;    /* the node that relays the connections; 0 if there is none */
     uint64_t storage_id; /* valid only while connected */
     uint32_t level;      /* feature level that the peer's binary last reported; 0 if it never has */
     /* lowest feature level ever run on the peer's directory; 0 if never reported */

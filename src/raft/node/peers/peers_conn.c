@@ -71,6 +71,12 @@ void peers_conn_drop(struct peers_conn *conn, const char *reason)
         peers_link_lost(link, reason);
         return;
     }
+    if (conn->partner != NULL) {
+        peers_relay_unpair(conn);
+    }
+    if (conn->state == PEERS_RELAYING) {
+        return;
+    }
     CHECK(conn->peers->stranger_count > 0);
     conn->peers->stranger_count--;
     if (conn->asker != NULL) {
@@ -127,6 +133,9 @@ void peers_conn_last_word(struct peers_conn *conn, uint8_t kind, struct bytes bo
 {
     struct loop *loop = conn->peers->loop;
     CHECK(conn->link == NULL && conn->state != PEERS_REFUSING && !conn->closing);
+    if (conn->partner != NULL) {
+        peers_relay_unpair(conn);
+    }
     conn->state = PEERS_REFUSING;
     if (peers_secure_can_say(conn)) {
         (void)peers_conn_queue(conn, kind, body);
@@ -206,6 +215,8 @@ static void on_sent(struct tcp_send_req *req, enum err err)
         send_last(conn);
     } else if (conn->state == PEERS_LEAVING) {
         peers_lane_leave(conn);
+    } else if (conn->state == PEERS_RELAYING) {
+        peers_relay_sent(conn);
     } else if (conn->tls != NULL) {
         peers_conn_flush(conn); /* the turn's end knows those with a link only */
     }
@@ -269,8 +280,10 @@ static bool head_is_allowed(struct peers_conn *conn, const uint8_t *head)
         return true;
     }
     bool known = kind == PEERS_FRAME_HELLO ||
-                 kind == (conn->dialled ? PEERS_FRAME_REFUSE : PEERS_FRAME_JOIN);
-    bool silent = conn->state == PEERS_JOINING || conn->state == PEERS_LEAVING;
+                 kind == (conn->dialled ? PEERS_FRAME_REFUSE : PEERS_FRAME_JOIN) ||
+                 (kind == PEERS_FRAME_RELAY && (!conn->dialled || conn->awaits_relay));
+    bool silent = conn->state == PEERS_JOINING || conn->state == PEERS_LEAVING ||
+                  conn->state == PEERS_RELAY_PENDING;
     if (silent || len > PEERS_HELLO_BYTES_MAX || !known) {
         peers_conn_drop(conn, "the received data is not the hello of a Flotilla node");
         return false;
@@ -321,7 +334,12 @@ static void open_frame(struct peers_conn *conn, uint8_t kind, struct bytes body)
         peers_refused(conn, body);
         return;
     }
-    if (kind == PEERS_FRAME_HELLO || kind == PEERS_FRAME_JOIN || kind == PEERS_FRAME_JOINED) {
+    if (kind == PEERS_FRAME_RELAY_QUERY || kind == PEERS_FRAME_RELAY_OFFER) {
+        peers_detour_frame(conn, kind, body);
+        return;
+    }
+    if (kind == PEERS_FRAME_HELLO || kind == PEERS_FRAME_JOIN || kind == PEERS_FRAME_JOINED ||
+        kind == PEERS_FRAME_RELAY) {
         peers_conn_drop(conn, "received a second hello");
         return;
     }
@@ -344,6 +362,10 @@ static void whole_frame(struct peers_conn *conn, const uint8_t *frame, size_t si
         open_frame(conn, kind, body);
     } else if (conn->asker != NULL) {
         peers_join_answered(conn, kind, body);
+    } else if (conn->awaits_relay) {
+        peers_relay_response(conn, kind);
+    } else if (kind == PEERS_FRAME_RELAY) {
+        peers_relay_accept(conn, body);
     } else if (conn->probe) {
         peers_search_rejected(conn, body);
         peers_conn_drop(conn, "the peer has responded");

@@ -22,12 +22,18 @@ static void on_peer_connect(struct tcp_conn *tcp, enum err err)
         peers_conn_drop(conn, net_error_text(err));
         return;
     }
+    if (conn->partner != NULL) {
+        peers_relay_connected(conn);
+        return;
+    }
     peers_conn_start(conn);
     if (conn->closing) {
         return;
     }
     if (conn->asker != NULL) {
         peers_join_ask(conn);
+    } else if (conn->via != 0) {
+        peers_relay_request(conn);
     } else if (conn->probe) {
         peers_hello_send(conn, 0, PEERS_LOG);
         peers_conn_flush(conn);
@@ -47,15 +53,21 @@ void peers_conn_dial(struct peers_conn *conn, const struct net_addr *addr)
                 on_peer_connect);
 }
 
-static void dial(struct peers_link *link)
+void peers_dial(struct peers_link *link, raft_node_id via)
 {
     struct peers_peer *peer = link->peer;
+    const struct peers_peer *first_hop = via != 0 ? peers_find(peer->peers, via) : peer;
     CHECK(link->conn == NULL);
+    if (first_hop == NULL || first_hop->addr.len == 0) {
+        peers_dial_again(link);
+        return;
+    }
     struct peers_conn *conn = peers_conn_new(peer->peers);
     conn->link = link;
     conn->number = link->number;
     link->conn = conn;
-    peers_conn_dial(conn, &peer->addr);
+    conn->via = via;
+    peers_conn_dial(conn, &first_hop->addr);
 }
 
 static bool is_beyond_a_cut(const struct peers_peer *peer)
@@ -72,16 +84,16 @@ void peers_dial_lower(struct peers_peer *peer)
         return;
     }
     peer->ask_at = link->refusals > 0 ? now + CLK_MS(PEERS_ASK_AFTER_MS) : 0;
-    dial(link);
+    peers_dial(link, 0);
 }
 
 static void on_redial(struct loop_timer *timer)
 {
     struct peers_link *link = CONTAINER_OF(timer, struct peers_link, redial);
-    if (is_beyond_a_cut(link->peer) || link->peer->addr.len == 0) {
+    if (is_beyond_a_cut(link->peer)) {
         peers_dial_again(link);
     } else {
-        dial(link);
+        peers_dial(link, link->peer->status.via); /* BULK and lanes take the path of LOG */
     }
 }
 
@@ -124,6 +136,8 @@ static void peer_down(struct peers_peer *peer, const char *reason)
     struct peers *peers = peer->peers;
     peer->up = false;
     peer->trusted = false;
+    peer->status.via = 0;
+    peer->detour.lost_at = loop_now(peers->loop);
     peer->ask_at = 0;
     loop_timer_cancel(peers->loop, &peer->links[PEERS_BULK].redial);
     if (peer->links[PEERS_BULK].conn != NULL) {
@@ -156,7 +170,7 @@ static void drop_oldest_stranger(struct peers *peers)
 {
     LIST_FOREACH (link, &peers->conns) {
         struct peers_conn *conn = CONTAINER_OF(link, struct peers_conn, link_all);
-        if (conn->link == NULL && !conn->closing) {
+        if (conn->link == NULL && !conn->closing && conn->state != PEERS_RELAYING) {
             peers_conn_drop(conn, "too many connections without a hello");
             return;
         }
@@ -228,6 +242,7 @@ void peers_log_stranger(struct peers *peers, const char *from, const char *reaso
 void peers_note_refusal(struct peers_peer *peer, const char *reason)
 {
     char text[ERR_NOTE_MAX];
+    peer->detour.rejected_at = loop_now(peer->peers->loop);
     (void)snprintf(text, sizeof(text), "%s", reason);
     if (strcmp(text, peer->status.refused) != 0) {
         memcpy(peer->status.refused, text, sizeof(text));

@@ -15,6 +15,7 @@ enum {
     HELLO_MAGIC = 0x50544c46, /* "FLTP" */
     HELLO_VERSION = 1,
     HELLO_BYTES = 74,
+    HELLO_BYTES_RELAYED = 78,
     HELLO_BYTES_LEVEL = 72, /* before there were lanes */
     HELLO_BYTES_FIRST = 64, /* of programs of the first level */
     HELLO_FRESH = 1,
@@ -31,6 +32,7 @@ struct hello {
     bool dials_lower; /* it also dials BULK and lanes when its id is the higher one */
     uint8_t lanes;    /* that it wants */
     uint8_t number;   /* of this one */
+    raft_node_id via; /* the relay; 0 if the connection is direct */
     struct engine_hello engine;
 };
 
@@ -40,7 +42,7 @@ void peers_hello_send(struct peers_conn *conn, raft_node_id to, enum peers_chann
     struct engine_hello mine = {0};
     peers->env.hello(peers->env.self, to, &mine);
     CHECK(mine.node == peers->self);
-    uint8_t body[HELLO_BYTES];
+    uint8_t body[HELLO_BYTES_RELAYED];
     put_u32(body, HELLO_MAGIC);
     put_u16(body + 4, HELLO_VERSION);
     body[6] = (uint8_t)channel;
@@ -57,7 +59,9 @@ void peers_hello_send(struct peers_conn *conn, raft_node_id to, enum peers_chann
     put_u32(body + 68, mine.lowest_level);
     body[72] = (uint8_t)peers->lanes;
     body[73] = conn->number;
-    bool queued = peers_conn_queue(conn, PEERS_FRAME_HELLO, bytes_of(body, sizeof(body)));
+    put_u32(body + 74, conn->via);
+    size_t len = conn->via != 0 ? HELLO_BYTES_RELAYED : HELLO_BYTES;
+    bool queued = peers_conn_queue(conn, PEERS_FRAME_HELLO, bytes_of(body, len));
     CHECK(queued); /* the first frame of a connection */
 }
 
@@ -90,6 +94,7 @@ static enum err hello_decode(struct bytes body, struct hello *ret_hello, struct 
         .dials_lower = (p[7] & HELLO_DIALS_LOWER) != 0,
         .lanes = tells_lanes ? p[72] : 0,
         .number = tells_lanes ? p[73] : 0,
+        .via = body.len >= HELLO_BYTES_RELAYED ? get_u32(p + 74) : 0,
         .engine = {.node = get_u32(p + 12),
                    .cluster_id = get_u64(p + 16),
                    .storage_id = get_u64(p + 24),
@@ -244,6 +249,7 @@ static void opened(struct peers_conn *conn, struct peers_link *link, const struc
     conn->opened_at = loop_now(peers->loop);
     link->conn = conn;
     if (!conn->dialled) {
+        conn->via = hello->via <= RAFT_NODE_ID_MAX ? hello->via : 0;
         peers_hello_send(conn, peer->id, link->channel);
     }
     peer->status.refused[0] = '\0';
@@ -254,9 +260,9 @@ static void opened(struct peers_conn *conn, struct peers_link *link, const struc
         return;
     }
     loop_timer_cancel(peers->loop, &link->redial);
-    peer->addr = conn->dialled ? conn->addr : peer->addr;
     peer->dialled = conn->dialled;
-    peer->verified = conn->dialled;
+    peer->verified = conn->dialled && conn->via == 0;
+    peer->addr = peer->verified ? conn->addr : peer->addr;
     peer->mute = false;
     peer->up = true;
     peer->trusted = trusted;
@@ -264,6 +270,7 @@ static void opened(struct peers_conn *conn, struct peers_link *link, const struc
     peer->lane_count = hello->lanes;
     log_event(LOG_PEER_UP, "node=%u addr=%s trusted=%s note=%s", peer->id, conn->from,
               trusted ? "yes" : "no", note->text);
+    peers_detour_opened(peer, conn->via);
     if (conn->dialled) {
         peers_dial_soon(&peer->links[PEERS_BULK], 0);
         peers_lanes_begin(peer);

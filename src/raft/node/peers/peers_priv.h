@@ -8,7 +8,8 @@
  *
  * A link is one channel of one peer. It has at most one connection, which is either being dialled
  * or open. Accepted connections that have not identified themselves belong to no link and are
- * counted as "strangers".
+ * counted as "strangers". A connection that this node relays for others belongs to no link either,
+ * and is a stranger until it is RELAYING.
  *
  * Invariants:
  *   1. conn->link != NULL and link->conn == conn for every dialled or open connection that is not
@@ -28,6 +29,7 @@
 enum {
     PEERS_HEAD_BYTES = 9,
     PEERS_STRANGERS_MAX = 64,
+    PEERS_RELAYS_MAX = 512, /* connections that this node relays for others */
     PEERS_BACKOFF_MIN_MS = 20,
     PEERS_BACKOFF_MAX_MS = 500,
     PEERS_REFUSALS_MAX = 20, /* after this many rejections, use PEERS_BACKOFF_REFUSED_MS */
@@ -62,9 +64,11 @@ enum peers_conn_state {
     PEERS_CONNECTING,
     PEERS_GREETING, /* waits for the other side's hello */
     PEERS_OPEN,
-    PEERS_JOINING,  /* a join request on this connection is waiting for its response */
-    PEERS_LEAVING,  /* a lane that is handed over once its last write here has completed */
-    PEERS_REFUSING, /* rejected; input is discarded until the other side closes */
+    PEERS_JOINING,       /* a join request on this connection is waiting for its response */
+    PEERS_LEAVING,       /* a lane that is handed over once its last write here has completed */
+    PEERS_REFUSING,      /* rejected; input is discarded until the other side closes */
+    PEERS_RELAY_PENDING, /* has requested a relay, and its partner is being dialled */
+    PEERS_RELAYING,      /* its bytes are copied to and from its partner */
 };
 
 struct resolver;
@@ -81,6 +85,19 @@ struct peers_link {
     uint8_t number;    /* the lane number, if this link is a lane */
     uint64_t ticket; /* identifies the lane that was dialled and handed over; 0 if there is none */
     clk_ns given_at;
+};
+
+/* The state with which peers_detour.c chooses between a direct and a relayed connection. */
+struct peers_detour {
+    clk_ns lost_at;     /* when the peer last went down */
+    clk_ns rejected_at; /* when either side last rejected the other; 0 if not since it was up */
+    clk_ns attempt_at;  /* no relay is dialled before this time */
+    raft_node_id attempted_via; /* the relay that was dialled last, until the peer is up */
+    bool is_active;             /* the peer is relayed, or was when it went down unexpectedly */
+    clk_ns direct_at;           /* when relaying last ended; 0 if it never has */
+    clk_ns hold;            /* how long probes must succeed before the peer is dialled directly */
+    clk_ns reachable_since; /* the first of the consecutive successful probes */
+    clk_ns probed_at;       /* the last successful probe; 0 if there was none */
 };
 
 struct peers_peer {
@@ -101,6 +118,7 @@ struct peers_peer {
     struct engine_hello hello; /* the hello of the LOG connection; valid while up */
     struct peers_link links[PEERS_CHANNEL_COUNT];
     struct peers_link lanes[PEERS_LANES_MAX];
+    struct peers_detour detour;
     uint32_t lane_count; /* number of lanes that the peer requested; valid while up */
     /* its `connected` and `trusted` are filled in by peers_status_get */
     struct peers_status status;
@@ -114,8 +132,11 @@ struct peers_conn {
     struct peers_link *link;
     enum peers_conn_state state;
     bool dialled;
-    bool probe;           /* dialled only to learn which node is there; it has no link */
-    struct net_addr addr; /* the address that was dialled */
+    bool probe;                 /* dialled only to learn which node is there; it has no link */
+    struct net_addr addr;       /* the address that was dialled */
+    raft_node_id via;           /* the node that relays this connection; 0 if it is direct */
+    bool awaits_relay;          /* dialled through `via`, which has not connected it yet */
+    struct peers_conn *partner; /* on a relay: the connection to the other node, or NULL */
     bool closing;
     bool hung_up;    /* the other side closed or reset it, so this node did not reject it */
     bool sending;    /* the event loop is sending out[1 - filling] */
@@ -173,7 +194,8 @@ struct peers {
     struct list busy;        /* the connections that may have output */
     struct tls_context *tls; /* NULL if the cluster has no secret */
     uint32_t stranger_count;
-    clk_ns log_window; /* rate-limit window for log lines about unidentified connections */
+    uint32_t relay_count; /* pairs of partners */
+    clk_ns log_window;    /* rate-limit window for log lines about unidentified connections */
     uint32_t log_lines;
     struct peers_told told[PEERS_TOLD_MAX];
     void (*on_closed)(void *self);
@@ -276,6 +298,30 @@ void peers_listen_on_new_address(struct peers *peers, const struct net_addr *add
 void peers_listen_on_routed_address(struct peers *peers);
 void peers_move_end(struct peers *peers);
 
+/* peers_detour.c: when to use a relay */
+/* True if the peer is connected without a relay, and its version supports relays. */
+bool peers_is_direct(const struct peers_peer *peer);
+/* Once a second: queries the connected peers for relays to the missing peers. */
+void peers_detour_tick(struct peers *peers);
+/* Handles a RELAY_QUERY or a RELAY_OFFER. */
+void peers_detour_frame(struct peers_conn *conn, uint8_t kind, struct bytes body);
+/* Records that the peer's LOG connection has opened, through the node `via` unless that is 0. */
+void peers_detour_opened(struct peers_peer *peer, raft_node_id via);
+/* Records that a relayed peer has responded to a direct probe. May close its connections. */
+void peers_detour_probed(struct peers_peer *peer);
+
+/* peers_relay.c: relayed connections */
+/* On the dialling node: sends the request to conn->via, and handles its response. */
+void peers_relay_request(struct peers_conn *conn);
+void peers_relay_response(struct peers_conn *conn, uint8_t kind);
+/* On the relay: handles a request, and the established connection to its destination. */
+void peers_relay_accept(struct peers_conn *conn, struct bytes body);
+void peers_relay_connected(struct peers_conn *onward);
+/* Continues after a write on a RELAYING connection has completed. */
+void peers_relay_sent(struct peers_conn *conn);
+/* Separates a closing connection from its partner, which closes after its remaining output. */
+void peers_relay_unpair(struct peers_conn *conn);
+
 /* peers_search.c */
 void peers_search_start(struct peers *peers);
 void peers_search_stop(struct peers *peers);
@@ -283,9 +329,11 @@ void peers_search_stop(struct peers *peers);
 void peers_search_rejected(struct peers_conn *conn, struct bytes reason);
 
 /* peers_dial.c: dialling and accepting connections */
-/* Connects a new connection to `addr`. The connection must have a link or an `asker`, or be a
- * probe. */
+/* Connects a new connection to `addr`. The connection must have a link, an `asker` or a
+ * partner, or be a probe. */
 void peers_conn_dial(struct peers_conn *conn, const struct net_addr *addr);
+/* Dials a link that has no connection, through the peer `via` unless that is 0. */
+void peers_dial(struct peers_link *link, raft_node_id via);
 void peers_dial_soon(struct peers_link *link, clk_ns delay);
 void peers_dial_again(struct peers_link *link);
 /* Once a second: dials a peer with a lower id that has not connected. It may not know this node's

@@ -84,7 +84,7 @@ void peers_search_rejected(struct peers_conn *conn, struct bytes reason)
 {
     const struct bytes prefix = BYTES_LITERAL(PEERS_THIS_IS);
     uint64_t id = 0;
-    if (!conn->dialled || !bytes_has_prefix(reason, prefix)) {
+    if (!conn->dialled || conn->via != 0 || !bytes_has_prefix(reason, prefix)) {
         return;
     }
     struct bytes number = bytes_from(reason, prefix.len);
@@ -98,6 +98,9 @@ void peers_search_rejected(struct peers_conn *conn, struct bytes reason)
     }
     if (!peer->up && !net_addr_eq(&peer->addr, &conn->addr)) {
         redial_at_address(peer, &conn->addr);
+    } else if (peer->status.via != 0) {
+        peer->addr = conn->addr;
+        peers_detour_probed(peer);
     } else if (peer->up && !peer->verified) {
         peer->addr = conn->addr;
         peer->verified = true;
@@ -119,9 +122,10 @@ void peers_suggest(struct peers *peers, const struct peers_addr *hint)
 
 /* ---- seeds ----------------------------------------------------------------------------------- */
 
+/* A relayed peer counts as disconnected, because its address may have changed. */
 static bool is_disconnected(const struct peers_peer *peer)
 {
-    return peer->id != 0 && !peer->up;
+    return peer->id != 0 && (!peer->up || peer->status.via != 0);
 }
 
 static void probe_seed_address(const struct peers_seed *seed, const struct net_addr *host)
@@ -215,6 +219,9 @@ static void on_search_timer(struct loop_timer *timer)
     const struct net_addr first = peers_listen_addr(peers);
     probe_address(peers, &first);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
+        if (peers->peers[i].status.via != 0) {
+            probe_address(peers, &peers->peers[i].addr);
+        }
         probe_address(peers, &peers->peers[i].configured);
         probe_address(peers, &peers->peers[i].stored);
     }

@@ -121,11 +121,11 @@ def a_node_is_demoted_promoted_and_drained(world, tab):
     world.remove("cluster-job")
 
 
-def the_leader_hands_over_at_its_own_console(world, tab):
+def a_follower_transfers_leadership_at_its_console(world, tab):
     def hand_over():
         leader = world.wait_leader()
         heir = next(node for node in world.nodes if node is not leader)
-        tab.open(f"http://{leader.host}:{leader.http}/ui/cluster/{heir.number}")
+        tab.open(f"http://{heir.host}:{heir.http}/ui/cluster/{heir.number}")
         tab.until("it is offered, or has come by itself", lambda: tab.probe("has", "Transfer leadership") or heir.leads())
         if not heir.leads():
             tab.click("Transfer leadership")
@@ -161,5 +161,5 @@ def a_token_drains(world, tab):
 
 CASES = [nodes_and_groups_are_shown, a_setting_is_changed_by_keyboard_alone_and_by_its_command, a_node_lists_its_instances_and_their_checks,
          other_nodes_are_linked_only_where_the_browser_can_reach_them, versions_have_their_commits_only_while_nodes_differ]
-HARMFUL = [a_node_is_demoted_promoted_and_drained, the_leader_hands_over_at_its_own_console]
+HARMFUL = [a_node_is_demoted_promoted_and_drained, a_follower_transfers_leadership_at_its_console]
 WITH_TOKENS = [a_token_sees_nodes_but_not_the_settings, a_token_drains]
