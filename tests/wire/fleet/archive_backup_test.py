@@ -71,6 +71,8 @@ def both_restores_bring_a_service_back_on_empty_disks() -> None:
         contains(flotilla("snapshot", "restore", fleet.root / "alone.snap", "--data", fleet.root / "spare", "--id", 1),
                  "release 1 of shop lacks an archive", "Restored 0 of 1")
         contains(flotilla("snapshot", "restore", newest(backups), node=other.any()), "Uploaded 1 of 1")
+        counts = ask(other.any().http, "GET", "/v1/flotilla/status").json()["restore_bytes"]
+        check(counts["received"] == newest(backups).stat().st_size >= counts["verified"] == counts["applied"] > 0, str(counts))
         other.wait_ready("shop", 1, lambda instance: instance["pid"] != old_pid)
 
         node.lose_power()

@@ -21,7 +21,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
 import machines  # noqa: E402
 from fleet_rig import AT_ONCE, VOLUMES, Fleet, can_isolate, has_ended  # noqa: E402
-from rig import ask, check, run_cases, wait_until  # noqa: E402
+from rig import ask, check, run_cases, server_error, until_accepted, wait_until  # noqa: E402
 
 GUIDE = pathlib.Path(__file__).resolve().parents[3] / "docs/guides/volumes.md"
 OWNER = pwd.getpwnam("daemon")
@@ -169,6 +169,30 @@ def restoring_an_older_snapshot_keeps_new_and_moved_volumes():
         deploy_writer(fleet)
         fleet.wait_ready("db", 1)
         check(contents(fleet) == moved, "the service has a new volume")
+
+
+def restoring_a_snapshot_keeps_the_pending_deletions_of_volumes_that_it_lacks():
+    with cluster(3) as fleet:
+        node, home = fleet.nodes[:2]
+        directories = {}
+        for name in ("older", "newer"):
+            flotilla(node, "snapshot", "save", fleet.root / "backup")
+            fleet.deploy(name, run="exec sleep 999", listen="none", volumes=[name], place={"require": "node=n2"})
+            fleet.wait_ready(name, 1)
+            fleet.remove(name)
+        for volume in node.api("GET", "volumes")["volumes"]:
+            directories[volume["name"]], = [*VOLUMES.glob(f"*/{volume['directory']}"), *home.directory.glob(f"volumes/{volume['directory']}")]
+        key = {"X-Flotilla-Key": (node.directory / "fleet.key").read_text().split()[0]}
+        check(home.stop() == 0, home.log()[-2000:])
+        for name in directories:
+            until_accepted("a deletion", lambda: ask(node.http, "DELETE", f"/v1/fleet/volumes/{name}", headers=key), server_error)
+        check(node.api("GET", "volumes")["volumes"] == [], "the volumes were not removed")
+        flotilla(node, "snapshot", "restore", fleet.root / "backup")
+        home.start()
+        wait_until("the newer volume is deleted", lambda: not directories["newer"].exists())
+        fleet.deploy("older", run="exec sleep 999", listen="none", volumes=["older"])
+        fleet.wait_ready("older", 1)
+        check(directories["older"].exists(), "the snapshot's volume was deleted")
 
 
 def a_node_without_root_keeps_volumes_in_its_data_directory():
@@ -411,6 +435,7 @@ CASES = [
     data_outlasts_releases_and_the_service_until_it_is_removed,
     a_release_command_and_a_path_below_dir_get_the_volume,
     restoring_an_older_snapshot_keeps_new_and_moved_volumes,
+    restoring_a_snapshot_keeps_the_pending_deletions_of_volumes_that_it_lacks,
     a_node_without_root_keeps_volumes_in_its_data_directory,
     a_containers_new_volume_is_a_copy_of_the_images_directory,
     a_service_waits_for_its_directory,

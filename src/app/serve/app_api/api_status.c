@@ -277,6 +277,17 @@ static void write_jobs(const struct status_rows *rows)
     json_out_array_end(out);
 }
 
+static void write_restore(const struct status_rows *rows)
+{
+    struct json_out *out = rows->out;
+    json_out_key(out, "restore_bytes");
+    json_out_object(out);
+    json_out_field_u64(out, "received", node_restore_bytes(rows->node, NODE_RESTORE_RECEIVED));
+    json_out_field_u64(out, "verified", node_restore_bytes(rows->node, NODE_RESTORE_VERIFIED));
+    json_out_field_u64(out, "applied", node_restore_bytes(rows->node, NODE_RESTORE_APPLIED));
+    json_out_object_end(out);
+}
+
 static void write_room(const struct status_rows *rows)
 {
     struct json_out *out = rows->out;
@@ -390,6 +401,7 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     write_clock(out, web->node);
     write_scrub(&rows);
     write_jobs(&rows);
+    write_restore(&rows);
     write_room(&rows);
     api_write_rejected_publishes(out, web->edge, snapshot->txn, status);
     if (rows.api->logs != NULL) {

@@ -32,6 +32,7 @@
 enum {
     PATH_BYTES = 1024,
     COPY_BYTES = 256 * 1024,
+    POLL_TIMEOUT_S = 2,
     META_GROUP = 1,
     NODE_MAX = 255
 };
@@ -233,10 +234,45 @@ int cli_snapshot_save(const struct cli_call *call)
 
 /* ---- restore into a running cluster ---------------------------------------------------------- */
 
+struct restore_poll {
+    struct client client; /* with a short timeout */
+    uint64_t size;
+};
+
+/* Names the last stage that the node has begun. Older nodes report none. */
+static void poll_restore(void *context)
+{
+    static const char *const stages[][2] = {{"received", "uploading the backup"},
+                                            {"verified", "the node verifies the backup"},
+                                            {"applied", "the cluster applies the backup"}};
+    const struct restore_poll *poll = context;
+    struct http_reply reply = {0};
+    struct err_note note = {{0}};
+    json_t *status = NULL;
+    const bool has_status =
+        client_try(&poll->client, HTTP1_METHOD_GET, BYTES_LITERAL("/v1/flotilla/status"),
+                   bytes_of(NULL, 0), &reply, &note) == ERR_OK &&
+        client_parse(buf_bytes(&reply.body), &status) == ERR_OK;
+    for (size_t i = 0; has_status && i < COUNT_OF(stages); i++) {
+        const uint64_t bytes =
+            client_number(json_object_get(status, "restore_bytes"), stages[i][0]);
+        if (bytes > 0) {
+            cli_progress_step(poll->size, "%s", stages[i][1]);
+            cli_progress_add(min_u64(bytes, poll->size));
+        }
+    }
+    json_decref(status);
+    http_reply_done(&reply);
+}
+
 static int upload(const struct client *client, const char *path, struct bytes body)
 {
     struct http_reply reply = {0};
+    struct restore_poll poll = {*client, body.len};
+    poll.client.timeout_s = POLL_TIMEOUT_S;
+    cli_progress_poll(poll_restore, &poll);
     int code = client_ask(client, HTTP1_METHOD_PUT, BYTES_LITERAL("/v1/snapshot"), body, &reply);
+    cli_progress_poll(NULL, NULL);
     if (code != CLIENT_OK) {
         return code;
     }

@@ -24,7 +24,12 @@ static struct {
     char step[STEP_MAX];
     uint64_t bytes;
     uint64_t total_bytes;
-} report = {.lock = PTHREAD_MUTEX_INITIALIZER, .stopped = PTHREAD_COND_INITIALIZER};
+    pthread_mutex_t poll_lock; /* guards the next two fields, and is held while `update` runs */
+    void (*update)(void *context);
+    void *context;
+} report = {.lock = PTHREAD_MUTEX_INITIALIZER,
+            .poll_lock = PTHREAD_MUTEX_INITIALIZER,
+            .stopped = PTHREAD_COND_INITIALIZER};
 
 static void print_step(long elapsed_s)
 {
@@ -39,6 +44,18 @@ static void print_step(long elapsed_s)
                   elapsed_s);
 }
 
+/* Releases report.lock meanwhile, because the callback needs it. */
+static void poll_for_step(void)
+{
+    (void)pthread_mutex_unlock(&report.lock);
+    (void)pthread_mutex_lock(&report.poll_lock);
+    if (report.update != NULL) {
+        report.update(report.context);
+    }
+    (void)pthread_mutex_unlock(&report.poll_lock);
+    (void)pthread_mutex_lock(&report.lock);
+}
+
 static void *print_until_stopped(void *unused)
 {
     struct timespec start;
@@ -50,6 +67,7 @@ static void *print_until_stopped(void *unused)
         if (pthread_cond_clockwait(&report.stopped, &report.lock, CLOCK_MONOTONIC, &due) ==
                 ETIMEDOUT &&
             report.is_running) {
+            poll_for_step();
             (void)clock_gettime(CLOCK_MONOTONIC, &due);
             print_step((long)(due.tv_sec - start.tv_sec));
             due.tv_sec += INTERVAL_S;
@@ -88,6 +106,14 @@ void cli_progress_add(uint64_t bytes)
     (void)pthread_mutex_lock(&report.lock);
     report.bytes += bytes;
     (void)pthread_mutex_unlock(&report.lock);
+}
+
+void cli_progress_poll(void (*update)(void *context), void *context)
+{
+    (void)pthread_mutex_lock(&report.poll_lock);
+    report.update = update;
+    report.context = context;
+    (void)pthread_mutex_unlock(&report.poll_lock);
 }
 
 void cli_progress_stop(void)

@@ -28,7 +28,8 @@ enum err admit_has_fleet(const struct machine_table *machine, struct table_txn *
 static bool is_restore_commit(uint16_t kind)
 {
     return kind == RESTORE_CMD_COMMIT || kind == RESTORE_CMD_COMMIT_SPARING ||
-           kind == RESTORE_CMD_MERGE;
+           kind == RESTORE_CMD_MERGE || kind == RESTORE_CMD_COMMIT_FOURTH ||
+           kind == RESTORE_CMD_COMMIT_SPARING_FOURTH;
 }
 
 static enum err recheck_admission(struct apply *a, uint16_t kind, uint8_t who, struct bytes body,

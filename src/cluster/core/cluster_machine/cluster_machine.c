@@ -53,6 +53,9 @@ static const struct machine_kind RESTORES[] = {
     {RESTORE_CMD_ANEW, 2, "restore_anew", restore_apply, NULL},
     {RESTORE_CMD_COMMIT_SPARING, 2, "restore_commit_sparing", apply_admitted_restore, NULL},
     {RESTORE_CMD_MERGE, 2, "restore_merge", apply_admitted_restore, NULL},
+    {RESTORE_CMD_COMMIT_FOURTH, 4, "restore_commit_fourth", apply_admitted_restore, NULL},
+    {RESTORE_CMD_COMMIT_SPARING_FOURTH, 4, "restore_commit_sparing_fourth", apply_admitted_restore,
+     NULL},
 };
 
 static const struct machine_kind GC_STEPS[] = {

@@ -7,8 +7,9 @@
  * they must be deterministic, and their errors are those of the table functions unless stated
  * otherwise.
  *
- * Several subsystems may set gc, expected_row, encode_start, encode_row and keep. Each of the other
- * callbacks may be set by one subsystem only, because its callers use a single result. */
+ * Several subsystems may set gc, expected_row, encode_start, encode_row, keep and keep_pending.
+ * Each of the other callbacks may be set by one subsystem only, because its callers use a single
+ * result. */
 #ifndef MACHINE_HOOKS_MACHINE_HOOKS_H
 #define MACHINE_HOOKS_MACHINE_HOOKS_H
 
@@ -60,6 +61,9 @@ struct machine_hooks {
     /* Copies data that survives a restore to the staging side, before the sides are swapped.
      * `spares_members` is true for RESTORE_CMD_COMMIT_SPARING. */
     enum err (*keep)(struct apply *a, bool spares_members);
+    /* Copies unfinished work to the staging side, after all `keep` hooks. Only the commits of
+     * feature level 4 call it. */
+    enum err (*keep_pending)(struct apply *a);
     /* Applies the `pieces` pieces that were staged for RESTORE_CMD_MERGE to the live state, and
      * counts the items that it skipped. It may instead reject the command. */
     enum err (*merge)(struct apply *a, uint64_t pieces, uint64_t *ret_left_out);

@@ -3,7 +3,7 @@
  * Place: core; see restore.h. Bodies, after version u8 = 1:
  *   begin:    id u64
  *   rows:     id u64 | number u64 | {kind u16, body blob} ...
- *   commit:   id u64 | count u64; of all three kinds
+ *   commit:   id u64 | count u64; of all kinds
  *   give up:  id u64 | next u64
  *   clear:    nothing
  *   anew:     id u64 */
@@ -11,6 +11,7 @@
 
 #include "access/access.h"
 #include "check/check.h"
+#include "level/level.h"
 #include "machine_hooks/machine_hooks.h"
 #include "setting/setting.h"
 
@@ -289,8 +290,18 @@ static enum err keep_rows(struct apply *a, enum table_id table, struct bytes pre
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err keep_all(struct apply *a, bool spares_members)
+uint16_t restore_commit_kind(uint32_t level, bool spares_members)
 {
+    if (level >= LEVEL_FOURTH) {
+        return spares_members ? RESTORE_CMD_COMMIT_SPARING_FOURTH : RESTORE_CMD_COMMIT_FOURTH;
+    }
+    return spares_members ? RESTORE_CMD_COMMIT_SPARING : RESTORE_CMD_COMMIT;
+}
+
+static enum err keep_all(struct apply *a, uint16_t kind)
+{
+    const bool spares_members =
+        kind == RESTORE_CMD_COMMIT_SPARING || kind == RESTORE_CMD_COMMIT_SPARING_FOURTH;
     enum err err = ERR_OK;
     for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]) && err == ERR_OK; i++) {
         err = keep_rows(a, kept[i].table, bytes_of_str(kept[i].prefix));
@@ -304,6 +315,9 @@ static enum err keep_all(struct apply *a, bool spares_members)
     }
     MACHINE_HOOKS_FOREACH (hooks, a->machine, keep) {
         err = err == ERR_OK ? hooks->keep(a, spares_members) : err;
+    }
+    MACHINE_HOOKS_FOREACH (hooks, a->machine, keep_pending) {
+        err = err == ERR_OK && kind >= RESTORE_CMD_COMMIT_FOURTH ? hooks->keep_pending(a) : err;
     }
     return err;
 }
@@ -344,8 +358,7 @@ static enum err commit(struct apply *a, const struct restore *last, uint16_t kin
     restore.phase = RESTORE_DONE;
     restore.index = a->index;
     restore.reason = (struct bytes){NULL, 0};
-    enum err err =
-        merges ? merge(a, count, &restore.next) : keep_all(a, kind == RESTORE_CMD_COMMIT_SPARING);
+    enum err err = merges ? merge(a, count, &restore.next) : keep_all(a, kind);
     if (err != ERR_OK || a->result->err != ERR_OK) {
         return err;
     }
@@ -412,6 +425,8 @@ static enum err apply_to(struct apply *a, const struct restore *last, uint16_t k
     case RESTORE_CMD_COMMIT:
     case RESTORE_CMD_COMMIT_SPARING:
     case RESTORE_CMD_MERGE:
+    case RESTORE_CMD_COMMIT_FOURTH:
+    case RESTORE_CMD_COMMIT_SPARING_FOURTH:
         return commit(a, last, kind, id, number);
     case RESTORE_CMD_GIVE_UP:
         return give_up(a, last, id, number);
@@ -429,7 +444,7 @@ enum err restore_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct reader r;
     struct restore last;
     enum err err = apply_body_open(body, &r);
-    if (err == ERR_OK && (kind < RESTORE_CMD_BEGIN || kind > RESTORE_CMD_MERGE)) {
+    if (err == ERR_OK && (kind < RESTORE_CMD_BEGIN || kind > RESTORE_CMD_COMMIT_SPARING_FOURTH)) {
         err = ERR_UNSUPPORTED;
     }
     if (err == ERR_OK) {

@@ -43,7 +43,10 @@ enum {
     RESTORE_CMD_ANEW = 0x0706,
     /* this and RESTORE_CMD_MERGE have the same body as a commit */
     RESTORE_CMD_COMMIT_SPARING = 0x0707,
-    RESTORE_CMD_MERGE = 0x0708
+    RESTORE_CMD_MERGE = 0x0708,
+    /* the two commits from feature level 4 on, which also call the `keep_pending` hooks */
+    RESTORE_CMD_COMMIT_FOURTH = 0x0709,
+    RESTORE_CMD_COMMIT_SPARING_FOURTH = 0x070a
 };
 
 enum {
@@ -105,6 +108,9 @@ ERR_CHECKED enum err restore_clear_encode(struct buf *to);
 /* Applies a restore command. Changes are reported for TABLE_RESTORE; a commit reports that the
  * whole state was replaced (apply_sink.replaced). */
 ERR_CHECKED enum err restore_apply(struct apply *a, uint16_t kind, struct bytes body);
+
+/* Returns the kind of the commit for a cluster at feature level `level`. */
+uint16_t restore_commit_kind(uint32_t level, bool spares_members);
 
 /* True if `commit_body` is a commit for `restore`, and that restore is still in progress. */
 bool restore_awaits(const struct restore *restore, struct bytes commit_body);

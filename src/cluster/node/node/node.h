@@ -489,6 +489,17 @@ void node_restore_end(struct node_restore *restore);
  * already in progress. */
 void node_restore_cancel(struct node_restore *restore);
 
+enum node_restore_stage {
+    NODE_RESTORE_RECEIVED,
+    NODE_RESTORE_VERIFIED,
+    NODE_RESTORE_APPLIED,
+    NODE_RESTORE_STAGES
+};
+
+/* Returns about how many bytes of the backup have passed a stage, in the latest restore through
+ * this node. May be called on any thread. */
+uint64_t node_restore_bytes(const struct node *node, enum node_restore_stage stage);
+
 /* ---- watch ----------------------------------------------------------------------------------- */
 
 /* A persistent subscription to the changes of one table: for one key, for a prefix, or for all keys

@@ -448,6 +448,7 @@ struct node {
     uint64_t ap_notified_count; /* ap_queue_visible_count at the last NODE_EVENT_SOFT */
     _Atomic uint64_t side; /* node_side.heard in the high 32 bits, node_side.members in the low */
     _Atomic uint64_t whole_until;
+    _Atomic uint64_t restore_bytes[NODE_RESTORE_STAGES];
     void (*on_fatal)(void *self, enum err why, const char *text);
     void *on_fatal_self;
     /* ERR_OK, or the error that stopped the node. Protected by status_lock, as is on_fatal. */

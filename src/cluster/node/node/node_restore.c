@@ -60,7 +60,8 @@ struct node_restore_run {
     struct restore_rows rows;
     struct node_merge *merge; /* NULL: it is a backup */
     uint64_t merge_sent;      /* bytes of its list */
-    uint16_t commit;          /* as of struct restore_run */
+    bool spares_members;
+    enum node_restore_stage stage; /* for which the bytes that are read count */
     bool bars_services;
     enum admit_who admitted;
 
@@ -80,6 +81,17 @@ struct node_restore_run {
 static const struct payloads_hooks *hooks_of(const struct node_restore_run *self)
 {
     return self->edge->node->cfg.payloads;
+}
+
+static void count_bytes(const struct node_restore_run *self, uint64_t bytes)
+{
+    (void)atomic_fetch_add_explicit(&self->edge->node->restore_bytes[self->stage], bytes,
+                                    memory_order_relaxed);
+}
+
+uint64_t node_restore_bytes(const struct node *node, enum node_restore_stage stage)
+{
+    return atomic_load_explicit(&node->restore_bytes[stage], memory_order_relaxed);
 }
 
 static void on_work(struct job *job)
@@ -103,6 +115,7 @@ static enum err write_items(struct node_restore_run *self, struct bytes piece)
 static enum err write_piece(struct node_restore_run *self)
 {
     enum err err = ERR_OK;
+    count_bytes(self, self->piece.len);
     if (self->upload == NULL) {
         err = snapshot_upload_new(self->edge->node->snapshots, &self->upload, &self->note);
     }
@@ -143,6 +156,7 @@ static enum err take_messages(struct node_restore_run *self)
             return ERR_OK;
         }
         if (err == ERR_OK) {
+            count_bytes(self, message.bytes.len);
             err = restore_rows_add_message(&self->rows, message.stream, message.seq, message.bytes);
         }
     }
@@ -188,6 +202,7 @@ static enum err verify_part(struct node_restore_run *self)
         err = snapshot_check_some(self->check, 1, &rows, &read, &done, &self->note);
         restore_rows_clear(&self->rows);
         progress_add(&self->job.progress, read);
+        count_bytes(self, read);
         err = err == ERR_OK ? check_level(self) : err;
         if (err == ERR_OK && self->bars_services && self->rows.has_fleet) {
             err = err_note_set(&self->note, ERR_DENIED,
@@ -217,6 +232,7 @@ static enum err verify_part(struct node_restore_run *self)
 static enum err verify(struct node_restore_run *self)
 {
     enum err err = write_piece(self);
+    self->stage = NODE_RESTORE_VERIFIED;
     if (err == ERR_OK) {
         err = snapshot_upload_parts(self->upload, &self->parts, &self->note);
     }
@@ -227,6 +243,7 @@ static enum err verify(struct node_restore_run *self)
     for (self->part = 0; err == ERR_OK && self->part < self->parts.count; self->part++) {
         err = verify_part(self);
     }
+    self->stage = NODE_RESTORE_APPLIED;
     self->part = self->parts.count - (err == ERR_OK ? 1 : 0);
     return err == ERR_OK ? open_check(self) : err;
 }
@@ -265,6 +282,7 @@ static enum err read_rows(struct node_restore_run *self)
         uint64_t read = 0;
         bool done = false;
         err = snapshot_check_some(self->check, 1, &rows, &read, &done, &self->note);
+        count_bytes(self, read);
         if (done) {
             self->backed_up = snapshot_check_info(self->check)->group;
             snapshot_check_close(self->check);
@@ -430,8 +448,11 @@ static void on_rows(struct node_restore_run *self)
 static void begin_part(struct node_restore_run *self)
 {
     self->progress_at = loop_now(self->edge->loop);
+    const uint16_t commit = self->merge != NULL ? RESTORE_CMD_MERGE
+                                                : restore_commit_kind(node_level(self->edge->node),
+                                                                      self->spares_members);
     self->run =
-        (struct restore_run){.anew = self->part > 0, .commit = self->part == 0 ? self->commit : 0};
+        (struct restore_run){.anew = self->part > 0, .commit = self->part == 0 ? commit : 0};
     process_random(&self->run.id, sizeof(self->run.id));
     self->run.id |= 1; /* not 0 */
     say(self);
@@ -618,6 +639,9 @@ enum err node_restore_start(struct node_edge *edge, struct node_restore *restore
         return ERR_FULL;
     }
     struct node_restore_run *self = mem_alloc(sizeof(*self));
+    for (size_t stage = 0; stage < NODE_RESTORE_STAGES; stage++) {
+        atomic_store_explicit(&edge->node->restore_bytes[stage], 0, memory_order_relaxed);
+    }
     self->edge = edge;
     self->client = restore;
     self->job.work = on_work;
@@ -652,7 +676,7 @@ bool node_restore_write(struct node_restore *restore, struct bytes piece)
 
 void node_restore_spare_members(struct node_restore *restore)
 {
-    restore->run->commit = RESTORE_CMD_COMMIT_SPARING;
+    restore->run->spares_members = true;
 }
 
 void node_restore_bar_services(struct node_restore *restore)
@@ -668,7 +692,6 @@ void node_restore_admit(struct node_restore *restore, enum admit_who who)
 void node_restore_merge(struct node_restore *restore, struct node_merge *merge)
 {
     restore->run->merge = merge;
-    restore->run->commit = RESTORE_CMD_MERGE;
 }
 
 void node_restore_end(struct node_restore *restore)

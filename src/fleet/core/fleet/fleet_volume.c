@@ -318,3 +318,25 @@ enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_members)
     return fleet_each_row(a->txn, FLEET_VOLUME, BYTES_LITERAL(""), keep_volume_on_restore,
                           &staging);
 }
+
+static enum err keep_deletion_on_restore(void *context, const struct fleet_row *live)
+{
+    struct apply *staging = context;
+    struct fleet_row restored;
+    table_turn(staging->txn, true);
+    enum err err = err_ignore(fleet_get_row(staging->txn, FLEET_VOLUME, live->name, 0, &restored),
+                              ERR_NOT_FOUND);
+    if (err == ERR_OK && restored.volume.home.id != live->discard.id) {
+        err = fleet_store_row(staging, live);
+    }
+    table_turn(staging->txn, false);
+    return err;
+}
+
+enum err fleet_keep_deletions_on_restore(struct apply *a)
+{
+    struct apply staging = *a;
+    staging.changes = NULL;
+    return fleet_each_row(a->txn, FLEET_DISCARD, BYTES_LITERAL(""), keep_deletion_on_restore,
+                          &staging);
+}

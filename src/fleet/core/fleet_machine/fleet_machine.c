@@ -69,6 +69,7 @@ static enum err has_ever_deployed(struct table_txn *txn, bool *ret_has)
 static const struct machine_hooks HOOKS = {
     .encode_row = encode_row_for_restore,
     .keep = fleet_keep_volumes_on_restore,
+    .keep_pending = fleet_keep_deletions_on_restore,
     .has_deployed = has_ever_deployed,
 };
 
