@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Pages gate: docs/reference/events.md and metrics.md match the tables in the code. --write regenerates them."""
+"""Pages gate: docs/reference/events.md, metrics.md and problems.md match the tables in the code. --write regenerates them."""
 
 import re
 import sys
@@ -24,6 +24,17 @@ the number of an I/O thread; sum over it to get the node's total. Metrics whose 
 microseconds.
 
 <!-- generated from src/base/metrics/table.h by tools/check_pages.py --write -->
+"""
+PROBLEMS = """# Problems
+
+Every node keeps the cluster's list of problems. `flotilla status`, `flotilla doctor`, the console and
+[`GET /v1/flotilla/problems`](http-api.md#problems) show it; see [monitoring](../guides/monitoring.md#problems).
+
+Codes are stable. A problem is listed when it has lasted for its delay. Names in braces are parameters. The severity is
+the usual one: `disk_low` is a warning while the node still accepts all data, and so is `node_unreachable` for a
+non-voter.
+
+<!-- generated from src/cluster/core/problem/codes.h by tools/check_pages.py --write -->
 """
 
 
@@ -72,7 +83,20 @@ def metrics_page(text):
     return page
 
 
-PAGES = {"docs/reference/events.md": ("src/base/log/events.h", events_page), "docs/reference/metrics.md": ("src/base/metrics/table.h", metrics_page)}
+def problems_page(text):
+    texts = ",".join(rf"\s*(?P<{name}>(?:{TEXT}\s*)+)" for name in ("summary", "cause", "next"))
+    row = rf'X\(\w+,\s*"(?P<code>\w+)",\s*\w+,\s*(?P<severity>\w+),\s*(?P<delay>\d+),[^,]+,{texts}\)'
+    page = PROBLEMS
+    for subject, rows in rows_of(text.partition("#define PROBLEM_CODES")[2], row, r"/\* (?P<subject>[^*]+)\*/"):
+        page += f"\n## {subject[0].upper() + subject[1:].rstrip()}\n\n| Code | Severity | Delay | Summary | Cause | Next step |\n|---|---|---|---|---|---|\n"
+        for match in rows:
+            cells = " | ".join(cell(joined(match[name])) for name in ("summary", "cause", "next"))
+            page += f"| `{match['code']}` | {match['severity'].lower()} | {match['delay']} s | {cells} |\n"
+    return page
+
+
+PAGES = {"docs/reference/events.md": ("src/base/log/events.h", events_page), "docs/reference/metrics.md": ("src/base/metrics/table.h", metrics_page),
+         "docs/reference/problems.md": ("src/cluster/core/problem/codes.h", problems_page)}
 
 
 def main():

@@ -1,28 +1,15 @@
 /* The overview: current problems, since when they last, and recent changes. It works without a leader, and never reports a part as
  * healthy that it could not read. */
-import { get, path, Refusal } from '../lib/api.js';
+import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, number, plural } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
-import { healthOf, watchEach, watchStatuses } from '../lib/nodes.js';
+import { healthOf, watchEach } from '../lib/nodes.js';
 import { badge, card, command, empty, heading, href, show, stat } from '../lib/parts.js';
-import { watchAlerts } from './alerts_source.js';
 import { changeTable, merged, watchTimeline } from './overview_changes.js';
-import { problemTable } from './overview_problems.js';
-import { ofAnomalies, ofBreakers, ofCertificates, ofCluster, ofFleet, ofQueues, ofRules, ofServices } from './overview_troubles.js';
+import { problemTable, watchProblems } from './overview_problems.js';
 
 const HOURS = { 1: t`Last hour`, 24: t`Last 24 hours`, 168: t`Last 7 days` };
-const LETTERS_READ = 5; /* streams whose newest dead letter is loaded */
-
-/* Returns the newest dead letter of a stream, or undefined if it cannot be read. */
-async function newestLetter({ name, last_letter: from }, { signal }) {
-  try {
-    return (await get(path`/v1/flotilla/queues/${`${name}-dead`}/messages`, { query: { from, limit: 1, bytes: 1 }, signal, timeout: 3000 })).messages[0];
-  } catch (error) {
-    if (error instanceof Refusal) return undefined;
-    throw error;
-  }
-}
 
 async function readStreams(url, options) {
   const streams = [];
@@ -31,9 +18,6 @@ async function readStreams(url, options) {
     streams.push(...answer.streams);
     from = answer.next;
   }
-  await Promise.all(streams.filter(stream => stream.dead_letters > 0).slice(0, LETTERS_READ).map(async stream => {
-    stream.letter = await newestLetter(stream, options);
-  }));
   return { streams };
 }
 
@@ -76,44 +60,38 @@ function numbers(status, { services, anomalies, fleet, queues }, top) {
         ?? { note: t`in ${plural(streams.filter(stream => !stream.dead_of).length, 'stream')}` })) }));
 }
 
-/* parts: [name, source, function from its data and time to troubles] */
-function attention(page, parts, changes, hasNoServices) {
-  const troubles = parts.flatMap(([, source, of]) => (source.data ? of(source.data, source.time) : [])).filter(Boolean);
-  const unread = parts.filter(([, source]) => source.error || !source.data);
-  const isPartial = page.status.data?.asks_for_tokens; /* lists omit what a token may not read */
+/* Returns what the list leaves out, as sentences. */
+function gapsOf({ data, error }) {
+  const hidden = data ? data.hidden.critical + data.hidden.warning : 0;
+  return [
+    error && t`The list of problems could not be loaded: ${error.message}`,
+    hidden > 0 && t`Problems that your token may not read: ${count(hidden)}`,
+    data?.omitted > 0 && t`Further problems of the same kinds: ${count(data.omitted)}`,
+    ...(data?.unchecked ?? []).map(one => one.text),
+  ].filter(Boolean);
+}
+
+function attention(page, source, changes, hasNoServices) {
+  const problems = source.data?.problems ?? [];
+  const gaps = gapsOf(source);
   const healthy = h('.empty', badge('ok', t`No problems detected`),
-    h('p', t`Checked: nodes, disks, services, error rates, latency, circuit breakers, certificates, deployments, queues and alerting rules.`,
-      isPartial && [' ', t`Only the items that your token can read were checked.`]),
-    !isPartial && hasNoServices && [h('p', t`No services yet. To deploy a service, run this in its directory:`), command(['deploy'])]);
-  const failed = Map.groupBy(unread.filter(([, source]) => source.error), ([, { error }]) => (error.status === 403 ? t`your token does not have read permission` : error.message));
-  return card({ title: t`Needs attention`, actions: troubles.length > 0 && h('span.muted', count(troubles.length)) },
-    problemTable(page, troubles, changes, {
-      empty: unread.length === 0 ? healthy : empty(failed.size > 0 ? t`No problems detected in the data that could be loaded.` : t`Loading…`) }),
-    [...failed].map(([why, some]) => h('p.small', { key: why }, badge('idle', t`Not checked`), ` ${some.map(([name]) => name).join(', ')}: ${why}`)));
+    h('p', t`Checked: nodes, disks, services, error rates, latency, circuit breakers, certificates, deployments, queues and alerting rules.`),
+    !page.status.data?.asks_for_tokens && hasNoServices && [h('p', t`No services yet. To deploy a service, run this in its directory:`), command(['deploy'])]);
+  const unknown = empty(gaps.length > 0 ? t`No problems detected in the data that could be loaded.` : t`Loading…`);
+  return card({ title: t`Needs attention`, actions: problems.length > 0 && h('span.muted', count(problems.length)) },
+    problemTable(page, problems, changes, { empty: source.data && gaps.length === 0 ? healthy : unknown }),
+    gaps.map(gap => h('p.small', { key: gap }, badge('idle', t`Not checked`), ' ', gap)));
 }
 
 export default function (page) {
   const hours = () => (Object.hasOwn(HOURS, page.query('hours')) ? page.query('hours') : '1');
-  const statusOf = watchStatuses(page, 3000);
-  const services = page.watch('/v1/flotilla/summary?state=failing,degraded', { topics: ['services'] });
+  const problems = watchProblems(page, () => true);
+  const services = page.watch('/v1/flotilla/summary?limit=0', { topics: ['services'] });
   const anomalies = page.watch('/v1/flotilla/anomalies', { every: 2000 });
-  const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
-  const certificates = page.watch('/v1/flotilla/certificates?stale', { every: 10_000 });
   const fleet = page.watch('/v1/fleet/services?stale', { topics: ['fleet'] });
-  const hasOpenBreaker = () => breakers.data?.breakers.some(one => one.instance && one.state !== 'closed');
-  const placed = page.watch(() => hasOpenBreaker() && '/v1/fleet/services?stale&instances', { topics: ['fleet'] });
   const queues = page.watch('/v1/flotilla/queues', { topics: ['queues'], every: 3000, read: readStreams });
-  const rules = watchAlerts(page, () => true);
   const top = watchEach(page, '/v1/flotilla/top?brief', 2000);
   const timeline = watchTimeline(page, hours);
-  const changes = () => timeline.data ?? [];
-  const parts = [
-    [t`Nodes`, page.status, () => ofCluster(page.status, statusOf)], [t`Services`, services, ofServices],
-    [t`Error rates and latency`, anomalies, data => ofAnomalies(data, changes())],
-    [t`Circuit breakers`, breakers, (data, time) => ofBreakers(data, time, changes(), placed.data?.services)],
-    [t`Certificates`, certificates, ofCertificates],
-    [t`Deployments`, fleet, ofFleet], [t`Queues`, queues, ofQueues], [t`Alerting rules`, rules, ofRules],
-  ];
   const range = () => h('select', { 'aria-label': t`Time range`, value: hours(), onchange: event => page.setQuery({ hours: event.target.value }) },
     Object.entries(HOURS).map(([value, label]) => h('option', { value }, label)));
   const inRange = rows => rows.filter(row => row.time > Date.now() - hours() * 3_600_000);
@@ -121,7 +99,7 @@ export default function (page) {
     heading(t`Overview`),
     numbers(page.status, { services, anomalies, fleet, queues }, top),
     h('.columns.overview',
-      attention(page, parts, changes(), services.data?.totals.services === 0),
+      attention(page, problems, timeline.data ?? [], services.data?.totals.services === 0),
       card({ title: t`Recent changes`, actions: range() },
         show(timeline, rows => changeTable(page, merged(inRange(rows)), { empty: empty(t`No changes in this time range.`) })))),
   ];

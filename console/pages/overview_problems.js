@@ -1,29 +1,61 @@
-/* The table of problems (overview_troubles.js), each with the changes just before it began. */
+/* Shows the server's list of problems, each with its consequences and the changes just before it began. The console decides nothing. */
 import { h, styles } from '../lib/dom.js';
-import { clock, millis } from '../lib/format.js';
-import { t } from '../lib/i18n.js';
-import { ago, badge } from '../lib/parts.js';
+import { bytes, clock, count, duration } from '../lib/format.js';
+import { language, t } from '../lib/i18n.js';
+import { ago, badge, href } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { changesBefore } from './overview_changes.js';
 
 await styles('pages/overview.css');
 
-/* Critical problems first; among those the cluster's own, and then the newest. */
-const byUrgency = (a, b) => (b.tone === 'bad') - (a.tone === 'bad') || (b.kind === t`Cluster`) - (a.kind === t`Cluster`)
-  || Math.round(((millis(b.since) || 0) - (millis(a.since) || 0)) / 2000);
+const TRANSLATIONS = language === 'en' ? {} : await import('./overview_problems_zh.js').then(module => module.default, () => ({}));
+const KINDS = { cluster: t`Cluster`, node: t`Node`, service: t`Service`, stream: t`Queue`, certificate: t`Certificate`, alerting: t`Alert` };
+const ON_DEPLOYMENT_PAGE = ['placement_blocked', 'out_of_memory', 'crash_loop', 'service_down', 'service_degraded', 'release_failed', 'rollout_stuck', 'job_failed'];
 
-/* changes: the rows of the timeline; more: further options of `table`. */
-export function problemTable(page, troubles, changes, more) {
-  const problem = ({ what, why, since, to, service }) => [
-    to ? h('a', { href: to }, h('strong', what)) : h('strong', what),
-    why && h('p.muted.small', why),
-    since && changesBefore(changes, since, service),
+export const watchProblems = (page, isShown) => page.watch(() => isShown() && '/v1/flotilla/problems', { every: 2000 });
+
+/* Returns the page to open next. */
+function pageOf({ code, kind, subject }) {
+  if (code === 'breaker_forced') return href('gateway', '', { q: subject });
+  if (kind === 'service') return href(ON_DEPLOYMENT_PAGE.includes(code) ? 'releases' : 'services', subject);
+  if (kind === 'stream') return href('queues', subject, code === 'dead_letters' ? { show: 'dead' } : {});
+  if (kind === 'certificate') return href('certificates', '', { q: subject });
+  if (kind === 'alerting') return href('alerts', '', { tab: 'rules', q: subject });
+  return href('cluster', '', code.startsWith('groups_') ? { show: 'groups' } : {});
+}
+
+/* Returns the summary and the cause. A text without a translation stays as the server wrote it. */
+function textsOf({ code, subject, part, params, summary, cause }) {
+  const valueOf = name => {
+    const value = { subject, part, ...params }[name];
+    if (typeof value !== 'number') return value;
+    if (name.endsWith('_bytes')) return bytes(value);
+    return name.endsWith('_ms') ? duration(value) : count(value);
+  };
+  return [summary, cause].map((text, i) => TRANSLATIONS[code]?.[i]?.replace(/\{(\w+)\}/g, (_, name) => valueOf(name)) ?? text);
+}
+
+function describe(problem, emphasize) {
+  const [summary, cause] = textsOf(problem);
+  const to = pageOf(problem);
+  return [to === location.pathname ? emphasize(summary) : h('a', { href: to }, emphasize(summary)), cause && h('p.muted.small', cause)];
+}
+
+/* problems: in the server's order; changes: the rows of the timeline; more: further options of `table`. */
+export function problemTable(page, problems, changes, more) {
+  const cell = problem => [
+    describe(problem, summary => h('strong', summary)),
+    problem.consequences?.length > 0 && h('ul.consequences.small', problem.consequences.map(one => h('li', { key: one.id }, describe(one, summary => summary)))),
+    h('p.small', t`Next step: ${problem.next_step}`),
+    changesBefore(changes, problem.since, problem.kind === 'service' && problem.subject),
   ];
+  const component = ({ severity, kind }) =>
+    badge(severity === 'critical' ? 'bad' : 'warn', [h('span.unseen', severity === 'critical' ? t`Critical: ` : t`Warning: `), KINDS[kind] ?? kind]);
   return table(page, {
-    id: 'broken', label: 'problems', rows: troubles.toSorted(byUrgency), key: one => one.to + one.what.replace(/[\d,.]+/g, ''), size: 15, ...more,
+    id: 'broken', label: 'problems', rows: problems, key: one => one.id, size: 15, ...more,
     columns: [
-      { name: 'Component', cell: ({ tone, kind }) => badge(tone, [h('span.unseen', tone === 'bad' ? t`Critical: ` : t`Warning: `), kind]) },
-      { name: 'Problem', class: 'rest', cell: problem },
+      { name: 'Component', cell: component },
+      { name: 'Problem', class: 'rest', cell },
       { name: 'Since', numeric: true, wide: true, class: 'muted', cell: ({ since }) => h('time', clock(since)) },
       { name: 'Duration', numeric: true, cell: ({ since }) => ago(since, '') },
     ],

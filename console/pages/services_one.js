@@ -74,7 +74,7 @@ export default function (page, isDeploymentTab = false) {
   const deployment = page.watch(path`/v1/fleet/services/${name}?stale`, { topics: ['fleet', 'cluster'], every: USAGE_MS, ...(!isDeploymentTab && { missing: null }) });
   const history = page.watch(() => tab() === 'history' && path`/v1/flotilla/services/${name}/history`, { topics: ['changes'] });
   const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
-  const summaryTab = summaryView(page, () => tab() === '', deployment, breakers);
+  const summaryTab = summaryView(page, () => tab() === '', deployment);
 
   const registered = () => card(t`Registered instances`, show(registry, data => (data?.instances.length ? instanceTable(page, data)
     : empty(t`No instance of ${name} is registered.`, words(['service', 'history'], name)))));

@@ -3,20 +3,21 @@ import { h } from '../lib/dom.js';
 import { t } from '../lib/i18n.js';
 import { card, empty, show } from '../lib/parts.js';
 import { changeTable, mayBeCause, merged, watchTimeline } from './overview_changes.js';
-import { problemTable } from './overview_problems.js';
-import { ofAnomalies, ofBreakers, ofDeployed } from './overview_troubles.js';
+import { problemTable, watchProblems } from './overview_problems.js';
 import { diffCard } from './releases_diff.js';
 import { chartsView, rangeOf, reloadMsOf } from './services_charts.js';
 import { linesCard, watchLines } from './services_logs.js';
 import { callsCard, tracesCard } from './services_traces.js';
 
 const ERROR_LINES = 5;
+/* The kind of traces that shows a problem (services_traces.js). */
+const TRACES = { error_rate: 'failed', breaker_open: 'failed', release_rolled_back: 'failed', instance_ejected: 'retried', latency: 'slow' };
 
-/* deployment, breakers: the sources of the deployed service and of all circuit breakers.
+/* deployment: the source of the deployed service.
  * Returns the view, which takes the card of the instances. */
-export function summaryView(page, isShown, deployment, breakers) {
+export function summaryView(page, isShown, deployment) {
   const { name } = page;
-  const anomalies = page.watch(() => isShown() && '/v1/flotilla/anomalies', { every: 2000 });
+  const listed = watchProblems(page, isShown);
   const timeline = watchTimeline(page, () => isShown() && 24);
   const charts = chartsView(page, isShown);
   const failedDiff = diffCard(page, deployment, () => isShown() && deployment.data?.problem === 'release_failed' && deployment.data.release.number);
@@ -24,20 +25,11 @@ export function summaryView(page, isShown, deployment, breakers) {
   const errorLogs = () => logs(' | detected_level=~"warn|error|critical|fatal"');
   const allLines = watchLines(page, () => isShown() && logs(''), () => reloadMsOf(page));
   const errorLines = watchLines(page, () => isShown() && { ...errorLogs(), limit: ERROR_LINES }, () => reloadMsOf(page));
-  const own = rows => rows?.filter(row => row.service === name) ?? [];
+  const ownProblems = () => (listed.data?.problems ?? []).flatMap(({ consequences, ...cause }) => [cause, ...consequences])
+    .filter(one => one.kind === 'service' && one.subject.toLowerCase() === name.toLowerCase());
   let suspects; /* the kind of traces that shows the problem; it stays when the problem ends, so that the list does not vanish */
-  const traces = tracesCard(page, isShown, () => (suspects = troubles().find(one => one.traces)?.traces ?? suspects) ?? 'all');
+  const traces = tracesCard(page, isShown, () => (suspects = ownProblems().map(one => TRACES[one.code]).find(Boolean) ?? suspects) ?? 'all');
   const calls = callsCard(page, isShown);
-
-  function troubles() {
-    const changes = timeline.data ?? [];
-    const here = `/ui/services/${encodeURIComponent(name)}`;
-    return [
-      ...ofAnomalies({ anomalies: own(anomalies.data?.anomalies) }, changes),
-      ...ofBreakers({ breakers: own(breakers.data?.breakers) }, breakers.time, changes, deployment.data ? [deployment.data] : []),
-      ...(deployment.data ? ofDeployed(deployment.data) : []),
-    ].filter(Boolean).map(one => ({ ...one, to: one.to === here ? '' : one.to }));
-  }
 
   /* The service's own changes, and those of the cluster that can affect any service. */
   const changes = rows => changeTable(page, merged(rows.filter(row => (row.service ? row.service === name : mayBeCause(row)))), {
@@ -45,7 +37,7 @@ export function summaryView(page, isShown, deployment, breakers) {
   });
 
   return instances => {
-    const problems = troubles();
+    const problems = ownProblems();
     return [
       problems.length > 0 && card(t`Needs attention`, problemTable(page, problems, timeline.data ?? [])),
       failedDiff(),

@@ -2,6 +2,7 @@
 modules = [
   'core/app_machine',
   'control/changes',
+  'control/problem_sources',
   'serve/app_api',
   'serve/console',
   'server/app_server',

@@ -195,7 +195,7 @@ def a_cut_parts_the_nodes_and_they_find_each_other_after_it():
     assert run("dev", "cut", "n3", *base).stdout == "n1 n2: has quorum\nn3: has no quorum\n"
     until(lambda: sights(1) == ["heard", "heard", "dead"] and sights(3) == ["dead", "dead", "heard"], "both sides know it")
     ask("kv", "put", "during-a-cut", "1")
-    assert "n1 cannot reach n3\n" in ask("status").stdout
+    until(lambda: "not checked: n3 is not connected" in ask("status").stdout, "the status names n3")
     assert run("dev", "cut", "n1", *base).stdout == "n1: has no quorum\nn2: has no quorum\nn3: has no quorum\n"
     until(lambda: b"peer_down node=3" in (DIR / "n1" / "flotilla.log").read_bytes(), "the silence ends the connection")
     assert run("dev", "heal", *base).stdout == "n1 n2 n3: all nodes are connected\n"

@@ -185,7 +185,7 @@ def investigate_instance(way: str) -> None:
         url = tab.js("document.querySelector('[aria-label=traces] tbody a')?.pathname")
         return bool(url) and f' is {way}" trace_id="{url.rpartition("/")[2]}"' in tab.text("pre.output")
 
-    with investigating(way, "The circuit breaker is open for 1 instance of checkout", "Key shop/mood/checkout-", f' is {way}"') as tab:
+    with investigating(way, "The circuit breaker is open for an instance of checkout", "Key shop/mood/checkout-", f' is {way}"') as tab:
         tab.see_row("problems", "timed out at checkout-", "Key shop/mood/checkout-", "was written")
         tab.see_row("instances", "checkout-", "breaker open")
         tab.until("a trace and its log line", newest_trace_is_of_this_incident)

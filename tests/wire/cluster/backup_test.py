@@ -559,7 +559,7 @@ def replaces_lost_groups(node):
     at = ["--addr", f"127.0.0.1:{node.http}"]
     rig.wait_until("all groups are called lost", lambda: node.wait_status()["groups"]["lost"] == 8)
     has(run("groups", "ls", *at), "lost: a quorum of the group's disks has left the cluster")
-    has(run("status", *at), "LOST with a quorum of their disks: 8")
+    rig.wait_until("the status names them", lambda: "and so their streams: 8." in run("status", *at))
     for row in rig.ask(node.http, "GET", "/v1/flotilla/groups").json()["groups"]:
         run("groups", "remove", row["id"], *at)
     # Three replicas need three nodes.

@@ -185,9 +185,9 @@ def one_wrong_clock_expires_nothing_and_is_reported() -> None:
         metrics = them.request(wrong, "GET", "/metrics").text()
         skew_ms = int(re.search(r"^flotilla_clock_skew_milliseconds (\S+)", metrics, re.M)[1])
         check(abs(skew_ms / 1000 - 40 * DAY) < 2, f"the metric is {skew_ms}")
-        status = subprocess.run([PROGRAM, "status", "--addr", f"127.0.0.1:{right.http}"], env={"FLOTILLA_TOKEN": them.token},
-                                capture_output=True, text=True, check=False).stdout
-        check(re.search(rf"clock of n{wrong.number} is (39d23h|40d)\w* ahead of", status), status)
+        wait_until("the status names the clock", lambda: f"The clock of n{wrong.number} is 40 days ahead" in subprocess.run(
+            [PROGRAM, "status", "--addr", f"127.0.0.1:{right.http}"], env={"FLOTILLA_TOKEN": them.token}, capture_output=True, text=True,
+            check=False).stdout)
         wait_until("the event is stored with the right date", lambda: lines(them, right, '{service_name="flotilla"} |= "clock_skewed"') == 3)
         them.clocks[wrong].set(0)
         wait_until("the end of the skew is logged", lambda: f"clock_agrees node={wrong.number}" in right.log())

@@ -7,6 +7,7 @@ services_test.py FLOTILLA: prints TAP. Needs the right to make network namespace
 
 import json
 import pathlib
+import re
 import signal
 import sys
 import time
@@ -135,7 +136,7 @@ def a_machine_may_be_known_by_another_address_and_have_a_zookeeper(one, three, p
     equal(three.server.wait(60), 1)
     check("--zookeeper 127.0.0.1:2181: port 2181 is in use by process" in three.log(), three.log())
     three.start("--id", 3, "--peers", peers, "--advertise", "10.0.0.13")
-    wait_until("the node starts without that door", lambda: "n3 started with its zookeeper listener disabled: another process was using 127.0.0.1:2181" in one.status())
+    wait_until("the node starts without that door", lambda: re.search("n3 started with its zookeeper listener disabled.*\n +Another process was using 127.0.0.1:2181", one.status()))
     check("door_left_out door=zookeeper addr=127.0.0.1:2181" in three.log(), three.log())
     register(three, Name="known", Port=5401)
     wait_until("its services are there", lambda: rows(one, "known") == [("n3", "10.0.0.13")])

@@ -114,7 +114,7 @@ def a_failure_is_shown_as_text_and_explained():
     text = flotilla("deploy", service("broken", test=r"printf 'one\n\033[2Jtwo\0\n'; exit 3"), code=1, says=["| one", "exit 3", "release 1 FAILED"])
     text += flotilla("why", "broken", says=["broken is failed", "exit 3", "two"]) + flotilla("releases", "broken")
     check("\x1b" not in text and "\0" not in text, text)
-    wait_until("the status names it", lambda: "deployments: broken has a failed release" in begin("status").communicate()[0])
+    wait_until("the status names it", lambda: "Release 1 of broken failed" in begin("status").communicate()[0])
     waiting = begin_until("waiting: n3", "deploy", service("broken", place={"require": "disk=none"}))
     text = flotilla("why", "broken", says=["waiting: n", "disk=none"])
     check("exit 3" not in text, f"the release before is still told:\n{text}")

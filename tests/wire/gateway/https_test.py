@@ -288,8 +288,8 @@ def expiry_shows_in_the_status_the_metrics_and_the_log():
     store("shop", "shop.example")
     expiry = int(ssl.cert_time_to_seconds(connect(NODES[0], "shop.example").getpeercert()["notAfter"]))
     check(f'flotilla_gateway_certificate_expiry_seconds{{name="shop.example"}} {expiry}\n' in rig.ask(NODES[0].http, "GET", "/metrics").text(), "the metric")
-    status = run("status")
-    check("certificate brief.example is expiring" in status and "certificate shop.example" not in status, status)
+    status = rig.wait_until("the status names it", lambda: "The certificate for brief.example expires in" in (text := run("status")) and text)
+    check("certificate for shop.example" not in status, status)
     check(NODES[0].log().count("certificate_expiring") == 1, "the event is logged once")
 
 

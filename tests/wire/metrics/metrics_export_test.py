@@ -116,11 +116,11 @@ def a_rule_about_lines_fires_and_its_webhook_is_called_until_it_answers():
                                              "every": "200ms", "webhook": hook})
     push = {"streams": [{"stream": {"app": "desk"}, "values": [[str(time.time_ns()), f'euros={euros} who="\\u001b[2Jx"'] for euros in (70, 50)]}]}
     check(ask(shared["nodes"][2].http, "POST", "/loki/api/v1/push", json.dumps(push), {"Content-Type": "application/json"}).status == 204, "push")
-    wait_until("status tells", lambda: "rule big-orders: its query or its webhook is failing" in command("status", status=None), pause_s=0.3)
+    wait_until("status tells", lambda: '"failing": true' in command("status", "--json", status=None), pause_s=0.3)
     shared["refuses"] = False
     state, alert = wait_until("the webhook is called", lambda: notifications("big-orders"))[0]
     check((state, alert["annotations"]["value"], alert["labels"]["alertname"]) == ("firing", "120", "big-orders"), f"{alert}")
-    check("rule big-orders is FIRING for 1 series" in command("status", status=None), "status does not tell")
+    wait_until("status names it", lambda: "Alerting rule big-orders is firing" in command("status", status=None), pause_s=0.3)
     listed = wait_until("it is listed", lambda: "big-orders is firing since" in (text := command("rules", "ls")) and text, pause_s=0.3)
     check("\x1b" not in listed and "secret-path" not in listed, listed)
     check(not any("secret-path" in node.log() for node in shared["nodes"]), "the webhook is in a log")

@@ -94,8 +94,8 @@ def a_full_disk_rejects_publishes_but_not_the_recovery() -> None:
             for version, free in ((2, QUEUE_FULL_MIB), (3, DATA_FULL_MIB)):
                 fleet.leave_free(free)
                 wait_until("publishes are rejected", lambda: publish_error(link) == 10047)
-                for cause in (f"the disk of n1 has {free} MiB free", "the disk of n2 is nearly full"):
-                    wait_until(cause, lambda cause=cause: f"publishes are being rejected: {cause}" in fleet.run("status"))
+                for text in (f"{free} MiB are free", "n2 is low on disk space", "Publishes are being rejected"):
+                    wait_until(text, lambda text=text: text in fleet.run("status"))
                 check_recovery_works(fleet, link, version)
             fleet.leave_free(1000)
             wait_until("publishes are accepted again", lambda: publish_error(link) == 0)

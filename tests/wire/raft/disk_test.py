@@ -165,6 +165,14 @@ def room(node):
     return node.wait_status()["disk"]
 
 
+def wait_problems(node, *texts):
+    def is_shown():
+        shown = run("status", "--addr", f"127.0.0.1:{node.http}").stdout
+        return all(text in shown for text in texts)
+
+    rig.wait_until(f"the status has {texts}", is_shown)
+
+
 def put_status(node):
     answer = rig.ask(node.http, "PUT", "/v1/kv/more", "data")
     return answer.status if answer.status != 507 else answer.headers["X-Flotilla-Reason"]
@@ -187,8 +195,7 @@ def when_most_disks_are_nearly_full_only_data_is_refused():
             check(put_status(node) == "no_space", f"node {node.number} says why")
         metrics = rig.ask(nodes[0].http, "GET", "/metrics").text()
         check("\nflotilla_disk_free_bytes 10485760\n" in metrics, "the metric")
-        done = run("status", "--addr", f"127.0.0.1:{nodes[2].http}")
-        check("n2 is low on disk space: 10 MiB free" in done.stdout and "REJECTED" in done.stdout, done.stdout)
+        wait_problems(nodes[2], "n2 is low on disk space", "10 MiB are free", "Writes that add data are being rejected")
         check(rig.ask(nodes[2].http, "DELETE", "/v1/kv/old").status == 200, "a delete")
         done = run("zk", "create", "/data", "bytes", "--zookeeper", nodes[2].zookeeper)
         check(done.returncode == 1 and "disks nearly full" in done.stderr, f"{done}")
@@ -254,8 +261,7 @@ def a_full_state_refuses_data_and_says_why_while_all_else_works():
         rig.wait_until("it is full", lambda: state(nodes[0])["full"])
         for key in keys:
             check(nodes[0].get(key) == BIG, f"{key} is lost")
-        done = run("status", "--addr", f"127.0.0.1:{nodes[2].http}")
-        check("n2 is at its state size limit" in done.stdout and "REJECTED" in done.stdout, done.stdout)
+        wait_problems(nodes[2], "n2 is at its state size limit", "Writes that add data are being rejected")
         done = run("zk", "create", "/data", "bytes", "--zookeeper", nodes[2].zookeeper)
         check(done.returncode == 1 and "state size limit reached" in done.stderr, f"{done}")
         service = '{"Name": "s", "Port": 1}'

@@ -31,10 +31,6 @@ static inline struct alerts_cli_options *alerts_options(const struct cli_work *w
     return work->own;
 }
 
-/* Appends a line for each alerting rule that is firing or failing. `rows` are the per-node results
- * collected by `flotilla status`. */
-ERR_CHECKED enum err cli_rules_add_unwell(const json_t *rows, struct buf *to);
-
 int cli_rules_ls(const struct cli_work *work);
 int cli_rules_set(const struct cli_work *work);
 int cli_rules_rm(const struct cli_work *work);

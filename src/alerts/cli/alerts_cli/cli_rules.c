@@ -172,29 +172,3 @@ int cli_rules_disable(const struct cli_work *work)
 {
     return set_builtin_rule(work, "false");
 }
-
-/* Appends a line for each firing or failing rule. It uses the node that reports the most rules,
- * because nodes evaluate rules at different times and most nodes do not evaluate them at all. */
-enum err cli_rules_add_unwell(const json_t *rows, struct buf *to)
-{
-    const json_t *rules = NULL;
-    for (size_t i = 0; i < json_array_size(rows); i++) {
-        const json_t *reported =
-            json_object_get(json_object_get(json_array_get(rows, i), "status"), "rules");
-        rules = json_array_size(reported) > json_array_size(rules) ? reported : rules;
-    }
-    JSON_IN_FOREACH (rule, rules) {
-        const unsigned long long firing = client_number(rule, "firing");
-        const char *all = json_is_true(json_object_get(rule, "builtin")) ? " --all" : "";
-        if (firing > 0) {
-            TRY(buf_printf(to, "rule %s is FIRING for %llu series (flotilla rules ls%s)\n",
-                           client_text(rule, "name"), firing, all));
-        }
-        if (json_is_true(json_object_get(rule, "failing"))) {
-            TRY(buf_printf(to,
-                           "rule %s: its query or its webhook is failing (flotilla rules ls%s)\n",
-                           client_text(rule, "name"), all));
-        }
-    }
-    return ERR_OK;
-}

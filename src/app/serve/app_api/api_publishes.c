@@ -1,6 +1,4 @@
-/* Reports in each node's status why the cluster rejects publishes to streams.
- *
- * `flotilla status`, `flotilla doctor` and the console print these texts. */
+/* Reports in each node's status why the cluster rejects publishes to streams. */
 #include "app_api/api_publishes.h"
 
 #include "broadcast/news.h"

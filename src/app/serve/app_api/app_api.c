@@ -11,6 +11,7 @@ static void serve_landing_page(const struct web_ask *request)
                       "\n"
                       "  GET  /ui                     web console\n"
                       "  GET  /v1/flotilla/status     leader, terms, indexes and members\n"
+                      "  GET  /v1/flotilla/problems   current problems, with their causes\n"
                       "  GET  /v1/flotilla/members    cluster members and their roles\n"
                       "  GET  /v1/flotilla/groups     data groups and their replicas\n"
                       "  GET  /v1/flotilla/services   services, their instances and health\n"
@@ -27,6 +28,7 @@ static void serve_landing_page(const struct web_ask *request)
 
 static const struct web_route ROUTES[] = {
     {"/v1/flotilla/status", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_status},
+    {"/v1/flotilla/problems", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_problems},
     {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_changes},
     {"/v1/flotilla/feed", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_feed},
     {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, serve_landing_page},

@@ -26,6 +26,7 @@ extern const struct change_notify_table API_FEED_TABLE;
 
 /* The handlers of the routes. */
 void api_status(const struct web_ask *ask);
+void api_problems(const struct web_ask *request);
 void api_changes(const struct web_ask *request);
 void api_feed(const struct web_ask *request);
 /* Implements `api.answer_changes`. */

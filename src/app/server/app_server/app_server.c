@@ -5,7 +5,13 @@
 #include "broadcast/news.h"
 #include "change_notify/change_notify.h"
 #include "changes/changes.h"
+#include "clk/clk_now.h"
 #include "console/console.h"
+#include "problem_sources/problem_sources.h"
+#include "text/text.h"
+#include "tls/tls_expiry.h"
+
+#include <limits.h>
 
 static void open_broadcast_hub(void *cluster)
 {
@@ -37,6 +43,40 @@ static void stop_feeds(void *state)
     changes_stop(self->changes, close_broadcast_hub, self->cluster);
     cluster_server_wait(self->cluster);
 }
+
+/* Reads the expiry of the node's own TLS certificates. A file that cannot be read is skipped,
+ * because loading it has already failed with an error. */
+static void read_tls_expiry(void *state)
+{
+    const struct app_server *self = state;
+    const char *list = self->cluster->plan->tls.certificate;
+    struct bytes rest = bytes_of_str(list != NULL ? list : "");
+    clk_ms first_ms = 0;
+    for (struct bytes one; list != NULL && text_next_item(&rest, &one);) {
+        char path[PATH_MAX];
+        struct err_note note = {{0}};
+        int64_t left_s = 0;
+        if (bytes_to_cstr(one, path, sizeof(path)) == ERR_OK &&
+            tls_seconds_to_expiry(path, &left_s, &note) == ERR_OK) {
+            const clk_ms expiry_ms = clk_shift(clk_wall_ms(), left_s * 1000);
+            first_ms = first_ms == 0 ? expiry_ms : min_u64(first_ms, expiry_ms);
+        }
+    }
+    problem_sources_set_tls_expiry(self->problem_sources, first_ms);
+}
+
+static enum err start_problem_sources(void *state, struct err_note *note)
+{
+    struct app_server *self = state;
+    const struct problem_sources_env env = {self->fleet->logs->logstore_controller,
+                                            self->fleet->gateway->certificate_keys};
+    (void)note;
+    TRY(problem_sources_start(self->cluster->node, &env, &self->problem_sources));
+    read_tls_expiry(self);
+    return ERR_OK;
+}
+
+COMPONENT_STOP(app_server, problem_sources)
 
 static void open_change_notify(const struct frontend_edge *at)
 {
@@ -82,6 +122,8 @@ static void mount_console(const struct frontend_edge *at)
 
 static const struct component COMPONENTS[] = {
     {300, "changes", COMPONENT_FRONTEND, start_feeds, .stop = stop_feeds},
+    {303, "problem sources", COMPONENT_FRONTEND, start_problem_sources,
+     .stop = stop_problem_sources, .reload = read_tls_expiry},
 };
 
 static const struct frontend FRONTENDS[] = {

@@ -12,6 +12,7 @@ struct app_server {
     struct fleet_server *fleet;
 
     struct changes *changes;
+    struct problem_sources *problem_sources;
 };
 
 extern const struct subsystem APP_SUBSYSTEM;

@@ -50,6 +50,8 @@ struct cli_doctor_options {
 
 /* Appends a line for each wall clock problem that a node's `status` reports. */
 ERR_CHECKED enum err cli_add_clocks(const json_t *status, struct buf *to);
+/* Appends the response of /v1/flotilla/problems as text. `list` is NULL if there was none. */
+ERR_CHECKED enum err cli_add_problems(const json_t *list, struct buf *to);
 
 int cli_status(const struct cli_call *call);
 int cli_changes(const struct cli_work *work);

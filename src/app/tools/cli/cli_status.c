@@ -4,7 +4,6 @@
  * Any node gives the member table; what a node knows best then comes from the node itself, so that
  * a node that is gone is seen to be gone. Of that one the table tells its part and how far it
  * lags. Nobody keeps the table true without a leader: what it says then is marked or left out. */
-#include "alerts_cli/alerts_cli.h"
 #include "cli/cli_priv.h"
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/fleet_cli.h"
@@ -116,65 +115,9 @@ static void add_answered(struct grid *grid, const json_t *status, uint64_t newes
     grid_cell(grid, "%s", client_text(json_object_get(status, "node"), "backend"));
 }
 
-/* What takes a person, or more nodes. */
-static enum err add_groups_gone(const json_t *groups, struct buf *to)
-{
-    unsigned long long waiting = client_number(groups, "waiting");
-    unsigned long long lost = client_number(groups, "lost");
-    enum err err = ERR_OK;
-    if (waiting > 0) {
-        err = buf_printf(to, "data groups waiting for a quorum: %llu\n", waiting);
-    }
-    if (err == ERR_OK && lost > 0) {
-        err = buf_printf(
-            to, "data groups LOST with a quorum of their disks: %llu (see flotilla groups ls)\n",
-            lost);
-    }
-    return err;
-}
-
 static unsigned long long mebibytes(const json_t *object, const char *name)
 {
     return (unsigned long long)client_number(object, name) / (1024 * 1024);
-}
-
-/* Disks that are nearly full, and states that are as large as they may be. */
-static enum err add_room(const json_t *first, const json_t *rows, struct buf *to)
-{
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
-        const json_t *status = json_object_get(json_array_get(rows, i), "status");
-        const char *name = client_text(json_object_get(status, "node"), "name");
-        const json_t *disk = json_object_get(status, "disk");
-        const json_t *state = json_object_get(status, "state");
-        if (json_is_true(json_object_get(disk, "short"))) {
-            err = buf_printf(
-                to, "%s is low on disk space: %llu MiB free, below the reserve of %llu MiB\n", name,
-                mebibytes(disk, "free"), mebibytes(disk, "reserve"));
-        }
-        if (err == ERR_OK && json_is_true(json_object_get(state, "full"))) {
-            err = buf_printf(to, "%s is at its state size limit: %llu of %llu MiB used\n", name,
-                             mebibytes(state, "bytes"), mebibytes(state, "limit"));
-        }
-    }
-    if (err == ERR_OK &&
-        json_is_true(json_object_get(json_object_get(first, "disk"), "refuses_data"))) {
-        err = buf_printf(
-            to, "writes that add data are REJECTED until a quorum of voters has free capacity\n");
-    }
-    return err;
-}
-
-static enum err add_rejected_publishes(const json_t *first, struct buf *to)
-{
-    const json_t *causes = json_object_get(first, "publishes_rejected");
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < json_array_size(causes) && err == ERR_OK; i++) {
-        const json_t *cause = json_array_get(causes, i);
-        err = buf_printf(to, "publishes are being rejected: %s; %s\n", client_text(cause, "detail"),
-                         client_text(cause, "advice"));
-    }
-    return err;
 }
 
 /* A group serves, and its voters vote, while they fetch the streams' messages. */
@@ -189,24 +132,6 @@ static enum err add_incomplete(const json_t *rows, struct buf *to)
                              "%s may lack messages of %llu data group%s: do not stop, wipe or "
                              "remove another node until it has them\n",
                              client_text(member, "name"), count, count == 1 ? "" : "s");
-        }
-    }
-    return err;
-}
-
-/* Doors that nodes start without. */
-static enum err add_left_out(const json_t *rows, struct buf *to)
-{
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < json_array_size(rows); i++) {
-        const json_t *node =
-            json_object_get(json_object_get(json_array_get(rows, i), "status"), "node");
-        const json_t *doors = json_object_get(node, "doors_left_out");
-        for (size_t k = 0; k < json_array_size(doors) && err == ERR_OK; k++) {
-            const json_t *door = json_array_get(doors, k);
-            err = buf_printf(
-                to, "%s started with its %s listener disabled: another process was using %s\n",
-                client_text(node, "name"), client_text(door, "door"), client_text(door, "address"));
         }
     }
     return err;
@@ -237,38 +162,6 @@ static const json_t *soft_map_of(const json_t *rows, size_t row)
     return json_object_get(json_object_get(json_array_get(rows, row), "status"), "soft");
 }
 
-static enum err add_name_of(const json_t *rows, uint64_t id, struct buf *to)
-{
-    for (size_t i = 0; i < json_array_size(rows); i++) {
-        const json_t *member = json_object_get(json_array_get(rows, i), "member");
-        if (client_number(member, "id") == id && client_text(member, "name")[0] != '\0') {
-            return buf_printf(to, "%s", client_text(member, "name"));
-        }
-    }
-    return buf_printf(to, "node %llu", (unsigned long long)id);
-}
-
-/* Nothing when it hears all. */
-static enum err add_unheard(const json_t *rows, size_t row, struct buf *to)
-{
-    const json_t *members = json_object_get(soft_map_of(rows, row), "members");
-    uint64_t self = client_number(json_object_get(json_array_get(rows, row), "member"), "id");
-    size_t count = 0;
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < json_array_size(members) && err == ERR_OK; i++) {
-        const json_t *member = json_array_get(members, i);
-        const char *sight = client_text(member, "sight");
-        if (strcmp(sight, "silent") != 0 && strcmp(sight, "dead") != 0) {
-            continue;
-        }
-        err = count++ == 0 ? add_name_of(rows, self, to) : ERR_OK;
-        err = err == ERR_OK ? buf_printf(to, count == 1 ? " cannot reach " : ", ") : err;
-        err = err == ERR_OK ? add_name_of(rows, client_number(member, "id"), to) : err;
-        err = err == ERR_OK && sight[0] == 's' ? buf_printf(to, " (other nodes can)") : err;
-    }
-    return err == ERR_OK && count > 0 ? buf_printf(to, "\n") : err;
-}
-
 /* Nothing of nodes of the released version. */
 static enum err add_soft_map(const json_t *first, const json_t *rows, struct buf *to)
 {
@@ -283,12 +176,8 @@ static enum err add_soft_map(const json_t *first, const json_t *rows, struct buf
         return ERR_OK;
     }
     unsigned long long records = client_number(own, "records");
-    enum err err = buf_printf(to, "AP store: %llu record%s, in sync on %zu of %zu nodes\n", records,
-                              records == 1 ? "" : "s", equal, json_array_size(rows));
-    for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
-        err = add_unheard(rows, i, to);
-    }
-    return err;
+    return buf_printf(to, "AP store: %llu record%s, in sync on %zu of %zu nodes\n", records,
+                      records == 1 ? "" : "s", equal, json_array_size(rows));
 }
 
 /* Whether the node that was asked has a leader, who keeps its tables true. */
@@ -325,10 +214,9 @@ static enum err add_groups(const json_t *first, struct buf *to)
     if (serving == count && settled == count) {
         return buf_printf(to, "%llu data groups are serving\n", count);
     }
-    err = buf_printf(to,
-                     "%llu of %llu data groups are serving, %llu are adding or removing replicas\n",
-                     serving, count, count - settled);
-    return err == ERR_OK ? add_groups_gone(groups, to) : err;
+    return buf_printf(
+        to, "%llu of %llu data groups are serving, %llu are adding or removing replicas\n", serving,
+        count, count - settled);
 }
 
 /* What the leader says of itself and of the others; NULL: nobody leads, or it does not answer. */
@@ -381,20 +269,12 @@ static enum err add_waits(const json_t *rows, struct buf *to)
     return err;
 }
 
-static enum err add_logs_troubles(const json_t *status, bool has_others, struct buf *to)
+static enum err add_unreplicated_logs(const json_t *status, bool has_others, struct buf *to)
 {
     const char *name = client_text(json_object_get(status, "node"), "name");
     const json_t *logs = json_object_get(status, "logs");
     enum err err = ERR_OK;
-    if (client_text(logs, "refuses")[0] != '\0') {
-        err = buf_printf(to, "logs: %s is rejecting new entries: %s\n", name,
-                         client_text(logs, "refuses"));
-    }
-    if (err == ERR_OK && client_number(logs, "damaged") > 0) {
-        err = buf_printf(to, "logs: %s has corrupt files: %llu\n", name,
-                         (unsigned long long)client_number(logs, "damaged"));
-    }
-    if (err == ERR_OK && has_others && client_number(logs, "alone_bytes") > 0) {
+    if (has_others && client_number(logs, "alone_bytes") > 0) {
         err = buf_printf(to, "logs: %s has %llu KiB that are not replicated\n", name,
                          (unsigned long long)(client_number(logs, "alone_bytes") + 1023) / 1024);
     }
@@ -421,8 +301,8 @@ static enum err add_logs(const json_t *rows, struct buf *to)
     }
     err = err == ERR_OK && to->len > begin ? buf_append(to, BYTES_LITERAL("\n")) : err;
     for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
-        err = add_logs_troubles(json_object_get(json_array_get(rows, i), "status"),
-                                json_array_size(rows) > 1, to);
+        err = add_unreplicated_logs(json_object_get(json_array_get(rows, i), "status"),
+                                    json_array_size(rows) > 1, to);
     }
     return err;
 }
@@ -572,7 +452,8 @@ static enum err add_gateways(const struct client *client, const json_t *rows, st
                       (unsigned long long)requests, (unsigned long long)errors);
 }
 
-static int print_rows(const struct cli_work *work, const json_t *first, const json_t *rows)
+static int print_rows(const struct cli_work *work, const json_t *first, const json_t *rows,
+                      const json_t *problems)
 {
     static const char *const HEADINGS[] = {"NODE",   "ADDRESS", "STATE",   "ROLE", "MEMBER",
                                            "TERM",   "COMMIT",  "APPLIED", "LAG",  "WAL MIB",
@@ -587,6 +468,7 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     enum err err = buf_printf(&text, "leader %s, term %llu, %zu of %zu nodes reachable\n",
                               leader == NULL ? "none" : client_text(leader, "name"),
                               (unsigned long long)term, answered, json_array_size(rows));
+    err = err == ERR_OK ? cli_add_problems(problems, &text) : err;
     if (err == ERR_OK) {
         err = cli_add_refused(first, &text);
     }
@@ -595,15 +477,6 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     }
     if (err == ERR_OK && is_led(first)) {
         err = cli_add_level(json_object_get(first, "level"), &text);
-    }
-    if (err == ERR_OK) {
-        err = add_room(first, rows, &text);
-    }
-    if (err == ERR_OK) {
-        err = add_rejected_publishes(first, &text);
-    }
-    if (err == ERR_OK) {
-        err = add_left_out(rows, &text);
     }
     if (err == ERR_OK) {
         err = add_jobs(rows, &text);
@@ -621,8 +494,6 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
         err = add_logs(rows, &text);
     }
     err = err == ERR_OK ? cli_add_clocks(first, &text) : err;
-    err = err == ERR_OK ? cli_rules_add_unwell(rows, &text) : err;
-    err = err == ERR_OK && is_led(first) ? cli_fleet_add_unwell(&work->client, &text) : err;
     for (size_t i = 0; err == ERR_OK && i < sizeof(LISTED_DOORS) / sizeof(LISTED_DOORS[0]); i++) {
         err = add_servers(rows, &LISTED_DOORS[i], &text);
     }
@@ -638,6 +509,19 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     buf_done(&text);
     grid_done(&grid);
     return code;
+}
+
+/* The released format is an array, so the problems go into the row of the contacted node. */
+static int print_json(const struct cli_work *work, const json_t *first, json_t *rows,
+                      json_t *problems)
+{
+    for (size_t i = 0; problems != NULL && i < json_array_size(rows); i++) {
+        json_t *row = json_array_get(rows, i);
+        if (json_object_get(row, "status") == first) {
+            (void)json_object_update(row, problems);
+        }
+    }
+    return client_print_json(&work->client, rows);
 }
 
 static bool has_leader(const json_t *rows)
@@ -659,8 +543,10 @@ int cli_status(const struct cli_call *call)
         return code;
     }
     json_t *rows = ask_all(&work.client, first);
-    code =
-        work.options.json ? client_print_json(&work.client, rows) : print_rows(&work, first, rows);
+    json_t *problems = cli_fleet_try_get(&work.client, "/v1/flotilla/problems");
+    code = work.options.json ? print_json(&work, first, rows, problems)
+                             : print_rows(&work, first, rows, problems);
+    json_decref(problems);
     if (code == CLIENT_OK && !has_leader(rows)) {
         code = cli_no_leader(&work, first);
     }

@@ -21,6 +21,7 @@ app_sources += files(
   'cli_snapshot.c',
   'cli_status.c',
   'cli_status_clocks.c',
+  'cli_status_problems.c',
   'cli_table.c',
   'cli_topics.c',
   'cli_wal.c',

@@ -21,7 +21,9 @@ enum {
     DOCTOR_PORTS_MAX = 16,
     DOCTOR_MEMBERS_MAX = 32,
     DOCTOR_CERTIFICATES_MAX = TLS_CERTIFICATES_MAX,
-    DOCTOR_FINDINGS_MAX = 192 + DOCTOR_CERTIFICATES_MAX /* more than any facts can produce */
+    DOCTOR_PROBLEMS_MAX = 128, /* further problems are only counted */
+    /* more than any facts can produce */
+    DOCTOR_FINDINGS_MAX = 192 + DOCTOR_CERTIFICATES_MAX + DOCTOR_PROBLEMS_MAX
 };
 
 enum doctor_tristate {
@@ -36,15 +38,10 @@ struct doctor_disk {
     bool in_memory;
     uint64_t free_bytes;
     uint64_t total_bytes; /* 0 if unknown */
-    bool is_short;        /* true if the node reports low disk space */
     uint32_t syncs;       /* number of timed disk syncs; if 0, sync_err says why */
     enum err sync_err;
     uint64_t median_us;
     uint64_t worst_us;
-    /* The first reason why the cluster rejects published messages, and the suggested fix. Both are
-     * "" if publishes are accepted. */
-    char rejection[DOCTOR_TEXT_MAX];
-    char rejection_advice[DOCTOR_TEXT_MAX];
 };
 
 struct doctor_port {
@@ -95,8 +92,6 @@ struct doctor_member {
 struct doctor_cluster {
     /* This field and the fields before `count` come from the running node's status. */
     bool has_leader;
-    uint32_t groups_lost;
-    uint32_t groups_waiting;
     uint32_t group_voters; /* lowest voter count of any data group; 0 if there are no data groups */
     uint32_t level;
     uint32_t level_known; /* highest feature level that all members' binaries support */
@@ -127,6 +122,25 @@ struct doctor_backups {
     uint64_t age_s;
 };
 
+/* The server's list of problems (GET /v1/flotilla/problems). */
+struct doctor_problems {
+    bool is_known;
+    size_t count;
+
+    struct doctor_problem {
+        char code[DOCTOR_NAME_MAX];
+        bool is_critical;
+        bool is_consequence; /* of the last problem before it that is not a consequence */
+        char text[DOCTOR_TEXT_MAX];
+        char advice[DOCTOR_TEXT_MAX];
+    } at[DOCTOR_PROBLEMS_MAX];
+
+    /* problems that the token may not read, or that exceed a limit */
+    uint64_t unlisted;
+    bool has_unlisted_critical;
+    char unchecked[DOCTOR_TEXT_MAX]; /* the first thing that the server could not check, or "" */
+};
+
 struct doctor_facts {
     char settings[256];    /* path of the settings file */
     enum err settings_err; /* if not ERR_OK, only the node's status can be known */
@@ -152,6 +166,7 @@ struct doctor_facts {
      * are. */
     bool serves_all;
     struct doctor_backups backups;
+    struct doctor_problems problems;
 };
 
 /* Collects the facts about this machine and its node into `facts`, which must be zeroed. Blocks for
@@ -171,7 +186,7 @@ struct doctor_report {
 
     struct doctor_finding {
         const char *topic;
-        const char *reason; /* stable, machine-readable reason code */
+        const char *reason; /* stable, machine-readable reason code; may point into the facts */
         enum doctor_verdict verdict;
         char text[DOCTOR_TEXT_MAX];
         char advice[DOCTOR_TEXT_MAX]; /* suggested fix; "" only with DOCTOR_OK */

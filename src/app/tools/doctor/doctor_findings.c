@@ -194,18 +194,13 @@ static void check_disk(struct evaluation *j)
         return;
     }
     check_disk_sync(j, disk);
-    if (disk->rejection[0] != '\0') {
-        add_finding(j, DOCTOR_FAIL, "publishes_rejected", "publishes are being rejected: %s",
-                    disk->rejection);
-        set_advice(j, "%s", disk->rejection_advice);
-    }
     if (disk->total_bytes == 0) {
         add_finding(j, DOCTOR_SKIPPED, "room_unseen", "cannot read the free disk space at %s",
                     disk->path);
         set_advice(j, AS_ROOT);
         return;
     }
-    bool is_full = disk->is_short || disk->free_bytes < GIB / 4;
+    bool is_full = disk->free_bytes < GIB / 4;
     bool is_low = disk->free_bytes < 2 * GIB || disk->free_bytes < disk->total_bytes / 20;
     add_finding(j,
                 is_full  ? DOCTOR_FAIL
@@ -418,20 +413,6 @@ static void check_versions(struct evaluation *j)
     }
 }
 
-static void check_data_groups(struct evaluation *j, const struct doctor_cluster *cluster)
-{
-    if (cluster->groups_lost > 0) {
-        add_finding(j, DOCTOR_FAIL, "groups_lost", "lost data groups, including their streams: %u",
-                    cluster->groups_lost);
-        set_advice(j,
-                   "flotilla groups ls lists them; see \"Data groups\" in docs/guides/members.md");
-    } else if (cluster->groups_waiting > 0) {
-        add_finding(j, DOCTOR_FAIL, "groups_waiting", "data groups without a quorum: %u",
-                    cluster->groups_waiting);
-        set_advice(j, "start the nodes that flotilla groups ls lists for those groups");
-    }
-}
-
 static void check_members(struct evaluation *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
@@ -465,9 +446,6 @@ static void check_members(struct evaluation *j)
                          "run flotilla settings set groups.replicas 3");
     } else {
         add_finding(j, DOCTOR_OK, "members_fine", "%s", tolerance.text);
-    }
-    if (cluster->has_leader) {
-        check_data_groups(j, cluster);
     }
     check_versions(j);
 }
@@ -593,6 +571,43 @@ static void check_backups(struct evaluation *j)
     }
 }
 
+static void add_problem(struct evaluation *j, const struct doctor_problem *problem)
+{
+    /* A cluster that has a quorum tolerates a lost node, and only --strict fails for it. */
+    const bool fails = problem->is_critical && strcmp(problem->code, "node_unreachable") != 0;
+    add_finding(j, fails ? DOCTOR_FAIL : DOCTOR_WARN, problem->code, "%s%s",
+                problem->is_consequence ? "- " : "", problem->text);
+    set_advice(j, "%s", problem->advice);
+}
+
+static void check_problems(struct evaluation *j)
+{
+    const struct doctor_problems *problems = &j->facts->problems;
+    if (!problems->is_known) {
+        add_finding(j, DOCTOR_SKIPPED, "problems_unknown",
+                    "cannot read the list of problems, so services, disks and queues of the "
+                    "cluster were not checked");
+        set_advice(j, "%s",
+                   j->facts->answers ? "upgrade the server, or check FLOTILLA_TOKEN" : WITH_SERVER);
+        return;
+    }
+    for (size_t i = 0; i < problems->count; i++) {
+        add_problem(j, &problems->at[i]);
+    }
+    if (problems->unlisted > 0) {
+        add_finding(j, problems->has_unlisted_critical ? DOCTOR_FAIL : DOCTOR_WARN,
+                    "problems_unlisted", "problems that are not shown here: %llu",
+                    (unsigned long long)problems->unlisted);
+        set_advice(j, "run flotilla status, with a token that may read everything");
+    }
+    if (problems->unchecked[0] != '\0') {
+        add_finding(j, DOCTOR_SKIPPED, "problems_incomplete", "%s", problems->unchecked);
+        set_advice(j, "flotilla status lists everything that was not checked");
+    } else if (problems->count + problems->unlisted == 0) {
+        add_finding(j, DOCTOR_OK, "no_problems", "no problems detected");
+    }
+}
+
 void doctor_evaluate(const struct doctor_facts *facts, struct doctor_report *ret_report)
 {
     static const struct {
@@ -604,7 +619,7 @@ void doctor_evaluate(const struct doctor_facts *facts, struct doctor_report *ret
                   {"disk", check_disk, true},        {"ports", check_ports, true},
                   {"limits", check_limits, false},   {"secret", check_secret, true},
                   {"tls", check_certificates, true}, {"tokens", check_tokens, true},
-                  {"backup", check_backups, false}};
+                  {"backup", check_backups, false},  {"cluster", check_problems, false}};
 
     ret_report->count = 0;
     for (size_t i = 0; i < COUNT_OF(TOPICS); i++) {

@@ -126,8 +126,6 @@ static void list_members(struct measurement_context *e)
     const json_t *level = json_object_get(e->status, "level");
     const json_t *groups = json_object_get(e->status, "groups");
     cluster->has_leader = json_is_true(json_object_get(e->status, "known_leader"));
-    cluster->groups_lost = (uint32_t)client_number(groups, "lost");
-    cluster->groups_waiting = (uint32_t)client_number(groups, "waiting");
     cluster->group_voters = (uint32_t)client_number(groups, "fewest_voters");
     cluster->level = (uint32_t)client_number(level, "level");
     cluster->level_known = (uint32_t)client_number(level, "known");
@@ -352,16 +350,14 @@ static void measure_node(struct measurement_context *e)
     measure_secret_file(e);
     measure_certificates(e);
     measure_tokens(e);
+    if (facts->answers) {
+        doctor_measure_problems(&node->plan.cluster.http, &facts->problems);
+    }
     if (process_become_owner(node->config.cluster.data, PROCESS_KEEP_NOTHING, &note) == ERR_OK &&
         geteuid() == node->owner) {
         measure_as_server_user(e);
     }
     doctor_measure_disk(node->config.cluster.data, &facts->disk);
-    facts->disk.is_short =
-        json_is_true(json_object_get(json_object_get(e->status, "disk"), "short"));
-    const json_t *cause = json_array_get(json_object_get(e->status, "publishes_rejected"), 0);
-    COPY_TEXT(facts->disk.rejection, client_text(cause, "detail"));
-    COPY_TEXT(facts->disk.rejection_advice, client_text(cause, "advice"));
     measure_members(e);
 }
 
@@ -382,6 +378,7 @@ static void measure_without_settings(struct measurement_context *e)
         e->facts->answers = true;
         COPY_TEXT(e->facts->api, client.addr_text);
         list_members(e);
+        doctor_measure_problems(NULL, &e->facts->problems);
     }
     http_reply_done(&reply);
 }

@@ -12,5 +12,9 @@ void doctor_measure_disk(const char *path, struct doctor_disk *disk);
 /* Finds the newest backup of this cluster in the directory `path`. `storage_id` identifies this
  * node's disk; if it is 0 (unknown), backups of any cluster count. */
 void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor_backups *backups);
+struct net_addr;
+/* Reads the server's list of problems, with the token in FLOTILLA_TOKEN if there is one. If `api`
+ * is NULL, queries the node that other commands use by default. */
+void doctor_measure_problems(const struct net_addr *api, struct doctor_problems *problems);
 
 #endif

@@ -65,21 +65,22 @@ static void poll_source(struct problem_source *source, clk_ns now)
     }
     struct problem_list found;
     problem_list_init(&found);
+    source->due = source->every > PROBLEM_ROUND ? now + source->every - PROBLEM_ROUND / 2 : 0;
     source->err = source->collect(source, &found);
     if (source->err != ERR_OK) {
+        problem_source_wake(source);
         problem_list_clear(&found);
         return;
     }
     problem_list_clear(&source->found);
     source->found = found;
-    source->due = source->every > PROBLEM_ROUND ? now + source->every - PROBLEM_ROUND / 2 : 0;
 }
 
 /* Adds the source's problems, with this node filled in where the source has left it out. */
 static void add_from_source(const struct problem_monitor *monitor,
                             const struct problem_source *source, struct problem_list *found)
 {
-    static const uint64_t NO_NODES[PROBLEM_NODE_WORDS] = {0};
+    static const uint64_t NO_NODES[PROBLEM_NODE_SET_LEN] = {0};
     const struct node_cfg *cfg = node_config(monitor->controller.node);
     for (size_t i = 0; i < source->found.count; i++) {
         struct problem problem = source->found.at[i];
@@ -108,6 +109,7 @@ static void collect_problems(struct problem_monitor *monitor, clk_ns now)
         add_from_source(monitor, source, &found);
     }
     problem_list_carry_over(&found, &monitor->found, now, clk_wall_ms());
+    problem_list_group(&found);
     problem_list_clear(&monitor->found);
     monitor->found = found;
 }

@@ -39,6 +39,12 @@ struct problem_source {
 void problem_source_add(struct node *node, struct problem_source *source);
 void problem_source_remove(struct node *node, struct problem_source *source);
 
+/* Has the source called in the next round, whatever its `every` is. */
+static inline void problem_source_wake(struct problem_source *source)
+{
+    source->due = 0;
+}
+
 /* Returns the list of the last round, which is valid until the caller returns to the event loop. It
  * has the consequences too: a problem whose `root` is NULL is a cause. The list is empty on a node
  * without a monitor. */

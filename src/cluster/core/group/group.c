@@ -224,6 +224,17 @@ enum err group_set_numbers(struct apply *a, raft_group_id next, uint32_t count)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
+uint32_t group_list_voters(const struct group *group, raft_node_id ret_voters[GROUP_MEMBERS_MAX])
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < group->seen.member_count; i++) {
+        if (group->seen.members[i].role == RAFT_VOTER) {
+            ret_voters[count++] = group->seen.members[i].node;
+        }
+    }
+    return count;
+}
+
 enum err group_get(struct table_txn *txn, raft_group_id id, struct group *ret_group)
 {
     if (id < GROUP_FIRST_ID) {

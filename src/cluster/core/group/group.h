@@ -160,6 +160,8 @@ ERR_CHECKED enum err group_observed_encode(const struct group_observed *seen, si
  *     SERVING group. */
 ERR_CHECKED enum err group_apply(struct apply *a, uint16_t kind, struct bytes body);
 
+/* Lists the voters of the group's last reported configuration, and returns their number. */
+uint32_t group_list_voters(const struct group *group, raft_node_id ret_voters[GROUP_MEMBERS_MAX]);
 /* Reads the group `id`. Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err group_get(struct table_txn *txn, raft_group_id id, struct group *ret_group);
 /* Decodes a group from a raw row of TABLE_GROUPS, for code that reads whole snapshot files. Returns

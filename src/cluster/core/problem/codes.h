@@ -12,49 +12,209 @@
 /* clang-format off */
 #define PROBLEM_CODES(X)                                                                           \
     /* the cluster and its nodes */                                                                \
-    X(PROBLEM_NO_QUORUM, "no_quorum", CLUSTER, CRITICAL, 4, IS_QUORUM,                             \
+    X(PROBLEM_NO_QUORUM, "no_quorum", CLUSTER, CRITICAL, 4, IS_PUBLIC | IS_QUORUM,                 \
       "The cluster has no leader",                                                                 \
       "Reachable voters: {reachable} of {voters}. Writes fail until a quorum elects a leader.",    \
       "Start the unreachable nodes or repair the network. If they are lost for good, see "         \
       "docs/guides/recovery.md.")                                                                  \
-    X(PROBLEM_NODE_UNREACHABLE, "node_unreachable", NODE, CRITICAL, 20, IS_NODE | AFTER_QUORUM,    \
+    X(PROBLEM_NODE_UNREACHABLE, "node_unreachable", NODE, CRITICAL, 15,                            \
+      IS_PUBLIC | IS_NODE | AFTER_QUORUM,                                                          \
       "{subject} is unreachable",                                                                  \
-      "{detail}",                                                                                  \
+      "The node does not respond at {address}: {detail}.",                                         \
       "Run \"flotilla doctor\" on that machine. If it is lost for good, run \"flotilla members "   \
       "remove {subject}\".")                                                                       \
-    X(PROBLEM_NODE_OVERLOADED, "node_overloaded", NODE, WARNING, 0, IS_LOCAL,                      \
+    X(PROBLEM_NODE_OVERLOADED, "node_overloaded", NODE, WARNING, 0, IS_LOCAL | IS_PUBLIC,          \
       "{subject} is overloaded",                                                                   \
       "The server runs late most of the time. It has extended its timeouts, so it detects "        \
       "failures more slowly.",                                                                     \
       "Give the server more CPU time, or set CPU limits on the services of that machine.")         \
-    X(PROBLEM_CLOCK_SKEW, "clock_skew", NODE, WARNING, 0, 0,                                       \
+    X(PROBLEM_LINK_DOWN, "link_down", NODE, WARNING, 15,                                           \
+      IS_LOCAL | IS_PUBLIC | IS_NODE | AFTER_NODE,                                                 \
+      "{subject} and {part} cannot reach each other",                                              \
+      "Other nodes can reach both.",                                                               \
+      "Check the network and the firewalls between the two machines.")                             \
+    X(PROBLEM_NODE_REMOVED, "node_removed", NODE, CRITICAL, 0, IS_PUBLIC,                          \
+      "{subject} was removed from the cluster",                                                    \
+      "The node receives no further updates.",                                                     \
+      "Query another node, and stop this one.")                                                    \
+    X(PROBLEM_NODE_LAGGING, "node_lagging", NODE, WARNING, 60, IS_PUBLIC | AFTER_NODE,             \
+      "{subject} is lagging",                                                                      \
+      "The node is up to {entries} Raft entries behind the leader.",                               \
+      "Run \"flotilla doctor\" on that machine to check its disk and network.")                    \
+    X(PROBLEM_MEMBERSHIP_BLOCKED, "membership_blocked", CLUSTER, WARNING, 60,                      \
+      IS_LOCAL | IS_PUBLIC | AFTER_NODE,                                                           \
+      "A membership change is blocked",                                                            \
+      "{detail}",                                                                                  \
+      "Run \"flotilla members ls\".")                                                              \
+    X(PROBLEM_CLOCK_SKEW, "clock_skew", NODE, WARNING, 0, IS_PUBLIC,                               \
       "The clock of {subject} is {skew_ms} {direction}",                                           \
       "The cluster ignores this clock, but applications on that machine see the wrong time.",      \
       "Check the time synchronization on that machine.")                                           \
+    X(PROBLEM_LISTENER_DISABLED, "listener_disabled", NODE, WARNING, 0, IS_LOCAL | IS_PUBLIC,      \
+      "{subject} started with its {part} listener disabled",                                       \
+      "Another process was using {address}.",                                                      \
+      "Free the port and restart the node, or set \"{part}\" to another address or to \"off\".")   \
     /* disks */                                                                                    \
-    X(PROBLEM_DISK_LOW, "disk_low", NODE, CRITICAL, 0, IS_LOCAL | IS_DISK,                         \
+    X(PROBLEM_DISK_LOW, "disk_low", NODE, CRITICAL, 0, IS_LOCAL | IS_PUBLIC | IS_DISK,             \
       "{subject} is low on disk space",                                                            \
       "{free_bytes} are free, and the reserve is {reserve_bytes}.",                                \
-      "Free disk space on that machine, or lower \"logs-retention\".")                             \
+      "Free disk space on that machine, purge streams, or lower \"logs-retention\".")              \
+    X(PROBLEM_STATE_FULL, "state_full", NODE, CRITICAL, 0, IS_LOCAL | IS_PUBLIC | IS_DISK,         \
+      "{subject} is at its state size limit",                                                      \
+      "{used_bytes} of {limit_bytes} are used.",                                                   \
+      "Delete data, or raise \"state-limit\".")                                                    \
+    X(PROBLEM_WRITES_REJECTED, "writes_rejected", CLUSTER, CRITICAL, 0, IS_PUBLIC | AFTER_DISK,    \
+      "Writes that add data are being rejected",                                                   \
+      "Most voters are low on disk space or at their state size limit.",                           \
+      "Free space on a quorum of the voters. Deletions still work.")                               \
+    X(PROBLEM_PUBLISHES_REJECTED, "publishes_rejected", CLUSTER, CRITICAL, 0,                      \
+      IS_PUBLIC | AFTER_DISK,                                                                      \
+      "Publishes are being rejected",                                                              \
+      "The nodes of a data group have no space for more messages.",                                \
+      "Consume or purge streams, or free disk space.")                                             \
+    X(PROBLEM_LOGS_REJECTED, "logs_rejected", NODE, WARNING, 10,                                   \
+      IS_LOCAL | IS_PUBLIC | AFTER_DISK,                                                           \
+      "{subject} is rejecting new logs",                                                           \
+      "The log store reports: {detail}.",                                                          \
+      "Check the disk of that machine.")                                                           \
+    X(PROBLEM_FILES_CORRUPT, "files_corrupt", NODE, CRITICAL, 10, IS_LOCAL | IS_PUBLIC,            \
+      "{subject} has corrupt files",                                                               \
+      "Files that are not repaired yet: {files}.",                                                 \
+      "Check the disk of that machine, and see docs/guides/recovery.md.")                          \
+    X(PROBLEM_LOG_REPAIRING, "log_repairing", NODE, WARNING, 30,                                   \
+      IS_LOCAL | IS_PUBLIC | AFTER_QUORUM,                                                         \
+      "{subject} is repairing its Raft log",                                                       \
+      "The node is fetching lost entries from the other nodes.",                                   \
+      "Keep the other nodes running until the repair ends.")                                       \
     /* data groups and queues */                                                                   \
-    X(PROBLEM_CONSUMER_LAG, "consumer_lag", STREAM, WARNING, 0, IS_LOCAL,                          \
+    X(PROBLEM_GROUPS_LOST, "groups_lost", CLUSTER, CRITICAL, 0, IS_PUBLIC | IS_GROUP,              \
+      "Data groups are lost",                                                                      \
+      "Groups that have lost a quorum of their disks, and so their streams: {groups}.",            \
+      "Run \"flotilla groups ls\", and see \"Data groups\" in docs/guides/members.md.")            \
+    X(PROBLEM_GROUPS_WAITING, "groups_waiting", CLUSTER, CRITICAL, 10,                             \
+      IS_PUBLIC | IS_GROUP | AFTER_QUORUM | AFTER_NODE,                                            \
+      "Data groups have no quorum",                                                                \
+      "Groups whose streams are unavailable: {groups}.",                                           \
+      "Start the nodes that \"flotilla groups ls\" lists for those groups.")                       \
+    X(PROBLEM_REPLICAS_INCOMPLETE, "replicas_incomplete", NODE, WARNING, 45,                       \
+      IS_PUBLIC | AFTER_QUORUM,                                                                    \
+      "{subject} may lack messages",                                                               \
+      "Data groups with an incomplete replica on this node: {groups}.",                            \
+      "Do not stop, wipe or remove another node until this one has the messages.")                 \
+    X(PROBLEM_STREAM_FULL, "stream_full", STREAM, CRITICAL, 0, 0,                                  \
+      "Stream {subject} is full",                                                                  \
+      "Publishes are being rejected: {detail}.",                                                   \
+      "Consume or purge its messages, or raise its limit.")                                        \
+    X(PROBLEM_CONSUMER_LAG, "consumer_lag", STREAM, WARNING, 0, IS_LOCAL | AFTER_QUORUM,           \
       "Consumer {part} of stream {subject} is {lag_ms} behind",                                    \
       "Pending messages: {pending}.",                                                              \
       "Check that the consumer is running, or add instances.")                                     \
+    X(PROBLEM_DEAD_LETTERS, "dead_letters", STREAM, WARNING, 0, IS_LOCAL,                          \
+      "Stream {subject} has dead letters",                                                         \
+      "Messages that consumers failed to process: {messages}.",                                    \
+      "Run \"flotilla queue dead {subject}\", and then replay or purge the messages.")             \
     /* services */                                                                                 \
-    X(PROBLEM_CRASH_LOOP, "crash_loop", SERVICE, CRITICAL, 0, IS_SERVICE | AFTER_SERVICE,          \
+    X(PROBLEM_PLACEMENT_BLOCKED, "placement_blocked", SERVICE, WARNING, 15,                        \
+      IS_OF_DEPLOYMENT | IS_SERVICE | AFTER_NODE,                                                  \
+      "{subject} is waiting for placement",                                                        \
+      "{detail}",                                                                                  \
+      "Run \"flotilla why {subject}\".")                                                           \
+    X(PROBLEM_OUT_OF_MEMORY, "out_of_memory", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT | IS_SERVICE,  \
+      "{subject} was killed for lack of memory",                                                   \
+      "An instance exceeded its memory limit, or its machine ran out of memory.",                  \
+      "Raise \"limit.memory\" in the service file, or reduce the memory use.")                     \
+    X(PROBLEM_CRASH_LOOP, "crash_loop", SERVICE, CRITICAL, 0,                                      \
+      IS_OF_DEPLOYMENT | IS_SERVICE | AFTER_SERVICE,                                               \
       "Instances of {subject} keep restarting",                                                    \
       "Recent restarts: {restarts}. Last exit: {detail}.",                                         \
       "Run \"flotilla logs {subject}\".")                                                          \
+    X(PROBLEM_SERVICE_DOWN, "service_down", SERVICE, CRITICAL, 15,                                 \
+      IS_OF_DEPLOYMENT | IS_SERVICE | AFTER_SERVICE | AFTER_NODE,                                  \
+      "{subject} is down",                                                                         \
+      "Ready instances: {ready} of {desired}. {detail}",                                           \
+      "Run \"flotilla why {subject}\".")                                                           \
+    X(PROBLEM_SERVICE_DEGRADED, "service_degraded", SERVICE, WARNING, 30,                          \
+      IS_OF_DEPLOYMENT | IS_SERVICE | AFTER_SERVICE | AFTER_NODE,                                  \
+      "{subject} is short of instances",                                                           \
+      "Ready instances: {ready} of {desired}. {detail}",                                           \
+      "Run \"flotilla why {subject}\".")                                                           \
+    X(PROBLEM_SERVICE_FAILING, "service_failing", SERVICE, CRITICAL, 10,                           \
+      IS_SERVICE | AFTER_SERVICE | AFTER_QUORUM | AFTER_NODE,                                      \
+      "{subject} is failing its health checks",                                                    \
+      "Passing instances: {passing} of {instances}.",                                              \
+      "Run \"flotilla service {subject}\".")                                                       \
+    X(PROBLEM_SERVICE_UNHEALTHY, "service_unhealthy", SERVICE, WARNING, 30,                        \
+      IS_SERVICE | AFTER_SERVICE | AFTER_QUORUM | AFTER_NODE,                                      \
+      "{subject} has failing instances",                                                           \
+      "Passing instances: {passing} of {instances}.",                                              \
+      "Run \"flotilla service {subject}\".")                                                       \
+    X(PROBLEM_BREAKER_FORCED, "breaker_forced", SERVICE, WARNING, 0, IS_SERVICE,                   \
+      "The circuit breaker for {target} is open",                                                  \
+      "An operator forced the breaker open.",                                                      \
+      "Run \"flotilla breakers\", and set the breaker to \"auto\".")                               \
     X(PROBLEM_ERROR_RATE, "error_rate", SERVICE, CRITICAL, 0, IS_SERVICE | AFTER_SERVICE,          \
       "{subject} is failing {percent}% of its requests",                                           \
       "{failed} of the last {requests} requests got a 5xx response.",                              \
       "Run \"flotilla changes\" and \"flotilla logs {subject}\".")                                 \
+    X(PROBLEM_BREAKER_OPEN, "breaker_open", SERVICE, CRITICAL, 0, IS_SERVICE | AFTER_SERVICE,      \
+      "The circuit breaker for {subject} is open",                                                 \
+      "Too many requests failed, so the gateway rejects new ones.",                                \
+      "Run \"flotilla breakers\" and \"flotilla logs {subject}\".")                                \
+    X(PROBLEM_INSTANCE_EJECTED, "instance_ejected", SERVICE, WARNING, 0,                           \
+      IS_SERVICE | AFTER_SERVICE | AFTER_NODE,                                                     \
+      "The circuit breaker is open for an instance of {subject}",                                  \
+      "Too many requests failed or timed out at {instance}.",                                      \
+      "Run \"flotilla breakers\" and \"flotilla logs {subject}\".")                                \
+    X(PROBLEM_LATENCY, "latency", SERVICE, WARNING, 0, AFTER_SERVICE,                              \
+      "{subject} is much slower than usual",                                                       \
+      "{slow} of the last {requests} requests took longer than {threshold_ms}.",                   \
+      "Run \"flotilla top\" and \"flotilla changes\".")                                            \
+    X(PROBLEM_RELEASE_FAILED, "release_failed", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT,             \
+      "Release {release} of {subject} failed",                                                     \
+      "{detail}",                                                                                  \
+      "Run \"flotilla why {subject}\", and deploy a corrected release.")                           \
+    X(PROBLEM_RELEASE_ROLLED_BACK, "release_rolled_back", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT,   \
+      "Release {release} of {subject} was rolled back",                                            \
+      "{detail}",                                                                                  \
+      "Run \"flotilla why {subject}\", and deploy a corrected release.")                           \
+    X(PROBLEM_ROLLOUT_STUCK, "rollout_stuck", SERVICE, WARNING, 0,                                 \
+      IS_OF_DEPLOYMENT | AFTER_QUORUM | AFTER_SERVICE,                                             \
+      "Release {release} of {subject} is stuck in the {phase} phase",                              \
+      "The rollout has made no progress for 10 minutes. {detail}",                                 \
+      "Run \"flotilla why {subject}\".")                                                           \
+    X(PROBLEM_JOB_FAILED, "job_failed", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT,                     \
+      "Run {run} of {subject} failed",                                                             \
+      "{detail}",                                                                                  \
+      "Run \"flotilla why {subject}\", and run the job again.")                                    \
     /* certificates */                                                                             \
+    X(PROBLEM_CERTIFICATE_EXPIRED, "certificate_expired", CERTIFICATE, CRITICAL, 0, 0,             \
+      "The certificate for {subject} has expired",                                                 \
+      "{detail}",                                                                                  \
+      "Run \"flotilla certificate ls\", and renew or replace the certificate.")                    \
     X(PROBLEM_CERTIFICATE_EXPIRING, "certificate_expiring", CERTIFICATE, WARNING, 0, 0,            \
       "The certificate for {subject} expires in {left_ms}",                                        \
       "{detail}",                                                                                  \
       "Run \"flotilla certificate ls\", and renew or replace the certificate.")                    \
+    X(PROBLEM_CERTIFICATE_MISSING, "certificate_missing", CERTIFICATE, CRITICAL, 0, 0,             \
+      "{subject} has no certificate",                                                              \
+      "{detail}",                                                                                  \
+      "Run \"flotilla certificate ls\", and check that the CA can reach the gateway.")             \
+    X(PROBLEM_CERTIFICATE_NOT_RENEWED, "certificate_not_renewed", CERTIFICATE, WARNING, 0, 0,      \
+      "The certificate for {subject} could not be renewed",                                        \
+      "{detail}",                                                                                  \
+      "Run \"flotilla certificate ls\", and check that the CA can reach the gateway.")             \
+    X(PROBLEM_CERTIFICATE_KEY, "certificate_key", CERTIFICATE, WARNING, 90, IS_LOCAL,              \
+      "The key of the certificate for {subject} has an error",                                     \
+      "{detail}",                                                                                  \
+      "Give all nodes the same cluster secret, or set the certificate again.")                     \
+    X(PROBLEM_TLS_EXPIRED, "tls_expired", NODE, CRITICAL, 0, IS_LOCAL,                             \
+      "A TLS certificate of {subject} has expired",                                                \
+      "The certificate is in a file that \"tls-certificate\" names.",                              \
+      "Install a new certificate at that path, and send SIGHUP to the server.")                    \
+    X(PROBLEM_TLS_EXPIRING, "tls_expiring", NODE, WARNING, 0, IS_LOCAL,                            \
+      "A TLS certificate of {subject} expires in {left_ms}",                                       \
+      "The certificate is in a file that \"tls-certificate\" names.",                              \
+      "Install a new certificate at that path, and send SIGHUP to the server.")                    \
     /* backups */                                                                                  \
     /* alerting */                                                                                 \
     X(PROBLEM_NOTIFICATION_UNDELIVERED, "notification_undelivered", ALERTING, CRITICAL, 15,        \

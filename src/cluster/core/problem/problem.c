@@ -46,10 +46,11 @@ struct unit {
     const char *name;
 };
 
-/* Writes the value in the largest unit of which it has at least two. `units` ends with size 1. */
+/* Writes the value in the largest unit of which it has nearly two or more. `units` ends with size
+ * 1. */
 static enum err append_scaled(uint64_t value, const struct unit *units, struct buf *to)
 {
-    while (units->size > 1 && value < 2 * units->size) {
+    while (units->size > 1 && value < 2 * units->size - units->size / 100) {
         units++;
     }
     const uint64_t rounded = value / units->size + (value % units->size * 2 >= units->size ? 1 : 0);
@@ -61,7 +62,34 @@ static bool has_suffix(struct bytes name, struct bytes suffix)
     return name.len >= suffix.len && bytes_eq(bytes_from(name, name.len - suffix.len), suffix);
 }
 
-static enum err append_value(const struct problem *problem, struct bytes name, struct buf *to)
+static bool is_plain_argument(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        const uint8_t lower = text.data[i] | 0x20;
+        if ((lower < 'a' || lower > 'z') && !text_is_digit(text.data[i]) &&
+            memchr("-_./:@", text.data[i], 6) == NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Clients choose the names, and an operator pastes the command into a shell. */
+static enum err append_argument(struct bytes text, struct buf *to)
+{
+    if (is_plain_argument(text)) {
+        return buf_append(to, text);
+    }
+    TRY(buf_append(to, BYTES_LITERAL("'")));
+    for (size_t i = 0; i < text.len; i++) {
+        TRY(buf_append(to,
+                       text.data[i] == '\'' ? BYTES_LITERAL("'\\''") : bytes_of(text.data + i, 1)));
+    }
+    return buf_append(to, BYTES_LITERAL("'"));
+}
+
+static enum err append_value(const struct problem *problem, struct bytes name, bool is_in_command,
+                             struct buf *to)
 {
     static const struct unit SIZES[] = {
         {1 << 30, " GiB"}, {1 << 20, " MiB"}, {1 << 10, " KiB"}, {1, " B"}};
@@ -69,7 +97,8 @@ static enum err append_value(const struct problem *problem, struct bytes name, s
         {86400000, " days"}, {3600000, " h"}, {60000, " min"}, {1000, " s"}, {1, " ms"}};
     static const struct unit PLAIN[] = {{1, ""}};
     if (bytes_eq_str(name, "subject")) {
-        return buf_append(to, problem->subject);
+        return is_in_command ? append_argument(problem->subject, to)
+                             : buf_append(to, problem->subject);
     }
     if (bytes_eq_str(name, "part")) {
         return buf_append(to, problem->part);
@@ -89,11 +118,15 @@ enum err problem_text(const struct problem *problem, const char *pattern, struct
 {
     const size_t start = to->len;
     struct bytes rest = bytes_of_str(pattern);
+    bool is_in_command = false;
     for (size_t open = bytes_find(rest, '{'); open < rest.len; open = bytes_find(rest, '{')) {
+        for (size_t i = 0; i < open; i++) {
+            is_in_command ^= rest.data[i] == '"';
+        }
         TRY(buf_append(to, bytes_of(rest.data, open)));
         rest = bytes_from(rest, open + 1);
         const size_t close = bytes_find(rest, '}');
-        TRY(append_value(problem, bytes_of(rest.data, close), to));
+        TRY(append_value(problem, bytes_of(rest.data, close), is_in_command, to));
         rest = bytes_from(rest, close + 1);
     }
     TRY(buf_append(to, rest));

@@ -46,7 +46,11 @@ enum problem_trait {
     AFTER_SERVICE = IS_SERVICE << AFTER_SHIFT,
     /* Only the node that finds the problem can know of it, so that node reports it to the others.
      * Without this trait, every node must find the problem by itself. */
-    IS_LOCAL = 1 << 16
+    IS_LOCAL = 1 << 16,
+    /* A problem of a node or of the cluster that needs no token, like the status of a node. */
+    IS_PUBLIC = 1 << 17,
+    /* A problem of a service that needs read access to deployments, and not to the service. */
+    IS_OF_DEPLOYMENT = 1 << 18
 };
 
 /* One row of codes.h. */
@@ -66,8 +70,8 @@ extern const struct problem_kind PROBLEM_KINDS[PROBLEM_CODE_COUNT];
 enum {
     PROBLEM_PARAMS_MAX = 6,
     PROBLEM_VALUE_MAX = 512, /* bytes of a subject, a part or a text parameter; the rest is cut */
-    PROBLEM_TEXT_MAX = 4096, /* enough for every result of problem_text */
-    PROBLEM_NODE_WORDS = 4
+    PROBLEM_TEXT_MAX = 8192, /* enough for every result of problem_text */
+    PROBLEM_NODE_SET_LEN = 4
 };
 
 struct problem_param {
@@ -95,7 +99,7 @@ struct problem {
     struct problem_param params[PROBLEM_PARAMS_MAX];
     /* The nodes that the problem involves; see problem_involve. A local problem that names no node
      * involves the node that finds it. */
-    uint64_t nodes[PROBLEM_NODE_WORDS];
+    uint64_t nodes[PROBLEM_NODE_SET_LEN];
 
     /* The list sets the remaining fields. */
     /* The problem that this one is a consequence of, or NULL. A root has no root itself. */
@@ -108,7 +112,7 @@ struct problem {
 /* Records that the problem involves the node with this ID, which is at most 255. */
 static inline void problem_involve(struct problem *problem, uint32_t node)
 {
-    CHECK(node < 64 * PROBLEM_NODE_WORDS);
+    CHECK(node < 64 * PROBLEM_NODE_SET_LEN);
     problem->nodes[node / 64] |= UINT64_C(1) << (node % 64);
 }
 
@@ -127,7 +131,8 @@ const struct problem_param *problem_param(const struct problem *problem, struct 
 uint64_t problem_id(const struct problem *problem);
 /* Appends `pattern`, one of the code's templates, with {subject}, {part} and each {parameter}
  * replaced. A number whose name ends in _bytes or _ms is written as a size or a duration. Control
- * characters are replaced. Error: ERR_FULL. */
+ * characters are replaced, and a subject within double quotes is quoted for the shell. Error:
+ * ERR_FULL. */
 ERR_CHECKED enum err problem_text(const struct problem *problem, const char *pattern,
                                   struct buf *to);
 

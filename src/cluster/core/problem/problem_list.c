@@ -61,7 +61,7 @@ const struct problem *problem_list_find(const struct problem_list *list, const s
 
 static void merge_problem(struct problem *into, const struct problem *other)
 {
-    for (size_t i = 0; i < PROBLEM_NODE_WORDS; i++) {
+    for (size_t i = 0; i < PROBLEM_NODE_SET_LEN; i++) {
         into->nodes[i] |= other->nodes[i];
     }
     if (other->since_ms != 0 && (into->since_ms == 0 || other->since_ms < into->since_ms)) {
@@ -119,15 +119,23 @@ void problem_list_carry_over(struct problem_list *list, const struct problem_lis
     }
 }
 
-bool problem_is_due(const struct problem *problem, clk_ns now)
+static bool has_lasted(const struct problem *problem, clk_ns now)
 {
     return now >= problem->found_at + CLK_S(problem_kind_of(problem)->delay_s);
+}
+
+bool problem_is_due(const struct problem *problem, clk_ns now)
+{
+    const struct problem *root = problem->root;
+    const bool waits_for_root = root != NULL && root->found_at <= problem->found_at &&
+                                (problem_kind_of(root)->traits & (IS_NODE | IS_QUORUM)) != 0;
+    return has_lasted(problem, now) && (!waits_for_root || has_lasted(root, now));
 }
 
 static bool shares_node(const struct problem *a, const struct problem *b)
 {
     uint64_t shared = 0;
-    for (size_t i = 0; i < PROBLEM_NODE_WORDS; i++) {
+    for (size_t i = 0; i < PROBLEM_NODE_SET_LEN; i++) {
         shared |= a->nodes[i] & b->nodes[i];
     }
     return shared != 0;

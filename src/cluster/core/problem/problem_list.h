@@ -33,7 +33,8 @@ const struct problem *problem_list_find(const struct problem_list *list, const s
  * or to the present for a problem that is new. */
 void problem_list_carry_over(struct problem_list *list, const struct problem_list *previous,
                              clk_ns now, clk_ms now_ms);
-/* True if the problem has lasted for its code's delay. */
+/* True if the problem has lasted for its code's delay. In a grouped list, a consequence of a lost
+ * node or quorum is not due before its cause, so that it never appears as a problem of its own. */
 bool problem_is_due(const struct problem *problem, clk_ns now);
 /* Sets `root` and `group_severity`. Add nothing afterwards. */
 void problem_list_group(struct problem_list *list);

@@ -16,7 +16,7 @@ static void write_problem(struct writer *to, const struct problem *problem)
     write_blob(to, problem->part);
     write_u8(to, (uint8_t)problem->severity);
     write_u64(to, problem->since_ms);
-    for (size_t i = 0; i < PROBLEM_NODE_WORDS; i++) {
+    for (size_t i = 0; i < PROBLEM_NODE_SET_LEN; i++) {
         write_u64(to, problem->nodes[i]);
     }
     uint8_t count = 0;
@@ -65,7 +65,7 @@ static void read_problem(struct reader *from, struct problem_list *listed)
     problem.part = read_blob(from, PROBLEM_VALUE_MAX);
     problem.severity = read_u8(from) == PROBLEM_WARNING ? PROBLEM_WARNING : PROBLEM_CRITICAL;
     problem.since_ms = read_u64(from);
-    for (size_t i = 0; i < PROBLEM_NODE_WORDS; i++) {
+    for (size_t i = 0; i < PROBLEM_NODE_SET_LEN; i++) {
         problem.nodes[i] = read_u64(from);
     }
     const uint8_t count = read_u8(from);

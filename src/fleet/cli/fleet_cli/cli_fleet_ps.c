@@ -9,7 +9,6 @@
 #define COLUMNS_OF(headings) COUNT_OF(headings), headings
 
 enum {
-    UNHEALTHY_NAMED = 5,
     HASH_SHOWN = 12
 };
 
@@ -279,25 +278,3 @@ int cli_fleet_releases(const struct cli_work *work)
 }
 
 /* ---- status ---------------------------------------------------------------------------------- */
-
-enum err cli_fleet_add_unwell(const struct client *client, struct buf *to)
-{
-    json_t *answer = cli_fleet_try_get(client, CLI_FLEET_SERVICES "?stale");
-    const json_t *services = json_object_get(answer, "services");
-    const size_t begin = to->len;
-    size_t count = 0;
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < json_array_size(services) && err == ERR_OK; i++) {
-        const json_t *service = json_array_get(services, i);
-        if (cli_fleet_has_field(service, "problem") && count++ < UNHEALTHY_NAMED) {
-            err = buf_printf(to, "%s%s %s", count == 1 ? "deployments: " : ", ",
-                             client_text(service, "name"), describe_service_problem(service));
-        }
-    }
-    json_decref(answer);
-    if (err != ERR_OK || count == 0) {
-        return err;
-    }
-    text_hide_controls(to->data + begin, to->len - begin);
-    return buf_printf(to, "%s (flotilla why NAME)\n", count > UNHEALTHY_NAMED ? ", ..." : "");
-}

@@ -179,9 +179,6 @@ int cli_fleet_send_action(const struct cli_work *work, const char *name, const c
 
 /* Prints each node's warning and, for a node that refuses to run instances, the reason. */
 void cli_fleet_print_node_warnings(const struct cli_work *work, const json_t *nodes);
-/* Appends a line for `flotilla status` that names the services that are failing or waiting for
- * placement. Appends nothing if there are none. */
-ERR_CHECKED enum err cli_fleet_add_unwell(const struct client *client, struct buf *to);
 
 int cli_fleet_exec(const struct cli_call *call);
 int cli_fleet_init(const struct cli_call *call);

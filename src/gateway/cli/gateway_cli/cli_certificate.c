@@ -16,7 +16,6 @@
 #define CERTIFICATES "/v1/flotilla/certificates"
 
 enum {
-    STATUS_PROBLEMS_MAX = 5,
     WARNINGS_MAX = 5,
     DNS_POLLS_MAX = 10,
     DNS_POLL_MS = 100
@@ -228,24 +227,14 @@ int cli_certificate_ls(const struct cli_work *work)
 static enum err add_certificate_summary(const json_t *rows, struct buf *to)
 {
     const json_t *first = NULL;
-    size_t problems = 0;
     JSON_IN_FOREACH (row, rows) {
-        const char *state = client_text(row, "state");
         const char *date = client_text(row, "not_after");
-        const bool has_error = json_object_get(row, "error") != NULL;
         if (date[0] != '\0' &&
             (first == NULL || strcmp(date, client_text(first, "not_after")) < 0)) {
             first = row;
         }
-        if ((has_error || strncmp(state, "expir", 5) == 0) && ++problems <= STATUS_PROBLEMS_MAX) {
-            TRY(buf_printf(to, "certificate %s is %s%s: see flotilla certificate ls\n",
-                           client_text(row, "name"), state, has_error ? " and has an error" : ""));
-        }
     }
     TRY(buf_printf(to, "certificates: %zu", json_array_size(rows)));
-    if (problems > 0) {
-        TRY(buf_printf(to, ", %zu with problems", problems));
-    }
     if (first != NULL) {
         TRY(buf_printf(to, ", first expiry %.10s (%s)", client_text(first, "not_after"),
                        client_text(first, "name")));

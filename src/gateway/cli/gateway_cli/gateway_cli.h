@@ -70,7 +70,7 @@ int cli_gateway_rollback(const struct cli_work *work);
  * `work`. */
 int cli_gateway_rollback_confirmed(const struct cli_work *work);
 
-/* Appends the lines about certificates in `flotilla status`. Appends nothing if there are no
+/* Appends the line about certificates in `flotilla status`. Appends nothing if there are no
  * certificates or the caller may not list them. */
 ERR_CHECKED enum err cli_certificates_add_status(const struct client *client, struct buf *to);
 /* If ACME is enabled, warns of the hosts for which no certificate is stored or can be ordered.

@@ -104,6 +104,17 @@ static inline uint32_t certificate_failures(const struct certificate *row)
     return row->reason.len > 0 || row->failures == 0 ? row->failures : row->failures - 1;
 }
 
+/* Returns a static message if the order of a wildcard is an hour overdue, else NULL. No node
+ * reports a failure for a DNS-01 order that no node begins. `now_ms` is cluster time. */
+static inline const char *certificate_overdue_message(const struct certificate *row, clk_ms now_ms)
+{
+    const bool is_overdue = row->origin == CERTIFICATE_ACME && row->name.data[0] == '*' &&
+                            row->next_try_ms + UINT64_C(3600000) < now_ms;
+    return is_overdue ? "the order is overdue: a wildcard needs a route, and a running node with "
+                        "acme-dns-command"
+                      : NULL;
+}
+
 /* True for a host name in lower case, with or without a leading "*.". */
 bool certificate_name_is_valid(struct bytes name);
 /* Writes the wildcard name that covers `host` to `dest`: "*.b.c" for "a.b.c". Returns an empty

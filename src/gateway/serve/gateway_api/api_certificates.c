@@ -15,10 +15,6 @@
 
 #include <ctype.h>
 
-enum {
-    OVERDUE_MS = 3600 * 1000
-};
-
 static const char *const STATE_NAMES[] = {[CERTIFICATE_PENDING] = "pending",
                                           [CERTIFICATE_VALID] = "valid",
                                           [CERTIFICATE_EXPIRING] = "expiring",
@@ -40,22 +36,12 @@ static void write_date(struct json_out *out, const char *key, clk_ms date_ms)
     }
 }
 
-/* No node reports a failure for a DNS-01 order that no node begins. */
-static const char *overdue_renewal_message(const struct certificate *row)
-{
-    const bool is_overdue = row->origin == CERTIFICATE_ACME && row->name.data[0] == '*' &&
-                            row->next_try_ms + OVERDUE_MS < clk_cluster_ms();
-    return is_overdue ? "the order is overdue: a wildcard needs a route, and a running node with "
-                        "acme-dns-command"
-                      : NULL;
-}
-
 static enum err list_certificate(void *context, const struct certificate *row)
 {
     const struct certificate_listing *listing = context;
     struct json_out *out = listing->out;
     const char *fault = certificate_keys_fault(listing->keys, row);
-    fault = fault != NULL ? fault : overdue_renewal_message(row);
+    fault = fault != NULL ? fault : certificate_overdue_message(row, clk_cluster_ms());
     json_out_object(out);
     json_out_field_bytes(out, "name", row->name);
     json_out_field_str(out, "origin", row->origin == CERTIFICATE_MANUAL ? "manual" : "acme");

@@ -1,4 +1,4 @@
-/* Finds out when certificates expire. The call blocks, and is meant for tools. */
+/* Finds out when certificates expire. The call blocks. */
 #ifndef TLS_TLS_EXPIRY_H
 #define TLS_TLS_EXPIRY_H
 

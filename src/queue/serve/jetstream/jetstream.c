@@ -12,6 +12,7 @@
 #include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "mutex/mutex.h"
+#include "problem_monitor/problem_monitor.h"
 #include "process/process.h"
 
 #include <semaphore.h>
@@ -25,6 +26,8 @@ struct jetstream {
     uint32_t count;
     struct js_edge *edges;
     struct js_metrics *metrics;
+    struct node *node;
+    struct problem_source problems;
     sem_t done; /* posted when an edge thread has finished opening or closing */
 };
 
@@ -84,10 +87,32 @@ static void run_on_each_js_edge(struct jetstream *jetstream, void (*step)(void *
     }
 }
 
+static enum err collect_queue_problems(struct problem_source *source, struct problem_list *found)
+{
+    js_metrics_find_problems(CONTAINER_OF(source, struct jetstream, problems)->metrics, found);
+    return ERR_OK;
+}
+
+static void add_problem_source(void *self)
+{
+    struct jetstream *jetstream = self;
+    jetstream->problems =
+        (struct problem_source){.name = "queues", .collect = collect_queue_problems};
+    problem_source_add(jetstream->node, &jetstream->problems);
+}
+
+static void remove_problem_source(void *self)
+{
+    struct jetstream *jetstream = self;
+    problem_source_remove(jetstream->node, &jetstream->problems);
+    (void)sem_post(&jetstream->done);
+}
+
 struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg *cfg)
 {
     struct jetstream *jetstream = mem_alloc(sizeof(*jetstream));
     CHECK(sem_init(&jetstream->done, 0, 0) == 0);
+    jetstream->node = node;
     jetstream->count = node_edge_count(node);
     jetstream->edges = mem_alloc_aligned(64, jetstream->count * sizeof(*jetstream->edges));
     for (uint32_t i = 0; i < jetstream->count; i++) {
@@ -104,6 +129,7 @@ struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg 
     }
     jetstream->metrics = js_metrics_new(jetstream->edges, jetstream->count, node_metrics(node));
     run_on_each_js_edge(jetstream, open_js_edge);
+    NODE_EDGE_MUST_POST(node_duties(node), add_problem_source, jetstream);
     return jetstream;
 }
 
@@ -124,6 +150,8 @@ void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
 
 void jetstream_stop(struct jetstream *jetstream)
 {
+    NODE_EDGE_MUST_POST(node_duties(jetstream->node), remove_problem_source, jetstream);
+    semaphore_wait(&jetstream->done);
     run_on_each_js_edge(jetstream, close_js_edge);
 }
 

@@ -6,6 +6,7 @@
 #include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "problem/problem_list.h"
 #include "text/text.h"
 
 #include <pthread.h>
@@ -18,6 +19,7 @@ enum {
     /* limit on the output for all consumers of a node; a scrape fails as a whole above 4 MiB */
     CONSUMERS_OUTPUT_MAX = 2 * 1024 * 1024,
     CONSUMER_METRICS = 5,
+    LAG_PROBLEM_S = 300,
     SAMPLE_OVERHEAD = 64,          /* bytes of a line of output apart from its labels */
     EXAMINED_CONSUMERS_MAX = 8192, /* per group and refresh, including ephemeral consumers */
     CONSUMER_LABELS_MAX = 2 * (STREAM_NAME_MAX + CONSUMER_NAME_MAX) + 32
@@ -436,6 +438,72 @@ void js_out_api_stats(struct json_out *out, const struct js_edge *edge)
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "errors", errors);
     json_out_object_end(out);
+}
+
+/* ---- problems -------------------------------------------------------------------------------- */
+
+/* Reads the next value that write_label has written at or after `*at` into `dest`, which must be as
+ * large as the labels. */
+static struct bytes read_label(const char **at, char *dest)
+{
+    size_t len = 0;
+    const char *next = strchr(*at, '"') + 1;
+    for (; *next != '"'; next++) {
+        next += *next == '\\' ? 1 : 0;
+        dest[len++] = *next;
+    }
+    *at = next + 1;
+    return bytes_of(dest, len);
+}
+
+static void find_consumer_lag(const struct consumer_gauge *gauge, struct problem_list *found)
+{
+    const struct consumer_gauge_values *numbers = &gauge->numbers;
+    const uint64_t lag_s = seconds_since(numbers->oldest_ns);
+    if (!numbers->is_counted || lag_s <= LAG_PROBLEM_S) {
+        return;
+    }
+    char names[CONSUMER_LABELS_MAX];
+    const char *at = gauge->labels;
+    const struct bytes stream = read_label(&at, names);
+    problem_add(
+        found, &(struct problem){
+                   .code = PROBLEM_CONSUMER_LAG,
+                   .subject = stream,
+                   .part = read_label(&at, names + stream.len),
+                   .params = {PROBLEM_NUMBER("lag_ms", lag_s * 1000),
+                              PROBLEM_NUMBER("pending", numbers->pending + numbers->ack_pending)}});
+}
+
+static void find_dead_letters(const struct stream_gauge *gauge, struct problem_list *found)
+{
+    const struct bytes suffix = BYTES_LITERAL("-dead");
+    char name[sizeof(gauge->label)];
+    const char *at = gauge->label;
+    const struct bytes stream = read_label(&at, name);
+    if (gauge->messages > 0 && stream.len > suffix.len &&
+        bytes_eq(bytes_from(stream, stream.len - suffix.len), suffix)) {
+        problem_add(found,
+                    &(struct problem){.code = PROBLEM_DEAD_LETTERS,
+                                      .subject = bytes_of(name, stream.len - suffix.len),
+                                      .since_ms = gauge->first_ns / CLK_MS(1),
+                                      .params = {PROBLEM_NUMBER("messages", gauge->messages)}});
+    }
+}
+
+void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *found)
+{
+    for (uint32_t edge = 0; edge < metrics->count; edge++) {
+        struct js_gauges *gauges = &metrics->gauges[edge];
+        (void)pthread_mutex_lock(&gauges->lock);
+        for (size_t i = 0; i < gauges->count; i++) {
+            find_dead_letters(gauges->streams[i], found);
+        }
+        MAP_FOREACH (node, &gauges->consumers) {
+            find_consumer_lag(CONTAINER_OF(node, struct consumer_gauge, by_labels), found);
+        }
+        (void)pthread_mutex_unlock(&gauges->lock);
+    }
 }
 
 /* ---- creating and freeing -------------------------------------------------------------------- */

@@ -9,6 +9,7 @@
 #include "jetstream_runtime/js_edge.h"
 
 struct js_metrics;
+struct problem_list;
 
 /* Registers the metrics and sets the `gauges` field of each edge. Call it before the edges open. */
 struct js_metrics *js_metrics_new(struct js_edge *edges, uint32_t count, struct metrics_set *set);
@@ -19,5 +20,9 @@ void js_metrics_free(struct js_metrics *metrics);
 void js_stream_gauges_refresh(struct js_group_home *home, struct table_txn *txn);
 /* Likewise for the durable consumers of these streams. */
 void js_consumer_gauges_refresh(struct js_group_home *home, struct table_txn *txn);
+
+/* Adds the lagging consumers and the dead letters that the gauges show. Callable from any
+ * thread. */
+void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *found);
 
 #endif

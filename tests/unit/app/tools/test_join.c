@@ -194,7 +194,7 @@ static struct doctor_report report;
 
 static void set_healthy_facts(void)
 {
-    facts = (struct doctor_facts){
+    static const struct doctor_facts HEALTHY = {
         .version = "1",
         .answers = true,
         .clock_is_synced = DOCTOR_YES,
@@ -210,7 +210,9 @@ static void set_healthy_facts(void)
         .secret = {.path = "s", .mode = 0600},
         .certificate_count = 1,
         .certificates = {{.left_s = INT64_C(15) * 86400}},
-        .tokens = DOCTOR_YES};
+        .tokens = DOCTOR_YES,
+        .problems = {.is_known = true}};
+    facts = HEALTHY;
     for (size_t i = 0; i < 3; i++) {
         facts.cluster.members[i] = (struct doctor_member){
             .version = "1", .is_self = i == 0, .votes = true, .has_skew = i > 0, .skew_ms = 499};
@@ -252,8 +254,6 @@ static void doctor_reports_machine_problems(void **state)
     WITH(facts.disk.exists = DOCTOR_NO, "warn:data_missing");
     WITH(facts.disk.total_bytes *= 10, "warn:room_low");
     WITH(facts.disk.free_bytes = 0, "fail:room_low");
-    WITH(facts.disk.is_short = true, "fail:room_low");
-    WITH(facts.disk.rejection[0] = facts.disk.rejection_advice[0] = 'x', "fail:publishes_rejected");
     WITH(facts.ports[0].err = ERR_IN_USE, "warn:port_taken");
     WITH((facts.ports[0].err = ERR_IN_USE, facts.ports[0].is_named = true), "fail:port_taken");
     WITH(facts.ports[0].err = ERR_CLOSED, "warn:port_left_out");
@@ -270,6 +270,13 @@ static void doctor_reports_machine_problems(void **state)
     WITH(facts.backups.err = ERR_NOT_FOUND, "warn:no_backup");
 }
 
+static void list_problem(const char *code, bool is_critical)
+{
+    struct doctor_problem *problem = &facts.problems.at[facts.problems.count++];
+    *problem = (struct doctor_problem){.is_critical = is_critical, .advice = "x"};
+    (void)snprintf(problem->code, sizeof(problem->code), "%s", code);
+}
+
 static void doctor_reports_cluster_problems(void **state)
 {
     (void)state;
@@ -283,8 +290,13 @@ static void doctor_reports_cluster_problems(void **state)
     WITH(other->version[0] = '2', "warn:version_differs");
     WITH(facts.cluster.level = 1, "warn:level_low");
     WITH(facts.cluster.has_leader = false, "fail:no_leader");
-    WITH(facts.cluster.groups_lost = 1, "fail:groups_lost");
-    WITH(facts.cluster.groups_waiting = 1, "fail:groups_waiting");
+    WITH(list_problem("groups_lost", true), "fail:groups_lost");
+    WITH(list_problem("job_failed", false), "warn:job_failed");
+    WITH(list_problem("node_unreachable", true), "warn:node_unreachable");
+    WITH(facts.problems.is_known = false, "unseen:problems_unknown");
+    WITH(facts.problems.unchecked[0] = 'x', "unseen:problems_incomplete");
+    WITH((facts.problems.unlisted = 1, facts.problems.has_unlisted_critical = true),
+         "fail:problems_unlisted");
     WITH(facts.cluster.group_voters = 2, "warn:bears_nothing");
     WITH(facts.cluster.count = 2, "warn:bears_nothing");
     WITH(facts.cluster.count = 1, "");

@@ -1,0 +1,25 @@
+/* The sources of problems (problem_monitor.h) that read the node's status, the replicated tables
+ * and the broadcast facts. A source that needs a component's private state is in that component. */
+#ifndef PROBLEM_SOURCES_PROBLEM_SOURCES_H
+#define PROBLEM_SOURCES_PROBLEM_SOURCES_H
+
+#include "node/node.h"
+
+struct problem_sources;
+
+/* The components that the sources read. They are borrowed until the sources have stopped. */
+struct problem_sources_env {
+    struct logstore_controller *logs;          /* NULL if the node stores no logs */
+    struct certificate_keys *certificate_keys; /* NULL if the node has none */
+};
+
+/* The change history and the broadcast hub must be open while the sources run. */
+ERR_CHECKED enum err problem_sources_start(struct node *node, const struct problem_sources_env *env,
+                                           struct problem_sources **ret_sources);
+void problem_sources_stop(struct problem_sources *sources, void (*on_stopped)(void *self),
+                          void *self);
+/* Sets the wall clock time at which the first of the node's own TLS certificates expires; 0 if the
+ * node has none. Callable from any thread. */
+void problem_sources_set_tls_expiry(struct problem_sources *sources, clk_ms expiry_ms);
+
+#endif

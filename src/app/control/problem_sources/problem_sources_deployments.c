@@ -1,0 +1,351 @@
+/* Finds the problems of deployed services and jobs in the fleet's rows.
+ *
+ * An instance that is starting or stopping in an orderly way is not missing, so releases, scaling
+ * and restarts cause no problem, unless they leave a service without a ready instance for long. The
+ * rows only count an instance's restarts, so this node remembers when it saw the count grow. */
+#include "problem_sources/problem_sources_priv.h"
+
+#include "cluster_clock/cluster_clock.h"
+#include "fleet/fleet.h"
+#include "member/member.h"
+
+#include <stdio.h>
+
+enum {
+    META_GROUP = 1,
+    MINUTE_MS = 60 * 1000,
+    LOOP_RESTARTS = 3, /* within RESTART_WINDOW_MS, the last of them within RESTART_QUIET_MS */
+    RESTART_WINDOW_MS = 10 * MINUTE_MS,
+    RESTART_QUIET_MS = 5 * MINUTE_MS,
+    RESTARTS_KEPT = 16,
+    START_GRACE_MS = 40 * 1000, /* for an instance to become ready while no other is */
+    STUCK_MS = 10 * MINUTE_MS,  /* without progress, beyond the waits that the manifest requires */
+    FAILED_RELEASE_MS = 60 * MINUTE_MS /* listed for this long if another release is serving */
+};
+
+struct restart_history {
+    struct map_node node; /* its hash identifies the instance */
+    bool is_current;      /* the instance was visited in this scan */
+    uint32_t restarts;
+    clk_ms times_ms[RESTARTS_KEPT]; /* indexed by the number of the restart */
+};
+
+/* One service. Times are those of the replicated state. */
+struct service_scan {
+    struct problem_scan *scan;
+    clk_ms now_ms;
+    struct bytes name;
+    struct fleet_service service;
+    struct fleet_deployment deployment;
+    struct problem base; /* has the subject, and involves the lost nodes that had instances */
+    uint32_t ready;
+    uint32_t changing; /* instances that are starting or stopping in an orderly way */
+    uint32_t slow;     /* those of `changing` that have taken longer than START_GRACE_MS */
+    uint32_t restarts;
+    clk_ms last_restart_ms;
+    struct fleet_report last_exit;
+    clk_ms last_memory_kill_ms;
+    struct bytes failure; /* the status text of an instance that is not ready */
+};
+
+static enum err read_row_or_zero(const struct service_scan *of, enum fleet_row_kind kind,
+                                 uint32_t number, struct fleet_row *ret_row)
+{
+    return err_ignore(fleet_get_row(of->scan->txn, kind, of->name, number, ret_row), ERR_NOT_FOUND);
+}
+
+static bool is_within(const struct service_scan *of, clk_ms time_ms, clk_ms span_ms)
+{
+    return time_ms != 0 && time_ms + span_ms > of->now_ms;
+}
+
+static void add_service_problem(const struct service_scan *of, struct problem *problem)
+{
+    problem->subject = of->name;
+    problem->since_ms = problem->since_ms != 0 ? clk_meta_date(problem->since_ms) : 0;
+    memcpy(problem->nodes, of->base.nodes, sizeof(problem->nodes));
+    problem_add(of->scan->found, problem);
+}
+
+/* ---- restarts -------------------------------------------------------------------------------- */
+
+static bool is_same_hash(const struct map_node *node, const void *key)
+{
+    return node->hash == *(const uint64_t *)key;
+}
+
+static const struct restart_history *record_restarts(const struct service_scan *of,
+                                                     const struct fleet_row *row,
+                                                     const struct fleet_report *report)
+{
+    struct problem_sources *sources = of->scan->sources;
+    const uint64_t hash = hash_bytes(sources->seed, row->name) ^
+                          hash_u64(row->instance.created_index << 20 ^ row->number);
+    struct map_node *node = map_find(&sources->restarts, hash, is_same_hash, &hash);
+    struct restart_history *history = node != NULL
+                                          ? CONTAINER_OF(node, struct restart_history, node)
+                                          : mem_alloc(sizeof(*history));
+    if (node == NULL) {
+        map_insert(&sources->restarts, &history->node, hash);
+        /* Of an old instance's earlier restarts, only the last one can be dated. */
+        const bool is_young = is_within(of, row->instance.desired_ms, RESTART_WINDOW_MS);
+        history->restarts = is_young ? 0 : report->restarts - 1;
+    }
+    const uint32_t first = report->restarts - (uint32_t)min_u64(report->restarts, RESTARTS_KEPT);
+    for (uint32_t i = (uint32_t)max_u64(history->restarts, first); i < report->restarts; i++) {
+        history->times_ms[i % RESTARTS_KEPT] = report->state_ms;
+    }
+    history->restarts = report->restarts;
+    history->is_current = true;
+    return history;
+}
+
+static void count_restarts(struct service_scan *of, const struct fleet_row *row,
+                           const struct fleet_report *report)
+{
+    const bool is_down = report->state == FLEET_BACKING_OFF || report->state == FLEET_GIVEN_UP;
+    clk_ms last_ms = is_down ? report->state_ms : 0;
+    if (report->restarts > 0) {
+        const struct restart_history *history = record_restarts(of, row, report);
+        for (size_t i = 0; i < RESTARTS_KEPT; i++) {
+            of->restarts += is_within(of, history->times_ms[i], RESTART_WINDOW_MS) ? 1 : 0;
+            last_ms = max_u64(last_ms, history->times_ms[i]);
+        }
+    }
+    if (last_ms > of->last_restart_ms) {
+        of->last_restart_ms = last_ms;
+        of->last_exit = *report;
+    }
+    if (report->cause == FLEET_OUT_OF_MEMORY) {
+        of->last_memory_kill_ms = max_u64(of->last_memory_kill_ms, last_ms);
+    }
+}
+
+/* Frees the histories of the instances that the last scan has not visited. */
+static void prune_restarts(struct problem_sources *sources)
+{
+    for (struct map_node *node = map_next(&sources->restarts, NULL); node != NULL;) {
+        struct restart_history *history = CONTAINER_OF(node, struct restart_history, node);
+        node = map_next(&sources->restarts, node);
+        if (history->is_current) {
+            history->is_current = false;
+        } else {
+            map_remove(&sources->restarts, &history->node);
+            mem_free(history);
+        }
+    }
+}
+
+void problem_sources_forget_restarts(struct problem_sources *sources)
+{
+    prune_restarts(sources); /* no history is current between two scans */
+    map_done(&sources->restarts);
+}
+
+static void find_restarts(const struct service_scan *of)
+{
+    static const char *const EXITS[FLEET_CAUSES] = {[FLEET_EXITED] = "exit status",
+                                                    [FLEET_SIGNALED] = "signal",
+                                                    [FLEET_OUT_OF_MEMORY] = "out of memory",
+                                                    [FLEET_TIMED_OUT] = "timeout",
+                                                    [FLEET_NOT_ALIVE] = "failed liveness probe"};
+    if (is_within(of, of->last_memory_kill_ms, RESTART_QUIET_MS)) {
+        add_service_problem(of, &(struct problem){.code = PROBLEM_OUT_OF_MEMORY,
+                                                  .since_ms = of->last_memory_kill_ms});
+    }
+    if (of->restarts < LOOP_RESTARTS || !is_within(of, of->last_restart_ms, RESTART_QUIET_MS)) {
+        return;
+    }
+    const uint32_t cause = of->last_exit.cause < FLEET_CAUSES ? of->last_exit.cause : 0;
+    char detail[64];
+    if (cause == FLEET_EXITED || cause == FLEET_SIGNALED) {
+        (void)snprintf(detail, sizeof(detail), "%s %u", EXITS[cause], of->last_exit.exit_code);
+    } else {
+        (void)snprintf(detail, sizeof(detail), "%s", EXITS[cause] ? EXITS[cause] : "unknown");
+    }
+    add_service_problem(of, &(struct problem){.code = PROBLEM_CRASH_LOOP,
+                                              .since_ms = of->last_restart_ms,
+                                              .params = {PROBLEM_NUMBER("restarts", of->restarts),
+                                                         PROBLEM_STRING("detail", detail)}});
+}
+
+/* ---- instances ------------------------------------------------------------------------------- */
+
+static bool is_starting_in_order(const struct fleet_report *report)
+{
+    /* While an instance is fetching, its text says what blocks it. */
+    return report->state == FLEET_FETCHING   ? report->text.len == 0
+           : report->state == FLEET_STARTING ? report->restarts == 0
+                                             : report->state == FLEET_READY;
+}
+
+static enum err examine_instance(void *context, const struct fleet_row *row)
+{
+    struct service_scan *of = context;
+    const struct fleet_instance *instance = &row->instance;
+    struct member member = {.state = MEMBER_LEFT};
+    struct fleet_row reported;
+    if (instance->role != FLEET_SERVER) {
+        return ERR_OK;
+    }
+    TRY(err_ignore(member_get(of->scan->txn, instance->node, &member), ERR_NOT_FOUND));
+    TRY(read_row_or_zero(of, FLEET_REPORT, row->number, &reported));
+    const struct fleet_report *report = &reported.report;
+    const bool is_gone = instance->desired == FLEET_GONE;
+    const bool is_of_current_release =
+        instance->release == of->deployment.stable || instance->release == of->deployment.candidate;
+    if (!is_gone || (report->state == FLEET_GIVEN_UP && is_of_current_release)) {
+        count_restarts(of, row, report);
+    }
+    if (member.state != MEMBER_ALIVE) {
+        if (instance->node <= NODE_ID_MAX) {
+            problem_involve(&of->base, instance->node);
+        }
+    } else if (instance->desired == FLEET_SERVING && report->state == FLEET_READY &&
+               (report->routed || report->address.len == 0)) {
+        of->ready++;
+    } else if (is_gone ? report->state == FLEET_STOPPING : is_starting_in_order(report)) {
+        const clk_ms since_ms = max_u64(instance->desired_ms, report->state_ms);
+        of->changing++;
+        of->slow += is_within(of, since_ms, START_GRACE_MS) ? 0 : 1;
+    } else if (!is_gone && report->text.len > 0) {
+        of->failure = report->text;
+    }
+    return ERR_OK;
+}
+
+/* True if the service was listed as down or degraded in the last round. */
+static bool was_short(const struct service_scan *of)
+{
+    const struct problem_list *listed = problems_current(of->scan->sources->controller.node);
+    return problem_list_find(listed, &(struct problem){.code = PROBLEM_SERVICE_DOWN,
+                                                       .subject = of->name}) != NULL ||
+           problem_list_find(listed, &(struct problem){.code = PROBLEM_SERVICE_DEGRADED,
+                                                       .subject = of->name}) != NULL;
+}
+
+static void find_missing_instances(const struct service_scan *of, uint32_t phase)
+{
+    const uint32_t desired = of->service.pinned ? of->service.count : of->deployment.count;
+    const bool has_served = of->deployment.stable != 0 || phase == FLEET_WATCHING;
+    if (!has_served || of->ready >= desired) {
+        return;
+    }
+    const uint32_t expected = of->ready + of->changing - (of->ready == 0 ? of->slow : 0);
+    /* A replacement that is starting does not end a shortage that has been listed. */
+    if (expected >= desired && of->restarts == 0 && !was_short(of)) {
+        return;
+    }
+    const struct bytes reason = of->failure.len > 0 ? of->failure : of->deployment.waiting;
+    add_service_problem(of, &(struct problem){.code = of->ready == 0 ? PROBLEM_SERVICE_DOWN
+                                                                     : PROBLEM_SERVICE_DEGRADED,
+                                              .params = {PROBLEM_NUMBER("ready", of->ready),
+                                                         PROBLEM_NUMBER("desired", desired),
+                                                         PROBLEM_BYTES("detail", reason)}});
+}
+
+/* ---- releases and runs ----------------------------------------------------------------------- */
+
+/* Returns how long the manifest lets the current phase last without progress. */
+static clk_ms planned_wait_ms(const struct service_scan *of, const struct fleet_release *release)
+{
+    struct arena arena;
+    struct manifest manifest;
+    struct manifest_canary_step step = {0, 0};
+    const char *reason = NULL;
+    clk_ns wait = 0;
+    manifest_arena_init(&arena);
+    if (manifest_load(release->manifest, &arena, &manifest, &reason) == ERR_OK) {
+        (void)manifest_step_at(&manifest, of->deployment.step, &step);
+        wait = release->phase == FLEET_WATCHING  ? manifest.rollout.watch
+               : release->phase == FLEET_CANARY  ? max_u64(step.hold, manifest.rollout.hold_max)
+               : release->phase == FLEET_TESTING ? manifest.test.timeout
+                                                 : manifest.rollout.healthy;
+    }
+    arena_done(&arena);
+    return wait / CLK_MS(1);
+}
+
+static void examine_release(const struct service_scan *of, const struct fleet_row *row)
+{
+    const struct fleet_release *release = &row->release;
+    const struct fleet_deployment *deployment = &of->deployment;
+    const clk_ms progress_ms =
+        max_u64(release->phase_ms, max_u64(deployment->progress_ms, deployment->step_ms));
+    struct problem problem = {.since_ms = release->phase_ms,
+                              .params = {PROBLEM_NUMBER("release", row->number),
+                                         PROBLEM_STRING("phase", FLEET_PHASE_NAMES[release->phase]),
+                                         PROBLEM_BYTES("detail", release->reason)}};
+    if (release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK) {
+        problem.code =
+            release->phase == FLEET_FAILED ? PROBLEM_RELEASE_FAILED : PROBLEM_RELEASE_ROLLED_BACK;
+        if (deployment->stable == 0 || is_within(of, release->phase_ms, FAILED_RELEASE_MS)) {
+            add_service_problem(of, &problem);
+        }
+    } else if (deployment->candidate != 0 && !is_within(of, progress_ms, STUCK_MS) &&
+               !is_within(of, progress_ms, STUCK_MS + planned_wait_ms(of, release))) {
+        problem.code = PROBLEM_ROLLOUT_STUCK;
+        add_service_problem(of, &problem);
+    }
+}
+
+/* A job's problem lasts until a later run has succeeded. */
+static enum err examine_last_finished_run(const struct service_scan *of)
+{
+    struct fleet_row row;
+    for (uint32_t number = of->service.last_run; number > 0; number--) {
+        const enum err err = fleet_get_row(of->scan->txn, FLEET_RUN, of->name, number, &row);
+        if (err != ERR_OK || row.run.state == FLEET_RUN_DONE) {
+            return err_ignore(err, ERR_NOT_FOUND);
+        }
+        if (row.run.state == FLEET_RUN_FAILED) {
+            add_service_problem(
+                of, &(struct problem){.code = PROBLEM_JOB_FAILED,
+                                      .since_ms = row.run.state_ms,
+                                      .params = {PROBLEM_NUMBER("run", number),
+                                                 PROBLEM_BYTES("detail", row.run.reason)}});
+            break;
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- services -------------------------------------------------------------------------------- */
+
+static enum err examine_service(void *context, const struct fleet_row *row)
+{
+    const struct service_scan *all = context;
+    struct service_scan of = {
+        .scan = all->scan, .now_ms = all->now_ms, .name = row->name, .service = row->service};
+    struct fleet_row other;
+    if (row->service.stopped) {
+        return ERR_OK;
+    }
+    TRY(read_row_or_zero(&of, FLEET_DEPLOYMENT, 0, &other));
+    of.deployment = other.deployment;
+    TRY(fleet_each_row(of.scan->txn, FLEET_INSTANCE, of.name, examine_instance, &of));
+    TRY(read_row_or_zero(&of, FLEET_RELEASE, of.service.last_release, &other));
+    if (of.deployment.waiting.len > 0) {
+        add_service_problem(
+            &of, &(struct problem){.code = PROBLEM_PLACEMENT_BLOCKED,
+                                   .params = {PROBLEM_BYTES("detail", of.deployment.waiting)}});
+    }
+    if (of.changing > 0) {
+        /* a grace period can end without a change of the rows */
+        problem_source_wake(&of.scan->sources->at[SOURCE_DEPLOYMENTS].source);
+    }
+    find_restarts(&of);
+    find_missing_instances(&of, other.release.phase);
+    examine_release(&of, &other);
+    return examine_last_finished_run(&of);
+}
+
+enum err problem_scan_deployments(struct problem_scan *scan)
+{
+    struct cluster_clock *clock = node_clock(scan->sources->controller.node);
+    struct service_scan all = {.scan = scan, .now_ms = cluster_clock_now_ms(clock, META_GROUP)};
+    const enum err err =
+        fleet_each_row(scan->txn, FLEET_SERVICE, bytes_of(NULL, 0), examine_service, &all);
+    prune_restarts(scan->sources);
+    return err;
+}

@@ -1,0 +1,58 @@
+/* The state that the sources of problems share, and their `collect` functions. */
+#ifndef PROBLEM_SOURCES_PROBLEM_SOURCES_PRIV_H
+#define PROBLEM_SOURCES_PROBLEM_SOURCES_PRIV_H
+
+#include "controller/controller.h"
+#include "problem_monitor/problem_monitor.h"
+#include "problem_sources/problem_sources.h"
+
+enum source_id {
+    SOURCE_NODES,
+    SOURCE_STORAGE,
+    SOURCE_DEPLOYMENTS,
+    SOURCE_SERVICES,
+    SOURCE_TRAFFIC,
+    SOURCE_CERTIFICATES,
+    SOURCE_COUNT
+};
+
+/* One call of a source. */
+struct problem_scan {
+    struct problem_sources *sources;
+    struct problem_list *found;
+    struct table_txn *txn; /* the source's group, as this node has applied it */
+    clk_ms now_ms;         /* wall clock time */
+};
+
+struct problem_sources {
+    struct controller controller;
+    struct problem_sources_env env;
+    _Atomic clk_ms tls_expiry_ms;
+    struct node_status status;
+    struct node_soft_status gossip;
+    struct hash_seed seed;
+    struct map restarts; /* the restart history of each deployed instance that has restarted */
+
+    struct table_source {
+        struct problem_source source;
+        struct problem_sources *sources;
+    } at[SOURCE_COUNT];
+};
+
+enum err problem_scan_nodes(struct problem_scan *scan);
+enum err problem_scan_storage(struct problem_scan *scan);
+enum err problem_scan_deployments(struct problem_scan *scan);
+enum err problem_scan_services(struct problem_scan *scan);
+enum err problem_scan_traffic(struct problem_scan *scan);
+enum err problem_scan_certificates(struct problem_scan *scan);
+
+/* Frees the restart histories. */
+void problem_sources_forget_restarts(struct problem_sources *sources);
+
+/* Makes the problem involve every node, so that the problem of any node can be its cause. */
+static inline void problem_involve_all(struct problem *problem)
+{
+    memset(problem->nodes, UINT8_MAX, sizeof(problem->nodes));
+}
+
+#endif

@@ -1,0 +1,85 @@
+/* Finds the problems of this node's disk and files, and the writes that are rejected for lack of
+ * space. */
+#include "problem_sources/problem_sources_priv.h"
+
+#include "broadcast/news.h"
+#include "group/group.h"
+#include "logstore_controller/logstore_controller.h"
+
+/* Returns ERR_NO_SPACE if the group rejects publishes. `context` is the node. */
+static enum err check_publish_space(void *context, const struct group *group)
+{
+    raft_node_id voters[GROUP_MEMBERS_MAX];
+    const uint32_t count = group_list_voters(group, voters);
+    return node_refuses_messages(context, voters, count) ? ERR_NO_SPACE : ERR_OK;
+}
+
+static void add_full_stream(void *context, const struct news_fact *fact)
+{
+    problem_add(context, &(struct problem){.code = PROBLEM_STREAM_FULL,
+                                           .subject = fact->key,
+                                           .params = {PROBLEM_BYTES("detail", fact->value)}});
+}
+
+static enum err find_rejected_writes(const struct problem_scan *scan)
+{
+    const struct controller *controller = &scan->sources->controller;
+    const bool rejects_data = node_refuses_data(controller->node) != NODE_LACKS_NOTHING;
+    const enum err err = group_each(scan->txn, check_publish_space, controller->node);
+    if (rejects_data || err == ERR_NO_SPACE) {
+        struct problem problem = {.code = PROBLEM_PUBLISHES_REJECTED};
+        problem_involve_all(&problem);
+        if (err == ERR_NO_SPACE) {
+            problem_add(scan->found, &problem);
+        }
+        problem.code = PROBLEM_WRITES_REJECTED;
+        if (rejects_data) {
+            problem_add(scan->found, &problem);
+        }
+    }
+    news_each(controller->edge, BROADCAST_STREAM_FULL, add_full_stream, scan->found);
+    return err_ignore(err, ERR_NO_SPACE);
+}
+
+static void find_lack_of_space(const struct node_room *space, struct problem_list *found)
+{
+    const bool is_short = space->disk_is_short || space->budget.owes[BUDGET_STREAMS] > 0;
+    if (is_short || (space->free_bytes > 0 && space->free_bytes < 2 * space->reserve_bytes)) {
+        problem_add(found, &(struct problem){
+                               .code = PROBLEM_DISK_LOW,
+                               .severity = is_short ? PROBLEM_CRITICAL : PROBLEM_WARNING,
+                               .params = {PROBLEM_NUMBER("free_bytes", space->free_bytes),
+                                          PROBLEM_NUMBER("reserve_bytes", space->reserve_bytes)}});
+    }
+    if (space->state_is_full) {
+        problem_add(
+            found,
+            &(struct problem){.code = PROBLEM_STATE_FULL,
+                              .params = {PROBLEM_NUMBER("used_bytes", space->state_bytes),
+                                         PROBLEM_NUMBER("limit_bytes", space->state_limit_bytes)}});
+    }
+}
+
+enum err problem_scan_storage(struct problem_scan *scan)
+{
+    struct problem_sources *sources = scan->sources;
+    const struct node_status *status = &sources->status;
+    const struct logs_status logs =
+        sources->env.logs != NULL ? logs_status(sources->env.logs) : (struct logs_status){0};
+    node_status_get(sources->controller.edge, &sources->status);
+    find_lack_of_space(&status->room, scan->found);
+    const uint64_t corrupt = status->scrub.damaged_now + logs.damaged;
+    if (corrupt > 0) {
+        problem_add(scan->found, &(struct problem){.code = PROBLEM_FILES_CORRUPT,
+                                                   .params = {PROBLEM_NUMBER("files", corrupt)}});
+    }
+    if (status->meta.repairing) {
+        problem_add(scan->found, &(struct problem){.code = PROBLEM_LOG_REPAIRING});
+    }
+    if (logs.refuses != ERR_OK) {
+        problem_add(scan->found, &(struct problem){
+                                     .code = PROBLEM_LOGS_REJECTED,
+                                     .params = {PROBLEM_STRING("detail", err_text(logs.refuses))}});
+    }
+    return find_rejected_writes(scan);
+}

@@ -1,0 +1,80 @@
+/* Reads the server's list of problems for `flotilla doctor`. */
+#include "doctor/doctor_priv.h"
+
+#include "client/client.h"
+#include "json_in/json_in.h"
+#include "text/text.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    PROBLEMS_TIMEOUT_S = 5
+};
+
+static void copy_problem(const json_t *row, bool is_consequence, struct doctor_problems *problems)
+{
+    const bool is_critical = strcmp(client_text(row, "severity"), "critical") == 0;
+    if (problems->count == DOCTOR_PROBLEMS_MAX) {
+        problems->unlisted++;
+        problems->has_unlisted_critical |= is_critical;
+        return;
+    }
+    struct doctor_problem *problem = &problems->at[problems->count++];
+    problem->is_critical = is_critical;
+    problem->is_consequence = is_consequence;
+    (void)snprintf(problem->code, sizeof(problem->code), "%s", client_text(row, "code"));
+    struct bytes parts[] = {bytes_of_str(client_text(row, "summary")),
+                            bytes_of_str(client_text(row, "cause"))};
+    /* The texts are cut between characters, because the JSON output needs valid UTF-8. */
+    parts[0] = text_truncate(parts[0], DOCTOR_TEXT_MAX - 5);
+    parts[1] = text_truncate(parts[1], DOCTOR_TEXT_MAX - 5 - parts[0].len);
+    (void)snprintf(problem->text, sizeof(problem->text), "%.*s. %.*s", BYTES_PRINT(parts[0]),
+                   BYTES_PRINT(parts[1]));
+    const struct bytes advice =
+        text_truncate(bytes_of_str(client_text(row, "next_step")), DOCTOR_TEXT_MAX - 1);
+    bytes_copy(problem->advice, advice);
+}
+
+static void copy_problem_list(const json_t *list, struct doctor_problems *problems)
+{
+    const json_t *hidden = json_object_get(list, "hidden");
+    const json_t *unchecked = json_array_get(json_object_get(list, "unchecked"), 0);
+    problems->is_known = json_is_array(json_object_get(list, "problems"));
+    problems->has_unlisted_critical = client_number(hidden, "critical") > 0;
+    problems->unlisted = client_number(hidden, "critical") + client_number(hidden, "warning") +
+                         client_number(list, "omitted");
+    (void)snprintf(problems->unchecked, sizeof(problems->unchecked), "%s",
+                   client_text(unchecked, "text"));
+    JSON_IN_FOREACH (problem, json_object_get(list, "problems")) {
+        copy_problem(problem, false, problems);
+        JSON_IN_FOREACH (other, json_object_get(problem, "consequences")) {
+            copy_problem(other, true, problems);
+        }
+    }
+}
+
+void doctor_measure_problems(const struct net_addr *api, struct doctor_problems *problems)
+{
+    struct client client;
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    char addr[NET_ADDR_TEXT_MAX];
+    json_t *list = NULL;
+    if (api != NULL && net_addr_is_any(api)) {
+        (void)snprintf(addr, sizeof(addr), "127.0.0.1:%u", net_addr_port(api));
+    } else if (api != NULL) {
+        (void)net_addr_format(api, addr);
+    }
+    if (client_open(&client, "flotilla doctor", api != NULL ? addr : NULL, PROBLEMS_TIMEOUT_S) !=
+            CLIENT_OK ||
+        client_try(&client, HTTP1_METHOD_GET, BYTES_LITERAL("/v1/flotilla/problems"),
+                   bytes_of(NULL, 0), &reply, &note) != ERR_OK) {
+        return;
+    }
+    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &list) == ERR_OK) {
+        copy_problem_list(list, problems);
+    }
+    json_decref(list);
+    http_reply_done(&reply);
+}
