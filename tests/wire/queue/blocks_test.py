@@ -138,6 +138,60 @@ def one_node_loses_nothing_with_its_power_and_refuses_publishes_before_its_disk_
         what_a_backup_has_yet_to_read_is_kept(node, kept)
 
 
+def is_rejected_for_space(node: rig.Node) -> bool:
+    """The publish expects a wrong sequence, so that it never stores a message."""
+    with nats_rig.Link(node.nats) as link:
+        response = json.loads(link.request("s", b"probe", {"Nats-Expected-Last-Sequence": "999999"}).data or "{}")
+    return response.get("error", {}).get("err_code") in (10023, 10047)
+
+
+def publishes_continue_on_the_quorum_that_has_space() -> None:
+    with nats_rig.Cluster(PROGRAM, 3, start=False, loop="epoll") as cluster:
+        disks = {node: faultfs.Disk(LIBRARY, node.directory) for node in cluster.nodes}
+        for node, disk in disks.items():
+            node.start(disk.prefix())
+        cluster.wait_ready()
+        kept: dict[int, bytes] = {}
+        info = api(cluster.nodes[0], "STREAM.CREATE.s", {"name": "s", "num_replicas": 3})
+        publish(cluster.nodes[0], "s", kept, "before", 3)
+        (full,) = (node for node in cluster.nodes if f"n{node.number}" == info["cluster"]["leader"])
+        second, third = (node for node in cluster.nodes if node is not full)
+
+        def stored() -> bytes:
+            return b"".join(block.read_bytes() for block in (full.directory / "blocks").glob("*.blk"))
+
+        def is_complete(node: rig.Node) -> bool:
+            return metric_sum(node.http, "flotilla_blocks_incomplete_replicas") == 0
+
+        disks[full].leave(60)
+        for node in cluster.nodes:
+            rig.wait_until("the full disk is known", lambda node=node: f"messages_refused node={full.number}" in node.log())
+            rig.wait_until("publishes are accepted", lambda node=node: not is_rejected_for_space(node))
+            publish(node, "s", kept, f"through{node.number}", 5)
+            check(node.wait_status()["publishes_rejected"] == [], "the status reports no rejection")
+
+        def skips_a_message() -> bool:
+            """Publishes more, because a node writes the messages that its peers are too slow to confirm."""
+            publish(full, "s", kept, "skipped", 1)
+            return not is_complete(full)
+
+        rig.wait_until("the full node does not write new messages", skips_a_message, 60)
+        has_exactly(full, "s", kept)
+        save(full, cluster.root / "backup.snap")
+        backup = (cluster.root / "backup.snap").read_bytes()
+        check(all(data in backup for data in kept.values()), "a backup through the full node has all messages")
+
+        second.kill()
+        rig.wait_until("one disk with space is no quorum", lambda: is_rejected_for_space(third))
+        check(not all(data in stored() for data in kept.values()), "the full node lacks messages")
+        disks[full].heal()
+        rig.wait_until("the node has fetched the messages", lambda: is_complete(full), 60)
+        check(all(data in stored() for data in kept.values()), "the node has all messages")
+        rig.wait_until("publishes are accepted again", lambda: not is_rejected_for_space(third))
+        publish(third, "s", kept, "after", 1)
+        has_exactly(full, "s", kept)
+
+
 def backups_have_the_messages_and_a_restore_shows_no_stale_one():
     with nats_rig.Cluster(PROGRAM, 3, scrub_every=1) as cluster:
         cluster.wait_ready()
@@ -219,6 +273,7 @@ def a_node_that_lacks_messages_is_not_called_healthy():
 CASES = [
     a_node_that_lacks_messages_is_not_called_healthy,
     one_node_loses_nothing_with_its_power_and_refuses_publishes_before_its_disk_is_full,
+    publishes_continue_on_the_quorum_that_has_space,
     backups_have_the_messages_and_a_restore_shows_no_stale_one,
 ]
 

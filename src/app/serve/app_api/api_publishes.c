@@ -2,6 +2,7 @@
 #include "app_api/api_publishes.h"
 
 #include "broadcast/news.h"
+#include "group/group.h"
 #include "member/member.h"
 
 #include <stdio.h>
@@ -74,6 +75,14 @@ static void on_full_stream(void *context, const struct news_fact *fact)
     }
 }
 
+/* Returns ERR_NO_SPACE if the group rejects publishes. `context` is the node. */
+static enum err check_group_space(void *context, const struct group *group)
+{
+    raft_node_id voters[GROUP_MEMBERS_MAX];
+    const uint32_t count = group_list_voters(group, voters);
+    return node_refuses_messages(context, voters, count) ? ERR_NO_SPACE : ERR_OK;
+}
+
 void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
                                   struct table_txn *txn, const struct node_status *status)
 {
@@ -81,10 +90,12 @@ void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
         .out = out, .txn = txn, .status = status, .full_age = CLK_NEVER};
     json_out_key(out, "publishes_rejected");
     json_out_array(out);
-    if (status->room.budget.owes[BUDGET_STREAMS] > 0) {
-        write_own_low_disk_cause(&causes);
+    if (group_each(txn, check_group_space, node_edge_node(edge)) != ERR_OK) {
+        if (status->room.budget.owes[BUDGET_STREAMS] > 0) {
+            write_own_low_disk_cause(&causes);
+        }
+        news_each(edge, NEWS_CROWDED, on_low_disk_node, &causes);
     }
-    news_each(edge, NEWS_CROWDED, on_low_disk_node, &causes);
     if (node_refuses_data(node_edge_node(edge)) == NODE_LACKS_STATE) {
         write_rejection_cause(out, "state_full", "the state has reached its limit on most voters",
                               "delete data or raise --state-limit");

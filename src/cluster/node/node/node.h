@@ -235,9 +235,15 @@ enum node_lack node_refuses_data(const struct node *node);
  * NODE_LACKS_NOTHING. Use it for writes that add data to a data group, whose voters differ from
  * those of the meta group. Callable from any thread. */
 enum node_lack node_lacks_room(const struct node *node, const raft_node_id *voters, uint32_t count);
-/* True if publishes to a group with these voters must be rejected: one voter's disk has no space
- * for more messages (disk_budget.h), or node_lacks_room reports a shortage. Callable from any
- * thread. */
+/* True if the node `id` reports that it has no disk space for messages (disk_budget.h). Callable
+ * from any thread. */
+bool node_is_full_for_messages(const struct node *node, raft_node_id id);
+/* True if the node `id` is connected, has disk space for messages, and has no incomplete replica.
+ * Callable from any thread. */
+bool node_stores_messages(const struct node *node, raft_node_id id);
+/* True if publishes to a group with these voters must be rejected: a voter's disk has no space for
+ * messages and the voters that store messages are no quorum, or node_lacks_room reports a shortage.
+ * Callable from any thread. */
 bool node_refuses_messages(const struct node *node, const raft_node_id *voters, uint32_t count);
 /* Returns a static message for users that says why a write was rejected and what would help. */
 const char *node_lack_text(enum node_lack lack);

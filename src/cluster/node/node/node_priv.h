@@ -342,7 +342,8 @@ struct node_apply {
  * the field protected by status_lock. */
 struct node_disk_room {
     struct node_room seen; /* written under status_lock */
-    clk_ns tidy_at; /* earliest time at which to request another early snapshot to free space */
+    clk_ns tidy_at;     /* earliest time at which to request another early snapshot to free space */
+    uint64_t most_free; /* the most free bytes that were seen since that request */
     struct metric_gauge free;
     struct metric_gauge reserve;
     struct metric_gauge state;

@@ -14,6 +14,7 @@
  * The duties look, a few times a second: they turn also when nothing else does. statvfs answers
  * from memory. */
 #include "check/check.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
@@ -78,7 +79,11 @@ static void ask_to_tidy(struct node_edge *edge, uint64_t free_bytes, uint64_t fi
 {
     struct node_disk_room *disk = &edge->node->disk_room;
     clk_ns now = loop_now(edge->loop);
-    if (now < disk->tidy_at || free_bytes < file_bytes + file_bytes / FILE_PART) {
+    disk->most_free = free_bytes > disk->most_free ? free_bytes : disk->most_free;
+    /* The quorum may still accept writes, so a growing log cannot wait for the next period. */
+    const bool is_filling = disk->most_free - free_bytes >= edge->node->cfg.wal_segment_bytes / 2;
+    if (now + (is_filling ? TIDY_EVERY : 0) < disk->tidy_at ||
+        free_bytes < file_bytes + file_bytes / FILE_PART) {
         return;
     }
     struct core_msg *msg = node_core_msg_new(CORE_TIDY, 0);
@@ -86,6 +91,7 @@ static void ask_to_tidy(struct node_edge *edge, uint64_t free_bytes, uint64_t fi
         mem_free(msg); /* the next look asks again */
         return;
     }
+    disk->most_free = free_bytes;
     disk->tidy_at = now + TIDY_EVERY + CLK_S(file_bytes / MIB / TIDY_MIB_PER_S);
 }
 
@@ -194,14 +200,31 @@ void node_note_crowded(struct node_edge *edge, const bool crowded[NODE_ID_MAX + 
     }
 }
 
-/* Not most of them, as for rows: messages fill a disk within minutes, and its node would stop. */
+bool node_is_full_for_messages(const struct node *node, raft_node_id id)
+{
+    CHECK(id <= NODE_ID_MAX);
+    return atomic_load_explicit(&node->crowded[id], memory_order_relaxed);
+}
+
+bool node_stores_messages(const struct node *node, raft_node_id id)
+{
+    CHECK(id <= NODE_ID_MAX);
+    return atomic_load_explicit(&node->rooms[id], memory_order_relaxed) == NODE_ROOM_ENOUGH &&
+           !node_is_full_for_messages(node, id) && node->cfg.payloads->incomplete(node, id) == 0;
+}
+
+/* A voter without space can leave its messages to a quorum of others, from feature version 4.
+ * Otherwise the messages would fill its disk within minutes, and the node would stop. */
 bool node_refuses_messages(const struct node *node, const raft_node_id *voters, uint32_t count)
 {
+    bool is_any_full = false;
+    uint32_t storing = 0;
     for (uint32_t i = 0; i < count; i++) {
-        CHECK(voters[i] <= NODE_ID_MAX);
-        if (atomic_load_explicit(&node->crowded[voters[i]], memory_order_relaxed)) {
-            return true;
-        }
+        storing += node_stores_messages(node, voters[i]) ? 1 : 0;
+        is_any_full |= node_is_full_for_messages(node, voters[i]);
+    }
+    if (is_any_full && (storing * 2 <= count || node_level(node) < LEVEL_FOURTH)) {
+        return true;
     }
     return node_lacks_room(node, voters, count) != NODE_LACKS_NOTHING;
 }

@@ -241,6 +241,7 @@ static void write_next(struct node *node)
         self->write = writer_for(node, want->group);
         bool is_short = is_disk_short(node);
         snapshot_dir_set_short(node->snapshots, is_short);
+        engine_set_disk_low(node->engine, is_short);
         wal_set_spares(node->wal, is_short ? SPARES_WHEN_SHORT : SPARES);
         self->job =
             (struct job){.work = work, .done = done, .rank = JOB_SNAPSHOT, .name = "snapshot"};

@@ -5,6 +5,7 @@
 
 #include "check/check.h"
 #include "group/group.h"
+#include "level/level.h"
 #include "member/member.h"
 
 #include <stdio.h>
@@ -54,12 +55,7 @@ static void find_redirect_address(struct group_lookup *lookup, struct table_txn 
 static enum node_lack group_space_shortage(const struct node *node, const struct group *group)
 {
     raft_node_id voters[GROUP_MEMBERS_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < group->seen.member_count; i++) {
-        if (group->seen.members[i].role == RAFT_VOTER) {
-            voters[count++] = group->seen.members[i].node;
-        }
-    }
+    const uint32_t count = group_list_voters(group, voters);
     return node_lacks_room(node, voters, count);
 }
 
@@ -162,4 +158,30 @@ bool api_group_find(const struct web_ask *request, raft_group_id group,
         return true;
     }
     return false;
+}
+
+static enum err read_group_row(void *context, struct table_txn *txn)
+{
+    struct group *group = context;
+    return group_get(txn, group->id, group);
+}
+
+void api_group_avoid_full_disk(const struct web_ask *request, struct api_group_place *place)
+{
+    const struct web *web = request->frontend->web;
+    const raft_node_id self = node_config(web->node)->id;
+    struct group group = {.id = place->group};
+    if (node_level(web->node) < LEVEL_FOURTH ||
+        !node_is_full_for_messages(web->node, place->via != 0 ? place->via : self) ||
+        node_peek(web->edge, 0, read_group_row, &group) != ERR_OK) {
+        return;
+    }
+    raft_node_id voters[GROUP_MEMBERS_MAX];
+    const uint32_t count = group_list_voters(&group, voters);
+    for (uint32_t i = 0; i < count; i++) {
+        if (node_stores_messages(web->node, voters[i])) {
+            place->via = voters[i] != self ? voters[i] : 0;
+            return;
+        }
+    }
 }

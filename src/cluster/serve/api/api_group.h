@@ -14,6 +14,9 @@ struct api_group_place {
 /* Finds a node that can serve the data group. Returns false after sending an error response. */
 bool api_group_find(const struct web_ask *request, raft_group_id group,
                     struct api_group_place *ret_place);
+/* If the node in `place` has no disk space for messages, and so lacks some, replaces it by a voter
+ * that has them all. */
+void api_group_avoid_full_disk(const struct web_ask *request, struct api_group_place *place);
 /* Forwards a read to the node in `place`. `read` holds the parsed read options. If it is NULL, the
  * request is forwarded unchanged and may take minutes. */
 void api_group_read_far(const struct web_read *read, const struct web_ask *request,

@@ -5,6 +5,7 @@ node_sources += files(
   'payloads_truncate.c',
   'payloads_hooks.c',
   'payloads_lane.c',
+  'payloads_offload.c',
   'payloads_repair.c',
   'payloads_read.c',
   'payloads_rows.c',

@@ -148,6 +148,7 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
     list_init(&payloads->tail_list);
     list_init(&payloads->pending_checks);
     list_init(&payloads->exports);
+    list_init(&payloads->offloaded);
     list_init(&payloads->query_list);
     enum err err = payloads_dir_open(node_config(cfg->node)->data_dir, &payloads->disk, note);
     if (err == ERR_OK) {
@@ -199,6 +200,7 @@ void payloads_unregister_edge(struct payloads *payloads, struct node_edge *edge)
         return;
     }
     if (edge == node_duties(payloads->node)) {
+        payloads_offload_stop(payloads);
         payloads_maintenance_stop(payloads);
         payloads_repair_stop(payloads);
         payloads_completeness_stop(payloads);

@@ -58,6 +58,7 @@ static bool local_replica_is_complete(struct payloads_edge *at, raft_group_id gr
 {
     raft_index applied = 0;
     return node_peek(at->edge, group, get_applied_index, &applied) == ERR_OK && applied >= index &&
+           !payloads_is_offloaded(at->payloads, group) &&
            payloads_is_complete(at->payloads, group, true);
 }
 
@@ -91,11 +92,9 @@ static void query_free(struct payloads *payloads, struct completeness_query *que
     mem_free(query);
 }
 
-/* Sends a completeness request or response. Send errors are ignored, because the request is
- * repeated. */
-static void send_completeness_message(struct payloads *payloads, raft_node_id to,
-                                      enum payloads_message_type what, raft_group_id group,
-                                      raft_index index)
+void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
+                                enum payloads_message_type what, raft_group_id group,
+                                raft_index index)
 {
     uint8_t body[COMPLETE_BYTES] = {(uint8_t)what};
     put_u32(body + 1, group);
@@ -122,7 +121,7 @@ bool payloads_replica_caught_up(struct node_edge *controller_thread, raft_node_i
     bool is_complete = query->complete_at >= index;
     query->complete_at = 0;
     query->is_new = true;
-    send_completeness_message(payloads, node, PAYLOADS_MSG_IS_COMPLETE, group, index);
+    payloads_send_completeness(payloads, node, PAYLOADS_MSG_IS_COMPLETE, group, index);
     return is_complete;
 }
 
@@ -153,12 +152,15 @@ void payloads_completeness_receive(struct payloads_edge *controller_thread, raft
     if (!reader_ok(r) || group < GROUP_FIRST_ID) {
         return;
     }
+    if (what == PAYLOADS_MSG_COMPLETE) {
+        payloads_offload_confirm(payloads, from, group, index);
+    }
     struct completeness_query *query = query_find(payloads, from, group);
     if (what == PAYLOADS_MSG_COMPLETE && query != NULL) {
         query->complete_at = index;
     } else if (what == PAYLOADS_MSG_IS_COMPLETE &&
                local_replica_is_complete(controller_thread, group, index)) {
-        send_completeness_message(payloads, from, PAYLOADS_MSG_COMPLETE, group, index);
+        payloads_send_completeness(payloads, from, PAYLOADS_MSG_COMPLETE, group, index);
     }
 }
 

@@ -277,6 +277,7 @@ static void on_maintenance_tick(struct loop_timer *timer)
 {
     struct payloads_maintenance *maintenance =
         CONTAINER_OF(timer, struct payloads_maintenance, tick);
+    payloads_offload_tick(maintenance->payloads);
     flush_tail_if_due(maintenance);
     compact_if_due(maintenance);
     if (node_config(maintenance->payloads->node)->scrub_bytes_per_s > 0 &&

@@ -6,8 +6,8 @@
  * they are still live. Block files are synced only before a snapshot or a clean-shutdown mark.
  *
  * Invariants:
- *   1. A message leaves the tail only when it is in a block file, or the stream's rows no longer
- *      need it.
+ *   1. A message leaves the tail only when it is in a block file, the stream's rows no longer need
+ *      it, or the disk is nearly full and a quorum of other voters has it (ADR 0115).
  *   2. The tail is bounded: at PAYLOADS_TAIL_MAX the apply thread writes it out itself. The apply
  *      thread never syncs.
  *   3. A message that the rows do not know yet counts as needed, so a state that lags behind or is
@@ -82,7 +82,7 @@ void payloads_drop_group(struct payloads *payloads, raft_group_id group);
 ERR_CHECKED enum err payloads_sync(struct payloads *payloads, raft_group_id group,
                                    struct err_note *note);
 /* Sets whether the disk budget for messages is exhausted. While it is, no payloads are fetched in
- * the background. */
+ * the background, and new payloads are left to the other voters where those form a quorum. */
 void payloads_set_disk_low(struct payloads *payloads, bool is_disk_low);
 /* Adds the scrub statistics of the block files to `status`, which covers the Raft log and the
  * snapshots. */

@@ -7,6 +7,7 @@
  *   payloads_read.c    reads on an edge thread: from the tail, block files or other replicas
  *   payloads_lane.c    requests between replicas
  *   payloads_completeness.c   controller thread: tracks which replicas have all messages
+ *   payloads_offload.c   controller thread: which messages a nearly full disk need not store
  *   payloads_repair.c    controller thread: finds and fetches missing messages
  *   payloads_maintenance.c    controller thread: flushes the tail, reclaims space, scrubs
  *   payloads_truncate.c     startup: removes possibly wrong messages from the block files
@@ -94,6 +95,7 @@ struct payloads {
     uint64_t tail_bytes;
     struct list pending_checks;
     struct list exports;
+    struct list offloaded; /* see payloads_offload.c */
     uint64_t check_versions;
     uint64_t blocks_suspicions; /* value of blocks_stats.suspicions that was last handled */
 
@@ -144,7 +146,8 @@ void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_s
                                 struct blocks_seq_mask *spans, size_t count);
 /* Flushes messages of `group` (0 means every group) from the in-memory buffer to block files.
  * Covers the committed messages that were added before put_bytes reached `upto`. This call blocks,
- * and returns the errors of blocks_append. */
+ * and returns the errors of blocks_append. In an offloaded group, confirmed messages are discarded
+ * and the others stay in memory. */
 ERR_CHECKED enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group,
                                          uint64_t upto, struct err_note *note);
 /* Discards the buffered messages of `group`, or of all groups if `group` is 0. */
@@ -219,11 +222,32 @@ void payloads_completeness_reset(struct payloads *payloads, raft_node_id node);
  * value. */
 void payloads_announce_incomplete(struct payloads *payloads, uint32_t incomplete);
 void payloads_completeness_stop(struct payloads *payloads);
+/* Sends a completeness request or response. Send errors are ignored, because the request is
+ * repeated. */
+void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
+                                enum payloads_message_type what, raft_group_id group,
+                                raft_index index);
+
+/* payloads_offload.c */
+void payloads_offload_tick(struct payloads *payloads);
+void payloads_offload_stop(struct payloads *payloads);
+/* Records that the replica on `from` has all messages up to Raft index `index`. */
+void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft_group_id group,
+                              raft_index index);
+/* True if this node leaves the group's new messages to the other voters. The caller holds
+ * payloads->lock or is the controller thread. */
+bool payloads_is_offloaded(struct payloads *payloads, raft_group_id group);
+/* Works like payloads_is_offloaded. For an offloaded group, also returns the newest store
+ * transaction whose messages need not be written. */
+bool payloads_offload_limit(struct payloads *payloads, raft_group_id group,
+                            uint64_t *ret_transaction);
 
 /* payloads_repair.c */
 void payloads_repair_start(struct payloads *payloads);
 void payloads_repair_tick(struct payloads *payloads);
 void payloads_repair_stop(struct payloads *payloads);
+/* Works like payloads_schedule_repair for a data group. The caller holds payloads->lock. */
+void payloads_schedule_repair_locked(struct payloads *payloads, raft_group_id group);
 /* Makes the replicas that lacked messages retry fetching immediately. */
 void payloads_retry_repairs_now(struct payloads *payloads);
 /* Cancels the scheduled comparison of `group`, or of all groups if `group` is 0. */

@@ -5,8 +5,8 @@
  *   3. Check in the stream's rows that the missing messages are still needed.
  *   4. Request them from the other replicas, one at a time, and store them on a worker thread.
  *
- * A live message leaves the tail only by moving to the block files, so looking in this order cannot
- * miss it. */
+ * A live message leaves the tail only when the block files or other replicas have it, so looking in
+ * this order cannot miss it. */
 #include "log/log.h"
 #include "mutex/mutex.h"
 #include "payloads/payloads_priv.h"

@@ -68,12 +68,8 @@ static struct payloads_pending_check *find_pending_check(struct payloads *payloa
     return NULL;
 }
 
-void payloads_schedule_repair(struct payloads *payloads, raft_group_id group)
+void payloads_schedule_repair_locked(struct payloads *payloads, raft_group_id group)
 {
-    if (group < GROUP_FIRST_ID) {
-        return;
-    }
-    mutex_lock(&payloads->lock);
     struct payloads_pending_check *check = find_pending_check(payloads, group);
     if (check == NULL) {
         check = mem_alloc(sizeof(*check));
@@ -83,7 +79,15 @@ void payloads_schedule_repair(struct payloads *payloads, raft_group_id group)
     check->version = ++payloads->check_versions;
     check->due = 0;
     check->is_unrecoverable = false;
-    mutex_unlock(&payloads->lock);
+}
+
+void payloads_schedule_repair(struct payloads *payloads, raft_group_id group)
+{
+    if (group >= GROUP_FIRST_ID) {
+        mutex_lock(&payloads->lock);
+        payloads_schedule_repair_locked(payloads, group);
+        mutex_unlock(&payloads->lock);
+    }
 }
 
 void payloads_set_loading_group(struct payloads *payloads, raft_group_id group)
@@ -368,7 +372,7 @@ static bool repair_begin(struct payloads_repair *repair)
     LIST_FOREACH (link, &payloads->pending_checks) {
         const struct payloads_pending_check *check =
             CONTAINER_OF(link, struct payloads_pending_check, link);
-        if (check->due <= now) {
+        if (check->due <= now && !payloads_is_offloaded(payloads, check->group)) {
             repair->version = check->version;
             repair->key = (struct blocks_stream_key){.group = check->group};
             list_move_back(&payloads->pending_checks, link);

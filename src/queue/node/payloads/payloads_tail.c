@@ -5,9 +5,14 @@
 #include "mutex/mutex.h"
 #include "payloads/payloads_priv.h"
 
+#include <time.h>
+
 enum {
     MESSAGE_OVERHEAD = 24, /* per-message memory overhead: the allocator's, plus one pointer */
-    WRITE_MESSAGES = 2048
+    WRITE_MESSAGES = 2048,
+    /* A flush that must complete waits for about 2 s for the confirmation of offloaded messages. */
+    CONFIRMATION_POLLS = 100,
+    CONFIRMATION_POLL_NS = 20 * 1000 * 1000
 };
 
 struct buffered_message {
@@ -161,6 +166,10 @@ struct tail_flush {
     struct payloads *payloads;
     uint64_t upto;
     uint64_t committed;
+    bool writes_unconfirmed; /* also write the messages of offloaded groups that are unconfirmed */
+    bool has_unconfirmed;    /* such messages were left in memory */
+    bool is_confirmed;       /* the selected messages need not be written */
+    bool has_skipped;        /* some of the selected messages are live, and were not written */
     size_t count;
     struct buffered_message *kept[WRITE_MESSAGES];
     struct blocks_message messages[WRITE_MESSAGES];
@@ -169,9 +178,18 @@ struct tail_flush {
 static void select_oldest_messages(struct tail_flush *w, const struct stream_tail *tail)
 {
     w->count = 0;
+    w->has_skipped = false;
+    uint64_t confirmed = 0;
     mutex_lock(&w->payloads->lock);
+    const bool is_offloaded = payloads_offload_limit(w->payloads, tail->key.group, &confirmed);
+    w->is_confirmed = is_offloaded && tail->messages[tail->begin]->transaction <= confirmed;
     for (size_t i = tail->begin; i < tail->end && w->count < WRITE_MESSAGES; i++) {
         if (tail->messages[i]->at >= w->upto || tail->messages[i]->transaction > w->committed) {
+            break;
+        }
+        if (is_offloaded && tail->messages[i]->transaction > confirmed &&
+            (w->is_confirmed || !w->writes_unconfirmed)) {
+            w->has_unconfirmed = true;
             break;
         }
         w->kept[w->count++] = tail->messages[i];
@@ -189,6 +207,9 @@ static bool remove_flushed_messages(struct tail_flush *w, struct stream_tail *ta
         cost += buffered_message_cost(w->kept[i]);
     }
     mutex_lock(&payloads->lock);
+    if (w->has_skipped) {
+        payloads_schedule_repair_locked(payloads, tail->key.group);
+    }
     payloads->tail_bytes -= cost;
     tail->begin += w->count;
     bool stays = tail->begin < tail->end;
@@ -224,6 +245,10 @@ static enum err write_live_messages(struct tail_flush *w, const struct blocks_st
             w->messages[live++] =
                 (struct blocks_message){kept->seq, bytes_of(kept->bytes, kept->size)};
         }
+    }
+    if (w->is_confirmed) {
+        w->has_skipped = live > 0;
+        return ERR_OK;
     }
     return blocks_append(w->payloads->blocks, key, BLOCKS_NEW, w->messages, live, note);
 }
@@ -262,12 +287,16 @@ static enum err drain_tails(struct tail_flush *w, raft_group_id group, bool keep
     return ERR_OK;
 }
 
-enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group, uint64_t upto,
-                             struct err_note *note)
+/* Flushes like payloads_tail_flush. Returns ERR_INCOMPLETE if unconfirmed messages stay in
+ * memory. */
+static enum err flush_once(struct payloads *payloads, raft_group_id group, uint64_t upto,
+                           bool writes_unconfirmed, struct err_note *note)
 {
     struct tail_flush *w = mem_resize(NULL, sizeof(*w));
     w->payloads = payloads;
     w->upto = upto;
+    w->writes_unconfirmed = writes_unconfirmed;
+    w->has_unconfirmed = false;
     mutex_lock(&payloads->writing);
     enum err err = store_read_begin(payloads->writer_view);
     if (err == ERR_OK) {
@@ -276,7 +305,27 @@ enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group, uin
         store_read_end(payloads->writer_view);
     }
     mutex_unlock(&payloads->writing);
+    err = err == ERR_OK && w->has_unconfirmed && !writes_unconfirmed ? ERR_INCOMPLETE : err;
     mem_free(w);
+    return err;
+}
+
+enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group, uint64_t upto,
+                             struct err_note *note)
+{
+    return err_ignore(flush_once(payloads, group, upto, false, note), ERR_INCOMPLETE);
+}
+
+/* Flushes like payloads_tail_flush, but leaves no message in memory: the messages of an offloaded
+ * group that are not confirmed in time are written. */
+static enum err flush_completely(struct payloads *payloads, raft_group_id group, uint64_t upto,
+                                 struct err_note *note)
+{
+    enum err err = flush_once(payloads, group, upto, false, note);
+    for (int poll = 1; err == ERR_INCOMPLETE && poll <= CONFIRMATION_POLLS; poll++) {
+        (void)nanosleep(&(const struct timespec){.tv_nsec = CONFIRMATION_POLL_NS}, NULL);
+        err = flush_once(payloads, group, upto, poll == CONFIRMATION_POLLS, note);
+    }
     return err;
 }
 
@@ -285,6 +334,7 @@ void payloads_tail_drop(struct payloads *payloads, raft_group_id group)
     struct tail_flush *w = mem_resize(NULL, sizeof(*w));
     w->payloads = payloads;
     w->upto = w->committed = UINT64_MAX;
+    w->writes_unconfirmed = true;
     mutex_lock(&payloads->writing);
     CHECK_OK(drain_tails(w, group, false, NULL));
     mutex_unlock(&payloads->writing);
@@ -297,13 +347,16 @@ enum err payloads_flush_if_full(struct payloads *payloads, struct err_note *note
     bool full = payloads->tail_bytes >= PAYLOADS_TAIL_MAX;
     uint64_t upto = payloads->put_bytes - PAYLOADS_TAIL_MAX + PAYLOADS_TAIL_BYTES;
     mutex_unlock(&payloads->lock);
-    enum err err = full ? payloads_tail_flush(payloads, 0, upto, note) : ERR_OK;
+    enum err err = full ? flush_completely(payloads, 0, upto, note) : ERR_OK;
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "cannot write message blocks");
 }
 
 enum err payloads_sync(struct payloads *payloads, raft_group_id group, struct err_note *note)
 {
-    enum err err = payloads_tail_flush(payloads, group, UINT64_MAX, note);
+    mutex_lock(&payloads->lock);
+    const uint64_t upto = payloads->put_bytes;
+    mutex_unlock(&payloads->lock);
+    enum err err = flush_completely(payloads, group, upto, note);
     if (err == ERR_OK) {
         err = blocks_sync(payloads->blocks, group, note);
     }

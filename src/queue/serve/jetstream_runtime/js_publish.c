@@ -208,11 +208,7 @@ bool js_has_disk_space(const struct js_stream *stream)
     clk_ns now = loop_now(edge->loop);
     if (group->disk_checked_at != now) {
         raft_node_id voters[GROUP_MEMBERS_MAX];
-        uint32_t count = 0;
-        for (uint32_t i = 0; i < group->row.seen.member_count; i++) {
-            voters[count] = group->row.seen.members[i].node;
-            count += group->row.seen.members[i].role == RAFT_VOTER;
-        }
+        const uint32_t count = group_list_voters(&group->row, voters);
         group->has_disk_space = !node_refuses_messages(edge->node, voters, count);
         group->disk_checked_at = now;
     }

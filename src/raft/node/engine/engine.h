@@ -407,6 +407,9 @@ void engine_snapshot_written(struct engine *engine, clk_ns now, raft_group_id gr
 /* Reports the size of the newest snapshot file. The next snapshot is due when the log has grown by
  * that size, and by at least snapshot_log_bytes. */
 void engine_snapshot_size(struct engine *engine, raft_group_id group, uint64_t bytes);
+/* Sets whether disk space is low. While it is, snapshots are due sooner, and a follower keeps no
+ * entries that a snapshot covers. */
+void engine_set_disk_low(struct engine *engine, bool is_low);
 /* Reports that a verified snapshot file has arrived from the leader. `terms` has the term
  * boundaries read from its rows. */
 void engine_snapshot_received(struct engine *engine, clk_ns now, raft_group_id group,

@@ -15,6 +15,11 @@
 #define GONE_AFTER CLK_S(60)
 #define LOOK_EVERY CLK_S(1)
 
+enum {
+    /* of snapshot_log_bytes: the growth that makes a snapshot due on a full disk */
+    LOW_DISK_PART = 16
+};
+
 void engine_snapshot_size(struct engine *engine, raft_group_id group, uint64_t bytes)
 {
     struct engine_group *g = engine_group_of(engine, group);
@@ -23,11 +28,16 @@ void engine_snapshot_size(struct engine *engine, raft_group_id group, uint64_t b
     }
 }
 
+void engine_set_disk_low(struct engine *engine, bool is_low)
+{
+    engine->is_disk_low = is_low;
+}
+
 /* What is not applied yet no snapshot can take out of the log: a long tail of that alone would ask
  * for a new one with each entry. */
 bool engine_keep_is_long(const struct engine *engine, const struct engine_group *group)
 {
-    uint64_t least = engine->cfg.snapshot_log_bytes;
+    uint64_t least = engine->cfg.snapshot_log_bytes / (engine->is_disk_low ? LOW_DISK_PART : 1);
     uint64_t due = group->state_bytes > least ? group->state_bytes : least;
     return group->log_bytes > due + engine_cache_bytes_after(&group->cache, group->applied);
 }
@@ -44,7 +54,7 @@ static bool somebody_may_lag(const struct engine *engine, const struct engine_gr
 {
     struct raft_view view = view_of(engine, group);
     if (view.role != RAFT_LEADER) {
-        return engine->now < group->snapshot_at + GONE_AFTER;
+        return !engine->is_disk_low && engine->now < group->snapshot_at + GONE_AFTER;
     }
     for (uint32_t i = 0; i < view.peer_count; i++) {
         const struct raft_peer_view *peer = &view.peers[i];

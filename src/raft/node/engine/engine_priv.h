@@ -265,6 +265,7 @@ struct engine {
     uint64_t start_seq; /* the WAL's last record at the start */
     uint64_t streams;   /* number of proposer streams started so far */
     uint64_t written;   /* wal_seq of the newest Raft write that the WAL has accepted */
+    bool is_disk_low;
 };
 
 /* Stops the engine and calls env->fatal. Only the first call has an effect. */
