@@ -104,10 +104,10 @@
     X(LOG_MESSAGES_FETCHED, "messages_fetched", INFO,                                              \
       "A replica fetched its missing stream messages from other replicas and is now complete.")    \
     X(LOG_MESSAGES_REFUSED, "messages_refused", ERROR,                                             \
-      "The disk of the named node is nearly full. Streams with a replica on that node reject "     \
-      "new messages.")                                                                             \
+      "The disk of the named node is nearly full, so that node stores no new messages. A stream "  \
+      "rejects publishes unless a quorum of its voters can store them.")                           \
     X(LOG_MESSAGES_ACCEPTED, "messages_accepted", INFO,                                            \
-      "The named node has enough disk space again and no longer blocks publishing.")               \
+      "The named node has enough disk space again, and stores messages.")                          \
     X(LOG_DAMAGE_MENDED, "damage_mended", INFO,                                                    \
       "The corrupt data on the disk is no longer needed and was removed.")                         \
     X(LOG_STATE_RESTORED, "state_restored", WARN,                                                  \
@@ -137,8 +137,10 @@
     X(LOG_LOGS_REPLICATED, "logs_followed", INFO,                                                    \
       "Another node is replicating this node's log entries again.")                                \
     X(LOG_LOGS_DISK_LIMIT, "logs_crowded", INFO,                                                      \
-      "Log storage reached its disk limit. The oldest logs are deleted before their retention "    \
-      "ends.")                                                                                     \
+      "Log storage reached its disk limit. Files are deleted before their retention ends.")        \
+    X(LOG_LOGS_EVICTED, "logs_evicted", WARN,                                                      \
+      "The named sender uses the most log storage on this node, so its oldest logs, metrics or "   \
+      "traces are being deleted early. Reduce its volume, or raise --logs-disk.")                  \
     X(LOG_LOGS_DAMAGED, "logs_damaged", ERROR,                                                     \
       "A log storage file is corrupt. A replica replaces it, if one exists. Check the disk.")      \
     X(LOG_LOGS_DISK_FAILED, "logs_disk_failed", ERROR,                                             \

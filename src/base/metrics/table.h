@@ -426,7 +426,7 @@
       "Segments converted to parts on this node.")                                                 \
     X(METRIC_LOGS_EVICTIONS, COUNTER, "flotilla_logs_evictions_total",                             \
       "",                                                                                          \
-      "Segments and parts deleted before the end of their retention to free disk space.")          \
+      "Segments and parts deleted or trimmed before their retention ends, to free space.")         \
     X(METRIC_LOGS_FAILURES, COUNTER, "flotilla_logs_disk_failures_total",                          \
       "",                                                                                          \
       "Failed reads, writes and syncs of log storage files.")                                      \

@@ -113,7 +113,8 @@ enum err news_put(struct node_edge *edge, enum news_topic topic, struct bytes ke
     struct fact *fact = find_fact(news, topic, key);
     size_t before = fact != NULL ? size_of(fact->key_len, fact->value_len) : 0;
     size_t bytes = news->bytes - before + size_of(key.len, value.len);
-    const bool is_diagnostic = topic == NEWS_ALERTS || topic == NEWS_ANOMALIES;
+    const bool is_diagnostic =
+        topic == NEWS_ALERTS || topic == NEWS_ANOMALIES || topic == BROADCAST_EVICTED;
     const size_t own_max = NEWS_OWN_MAX - (is_diagnostic ? NEWS_OWN_RESERVED : 0);
     if (bytes > (news->hub != NULL ? own_max : NEWS_BYTES_MAX - NEWS_OWN_MAX)) {
         news_drop(edge, topic, key);

@@ -45,6 +45,9 @@ enum news_topic {
     /* The progress of log deletion. Sent by the log store's controller while deletions exist. No
      * key; the value is the result of logstore_purged_until (u64). */
     BROADCAST_PURGED = 7,
+    /* A sender's oldest telemetry was deleted for lack of disk space. Sent by the log store's
+     * controller; see logstore_controller_evictions.h. */
+    BROADCAST_EVICTED = 15,
     /* An alerting rule is firing. Sent by the nodes that evaluate it. The key is the rule's name,
      * and there is no value. */
     NEWS_ALERTS = 20,

@@ -86,6 +86,11 @@
       "{subject} is repairing its Raft log",                                                       \
       "The node is fetching lost entries from the other nodes.",                                   \
       "Keep the other nodes running until the repair ends.")                                       \
+    X(PROBLEM_LOGS_EVICTED, "logs_evicted", SERVICE, WARNING, 0, AFTER_DISK,                       \
+      "Recent {part} of {subject} are being deleted",                                              \
+      "Log storage is full, and {subject} uses the most of it. Its {part} are kept for only "      \
+      "{kept_ms}.",                                                                                \
+      "Reduce what {subject} sends, or raise \"logs-disk\".")                                      \
     /* data groups and queues */                                                                   \
     X(PROBLEM_GROUPS_LOST, "groups_lost", CLUSTER, CRITICAL, 0, IS_PUBLIC | IS_GROUP,              \
       "Data groups are lost",                                                                      \

@@ -7,10 +7,13 @@
 #include "controller/controller.h"
 #include "deletion/deletion_row.h"
 #include "lanes/lanes.h"
+#include "level/level.h"
+#include "logstore_controller/logstore_controller_evictions.h"
 #include "mem/mem.h"
 #include "member/member.h"
 #include "metrics/metrics.h"
 #include "node/node_ext.h"
+#include "problem_monitor/problem_monitor.h"
 #include "process/process.h"
 #include "segment/segment.h"
 #include "segment_placement/segment_placement.h"
@@ -36,6 +39,9 @@ struct logstore_controller {
     struct disk_loop *disk; /* NULL until the logs directory exists */
     struct logstore *store;
     struct buf deletions;
+    struct logstore_evictions evictions; /* as last broadcast */
+    uint64_t broadcast_eviction_count;
+    struct problem_source problems;
     struct lanes_handler handler;
     struct loop_call call;
     struct loop_timer timer;
@@ -108,6 +114,13 @@ static void publish_status(struct logstore_controller *logs)
 
 /* ---- callbacks for the store ----------------------------------------------------------------- */
 
+static void broadcast_evictions(struct logstore_controller *logs)
+{
+    logs->broadcast_eviction_count = logstore_counts(logs->store).evictions;
+    evictions_broadcast(logs->controller.edge, logstore_evictions(logs->store),
+                        logs->cfg.retention_ms, &logs->evictions);
+}
+
 static void process_store(struct logstore_controller *logs);
 
 static void on_store_wakeup(struct loop_call *call)
@@ -127,6 +140,9 @@ static void process_store(struct logstore_controller *logs)
     if (logs->published.alone_bytes == 0 &&
         logstore_counts(logs->store).alone_puts != logs->published_alone_puts) {
         publish_status(logs);
+    }
+    if (logstore_counts(logs->store).evictions != logs->broadcast_eviction_count) {
+        broadcast_evictions(logs);
     }
     if (logstore_has_stopped(logs->store)) {
         loop_timer_cancel(loop, &logs->timer);
@@ -335,7 +351,9 @@ static void on_periodic_update(struct loop_timer *timer)
     node_status_get(logs->controller.edge, &logs->node_status);
     update_store_members(logs, &logs->node_status);
     update_store_limit(logs, &logs->node_status);
+    logstore_allow_forwarding(logs->store, node_level(logs->controller.node) >= LEVEL_FOURTH);
     update_store_deletions(logs);
+    broadcast_evictions(logs);
     clk_ns pause = update_leaving_members(logs, &logs->node_status)
                        ? LOGSTORE_CONTROLLER_ROUND_AWAITED
                        : LOGSTORE_CONTROLLER_ROUND;
@@ -353,6 +371,13 @@ static void on_logs_members_changed(struct node_watch *watch, const struct apply
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
+static enum err collect_log_problems(struct problem_source *source, struct problem_list *found)
+{
+    evictions_add_problems(
+        CONTAINER_OF(source, struct logstore_controller, problems)->controller.edge, found);
+    return ERR_OK;
+}
+
 static void on_controller_open(struct controller *controller)
 {
     struct logstore_controller *logs =
@@ -364,6 +389,9 @@ static void on_controller_open(struct controller *controller)
     /* Cannot fail, because this is among the first watches of this thread. */
     CHECK_OK(
         node_watch_add(controller->edge, &logs->watch, TABLE_MEMBERS, bytes_of(NULL, 0), true));
+    logs->problems =
+        (struct problem_source){.name = "log storage", .collect = collect_log_problems};
+    problem_source_add(controller->node, &logs->problems);
     on_periodic_update(&logs->round);
 }
 
@@ -372,6 +400,7 @@ static void on_controller_close(struct controller *controller)
     struct logstore_controller *logs =
         CONTAINER_OF(controller, struct logstore_controller, controller);
     lanes_set_handler(node_lanes(controller->edge), LANES_LOGS, NULL);
+    problem_source_remove(controller->node, &logs->problems);
     node_watch_remove(controller->edge, &logs->watch);
     loop_timer_cancel(controller->loop, &logs->round);
     logstore_stop(logs->store);

@@ -1,1 +1,1 @@
-control_sources += files('logstore_controller.c')
+control_sources += files('logstore_controller.c', 'logstore_controller_evictions.c')

@@ -1,5 +1,8 @@
-/* Writes a search's warnings about members that did not respond and limits that were reached. */
+/* Writes a search's warnings about members that did not respond, evicted data, and limits that were
+ * reached. */
+#include "logstore_controller/logstore_controller_evictions.h"
 #include "search/search_priv.h"
+#include "text/text.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -8,8 +11,8 @@ enum {
     WARNING_BYTES_MAX = 384
 };
 
-static_assert(READ_PLAN_HOLDERS_MAX + 4 <= SEARCH_WARNINGS_MAX,
-              "members, voters, merging, time and memory");
+static_assert(READ_PLAN_HOLDERS_MAX + 5 <= SEARCH_WARNINGS_MAX,
+              "members, voters, eviction, merging, time and memory");
 
 /* Adds a warning to the result, marks the result as partial, and returns a buffer of
  * WARNING_BYTES_MAX bytes for the warning's text. */
@@ -64,12 +67,78 @@ static void warn_about_members(struct search_run *run)
     }
 }
 
+/* Finds the newest eviction of data that a query selects. */
+struct eviction_search {
+    const struct prepared_query *query;
+    struct logql_pipeline *pipeline;      /* of the selector that is being compared */
+    const struct ql_selection *selection; /* from which `pipeline` is created on demand, or NULL */
+    struct reported_eviction newest;      /* `node` is 0 if there is none */
+    uint8_t labels[SENDER_LABELS_BYTES_MAX];
+    bool has_other_senders;
+};
+
+static void compare_eviction(void *context, const struct reported_eviction *eviction)
+{
+    struct eviction_search *self = context;
+    struct err_note ignored;
+    if (eviction->until < self->query->times.from ||
+        eviction->labels.len > SENDER_LABELS_BYTES_MAX ||
+        (self->pipeline == NULL && logql_pipeline_new(self->selection, LOGQL_PIPELINE_COUNT, NULL,
+                                                      &self->pipeline, &ignored) != ERR_OK) ||
+        !logql_pipeline_selects_sender(self->pipeline, eviction->labels)) {
+        return;
+    }
+    const bool is_first = self->newest.node == 0;
+    self->has_other_senders |=
+        !is_first && sender_id(eviction->labels) != sender_id(self->newest.labels);
+    if (is_first || eviction->until > self->newest.until) {
+        bytes_copy(self->labels, eviction->labels);
+        self->newest = *eviction;
+        self->newest.labels.data = self->labels;
+    }
+}
+
+/* Like the end of the retention period, an eviction does not make the result partial. */
+static void warn_about_eviction(struct search_run *run)
+{
+    struct node_edge *edge = run->searches->controller.edge;
+    struct eviction_search search = {.query = merger_query(run->merger)};
+    const struct metric_eval_leaf *leaf = NULL;
+    if (search.query->kind == QUERY_LINES) {
+        search.pipeline = search.query->pipelines[0];
+        evictions_each(edge, compare_eviction, &search);
+    }
+    for (size_t i = 0; search.query->kind == QUERY_SERIES &&
+                       (leaf = metric_eval_leaf(search.query->evaluation, i)) != NULL;
+         i++) {
+        search.selection = leaf->log;
+        search.pipeline = NULL;
+        evictions_each(edge, compare_eviction, &search);
+        logql_pipeline_free(search.pipeline);
+    }
+    if (search.newest.node == 0) {
+        return;
+    }
+    const struct sender sender = sender_of(search.newest.labels);
+    const bool was_partial = run->result.is_partial;
+    char until[25];
+    text_utc((uint64_t)search.newest.until / CLK_MS(1), until);
+    (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
+                   "%s of \"%.*s\"%s up to %s were evicted from node %s, whose log storage is full "
+                   "and deletes the largest sender first: send less, or raise --logs-disk",
+                   sender.signal, BYTES_PRINT(sender.name.value),
+                   search.has_other_senders ? " and of other senders" : "", until,
+                   search_get_node_name(edge, search.newest.node).text);
+    run->result.is_partial = was_partial;
+}
+
 void search_run_add_warnings(struct search_run *run)
 {
     bool hit_memory_limit = run->result.is_partial || run->cut.by == ERR_FULL;
     run->result.is_truncated = hit_memory_limit || run->cut.by == ERR_TIMEOUT;
     run->result.is_partial = false;
     warn_about_members(run);
+    warn_about_eviction(run);
     if (run->has_unmerged) {
         const bool was_partial = run->result.is_partial;
         (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,

@@ -72,8 +72,9 @@ struct segment_rebuild {
     struct disk disk; /* `disk` and `file` present `segment` to part_seal */
     struct disk_file file;
     struct deletion_filter *filter;
-    struct buf batches; /* array of struct rebuilt_batch, by batch number */
-    uint8_t *pack;      /* BATCH_TEXT_MAX bytes for the rest of a pack */
+    struct part_stream_choice *choice; /* NULL keeps all streams */
+    struct buf batches;                /* array of struct rebuilt_batch, by batch number */
+    uint8_t *pack;                     /* BATCH_TEXT_MAX bytes for the rest of a pack */
     uint8_t *segment;
     size_t size;
 };
@@ -81,8 +82,9 @@ struct segment_rebuild {
 static bool on_rebuild_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
-    (void)deletion_filter_select(self->filter, labels_without_pack_mark(stream->labels));
-    return true;
+    const struct bytes labels = labels_without_pack_mark(stream->labels);
+    (void)deletion_filter_select(self->filter, labels);
+    return self->choice == NULL || self->choice->keeps(self->choice, labels);
 }
 
 static size_t encoded_blob_size(size_t len)
@@ -237,8 +239,9 @@ static enum err seal_rebuilt_segment(struct segment_rebuild *self, struct part_s
     return part_summary_replace(to, &old, note);
 }
 
-enum err part_purge(struct disk_file *part, struct deletion_filter *filter, struct disk_file *to,
-                    struct progress *progress, struct err_note *note)
+static enum err rewrite_part(struct disk_file *part, struct deletion_filter *filter,
+                             struct part_stream_choice *choice, struct disk_file *to,
+                             struct progress *progress, struct err_note *note)
 {
     struct part_summary summary;
     TRY(part_summary_read(part, &summary, note));
@@ -248,6 +251,7 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
                                             .progress = progress,
                                             .stream = on_rebuild_stream},
                                    .filter = filter,
+                                   .choice = choice,
                                    .pack = mem_resize(NULL, BATCH_TEXT_MAX)};
     buf_init(&self.batches, SEGMENT_BYTES_MAX / SEGMENT_HEAD_BYTES * sizeof(struct rebuilt_batch));
     struct part_reader *reader = part_reader_new();
@@ -263,5 +267,21 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
         err = seal_rebuilt_segment(&self, summary, to, note);
     }
     mem_free(self.segment);
+    return err;
+}
+
+enum err part_purge(struct disk_file *part, struct deletion_filter *filter, struct disk_file *to,
+                    struct progress *progress, struct err_note *note)
+{
+    return rewrite_part(part, filter, NULL, to, progress, note);
+}
+
+enum err part_keep_streams(struct disk_file *part, struct part_stream_choice *choice,
+                           struct disk_file *to, struct progress *progress, struct err_note *note)
+{
+    struct deletion_filter *none = NULL;
+    TRY(deletion_filter_new(bytes_of(NULL, 0), 0, 0, progress, &none, note));
+    enum err err = rewrite_part(part, none, choice, to, progress, note);
+    deletion_filter_free(none);
     return err;
 }

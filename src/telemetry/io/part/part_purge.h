@@ -19,4 +19,13 @@ ERR_CHECKED enum err part_purge(struct disk_file *part, struct deletion_filter *
                                 struct disk_file *to, struct progress *progress,
                                 struct err_note *note);
 
+struct part_stream_choice {
+    bool (*keeps)(struct part_stream_choice *choice, struct bytes labels);
+};
+
+/* Works like part_purge, but leaves out whole streams, whose lines it does not read. */
+ERR_CHECKED enum err part_keep_streams(struct disk_file *part, struct part_stream_choice *choice,
+                                       struct disk_file *to, struct progress *progress,
+                                       struct err_note *note);
+
 #endif

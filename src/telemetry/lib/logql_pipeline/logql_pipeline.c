@@ -3,6 +3,7 @@
 #include "logql_pipeline/logql_pipeline.h"
 
 #include "lines/sample.h"
+#include "lines/sender.h"
 #include "logql_pipeline/logql_pipeline_priv.h"
 
 enum {
@@ -235,11 +236,16 @@ void logql_pipeline_watch_cancel(struct logql_pipeline *pipeline, const struct p
     pipeline->plan.fields.progress = progress;
 }
 
+static bool signal_matches(const struct logql_pipeline *pipeline, struct bytes labels)
+{
+    return (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_promql &&
+           (pipeline->is_promql || pipeline->is_of_spans ||
+            labels_get(labels, LABEL_SPAN).len == 0);
+}
+
 static bool selector_matches(struct logql_pipeline *pipeline, struct bytes labels)
 {
-    bool matches =
-        (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_promql &&
-        (pipeline->is_promql || pipeline->is_of_spans || labels_get(labels, LABEL_SPAN).len == 0);
+    bool matches = signal_matches(pipeline, labels);
     for (size_t i = 0; matches && i < pipeline->selector_count; i++) {
         const struct selector_matcher *each = &pipeline->selector[i];
         matches = string_matcher_matches(&each->test, labels_get(labels, each->name),
@@ -267,6 +273,24 @@ bool logql_pipeline_selects(struct logql_pipeline *pipeline, struct bytes labels
     pipeline->is_undecided |=
         logql_pipeline_match_stream(pipeline, labels, &matches, NULL) != ERR_OK;
     return matches;
+}
+
+bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes labels)
+{
+    const struct label name = sender_of(labels).name;
+    bool is_named = false;
+    bool matches = signal_matches(pipeline, labels) &&
+                   pipeline->is_of_spans == (labels_get(labels, LABEL_SPAN).len > 0);
+    pipeline->plan.fields.note = NULL;
+    pipeline->plan.fields.err = ERR_OK;
+    for (size_t i = 0; matches && i < pipeline->selector_count; i++) {
+        const struct selector_matcher *each = &pipeline->selector[i];
+        if (bytes_eq(each->name, name.name)) {
+            is_named = true;
+            matches = string_matcher_matches(&each->test, name.value, &pipeline->plan.fields);
+        }
+    }
+    return matches && (is_named || pipeline->is_promql || selector_matches(pipeline, labels));
 }
 
 struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)

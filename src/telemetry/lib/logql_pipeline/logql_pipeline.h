@@ -64,6 +64,10 @@ ERR_CHECKED enum err logql_pipeline_match_stream(struct logql_pipeline *pipeline
  * fails with an error, returns true, and logql_pipeline_run reports the error on the stream's first
  * line. */
 bool logql_pipeline_selects(struct logql_pipeline *pipeline, struct bytes labels);
+/* Returns whether the selector may match a stream of the sender (sender.h) that has a stream with
+ * these abridged labels. Matchers on the sender's name decide. Without such a matcher, a PromQL
+ * selector matches every sender, and a LogQL selector is compared with `labels`. */
+bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes labels);
 /* Returns hints that let a scan skip lines that cannot match. They are valid until the pipeline is
  * freed. */
 struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline);

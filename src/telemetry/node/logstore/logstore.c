@@ -126,6 +126,8 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     list_init(&store->to_send);
     list_init(&store->tasks);
     list_init(&store->incoming);
+    list_init(&store->forwarding.puts);
+    list_init(&store->forwarding.received);
     buf_init(&store->seal_memory, SEGMENT_BYTES_MAX);
     buf_init(&store->message, MESSAGE_BYTES_MAX);
     buf_init(&store->purging.list, DELETION_LIST_BYTES_MAX);
@@ -163,7 +165,8 @@ bool logstore_has_stopped(const struct logstore *store)
         }
     }
     return store->is_stopping && store->task.kind == UNIT_TASK_NONE && store->open.unit == NULL &&
-           list_empty(&store->open.queued) && list_empty(&store->incoming);
+           list_empty(&store->open.queued) && list_empty(&store->forwarding.puts) &&
+           list_empty(&store->incoming);
 }
 
 void logstore_free(struct logstore *store)
@@ -176,6 +179,8 @@ void logstore_free(struct logstore *store)
     buf_done(&store->task.deletions);
     buf_done(&store->seal_memory);
     buf_done(&store->purging.list);
+    eviction_free(store);
+    forwarding_free(store);
     incoming_transfers_free(store);
     units_free(store);
     logstore_peers_free(store);
@@ -207,6 +212,7 @@ clk_ns logstore_process(struct logstore *store)
     logstore_update_peer_status(store, is_round);
     units_evict_and_evaluate(store);
     incoming_transfers_process(store);
+    forwarding_process(store);
     puts_process(store);
     outgoing_transfers_process(store);
     unit_tasks_start_next(store);
@@ -254,6 +260,12 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
         break;
     case LOGSTORE_END:
         incoming_transfers_on_end(store, from, &reader);
+        break;
+    case LOGSTORE_FORWARD:
+        forwarding_on_piece(store, from, &reader);
+        break;
+    case LOGSTORE_FORWARDED:
+        forwarding_on_result(store, from, &reader);
         break;
     default:
         break;
@@ -368,10 +380,12 @@ static uint64_t unreplicated_bytes(const struct logstore *store, const struct st
 struct logs_status logstore_status(const struct logstore *store)
 {
     enum err writable = units_check_writable(store);
+    const bool accepts =
+        writable == ERR_FULL || (writable == ERR_NO_SPACE && forwarding_choose_peer(store) != 0);
     struct logs_status status = {.disk_bytes = store->used,
                                  .units = store->held,
                                  .follower = open_segment_follower(store),
-                                 .refuses = writable == ERR_FULL ? ERR_OK : writable};
+                                 .refuses = accepts ? ERR_OK : writable};
     for (size_t i = 0; i < store->unit_count; i++) {
         const struct stored_unit *unit = store->units[i];
         if (!unit->placement.local.is_present) {
@@ -386,6 +400,11 @@ struct logs_status logstore_status(const struct logstore *store)
     status.is_handing_over = store->view.is_leaving && status.alone_bytes > 0 &&
                              store->now < store->handed_at + store->cfg.repair_delay;
     return status;
+}
+
+const struct logstore_evictions *logstore_evictions(const struct logstore *store)
+{
+    return &store->eviction.list;
 }
 
 struct logstore_counts logstore_counts(const struct logstore *store)

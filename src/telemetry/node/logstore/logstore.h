@@ -21,6 +21,7 @@
 #define LOGSTORE_LOGSTORE_H
 
 #include "jobs/jobs.h"
+#include "lines/sender.h"
 #include "part/part.h"
 #include "raft/raft.h"
 
@@ -29,7 +30,10 @@ struct logstore;
 enum {
     /* segments and parts per node; above this the oldest are evicted */
     LOGSTORE_UNITS_MAX = 200000,
-    LOGSTORE_PIECE_BYTES = 256 * 1024
+    LOGSTORE_PIECE_BYTES = 256 * 1024,
+    /* Limit (count): The senders with evicted data that a node remembers for query warnings. The
+     * most recently evicted senders are kept. */
+    LOGSTORE_EVICTIONS_MAX = 16
 };
 
 struct logstore_cfg {
@@ -76,7 +80,8 @@ struct logstore_put_request {
     struct bytes record; /* a record in the format of segment.h; borrowed until done() is called */
     /* Completion callback; never called from inside the call that submits the put. ERR_OK means
      * that the record is synced on this node, and on one more node unless no other node is
-     * available. After ERR_NO_SPACE, ERR_IO or ERR_STOPPING the record may or may not be stored.
+     * available; a node without disk space has another node store the record in the same
+     * way. After ERR_NO_SPACE, ERR_IO or ERR_STOPPING the record may or may not be stored.
      * ERR_STOPPING is also reported when this node is leaving the cluster and has the only copy. */
     void (*done)(struct logstore_put_request *put, enum err err);
     /* The remaining fields are private to the log store. */
@@ -109,6 +114,19 @@ struct logs_status {
     enum err refuses; /* error with which puts currently fail; ERR_OK if puts are accepted */
 };
 
+/* Records that a node has deleted a sender's oldest data for lack of disk space. */
+struct logstore_eviction {
+    int64_t until; /* timestamp of the newest deleted line */
+    clk_ms at_ms;  /* cluster time of the last deletion */
+    uint8_t labels_len;
+    uint8_t labels[SENDER_LABELS_BYTES_MAX]; /* abridged labels of one of the sender's streams */
+};
+
+struct logstore_evictions {
+    uint32_t count;
+    struct logstore_eviction senders[LOGSTORE_EVICTIONS_MAX];
+};
+
 /* Counters of the log store since it was started. */
 struct logstore_counts {
     uint64_t syncs; /* syncs of this node's own segments */
@@ -117,7 +135,7 @@ struct logstore_counts {
     /* bytes of inventory messages (lists of stored files) sent to other nodes */
     uint64_t inventory_bytes;
     uint64_t seals;
-    uint64_t evictions; /* segments and parts deleted for lack of disk space */
+    uint64_t evictions; /* segments and parts deleted or trimmed for lack of disk space */
     uint64_t failures;  /* disk errors */
 };
 
@@ -146,6 +164,9 @@ void logstore_set_members(struct logstore *store, const raft_node_id *members, u
 void logstore_set_leaving(struct logstore *store, const bool *leaves);
 /* Sets how many bytes of disk space the store's files may use. Initially there is no limit. */
 void logstore_set_limit(struct logstore *store, uint64_t bytes);
+/* Sets whether puts go to another node while this node has no disk space. All members must support
+ * feature version 4. Initially off. */
+void logstore_allow_forwarding(struct logstore *store, bool is_allowed);
 /* Sets the list of deletions (deletion.h) whose lines the store removes from its files. */
 void logstore_set_deletions(struct logstore *store, struct bytes list);
 /* Returns a cluster time. The lines of all deletions created up to that time are gone from the
@@ -172,6 +193,8 @@ bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_
 ERR_CHECKED enum err logstore_open_unit(const struct logstore *store,
                                         const struct logstore_unit_info *unit,
                                         struct part_file *ret_file, struct err_note *note);
+/* Returns the senders whose data this node has evicted. The list survives a restart. */
+const struct logstore_evictions *logstore_evictions(const struct logstore *store);
 struct logs_status logstore_status(const struct logstore *store);
 struct logstore_counts logstore_counts(const struct logstore *store);
 

@@ -282,6 +282,7 @@ enum err files_load(struct logstore *store, struct err_note *note)
         load_unit_file(store, file);
     }
     buf_done(&listed);
+    evictions_load(store->disk, &store->eviction.list);
     return err;
 }
 
@@ -381,6 +382,19 @@ static enum err purge_part(struct unit_task *task)
     return err;
 }
 
+static enum err measure_or_trim_part(struct unit_task *task)
+{
+    struct disk_file *part = NULL;
+    TRY(files_open(task->disk, task->key, FILE_OF_PART, &part, &task->note));
+    enum err err = (task->kind == UNIT_TASK_MEASURE ? senders_measure : senders_evict)(task, part);
+    disk_close(part);
+    if (err != ERR_OK || task->file == NULL) {
+        return err;
+    }
+    TRY(read_part_info(task->file, &task->info, &task->note));
+    return promote_draft_to_part(task);
+}
+
 static enum err remove_unit_files(struct unit_task *task)
 {
     for (int which = 0; which < FILES_OF_UNIT; which++) {
@@ -403,6 +417,9 @@ static enum err dispatch_task(struct unit_task *task)
         return verify_stored_part(task);
     case UNIT_TASK_PURGE:
         return purge_part(task);
+    case UNIT_TASK_MEASURE:
+    case UNIT_TASK_EVICT:
+        return measure_or_trim_part(task);
     case UNIT_TASK_DISCARD_DRAFT:
         return remove_unit_file(task->disk, task->key, FILE_OF_DRAFT, &task->note);
     case UNIT_TASK_REMOVE:
@@ -420,7 +437,7 @@ void files_run_task(struct job *job)
     disk_close(task->file);
     task->file = NULL;
     if (task->err != ERR_OK && (task->kind == UNIT_TASK_SEAL || task->kind == UNIT_TASK_INSTALL ||
-                                task->kind == UNIT_TASK_PURGE)) {
+                                task->kind == UNIT_TASK_PURGE || task->kind == UNIT_TASK_EVICT)) {
         discard_unit_file(task->disk, task->key, FILE_OF_DRAFT);
     }
 }

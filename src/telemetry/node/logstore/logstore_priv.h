@@ -6,7 +6,10 @@
  *   logstore_files.c   all blocking I/O: loading at startup, and the work of background tasks
  *   logstore_tasks.c   background tasks, one at a time: seal, install, check, remove
  *   logstore_purge.c   which parts to check for deleted lines
+ *   logstore_evict.c   what to delete when disk space is short
+ *   logstore_senders.c blocking work on senders: measuring a part, and the list of evictions
  *   logstore_put.c     the open segment, and the puts that wait for it
+ *   logstore_forward.c puts that another node stores, because this node has no disk space
  *   logstore_peers.c   inventories and heartbeats; the status of each member
  *   logstore_send.c    outgoing file transfers
  *   logstore_receive.c incoming file transfers
@@ -21,6 +24,8 @@
  *   piece     = 3 | stream u64 | offset u64 | bytes
  *   ack       = 4 | stream u64 | status u8 | acknowledged bytes u64 | copy
  *   end       = 5 | stream u64
+ *   forward   = 6 | ticket u64 | total bytes u32 | offset u32 | a piece of the records
+ *   forwarded = 7 | ticket u64 | are stored u8
  *   key       = number u64 | origin u64
  *   copy      = flags u8 (present 1, sealed 2, open 4, corrupt 8) | covers u32 | newest i64 */
 #ifndef LOGSTORE_LOGSTORE_PRIV_H
@@ -28,6 +33,7 @@
 
 #include "deletion/deletion.h"
 #include "logstore/logstore.h"
+#include "map/map.h"
 #include "rnd/rnd.h"
 #include "segment_placement/segment_placement.h"
 
@@ -54,7 +60,9 @@ enum logstore_message_kind {
     LOGSTORE_OFFER,
     LOGSTORE_PIECE,
     LOGSTORE_ACK,
-    LOGSTORE_END
+    LOGSTORE_END,
+    LOGSTORE_FORWARD, /* from feature version 4 */
+    LOGSTORE_FORWARDED
 };
 
 enum transfer_status {
@@ -73,6 +81,8 @@ enum unit_task_kind {
     UNIT_TASK_INSTALL, /* verifies and installs a part received from another node */
     UNIT_TASK_CHECK,
     UNIT_TASK_PURGE,         /* rewrites a part if it has deleted lines */
+    UNIT_TASK_MEASURE,       /* finds out how much of a part each sender uses */
+    UNIT_TASK_EVICT,         /* rewrites a part without some senders */
     UNIT_TASK_DISCARD_DRAFT, /* deletes an incompletely received part */
     UNIT_TASK_REMOVE
 };
@@ -91,6 +101,17 @@ struct unit_file_info {
     uint64_t bytes;
 };
 
+/* The disk space that one sender uses in one part. */
+struct sender_share {
+    uint32_t id; /* from sender_id; 0 stands for all senders that the list does not name */
+    uint32_t bytes;
+};
+
+struct sender_shares {
+    struct sender_share *list; /* sorted by id; NULL if the part is not measured */
+    uint32_t count;
+};
+
 /* A unit (a log segment or part) that is stored on this node or is being received, or that
  * originated on this node and now exists only on other nodes. */
 struct stored_unit {
@@ -105,6 +126,7 @@ struct stored_unit {
     uint32_t offers;          /* number of incoming transfers for this unit */
     /* generation of the deletions against which the part was checked, or the segment was begun */
     uint32_t purged;
+    struct sender_shares shares;
     bool is_streamed; /* true if this is the open segment, or an incoming transfer writes to it */
     uint8_t checks_left; /* remaining attempts to reread the part */
     bool has_draft;      /* true if `file` is the temporary file of an incoming part */
@@ -123,7 +145,12 @@ struct unit_task {
     struct unit_file_info info; /* the file's state before the job; the job updates it */
     struct buf deletions;       /* for UNIT_TASK_PURGE: a copy of the list, and its generation */
     uint32_t generation;
-    bool is_renamed; /* true once the new part has its final name, even if a later step failed */
+    /* UNIT_TASK_MEASURE returns `shares`. UNIT_TASK_EVICT gets a copy, in which the senders to be
+     * evicted have 0 bytes, and updates `evictions`, a copy of the store's list. */
+    struct sender_shares shares;
+    struct logstore_evictions *evictions;
+    clk_ms started_ms; /* cluster time */
+    bool is_renamed;   /* true once the new part has its final name, even if a later step failed */
     enum err err;
     struct err_note note;
 };
@@ -201,6 +228,18 @@ struct open_segment {
     struct iovec iov[LOGSTORE_WRITE_PUTS];
 };
 
+/* The puts that this node forwards, one group at a time, and those that it stores for others. */
+struct forwarding_state {
+    bool is_allowed;
+    struct list puts;
+    raft_node_id to; /* 0 if no group is in flight */
+    uint64_t ticket;
+    uint32_t total_bytes;
+    uint32_t sent_bytes;
+    clk_ns deadline;
+    struct list received; /* struct forwarded_records */
+};
+
 /* The removal of deleted lines from the files. */
 struct purge_state {
     struct buf list;     /* see deletion.h */
@@ -212,6 +251,18 @@ struct purge_state {
     struct segment_placement_key cursor; /* the last unit that got a task */
     bool is_incomplete;
     bool has_failed;
+};
+
+/* The disk space of each sender, and the eviction of the largest. */
+struct eviction_state {
+    struct map senders;    /* struct sender_usage by id, summed over the measured parts */
+    size_t unmeasured;     /* number of parts without shares */
+    uint64_t sealed_bytes; /* size of all parts */
+    struct segment_placement_key cursor; /* the last unit that was queued for measuring */
+    bool has_task;                       /* a UNIT_TASK_MEASURE or UNIT_TASK_EVICT is pending */
+    uint32_t largest;                    /* the sender because of which UNIT_TASK_EVICT runs */
+    uint64_t largest_bytes;
+    struct logstore_evictions list;
 };
 
 /* One node's log store. It belongs to the thread that calls logstore_process. */
@@ -270,8 +321,10 @@ struct logstore {
     struct segment_placement_key scrubbed;
     clk_ns scrub_at;
     struct purge_state purging;
+    struct eviction_state eviction;
 
     struct open_segment open;
+    struct forwarding_state forwarding;
     struct outgoing_transfer outgoing[LOGSTORE_SEND_SLOTS];
     struct list incoming;
     struct buf message;
@@ -311,6 +364,8 @@ void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
 void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit);
+/* Deletes the unit for lack of disk space, and raises the floor so that it is not sent back. */
+void unit_evict(struct logstore *store, struct stored_unit *unit);
 /* Releases a unit that is no longer written to, because the open segment was closed or an incoming
  * transfer has ended. */
 void unit_end_writing(struct logstore *store, struct stored_unit *unit);
@@ -346,6 +401,29 @@ bool unit_awaits_purge(const struct logstore *store, const struct stored_unit *u
 void purge_next_part(struct logstore *store);
 void purge_record_failure(struct logstore *store);
 
+/* ---- logstore_evict.c ------------------------------------------------------------------------ */
+/* Updates the accounts of the senders. Call it before the unit's file info becomes `info`. */
+void eviction_track_unit(struct logstore *store, struct stored_unit *unit,
+                         struct unit_file_info info);
+/* Takes the next step towards keeping the files within the disk limit. */
+void eviction_process(struct logstore *store);
+/* Fill in the input of a UNIT_TASK_EVICT, and apply the result of that or a UNIT_TASK_MEASURE. */
+void eviction_prepare_task(struct logstore *store, struct unit_task *task);
+void eviction_finish_task(struct logstore *store, struct unit_task *task);
+void eviction_free(struct logstore *store);
+
+/* ---- logstore_senders.c ---------------------------------------------------------------------- */
+/* Returns the share of the sender `id`, or NULL. */
+struct sender_share *sender_shares_find(struct sender_shares shares, uint32_t id);
+struct logstore_eviction *evictions_find(struct logstore_evictions *list, uint32_t id);
+/* Reads the stored list of evictions. A missing or corrupt file yields an empty list. */
+void evictions_load(struct disk *disk, struct logstore_evictions *ret_list);
+/* Sets `task->shares` from the task's part. Returns the errors of part_scan. */
+ERR_CHECKED enum err senders_measure(struct unit_task *task, struct disk_file *part);
+/* Adds the senders to be evicted to `task->evictions`, and stores that list. If the part has other
+ * senders, writes their lines to a draft, `task->file`. Returns the errors of part_purge. */
+ERR_CHECKED enum err senders_evict(struct unit_task *task, struct disk_file *part);
+
 /* ---- logstore_put.c -------------------------------------------------------------------------- */
 void append_init(struct unit_append *append, struct logstore *store);
 /* Adds a record's size and time range to the totals of the next write. */
@@ -358,6 +436,16 @@ enum err append_finish(struct unit_append *append, struct stored_unit *unit);
 void puts_init(struct logstore *store);
 void puts_process(struct logstore *store);
 raft_node_id open_segment_follower(const struct logstore *store);
+
+/* ---- logstore_forward.c ---------------------------------------------------------------------- */
+/* Forwards the queued puts, or fails those that cannot be forwarded with ERR_NO_SPACE. */
+void forwarding_take_queued_puts(struct logstore *store);
+/* Returns a node that may be able to store this node's puts, or 0. */
+raft_node_id forwarding_choose_peer(const struct logstore *store);
+void forwarding_on_piece(struct logstore *store, raft_node_id node, struct reader *from);
+void forwarding_on_result(struct logstore *store, raft_node_id node, struct reader *from);
+void forwarding_process(struct logstore *store);
+void forwarding_free(struct logstore *store);
 
 /* ---- logstore_peers.c ------------------------------------------------------------------------ */
 struct logstore_peer *logstore_find_peer(const struct logstore *store, raft_node_id node);
@@ -382,6 +470,8 @@ void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, stru
 void incoming_transfers_on_piece(struct logstore *store, raft_node_id node, struct reader *from);
 void incoming_transfers_on_end(struct logstore *store, raft_node_id node, struct reader *from);
 void incoming_transfers_drop_peer(struct logstore *store, raft_node_id node);
+/* Rejects the open segments that are being received. Returns false if there are none. */
+bool incoming_transfers_reject_segments(struct logstore *store);
 void incoming_transfers_process(struct logstore *store);
 void incoming_transfers_free(struct logstore *store);
 

@@ -196,7 +196,9 @@ static void process_queued_puts(struct logstore *store)
     struct open_segment *open = &store->open;
     enum err writable = units_check_writable(store);
     if (writable != ERR_OK) {
-        if (writable != ERR_FULL) {
+        if (writable == ERR_NO_SPACE) {
+            forwarding_take_queued_puts(store);
+        } else if (writable != ERR_FULL) {
             fail_puts(&open->queued, writable);
         }
         return;

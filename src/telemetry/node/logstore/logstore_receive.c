@@ -146,6 +146,18 @@ void incoming_transfers_drop_peer(struct logstore *store, raft_node_id node)
     }
 }
 
+bool incoming_transfers_reject_segments(struct logstore *store)
+{
+    bool has_any = false;
+    LIST_FOREACH_ENTRY (struct incoming_transfer, transfer, &store->incoming, link) {
+        if (transfer->unit != NULL && !transfer->offered.is_sealed) {
+            end_transfer(transfer, TRANSFER_REJECTED);
+            has_any = true;
+        }
+    }
+    return has_any;
+}
+
 static void send_transfer_ack(struct incoming_transfer *transfer, const struct stored_unit *unit)
 {
     struct writer to = logstore_begin_message(transfer->store, LOGSTORE_ACK);

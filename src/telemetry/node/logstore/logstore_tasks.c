@@ -1,5 +1,5 @@
 /* Schedules the log store's blocking operations ("tasks") as background jobs. Tasks run one at a
- * time in the order in which they were queued, except that removals go first.
+ * time in the order in which they were queued, except that tasks that free disk space go first.
  *
  * While a unit has a task, no other operation may use the unit. */
 #include "logstore/logstore_priv.h"
@@ -109,7 +109,9 @@ static void on_task_done(struct job *job)
         unit->installed = task->err;
         unit_set_draft_size(store, unit, 0);
         unit->purged = task->is_renamed ? 0 : unit->purged;
-        if (task->kind == UNIT_TASK_PURGE) {
+        if (task->kind == UNIT_TASK_MEASURE || task->kind == UNIT_TASK_EVICT) {
+            eviction_finish_task(store, task);
+        } else if (task->kind == UNIT_TASK_PURGE) {
             apply_purge_result(store, task, unit);
         } else if (task->err == ERR_OK) {
             apply_task_result(store, task, unit);
@@ -126,6 +128,8 @@ static void start_task(struct logstore *store, struct stored_unit *unit)
 {
     struct unit_task *task = &store->task;
     buf_done(&task->deletions);
+    mem_free(task->shares.list);
+    mem_free(task->evictions);
     *task =
         (struct unit_task){.job = {.work = files_run_task, .done = on_task_done, .rank = JOB_SEAL},
                            .store = store,
@@ -141,6 +145,9 @@ static void start_task(struct logstore *store, struct stored_unit *unit)
         buf_init(&task->deletions, DELETION_LIST_BYTES_MAX);
         CHECK_OK(buf_append(&task->deletions, buf_bytes(&store->purging.list)));
         task->generation = store->purging.generation;
+    }
+    if (task->kind == UNIT_TASK_EVICT) {
+        eviction_prepare_task(store, task);
     }
     if (store->env.run(store->env.self, &task->job) != ERR_OK) {
         task->kind = UNIT_TASK_NONE; /* A later call of logstore_process retries. */

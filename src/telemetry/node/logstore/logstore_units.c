@@ -8,11 +8,7 @@
 #include "mem/mem.h"
 
 enum {
-    EVALUATIONS_PER_STEP = 1024,
-    /* Eviction keeps 1/HEADROOM_PART of the disk limit free, up to HEADROOM_BYTES_MAX, so that
-     * writes do not have to wait for deletions. */
-    HEADROOM_PART = 8,
-    HEADROOM_BYTES_MAX = 128 * 1024 * 1024
+    EVALUATIONS_PER_STEP = 1024
 };
 
 size_t units_lower_bound(const struct logstore *store, struct segment_placement_key key)
@@ -61,6 +57,7 @@ static void free_unit(struct stored_unit *unit)
 {
     disk_close(unit->file);
     mem_free(unit->placement.holders);
+    mem_free(unit->shares.list);
     mem_free(unit);
 }
 
@@ -109,6 +106,7 @@ void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
                         struct unit_file_info info)
 {
     const struct unit_copy was = unit->placement.local;
+    eviction_track_unit(store, unit, info);
     store->unsealed -= waits_for_seal(store, unit);
     store->held = store->held - was.is_present + info.copy.is_present;
     store->used = store->used - unit->bytes + info.bytes;
@@ -217,28 +215,15 @@ void units_raise_floor(struct logstore *store, uint64_t number, uint64_t bytes)
     store->largest_evicted = bytes > store->largest_evicted ? bytes : store->largest_evicted;
 }
 
-static bool store_needs_eviction(const struct logstore *store)
+void unit_evict(struct logstore *store, struct stored_unit *unit)
 {
-    uint64_t headroom = store->limit / HEADROOM_PART;
-    headroom = headroom < HEADROOM_BYTES_MAX ? headroom : HEADROOM_BYTES_MAX;
-    return store->used - store->leaving > store->limit - headroom ||
-           store->held > LOGSTORE_UNITS_MAX;
+    units_raise_floor(store, unit->placement.key.number, unit->bytes);
+    store->counts.evictions++;
+    remove_unit(store, unit);
 }
 
-static void evict_oldest_units(struct logstore *store)
+static void reset_floor_if_spacious(struct logstore *store)
 {
-    for (size_t i = 0; i < store->unit_count && store_needs_eviction(store); i++) {
-        struct stored_unit *unit = store->units[i];
-        if (!unit->placement.local.is_present || unit->is_streamed) {
-            continue;
-        }
-        if (unit->task != UNIT_TASK_NONE) {
-            return; /* Wait for this unit's background job instead of evicting a newer unit. */
-        }
-        units_raise_floor(store, unit->placement.key.number, unit->bytes);
-        store->counts.evictions++;
-        remove_unit(store, unit);
-    }
     /* Resetting the floor lets other nodes send evicted units back. Do so only with enough free
      * space that the units are not evicted again immediately. */
     if (store->used + store->largest_evicted < store->limit / 2 &&
@@ -308,7 +293,8 @@ static void apply_placement_plan(struct logstore *store, struct stored_unit *uni
 
 void units_evict_and_evaluate(struct logstore *store)
 {
-    evict_oldest_units(store);
+    eviction_process(store);
+    reset_floor_if_spacious(store);
     for (int i = 0; i < EVALUATIONS_PER_STEP && !list_empty(&store->to_evaluate); i++) {
         apply_placement_plan(
             store, CONTAINER_OF(list_pop_front(&store->to_evaluate), struct stored_unit, link));

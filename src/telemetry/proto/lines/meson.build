@@ -1,1 +1,1 @@
-proto_sources += files('batch.c', 'labels.c')
+proto_sources += files('batch.c', 'labels.c', 'sender.c')

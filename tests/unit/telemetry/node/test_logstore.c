@@ -38,6 +38,7 @@ static struct {
     clk_ns now;
     uint32_t segment_bytes;
     uint64_t seed;
+    const char *app; /* the sender of new puts; NULL for "shop" */
     struct test_put puts[PUTS_MAX];
     size_t put_count;
     size_t offers; /* to PEER */
@@ -151,7 +152,7 @@ static struct test_put *make_put(size_t text_bytes)
 {
     static uint8_t text[BATCH_TEXT_MAX];
     struct test_put *pushed = &rig.puts[rig.put_count++];
-    struct label label = {BYTES_LITERAL("app"), BYTES_LITERAL("shop")};
+    struct label label = {BYTES_LITERAL("app"), bytes_of_str(rig.app != NULL ? rig.app : "shop")};
     struct batch_writer writer;
     memset(text, 'x', text_bytes);
     buf_init(&pushed->record, SEGMENT_RECORD_MAX);
@@ -366,7 +367,48 @@ static void the_oldest_units_are_evicted_and_a_full_disk_rejects_puts(void **sta
     assert_int_equal(status.oldest, 41 - status.units);
     logstore_set_limit(rig.store, 0);
     assert_int_equal(put_and_wait(300), ERR_NO_SPACE);
-    assert_null(mem_disk_name(rig.disk, 0));
+    assert_string_equal(mem_disk_name(rig.disk, 0), "evicted");
+    assert_null(mem_disk_name(rig.disk, 1));
+}
+
+static void the_largest_sender_is_evicted_first_and_remembered(void **state)
+{
+    (void)state;
+    logstore_set_limit(rig.store, 8000);
+    rig.app = "payments";
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    rig.app = "flood";
+    for (int i = 0; i < 60; i++) {
+        assert_int_equal(put_and_wait(600), ERR_OK);
+        assert_in_range(logstore_used_bytes(rig.store), 1, 8000);
+    }
+    restart(MEM_DISK_LOST);
+    assert_int_equal(logstore_status(rig.store).oldest, 1);
+    const struct logstore_evictions *evictions = logstore_evictions(rig.store);
+    const struct logstore_eviction *flood = &evictions->senders[0];
+    assert_int_equal(evictions->count, 1);
+    assert_true(
+        bytes_eq_str(sender_of(bytes_of(flood->labels, flood->labels_len)).name.value, "flood"));
+    assert_in_range(flood->until, 3, 60);
+}
+
+/* Tests the limit LOGSTORE_EVICTIONS_MAX. */
+static void the_list_of_evictions_keeps_the_latest_senders(void **state)
+{
+    (void)state;
+    const struct logstore_evictions *evictions = logstore_evictions(rig.store);
+    char app[] = {'s', 'A', '\0'};
+    rig.app = app;
+    logstore_set_limit(rig.store, 4000);
+    while (logstore_counts(rig.store).evictions <= LOGSTORE_EVICTIONS_MAX) {
+        app[1]++;
+        assert_int_equal(put_and_wait(300), ERR_OK);
+        assert_int_equal(evictions->count,
+                         min_u64(logstore_counts(rig.store).evictions, LOGSTORE_EVICTIONS_MAX));
+        pass_seconds(1);
+    }
+    assert_true(evictions->senders[0].at_ms > evictions->senders[LOGSTORE_EVICTIONS_MAX / 2].at_ms);
+    rig.app = NULL;
 }
 
 static void a_directory_that_is_put_back_does_not_name_new_lines_as_before(void **state)
@@ -691,6 +733,8 @@ int main(void)
         CASE(puts_wait_while_sealing_is_behind),
         CASE(a_failed_sync_costs_the_segment_and_some_seconds),
         CASE(the_oldest_units_are_evicted_and_a_full_disk_rejects_puts),
+        CASE(the_largest_sender_is_evicted_first_and_remembered),
+        CASE(the_list_of_evictions_keeps_the_latest_senders),
         CASE(a_directory_that_is_put_back_does_not_name_new_lines_as_before),
         CASE(a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is),
         CASE(what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start),

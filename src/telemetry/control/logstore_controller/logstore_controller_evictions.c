@@ -1,0 +1,86 @@
+/* Encodes and decodes the broadcast of evicted senders (logstore_controller_evictions.h). */
+#include "logstore_controller/logstore_controller_evictions.h"
+
+#include "broadcast/news.h"
+#include "clk/clk_now.h"
+
+enum {
+    VALUE_BYTES = 16,
+    PROBLEM_LASTS_MS = 5 * 60 * 1000, /* after the last eviction */
+    /* Evicting older data is the normal work of a disk limit, and is no problem. */
+    RECENT_MS = 24 * 3600 * 1000
+};
+
+struct eviction_visit {
+    eviction_visit_fn *visit;
+    void *context;
+};
+
+static struct bytes key_of(const struct logstore_eviction *eviction)
+{
+    return bytes_of(eviction->labels, eviction->labels_len);
+}
+
+void evictions_broadcast(struct node_edge *edge, const struct logstore_evictions *list,
+                         uint64_t retention_ms, struct logstore_evictions *broadcast)
+{
+    for (uint32_t i = 0; i < broadcast->count; i++) {
+        if (!bytes_eq(key_of(&broadcast->senders[i]), key_of(&list->senders[i]))) {
+            news_drop(edge, BROADCAST_EVICTED, key_of(&broadcast->senders[i]));
+        }
+    }
+    for (uint32_t i = 0; i < list->count; i++) {
+        const struct logstore_eviction *eviction = &list->senders[i];
+        uint8_t value[VALUE_BYTES];
+        put_u64(value, (uint64_t)eviction->until);
+        put_u64(value + 8, eviction->at_ms);
+        if (((uint64_t)eviction->until / CLK_MS(1)) + retention_ms < clk_cluster_ms()) {
+            news_drop(edge, BROADCAST_EVICTED, key_of(eviction));
+        } else { /* After ERR_FULL, the next call retries. */
+            CHECK_OK(err_ignore(
+                news_put(edge, BROADCAST_EVICTED, key_of(eviction), bytes_of(value, sizeof(value))),
+                ERR_FULL));
+        }
+    }
+    *broadcast = *list;
+}
+
+static void decode_eviction(void *context, const struct news_fact *fact)
+{
+    const struct eviction_visit *self = context;
+    if (fact->value.len >= VALUE_BYTES) {
+        const struct reported_eviction eviction = {.node = fact->node,
+                                                   .labels = fact->key,
+                                                   .until = (int64_t)get_u64(fact->value.data),
+                                                   .at_ms = get_u64(fact->value.data + 8)};
+        self->visit(self->context, &eviction);
+    }
+}
+
+void evictions_each(struct node_edge *edge, eviction_visit_fn *visit, void *context)
+{
+    struct eviction_visit self = {visit, context};
+    news_each(edge, BROADCAST_EVICTED, decode_eviction, &self);
+}
+
+static void add_eviction_problem(void *context, const struct reported_eviction *eviction)
+{
+    const clk_ms until_ms = min_u64((uint64_t)eviction->until / CLK_MS(1), eviction->at_ms);
+    const clk_ms kept_ms = eviction->at_ms - until_ms;
+    if (kept_ms >= RECENT_MS || clk_cluster_ms() >= eviction->at_ms + PROBLEM_LASTS_MS) {
+        return;
+    }
+    const struct sender sender = sender_of(eviction->labels);
+    struct problem problem = {.code = PROBLEM_LOGS_EVICTED,
+                              .subject =
+                                  sender.name.value.len > 0 ? sender.name.value : BATCH_NO_SERVICE,
+                              .part = bytes_of_str(sender.signal),
+                              .params = {PROBLEM_NUMBER("kept_ms", kept_ms)}};
+    problem_involve(&problem, eviction->node);
+    problem_add(context, &problem);
+}
+
+void evictions_add_problems(struct node_edge *edge, struct problem_list *found)
+{
+    evictions_each(edge, add_eviction_problem, found);
+}

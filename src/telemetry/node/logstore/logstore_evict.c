@@ -1,0 +1,320 @@
+/* Keeps the log store within its disk limit by evicting the oldest data of the largest sender
+ * (ADR 0115).
+ *
+ * Once half of the limit is used, each part is measured. When space is short, the oldest part of
+ * the largest sender is rewritten without that sender, or deleted if nothing else remains. Each
+ * node does this for its own files, copies included. One such task is pending at a time. */
+#include "log/log.h"
+#include "logstore/logstore_priv.h"
+#include "mem/mem.h"
+
+enum {
+    /* Eviction keeps 1/HEADROOM_PART of the disk limit free, up to HEADROOM_BYTES_MAX, so that
+     * writes do not have to wait for deletions. */
+    HEADROOM_PART = 8,
+    HEADROOM_BYTES_MAX = 128 * 1024 * 1024,
+    /* A sender's eviction is logged again after this much time without one. */
+    EVENT_PAUSE_MS = 10 * 60 * 1000
+};
+
+/* The disk space that one sender uses in all measured parts. */
+struct sender_usage {
+    struct map_node by_id;
+    uint32_t id;
+    uint64_t bytes; /* never 0 */
+};
+
+/* ---- accounts -------------------------------------------------------------------------------- */
+
+static bool usage_has_id(const struct map_node *node, const void *id)
+{
+    return CONTAINER_OF_CONST(node, struct sender_usage, by_id)->id == *(const uint32_t *)id;
+}
+
+static struct sender_usage *find_usage(const struct eviction_state *state, uint32_t id)
+{
+    struct map_node *node = map_find(&state->senders, hash_u64(id), usage_has_id, &id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct sender_usage, by_id);
+}
+
+static void add_shares(struct eviction_state *state, struct stored_unit *unit,
+                       struct sender_shares shares)
+{
+    for (uint32_t i = 0; i < shares.count; i++) {
+        struct sender_usage *usage = find_usage(state, shares.list[i].id);
+        if (usage == NULL) {
+            usage = mem_alloc(sizeof(*usage));
+            usage->id = shares.list[i].id;
+            map_insert(&state->senders, &usage->by_id, hash_u64(usage->id));
+        }
+        usage->bytes += shares.list[i].bytes;
+    }
+    unit->shares = shares;
+    state->unmeasured--;
+}
+
+static void remove_shares(struct eviction_state *state, struct stored_unit *unit)
+{
+    for (uint32_t i = 0; i < unit->shares.count; i++) {
+        struct sender_usage *usage = find_usage(state, unit->shares.list[i].id);
+        CHECK(usage != NULL);
+        usage->bytes -= unit->shares.list[i].bytes;
+        if (usage->bytes == 0) {
+            map_remove(&state->senders, &usage->by_id);
+            mem_free(usage);
+        }
+    }
+    state->unmeasured += unit->shares.list != NULL ? 1 : 0;
+    mem_free(unit->shares.list);
+    unit->shares = (struct sender_shares){0};
+}
+
+void eviction_track_unit(struct logstore *store, struct stored_unit *unit,
+                         struct unit_file_info info)
+{
+    struct eviction_state *state = &store->eviction;
+    const bool was_sealed = unit->placement.local.is_sealed;
+    if (was_sealed == info.copy.is_sealed && unit->bytes == info.bytes) {
+        return;
+    }
+    remove_shares(state, unit);
+    if (was_sealed) {
+        state->unmeasured--;
+        state->sealed_bytes -= unit->bytes;
+    }
+    if (info.copy.is_sealed) {
+        state->unmeasured++;
+        state->sealed_bytes += info.bytes;
+    }
+}
+
+void eviction_free(struct logstore *store)
+{
+    for (size_t i = 0; i < store->unit_count; i++) {
+        remove_shares(&store->eviction, store->units[i]);
+    }
+    map_done(&store->eviction.senders);
+    mem_free(store->task.shares.list);
+    mem_free(store->task.evictions);
+}
+
+/* ---- tasks ----------------------------------------------------------------------------------- */
+
+static void queue_task(struct logstore *store, struct stored_unit *unit, enum unit_task_kind kind,
+                       bool is_urgent)
+{
+    store->eviction.has_task = true;
+    unit_queue_task(store, unit, kind);
+    if (is_urgent) {
+        list_remove(&unit->link);
+        list_push_front(&store->tasks, &unit->link);
+    }
+}
+
+/* Returns the oldest part that has lines of the sender, or NULL. */
+static struct stored_unit *find_oldest_part(const struct logstore *store, uint32_t id)
+{
+    for (size_t i = 0; i < store->unit_count; i++) {
+        if (sender_shares_find(store->units[i]->shares, id) != NULL) {
+            return store->units[i];
+        }
+    }
+    return NULL;
+}
+
+/* Senders of at least half the largest size go together, so that a part is not rewritten once for
+ * each of many similar senders. No sender loses this part while it has an older one. */
+void eviction_prepare_task(struct logstore *store, struct unit_task *task)
+{
+    const struct eviction_state *state = &store->eviction;
+    const struct sender_shares shares = task->unit->shares;
+    task->evictions = mem_alloc(sizeof(*task->evictions));
+    *task->evictions = state->list;
+    task->started_ms = store->env.cluster_ms(store->env.self);
+    task->shares.list = mem_alloc_array(shares.count, sizeof(*shares.list));
+    task->shares.count = shares.count;
+    for (uint32_t i = 0; i < shares.count; i++) {
+        const uint32_t id = shares.list[i].id;
+        const struct sender_usage *usage = find_usage(state, id);
+        CHECK(usage != NULL);
+        const bool is_evicted = id == state->largest || (usage->bytes >= state->largest_bytes / 2 &&
+                                                         find_oldest_part(store, id) == task->unit);
+        task->shares.list[i] = (struct sender_share){id, is_evicted ? 0 : shares.list[i].bytes};
+    }
+}
+
+static void finish_measuring(struct logstore *store, struct unit_task *task)
+{
+    struct stored_unit *unit = task->unit;
+    if (task->shares.count == 0) { /* The part is empty or unreadable. */
+        mem_free(task->shares.list);
+        task->shares = (struct sender_shares){mem_alloc(sizeof(struct sender_share)), 1};
+        task->shares.list[0].bytes = (uint32_t)min_u64(unit->bytes + 1, UINT32_MAX);
+    }
+    add_shares(&store->eviction, unit, task->shares);
+    task->shares = (struct sender_shares){0};
+    unit_queue_evaluation(store, unit);
+}
+
+/* Logs the senders whose eviction has begun. A full list forgets senders, so it would repeat its
+ * events for each part: then only the largest sender is logged. */
+static void adopt_evictions(struct logstore *store, const struct logstore_evictions *list)
+{
+    struct eviction_state *state = &store->eviction;
+    for (uint32_t i = 0; i < list->count; i++) {
+        const struct bytes labels = bytes_of(list->senders[i].labels, list->senders[i].labels_len);
+        const uint32_t id = sender_id(labels);
+        const struct logstore_eviction *before = evictions_find(&state->list, id);
+        const struct sender_usage *usage = find_usage(state, id);
+        if (usage == NULL ||
+            (state->list.count == LOGSTORE_EVICTIONS_MAX && id != state->largest) ||
+            (before != NULL && list->senders[i].at_ms <= before->at_ms + EVENT_PAUSE_MS)) {
+            continue;
+        }
+        const struct sender sender = sender_of(labels);
+        log_event(LOG_LOGS_EVICTED, "signal=%s used_mib=%llu limit_mib=%llu sender=%.*s",
+                  sender.signal, (unsigned long long)(usage->bytes >> 20),
+                  (unsigned long long)(store->limit >> 20), BYTES_PRINT(sender.name.value));
+    }
+    state->list = *list;
+}
+
+void eviction_finish_task(struct logstore *store, struct unit_task *task)
+{
+    struct stored_unit *unit = task->unit;
+    store->eviction.has_task = false;
+    if (store->is_stopping) {
+        return;
+    }
+    if (task->err != ERR_OK) {
+        logstore_report_disk_error(store, &task->note);
+    }
+    if (task->kind == UNIT_TASK_MEASURE) {
+        finish_measuring(store, task);
+        return;
+    }
+    adopt_evictions(store, task->evictions);
+    if (!task->is_renamed) { /* Nothing else is in the part, or it cannot be rewritten. */
+        unit_evict(store, unit);
+        return;
+    }
+    store->counts.evictions++;
+    remove_shares(&store->eviction, unit);
+    unit_set_file_info(store, unit, task->info);
+    unit_queue_evaluation(store, unit);
+}
+
+/* ---- choosing the next step ------------------------------------------------------------------ */
+
+static bool is_short_of_space(const struct logstore *store)
+{
+    const uint64_t headroom = min_u64(store->limit / HEADROOM_PART, HEADROOM_BYTES_MAX);
+    return store->used - store->leaving > store->limit - headroom;
+}
+
+/* True if deleting single senders cannot help: there are too many files, or no space at all. */
+static bool must_evict_whole_units(const struct logstore *store)
+{
+    return store->held > LOGSTORE_UNITS_MAX || (store->limit == 0 && is_short_of_space(store));
+}
+
+/* Returns false if no unit can be deleted now. */
+static bool evict_oldest_unit(struct logstore *store, size_t *from)
+{
+    for (; *from < store->unit_count; ++*from) {
+        struct stored_unit *unit = store->units[*from];
+        if (!unit->placement.local.is_present || unit->is_streamed) {
+            continue;
+        }
+        if (unit->task != UNIT_TASK_NONE) {
+            return false; /* Wait for this unit's task instead of evicting a newer unit. */
+        }
+        unit_evict(store, unit);
+        return true;
+    }
+    return false;
+}
+
+/* Returns false if no part can be measured now. */
+static bool measure_next_part(struct logstore *store)
+{
+    struct eviction_state *state = &store->eviction;
+    const size_t first = units_lower_bound(store, state->cursor);
+    for (size_t i = 0; state->unmeasured > 0 && i < store->unit_count; i++) {
+        struct stored_unit *unit = store->units[(first + i) % store->unit_count];
+        if (unit->placement.local.is_sealed && unit->shares.list == NULL && !unit_is_busy(unit)) {
+            state->cursor = unit->placement.key;
+            queue_task(store, unit, UNIT_TASK_MEASURE, is_short_of_space(store));
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Turns segments into parts, whose senders are known, even if they are other nodes' segments.
+ * Returns false if that is not possible. */
+static bool reduce_unsealed_data(struct logstore *store)
+{
+    if (store->refuses != ERR_OK) {
+        return false;
+    }
+    if (store->task.kind != UNIT_TASK_NONE || !list_empty(&store->tasks)) {
+        return true;
+    }
+    for (size_t i = 0; i < store->unit_count; i++) {
+        struct stored_unit *unit = store->units[i];
+        const struct unit_copy copy = unit->placement.local;
+        if (!copy.is_present || copy.is_sealed || unit_is_busy(unit)) {
+            continue;
+        }
+        if (copy.is_damaged) {
+            unit_evict(store, unit);
+        } else {
+            unit_queue_task(store, unit, UNIT_TASK_SEAL);
+        }
+        return true;
+    }
+    return incoming_transfers_reject_segments(store);
+}
+
+/* Returns false if no part is measured. */
+static bool evict_largest_sender(struct logstore *store)
+{
+    struct eviction_state *state = &store->eviction;
+    state->largest_bytes = 0;
+    MAP_FOREACH (node, &state->senders) {
+        const struct sender_usage *usage = CONTAINER_OF(node, struct sender_usage, by_id);
+        if (usage->bytes > state->largest_bytes) {
+            state->largest = usage->id;
+            state->largest_bytes = usage->bytes;
+        }
+    }
+    struct stored_unit *unit = find_oldest_part(store, state->largest);
+    if (unit != NULL && !unit_is_busy(unit)) {
+        queue_task(store, unit, UNIT_TASK_EVICT, true);
+    }
+    return unit != NULL;
+}
+
+void eviction_process(struct logstore *store)
+{
+    const struct eviction_state *state = &store->eviction;
+    size_t from = 0;
+    while (must_evict_whole_units(store)) {
+        if (!evict_oldest_unit(store, &from)) {
+            return;
+        }
+    }
+    if (state->has_task || store->used <= store->limit / 2 || measure_next_part(store) ||
+        !is_short_of_space(store)) {
+        return;
+    }
+    /* While most of the space is in segments, the largest sender is not known. */
+    const uint64_t unsealed_bytes = store->used - store->leaving - state->sealed_bytes;
+    if (unsealed_bytes > store->limit / 2 && reduce_unsealed_data(store)) {
+        return;
+    }
+    if (!evict_largest_sender(store)) {
+        (void)evict_oldest_unit(store, &from);
+    }
+}

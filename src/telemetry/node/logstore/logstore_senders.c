@@ -1,0 +1,224 @@
+/* Does the blocking work of eviction: measures the senders of a part, removes senders from a part,
+ * and stores the list of evicted senders in the file "evicted".
+ *
+ *   file = { until i64 | at u64 | labels blob } | CRC-32C of the preceding bytes u32 */
+#include "crc/crc32c.h"
+#include "logstore/logstore_priv.h"
+#include "mem/mem.h"
+#include "part/part_purge.h"
+
+#define EVICTIONS_FILE "evicted"
+
+enum {
+    SHARES_MAX = 4096, /* named senders per part */
+    LINE_WEIGHT = 8,   /* bytes that a line counts in addition to its text */
+    EVICTIONS_FILE_BYTES_MAX = (LOGSTORE_EVICTIONS_MAX * (SENDER_LABELS_BYTES_MAX + 18)) + 4
+};
+
+static uint32_t shares_lower_bound(struct sender_shares shares, uint32_t id)
+{
+    uint32_t low = 0;
+    uint32_t high = shares.count;
+    while (low < high) {
+        const uint32_t middle = low + ((high - low) / 2);
+        if (shares.list[middle].id < id) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+struct sender_share *sender_shares_find(struct sender_shares shares, uint32_t id)
+{
+    const uint32_t at = shares_lower_bound(shares, id);
+    return at < shares.count && shares.list[at].id == id ? &shares.list[at] : NULL;
+}
+
+static enum err scan_part(struct unit_task *task, struct disk_file *part, struct part_scan *scan)
+{
+    const struct part_file file = {.file = part, .is_sealed = true};
+    struct part_reader *reader = part_reader_new();
+    scan->to = INT64_MAX;
+    scan->progress = &task->job.progress;
+    enum err err = part_scan(reader, &file, scan, &task->note);
+    part_reader_free(reader);
+    return err;
+}
+
+/* ---- measuring ------------------------------------------------------------------------------- */
+
+/* Collects the uncompressed size of each sender in `shares`. */
+struct measurement {
+    struct part_scan scan;
+    struct sender_shares shares;
+    uint64_t total;
+};
+
+static void add_weight(struct measurement *self, struct bytes labels, uint64_t weight)
+{
+    struct sender_shares *shares = &self->shares;
+    uint32_t id = sender_id(labels);
+    id = shares->count < SHARES_MAX || sender_shares_find(*shares, id) != NULL ? id : 0;
+    const uint32_t at = shares_lower_bound(*shares, id);
+    struct sender_share *share = &shares->list[at];
+    if (at == shares->count || share->id != id) {
+        memmove(share + 1, share, (shares->count++ - at) * sizeof(*share));
+        *share = (struct sender_share){.id = id};
+    }
+    weight = min_u64(weight, UINT32_MAX - share->bytes);
+    share->bytes += (uint32_t)weight;
+    self->total += weight;
+}
+
+static bool weigh_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+{
+    if (scan->line == NULL) {
+        add_weight(CONTAINER_OF(scan, struct measurement, scan), stream->labels,
+                   stream->labels.len + stream->text_bytes + (stream->lines * LINE_WEIGHT));
+    }
+    return scan->line != NULL;
+}
+
+static enum err weigh_metadata(struct part_scan *scan, const struct part_line *line)
+{
+    add_weight(CONTAINER_OF(scan, struct measurement, scan), line->labels, line->line.metadata.len);
+    return ERR_OK;
+}
+
+enum err senders_measure(struct unit_task *task, struct disk_file *part)
+{
+    struct measurement self = {.scan = {.stream = weigh_stream}};
+    self.shares.list = mem_alloc_array(SHARES_MAX + 1, sizeof(*self.shares.list));
+    enum err err = scan_part(task, part, &self.scan);
+    /* The table of streams omits metadata. Read it if the text cannot explain the file's size. */
+    if (err == ERR_OK && self.total < 2 * task->info.bytes) {
+        self.scan = (struct part_scan){
+            .stream = weigh_stream, .line = weigh_metadata, .hints = {.no_text = true}};
+        err = scan_part(task, part, &self.scan);
+    }
+    for (uint32_t i = 0; i < self.shares.count; i++) {
+        struct sender_share *share = &self.shares.list[i];
+        share->bytes = 1 + (uint32_t)(task->info.bytes * share->bytes / (self.total + 1));
+    }
+    task->shares.count = err == ERR_OK ? self.shares.count : 0;
+    task->shares.list =
+        mem_resize(self.shares.list, (task->shares.count + 1) * sizeof(*self.shares.list));
+    return err;
+}
+
+/* ---- the list of evictions ------------------------------------------------------------------- */
+
+struct logstore_eviction *evictions_find(struct logstore_evictions *list, uint32_t id)
+{
+    for (uint32_t i = 0; i < list->count; i++) {
+        if (sender_id(bytes_of(list->senders[i].labels, list->senders[i].labels_len)) == id) {
+            return &list->senders[i];
+        }
+    }
+    return NULL;
+}
+
+/* Adds the stream's sender. In a full list, it replaces the least recently evicted sender. */
+static struct logstore_eviction *add_eviction(struct logstore_evictions *list, struct bytes labels)
+{
+    uint32_t at = 0;
+    if (list->count < LOGSTORE_EVICTIONS_MAX) {
+        at = list->count++;
+    } else {
+        for (uint32_t i = 1; i < list->count; i++) {
+            at = list->senders[i].at_ms < list->senders[at].at_ms ? i : at;
+        }
+    }
+    struct logstore_eviction *eviction = &list->senders[at];
+    *eviction = (struct logstore_eviction){0};
+    eviction->labels_len = (uint8_t)sender_abridge_labels(labels, eviction->labels);
+    return eviction;
+}
+
+void evictions_load(struct disk *disk, struct logstore_evictions *ret_list)
+{
+    struct buf file;
+    struct err_note ignored;
+    buf_init(&file, EVICTIONS_FILE_BYTES_MAX);
+    const bool is_intact = disk_read_all(disk, EVICTIONS_FILE, &file, &ignored) == ERR_OK &&
+                           file.len > 4 &&
+                           crc32c(0, file.data, file.len - 4) == get_u32(file.data + file.len - 4);
+    struct reader from = reader_of(bytes_of(file.data, is_intact ? file.len - 4 : 0));
+    ret_list->count = 0;
+    while (reader_ok(&from) && reader_left(&from) > 0) {
+        const int64_t until = (int64_t)read_u64(&from);
+        const clk_ms at_ms = read_u64(&from);
+        const struct bytes labels = read_blob(&from, SENDER_LABELS_BYTES_MAX);
+        struct logstore_eviction *eviction = add_eviction(ret_list, labels);
+        eviction->until = until;
+        eviction->at_ms = at_ms;
+    }
+    buf_done(&file);
+}
+
+/* Errors are ignored: eviction must work on a full disk, and the list stays in memory. */
+static void save_evictions(struct disk *disk, const struct logstore_evictions *list)
+{
+    struct buf file;
+    struct err_note ignored;
+    buf_init(&file, EVICTIONS_FILE_BYTES_MAX);
+    struct writer to = writer_of(&file);
+    for (uint32_t i = 0; i < list->count; i++) {
+        write_u64(&to, (uint64_t)list->senders[i].until);
+        write_u64(&to, list->senders[i].at_ms);
+        write_blob(&to, bytes_of(list->senders[i].labels, list->senders[i].labels_len));
+    }
+    if (file.len > 0) {
+        write_u32(&to, crc32c(0, file.data, file.len));
+        const enum err err = disk_replace(disk, EVICTIONS_FILE, buf_bytes(&file), &ignored);
+        (void)err;
+    }
+    buf_done(&file);
+}
+
+/* ---- evicting -------------------------------------------------------------------------------- */
+
+struct trimming {
+    struct part_scan scan;
+    struct part_stream_choice choice;
+    struct unit_task *task;
+    bool has_others; /* the part has a stream that stays */
+};
+
+static bool keeps_stream(struct part_stream_choice *choice, struct bytes labels)
+{
+    const struct sender_shares shares = CONTAINER_OF(choice, struct trimming, choice)->task->shares;
+    const struct sender_share *share = sender_shares_find(shares, sender_id(labels));
+    share = share != NULL ? share : sender_shares_find(shares, 0);
+    return share != NULL && share->bytes > 0;
+}
+
+static bool record_evicted_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+{
+    struct trimming *self = CONTAINER_OF(scan, struct trimming, scan);
+    if (keeps_stream(&self->choice, stream->labels)) {
+        self->has_others = true;
+        return false;
+    }
+    struct logstore_evictions *list = self->task->evictions;
+    struct logstore_eviction *eviction = evictions_find(list, sender_id(stream->labels));
+    eviction = eviction != NULL ? eviction : add_eviction(list, stream->labels);
+    eviction->until = stream->newest > eviction->until ? stream->newest : eviction->until;
+    eviction->at_ms = self->task->started_ms;
+    return false;
+}
+
+enum err senders_evict(struct unit_task *task, struct disk_file *part)
+{
+    struct trimming self = {
+        .scan = {.stream = record_evicted_stream}, .choice = {keeps_stream}, .task = task};
+    TRY(scan_part(task, part, &self.scan));
+    save_evictions(task->disk, task->evictions);
+    if (!self.has_others) {
+        return ERR_OK;
+    }
+    TRY(files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, &task->note));
+    return part_keep_streams(part, &self.choice, task->file, &task->job.progress, &task->note);
+}
