@@ -27,7 +27,9 @@ static void record_attempt_speed(struct agent_rpc *rpc, enum err err, clk_ns too
     if (rpc != &agent->heartbeat.rpc) {
         return;
     }
-    if (is_slow && agent->slow_heartbeats < TIMEOUT_FACTOR_MAX) {
+    /* A joined agent must pass over dead servers quickly, so its connect timeouts do not count. */
+    const bool counts = is_slow || (err == ERR_TIMEOUT && !agent->is_known);
+    if (counts && agent->slow_heartbeats < TIMEOUT_FACTOR_MAX) {
         agent->slow_heartbeats++;
     } else if (err == ERR_OK && took < CALL_TIMEOUT / 4 && agent->slow_heartbeats > 0) {
         agent->slow_heartbeats--;
@@ -192,7 +194,7 @@ void agent_rpc_start(struct agent *agent, struct agent_rpc *rpc)
     rpc->fetch.tls = agent->keys;
     rpc->fetch.keyed = agent->keys != NULL;
     rpc->fetch.once = !rpc->idempotent;
-    rpc->fetch.connect_timeout = CONNECT_TIMEOUT;
+    rpc->fetch.connect_timeout = CONNECT_TIMEOUT * timeout_factor(agent);
     rpc->fetch.on_done = on_attempt_done;
     list_push_back(&agent->rpcs, &rpc->link);
     loop_timer_set(agent->loop, &rpc->pause, 0, attempt_rpc);
