@@ -588,7 +588,8 @@ static void check_problems(struct evaluation *j)
                     "cannot read the list of problems, so services, disks and queues of the "
                     "cluster were not checked");
         set_advice(j, "%s",
-                   j->facts->answers ? "upgrade the server, or check FLOTILLA_TOKEN" : WITH_SERVER);
+                   j->facts->answers ? "upgrade the server, or check FLOTILLA_TOKEN"
+                                     : advice_for_skipped_check(j->facts));
         return;
     }
     for (size_t i = 0; i < problems->count; i++) {
