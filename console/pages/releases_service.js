@@ -67,6 +67,7 @@ function instancesTable(page, label, rows, tripped = new Set()) {
       { name: 'Address', wide: true, cell: one => h('span.mono', one.address) },
       { name: 'CPU cores', slug: 'cpu', numeric: true, wide: true, cell: one => number(one.usage?.cpu), sort: one => one.usage?.cpu },
       { name: 'Memory', numeric: true, wide: true, cell: one => bytes(one.usage?.memory), sort: one => one.usage?.memory },
+      { name: 'Disk', numeric: true, wide: true, cell: one => bytes(one.usage?.disk), sort: one => one.usage?.disk },
       { name: 'Restarts', numeric: true, wide: true, cell: one => count(one.restarts), sort: one => one.restarts },
       { name: 'Last exit', cell: one => [endOf(one), one.text && h('pre.said', one.text)] },
     ],

@@ -2,6 +2,7 @@
 modules = [
   'core/backoff',
   'core/canary',
+  'core/eviction',
   'core/fleet',
   'core/fleet_machine',
   'core/lifecycle',
@@ -18,6 +19,7 @@ modules = [
   'io/artifact',
   'io/cgroup',
   'io/container',
+  'io/file_tree',
   'io/layers',
   'io/network',
   'io/shim',

@@ -228,12 +228,30 @@ def limits_are_those_of_cgroups():
     if "memory" not in pathlib.Path("/sys/fs/cgroup/cgroup.controllers").read_text():
         return "this machine's cgroups have no controllers: tests/package/check --vm"
     sh("systemctl reload flotilla")
-    alone, = CGROUP.glob("flotilla-*alone*")
+    alone, = CGROUP.glob("flotilla.services.*/flotilla-*alone*")
     limits = [(alone / name).read_text().strip() for name in ("memory.max", "pids.max", "cpu.max")]
     check(limits == [str(32 << 20), "20", "50000 100000"], limits)
     (WORK / "greedy.yaml").write_text("name: greedy\nrun: python3 -c 'b\"x\" * 200_000_000'\nlimit: {memory: 32MiB}\njob: {count: 1}\n")
     says(sh("flotilla job run greedy.yaml --timeout 120", code=1), "memory")
     return None
+
+
+def a_service_without_a_limit_is_killed_before_the_others_and_the_server() -> None:
+    parent, = CGROUP.glob("flotilla.services.*")
+    machine = int(pathlib.Path("/proc/meminfo").read_text().split()[1]) << 10
+    check(int((parent / "memory.max").read_text()) == (machine - machine // 4) // 4096 * 4096, "the services have no common limit")
+    check((parent / "cpu.weight").read_text() == (CGROUP / "flotilla.main/cpu.weight").read_text(), "the server's share of the CPU")
+    check(pathlib.Path(f"/proc/{server()}/oom_score_adj").read_text() == "-900\n", "the server's OOM score")
+    deploy("modest", "run: exec python3 -c 'import time; held = b\"x\" * 150_000_000; time.sleep(7780)'\nlisten: none\n"
+                     "rollout: {healthy: 0s, watch: off}\n")
+    before = server(), instances(), sh("pgrep -f '^python3 -c import time'")
+    image = f"image: {images.write(WORK / 'hog', [images.busybox()], compress=True).reference}\n"
+    for text in ("run: for i in $(seq 30); do dd if=/dev/zero bs=60M count=1 | sleep 7781 & done; wait\n", image + "run: tail /dev/zero\n"):
+        (WORK / "hog.yaml").write_text(f"name: hog\n{text}job: {{}}\n")
+        says(sh("flotilla job run hog.yaml --timeout 300", code=1), "memory")
+        check((server(), instances(), sh("pgrep -f '^python3 -c import time'")) == before, "another process was killed")
+        wait_served()
+    sh("flotilla remove modest")
 
 
 def containers_run_under_the_unit_with_limits_a_volume_and_a_network() -> None:
@@ -254,7 +272,7 @@ def containers_run_under_the_unit_with_limits_a_volume_and_a_network() -> None:
         wait("another server", lambda: server() not in (0, last))
         wait_served()
     check(sh("pgrep -f '^httpd -f'").split() == [pid], "the container has kept running")
-    group, = CGROUP.glob("flotilla-*web*")
+    group, = CGROUP.glob("flotilla.services.*/flotilla-*web*")
     wait("its limit", lambda: (group / "memory.max").read_text().strip() == str(64 << 20))
     says(pathlib.Path(f"/proc/{pid}/cgroup").read_text(), group.name)
     says(sh("flotilla exec web -- id -un"), "app")
@@ -371,6 +389,7 @@ CASES = [
 KERNEL_CASES = [
     the_installation_starts_a_node_and_says_what_comes_next,
     an_admins_first_deploy_says_how_it_works,
+    a_service_without_a_limit_is_killed_before_the_others_and_the_server,
     services_outlive_a_restart_and_a_crash_of_the_server,
     the_sandbox_holds_services_and_lets_them_work,
     a_default_service_reads_no_secret_of_the_node_or_of_another_service,

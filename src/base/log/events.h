@@ -109,7 +109,7 @@
     X(LOG_MESSAGES_ACCEPTED, "messages_accepted", INFO,                                            \
       "The named node has enough disk space again, and stores messages.")                          \
     X(LOG_DAMAGE_MENDED, "damage_mended", INFO,                                                    \
-      "The corrupt data on the disk is no longer needed and was removed.")                         \
+      "The corrupt data on the disk was replaced, or is no longer needed.")                        \
     X(LOG_STATE_RESTORED, "state_restored", WARN,                                                  \
       "A client restored a backup. The backup replaces the state from this log entry on.")         \
     X(LOG_RESTORE_GIVEN_UP, "restore_given_up", WARN,                                              \
@@ -150,6 +150,9 @@
     X(LOG_ARTIFACT_MISSING, "artifact_missing", WARN,                                              \
       "This node cannot download or unpack the artifact of a release. The detail gives the "       \
       "cause.")                                                                                    \
+    X(LOG_ARTIFACT_CORRUPT, "artifact_corrupt", ERROR,                                             \
+      "An unpacked release or image layer is corrupt, and is repaired from its archive. Check "    \
+      "the disk, and restart the services that use it.")                                           \
     X(LOG_ARTIFACT_REMOVED, "artifact_removed", INFO,                                              \
       "The artifact of a release was removed from this node because it was unused or corrupt, "    \
       "or to free disk space.")                                                                    \
@@ -409,6 +412,9 @@
       "a growing delay.")                                                                          \
     X(LOG_PROCESS_CHANGED, "process_changed", INFO,                                                \
       "An instance of a deployed service on this node changed its state.")                         \
+    X(LOG_INSTANCE_EVICTED, "instance_evicted", WARN,                                              \
+      "An instance was stopped because it exceeded limit.disk or was filling the node's disk. "    \
+      "Its volumes are kept. The detail says what to do.")                                         \
     X(LOG_INSTANCE_FAILS, "instance_fails", WARN,                                                  \
       "The process of an instance exited, is no longer ready or cannot be started. Run "           \
       "`flotilla why` for details.")                                                               \

@@ -109,6 +109,9 @@
       "service, id, release",                                                                      \
       "Memory of all processes of an instance, without inactive page cache. On a node without "    \
       "cgroups, it is the sum of their resident memory.")                                          \
+    X(METRIC_INSTANCE_DISK, GAUGE, "flotilla_instance_disk_bytes",                                 \
+      "service, id, release",                                                                      \
+      "Disk space of the files that an instance has written, including its volumes.")              \
     X(METRIC_INSTANCE_RESTARTS, COUNTER, "flotilla_instance_restarts_total",                       \
       "service, id, release",                                                                      \
       "Restarts of an instance. If the value keeps growing, run flotilla why.")                    \
@@ -187,7 +190,7 @@
       "The sum of all steps of the quorum's wall clock: wall time minus cluster time.")            \
     X(METRIC_SCRUB_BYTES, COUNTER, "flotilla_scrub_bytes_total",                                   \
       "",                                                                                          \
-      "Bytes of log, snapshot and block files that the scrubber read to detect corruption.")       \
+      "Bytes of log, snapshot, block and release files that the scrubber has read.")               \
     X(METRIC_SCRUB_PASSES, COUNTER, "flotilla_scrub_passes_total",                                 \
       "",                                                                                          \
       "Completed scrubber passes.")                                                                \

@@ -10,7 +10,7 @@ endforeach
 rows = [
   {'layer': 'core', 'names': ['fleet', 'lifecycle', 'rollout', 'scale', 'secret_store'], 'with': core_rigs,
     'timeout': 180},
-  {'layer': 'core', 'names': ['rollout_mass_failure']},
+  {'layer': 'core', 'names': ['eviction', 'rollout_mass_failure']},
   {'layer': 'lib', 'names': ['image_config', 'netplan', 'shell_command']},
   {'layer': 'io', 'names': ['volume'], 'timeout': 180},
   {'layer': 'io', 'names': ['artifact'], 'timeout': 180,

@@ -18,6 +18,7 @@ rows = {
   'wire_old_kernel': {},
   'wire_orphans': {'tags': ['released'], 'timeout': 1200},
   'wire_rebalance': {},
+  'wire_resources': {'timeout': 600},
   'wire_rollouts': {},
   'wire_service_file': {'tags': ['smoke']},
   'wire_shipping': {'timeout': 400},

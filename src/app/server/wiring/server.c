@@ -20,6 +20,7 @@
 #include "loop/loop.h"
 #include "net/net.h"
 #include "process/process.h"
+#include "shim/shim.h"
 #include "shim/spawner.h"
 #include "wiring/components.h"
 #include "wiring/pressure.h"
@@ -606,6 +607,7 @@ int server_run(const struct server_plan *plan)
         (void)fprintf(stderr, "flotilla server: cannot start: %s\n", note.text);
         return status;
     }
+    shims_release_spare_space(plan->cluster.node.data_dir);
     process_signals_block();
     for (int run = 0; run < RUNS_MAX && run_once(plan, &spawner, &status); run++) {
     }

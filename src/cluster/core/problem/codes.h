@@ -124,6 +124,11 @@
       "{subject} is waiting for placement",                                                        \
       "{detail}",                                                                                  \
       "Run \"flotilla why {subject}\".")                                                           \
+    X(PROBLEM_INSTANCE_EVICTED, "instance_evicted", SERVICE, WARNING, 0,                           \
+      IS_LOCAL | IS_OF_DEPLOYMENT | IS_SERVICE,                                                    \
+      "An instance of {subject} on {part} was stopped for its disk use",                           \
+      "{detail}.",                                                                                 \
+      "Run \"flotilla ps\" to see the disk use of all instances.")                                 \
     X(PROBLEM_OUT_OF_MEMORY, "out_of_memory", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT | IS_SERVICE,  \
       "{subject} was killed for lack of memory",                                                   \
       "An instance exceeded its memory limit, or its machine ran out of memory.",                  \

@@ -107,6 +107,9 @@ void node_note_soft(struct node_edge *edge, const struct node_soft_status *statu
 /* Makes node_is_young return false. Call it when the feature level has been raised, or will not be
  * raised soon. */
 void node_end_startup_wait(struct node *node);
+/* Adds the work of a component's scrubber to the node's statistics: the bytes that it has read, the
+ * corruptions that it has found, and those that it has repaired. Any thread may call this. */
+void node_add_scrub_stats(struct node *node, uint64_t bytes, uint64_t found, uint64_t repaired);
 
 /* Measures the free disk space and the state's size for node_status.room and the metrics. Returns
  * the resource that this node is short of, or NODE_LACKS_NOTHING. The controller thread calls it a

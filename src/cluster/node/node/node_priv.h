@@ -461,8 +461,11 @@ struct node {
     struct list snapshot_asks;  /* list of struct snapshot_ask: peers that need a snapshot file */
     struct list snapshot_drops; /* list of struct drop_job: snapshot files that are being removed */
     struct node_aside aside;
-    struct node_scrub *scrub; /* NULL if scrubbing is disabled */
-    struct list backups;      /* list of struct node_backup_job; used by the core thread */
+    struct node_scrub *scrub;           /* NULL if scrubbing is disabled */
+    _Atomic uint64_t scrub_added_bytes; /* these three are the sums of node_add_scrub_stats */
+    _Atomic uint64_t scrub_added_found;
+    _Atomic uint64_t scrub_added_repaired;
+    struct list backups; /* list of struct node_backup_job; used by the core thread */
     /* pending for a short time after writing a snapshot has failed */
     struct loop_timer snapshot_retry;
     atomic_uint diverged; /* enum node_divergence bits; while any is set, no reads are served */

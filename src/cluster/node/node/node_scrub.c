@@ -353,6 +353,13 @@ static void set_timer(struct node_scrub *self, clk_ns at)
 
 /* ---- the picture ----------------------------------------------------------------------------- */
 
+void node_add_scrub_stats(struct node *node, uint64_t bytes, uint64_t found, uint64_t repaired)
+{
+    node->scrub_added_bytes += bytes;
+    node->scrub_added_found += found;
+    node->scrub_added_repaired += repaired;
+}
+
 void node_scrub_status(struct node *node, struct node_scrub_status *ret_status)
 {
     struct node_scrub *self = node->scrub;
@@ -362,11 +369,13 @@ void node_scrub_status(struct node *node, struct node_scrub_status *ret_status)
     struct wal_scrub_stats log = wal_scrub_stats(node->wal);
     clk_ns now = loop_now(node->core.loop);
     clk_ms log_ms = loop_wall_ms(node->core.loop) - (now - log.last_pass) / CLK_MS(1);
+    const uint64_t repaired = node->scrub_added_repaired;
+    const uint64_t found = node->scrub_added_found;
     struct node_scrub_status all = {
-        .bytes = log.bytes + self->files.bytes,
+        .bytes = log.bytes + self->files.bytes + node->scrub_added_bytes,
         .passes = log.passes < self->files.passes ? log.passes : self->files.passes,
-        .damages = log.damages + self->files.damages,
-        .damaged_now = log.damaged + self->bad_count,
+        .damages = log.damages + self->files.damages + found,
+        .damaged_now = log.damaged + self->bad_count + (found - repaired),
     };
     node->cfg.payloads->scrubbed(node->payloads, &all);
     if (all.passes > 0) {

@@ -81,6 +81,15 @@ static void add_usage_cells(struct grid *grid, const json_t *object)
     grid_cell(grid, "%.0fMiB", (double)client_number(usage, "memory") / (1 << 20));
 }
 
+static void add_disk_cell(struct grid *grid, const json_t *usage)
+{
+    if (json_object_get(usage, "disk") == NULL) {
+        grid_cell(grid, "-");
+    } else {
+        grid_cell(grid, "%.0fMiB", (double)client_number(usage, "disk") / (1 << 20));
+    }
+}
+
 static void add_instance_row(struct grid *grid, const json_t *instance)
 {
     char end[CLI_FLEET_TEXT_MAX];
@@ -99,15 +108,16 @@ static void add_instance_row(struct grid *grid, const json_t *instance)
     cli_field_cell(grid, instance, cli_fleet_uint_field(instance, "pid") > 0 ? "pid" : "");
     cli_field_cell(grid, instance, "address");
     add_usage_cells(grid, instance);
+    add_disk_cell(grid, json_object_get(instance, "usage"));
     cli_field_cell(grid, instance, "restarts");
     grid_cell(grid, "%s", cli_fleet_describe_exit(instance, end));
 }
 
 static int print_instances(const struct cli_work *work, const json_t *services)
 {
-    static const char *const HEADINGS[] = {"INSTANCE", "NODE",     "RELEASE",  "STATE",
-                                           "SINCE",    "PID",      "ADDRESS",  "CPU",
-                                           "MEMORY",   "RESTARTS", "LAST EXIT"};
+    static const char *const HEADINGS[] = {"INSTANCE", "NODE", "RELEASE",  "STATE",
+                                           "SINCE",    "PID",  "ADDRESS",  "CPU",
+                                           "MEMORY",   "DISK", "RESTARTS", "LAST EXIT"};
     struct grid grid;
     size_t rows = 0;
     grid_init(&grid, COLUMNS_OF(HEADINGS));

@@ -62,6 +62,7 @@ static const char *const KEYS[][2] = {
     {"limit.cpu", "Cores reserved for placement; also the CPU weight"},
     {"limit.cpu_max", "Cores above which an instance is throttled"},
     {"limit.memory", "Hard memory limit; also reserved for placement"},
+    {"limit.disk", "Disk space for an instance's files and volumes; above it, the instance is stopped"},
     {"limit.pids", "Maximum number of processes and threads"},
     {"limit.files", "Maximum number of open files of each process"},
     {"place.spread", "Node label to spread instances over, such as zone"},

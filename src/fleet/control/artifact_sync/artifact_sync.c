@@ -208,7 +208,9 @@ static void run_next_step(struct loop_call *call)
     if (item->op != NULL) {
         return;
     }
-    const enum artifact_form wanted = find_missing_form(item);
+    const enum artifact_form missing = find_missing_form(item);
+    const enum artifact_form corrupt = artifact_sync_form_to_repair(item);
+    const enum artifact_form wanted = missing != ARTIFACT_FORMS ? missing : corrupt;
     const bool is_missed = artifacts->is_replica && item->need != ARTIFACT_SYNC_UNREFERENCED &&
                            !item->has[ARTIFACT_PACKED];
     if ((wanted != ARTIFACT_FORMS || item->requester_count > 0 || is_missed) &&
@@ -216,7 +218,8 @@ static void run_next_step(struct loop_call *call)
         struct artifact_sync_operation *op = artifact_sync_op_new(item);
         if (op != NULL && wanted != ARTIFACT_FORMS && artifact_sync_is_verified(item)) {
             op->form = wanted;
-            artifact_sync_op_run(op, ARTIFACT_SYNC_UNPACK);
+            artifact_sync_op_run(op,
+                                 wanted == missing ? ARTIFACT_SYNC_UNPACK : ARTIFACT_SYNC_REPAIR);
         } else if (op != NULL) {
             artifact_sync_op_run(op, ARTIFACT_SYNC_VERIFY);
         }
@@ -427,6 +430,7 @@ static void on_periodic_pass(struct loop_timer *timer)
         artifact_sync_schedule_step(item);
     }
     atomic_store_explicit(&artifacts->evictable_bytes, spare, memory_order_relaxed);
+    artifact_sync_scrub(artifacts);
 }
 
 /* ---- startup and shutdown -------------------------------------------------------------------- */
@@ -447,6 +451,7 @@ static void close_artifact_sync(struct controller *controller)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(controller, struct artifact_sync, controller);
     artifact_sync_copy_close(artifacts);
+    artifact_sync_scrub_close(artifacts);
     LIST_FOREACH_SAFE (link, after, &artifacts->operations) {
         artifact_sync_op_free(CONTAINER_OF(link, struct artifact_sync_operation, link));
     }

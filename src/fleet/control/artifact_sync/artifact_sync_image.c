@@ -32,12 +32,11 @@ size_t artifact_sync_list_hashes(const struct fleet_release *release,
     return count;
 }
 
-void artifact_sync_connect_spawner(struct artifact_sync_operation *op)
+int artifact_sync_connect_spawner(const struct artifact_sync *artifacts)
 {
-    struct spawner *spawner = op->item->artifacts->cfg.spawner;
-    if (spawner_ensure_running(spawner, NULL) == ERR_OK) {
-        op->spawner = fcntl(spawner->fd, F_DUPFD_CLOEXEC, 0);
-    }
+    struct spawner *spawner = artifacts->cfg.spawner;
+    return spawner_ensure_running(spawner, NULL) == ERR_OK ? fcntl(spawner->fd, F_DUPFD_CLOEXEC, 0)
+                                                           : -1;
 }
 
 /* Opens the descriptors that the spawner needs. Returns false and sets errno on failure. */
@@ -54,15 +53,14 @@ static bool open_layer_fds(const struct artifact_task *task, struct wire_fds *fd
                 open(artifact_store_path(task, ARTIFACT_PACKED, path), O_RDONLY | O_CLOEXEC)) >= 0;
 }
 
-enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_operation *op)
+enum err artifact_sync_request_layer(int *spawner, enum layers_action action,
+                                     struct artifact_task *task)
 {
-    const enum layers_action action =
-        op->step == ARTIFACT_SYNC_REMOVE ? LAYERS_REMOVE : LAYERS_UNPACK;
-    struct artifact_task *task = &op->task;
-    struct wire_fds fds = {{-1, -1, -1}, action == LAYERS_UNPACK ? LAYERS_FDS : LAYERS_FD_ARCHIVE};
+    const bool unpacks = action == LAYERS_UNPACK || action == LAYERS_REPAIR;
+    struct wire_fds fds = {{-1, -1, -1}, unpacks ? LAYERS_FDS : LAYERS_FD_ARCHIVE};
     int pair[2] = {-1, -1};
     enum err err = ERR_OK;
-    if (op->spawner < 0) {
+    if (*spawner < 0) {
         return err_note_set(&task->note, ERR_FULL, "cannot connect to the spawner");
     }
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0 ||
@@ -72,11 +70,11 @@ enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_operation *op
     }
     fds.fds[LAYERS_FD_SOCKET] = pair[1];
     if (err == ERR_OK &&
-        wire_send(op->spawner, &(struct wire_message){.kind = WIRE_LAYER}, &fds) == ERR_FULL) {
+        wire_send(*spawner, &(struct wire_message){.kind = WIRE_LAYER}, &fds) == ERR_FULL) {
         err = err_note_set(&task->note, ERR_FULL, "the spawner is busy");
     }
     wire_fds_close(&fds);
-    wire_close_fd(&op->spawner);
+    wire_close_fd(spawner);
     /* If the spawner is gone, the socket is closed now, which layers_send_request reports. */
     if (err == ERR_OK) {
         err = layers_send_request(pair[0], action, task);

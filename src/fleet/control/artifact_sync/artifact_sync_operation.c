@@ -1,7 +1,8 @@
 /* Runs the steps of an operation on an artifact, one job at a time, and limits the disk space that
  * the operation may use.
  *
- *   VERIFY --missing or corrupt--> FETCH <--> WRITE --> COMMIT        UNPACK        REMOVE */
+ *   VERIFY --missing or corrupt--> FETCH <--> WRITE --> COMMIT      UNPACK      REPAIR
+ *   REMOVE */
 #include "artifact_sync/artifact_sync_priv.h"
 #include "log/log.h"
 #include "logstore_controller/logstore_controller.h"
@@ -163,10 +164,16 @@ static void run_step_on_worker(struct job *job)
     } else if (op->step == ARTIFACT_SYNC_COMMIT) {
         op->err = artifact_store_commit(task);
     } else if (op->step == ARTIFACT_SYNC_UNPACK) {
-        op->err = op->form == ARTIFACT_LAYER ? artifact_sync_unpack_or_remove_layer(op)
-                                             : artifact_store_unpack(task);
+        op->err = op->form == ARTIFACT_LAYER
+                      ? artifact_sync_request_layer(&op->spawner, LAYERS_UNPACK, task)
+                      : artifact_store_unpack(task);
+    } else if (op->step == ARTIFACT_SYNC_REPAIR) {
+        op->err = op->form == ARTIFACT_LAYER
+                      ? artifact_sync_request_layer(&op->spawner, LAYERS_REPAIR, task)
+                      : artifact_store_repair(task);
     } else if (op->removes[ARTIFACT_LAYER]) {
-        op->removes[ARTIFACT_LAYER] = artifact_sync_unpack_or_remove_layer(op) == ERR_OK;
+        op->removes[ARTIFACT_LAYER] =
+            artifact_sync_request_layer(&op->spawner, LAYERS_REMOVE, task) == ERR_OK;
     }
     /* If the disk is full, remove the partial file, so that it does not hold space that other data
      * needs. */
@@ -212,6 +219,8 @@ static void on_step_done(struct job *job)
     struct artifact_sync_item *item = op->item;
     if (op->step == ARTIFACT_SYNC_VERIFY || op->step == ARTIFACT_SYNC_COMMIT) {
         on_verified(op);
+    } else if (op->step == ARTIFACT_SYNC_REPAIR) {
+        artifact_sync_on_repaired(op);
     } else if (op->step == ARTIFACT_SYNC_WRITE && op->err == ERR_OK) {
         op->offset += op->piece.len;
         if (op->offset < op->size) {
@@ -279,8 +288,8 @@ void artifact_sync_op_run(struct artifact_sync_operation *op, enum artifact_sync
     op->job.name = step == ARTIFACT_SYNC_UNPACK ? "unpacking" : NULL;
     op->item->has[ARTIFACT_PARTIAL] |= step == ARTIFACT_SYNC_WRITE;
     if (op->form == ARTIFACT_LAYER) {
-        artifact_sync_connect_spawner(op);
-    } else if (step == ARTIFACT_SYNC_UNPACK) {
+        op->spawner = artifact_sync_connect_spawner(op->item->artifacts);
+    } else if (step == ARTIFACT_SYNC_UNPACK || step == ARTIFACT_SYNC_REPAIR) {
         choose_file_mtime(op);
     }
     if (jobs_run(node_jobs(op->item->artifacts->controller.edge), &op->job) != ERR_OK) {

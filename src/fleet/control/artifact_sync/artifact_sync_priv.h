@@ -12,6 +12,7 @@
 #include "controller/controller.h"
 #include "jobs/jobs.h"
 #include "lanes/lanes.h"
+#include "layers/layers_request.h"
 
 #define ARTIFACT_SYNC_INTERVAL CLK_S(2)
 /* timeout after which a node that does not respond is skipped */
@@ -65,6 +66,11 @@ struct artifact_sync_item {
     struct artifact_sync *artifacts;
     struct artifact_hash hash;
     bool has[ARTIFACT_FORMS];
+    /* the unpacked forms that the scrubber's current pass has yet to verify */
+    bool is_unscrubbed[ARTIFACT_FORMS];
+    bool needs_repair[ARTIFACT_FORMS];
+    /* true if the corruption was reported, because the repair has failed */
+    bool is_reported[ARTIFACT_FORMS];
     uint64_t bytes; /* size of the packed artifact; 0 if unknown */
     /* time until which the packed file is trusted without verifying its hash again */
     clk_ns verified_until;
@@ -99,6 +105,7 @@ enum artifact_sync_step {
     ARTIFACT_SYNC_WRITE,
     ARTIFACT_SYNC_COMMIT,
     ARTIFACT_SYNC_UNPACK,
+    ARTIFACT_SYNC_REPAIR,
     ARTIFACT_SYNC_REMOVE
 };
 
@@ -129,6 +136,17 @@ struct artifact_sync_thread_uploads {
     uint32_t count;
 };
 
+/* The scrubber verifies one unpacked release or layer at a time. */
+struct artifact_sync_scrubber {
+    struct job job;
+    struct artifact_task task;
+    enum artifact_form form;
+    int spawner; /* as in struct artifact_sync_operation */
+    enum err err;
+    bool is_running;
+    clk_ns pass_at; /* when the next pass begins; CLK_NEVER during a pass */
+};
+
 /* A node's artifact controller. Its items and operations belong to the controller thread. */
 struct artifact_sync {
     struct controller controller;
@@ -143,6 +161,7 @@ struct artifact_sync {
     struct list readings; /* disk reads in progress for pieces that other nodes requested */
     uint32_t reading_count;
     struct loop_timer pass_timer;
+    struct artifact_sync_scrubber scrubber;
     struct node_reading rows;
     bool is_stale;           /* true if the items' `need` values may not match the fleet table */
     uint64_t notified_index; /* Raft index of the last change to a release or instance row */
@@ -192,11 +211,22 @@ void artifact_sync_op_free(struct artifact_sync_operation *op);
 
 /* ---- artifact_sync_image.c ------------------------------------------------------------------- */
 
-/* Connects the operation to the spawner. Call this before a job that calls
- * artifact_sync_unpack_or_remove_layer. */
-void artifact_sync_connect_spawner(struct artifact_sync_operation *op);
-/* Unpacks or removes the layer, according to the operation's step. Blocks. */
-ERR_CHECKED enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_operation *op);
+/* Returns a copy of the spawner's socket for a job that calls artifact_sync_request_layer, or
+ * -1. */
+int artifact_sync_connect_spawner(const struct artifact_sync *artifacts);
+/* Has the spawner work on the task's layer, and closes `*spawner`. Blocks. */
+ERR_CHECKED enum err artifact_sync_request_layer(int *spawner, enum layers_action action,
+                                                 struct artifact_task *task);
+
+/* ---- artifact_sync_scrub.c ------------------------------------------------------------------- */
+
+/* Starts the scrubber's next job, if one is due. */
+void artifact_sync_scrub(struct artifact_sync *artifacts);
+/* Returns a form of the item that is to be repaired, or ARTIFACT_FORMS if there is none. */
+enum artifact_form artifact_sync_form_to_repair(struct artifact_sync_item *item);
+/* Handles the result of ARTIFACT_SYNC_REPAIR, and ends the operation. */
+void artifact_sync_on_repaired(struct artifact_sync_operation *op);
+void artifact_sync_scrub_close(struct artifact_sync *artifacts);
 
 /* ---- artifact_sync_copy.c -------------------------------------------------------------------- */
 

@@ -84,7 +84,10 @@ static void on_load_report_message(struct lanes_handler *handler, struct lanes_a
         load_report_drain_on_unused(reporter, from.node, &r);
         break;
     case LOAD_REPORT_USAGE:
-        load_report_usage_receive(reporter, from.node, &r);
+        load_report_usage_receive(reporter, from.node, false, &r);
+        break;
+    case LOAD_REPORT_USAGE_DISK:
+        load_report_usage_receive(reporter, from.node, true, &r);
         break;
     default:
         break;

@@ -11,7 +11,9 @@
  *                      number of non-empty buckets | {bucket | count} ...} ...
  *   POLL    {tag | id} ...
  *   UNUSED  tag ...
- *   USAGE   struct machine_usage | struct instance_usage ... */
+ *   USAGE   struct machine_usage | struct instance_usage ...
+ *
+ * USAGE_DISK is USAGE with the `disk` of each instance, and needs feature level 4. */
 #ifndef LOAD_REPORT_LOAD_REPORT_PRIV_H
 #define LOAD_REPORT_LOAD_REPORT_PRIV_H
 
@@ -28,7 +30,8 @@ enum load_report_message_kind {
     LOAD_REPORT_REPORT = 1,
     LOAD_REPORT_POLL = 2,
     LOAD_REPORT_UNUSED = 3,
-    LOAD_REPORT_USAGE = 4
+    LOAD_REPORT_USAGE = 4,
+    LOAD_REPORT_USAGE_DISK = 5
 };
 
 /* The last usage that one node has published. */
@@ -101,7 +104,8 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
 void load_report_drain_on_unused(struct load_report *reporter, raft_node_id from, struct reader *r);
 void load_report_drain_close(struct load_report *reporter);
 
-void load_report_usage_receive(struct load_report *reporter, raft_node_id from, struct reader *r);
+void load_report_usage_receive(struct load_report *reporter, raft_node_id from, bool has_disk,
+                               struct reader *r);
 void load_report_usage_close(struct load_report *reporter);
 
 #endif

@@ -25,7 +25,7 @@ static int compare_instance_usage(const void *a, const void *b)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static enum err read_instance_usages(struct reader *r, struct buf *to)
+static enum err read_instance_usages(struct reader *r, bool has_disk, struct buf *to)
 {
     while (reader_left(r) > 0) {
         struct instance_usage usage = {.number = 0};
@@ -36,6 +36,7 @@ static enum err read_instance_usages(struct reader *r, struct buf *to)
         usage.cpu_ms = read_varint(r);
         usage.cpu = read_varint(r);
         usage.memory = read_varint(r);
+        usage.disk = has_disk ? read_varint(r) : 0;
         if (!reader_ok(r) || service.len == 0) {
             return ERR_BAD_INPUT;
         }
@@ -45,7 +46,8 @@ static enum err read_instance_usages(struct reader *r, struct buf *to)
     return ERR_OK;
 }
 
-void load_report_usage_receive(struct load_report *reporter, raft_node_id from, struct reader *r)
+void load_report_usage_receive(struct load_report *reporter, raft_node_id from, bool has_disk,
+                               struct reader *r)
 {
     struct node_usage usage = {.until_us = clk_uptime_us() + USAGE_KEPT_US};
     usage.machine.cpu = read_varint(r);
@@ -53,7 +55,7 @@ void load_report_usage_receive(struct load_report *reporter, raft_node_id from, 
     usage.machine.memory = read_varint(r);
     usage.machine.memory_total = read_varint(r);
     buf_init(&usage.instances, USAGE_INSTANCES_MAX * sizeof(struct instance_usage));
-    if (!reader_ok(r) || read_instance_usages(r, &usage.instances) != ERR_OK) {
+    if (!reader_ok(r) || read_instance_usages(r, has_disk, &usage.instances) != ERR_OK) {
         buf_done(&usage.instances);
         return;
     }
@@ -90,7 +92,8 @@ void load_report_usage_publish(struct load_report *reporter, const struct instan
     struct buf body;
     buf_init(&body, lanes_kind_info(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
-    write_u8(&w, LOAD_REPORT_USAGE);
+    const bool has_disk = node_level(reporter->controller.node) >= LEVEL_FOURTH;
+    write_u8(&w, has_disk ? LOAD_REPORT_USAGE_DISK : LOAD_REPORT_USAGE);
     write_machine_usage(reporter, &w);
     for (size_t i = 0; i < min_u64(count, USAGE_INSTANCES_MAX); i++) {
         write_blob(&w, bytes_of_str(instances[i].service));
@@ -100,6 +103,9 @@ void load_report_usage_publish(struct load_report *reporter, const struct instan
         write_varint(&w, instances[i].cpu_ms);
         write_varint(&w, instances[i].cpu);
         write_varint(&w, instances[i].memory);
+        if (has_disk) {
+            write_varint(&w, instances[i].disk);
+        }
     }
     controller_live_nodes_get(&reporter->controller, &live_nodes);
     for (size_t i = 0; i < live_nodes.count; i++) {
@@ -186,7 +192,9 @@ static enum err print_metric(const struct buf *instances, enum metric_id id, str
             TRY(buf_printf(to, "%" PRIu64 ".%03" PRIu64 "\n", it->cpu_ms / 1000,
                            it->cpu_ms % 1000));
         } else {
-            const uint64_t value = id == METRIC_INSTANCE_MEMORY ? it->memory : it->restarts;
+            const uint64_t value = id == METRIC_INSTANCE_MEMORY ? it->memory
+                                   : id == METRIC_INSTANCE_DISK ? it->disk
+                                                                : it->restarts;
             TRY(buf_printf(to, "%" PRIu64 "\n", value));
         }
     }
@@ -196,7 +204,7 @@ static enum err print_metric(const struct buf *instances, enum metric_id id, str
 static enum err print_usage_metrics(struct metrics_source *source, struct buf *to)
 {
     static const enum metric_id IDS[] = {METRIC_INSTANCE_CPU, METRIC_INSTANCE_MEMORY,
-                                         METRIC_INSTANCE_RESTARTS};
+                                         METRIC_INSTANCE_DISK, METRIC_INSTANCE_RESTARTS};
     struct load_report *reporter = CONTAINER_OF(source, struct load_report, usage_metrics);
     enum err err = ERR_OK;
     mutex_lock(&reporter->usage_lock);

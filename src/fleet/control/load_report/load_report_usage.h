@@ -1,4 +1,5 @@
-/* Keeps the actual CPU and memory use of all nodes and instances, for the API and the metrics.
+/* Keeps the actual CPU, memory and disk use of all nodes and instances, for the API and the
+ * metrics.
  *
  * While any service is deployed, each node measures itself and its instances every
  * LOAD_REPORT_USAGE_ROUNDS seconds, and sends the result to all reachable nodes. A result that is
@@ -22,7 +23,8 @@ struct instance_usage {
     uint32_t restarts;
     uint64_t cpu_ms; /* total CPU time */
     uint64_t cpu;    /* current use, in thousandths of a core */
-    uint64_t memory; /* in bytes */
+    uint64_t memory; /* in bytes, like `disk` */
+    uint64_t disk;
 };
 
 struct machine_usage {

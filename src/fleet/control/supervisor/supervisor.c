@@ -68,6 +68,9 @@ static void open_supervisor(struct controller *controller)
     supervisor_volumes_open(s);
     s->exec = (struct tunnel_handler){.kind = EXEC_TUNNEL_KIND, .open = supervisor_exec_open};
     tunnel_handler_add(s->deps.tunnels, &s->exec);
+    s->problem_source =
+        (struct problem_source){.name = "evictions", .collect = supervisor_collect_evictions};
+    problem_source_add(controller->node, &s->problem_source);
     supervisor_shims_open(s);
     supervisor_network_open(s);
     on_node_event(controller, NODE_EVENT_LAGGED);
@@ -106,6 +109,7 @@ static void close_supervisor(struct controller *controller)
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
     load_report_set_cpu_meter(s->deps.reporter, NULL, NULL);
     tunnel_handler_remove(s->deps.tunnels, &s->exec);
+    problem_source_remove(controller->node, &s->problem_source);
     supervisor_reports_close(s);
     supervisor_outputs_close(s);
     for (struct map_node *next = map_next(&s->instances, NULL); next != NULL;) {

@@ -438,6 +438,15 @@ static struct bytes list_writable_dirs(struct launch_context *launch)
     return buf_bytes(&launch->writable);
 }
 
+static uint64_t read_disk_reserve(const struct supervisor *s)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(s->controller.edge, status);
+    const uint64_t bytes = status->room.reserve_bytes;
+    mem_free(status);
+    return bytes;
+}
+
 static struct shim_spec build_shim_spec(struct launch_context *launch)
 {
     static const int signals[] = {
@@ -465,6 +474,9 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .socket_count = launch->socket_count,
         .limits = {m->limit.cpu, m->limit.cpu_max, m->limit.memory, m->limit.pids},
         .files = m->limit.files,
+        .disk_limit = m->limit.disk,
+        .disk_reserve = read_disk_reserve(it->supervisor),
+        .node_memory = it->supervisor->cfg.memory,
         .writable = list_writable_dirs(launch),
         .network_slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0,
         .when = SHIM_NEVER,

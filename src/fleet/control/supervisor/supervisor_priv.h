@@ -16,6 +16,7 @@
  *   supervisor_router.c         keeps the router (network/router.h) supplied with the plan
  *   supervisor_ports.c          port allocation
  *   supervisor_shims.c          the shims' status reports, and the data saved with each shim
+ *   supervisor_eviction.c       reports of instances that were stopped for their disk use
  *   supervisor_probe.c          readiness and liveness probes
  *   supervisor_registration.c   registration in the service registry
  *   supervisor_exec.c           `flotilla exec`
@@ -36,6 +37,7 @@
 #include "loop/loop_delay.h"
 #include "manifest/manifest_network.h"
 #include "place/place.h"
+#include "problem_monitor/problem_monitor.h"
 #include "shim/shim.h"
 #include "supervisor/supervisor.h"
 #include "supervisor/supervisor_ports.h"
@@ -47,7 +49,8 @@
 enum {
     SUPERVISED_MAPPED_MAX = MANIFEST_CONTAINER_PORTS_MAX,
     /* the limit below feature level 4, whose nodes ignore further ports in the registry */
-    SUPERVISED_MAPPED_THIRD = 32
+    SUPERVISED_MAPPED_THIRD = 32,
+    SUPERVISOR_EVICTIONS_KEPT = 16
 };
 
 /* Identifies an instance by its service name and number. */
@@ -211,6 +214,13 @@ struct supervisor_removal_check {
     int start_error; /* errno of the last attempt to start the monitor process */
 };
 
+/* The last eviction of one service's instances on this node. */
+struct recent_eviction {
+    struct supervised_key key;
+    struct err_note reason;
+    clk_ns until; /* when it is no longer listed as a problem */
+};
+
 /* A node's supervisor. It owns the instances, their ports and the connections to their shims. */
 struct supervisor {
     struct controller controller;
@@ -275,6 +285,9 @@ struct supervisor {
     struct loop_timer offer_timer;
 
     struct list outputs;
+
+    struct problem_source problem_source;
+    struct recent_eviction evictions[SUPERVISOR_EVICTIONS_KEPT];
 };
 
 /* supervisor.c */
@@ -381,6 +394,10 @@ void supervised_reset_for_new_shim(struct supervised_instance *it);
  * registry entry or its last report. */
 void supervised_restore_readiness(struct supervised_instance *it);
 void supervisor_measure_usage(void *supervisor);
+
+/* supervisor_eviction.c */
+void supervised_record_eviction(struct supervised_instance *it, struct bytes reason);
+enum err supervisor_collect_evictions(struct problem_source *source, struct problem_list *found);
 
 /* supervisor_probe.c */
 /* Marks a running instance as ready if that needs no active probe: either nothing has to be probed,

@@ -184,6 +184,9 @@ static void apply_shim_status(struct supervised_instance *it)
         it->memo.was_lost = true;
         supervised_reset_for_new_shim(it);
     } else if (is_new || processes[status->state] != before) {
+        if (status->is_evicted) {
+            supervised_record_eviction(it, status->text);
+        }
         it->starts = status->starts;
         it->is_adopted = before == LIFECYCLE_FOUND;
         lifecycle_set_process_state(&it->lifecycle, processes[status->state], is_new,
@@ -234,7 +237,8 @@ static struct instance_usage usage_of_shim(struct supervised_instance *it,
                                    .restarts = it->memo.restarts + status->restarts,
                                    .cpu_ms = status->cpu / CLK_MS(1),
                                    .cpu = it->usage_rate,
-                                   .memory = status->memory};
+                                   .memory = status->memory,
+                                   .disk = status->disk};
     memcpy(usage.service, it->key.name, sizeof(usage.service));
     return usage;
 }
@@ -354,6 +358,7 @@ void supervisor_shims_open(struct supervisor *s)
     const struct shim_manager_cfg cfg = {.loop = s->controller.loop,
                                          .dir = dir,
                                          .spawner = s->deps.spawner,
+                                         .node_memory = s->cfg.memory,
                                          .on_change = on_shim_changed,
                                          .on_probed = on_shim_probed,
                                          .on_warning = on_shims_warning,

@@ -95,6 +95,7 @@ struct manifest_limit {
     uint64_t memory;
     uint32_t pids;  /* maximum number of processes; 0 for no limit */
     uint32_t files; /* maximum open files of each process; 0 for the default */
+    uint64_t disk;  /* bytes that an instance's files and volumes may take; 0 for no limit */
 };
 
 struct manifest_place {

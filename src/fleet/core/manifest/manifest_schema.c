@@ -197,6 +197,7 @@ static const struct shape_field LIMIT_FIELDS[] = {
     {FIELD(_limit, memory, 3, SIZE), .least = MEMORY_MIN, .most = UINT64_C(1) << 46},
     {FIELD(_limit, pids, 4, COUNT), .least = 1, .most = 4 * 1024 * 1024},
     {THIRD(_limit, files, 5, COUNT), .least = 16, .most = 1024 * 1024 * 1024},
+    {FIELD(_limit, disk, 6, SIZE), .level = LEVEL_FOURTH, .least = 1024 * 1024, .most = UINT64_C(1) << 50},
 };
 static const struct shape LIMIT = SHAPE_OF(LIMIT_FIELDS);
 

@@ -4,6 +4,7 @@
 
 #include "artifact/artifact_priv.h"
 #include "file/file.h"
+#include "file_tree/file_tree.h"
 #include "mem/mem.h"
 
 #include <dirent.h>
@@ -18,6 +19,7 @@
 #include <unistd.h>
 
 #define SPACE_POLL_INTERVAL CLK_MS(100)
+#define CHECKSUMS_SUFFIX    ".sums"
 
 enum {
     WALK_FDS = 16,
@@ -60,6 +62,26 @@ static const char *format_temporary_path(const struct artifact_task *task,
     const size_t len = strlen(artifact_store_path(task, ARTIFACT_UNPACKED, dest));
     (void)snprintf(dest + len, ARTIFACT_STORE_PATH_MAX - len, ".tmp");
     return dest;
+}
+
+/* An unpacked directory and its checksums. */
+struct unpacked_paths {
+    char directory[ARTIFACT_STORE_PATH_MAX];
+    char checksums[ARTIFACT_STORE_PATH_MAX + sizeof(CHECKSUMS_SUFFIX)];
+    struct file_tree tree;
+};
+
+static const struct file_tree *format_unpacked_paths(const struct artifact_task *task,
+                                                     bool is_temporary, struct unpacked_paths *dest)
+{
+    const char *directory = is_temporary
+                                ? format_temporary_path(task, dest->directory)
+                                : artifact_store_path(task, ARTIFACT_UNPACKED, dest->directory);
+    const size_t len = strlen(directory);
+    memcpy(dest->checksums, directory, len);
+    memcpy(dest->checksums + len, CHECKSUMS_SUFFIX, sizeof(CHECKSUMS_SUFFIX));
+    dest->tree = (struct file_tree){AT_FDCWD, directory, dest->checksums};
+    return &dest->tree;
 }
 
 /* ---- disk operations ------------------------------------------------------------------------- */
@@ -271,25 +293,54 @@ static enum err unpack_and_sync(struct artifact_task *task, int from_fd, const c
         chmod(scratch, 0755) == 0 &&
         (entries > SINGLE_SYNCS_MAX ? sync_path(scratch, syncfs)
                                     : nftw(scratch, sync_tree_entry, WALK_FDS, FTW_PHYS) == 0);
-    return synced ? rename_durably(task, scratch, ARTIFACT_UNPACKED)
-                  : artifact_errno_error(scratch, &task->note);
+    return synced ? ERR_OK : artifact_errno_error(scratch, &task->note);
 }
 
-enum err artifact_store_unpack(struct artifact_task *task)
+/* The checksums are not synced: if a crash loses them, a repair writes them again. */
+static enum err unpack_or_repair(struct artifact_task *task, bool repairs)
 {
+    const struct file_tree_scan scan = {0, task->progress, -1, &task->note};
     char path[ARTIFACT_STORE_PATH_MAX];
+    struct unpacked_paths paths[2];
+    const struct file_tree *tree = format_unpacked_paths(task, false, &paths[0]);
+    const struct file_tree *fresh = format_unpacked_paths(task, true, &paths[1]);
     TRY(create_store_directory(task, ARTIFACT_UNPACKED));
     int fd = open(artifact_store_path(task, ARTIFACT_PACKED, path), O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         return artifact_errno_error(path, &task->note);
     }
-    remove_tree(format_temporary_path(task, path));
-    enum err err = unpack_and_sync(task, fd, path);
+    remove_tree(fresh->directory);
+    enum err err = unpack_and_sync(task, fd, fresh->directory);
     (void)close(fd);
-    if (err != ERR_OK) {
-        remove_tree(path);
+    if (err == ERR_OK) {
+        err = file_tree_record(fresh, &scan);
     }
+    if (err == ERR_OK && repairs) {
+        err = file_tree_repair(tree, fresh, &scan);
+    } else if (err == ERR_OK) {
+        (void)rename(fresh->checksums, tree->checksums);
+        err = rename_durably(task, fresh->directory, ARTIFACT_UNPACKED);
+    }
+    remove_tree(fresh->directory);
+    (void)unlink(fresh->checksums);
     return err;
+}
+
+enum err artifact_store_unpack(struct artifact_task *task)
+{
+    return unpack_or_repair(task, false);
+}
+
+enum err artifact_store_repair(struct artifact_task *task)
+{
+    return unpack_or_repair(task, true);
+}
+
+enum err artifact_store_scrub(struct artifact_task *task)
+{
+    const struct file_tree_scan scan = {task->scrub_bytes_per_s, task->progress, -1, &task->note};
+    struct unpacked_paths paths;
+    return file_tree_verify(format_unpacked_paths(task, false, &paths), &scan);
 }
 
 void artifact_store_remove(const struct artifact_task *task, enum artifact_form form)
@@ -301,6 +352,8 @@ void artifact_store_remove(const struct artifact_task *task, enum artifact_form 
         (void)unlink(path);
         return;
     }
+    struct unpacked_paths paths;
+    (void)unlink(format_unpacked_paths(task, false, &paths)->checksums);
     remove_tree(format_temporary_path(task, scratch));
     /* Rename the directory before deleting it, so that a half-deleted tree never appears under the
      * final name. */
@@ -334,7 +387,7 @@ static enum err list_stored_artifacts(const struct artifact_store *store, enum a
             found(self, &hash, form, 0);
         } else if (*end == '\0' || strcmp(end, ".0.part") == 0) {
             found(self, &hash, *end == '\0' ? form : ARTIFACT_PARTIAL, (uint64_t)seen.st_size);
-        } else {
+        } else if (strcmp(end, CHECKSUMS_SUFFIX) != 0) {
             (void)snprintf(path, sizeof(path), "%s/%s", home, entry->d_name);
             remove_tree(path);
         }

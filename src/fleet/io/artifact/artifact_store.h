@@ -3,6 +3,7 @@
  *   artifacts/HASH           complete, verified and synced
  *   artifacts/HASH.N.part    being received: from another node if N = 0, otherwise by upload
  *   releases/HASH/           unpacked, complete and synced
+ *   releases/HASH.sums       the checksums of its files (file_tree.h)
  *   releases/HASH.tmp/       being unpacked or removed
  *   shims/layers/HASH/       unpacked as a layer of an image; only root changes it (layers.h)
  *
@@ -35,7 +36,8 @@ struct artifact_task {
     clk_ns space_timeout; /* how long a write waits for space to be freed before it fails */
     /* counts the bytes processed; if it is cancelled, the call returns ERR_CANCELED */
     struct progress *progress;
-    uint64_t modified_ms; /* for artifact_store_unpack; see struct artifact_unpack_options */
+    uint64_t modified_ms;       /* for artifact_store_unpack; see struct artifact_unpack_options */
+    uint64_t scrub_bytes_per_s; /* the rate at which an unpacked form is verified */
     struct err_note note;
     /* total size of the artifact; set by artifact_store_commit, artifact_store_verify and
      * artifact_store_read */
@@ -87,6 +89,11 @@ ERR_CHECKED enum err artifact_store_read(struct artifact_task *task, uint64_t of
 /* Unpacks the artifact into releases/HASH. Returns the same errors as artifact_unpack, but leaves
  * nothing behind on failure. */
 ERR_CHECKED enum err artifact_store_unpack(struct artifact_task *task);
+/* Verifies releases/HASH, with the errors of file_tree_verify. */
+ERR_CHECKED enum err artifact_store_scrub(struct artifact_task *task);
+/* Unpacks the artifact again, and repairs releases/HASH with it. Returns the results of
+ * file_tree_repair, and the errors of artifact_store_unpack. */
+ERR_CHECKED enum err artifact_store_repair(struct artifact_task *task);
 /* Removes the given form of the artifact, which must not be ARTIFACT_LAYER. Errors are ignored, and
  * the file or directory need not exist. */
 void artifact_store_remove(const struct artifact_task *task, enum artifact_form form);

@@ -77,6 +77,10 @@ static uint64_t clamp_value(uint64_t value, uint64_t low, uint64_t high)
 
 static bool limit_memory(const char *dir, bool unified, uint64_t bytes)
 {
+    /* Version 1 rejects a limit above that of memory and swap together. */
+    if (!unified && bytes > cgroup_read_counter(dir, "memory.limit_in_bytes", NULL)) {
+        (void)cgroup_write_file(dir, "memory.memsw.limit_in_bytes", "-1");
+    }
     if (!cgroup_write_file(dir, unified ? "memory.max" : "memory.limit_in_bytes", "%" PRIu64,
                            bytes)) {
         return false;
@@ -227,11 +231,19 @@ void cgroup_remove(struct cgroup *group)
     cgroup_close(group);
 }
 
+void cgroup_remove_if_empty(struct cgroup *group)
+{
+    for (int part = 0; part < CGROUP_CONTROLLERS; part++) {
+        if (group->paths[part] != NULL) {
+            (void)rmdir(group->paths[part]);
+        }
+    }
+    cgroup_close(group);
+}
+
 /* ---- usage ----------------------------------------------------------------------------------- */
 
-/* Returns the number that follows `key` in a file of "key number" lines, or 0 if it is missing. If
- * `key` is NULL, the file holds a single number. */
-static uint64_t read_counter(const char *dir, const char *name, const char *key)
+uint64_t cgroup_read_counter(const char *dir, const char *name, const char *key)
 {
     struct buf text;
     uint64_t number = 0;
@@ -250,23 +262,25 @@ static uint64_t read_counter(const char *dir, const char *name, const char *key)
 clk_ns cgroup_cpu_time(const struct cgroup *group)
 {
     const char *dir = group->paths[CGROUP_CPU_TIME];
-    return group->unified[CGROUP_CPU_TIME] ? CLK_US(read_counter(dir, "cpu.stat", "usage_usec"))
-                                           : read_counter(dir, "cpuacct.usage", NULL);
+    return group->unified[CGROUP_CPU_TIME]
+               ? CLK_US(cgroup_read_counter(dir, "cpu.stat", "usage_usec"))
+               : cgroup_read_counter(dir, "cpuacct.usage", NULL);
 }
 
 uint64_t cgroup_memory_usage(const struct cgroup *group)
 {
     const char *dir = group->paths[CGROUP_MEMORY];
     bool unified = group->unified[CGROUP_MEMORY];
-    uint64_t all = read_counter(dir, unified ? "memory.current" : "memory.usage_in_bytes", NULL);
+    uint64_t all =
+        cgroup_read_counter(dir, unified ? "memory.current" : "memory.usage_in_bytes", NULL);
     uint64_t idle =
-        read_counter(dir, "memory.stat", unified ? "inactive_file" : "total_inactive_file");
+        cgroup_read_counter(dir, "memory.stat", unified ? "inactive_file" : "total_inactive_file");
     return all > idle ? all - idle : 0;
 }
 
 uint64_t cgroup_oom_kills(const struct cgroup *group)
 {
-    return read_counter(group->paths[CGROUP_MEMORY],
-                        group->unified[CGROUP_MEMORY] ? "memory.events" : "memory.oom_control",
-                        "oom_kill");
+    return cgroup_read_counter(
+        group->paths[CGROUP_MEMORY],
+        group->unified[CGROUP_MEMORY] ? "memory.events" : "memory.oom_control", "oom_kill");
 }

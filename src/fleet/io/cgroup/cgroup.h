@@ -2,7 +2,8 @@
  *
  * The calls block, but only on virtual files, never on a disk. Sources: cgroups(7) and the kernel's
  * admin-guide/cgroup-v2. Each controller is used from whichever cgroup version provides it. A new
- * group is created directly below this process's own group.
+ * group is created below this process's own group. The instances of a node share a parent group
+ * there, which limits their total memory, and has as much CPU weight as the server alone.
  *
  * In version 2, a group that contains processes cannot enable controllers for its children. So if
  * all processes in this process's group belong to Flotilla, they are moved into the child group
@@ -44,6 +45,8 @@ struct cgroup {
 /* Creates the cgroup `name`, or opens it if it exists, with whichever controllers are available
  * (possibly none). `proc` is the mount point of procfs, normally "/proc". */
 void cgroup_open(struct cgroup *group, const char *proc, const char *name);
+/* Like cgroup_open, for a child of `parent`. */
+void cgroup_open_child(struct cgroup *group, const struct cgroup *parent, const char *name);
 /* Frees the handle. The cgroup itself continues to exist. */
 void cgroup_close(struct cgroup *group);
 bool cgroup_has_controller(const struct cgroup *group, enum cgroup_controller part);
@@ -62,6 +65,18 @@ bool cgroup_kill(const struct cgroup *group);
 /* Kills the group's processes, waits up to a few seconds for the group to become empty, removes the
  * group and frees the handle. */
 void cgroup_remove(struct cgroup *group);
+
+/* Removes the group if it has no children, and frees the handle. */
+void cgroup_remove_if_empty(struct cgroup *group);
+
+/* Returns the memory in bytes that the instances in `parent` may use together: the machine's
+ * `machine_bytes` or the lowest limit of the groups above, less a reserve for the server and the
+ * system. */
+uint64_t cgroup_memory_for_services(const struct cgroup *parent, uint64_t machine_bytes);
+/* Returns the bytes of the group and its children that the kernel cannot reclaim without swap. */
+uint64_t cgroup_unreclaimable_memory(const struct cgroup *group);
+/* Returns the highest cgroup_unreclaimable_memory of the children that have no memory limit. */
+uint64_t cgroup_largest_unlimited_child(const struct cgroup *parent);
 
 /* Returns the CPU time that the group has used, or 0 if CPU accounting is unavailable. */
 clk_ns cgroup_cpu_time(const struct cgroup *group);

@@ -177,7 +177,8 @@ static void open_controller(struct cgroup *group, const struct proc_cgroup_info 
         return;
     }
     (void)snprintf(path, sizeof(path), "%s/%s", home, name);
-    if (mkdir(path, 0755) == 0 || (errno == EEXIST && access(path, W_OK) == 0)) {
+    if (mkdir(path, 0755) == 0 ||
+        (errno == EEXIST && (access(path, W_OK) == 0 || errno == ENOENT))) {
         group->paths[part] = mem_strdup(path);
     }
 }
@@ -193,6 +194,27 @@ void cgroup_open(struct cgroup *group, const char *proc, const char *name)
     }
     buf_done(&lists.own);
     buf_done(&lists.mounts);
+}
+
+void cgroup_open_child(struct cgroup *group, const struct cgroup *parent, const char *name)
+{
+    *group = (struct cgroup){0};
+    for (int part = 0; part < CGROUP_CONTROLLERS; part++) {
+        const char *home = parent->paths[part];
+        const char *controller = parent->unified[part] ? CONTROLLERS[part][1] : "";
+        char path[PATH_MAX + NAME_MAX];
+        group->unified[part] = parent->unified[part];
+        if (home == NULL) {
+            continue;
+        }
+        (void)snprintf(path, sizeof(path), "%s/%s", home, name);
+        /* The child is created first, because it keeps other processes from removing the parent. */
+        if ((mkdir(path, 0755) == 0 || errno == EEXIST) &&
+            (controller[0] == '\0' ||
+             cgroup_write_file(home, "cgroup.subtree_control", "+memory +%s", controller))) {
+            group->paths[part] = mem_strdup(path);
+        }
+    }
 }
 
 void cgroup_close(struct cgroup *group)

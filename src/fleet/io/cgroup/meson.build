@@ -1,1 +1,1 @@
-io_sources += files('cgroup.c', 'cgroup_hierarchy.c')
+io_sources += files('cgroup.c', 'cgroup_hierarchy.c', 'cgroup_memory.c')

@@ -119,10 +119,15 @@ void container_remove_tree(const char *path)
     }
 }
 
+void container_format_files_path(const char *tag, char dest[PATH_MAX])
+{
+    (void)snprintf(dest, PATH_MAX, CONTAINER_FILES "/%s", tag);
+}
+
 void container_remove_files(const char *tag)
 {
     char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), CONTAINER_FILES "/%s", tag);
+    container_format_files_path(tag, path);
     container_remove_tree(path);
 }
 

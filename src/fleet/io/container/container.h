@@ -82,6 +82,9 @@ ERR_CHECKED enum err container_start(const struct container *container,
  * stays in the caller's process group. It inherits $TERM. Failures are written to standard
  * error. */
 _Noreturn void container_exec(const struct container *container, int init, char *const *argv);
+/* Writes to `dest` the path of the directory with all files that a container has written, except
+ * for its volumes. */
+void container_format_files_path(const char *tag, char dest[PATH_MAX]);
 /* Removes the files of a container that has no processes any more, if it has any. */
 void container_remove_files(const char *tag);
 

@@ -3,6 +3,7 @@
  *   DATA/shims/layers/          belongs to root; the server may only list it
  *     DIGEST/fs/                the layer's files
  *     DIGEST/implied            the directories that the archive omits, each followed by NUL
+ *     DIGEST/sums               the checksums of the layer's files (file_tree.h)
  *     DIGEST.tmp/               being unpacked or removed
  *
  * All calls block, and need root. `home` is a descriptor of the shims' directory.

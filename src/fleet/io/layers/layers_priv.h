@@ -11,6 +11,7 @@
 #define LAYERS_DIR_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 #define LAYERS_FILES     "fs"
 #define LAYERS_IMPLIED   "implied"
+#define LAYERS_CHECKSUMS "sums"
 /* the extended attribute that marks a directory which is listed in LAYERS_IMPLIED */
 #define LAYERS_IMPLIED_MARK "trusted.flotilla.implied"
 #define LAYERS_OPAQUE_MARK  "trusted.overlay.opaque"

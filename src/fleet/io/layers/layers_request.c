@@ -1,16 +1,19 @@
-/* Implements both ends of a request to unpack or remove a layer. See layers_request.h.
+/* Implements both ends of a request that concerns a layer. See layers_request.h.
  *
- *   request    action u8 | digest | free bytes to leave u64 | time to wait for them u64
- *   response   index into RESULTS u8 | error text
+ *   request    action u8 | digest | free bytes to leave u64 | time to wait for them u64 |
+ *              bytes per second for verifying u64
+ *   response   index into RESULTS u8 | error text, or the number of bytes that were verified
  *
  * Fields are only added, at the end. */
 #include "layers/layers_request.h"
 
 #include "cgroup/cgroup.h"
+#include "file_tree/file_tree.h"
 #include "layers/layers_priv.h"
 #include "text/text.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -21,12 +24,14 @@
 #include <unistd.h>
 
 enum {
-    REQUEST_BYTES = 1 + ARTIFACT_HASH_BYTES + 2 * sizeof(uint64_t),
+    AT_RATE = 1 + ARTIFACT_HASH_BYTES + 2 * sizeof(uint64_t), /* an earlier request ends here */
+    REQUEST_BYTES = AT_RATE + sizeof(uint64_t),
     CANCEL_CHECK_MS = 100
 };
 
 /* Other errors are sent as the first entry. */
-static const enum err RESULTS[] = {ERR_IO, ERR_OK, ERR_CORRUPT, ERR_BAD_INPUT, ERR_NO_SPACE};
+static const enum err RESULTS[] = {ERR_IO,        ERR_OK,       ERR_CORRUPT,
+                                   ERR_BAD_INPUT, ERR_NO_SPACE, ERR_MISMATCH};
 
 enum err layers_send_request(int socket, enum layers_action action, struct artifact_task *task)
 {
@@ -34,6 +39,7 @@ enum err layers_send_request(int socket, enum layers_action action, struct artif
     memcpy(packet + 1, task->hash.bytes, ARTIFACT_HASH_BYTES);
     put_u64(packet + 1 + ARTIFACT_HASH_BYTES, task->min_free_bytes);
     put_u64(packet + 1 + ARTIFACT_HASH_BYTES + sizeof(uint64_t), task->space_timeout);
+    put_u64(packet + AT_RATE, task->scrub_bytes_per_s);
     /* If this fails, the other end is closed, which recv reports below. */
     (void)send(socket, packet, REQUEST_BYTES, MSG_NOSIGNAL);
     while (poll(&(struct pollfd){socket, POLLIN, 0}, 1, CANCEL_CHECK_MS) != 1) {
@@ -47,6 +53,11 @@ enum err layers_send_request(int socket, enum layers_action action, struct artif
                             "the spawner did not respond; it may be from before the last upgrade. "
                             "Restart the server once (systemctl restart flotilla); services keep "
                             "running");
+    }
+    uint64_t bytes = 0;
+    if (action == LAYERS_VERIFY &&
+        text_parse_u64(bytes_of(packet + 1, (size_t)len - 1), &bytes) == ERR_OK) {
+        progress_add(task->progress, bytes);
     }
     return err_note_set(&task->note, RESULTS[packet[0]], "%.*s", (int)len - 1,
                         (const char *)packet + 1);
@@ -81,12 +92,30 @@ static enum err remove_layer(int store, const char *name, char *scratch, struct 
     return err;
 }
 
+static enum err verify_layer(const char *name, int server, struct artifact_task *task)
+{
+    const struct file_tree tree = {open(name, LAYERS_DIR_FLAGS), LAYERS_FILES, LAYERS_CHECKSUMS};
+    const struct file_tree_scan scan = {task->scrub_bytes_per_s, task->progress, server, NULL};
+    const enum err err = file_tree_verify(&tree, &scan);
+    layers_close_fd(tree.parent);
+    return err_note_set(&task->note, err, "%" PRIu64, (uint64_t)task->progress->bytes);
+}
+
+static enum err repair_layer(const char *name, const struct file_tree *fresh,
+                             const struct file_tree_scan *scan)
+{
+    const struct file_tree tree = {open(name, LAYERS_DIR_FLAGS), LAYERS_FILES, LAYERS_CHECKSUMS};
+    const enum err err = renameat(fresh->parent, LAYERS_IMPLIED, tree.parent, LAYERS_IMPLIED) == 0
+                             ? file_tree_repair(&tree, fresh, scan)
+                             : layers_errno_error(name, scan->note);
+    layers_close_fd(tree.parent);
+    return err;
+}
+
+/* Unpacks the layer. If it exists already, repairs it with the new copy. */
 static enum err add_layer(int store, const char *name, char *scratch, const int *fds,
                           struct artifact_task *task)
 {
-    if (access(name, F_OK) == 0) {
-        return ERR_OK;
-    }
     TRY(artifact_store_check_hash(task, fds[LAYERS_FD_ARCHIVE]));
     const int dir = mkdir(scratch, 0700) == 0 ? open(scratch, LAYERS_DIR_FLAGS) : -1;
     enum err err = dir < 0
@@ -99,7 +128,17 @@ static enum err add_layer(int store, const char *name, char *scratch, const int 
         layers_close_fd(dir);
         return layers_errno_error(LAYERS_DIR, &task->note);
     }
-    if (err == ERR_OK && (syncfs(dir) != 0 || rename(scratch, name) != 0 || fsync(store) != 0)) {
+    const struct file_tree fresh = {dir, LAYERS_FILES, LAYERS_CHECKSUMS};
+    const struct file_tree_scan scan = {0, task->progress, -1, &task->note};
+    if (err == ERR_OK) {
+        err = file_tree_record(&fresh, &scan);
+    }
+    if (err == ERR_OK && syncfs(dir) != 0) {
+        err = layers_errno_error(name, &task->note);
+    }
+    if (err == ERR_OK && access(name, F_OK) == 0) {
+        err = repair_layer(name, &fresh, &scan);
+    } else if (err == ERR_OK && (rename(scratch, name) != 0 || fsync(store) != 0)) {
         err = layers_errno_error(name, &task->note);
     }
     layers_close_fd(dir);
@@ -120,13 +159,16 @@ static void prepare_cgroups(void)
 
 /* Holds a lock for the digest meanwhile, because the request of a server that has just been killed
  * may still be in progress. */
-static enum err add_or_remove_layer(int store, uint8_t action, const int *fds,
-                                    struct artifact_task *task)
+static enum err run_layer_action(int store, uint8_t action, const int *fds,
+                                 struct artifact_task *task)
 {
     char name[ARTIFACT_NAME_MAX];
     char scratch[ARTIFACT_NAME_MAX + sizeof(".tmp")];
     struct flock range = {.l_type = F_WRLCK, .l_start = get_u32(task->hash.bytes) / 2, .l_len = 1};
     (void)snprintf(scratch, sizeof(scratch), "%s.tmp", artifact_format_name(&task->hash, name));
+    if (action == LAYERS_VERIFY) { /* takes long, and changes nothing, so it holds no lock */
+        return fchdir(store) == 0 ? verify_layer(name, fds[LAYERS_FD_SOCKET], task) : ERR_IO;
+    }
     const int lock = openat(store, ".lock", O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (lock < 0 || fcntl(lock, F_SETLKW, &range) != 0 || fchdir(store) != 0) {
         layers_close_fd(lock);
@@ -134,8 +176,12 @@ static enum err add_or_remove_layer(int store, uint8_t action, const int *fds,
     }
     prepare_cgroups();
     remove_layer_tree(scratch);
-    const enum err err = action == LAYERS_UNPACK ? add_layer(store, name, scratch, fds, task)
-                                                 : remove_layer(store, name, scratch, &task->note);
+    enum err err = ERR_OK;
+    if (action == LAYERS_REMOVE) {
+        err = remove_layer(store, name, scratch, &task->note);
+    } else if (action == LAYERS_REPAIR || access(name, F_OK) != 0) {
+        err = add_layer(store, name, scratch, fds, task);
+    }
     layers_close_fd(lock);
     return err;
 }
@@ -149,12 +195,12 @@ static bool has_owner_and_type(int fd, uid_t owner, mode_t type)
 static enum err handle_layer_request(uid_t owner, const int *fds, size_t fd_count,
                                      struct artifact_task *task)
 {
-    uint8_t request[REQUEST_BYTES];
+    uint8_t request[REQUEST_BYTES] = {0};
     int store = -1;
-    if (recv(fds[LAYERS_FD_SOCKET], request, sizeof(request), 0) != REQUEST_BYTES ||
-        request[0] > LAYERS_REMOVE || fd_count <= LAYERS_FD_HOME ||
+    if (recv(fds[LAYERS_FD_SOCKET], request, sizeof(request), 0) < AT_RATE ||
+        request[0] > LAYERS_REPAIR || fd_count <= LAYERS_FD_HOME ||
         !has_owner_and_type(fds[LAYERS_FD_HOME], owner, S_IFDIR) ||
-        (request[0] == LAYERS_UNPACK &&
+        ((request[0] == LAYERS_UNPACK || request[0] == LAYERS_REPAIR) &&
          (fd_count < LAYERS_FDS || !has_owner_and_type(fds[LAYERS_FD_ARCHIVE], owner, S_IFREG)))) {
         return err_note_set(&task->note, ERR_IO,
                             "the spawner rejected the request. Check that the server's user owns "
@@ -167,12 +213,13 @@ static enum err handle_layer_request(uid_t owner, const int *fds, size_t fd_coun
     memcpy(task->hash.bytes, request + 1, ARTIFACT_HASH_BYTES);
     task->min_free_bytes = get_u64(request + 1 + ARTIFACT_HASH_BYTES);
     task->space_timeout = get_u64(request + 1 + ARTIFACT_HASH_BYTES + sizeof(uint64_t));
+    task->scrub_bytes_per_s = get_u64(request + AT_RATE);
     if (mkdirat(fds[LAYERS_FD_HOME], LAYERS_DIR, 0755) != 0 && errno != EEXIST) {
         return layers_errno_error("cannot create shims/" LAYERS_DIR " in the data directory",
                                   &task->note);
     }
     TRY(layers_open_store(fds[LAYERS_FD_HOME], &store, &task->note));
-    const enum err err = add_or_remove_layer(store, request[0], fds, task);
+    const enum err err = run_layer_action(store, request[0], fds, task);
     layers_close_fd(store);
     return err;
 }
@@ -184,7 +231,7 @@ void layers_serve_request(uid_t owner, const int *fds, size_t fd_count)
     struct artifact_task task = {.store = &here, .progress = &progress};
     uint8_t response[ERR_NOTE_MAX] = {0};
     const enum err err = handle_layer_request(owner, fds, fd_count, &task);
-    const size_t len = err == ERR_OK ? 0 : strlen(task.note.text);
+    const size_t len = strlen(task.note.text);
     for (size_t i = 0; i < COUNT_OF(RESULTS); i++) {
         response[0] = RESULTS[i] == err ? (uint8_t)i : response[0];
     }

@@ -1,4 +1,4 @@
-/* Lets the server have a layer unpacked or removed by root. See layers.h.
+/* Lets the server have a layer unpacked, verified, repaired or removed by root. See layers.h.
  *
  * The server passes the spawner a socket, the shims' directory and, for unpacking, the layer's
  * archive. A child of the spawner reads one request from the socket and sends one response. If the
@@ -13,13 +13,15 @@
 /* These values are exchanged between different versions of Flotilla and must not change. */
 enum layers_action {
     LAYERS_UNPACK,
-    LAYERS_REMOVE
+    LAYERS_REMOVE,
+    LAYERS_VERIFY, /* has the results of file_tree_verify */
+    LAYERS_REPAIR  /* unpacks the layer again; also has the results of file_tree_repair */
 };
 
 enum layers_request_fd {
     LAYERS_FD_SOCKET,
     LAYERS_FD_HOME,
-    LAYERS_FD_ARCHIVE, /* only for LAYERS_UNPACK */
+    LAYERS_FD_ARCHIVE, /* only for LAYERS_UNPACK and LAYERS_REPAIR */
     LAYERS_FDS
 };
 

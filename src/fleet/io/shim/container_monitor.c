@@ -204,7 +204,7 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
     pid_t init = 0;
     (void)sigfillset(&all);
     (void)prctl(PR_SET_NAME, "flotilla-keeper");
-    launch_reset_process();
+    launch_reset_process(context);
     if (sigprocmask(SIG_SETMASK, &all, NULL) != 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 ||
         setpgid(0, 0) != 0 || dup2(launch->output[SHIM_STDOUT], STDOUT_FILENO) < 0 ||
         dup2(launch->output[SHIM_STDERR], STDERR_FILENO) < 0) {

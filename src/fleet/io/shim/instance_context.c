@@ -6,6 +6,7 @@
 
 #include "file/file.h"
 #include "mem/mem.h"
+#include "process/machine.h"
 #include "text/text.h"
 
 #include <dirent.h>
@@ -21,6 +22,10 @@
 
 /* In-memory file system for secret files. Its path is the same for all processes of an instance. */
 #define FILES_HOME "/dev/shm/"
+
+enum {
+    CGROUP_TRIES = 8
+};
 
 static enum err read_spec(struct instance_context *context, const struct wire_fds *fds,
                           struct err_note *note)
@@ -176,11 +181,49 @@ static enum err write_secret_files(const struct instance_context *context, struc
 
 /* ---- setup and cleanup ----------------------------------------------------------------------- */
 
+/* Opens the instance's cgroup and its parent. Several nodes may share a cgroup, so the parent is
+ * named after the shims' directory, which is the working directory. The last instance to end
+ * removes the parent, possibly between the two steps. */
+static void open_cgroups(struct cgroup *parent, struct cgroup *group, const char *tag)
+{
+    char name[64];
+    struct stat home = {0};
+    (void)stat(".", &home);
+    (void)snprintf(name, sizeof(name), "flotilla.services.%jx-%jx", (uintmax_t)home.st_dev,
+                   (uintmax_t)home.st_ino);
+    bool is_complete = false;
+    for (int i = 0; i < CGROUP_TRIES && !is_complete; i++) {
+        cgroup_close(parent);
+        cgroup_close(group);
+        cgroup_open(parent, "/proc", name);
+        cgroup_open_child(group, parent, tag);
+        is_complete = true;
+        for (enum cgroup_controller part = 0; part < CGROUP_CONTROLLERS; part++) {
+            is_complete &=
+                cgroup_has_controller(parent, part) == cgroup_has_controller(group, part);
+        }
+    }
+}
+
+static void limit_node_memory(struct instance_context *context)
+{
+    const struct cgroup *parent = &context->services_cgroup;
+    const uint64_t given = context->spec.node_memory;
+    struct machine_resources machine;
+    process_machine_resources("/", &machine);
+    const uint64_t available = cgroup_memory_for_services(parent, machine.memory_bytes);
+    const struct cgroup_limits limits = {.memory =
+                                             given > 0 ? min_u64(given, available) : available};
+    /* Version 1 rejects a limit below the current use. The memory guard then enforces it. */
+    (void)cgroup_apply_limits(parent, &limits);
+    context->node_memory = cgroup_has_controller(parent, CGROUP_MEMORY) ? limits.memory : 0;
+}
+
 enum err instance_context_apply_limits(struct instance_context *context, struct err_note *note)
 {
     struct cgroup *group = &context->cgroup;
-    cgroup_close(group);
-    cgroup_open(group, "/proc", context->tag);
+    open_cgroups(&context->services_cgroup, group, context->tag);
+    limit_node_memory(context);
     bool has_cpu =
         cgroup_has_controller(group, CGROUP_CPU) && cgroup_has_controller(group, CGROUP_PIDS);
     context->missing_features |=
@@ -230,9 +273,11 @@ enum err instance_context_init(struct instance_context *context,
 
 void instance_clean_up(const char *tag)
 {
-    struct cgroup group;
-    cgroup_open(&group, "/proc", tag);
+    struct cgroup parent = {0};
+    struct cgroup group = {0};
+    open_cgroups(&parent, &group, tag);
     cgroup_remove(&group);
+    cgroup_remove_if_empty(&parent);
     remove_secret_files(tag);
     state_directory_remove(tag);
     container_remove_files(tag);

@@ -264,6 +264,7 @@ static void measure_usage(struct instance_runner *runner)
     status->cpu = cpu > status->cpu ? cpu : status->cpu;
     status->memory =
         cgroup_has_controller(group, CGROUP_MEMORY) ? cgroup_memory_usage(group) : memory;
+    status->disk = runner->disk.bytes;
     status->measured = shim_boot_clock();
     runner->is_unreported = true;
 }
@@ -290,6 +291,12 @@ void runner_apply_control(struct instance_runner *runner, const struct wire_cont
         own->measure = control->measure;
         measure_usage(runner);
     }
+    if (control->node_memory != runner->context.spec.node_memory &&
+        runner->status.state < SHIM_ENDED) {
+        runner->context.spec.node_memory = control->node_memory;
+        enum err err = instance_context_apply_limits(&runner->context, NULL);
+        (void)err; /* on failure the instance keeps its current limits */
+    }
     spool_acknowledge(&runner->spool, control->acknowledged);
 }
 
@@ -299,7 +306,9 @@ static void finish_instance(struct instance_runner *runner, enum shim_state stat
 {
     measure_usage(runner);
     runner->status.memory = 0;
+    file_tree_close(&runner->disk.walk);
     cgroup_close(&runner->context.cgroup);
+    cgroup_close(&runner->context.services_cgroup);
     (void)launch_leave_pid_namespace();
     instance_clean_up(runner->context.tag);
     volumes_detach(&runner->context);
@@ -319,10 +328,38 @@ static void give_up_instance(struct instance_runner *runner, const char *why)
     finish_instance(runner, SHIM_GIVEN_UP);
 }
 
+/* Adds a line to the instance's output, where its owner looks for the cause of an exit. */
+static void log_guard_decision(struct instance_runner *runner, const char *text)
+{
+    char line[sizeof("flotilla: ") + ERR_NOTE_MAX];
+    (void)snprintf(line, sizeof(line), "flotilla: %s", text);
+    on_stream_line(&runner->streams[SHIM_STDERR].lines, bytes_of_str(line));
+    spool_flush(&runner->spool);
+}
+
+/* Gives up on an instance that has no processes, and deletes all its files but its volumes. */
+static void evict_instance(struct instance_runner *runner)
+{
+    (void)launch_leave_pid_namespace();
+    state_remove_temporary_files(&runner->context.user);
+    runner->status.is_evicted = true;
+    finish_instance(runner, SHIM_GIVEN_UP);
+    int home = open(".", FILE_TREE_DIR_FLAGS);
+    disk_guard_release_spare(home);
+    wire_close_fd(&home);
+    log_guard_decision(runner, runner->eviction.text);
+    buf_clear(&runner->text);
+    output_tail_append(&runner->text, bytes_of_str(runner->eviction.text));
+}
+
 static void start_run(struct instance_runner *runner)
 {
     struct shim_status *status = &runner->status;
     struct err_note note;
+    if (disk_guard_admit(&runner->disk, &runner->context, &runner->eviction) != ERR_OK) {
+        evict_instance(runner);
+        return;
+    }
     const struct launch_options launch = {
         .command = runner->context.spec.command,
         .output = {runner->streams[0].pipe[1], runner->streams[1].pipe[1]},
@@ -440,6 +477,10 @@ static void on_run_finished(struct instance_runner *runner)
     spool_flush(&runner->spool);
     runner_read_notify(runner);
     status->pid = 0;
+    if (runner->eviction.text[0] != '\0') {
+        evict_instance(runner);
+        return;
+    }
     bool succeeded = status->cause == SHIM_EXITED && status->exit_code == 0;
     if (runner->control.stop || spec->when == SHIM_NEVER ||
         (spec->when == SHIM_ON_FAILURE && succeeded)) {
@@ -483,6 +524,27 @@ void runner_reap_children(struct instance_runner *runner)
     }
 }
 
+static void stop_run_at_once(struct instance_runner *runner, enum shim_exit_cause cause)
+{
+    enter_stopping_state(runner);
+    runner->cause = cause;
+    runner->until = 0;
+}
+
+/* Kills the run without a grace period if it endangers the node. Returns the next deadline. */
+static clk_ns step_guards(struct instance_runner *runner, clk_ns now)
+{
+    struct err_note note;
+    if (disk_guard_step(&runner->disk, &runner->context, &runner->eviction) != ERR_OK) {
+        stop_run_at_once(runner, SHIM_NOT_ENDED);
+    } else if (now >= runner->memory_check_at &&
+               memory_guard_check(&runner->context, &runner->memory_check_at, &note) != ERR_OK) {
+        log_guard_decision(runner, note.text);
+        stop_run_at_once(runner, SHIM_OUT_OF_MEMORY);
+    }
+    return min_u64(runner->disk.check_at, runner->memory_check_at);
+}
+
 static clk_ns step_running(struct instance_runner *runner, clk_ns now)
 {
     clk_ns timeout = runner->context.spec.timeout;
@@ -496,6 +558,8 @@ static clk_ns step_running(struct instance_runner *runner, clk_ns now)
         stop_run(runner, runner->control.cause, now);
     } else if (now >= due) {
         stop_run(runner, SHIM_TIMED_OUT, now);
+    } else {
+        due = min_u64(due, step_guards(runner, now));
     }
     for (int i = 0; i < SHIM_PROBES; i++) {
         if (now >= runner->probes[i].until) {

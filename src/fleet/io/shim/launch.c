@@ -85,12 +85,14 @@ static bool join_group_and_arm_kill(const struct launched_process *launched, boo
     return true;
 }
 
-/* Resets the OOM score adjustment, so that the instance does not inherit the server's protection
- * from the OOM killer. Without root, the value cannot be lowered. */
-static void reset_oom_score(void)
+/* Sets the OOM score adjustment, so that the instance does not inherit the server's protection from
+ * the OOM killer, and instances without reserved memory are killed first. Without root, the value
+ * cannot be lowered. */
+static void reset_oom_score(const struct instance_context *context)
 {
+    const char *score = context->spec.limits.memory > 0 ? "0" : "1000";
     int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-    ssize_t rc = write(fd, "0", 1);
+    ssize_t rc = write(fd, score, strlen(score));
     (void)rc;
     wire_close_fd(&fd);
 }
@@ -151,9 +153,9 @@ static void reset_signals(void)
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
 }
 
-void launch_reset_process(void)
+void launch_reset_process(const struct instance_context *context)
 {
-    reset_oom_score();
+    reset_oom_score(context);
     reset_signals();
 }
 
@@ -290,7 +292,7 @@ static _Noreturn void set_up_and_exec_child(struct launch_child *child)
                       "start within the lease");
     exit_child_unless(child, cgroup_join(&context->cgroup), "join the cgroup");
     exit_child_unless(child, volumes_exist(context), "find the directory of a volume");
-    reset_oom_score();
+    reset_oom_score(context);
     if (container_spec_is_set(&context->spec.container)) {
         exit_child_unless(child, arrange_descriptors(child), "set up file descriptors");
         reset_signals();
@@ -535,6 +537,25 @@ static void list_children(pid_t pid, struct buf *list)
     buf_done(&children);
 }
 
+/* Reads the PID at offset `*at` of a list from list_children, and advances the offset. */
+static pid_t next_listed_pid(const struct buf *list, size_t *at)
+{
+    const struct bytes rest = bytes_from(buf_bytes(list), *at);
+    const struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
+    uint64_t pid = 0;
+    *at += word.len + 1;
+    return text_parse_u64(word, &pid) == ERR_OK ? (pid_t)pid : 0;
+}
+
+void launch_list_descendants(struct buf *ret_pids)
+{
+    buf_init(ret_pids, DESCENDANTS_BYTES_MAX);
+    list_children(getpid(), ret_pids);
+    for (size_t at = 0; at < ret_pids->len;) {
+        list_children(next_listed_pid(ret_pids, &at), ret_pids);
+    }
+}
+
 void launch_measure_usage(pid_t group, clk_ns *cpu, uint64_t *memory)
 {
     if (access("/proc/thread-self/children", R_OK) != 0) {
@@ -547,17 +568,9 @@ void launch_measure_usage(pid_t group, clk_ns *cpu, uint64_t *memory)
         return;
     }
     struct buf list;
-    buf_init(&list, DESCENDANTS_BYTES_MAX);
-    list_children(getpid(), &list);
+    launch_list_descendants(&list);
     for (size_t at = 0; at < list.len;) {
-        const struct bytes rest = bytes_from(buf_bytes(&list), at);
-        const struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
-        uint64_t pid = 0;
-        at += word.len + 1;
-        if (text_parse_u64(word, &pid) == ERR_OK) {
-            add_process_usage((pid_t)pid, cpu, memory);
-            list_children((pid_t)pid, &list);
-        }
+        add_process_usage(next_listed_pid(&list, &at), cpu, memory);
     }
     buf_done(&list);
 }

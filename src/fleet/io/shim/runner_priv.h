@@ -12,13 +12,14 @@
  *   exec.c               commands that `flotilla exec` runs in the instance
  *   launch.c             from fork to exec; finding and killing processes
  *
- * line_splitter.c, secret_redaction.c, spool.c and wire.c have their own headers. spawner_main.c
- * forks shims. shim.c, shim_link.c and spawner.c run in the server. */
+ * line_splitter.c, resource_guard.c, secret_redaction.c, spool.c and wire.c have their own headers.
+ * spawner_main.c forks shims. shim.c, shim_link.c and spawner.c run in the server. */
 #ifndef SHIM_RUNNER_PRIV_H
 #define SHIM_RUNNER_PRIV_H
 
 #include "container/container.h"
 #include "shim/line_splitter.h"
+#include "shim/resource_guard.h"
 #include "shim/spool.h"
 #include "shim/wire.h"
 #include "volume/volume.h"
@@ -26,6 +27,11 @@
 /* Directory for the state directories and user ID reservations of services. Only root can write to
  * it. */
 #define RUNNER_SERVICES_DIR "/var/lib/flotilla-services"
+/* Appended to the path of $STATE_DIRECTORY, names the copy of the writable directories. */
+#define RUNNER_PRIVATE_SUFFIX ".writable"
+
+/* The directories to which all users can write: /tmp and /var/tmp. */
+extern const char *const RUNNER_TEMPORARY_DIRS[2];
 
 enum {
     RUNNER_TAG_MAX = WIRE_TAG_MAX,
@@ -68,6 +74,8 @@ struct instance_context {
     char tag[RUNNER_TAG_MAX];
     struct instance_user user;
     struct cgroup cgroup;
+    struct cgroup services_cgroup; /* the parent of the cgroups of all instances of the node */
+    uint64_t node_memory;          /* the parent's memory limit in bytes; 0 if it has none */
     int dir;
     char *state; /* path of $STATE_DIRECTORY; NULL if there is none */
     /* descriptors for entering the instance's mount namespace; empty if it shares the server's
@@ -141,6 +149,9 @@ struct instance_runner {
     int sessions[2]; /* a pipe that is closed to end all exec sessions; -1 if there are none */
     struct backoff backoff;
     struct rnd rnd;
+    struct disk_guard disk;
+    clk_ns memory_check_at;
+    struct err_note eviction; /* why the instance is evicted; empty if it is not */
     /* State of the current run of the command: */
     struct launched_process main;
     /* why the run is being stopped; SHIM_NOT_ENDED if the server requested the stop or the process
@@ -237,6 +248,10 @@ void state_directory_remove(const char *tag);
 /* Creates a second directory like $STATE_DIRECTORY, in place of any earlier one.
  * state_directory_remove also removes it. Returns its descriptor, or -1. */
 int state_directory_create_private(const struct instance_context *context);
+/* True if this entry of one of RUNNER_TEMPORARY_DIRS was created by the service of `user`. */
+bool state_is_temporary_file(const struct instance_user *user, const struct file_tree_entry *entry);
+/* Removes all such entries. */
+void state_remove_temporary_files(const struct instance_user *user);
 
 /* ---- volumes.c ------------------------------------------------------------------------------- */
 
@@ -277,8 +292,8 @@ ERR_CHECKED enum err launch_process(const struct instance_context *context,
 /* Returns the script for /bin/sh that runs `command`. `*ret_is_direct` tells whether the program
  * will replace the shell. Call it in a child process, because the script is never freed. */
 const char *launch_build_script(struct bytes command, bool *ret_is_direct);
-/* Undoes the signal actions, signal mask and OOM score that a child inherits from the shim. */
-void launch_reset_process(void);
+/* Replaces the signal actions, signal mask and OOM score that a child inherits from the shim. */
+void launch_reset_process(const struct instance_context *context);
 /* Returns NAME=PREFIXVALUE. The caller owns the string. */
 char *launch_format_variable(struct bytes name, const char *prefix, struct bytes value);
 /* True if the program has replaced the shell by now. */
@@ -298,6 +313,9 @@ void launch_dismiss_warden(const struct launched_process *launched);
 /* Sends SIGKILL to all children of this process, except those for which `is_spared` returns true.
  * `is_spared` may be NULL. */
 void launch_kill_children(bool (*is_spared)(pid_t child));
+/* Initializes `ret_pids` with the PIDs of the shim's descendants, each followed by a space. The
+ * caller frees the buffer. */
+void launch_list_descendants(struct buf *ret_pids);
 /* Adds the CPU time and resident memory of the shim's live descendants to `*cpu` and `*memory`. The
  * shim is a subreaper, so daemons remain its descendants. If the kernel does not list children
  * (CONFIG_PROC_CHILDREN), only the process group `group` is measured. */

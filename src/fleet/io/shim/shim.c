@@ -5,6 +5,7 @@
 #include "shim/shim.h"
 
 #include "shim/client_priv.h"
+#include "shim/resource_guard.h"
 
 #include "file/file.h"
 #include "mem/mem.h"
@@ -177,6 +178,15 @@ struct shim *shims_next(struct shim_manager *shims, struct shim *after)
 {
     struct list *next = after == NULL ? shims->all.next : after->in_all.next;
     return next == &shims->all ? NULL : CONTAINER_OF(next, struct shim, in_all);
+}
+
+void shims_release_spare_space(const char *data_dir)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/shims", data_dir);
+    int shims = open(path, FILE_TREE_DIR_FLAGS);
+    disk_guard_release_spare(shims);
+    wire_close_fd(&shims);
 }
 
 struct bytes shims_warning(struct shim_manager *shims)

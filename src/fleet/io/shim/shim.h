@@ -123,6 +123,12 @@ struct shim_spec {
     size_t volume_count;
     struct bytes volume_writer; /* see `writer` in struct volume_user */
     bool volumes_in_data;       /* true if the volumes are in the data directory */
+    uint64_t disk_limit;        /* bytes that the instance's files may take; 0 for no limit */
+
+    /* An earlier spawner ignores the following members. */
+    uint64_t disk_reserve; /* the node's reserve in bytes (disk_budget.h); 0 for the default */
+    /* memory in bytes for all of the node's instances together; 0 for cgroup_memory_for_services */
+    uint64_t node_memory;
 };
 
 /* The state of a shim's instance. These values, like those of enum shim_exit_cause, are exchanged
@@ -170,6 +176,8 @@ struct shim_status {
     clk_ns measured;
     clk_ns cpu;      /* total CPU time of all runs */
     uint64_t memory; /* memory use in bytes */
+    uint64_t disk;   /* disk space in bytes at the last measurement, which the shim schedules */
+    bool is_evicted; /* true if the instance was given up for its disk use; `text` says why */
     bool can_exec;   /* false for a shim from before shim_exec */
     /* Set while the instance has no processes: the reason why it cannot start, or the tail of the
      * last run's output. */
@@ -199,6 +207,7 @@ struct shim_manager_cfg {
     /* called when the text of shims_warning may have changed, including its initial value */
     void (*on_warning)(void *self);
     void *self;
+    uint64_t node_memory; /* replaces that of the spec in shims that are already running */
 };
 
 /* Opens the shims' directory and reconnects to all shims in it. They start in SHIM_OPENING, and
@@ -216,6 +225,10 @@ struct shim *shims_next(struct shim_manager *shims, struct shim *after);
  * empty if none are known. Missing cgroup support is known only once a shim has started. The text
  * is valid until control returns to the event loop. */
 struct bytes shims_warning(struct shim_manager *shims);
+
+/* Deletes the file in which shims set disk space aside, if the disk of the data directory
+ * `data_dir` is nearly full. Call this before the node opens its files. */
+void shims_release_spare_space(const char *data_dir);
 
 /* Returns a non-blocking connection to the router (network/router.h), or -1. If no router runs, one
  * is started if `is_needed`, or if a previous router has left its table behind. */

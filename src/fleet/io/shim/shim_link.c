@@ -238,6 +238,7 @@ bool link_connect(struct shim *shim)
 static enum err send_to_shim(struct shim *shim)
 {
     struct wire_message message = {.kind = WIRE_CONTROL, .control = shim->control};
+    message.control.node_memory = shim->shims->cfg.node_memory;
     enum err err = shim->is_control_dirty ? wire_send(shim->link->fd, &message, NULL) : ERR_OK;
     shim->is_control_dirty = err != ERR_OK;
     for (int i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {

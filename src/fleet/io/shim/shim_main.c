@@ -120,6 +120,7 @@ static void accept_server(struct shim_process *self)
         }
         enum err err = instance_context_apply_limits(&runner->context, NULL);
         (void)err; /* on failure the instance keeps its current limits */
+        runner->memory_check_at = 0;
     }
     wire_close_fd(&self->server);
     self->server = fd;

@@ -76,6 +76,10 @@ static _Noreturn void serve_request(const struct wire_message *message, struct w
     if (fds->count > WIRE_FD_CLEANUP_HOME && fchdir(fds->fds[WIRE_FD_CLEANUP_HOME]) != 0) {
         _exit(1);
     }
+    /* The cgroup of a shim from before feature version 4 has no parent. */
+    struct cgroup earlier;
+    cgroup_open(&earlier, "/proc", tag);
+    cgroup_remove(&earlier);
     instance_clean_up(tag);
     _exit(wire_send(fds->fds[WIRE_FD_LISTENER], message, NULL) == ERR_OK ? 0 : 1);
 }

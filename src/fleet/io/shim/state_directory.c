@@ -17,7 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define PRIVATE_SUFFIX ".writable"
+const char *const RUNNER_TEMPORARY_DIRS[2] = {"/tmp", "/var/tmp"};
 
 enum {
     WALK_FDS = 16
@@ -102,8 +102,8 @@ static void remove_instance_directory(const char *tag)
 
 void state_directory_remove(const char *tag)
 {
-    char second[RUNNER_TAG_MAX + sizeof(PRIVATE_SUFFIX)];
-    (void)snprintf(second, sizeof(second), "%s" PRIVATE_SUFFIX, tag);
+    char second[RUNNER_TAG_MAX + sizeof(RUNNER_PRIVATE_SUFFIX)];
+    (void)snprintf(second, sizeof(second), "%s" RUNNER_PRIVATE_SUFFIX, tag);
     remove_instance_directory(tag);
     remove_instance_directory(second);
 }
@@ -141,9 +141,32 @@ void state_directory_create(struct instance_context *context)
 int state_directory_create_private(const struct instance_context *context)
 {
     char path[PATH_MAX];
-    char second[RUNNER_TAG_MAX + sizeof(PRIVATE_SUFFIX)];
-    (void)snprintf(second, sizeof(second), "%s" PRIVATE_SUFFIX, context->tag);
+    char second[RUNNER_TAG_MAX + sizeof(RUNNER_PRIVATE_SUFFIX)];
+    (void)snprintf(second, sizeof(second), "%s" RUNNER_PRIVATE_SUFFIX, context->tag);
     return create_instance_directory(&context->user, second, path)
                ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
                : -1;
+}
+
+bool state_is_temporary_file(const struct instance_user *user, const struct file_tree_entry *entry)
+{
+    /* The prefix is that of a $STATE_DIRECTORY in WIRE_TEMPORARY_STATE. */
+    return user->is_allocated && entry->status.st_uid == user->uid &&
+           !bytes_has_prefix(bytes_of_str(entry->name), BYTES_LITERAL("flotilla-"));
+}
+
+void state_remove_temporary_files(const struct instance_user *user)
+{
+    for (size_t i = 0; i < COUNT_OF(RUNNER_TEMPORARY_DIRS); i++) {
+        struct file_tree_walk walk = {.depth = 0};
+        (void)file_tree_enter(&walk, AT_FDCWD, RUNNER_TEMPORARY_DIRS[i]);
+        for (struct file_tree_entry entry; file_tree_next(&walk, &entry);) {
+            if (state_is_temporary_file(user, &entry) &&
+                unlinkat(entry.parent, entry.name, 0) != 0) {
+                char path[PATH_MAX];
+                (void)snprintf(path, sizeof(path), "%s/%s", RUNNER_TEMPORARY_DIRS[i], entry.name);
+                remove_tree(path);
+            }
+        }
+    }
 }

@@ -37,7 +37,7 @@ static const struct wire_field FIELDS[] = {
     MESSAGE_NUMBER(WIRE_CONTROL, control.stop), MESSAGE_NUMBER(WIRE_CONTROL, control.fail), MESSAGE_NUMBER(WIRE_CONTROL, control.cause),
     MESSAGE_NUMBER(WIRE_CONTROL, control.lease_from), MESSAGE_NUMBER(WIRE_CONTROL, control.measure),
     MESSAGE_NUMBER(WIRE_CONTROL, control.read), MESSAGE_NUMBER(WIRE_CONTROL, control.acknowledged),
-    MESSAGE_NUMBER(WIRE_CONTROL, control.status_request),
+    MESSAGE_NUMBER(WIRE_CONTROL, control.status_request), MESSAGE_NUMBER(WIRE_CONTROL, control.node_memory),
 
     MESSAGE_NUMBER(WIRE_PROBE, probe.probe), MESSAGE_NUMBER(WIRE_PROBE, probe.serial), MESSAGE_NUMBER(WIRE_PROBE, probe.run),
     MESSAGE_NUMBER(WIRE_PROBE, probe.timeout), MESSAGE_TEXT(WIRE_PROBE, probe.text),
@@ -48,7 +48,8 @@ static const struct wire_field FIELDS[] = {
     STATUS(state), STATUS(shim_pid), STATUS(pid), STATUS(starts), STATUS(restarts), STATUS(started),
     STATUS(ready), STATUS(cause), STATUS(exit_code), STATUS(spooled), STATUS(acknowledged),
     STATUS(dropped), STATUS(measured), STATUS(cpu), STATUS(memory), MESSAGE_NUMBER(WIRE_STATUS, status.missing_features),
-    STATUS(answered), STATUS(can_exec), MESSAGE_TEXT(WIRE_STATUS, status.status.text),
+    STATUS(answered), STATUS(can_exec), STATUS(disk), STATUS(is_evicted),
+    MESSAGE_TEXT(WIRE_STATUS, status.status.text),
 
     SPEC(private_tmp), SPEC(variable_count), SPEC(socket_count), SPEC(limits.cpu),
     SPEC(limits.cpu_max), SPEC(limits.memory), SPEC(limits.pids), SPEC(when), SPEC(budget.restarts),
@@ -64,6 +65,8 @@ static const struct wire_field FIELDS[] = {
     SPEC_TEXT(container.workdir), SPEC_TEXT(container.hostname), SPEC_TEXT(container.hosts),
     SPEC_TEXT(container.tmpfs), SPEC_TEXT(container.mounts), SPEC_TEXT(container.ulimits),
     SPEC_TEXT(parameters),
+
+    SPEC(disk_limit), SPEC(disk_reserve), SPEC(node_memory),
 };
 /* clang-format on */
 
@@ -90,8 +93,9 @@ static size_t count_terminators(struct bytes list, uint8_t terminator)
 
 static uint8_t required_spec_version(const struct shim_spec *spec)
 {
-    if (spec->variable_count > SMALL_VARIABLES || spec->socket_count > SMALL_SOCKETS ||
-        spec->volume_count > SMALL_VOLUMES || spec->command.len > SMALL_COMMAND_BYTES ||
+    if (spec->disk_limit > 0 || spec->variable_count > SMALL_VARIABLES ||
+        spec->socket_count > SMALL_SOCKETS || spec->volume_count > SMALL_VOLUMES ||
+        spec->command.len > SMALL_COMMAND_BYTES ||
         count_terminators(spec->writable, '\n') > SMALL_WRITABLE ||
         count_terminators(spec->container.mounts, 0) > SMALL_MOUNTS ||
         count_terminators(spec->container.tmpfs, 0) > SMALL_MOUNTS) {

@@ -30,7 +30,7 @@ enum {
     WIRE_VERSION = 1,
     /* version of a spec that has a container, volumes, `files` or `writable` */
     WIRE_SPEC_CONTAINERS = 2,
-    /* version of a spec that exceeds the fixed sizes of earlier shims (see wire.c) */
+    /* version of a spec that has `disk_limit`, or exceeds the sizes of earlier shims (wire.c) */
     WIRE_SPEC_LARGE = 3,
     WIRE_SPEC_VERSION = WIRE_SPEC_LARGE,
     WIRE_TAG_MAX = SHIM_NAME_MAX + 64,
@@ -95,6 +95,7 @@ struct wire_control {
     clk_ns measure;
     uint64_t read;
     uint64_t acknowledged;
+    uint64_t node_memory; /* as in struct shim_spec; a new server may have any other value */
 };
 
 /* Payload of the PROBE request and of its response, PROBED. */

@@ -123,6 +123,7 @@ static void render_instance_usage(const struct api_fleet_page *page, const struc
         json_out_field_object(page->out, "usage");
         json_out_field_double(page->out, "cpu", (double)usage.cpu / 1000);
         json_out_field_u64(page->out, "memory", usage.memory);
+        json_out_field_u64(page->out, "disk", usage.disk);
         json_out_object_end(page->out);
     }
 }

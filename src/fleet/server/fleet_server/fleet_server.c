@@ -215,7 +215,7 @@ static void mount_api(const struct frontend_edge *at)
 static const struct flag FLAGS[] = {
     {"fleet", FLAG_TEXT, "on|off", "Allow deployed services to run on this node (default on)", AT(on)},
     {"labels", FLAG_PAIRS, "NAME=VALUE,...", "Node labels for placement, such as zone=a,disk=ssd; node and arch are set automatically", AT(labels)},
-    {"fleet-memory", FLAG_MIB, "MIB", "Memory available for the limits of deployed services; 0 means all but 512 MiB (default 0)", AT(memory)},
+    {"fleet-memory", FLAG_MIB, "MIB", "Memory for all deployed services together; 0 means all but 512 MiB (default 0)", AT(memory)},
     {"fleet-cpu", FLAG_NUMBER, "CORES", "Cores available for the limits of deployed services; 0 means all (default 0)", AT(cpu)},
     {"fleet-ports", FLAG_TEXT, "FIRST-LAST", "Port range for deployed instances (default 20000-29999)", AT(ports)},
     {"publish-address", FLAG_TEXT, "IP", "IPv4 address on which the published ports of services listen; 0.0.0.0 for all (default 127.0.0.1)", AT(publish_address)},

@@ -134,7 +134,7 @@ static void open_server(void)
     char name[160];
     (void)snprintf(name, sizeof(name), "shims%0120d", 0);
     const struct shim_manager_cfg cfg = {rig.loop,  path_of(name), &rig.spawner, on_change,
-                                         on_probed, on_warning,    NULL};
+                                         on_probed, on_warning,    NULL,         0};
     assert_int_equal(shims_open(&cfg, &rig.shims, NULL), ERR_OK);
 }
 

@@ -1,0 +1,42 @@
+/* Decides when an instance must be stopped to protect its node's disk (ADR 0116).
+ *
+ * Each instance is judged alone, from the free space and from its own growth since the disk last
+ * had enough space. The growth that it is allowed shrinks with the free space, so the instance that
+ * has grown the most is stopped first. The thresholds fit between those of disk_budget.h:
+ *
+ *   free   1 3/4 reserves    1 1/2                     1 1/8
+ *          |  growth counts  |  large growth is stopped  |  all growth is stopped
+ *
+ * All amounts of one call have the same unit, which is either bytes or inodes. */
+#ifndef EVICTION_EVICTION_H
+#define EVICTION_EVICTION_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct eviction_space {
+    uint64_t free;
+    uint64_t reserve;
+};
+
+/* What an instance occupies. */
+struct eviction_usage {
+    uint64_t temporary; /* deleted when the instance is evicted */
+    uint64_t volumes;
+};
+
+/* Initialize with zeros. */
+struct eviction_history {
+    bool is_measured;
+    uint64_t baseline; /* the usage when the disk last had enough space */
+};
+
+/* Returns how much more may be written to the disk before growth counts; 0 if it counts now. */
+uint64_t eviction_headroom(struct eviction_space space);
+/* Records a measurement, and returns true if the instance must be stopped. If the first measurement
+ * finds large volumes on a disk that is nearly full, the instance must not start, because each new
+ * instance would otherwise take a little more. */
+bool eviction_is_due(struct eviction_history *history, struct eviction_space space,
+                     struct eviction_usage usage);
+
+#endif

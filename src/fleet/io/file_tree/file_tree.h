@@ -1,0 +1,74 @@
+/* Walks a directory tree in steps, and records, verifies and repairs the contents of a tree.
+ *
+ * All calls block. No call follows a symbolic link, so a tree may be untrusted and may change. */
+#ifndef FILE_TREE_FILE_TREE_H
+#define FILE_TREE_FILE_TREE_H
+
+#include "err/err.h"
+#include "progress/progress.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <stddef.h>
+#include <sys/stat.h>
+
+#define FILE_TREE_DIR_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+
+enum {
+    FILE_TREE_DEPTH_MAX = 128 /* deeper directories are not entered */
+};
+
+/* Initialize with zeros. */
+struct file_tree_walk {
+    DIR *open[FILE_TREE_DEPTH_MAX];
+    size_t depth;
+};
+
+/* Valid until the next call of file_tree_next. */
+struct file_tree_entry {
+    int parent; /* descriptor of the directory that contains the entry */
+    const char *name;
+    size_t depth; /* 0 for an entry of the first directory */
+    struct stat status;
+};
+
+/* Makes the entries of the directory `path` in `parent` the next entries of the walk. Returns false
+ * if the directory cannot be opened or is too deep. */
+bool file_tree_enter(struct file_tree_walk *walk, int parent, const char *path);
+/* Returns false at the end of the walk, which then holds no descriptors. */
+bool file_tree_next(struct file_tree_walk *walk, struct file_tree_entry *ret_entry);
+void file_tree_close(struct file_tree_walk *walk);
+
+/* A directory, and the file with the type, permissions and checksum of everything in it. Entries
+ * that were added to the directory later are ignored: a service may write caches there. */
+struct file_tree {
+    int parent; /* the descriptor to which both paths are relative; may be AT_FDCWD */
+    const char *directory;
+    const char *checksums;
+};
+
+struct file_tree_scan {
+    uint64_t bytes_per_s; /* 0 for no limit */
+    /* counts the bytes read; if it is cancelled, the call returns ERR_CANCELED */
+    struct progress *progress;
+    /* The call is also cancelled when this descriptor becomes readable; -1 for none. */
+    int cancel_fd;
+    struct err_note *note;
+};
+
+/* Writes the tree's checksums, and does not sync them. Errors: ERR_CANCELED, system errors. */
+ERR_CHECKED enum err file_tree_record(const struct file_tree *tree,
+                                      const struct file_tree_scan *scan);
+/* Returns ERR_CORRUPT if an entry differs from its checksum, or if the checksums are missing or
+ * corrupt. Other errors: ERR_CANCELED, ERR_FULL. */
+ERR_CHECKED enum err file_tree_verify(const struct file_tree *tree,
+                                      const struct file_tree_scan *scan);
+/* Moves each entry of `fresh` that differs in `tree` to its place there, and then the checksums.
+ * The directories of `tree` stay, because instances have them open or mounted. Both trees must be
+ * on one file system, and `fresh` must be synced. Returns ERR_OK if nothing differed, and
+ * ERR_MISMATCH after a repair, with the name of the first entry in the note. Other errors:
+ * ERR_CANCELED, ERR_CORRUPT, system errors. */
+ERR_CHECKED enum err file_tree_repair(const struct file_tree *tree, const struct file_tree *fresh,
+                                      const struct file_tree_scan *scan);
+
+#endif

@@ -1,0 +1,333 @@
+/* Measures an instance's files and memory, and decides whether it must be stopped. See
+ * resource_guard.h. The working directory is the shims' directory, in the data directory. */
+#include "shim/resource_guard.h"
+
+#include "shim/runner_priv.h"
+#include "text/text.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#define CHECK_MIN         CLK_MS(100)
+#define CHECK_MAX         CLK_S(5)
+#define MEASURE_LIMITED   CLK_S(1) /* the interval of measurements under limit.disk */
+#define MEASURE_UNLIMITED CLK_S(5)
+#define RESERVE_DEFAULT   (UINT64_C(512) << 20)
+
+enum {
+    MIB = 1024 * 1024,
+    /* the highest rates that the guards expect, per millisecond */
+    BYTES_PER_MS = 2 * MIB,
+    INODES_PER_MS = 100,
+    INODES_RESERVED_MAX = 16384,
+    INODES_RESERVED_PART = 32,
+    ENTRIES_AT_ONCE = 512,
+    /* A measurement is followed by a pause of this many times its duration. */
+    PAUSE_FACTOR = 50,
+    URGENT_PAUSE_FACTOR = 2,
+    DELETED_FILES_MAX = 256,
+    SPARE_PART = 4,       /* of the reserve */
+    SPARE_RESERVES = 16,  /* with more free space, only an instance with volumes sets space aside */
+    MEMORY_LAST_PART = 20 /* of the instances' memory */
+};
+
+/* The directories that are measured, in this order. The volumes follow them. */
+enum measured_root {
+    ROOT_STATE,
+    ROOT_WRITABLE,
+    ROOT_TMP,
+    ROOT_VAR_TMP,
+    ROOT_VOLUMES
+};
+
+static clk_ns next_check(uint64_t ms)
+{
+    return shim_boot_clock() + max_u64(CLK_MS(min_u64(ms, CHECK_MAX / CLK_MS(1))), CHECK_MIN);
+}
+
+/* ---- the disk -------------------------------------------------------------------------------- */
+
+/* An unknown amount has a reserve of 0, with which nothing is evicted. */
+static void read_free_space(const struct instance_context *context,
+                            struct eviction_space ret_space[GUARD_UNITS])
+{
+    struct statvfs disk = {0};
+    (void)statvfs(".", &disk);
+    const uint64_t given = context->spec.disk_reserve;
+    const uint64_t size = (uint64_t)disk.f_blocks * disk.f_frsize;
+    ret_space[GUARD_BYTES] =
+        (struct eviction_space){(uint64_t)disk.f_bavail * disk.f_frsize,
+                                min_u64(given > 0 ? given : RESERVE_DEFAULT, size / 4)};
+    ret_space[GUARD_INODES] = (struct eviction_space){
+        disk.f_favail, min_u64(disk.f_files / INODES_RESERVED_PART, INODES_RESERVED_MAX)};
+}
+
+/* Returns the time in which the fastest writer could use up the headroom. */
+static uint64_t headroom_ms(const struct eviction_space space[GUARD_UNITS])
+{
+    static const uint64_t RATES[GUARD_UNITS] = {BYTES_PER_MS, INODES_PER_MS};
+    uint64_t ms = UINT64_MAX;
+    for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
+        if (space[unit].reserve > 0) {
+            ms = min_u64(ms, (eviction_headroom(space[unit]) + RATES[unit] - 1) / RATES[unit]);
+        }
+    }
+    return ms;
+}
+
+static void count_file(struct disk_guard *guard, const struct stat *status, bool is_volume)
+{
+    const uint64_t links = S_ISDIR(status->st_mode) ? 1 : max_u64(status->st_nlink, 1);
+    const uint64_t amounts[GUARD_UNITS] = {(uint64_t)status->st_blocks * S_BLKSIZE / links, 1};
+    guard->counted_bytes += amounts[GUARD_BYTES];
+    for (size_t unit = 0; unit < GUARD_UNITS && status->st_dev == guard->device; unit++) {
+        struct eviction_usage *counted = &guard->counted[unit];
+        *(is_volume ? &counted->volumes : &counted->temporary) += amounts[unit];
+    }
+}
+
+/* Counts the files that the instance has deleted but keeps open, such as a rotated log. */
+static void count_deleted_files(struct disk_guard *guard)
+{
+    ino_t seen[DELETED_FILES_MAX];
+    size_t count = 0;
+    struct buf pids;
+    launch_list_descendants(&pids);
+    for (struct bytes rest = text_trim(buf_bytes(&pids)); rest.len > 0;) {
+        char path[64];
+        const size_t len = bytes_find(rest, ' ');
+        (void)snprintf(path, sizeof(path), "/proc/%.*s/fd", (int)len, (const char *)rest.data);
+        rest = bytes_from(rest, min_u64(len + 1, rest.len));
+        (void)file_tree_enter(&guard->walk, AT_FDCWD, path);
+        for (struct file_tree_entry entry; file_tree_next(&guard->walk, &entry);) {
+            struct stat file;
+            if (count == DELETED_FILES_MAX || fstatat(entry.parent, entry.name, &file, 0) != 0 ||
+                !S_ISREG(file.st_mode) || file.st_nlink > 0 || file.st_dev != guard->device) {
+                continue;
+            }
+            size_t at = 0;
+            for (seen[count] = file.st_ino; seen[at] != file.st_ino;) {
+                at++;
+            }
+            if (at == count) {
+                count++;
+                count_file(guard, &file, false);
+            }
+        }
+    }
+    buf_done(&pids);
+}
+
+static void enter_root(struct disk_guard *guard, const struct instance_context *context,
+                       size_t root)
+{
+    char path[PATH_MAX] = "";
+    if (root >= ROOT_VOLUMES) {
+        /* A test's temporary volume is a part of $STATE_DIRECTORY. */
+        if (context->spec.volumes[root - ROOT_VOLUMES].directory.len > 0) {
+            (void)file_tree_enter(&guard->walk, context->volumes[root - ROOT_VOLUMES].dir, ".");
+        }
+        return;
+    }
+    if (root == ROOT_STATE && container_spec_is_set(&context->spec.container)) {
+        container_format_files_path(context->tag, path);
+    } else if (root <= ROOT_WRITABLE && context->state != NULL) {
+        (void)snprintf(path, sizeof(path), "%s%s", context->state,
+                       root == ROOT_WRITABLE ? RUNNER_PRIVATE_SUFFIX : "");
+    } else if (root > ROOT_WRITABLE && context->user.is_allocated) {
+        (void)snprintf(path, sizeof(path), "%s", RUNNER_TEMPORARY_DIRS[root - ROOT_TMP]);
+    }
+    (void)file_tree_enter(&guard->walk, AT_FDCWD, path);
+}
+
+/* Returns true when all files have been counted. */
+static bool count_some_files(struct disk_guard *guard, const struct instance_context *context)
+{
+    for (size_t i = 0; i < ENTRIES_AT_ONCE; i++) {
+        struct file_tree_entry entry;
+        if (!file_tree_next(&guard->walk, &entry)) {
+            if (guard->roots_entered == ROOT_VOLUMES + context->spec.volume_count) {
+                return true;
+            }
+            enter_root(guard, context, guard->roots_entered++);
+            continue;
+        }
+        const size_t root = guard->roots_entered - 1;
+        if ((root == ROOT_TMP || root == ROOT_VAR_TMP) && entry.depth == 0 &&
+            !state_is_temporary_file(&context->user, &entry)) {
+            continue;
+        }
+        count_file(guard, &entry.status, root >= ROOT_VOLUMES);
+        if (S_ISDIR(entry.status.st_mode)) {
+            (void)file_tree_enter(&guard->walk, entry.parent, entry.name);
+        }
+    }
+    return false;
+}
+
+/* Sets space aside, because an instance can take all free space in one call of fallocate, and its
+ * volumes are never deleted. */
+static void set_space_aside(const struct instance_context *context, struct eviction_space space)
+{
+    if (space.free < 3 * space.reserve || space.reserve == 0 ||
+        (context->spec.volume_count == 0 && space.free > SPARE_RESERVES * space.reserve)) {
+        return;
+    }
+    /* With O_EXCL, root follows no link that the server's user may have put there. */
+    int fd = open(GUARD_SPARE_FILE, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+    if (fd >= 0) {
+        (void)fallocate(fd, 0, 0, (off_t)(space.reserve / SPARE_PART));
+    }
+    wire_close_fd(&fd);
+}
+
+void disk_guard_release_spare(int shims)
+{
+    struct stat spare;
+    struct statvfs disk;
+    if (fstatat(shims, GUARD_SPARE_FILE, &spare, AT_SYMLINK_NOFOLLOW) == 0 &&
+        fstatvfs(shims, &disk) == 0 &&
+        (uint64_t)disk.f_bavail * disk.f_frsize < 2 * (uint64_t)spare.st_size) {
+        (void)unlinkat(shims, GUARD_SPARE_FILE, 0);
+    }
+}
+
+static void begin_measurement(struct disk_guard *guard, const struct instance_context *context,
+                              const struct eviction_space space[GUARD_UNITS])
+{
+    struct stat home = {0};
+    (void)stat(".", &home);
+    set_space_aside(context, space[GUARD_BYTES]);
+    file_tree_close(&guard->walk);
+    guard->is_measuring = true;
+    guard->began = shim_boot_clock();
+    guard->device = home.st_dev;
+    guard->roots_entered = 0;
+    guard->counted_bytes = 0;
+    for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
+        guard->counted[unit] = (struct eviction_usage){0, 0};
+        guard->measured_free[unit] = space[unit].free;
+    }
+    /* This costs a system call for each socket, so it is done only when the result matters. */
+    if (context->spec.disk_limit > 0 || headroom_ms(space) == 0) {
+        count_deleted_files(guard);
+    }
+}
+
+static enum err finish_measurement(struct disk_guard *guard, const struct instance_context *context,
+                                   struct err_note *note)
+{
+    const uint64_t limit = context->spec.disk_limit;
+    const clk_ns now = shim_boot_clock();
+    const clk_ns took = now - guard->began;
+    struct eviction_space space[GUARD_UNITS];
+    read_free_space(context, space);
+    guard->is_measuring = false;
+    guard->bytes = guard->counted_bytes;
+    guard->earliest_at = now + URGENT_PAUSE_FACTOR * took;
+    guard->latest_at =
+        now + max_u64(limit > 0 ? MEASURE_LIMITED : MEASURE_UNLIMITED, PAUSE_FACTOR * took);
+    guard->check_at = min_u64(next_check(headroom_ms(space)), guard->latest_at);
+    if (limit > 0 && guard->bytes > limit) {
+        return err_note_set(note, ERR_NO_SPACE,
+                            "evicted: the instance uses %" PRIu64 " MiB of disk space, and "
+                            "limit.disk is %" PRIu64 " MiB. Its volumes are kept. Write less, or "
+                            "raise the limit",
+                            (guard->bytes + MIB - 1) / MIB, limit / MIB);
+    }
+    for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
+        if (eviction_is_due(&guard->history[unit], space[unit], guard->counted[unit])) {
+            const struct eviction_usage used = guard->counted[unit];
+            const uint64_t scale = unit == GUARD_BYTES ? MIB : 1;
+            return err_note_set(note, ERR_NO_SPACE,
+                                "evicted: the node's disk has only %" PRIu64 " %s free, and the "
+                                "instance uses %" PRIu64 ", of which %" PRIu64 " are in volumes "
+                                "and are kept. Free disk space, or write less",
+                                space[unit].free / scale, unit == GUARD_BYTES ? "MiB" : "inodes",
+                                (used.temporary + used.volumes) / scale, used.volumes / scale);
+        }
+    }
+    return ERR_OK;
+}
+
+/* True if the disk is low, and has lost a noticeable amount since the last measurement. */
+static bool is_measurement_urgent(const struct disk_guard *guard,
+                                  const struct eviction_space space[GUARD_UNITS])
+{
+    bool is_urgent = false;
+    for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
+        is_urgent |= eviction_headroom(space[unit]) == 0 &&
+                     space[unit].free + space[unit].reserve / 64 < guard->measured_free[unit];
+    }
+    return is_urgent;
+}
+
+enum err disk_guard_step(struct disk_guard *guard, const struct instance_context *context,
+                         struct err_note *note)
+{
+    const clk_ns now = shim_boot_clock();
+    if (now < guard->check_at) {
+        return ERR_OK;
+    }
+    if (!guard->is_measuring) {
+        struct eviction_space space[GUARD_UNITS];
+        read_free_space(context, space);
+        if (now < (is_measurement_urgent(guard, space) ? guard->earliest_at : guard->latest_at)) {
+            guard->check_at = min_u64(next_check(headroom_ms(space)), guard->latest_at);
+            return ERR_OK;
+        }
+        begin_measurement(guard, context, space);
+    }
+    guard->check_at = now;
+    return count_some_files(guard, context) ? finish_measurement(guard, context, note) : ERR_OK;
+}
+
+enum err disk_guard_admit(struct disk_guard *guard, const struct instance_context *context,
+                          struct err_note *note)
+{
+    struct eviction_space space[GUARD_UNITS];
+    read_free_space(context, space);
+    const bool may_forbid = context->spec.disk_limit > 0 || headroom_ms(space) == 0;
+    begin_measurement(guard, context, space);
+    guard->check_at = 0;
+    do {
+        if (count_some_files(guard, context)) {
+            return finish_measurement(guard, context, note);
+        }
+    } while (may_forbid);
+    return ERR_OK;
+}
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+/* The kernel would kill the largest process, which may belong to another instance if the largest
+ * instance has many small processes. It also evicts all page cache first, which stalls the node. */
+enum err memory_guard_check(const struct instance_context *context, clk_ns *check_at,
+                            struct err_note *note)
+{
+    const struct cgroup *all = &context->services_cgroup;
+    const uint64_t part = context->node_memory / MEMORY_LAST_PART;
+    const uint64_t threshold = context->node_memory - part;
+    if (context->spec.limits.memory > 0 || part == 0) {
+        *check_at = CLK_NEVER;
+        return ERR_OK;
+    }
+    const uint64_t total = cgroup_unreclaimable_memory(all);
+    *check_at = next_check((threshold - min_u64(total, threshold)) / BYTES_PER_MS);
+    if (total < threshold || cgroup_unreclaimable_memory(&context->cgroup) < part) {
+        return ERR_OK;
+    }
+    /* The total is read again last, because a larger instance may be ending right now. */
+    const uint64_t largest = cgroup_largest_unlimited_child(all);
+    const uint64_t own = cgroup_unreclaimable_memory(&context->cgroup);
+    if (own < largest || cgroup_unreclaimable_memory(all) < threshold) {
+        return ERR_OK;
+    }
+    return err_note_set(note, ERR_FULL,
+                        "killed: the services of this node have used up their %" PRIu64 " MiB of "
+                        "memory, and this instance uses %" PRIu64 " MiB without a limit. Use less "
+                        "memory, or set limit.memory to reserve it",
+                        context->node_memory / MIB, own / MIB);
+}

@@ -1,0 +1,60 @@
+/* Tests which instances are stopped as a disk fills. */
+#include "eviction/eviction.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+enum {
+    RESERVE = 800,
+    PLENTY = 100 * RESERVE
+};
+
+static bool is_due(struct eviction_history *history, uint64_t free, uint64_t temporary,
+                   uint64_t volumes)
+{
+    return eviction_is_due(history, (struct eviction_space){free, RESERVE},
+                           (struct eviction_usage){temporary, volumes});
+}
+
+static void the_growing_instance_is_stopped_before_the_large_instance(void **state)
+{
+    (void)state;
+    struct eviction_history large = {0};
+    struct eviction_history growing = {0};
+    assert_false(is_due(&large, PLENTY, 0, 50000));
+    assert_false(is_due(&growing, 1401, 100, 0));
+    assert_false(is_due(&growing, 1201, 300, 0));
+    assert_true(is_due(&growing, 1200, 301, 0));
+    assert_false(is_due(&large, 1200, 0, 50100));
+}
+
+static void less_growth_is_allowed_as_the_disk_fills(void **state)
+{
+    (void)state;
+    struct eviction_history history = {0};
+    assert_false(is_due(&history, PLENTY, 0, 0));
+    assert_false(is_due(&history, 0, 25, 0));
+    assert_false(is_due(&history, 1000, 50, 0));
+    assert_true(is_due(&history, 998, 50, 0));
+}
+
+static void large_volumes_do_not_start_on_a_full_disk(void **state)
+{
+    (void)state;
+    assert_false(is_due(&(struct eviction_history){0}, 901, 0, 50000));
+    assert_true(is_due(&(struct eviction_history){0}, 900, 0, 50000));
+    assert_false(is_due(&(struct eviction_history){0}, 0, 0, 25));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_growing_instance_is_stopped_before_the_large_instance),
+        cmocka_unit_test(less_growth_is_allowed_as_the_disk_fills),
+        cmocka_unit_test(large_volumes_do_not_start_on_a_full_disk),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
