@@ -96,6 +96,12 @@ def tag_of(instance):
     return f"flotilla-{spool.stem}-{spool.stat().st_dev:x}-{spool.stat().st_ino:x}"
 
 
+def run_once_stable(name, run, **file):
+    """Deploys a service whose command begins when its release is stable, so that its exit does not fail the release."""
+    instance = worker(name, run=f'until test -e "$STATE_DIRECTORY/go"; do sleep 0.05; done; {run}', **file)
+    (FILES / tag_of(instance) / "state/go").touch()
+
+
 def leftovers(tag):
     groups = [os.path.join(above, tag) for above, names, _ in os.walk("/sys/fs/cgroup") if tag in names]
     mounts = [line for line in pathlib.Path("/proc/self/mountinfo").read_text().splitlines() if "flotilla-services" in line]
@@ -177,8 +183,8 @@ container: {{user: app, mounts: ["conf:/etc/app", "single:/etc/single"]}}
 
 
 def each_run_has_a_fresh_root_and_keeps_its_state():
-    deploy("fresh", listen="none", run='echo run >> /runs; cd "$STATE_DIRECTORY"; echo run >> runs; echo $(wc -l < /runs) $(wc -l < runs); '
-           'test $(wc -l < runs) = 2 && exec sleep 999; exit 7')
+    run_once_stable("fresh", 'echo run >> /runs; cd "$STATE_DIRECTORY"; echo run >> runs; echo $(wc -l < /runs) $(wc -l < runs); '
+                    'test $(wc -l < runs) = 2 && exec sleep 999; exit 7')
     check(wait_logged("fresh", "1 2") == ["1 1", "1 2"], logged("fresh"))
     fleet.wait_instance("fresh", "the exit is reported", lambda it: (it["restarts"], it["cause"], it["exit_code"]) == (1, "exited", 7))
     fleet.remove("fresh")
@@ -259,8 +265,8 @@ def a_canary_gets_its_share_of_a_route_and_is_rolled_back():
 
 
 def limits_apply_and_running_out_of_memory_is_named():
-    deploy("greedy", listen="none", run="cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null; exec tail /dev/zero",
-           limit={"memory": "16MiB", "pids": 4})
+    run_once_stable("greedy", "cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null; exec tail /dev/zero",
+                    limit={"memory": "16MiB", "pids": 4})
     fleet.wait_instance("greedy", "it runs out of memory twice", lambda it: it["cause"] == "out_of_memory" and it["restarts"] >= 2)
     wait_logged("greedy", str(16 << 20))
     fleet.remove("greedy")

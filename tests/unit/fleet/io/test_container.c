@@ -9,7 +9,7 @@
 
 enum err __wrap_container_bundle_make(const struct container *container,
                                       const struct container_run *run, struct err_note *note);
-__typeof__(cgroup_lift_limits) __wrap_cgroup_lift;
+__typeof__(cgroup_lift_limits) __wrap_cgroup_lift_limits;
 __typeof__(cgroup_join) __wrap_cgroup_join;
 
 enum err __wrap_container_bundle_make(const struct container *container,
@@ -21,7 +21,7 @@ enum err __wrap_container_bundle_make(const struct container *container,
     return ERR_OK;
 }
 
-void __wrap_cgroup_lift(const struct cgroup *cgroup)
+void __wrap_cgroup_lift_limits(const struct cgroup *cgroup)
 {
     (void)cgroup;
 }
