@@ -10,7 +10,8 @@ await styles('pages/overview.css');
 
 const TRANSLATIONS = language === 'en' ? {} : await import('./overview_problems_zh.js').then(module => module.default, () => ({}));
 const KINDS = { cluster: t`Cluster`, node: t`Node`, service: t`Service`, stream: t`Queue`, certificate: t`Certificate`, alerting: t`Alert` };
-const ON_DEPLOYMENT_PAGE = ['placement_blocked', 'out_of_memory', 'crash_loop', 'service_down', 'service_degraded', 'release_failed', 'rollout_stuck', 'job_failed'];
+const ON_DEPLOYMENT_PAGE = ['placement_blocked', 'instance_evicted', 'out_of_memory', 'crash_loop', 'service_down', 'service_degraded',
+  'release_failed', 'rollout_stuck', 'job_failed'];
 
 export const watchProblems = (page, isShown) => page.watch(() => isShown() && '/v1/flotilla/problems', { every: 2000 });
 

@@ -27,6 +27,7 @@ export default {
   consumer_lag: ['消息流 {subject} 的消费者 {part} 滞后 {lag_ms}', '待处理消息：{pending}。'],
   dead_letters: ['消息流 {subject} 有死信', '消费者处理失败的消息：{messages}。'],
   placement_blocked: ['{subject} 正在等待调度'],
+  instance_evicted: ['{subject} 在 {part} 上的实例因磁盘占用过多被停止'],
   out_of_memory: ['{subject} 因内存不足被终止', '实例超出了内存上限，或所在机器内存耗尽。'],
   crash_loop: ['{subject} 的实例反复重启', '最近重启次数：{restarts}。上次退出原因：{detail}'],
   service_down: ['{subject} 不可用', READY],
