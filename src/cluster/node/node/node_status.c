@@ -208,7 +208,9 @@ uint64_t node_peer_suspicion_ms(const struct node_edge *edge, raft_node_id peer)
         return UINT64_MAX;
     }
     const clk_ns now = loop_suspicion_now(edge->loop);
-    return now > contact ? (now - contact) / CLK_MS(1) : 0;
+    /* `contact` may reflect a delay that this thread will see only in its next turn. */
+    return min_u64(now > contact ? (now - contact) / CLK_MS(1) : 0,
+                   node_peer_silence_ms(edge->node, peer));
 }
 
 bool node_is_cut_off(const struct node *node)
