@@ -145,6 +145,28 @@ def a_node_that_is_no_replica_gets_archives_for_those_who_may_back_up() -> None:
         check(statuses == [403, 200, 200], str(statuses))
 
 
+def a_caller_who_is_not_the_owner_saves_the_state_with_a_warning() -> None:
+    with Fleet(sys.argv[1], 1) as fleet:
+        node, backups = fleet.any(), fleet.root / "backups"
+
+        def doctor() -> str:
+            return subprocess.run([sys.argv[1], "doctor", "--json", "--config", fleet.root / "none.yaml", "--backups", backups],
+                                  env={**os.environ, "FLOTILLA_ADDR": f"127.0.0.1:{node.http}"}, capture_output=True, text=True, timeout=120).stdout
+
+        deploy(fleet)
+        key_file = node.directory / "fleet.key"
+        key = key_file.read_bytes()
+        key_file.write_bytes(b"")  # as for a user who cannot read the key
+        contains(flotilla("backup", backups, node=node), "warning: the backup lacks release archives", "1 backup is in")
+        contains(doctor(), "backup_incomplete")
+        wrong = fleet.root / "wrong"
+        flotilla("secret", "new", wrong)
+        contains(flotilla("backup", backups, "--secret-file", wrong, node=node, code=1), "no older backup was deleted")
+        key_file.write_bytes(key)
+        contains(flotilla("backup", backups, node=node), "1 of 1")
+        contains(doctor(), "backup_fresh")
+
+
 def verification_finds_what_a_restore_would_lack() -> None:
     ports = Ports()
     with ports.claim, Fleet(sys.argv[1], 1, lambda number: {"nats": f"127.0.0.1:{ports.take(1)[0]}"}) as fleet:
@@ -188,6 +210,7 @@ CASES = [
     both_restores_bring_a_service_back_on_empty_disks,
     archives_are_copied_once_and_kept_while_a_backup_needs_them,
     a_node_that_is_no_replica_gets_archives_for_those_who_may_back_up,
+    a_caller_who_is_not_the_owner_saves_the_state_with_a_warning,
     verification_finds_what_a_restore_would_lack,
     a_long_backup_reports_progress,
 ]

@@ -134,9 +134,9 @@ static enum err verify(const struct place *place, struct whole *whole, struct er
 /* ---- save ------------------------------------------------------------------------------------ */
 
 /* The part is whole and synced: verifies it, and gives it its name. Saves its archives first,
- * unless `ret_archives_code` is NULL. */
+ * unless `ret_gaps` is NULL. */
 static int publish(const struct client *client, const char *part, const char *path,
-                   int *ret_archives_code)
+                   struct cli_backup_gaps *ret_gaps)
 {
     struct place place;
     struct whole whole = {0};
@@ -145,11 +145,12 @@ static int publish(const struct client *client, const char *part, const char *pa
     if (err == ERR_OK) {
         err = verify(&place, &whole, &note);
     }
-    if (err == ERR_OK && ret_archives_code != NULL) {
+    if (err == ERR_OK && ret_gaps != NULL) {
         err = archive_list_read(part, &whole.archives, &note);
     }
-    if (err == ERR_OK && ret_archives_code != NULL) {
-        *ret_archives_code = archive_backup_save(client, &whole.archives, part);
+    if (err == ERR_OK && ret_gaps != NULL) {
+        ret_gaps->archives_code =
+            archive_backup_save(client, &whole.archives, part, &ret_gaps->archives_denied);
     }
     struct snapshot_info info = err == ERR_OK ? whole.infos[0] : (struct snapshot_info){0};
     uint32_t groups = whole.parts.count;
@@ -203,7 +204,7 @@ int cli_backup_save(const struct client *client, const char *path, bool stale, b
     }
     (void)close(fd);
     if (code == CLIENT_OK) {
-        code = publish(client, part, path, with_archives ? &ret_gaps->archives_code : NULL);
+        code = publish(client, part, path, with_archives ? ret_gaps : NULL);
     }
     if (code != CLIENT_OK) {
         (void)unlink(part);

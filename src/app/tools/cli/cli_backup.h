@@ -19,7 +19,8 @@ struct cli_backup_options {
 /* What a saved backup lacks. */
 struct cli_backup_gaps {
     uint64_t lost_groups;
-    int archives_code; /* the exit code of archive_backup_save */
+    int archives_code;    /* the exit code of archive_backup_save */
+    bool archives_denied; /* the caller is not the cluster's owner, and there are no ACLs */
 };
 
 /* Downloads a backup to PATH.part, verifies it and renames it to `path`. Prints a summary of its

@@ -2,7 +2,7 @@
  * and deletes the oldest backups there, and the archives that no backup needs any more.
  *
  *   1. No complete backup is deleted until the new backup is complete, contains all data groups
- *      and required archives, and is on disk.
+ *      and the required archives that the caller may download, and is on disk.
  *   2. The new backup is always kept, even if its name sorts as older, because the clock may have
  *      gone back.
  *   3. Files whose names do not match the backup name pattern are not touched.
@@ -134,7 +134,20 @@ static int delete_oldest_backups(const struct backup_dir *dir, const glob_t *bac
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-static int save_and_rotate_backups(const struct backup_dir *dir, uint64_t keep)
+/* Scripts from before feature version 4 pass no secret, and must keep working. */
+static int report_denied_archives(const struct client *client, bool has_secret)
+{
+    if (has_secret) {
+        return client_fail(client, CLIENT_FAILED, "the node did not accept the cluster secret");
+    }
+    return client_fail(client, CLIENT_OK,
+                       "warning: the backup lacks release archives and images, so it cannot bring "
+                       "services back after the loss of all machines. To include them, pass "
+                       "--secret-file, or run the command as root on the node's machine.");
+}
+
+static int save_and_rotate_backups(const struct backup_dir *dir,
+                                   const struct cli_backup_options *options)
 {
     char now[25];
     char path[PATH_MAX + 32];
@@ -148,6 +161,9 @@ static int save_and_rotate_backups(const struct backup_dir *dir, uint64_t keep)
     globfree(&backups);
     if (code == CLIENT_OK) {
         code = cli_backup_save(dir->client, path, false, true, &gaps);
+    }
+    if (code == CLIENT_OK && gaps.archives_denied) {
+        gaps.archives_code = report_denied_archives(dir->client, options->secret_file != NULL);
     }
     if (code == CLIENT_OK && gaps.lost_groups > 0) {
         code = client_next(client_fail(dir->client, CLIENT_FAILED,
@@ -165,7 +181,7 @@ static int save_and_rotate_backups(const struct backup_dir *dir, uint64_t keep)
     if (code == CLIENT_OK) {
         /* Another program may have moved backups away meanwhile. Those do not count as kept. */
         list_backup_files(dir, DATED_NAMES, &backups);
-        code = delete_oldest_backups(dir, &backups, strrchr(path, '/') + 1, keep);
+        code = delete_oldest_backups(dir, &backups, strrchr(path, '/') + 1, options->keep);
         globfree(&backups);
     }
     return code;
@@ -197,7 +213,7 @@ int cli_backup(const struct cli_call *call)
     code = open_backup_dir(&dir);
     if (code == CLIENT_OK) {
         cli_progress_start(call->title);
-        code = save_and_rotate_backups(&dir, options.keep);
+        code = save_and_rotate_backups(&dir, &options);
         cli_progress_stop();
     }
     if (dir.fd >= 0) {

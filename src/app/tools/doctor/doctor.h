@@ -120,6 +120,7 @@ struct doctor_backups {
     char path[256];
     enum err err; /* ERR_NOT_FOUND if there is no backup of this cluster */
     uint64_t age_s;
+    size_t missing_archives; /* of the current and running releases in the newest backup */
 };
 
 /* The server's list of problems (GET /v1/flotilla/problems). */

@@ -2,6 +2,7 @@
  * contains this node's storage ID, which excludes backups of an earlier node on this machine. */
 #include "doctor/doctor_priv.h"
 
+#include "archive_backup/archive_backup.h"
 #include "loop/loop.h"
 #include "member/member_row.h"
 #include "store/snapshot_file.h"
@@ -22,6 +23,7 @@ struct backup_search {
     struct snapshot_dir *dir;
     uint64_t storage_id;
     struct doctor_backups *backups;
+    char newest_path[PATH_MAX];
     bool outdated; /* a listed file is gone, so a backup that is not listed may have replaced it */
 };
 
@@ -77,6 +79,7 @@ static void on_backup_dir_entry(void *context, const char *name)
     if (err == ERR_EXISTS) {
         backups->err = ERR_OK;
         backups->age_s = age_s;
+        memcpy(search->newest_path, path, sizeof(path));
     } else if (err == ERR_DENIED && backups->err != ERR_OK) {
         backups->err = err;
     } else if (access(path, F_OK) != 0) {
@@ -99,4 +102,7 @@ void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor
         backups->err = err;
     }
     snapshot_dir_close(search.dir);
+    if (backups->err == ERR_OK) {
+        backups->missing_archives = archive_backup_count_missing(search.newest_path);
+    }
 }

@@ -565,6 +565,12 @@ static void check_backups(struct evaluation *j)
         add_finding(j, DOCTOR_WARN, "backup_old", "the latest backup in %s is %llu days old",
                     backups->path, (unsigned long long)(backups->age_s / DAY_S));
         set_advice(j, "see journalctl -u flotilla-backup for the cause; %s", make);
+    } else if (backups->missing_archives > 0) {
+        add_finding(j, DOCTOR_WARN, "backup_incomplete",
+                    "the latest backup in %s lacks %zu of the release archives that services need",
+                    backups->path, backups->missing_archives);
+        set_advice(j, "run flotilla backup %s as root on this machine, and check its warnings",
+                   backups->path);
     } else {
         add_finding(j, DOCTOR_OK, "backup_fresh", "the latest backup in %s is %llu h old",
                     backups->path, (unsigned long long)(backups->age_s / HOUR_S));

@@ -31,6 +31,7 @@ struct archive_download {
     int folder_fd;
     struct archive_totals totals;
     bool is_unsupported; /* the node's version cannot send archives */
+    bool is_denied;      /* only the cluster's owner may download archives */
     /* The following fields describe the current archive: */
     size_t index;
     char name[ARTIFACT_NAME_MAX];
@@ -116,12 +117,15 @@ static int download_piece(struct archive_download *download)
     int code = client_ask(download->client, HTTP1_METHOD_GET, bytes_of_str(target),
                           bytes_of(NULL, 0), &reply);
     CLIENT_TRY(code);
+    const struct bytes reason = http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason"));
     if (reply.status == 200) {
         code = write_piece(download, &reply);
     } else if (reply.status == 404) {
         download->missing_cause = "no reachable node has it";
-        download->is_unsupported = !bytes_eq_str(
-            http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason")), err_name(ERR_NOT_FOUND));
+        download->is_unsupported = !bytes_eq_str(reason, err_name(ERR_NOT_FOUND));
+    } else if (bytes_eq_str(reason, "may_not_deploy")) {
+        download->is_denied = true;
+        code = CLIENT_FAILED;
     } else {
         code = client_refused(download->client, &reply);
     }
@@ -206,8 +210,9 @@ static int save_archive(struct archive_download *download)
 }
 
 int archive_backup_save(const struct client *client, const struct archive_list *list,
-                        const char *backup_path)
+                        const char *backup_path, bool *ret_is_denied)
 {
+    *ret_is_denied = false;
     if (list->count == 0) {
         return CLIENT_OK;
     }
@@ -222,6 +227,10 @@ int archive_backup_save(const struct client *client, const struct archive_list *
         code = save_archive(&download);
     }
     (void)close(download.folder_fd);
+    if (download.is_denied) {
+        *ret_is_denied = true;
+        return CLIENT_OK;
+    }
     CLIENT_TRY(code);
     if (download.is_unsupported) {
         (void)printf("The backup does not include release archives and images. They are included "

@@ -54,12 +54,16 @@ void archive_list_done(struct archive_list *list);
 
 /* Downloads the listed archives that the backup's directory lacks or has corrupt copies of, and
  * warns of each that no node has. Returns an exit code, which is a failure if a download failed or
- * a required archive is missing. */
+ * a required archive is missing. If only the cluster's owner may download archives and the caller
+ * is not the owner, sets `*ret_is_denied` and succeeds without a message. */
 int archive_backup_save(const struct client *client, const struct archive_list *list,
-                        const char *backup_path);
+                        const char *backup_path, bool *ret_is_denied);
 /* Deletes the archives in the directory `dir_path` that no backup file there names. Deletes nothing
  * if one of those files is unreadable. */
 void archive_backup_prune(const char *title, const char *dir_path);
+/* Returns the number of required archives that have no file beside a backup, or 0 if the backup is
+ * unreadable. Prints nothing, and checks no hashes. */
+size_t archive_backup_count_missing(const char *backup_path);
 /* Checks the hash of each listed archive, and warns of each that is missing or corrupt. */
 struct archive_totals archive_backup_verify(const char *title, const struct archive_list *list,
                                             const char *backup_path);

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 struct list_reader {
@@ -199,6 +200,26 @@ void archive_report_missing(const char *title, const struct archive_entry *entry
                   entry->is_required ? "it cannot run until you deploy the same files again"
                                      : "you cannot roll back to it",
                   cause);
+}
+
+size_t archive_backup_count_missing(const char *backup_path)
+{
+    struct archive_list list = {0};
+    struct err_note note = {{0}};
+    char directory[PATH_MAX];
+    size_t missing = 0;
+    (void)split_path(backup_path, directory);
+    const enum err err = archive_list_read(backup_path, &list, &note);
+    for (size_t i = 0; err == ERR_OK && i < list.count; i++) {
+        char name[ARTIFACT_NAME_MAX];
+        char path[PATH_MAX + sizeof(ARCHIVE_FOLDER) + ARTIFACT_NAME_MAX + 1];
+        struct stat file;
+        (void)snprintf(path, sizeof(path), "%s/" ARCHIVE_FOLDER "/%s", directory,
+                       artifact_format_name(&list.entries[i].hash, name));
+        missing += list.entries[i].is_required && stat(path, &file) != 0 && errno == ENOENT ? 1 : 0;
+    }
+    archive_list_done(&list);
+    return missing;
 }
 
 struct archive_totals archive_backup_verify(const char *title, const struct archive_list *list,
