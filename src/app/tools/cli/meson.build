@@ -20,7 +20,6 @@ app_sources += files(
   'cli_local_node.c',
   'cli_snapshot.c',
   'cli_status.c',
-  'cli_status_clocks.c',
   'cli_status_problems.c',
   'cli_table.c',
   'cli_topics.c',
