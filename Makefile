@@ -21,7 +21,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
-	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-restore check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -43,6 +43,7 @@ Packaging and maintenance:
   static                Build build-static/flotilla, a static binary for other distributions
   check-fresh           Run ./run and ./test in a minimal Debian 12
   check-package         Install, upgrade (from BEFORE=HEAD~1) and purge the package; VM=1 uses qemu
+  check-restore         Destroy the shop's three machines, and restore it on three new ones
   check-arm64           Run the arm64 package under qemu-user, in a cluster with two native nodes
   instruction-baseline  Accept the current instruction counts as the baseline of ./test instructions
   pictures              Retake the console screenshots in docs/pictures
@@ -456,6 +457,10 @@ static:
 
 check-package:
 	tests/package/check $(if $(VM),--vm) "$$(tools/deb '' $(BEFORE))" "$$(tools/deb)"
+
+check-restore: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/chaos/shop_restore.py build/flotilla
 
 check-arm64: $(MESON_BUILD)
 	ninja -C build flotilla

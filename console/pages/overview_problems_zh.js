@@ -50,6 +50,8 @@ export default {
   certificate_key: ['{subject} 的证书私钥有错误'],
   tls_expired: ['{subject} 的 TLS 证书已过期'],
   tls_expiring: ['{subject} 的 TLS 证书将在 {left_ms} 后过期'],
+  backup_failed: ['上一次异地备份失败', '{detail}（上次成功：{succeeded}）'],
+  backup_overdue: ['异地备份已逾期 {late_ms}', '计划时间之后还没有成功的备份（上次成功：{succeeded}）。'],
   notification_undelivered: ['{subject} 的通知未送达'],
   rule_failing: ['告警规则 {subject} 无法评估'],
   alert_firing: ['告警规则 {subject} 正在触发', '未静默的告警：{alerts}。'],

@@ -1,6 +1,8 @@
 # The modules of app: main, configuration, operator tools and the console.
 modules = [
   'core/app_machine',
+  'core/backup_record',
+  'control/backup_scheduler',
   'control/changes',
   'control/problem_sources',
   'serve/app_api',
@@ -15,5 +17,6 @@ modules = [
   'tools/doctor',
   'tools/join',
   'tools/local_node',
+  'tools/offsite',
   'tools/cleanup',
 ]

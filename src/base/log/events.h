@@ -442,6 +442,10 @@
       "The server stops an instance that an earlier data directory of this node left running.")    \
     X(LOG_REMOVED_NODE_STOPS_INSTANCES, "removed_node_stops_instances", WARN,                      \
       "This node is no longer a member of the cluster, and stops its instances.")                  \
+    X(LOG_BACKUP_TAKEN, "backup_taken", INFO,                                                      \
+      "A scheduled off-site backup has succeeded.")                                                \
+    X(LOG_BACKUP_FAILED, "backup_failed", WARN,                                                    \
+      "A scheduled off-site backup has failed.")                                                   \
     X(LOG_VOLUME_COPY, "volume_copy", INFO,                                                        \
       "A backup or a restore of a volume began on this node. A move consists of both.")            \
     X(LOG_VOLUME_FAILED, "volume_failed", WARN,                                                    \

@@ -18,24 +18,11 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import manual  # noqa: E402
 import rig  # noqa: E402
-from machines import PROGRAM, Machine, Machines, run_cases  # noqa: E402
+from installed import SETTINGS, USER, InstalledMachine  # noqa: E402
+from machines import Machines, run_cases  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
-USER = 61234
-SETTINGS = "# Mine.\ndata: /var/lib/flotilla  # here\nedges: 1\nscrape-every: 2s\n"
 JOIN = "flotilla join 10.0.0.1 --secret-file /var/lib/secret"
-# CUT=VERB: whoever asks for that is killed when it is done. FLAGS: the unit seems to have these.
-SYSTEMCTL = """#!/bin/sh
-pid=$(cat /var/lib/flotilla/flotilla.pid 2>/dev/null)
-case $1 in
-show) echo "MainPID=${pid:-0}"; echo "ExecStart={ argv[]=flotilla server --config /etc/flotilla/flotilla.yaml $FLAGS ; }";;
-start) [ -n "$pid" ] || (cd /; setsid flotilla server --config /etc/flotilla/flotilla.yaml </dev/null >>/var/lib/log 2>&1 &);;
-stop) [ -z "$pid" ] || { kill $pid; while kill -0 $pid 2>/dev/null; do sleep 0.05; done; };;
-reload) flotilla upgrade --data /var/lib/flotilla >/dev/null || exit 1;;
-*) exit 1;;
-esac
-[ "$1" != "$CUT" ] || kill -9 $PPID
-"""
 # For the page's commands. Who types them tries again during an election.
 STAND_INS = """
 ssh() { { echo "${1#root@}"; shift; echo "$*"; cat; } > /var/lib/asking; mv /var/lib/asking /var/lib/ask; grep . /var/lib/answer; }
@@ -53,39 +40,7 @@ story = contextlib.ExitStack()
 world = []
 
 
-class Installed(Machine):
-    HOLDER = ("unshare", "-n", "-m", "-p", "--kill-child", "--mount-proc", "bash", "-c", "while :; do sleep 600; done")
-
-    def __init__(self, root, number):
-        super().__init__(root, number)
-        self.etc, self.lib = self.home / "etc", self.home / "lib"
-        self.data, self.settings = self.lib / "flotilla", self.etc / "flotilla/flotilla.yaml"
-        for folder in (self.etc / "flotilla", self.etc / "ssl", self.lib / "bin", self.lib / "home", self.data):
-            folder.mkdir(parents=True)
-        for name in ("passwd", "group", "nsswitch.conf", "ld.so.cache", "ssl/openssl.cnf"):
-            shutil.copy(f"/etc/{name}", self.etc / name)
-        for name, line in (("passwd", f"flotilla:x:{USER}:{USER}::/:/bin/false"), ("group", f"flotilla:x:{USER}:")):
-            (self.etc / name).write_text(f"{line}\n{(self.etc / name).read_text()}")
-        self.settings.write_text(SETTINGS)
-        os.chown(self.data, USER, USER)
-        self.data.chmod(0o700)
-        for name, text in (("systemctl", SYSTEMCTL), ("flotilla", "")):
-            (self.lib / "bin" / name).write_text(text)
-            (self.lib / "bin" / name).chmod(0o755)
-        (self.home / "log").symlink_to(self.lib / "log")
-        children = pathlib.Path(f"/proc/{self.holder.pid}/task/{self.holder.pid}/children")
-        self.init = wait_until("it has begun", lambda: [pid for pid in children.read_text().split()
-                                                        if pathlib.Path(f"/proc/{pid}/comm").read_text() == "bash\n"])[0]
-        self.sh(f"mount --bind {self.lib} /var/lib && mount --bind {PROGRAM} /var/lib/bin/flotilla && mount --bind {self.etc} /etc")
-        self.sh("systemctl start flotilla")
-
-    def sh(self, line, expected=0, given=""):
-        env = {key: value for key, value in os.environ.items() if not key.startswith("FLOTILLA_")}
-        done = subprocess.run(["nsenter", "-t", self.init, "-n", "-m", "-p", "bash", "-c", f"cd /var/lib/home 2>/dev/null\n{line}"], input=given,
-                              env={**env, "PATH": "/var/lib/bin:/usr/bin:/bin:/usr/sbin"}, capture_output=True, text=True, timeout=200)
-        check(expected is None or done.returncode == expected, f"{line}: {done.returncode} {done.stdout}{done.stderr}")
-        return done.stdout + done.stderr
-
+class Installed(InstalledMachine):
     def files(self):
         """What a refusal leaves as it is."""
         return [self.settings.read_text(), sorted(os.listdir(self.etc / "flotilla")), (self.data / "flotilla.pid").read_text()]

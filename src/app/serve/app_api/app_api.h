@@ -14,6 +14,7 @@ struct app_api {
      * supervisor starts. */
     const char *_Atomic *isolation_gap;
     const char *_Atomic *container_gap; /* likewise, why the spawner cannot run containers */
+    struct secret_manager *secrets;
     struct net_addr loki;
     struct net_addr syslog;
 };
@@ -28,6 +29,7 @@ extern const struct change_notify_table API_FEED_TABLE;
 void api_status(const struct web_ask *ask);
 void api_problems(const struct web_ask *request);
 void api_changes(const struct web_ask *request);
+void api_offsite(const struct web_ask *request);
 void api_feed(const struct web_ask *request);
 /* Implements `api.answer_changes`. */
 void api_respond_changes(const struct web_ask *request, struct bytes service, uint64_t since_ms);

@@ -2,6 +2,7 @@
 #include "app_server/app_server.h"
 
 #include "app_api/app_api.h"
+#include "backup_scheduler/backup_scheduler.h"
 #include "broadcast/news.h"
 #include "change_notify/change_notify.h"
 #include "changes/changes.h"
@@ -78,6 +79,12 @@ static enum err start_problem_sources(void *state, struct err_note *note)
 
 COMPONENT_STOP(app_server, problem_sources)
 
+COMPONENT_START_STOP(app_server, backup_scheduler,
+                     &(struct backup_scheduler_cfg){self->fleet->secret_manager,
+                                                    self->fleet->tunnels,
+                                                    self->cluster->plan->http},
+                     &self->backup_scheduler)
+
 static void open_change_notify(const struct frontend_edge *at)
 {
     change_notify_open(at->edge, &API_FEED_TABLE);
@@ -112,6 +119,7 @@ static void mount_api(const struct frontend_edge *at)
     api->syslog = fleet->logs->plan->syslog;
     api->container_gap = &fleet->container_gap;
     api->isolation_gap = &fleet->isolation_gap;
+    api->secrets = fleet->secret_manager;
     app_api_mount(at->web, api);
 }
 
@@ -124,6 +132,7 @@ static const struct component COMPONENTS[] = {
     {300, "changes", COMPONENT_FRONTEND, start_feeds, .stop = stop_feeds},
     {303, "problem sources", COMPONENT_FRONTEND, start_problem_sources,
      .stop = stop_problem_sources, .reload = read_tls_expiry},
+    {597, "backups", COMPONENT_CONTROLLER, start_backup_scheduler, .stop = stop_backup_scheduler},
 };
 
 static const struct frontend FRONTENDS[] = {

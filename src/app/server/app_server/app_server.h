@@ -13,6 +13,7 @@ struct app_server {
 
     struct changes *changes;
     struct problem_sources *problem_sources;
+    struct backup_scheduler *backup_scheduler;
 };
 
 extern const struct subsystem APP_SUBSYSTEM;

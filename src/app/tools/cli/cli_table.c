@@ -11,6 +11,7 @@
 #include "gateway_cli/gateway_cli.h"
 #include "kv_cli/kv_cli.h"
 #include "logs_cli/logs_cli.h"
+#include "offsite/offsite.h"
 #include "queue_cli/queue_cli.h"
 #include "text/text.h"
 #include "traces_cli/traces_cli.h"
@@ -42,13 +43,13 @@ static const struct cli_table SERVERS_CLI = {.topics = {&CLI_AREA_SERVERS}};
 /* Where several tables have commands under the same topic, the help lists them in this order. */
 static const struct cli_table *const TABLES[] = {
     &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_CLI, &FLEET_CLI, &GATEWAY_CLI,
-    &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &SERVERS_CLI,
+    &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &OFFSITE_CLI, &SERVERS_CLI,
 };
 
 /* The order of the topics in the help. */
 static const char *const TOPICS[] = {
     "start", "node", "cluster", "deploy", "service-file", "volumes", "services", "gateway", "queue", "logs",
-    "keys", "tokens", "backup", "migration", "shell", "console", "ports", "environment", "exit-codes",
+    "keys", "tokens", "backup", "offsite", "migration", "shell", "console", "ports", "environment", "exit-codes",
     "reasons",
 };
 

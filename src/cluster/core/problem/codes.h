@@ -226,6 +226,15 @@
       "The certificate is in a file that \"tls-certificate\" names.",                              \
       "Install a new certificate at that path, and send SIGHUP to the server.")                    \
     /* backups */                                                                                  \
+    X(PROBLEM_BACKUP_FAILED, "backup_failed", CLUSTER, WARNING, 0, 0,                              \
+      "The last off-site backup has failed",                                                       \
+      "{detail} (last success: {succeeded})",                                                      \
+      "Run \"flotilla offsite status\". The cluster tries again within an hour, or at once after " \
+      "\"flotilla offsite schedule\".")                                                            \
+    X(PROBLEM_BACKUP_OVERDUE, "backup_overdue", CLUSTER, CRITICAL, 0, AFTER_QUORUM,                \
+      "The off-site backup is {late_ms} overdue",                                                  \
+      "No backup has succeeded since the scheduled time (last success: {succeeded}).",             \
+      "Run \"flotilla offsite status\".")                                                          \
     /* alerting */                                                                                 \
     X(PROBLEM_NOTIFICATION_UNDELIVERED, "notification_undelivered", ALERTING, CRITICAL, 15,        \
       IS_LOCAL,                                                                                    \

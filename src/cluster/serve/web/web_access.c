@@ -138,6 +138,9 @@ static const struct access_holder *find_caller(const struct access_table *table,
     if (secret.data[0] == 0) {
         return NULL; /* a leading zero byte is reserved for token_cache_hash_name */
     }
+    if (web_has_node_key_as_token(request)) {
+        return access_anonymous(table); /* web_may grants the permissions */
+    }
     token_cache_hash(secret, hash);
     return access_by_secret(table, hash, now_ms);
 }
@@ -181,7 +184,8 @@ bool web_may(const struct web_ask *request, enum access_resource resource, enum 
         return resource != ACCESS_FLEET || need < ACCESS_WRITE || web_is_owner(request);
     }
     const struct access_holder *who = web_caller(request->http);
-    return who != NULL && access_may(who, resource, need, name);
+    return (who != NULL && access_may(who, resource, need, name)) ||
+           web_has_node_key_as_token(request->http);
 }
 
 bool web_may_all(const struct web_ask *request, enum access_resource resource,
@@ -191,7 +195,8 @@ bool web_may_all(const struct web_ask *request, enum access_resource resource,
         return true;
     }
     const struct access_holder *who = web_caller(request->http);
-    return who != NULL && access_may_all(who, resource, need, prefix);
+    return (who != NULL && access_may_all(who, resource, need, prefix)) ||
+           web_has_node_key_as_token(request->http);
 }
 
 bool web_challenge_password(const struct web_ask *request)

@@ -161,7 +161,7 @@ static const struct cli_command COMMANDS[] = {
 
 const struct cli_topic CLI_TOPIC_VOLUMES = {"volumes", "Volumes",
     "A volume is a directory on one node that outlasts instances, releases and services. Volumes are\n"
-    "not replicated, and cluster backups do not contain their data. A service lists its volumes in its\n"
+    "not replicated, and only off-site backups contain their data. A service lists its volumes in its\n"
     "service file, as in \"volumes: [data]\", and always runs on their node. Changing or copying a volume\n"
     "requires the same permission as deploying.\n",
     CLI_ROWS(COMMANDS)};

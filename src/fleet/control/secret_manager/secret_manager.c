@@ -107,9 +107,9 @@ const char *secret_manager_key_problem(struct secret_manager *secrets,
                                         : NULL;
 }
 
-enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn *txn,
-                                const struct fleet_release *release, struct bytes text,
-                                struct buf *to, struct err_note *note)
+static enum err decrypt_reference(struct secret_manager *secrets, struct table_txn *txn,
+                                  const struct fleet_release *release, struct bytes text,
+                                  struct buf *to, struct err_note *note)
 {
     struct secret_reference name = {.version = 0};
     struct encrypted_secret stored;
@@ -136,6 +136,25 @@ enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn
                         : err == ERR_DENIED  ? missing_key_message(secrets)
                         : err == ERR_CORRUPT ? SECRET_MANAGER_CORRUPT
                                              : err_text(err));
+}
+
+enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn *txn,
+                                const struct fleet_release *release, struct bytes text,
+                                struct buf *to, struct err_note *note)
+{
+    struct secret_reference name;
+    if (secret_store_parse_reference(text, &name) &&
+        bytes_eq_str(name.path, SECRET_STORE_BACKUP_PATH)) {
+        return err_note_set(note, ERR_DENIED, SECRET_STORE_BACKUP_RESERVED);
+    }
+    return decrypt_reference(secrets, txn, release, text, to, note);
+}
+
+enum err secret_manager_decrypt_backup(struct secret_manager *secrets, struct table_txn *txn,
+                                       struct buf *to, struct err_note *note)
+{
+    return decrypt_reference(secrets, txn, NULL, BYTES_LITERAL("secret:" SECRET_STORE_BACKUP_PATH),
+                             to, note);
 }
 
 enum err secret_manager_put_encode(struct secret_manager *secrets, struct table_txn *txn,

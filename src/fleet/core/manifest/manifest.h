@@ -265,6 +265,14 @@ struct manifest_static {
     struct shape_list immutable; /* directories in which a file's content never changes */
 };
 
+/* Commands for off-site backups, which run inside the service. */
+struct manifest_backup {
+    bool given;
+    struct bytes prepare; /* runs before the files of a volume are copied */
+    struct bytes dump;    /* its output is stored in place of the first volume's files */
+    struct bytes restore; /* reads that output, in an instance whose first volume was empty */
+};
+
 /* A decoded service file. Its slices and lists are borrowed from the row and the arena that were
  * passed to manifest_load. */
 struct manifest {
@@ -310,6 +318,7 @@ struct manifest {
     struct shape_list aliases;  /* additional DNS names */
     struct bytes release;       /* command that runs once before a rollout, such as a migration */
     struct manifest_gateway gateway;
+    struct manifest_backup backup;
     struct manifest_static site; /* the key `static` */
     uint8_t protocol;            /* enum manifest_protocol */
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */

@@ -354,6 +354,13 @@ static const struct shape_field STATIC_FIELDS[] = {
 };
 static const struct shape STATIC = SHAPE_OF(STATIC_FIELDS);
 
+static const struct shape_field BACKUP_FIELDS[] = {
+    {TEXT(_backup, prepare, 1, OLD_COMMAND_MAX)},
+    {TEXT(_backup, dump, 2, OLD_COMMAND_MAX)},
+    {TEXT(_backup, restore, 3, OLD_COMMAND_MAX)},
+};
+static const struct shape BACKUP = SHAPE_OF(BACKUP_FIELDS);
+
 static const struct shape_field FIELDS[] = {
     {FIELD(, name, 1, TEXT), .fault = manifest_validate_name},
     {COMMAND(, run, 2)},
@@ -402,6 +409,8 @@ static const struct shape_field FIELDS[] = {
     {THIRD(, gateway, 60, PART), .part = &GATEWAY, .given = offsetof(struct manifest, gateway.given)},
     {THIRD(, protocol, 70, CHOICE), .names = PROTOCOL_NAMES},
     {THIRD(, auth, 80, TEXT), .form = SHAPE_LOWER, .fault = route_id_fault},
+    {FIELD(, backup, 85, PART), .level = LEVEL_FOURTH, .part = &BACKUP,
+     .given = offsetof(struct manifest, backup.given)},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_validation_error},
 };

@@ -100,6 +100,13 @@ const char *manifest_validate_volumes(const struct manifest *m)
     if (m->volumes.count > 0 && m->job.each_node) {
         return "a volume is on one node, so a job with volumes cannot set job.each_node";
     }
+    if (m->backup.given && (m->volumes.count == 0 || m->job.given)) {
+        return "\"backup\" is for a service with volumes";
+    }
+    if ((m->backup.dump.len > 0) != (m->backup.restore.len > 0)) {
+        return "backup.dump and backup.restore are required together: the second command reads the "
+               "output of the first";
+    }
     for (uint32_t i = 0; i < m->volumes.count; i++) {
         const struct manifest_volume volume = manifest_volume_at(m, i);
         const char *fault = validate_volume_path(m, volume.path);

@@ -48,6 +48,11 @@ enum {
     "a secret path must have at most 200 characters from letters, digits and _ . -, with / as "    \
     "the separator"
 
+/* The secret with the schedule and the credentials of off-site backups. No service can use it. */
+#define SECRET_STORE_BACKUP_PATH "flotilla.internal/offsite"
+#define SECRET_STORE_BACKUP_RESERVED                                                               \
+    "secret " SECRET_STORE_BACKUP_PATH " is reserved for off-site backups"
+
 struct secret_reference {
     struct bytes path;
     uint32_t version; /* counted from 1; 0 means the newest version */

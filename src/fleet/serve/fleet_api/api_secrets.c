@@ -10,6 +10,7 @@
 #include "log/log.h"
 #include "secret_manager/secret_manager.h"
 #include "text/text.h"
+#include "web/web_access.h"
 
 enum {
     SECRET_TRIES = 8 /* attempts per write, if concurrent writes conflict with it */
@@ -341,8 +342,23 @@ static void remove_secret(const struct web_ask *request)
     }
 }
 
+/* The owner of the backup repository gets all data and the cluster secret, so choosing it requires
+ * the highest permission. Older nodes would hand its credentials to any service. */
+static bool reject_backup_change(const struct web_ask *request)
+{
+    if (node_level(request->frontend->web->node) < LEVEL_FOURTH) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED,
+                   "scheduled backups require feature version 4: see flotilla members level");
+        return true;
+    }
+    return web_refuse_access(request, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
+}
+
 void api_secret_set_or_remove(const struct web_ask *request)
 {
+    if (bytes_eq_str(request->rest, SECRET_STORE_BACKUP_PATH) && reject_backup_change(request)) {
+        return;
+    }
     if (!secret_store_path_is_valid(request->rest)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, SECRET_STORE_PATH_RULE);
     } else if (request->http->method == HTTP1_METHOD_DELETE) {

@@ -1,0 +1,373 @@
+/* Implements the backup scheduler. See backup_scheduler.h.
+ *
+ * Each tick compares the record with what this node is doing, and proposes at most one change. A
+ * proposal whose outcome is lost is therefore repaired by a later tick. */
+#include "backup_scheduler/backup_scheduler.h"
+
+#include "backup_scheduler/backup_logs_priv.h"
+#include "clk/clk_now.h"
+#include "json_in/json_in.h"
+#include "level/level.h"
+#include "log/log.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+#include "problem_monitor/problem_monitor.h"
+#include "process/capture.h"
+#include "secret/secret.h"
+#include "text/text.h"
+#include "token_cache/token_cache.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#define TICK           CLK_S(1)
+#define PROGRESS_EVERY CLK_S(5)
+#define BACKUP_TIMEOUT CLK_S(24 * 3600)
+
+enum {
+    RUNNER_LOST_MS = 60 * 1000,
+    COMMAND_MAX = 3 * BACKUP_RECORD_MAX,
+    ERROR_LINES = 3
+};
+
+enum backup_phase {
+    BACKUP_IDLE,
+    BACKUP_CLAIMING, /* this node has proposed to take the backup that begins at `started_ms` */
+    BACKUP_RUNNING,
+    BACKUP_ENDED /* the result has yet to be recorded */
+};
+
+struct backup_scheduler {
+    struct controller controller;
+    struct backup_scheduler_cfg cfg;
+    struct loop_timer timer;
+    struct problem_source problems;
+    struct backup_logs logs;
+    enum backup_phase phase;
+    clk_ms started_ms;
+    clk_ns progress_due;
+    char error[BACKUP_TEXT_MAX + 1];
+    bool is_closing;
+    struct captured_process child;
+    struct buf command; /* what the current tick is going to propose */
+};
+
+/* What one tick has read. The slices are borrowed from its transaction. */
+struct backup_view {
+    struct table_txn *txn;
+    clk_ms configured_ms; /* 0 if no backups are scheduled */
+    struct backup_record record;
+    struct bytes stored;
+};
+
+static uint32_t own_id(const struct backup_scheduler *s)
+{
+    return node_config(s->controller.node)->id;
+}
+
+static enum err read_view(struct table_txn *txn, struct backup_view *ret_view)
+{
+    const struct secret_reference name = {BYTES_LITERAL(SECRET_STORE_BACKUP_PATH), 0};
+    struct encrypted_secret secret = {.created_ms = 0};
+    TRY(err_ignore(secret_store_get(txn, name, &secret), ERR_NOT_FOUND));
+    ret_view->txn = txn;
+    ret_view->configured_ms = secret.created_ms;
+    return backup_record_get(txn, &ret_view->record, &ret_view->stored);
+}
+
+/* ---- the child process ----------------------------------------------------------------------- */
+
+/* Returns the last `count` lines of the child's output. */
+static struct bytes last_lines(const struct backup_scheduler *s, int count)
+{
+    const struct bytes all = text_trim(capture_output(&s->child, BACKUP_TEXT_MAX));
+    size_t start = all.len;
+    while (start > 0 && (all.data[start - 1] != '\n' || --count > 0)) {
+        start--;
+    }
+    return bytes_from(all, start);
+}
+
+static void end_if_closed(struct controller *controller)
+{
+    const struct backup_scheduler *s = (struct backup_scheduler *)controller;
+    if (s->is_closing && s->phase != BACKUP_RUNNING && !s->logs.is_running) {
+        controller_end(controller);
+    }
+}
+
+static void end_backup(struct backup_scheduler *s, struct bytes error)
+{
+    s->phase = BACKUP_ENDED;
+    (void)snprintf(s->error, sizeof(s->error), "%.*s", BYTES_PRINT(error));
+    if (error.len > 0) {
+        log_event(LOG_BACKUP_FAILED, "error=%s", s->error);
+    } else {
+        log_event(LOG_BACKUP_TAKEN, "ms=%llu", (unsigned long long)(clk_wall_ms() - s->started_ms));
+    }
+}
+
+static void on_child_done(void *self)
+{
+    struct backup_scheduler *s = self;
+    const struct bytes output = last_lines(s, ERROR_LINES);
+    if (s->child.exit_code == 0) {
+        end_backup(s, bytes_of(NULL, 0));
+    } else if (s->child.timed_out) {
+        end_backup(s, BYTES_LITERAL("the backup did not finish within 24 hours"));
+    } else {
+        end_backup(s, s->child.exit_code > 0 && output.len > 0
+                          ? output
+                          : BYTES_LITERAL("the backup's process was killed"));
+    }
+    end_if_closed(&s->controller);
+}
+
+/* Appends the variables for the child, each followed by a zero byte. The node's key is its
+ * token. */
+static enum err write_variables(const struct backup_scheduler *s, const json_t *schedule,
+                                struct buf *to, struct err_note *note)
+{
+    char path[PATH_MAX];
+    char token[SECRET_TEXT_MAX];
+    char address[NET_ADDR_TEXT_MAX];
+    struct secret_ring key = {0};
+    struct net_addr http = s->cfg.http;
+    if (http.len == 0) {
+        return err_note_set(note, ERR_UNSUPPORTED, "the node has no HTTP API without TLS");
+    }
+    if (net_addr_is_any(&http)) {
+        CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&http), &http));
+    }
+    (void)snprintf(path, sizeof(path), "%s/" TOKEN_CACHE_KEY_FILE,
+                   node_config(s->controller.node)->data_dir);
+    TRY(token_cache_key_create(s->controller.node, note));
+    TRY(secret_file_read(path, &key, note));
+    secret_format(&key.at[0], token);
+    secret_forget(&key);
+    TRY(buf_printf(to, "FLOTILLA_ADDR=%s%cFLOTILLA_TOKEN=%s%c" BACKUP_SCHEDULE_VARIABLE "=",
+                   net_addr_format(&http, address), 0, token, 0));
+    TRY(json_in_write(schedule, to));
+    return buf_append(to, bytes_of("", 1));
+}
+
+static enum err spawn_child(struct backup_scheduler *s, const char *variables,
+                            struct err_note *note)
+{
+    const char *secret = node_config(s->controller.node)->secret_file;
+    const char *second = variables + strlen(variables) + 1;
+    const struct capture_spec spec = {
+        .argv = (const char *const[]){"/proc/self/exe", "offsite", "backup",
+                                      secret != NULL ? "--secret-file" : NULL, secret, NULL},
+        .variables = (const char *const[]){variables, second, second + strlen(second) + 1, NULL},
+        .timeout = BACKUP_TIMEOUT,
+        .done = on_child_done,
+        .self = s};
+    return capture_start(&s->child, s->controller.loop, &spec, note);
+}
+
+static void start_child(struct backup_scheduler *s, struct table_txn *txn)
+{
+    struct err_note note = {"cannot start the backup"};
+    json_t *schedule = NULL;
+    struct buf variables;
+    buf_init(&variables, 2 * (size_t)BACKUP_SCHEDULE_MAX);
+    if (backup_schedule_get(s->cfg.secrets, txn, &schedule, &note) == ERR_OK &&
+        write_variables(s, schedule, &variables, &note) == ERR_OK &&
+        spawn_child(s, (const char *)variables.data, &note) == ERR_OK) {
+        s->phase = BACKUP_RUNNING;
+        s->progress_due = loop_now(s->controller.loop);
+    } else {
+        end_backup(s, bytes_of_str(note.text));
+    }
+    json_decref(schedule);
+    buf_done(&variables);
+}
+
+/* ---- the record ------------------------------------------------------------------------------ */
+
+static enum err encode_change(struct backup_scheduler *s, const struct backup_view *view)
+{
+    const struct bytes name = BYTES_LITERAL(BACKUP_RECORD_SETTING);
+    struct buf value;
+    buf_init(&value, BACKUP_RECORD_MAX);
+    enum err err = backup_record_encode(&view->record, &value);
+    if (err == ERR_OK) {
+        err = view->stored.len > 0
+                  ? setting_replace_encode(name, view->stored, buf_bytes(&value), &s->command)
+                  : setting_put_large_encode(name, buf_bytes(&value), &s->command);
+    }
+    buf_done(&value);
+    return err;
+}
+
+static enum err record_end(struct backup_scheduler *s, struct backup_view *view, const char *error)
+{
+    json_t *schedule = NULL;
+    struct err_note note = {{0}};
+    if (view->configured_ms != view->record.configured_ms) {
+        view->record.node = 0; /* the result belongs to a schedule that is gone */
+        return encode_change(s, view);
+    }
+    const bool has_schedule =
+        backup_schedule_get(s->cfg.secrets, view->txn, &schedule, &note) == ERR_OK;
+    backup_record_finish(&view->record,
+                         backup_schedule_text(has_schedule ? schedule : NULL, "schedule"),
+                         bytes_of_str(error), clk_wall_ms());
+    json_decref(schedule);
+    return encode_change(s, view);
+}
+
+static enum err record_progress(struct backup_scheduler *s, struct backup_view *view)
+{
+    const clk_ns now = loop_now(s->controller.loop);
+    const struct bytes line = last_lines(s, 1);
+    if (now < s->progress_due || bytes_eq(line, view->record.progress)) {
+        return ERR_OK;
+    }
+    s->progress_due = now + PROGRESS_EVERY;
+    view->record.progress = line;
+    return encode_change(s, view);
+}
+
+/* Handles a record that says that this node is taking a backup. */
+static enum err continue_own_backup(struct backup_scheduler *s, struct backup_view *view)
+{
+    if (s->phase == BACKUP_IDLE || s->started_ms != view->record.started_ms) {
+        return record_end(s, view, "the backup was interrupted by a restart of its node");
+    }
+    if (s->phase == BACKUP_CLAIMING) {
+        start_child(s, view->txn);
+    }
+    return s->phase == BACKUP_RUNNING ? record_progress(s, view) : record_end(s, view, s->error);
+}
+
+static enum err decide_next_step(void *context, struct table_txn *txn)
+{
+    struct backup_scheduler *s = context;
+    const struct node *node = s->controller.node;
+    struct backup_view view;
+    TRY(read_view(txn, &view));
+    const raft_node_id runner = (raft_node_id)view.record.node;
+    if (s->phase == BACKUP_RUNNING &&
+        (runner != own_id(s) || view.configured_ms != view.record.configured_ms)) {
+        capture_kill(&s->child);
+        return ERR_OK;
+    }
+    if (runner == own_id(s)) {
+        return continue_own_backup(s, &view);
+    }
+    if (view.configured_ms == 0 || !node_is_leader(node) || node_level(node) < LEVEL_FOURTH) {
+        return ERR_OK;
+    }
+    if (runner != 0 && node_peer_silence_ms(node, runner) > RUNNER_LOST_MS) {
+        return record_end(s, &view, "the node that was taking the backup is unreachable");
+    }
+    if (!backup_record_is_due(&view.record, view.configured_ms, clk_wall_ms())) {
+        return ERR_OK;
+    }
+    s->phase = BACKUP_CLAIMING;
+    s->started_ms = clk_wall_ms();
+    backup_record_start(&view.record, view.configured_ms, own_id(s), s->started_ms);
+    return encode_change(s, &view);
+}
+
+static void on_change_applied(struct controller *controller, enum err err,
+                              const struct node_result *result)
+{
+    (void)controller;
+    (void)err;
+    (void)result;
+}
+
+static void on_tick(struct loop_timer *timer)
+{
+    struct backup_scheduler *s = CONTAINER_OF(timer, struct backup_scheduler, timer);
+    const struct node_call call = {.principal = BYTES_LITERAL("system:backup")};
+    loop_timer_after(s->controller.loop, &s->timer, TICK, on_tick);
+    buf_init(&s->command, COMMAND_MAX);
+    if (!s->controller.is_proposing &&
+        node_peek(s->controller.edge, 0, decide_next_step, s) == ERR_OK && s->command.len > 0) {
+        const enum err err = controller_propose(&s->controller, &call, SETTING_CMD_PUT,
+                                                buf_bytes(&s->command), on_change_applied);
+        (void)err; /* the next tick tries again */
+    }
+    buf_done(&s->command);
+}
+
+/* ---- problems -------------------------------------------------------------------------------- */
+
+static enum err find_problems(void *found, struct table_txn *txn)
+{
+    const clk_ms now_ms = clk_wall_ms();
+    struct backup_view view;
+    char last[25] = "none";
+    TRY(read_view(txn, &view));
+    const struct backup_record *record = &view.record;
+    if (view.configured_ms == 0) {
+        return ERR_OK;
+    }
+    if (record->succeeded_ms > 0) {
+        text_utc(record->succeeded_ms, last);
+    }
+    if (record->error.len > 0) {
+        problem_add(found, &(struct problem){.code = PROBLEM_BACKUP_FAILED,
+                                             .params = {PROBLEM_BYTES("detail", record->error),
+                                                        PROBLEM_STRING("succeeded", last)}});
+    }
+    if (view.configured_ms == record->configured_ms && backup_record_is_overdue(record, now_ms)) {
+        problem_add(found,
+                    &(struct problem){.code = PROBLEM_BACKUP_OVERDUE,
+                                      .params = {PROBLEM_NUMBER("late_ms", now_ms - record->due_ms),
+                                                 PROBLEM_STRING("succeeded", last)}});
+    }
+    return ERR_OK;
+}
+
+static enum err collect_problems(struct problem_source *source, struct problem_list *found)
+{
+    const struct backup_scheduler *s = CONTAINER_OF(source, struct backup_scheduler, problems);
+    return node_peek(s->controller.edge, 0, find_problems, found);
+}
+
+/* ---- starting and stopping ------------------------------------------------------------------- */
+
+static void open_scheduler(struct controller *controller)
+{
+    struct backup_scheduler *s = (struct backup_scheduler *)controller;
+    s->problems = (struct problem_source){.name = "backups", .collect = collect_problems};
+    problem_source_add(controller->node, &s->problems);
+    backup_logs_init(&s->logs, controller, end_if_closed);
+    tunnel_handler_add(s->cfg.tunnels, &s->logs.handler);
+    loop_timer_after(controller->loop, &s->timer, TICK, on_tick);
+}
+
+static void close_scheduler(struct controller *controller)
+{
+    struct backup_scheduler *s = (struct backup_scheduler *)controller;
+    s->is_closing = true;
+    loop_timer_cancel(controller->loop, &s->timer);
+    problem_source_remove(controller->node, &s->problems);
+    tunnel_handler_remove(s->cfg.tunnels, &s->logs.handler);
+    if (s->phase == BACKUP_RUNNING) {
+        capture_kill(&s->child);
+    }
+    end_if_closed(controller);
+}
+
+enum err backup_scheduler_start(struct node *node, const struct backup_scheduler_cfg *cfg,
+                                struct backup_scheduler **ret_scheduler)
+{
+    static const struct controller_kind KIND = {.open = open_scheduler, .close = close_scheduler};
+    struct backup_scheduler *s = mem_alloc(sizeof(*s));
+    s->cfg = *cfg;
+    TRY(controller_start(&s->controller, node, &KIND));
+    *ret_scheduler = s;
+    return ERR_OK;
+}
+
+void backup_scheduler_stop(struct backup_scheduler *scheduler, void (*on_stopped)(void *self),
+                           void *self)
+{
+    controller_stop(&scheduler->controller, on_stopped, self);
+}

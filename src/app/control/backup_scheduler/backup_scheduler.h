@@ -1,0 +1,40 @@
+/* Takes the scheduled off-site backups, and reports those that fail or are overdue (ADR 0120).
+ *
+ * The leader claims a due backup in the record (backup_record.h), and then runs `flotilla offsite
+ * backup` as a child process. That node records the result even if it has stopped leading. If the
+ * node is lost or restarts, the backup counts as failed. */
+#ifndef BACKUP_SCHEDULER_BACKUP_SCHEDULER_H
+#define BACKUP_SCHEDULER_BACKUP_SCHEDULER_H
+
+#include "backup_record/backup_record.h"
+#include "net/net.h"
+#include "node/node.h"
+#include "secret_manager/secret_manager.h"
+#include "tunnel/tunnel.h"
+
+#include <jansson.h>
+
+struct backup_scheduler;
+
+struct backup_scheduler_cfg {
+    struct secret_manager *secrets;
+    struct tunnel_controller *tunnels;
+    struct net_addr http; /* where this node's API listens */
+};
+
+ERR_CHECKED enum err backup_scheduler_start(struct node *node,
+                                            const struct backup_scheduler_cfg *cfg,
+                                            struct backup_scheduler **ret_scheduler);
+/* Kills a backup in progress. */
+void backup_scheduler_stop(struct backup_scheduler *scheduler, void (*on_stopped)(void *self),
+                           void *self);
+
+/* Decrypts the schedule: the repository file with the fields "schedule", "keep" and "logs". The
+ * caller owns the result. Any thread may call this. Errors, explained in `note`: ERR_NOT_FOUND (no
+ * backups are scheduled), ERR_BAD_INPUT, and those of secret_manager_decrypt. */
+ERR_CHECKED enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *txn,
+                                         json_t **ret_schedule, struct err_note *note);
+/* Returns a text field of the schedule, or an empty slice. */
+struct bytes backup_schedule_text(const json_t *schedule, const char *key);
+
+#endif

@@ -1,0 +1,60 @@
+/* The record of the scheduled off-site backups, and the decisions that follow from it (ADR 0120).
+ *
+ * The record is the value of one setting, which nodes change by compare-and-set:
+ *
+ *   version u8 = 1 | the numbers of the struct, in order, as varints | progress blob | error blob
+ *
+ * Times are wall clock times, except `configured_ms`, which only identifies a schedule. */
+#ifndef BACKUP_RECORD_BACKUP_RECORD_H
+#define BACKUP_RECORD_BACKUP_RECORD_H
+
+#include "setting/setting.h"
+
+/* A restore into the running cluster keeps settings with this prefix. */
+#define BACKUP_RECORD_SETTING SETTING_OF_CLUSTER "backup"
+/* The variable in which `flotilla offsite backup` gets the schedule and its repository. */
+#define BACKUP_SCHEDULE_VARIABLE "FLOTILLA_OFFSITE"
+#define BACKUP_LOGS_TUNNEL       "log-files"
+
+enum {
+    BACKUP_SCHEDULE_MAX = 64 * 1024,
+    BACKUP_TEXT_MAX = 500, /* of the progress, and of the error */
+    BACKUP_RECORD_MAX = 2 * BACKUP_TEXT_MAX + 128,
+    BACKUP_LOCATION_MAX = 512,
+    BACKUP_RETRY_MS = 3600 * 1000,
+    BACKUP_GRACE_MS = 3600 * 1000
+};
+
+struct backup_record {
+    clk_ms configured_ms; /* when the schedule that the last backup followed was stored */
+    uint64_t node;        /* the node that is taking a backup; 0 if none is */
+    clk_ms started_ms;    /* of the last backup */
+    clk_ms next_ms;       /* when the next backup starts */
+    clk_ms due_ms;        /* the first scheduled time for which no backup has succeeded */
+    clk_ms succeeded_ms;  /* the start of the last successful backup; 0 if there was none */
+    clk_ms took_ms;       /* the duration of that backup */
+    struct bytes progress;
+    struct bytes error; /* why the last finished backup has failed; empty if it has not */
+};
+
+/* Reads the record, which is all zeros if it is missing or malformed. `*ret_stored` is its encoded
+ * form. The slices are borrowed from the transaction. */
+ERR_CHECKED enum err backup_record_get(struct table_txn *txn, struct backup_record *ret_record,
+                                       struct bytes *ret_stored);
+/* Appends the encoded record. Its texts have at most BACKUP_TEXT_MAX bytes each. */
+ERR_CHECKED enum err backup_record_encode(const struct backup_record *record, struct buf *to);
+
+/* True if the leader should start a backup for the schedule that was stored at `configured_ms`. */
+bool backup_record_is_due(const struct backup_record *record, clk_ms configured_ms, clk_ms now_ms);
+/* True if a scheduled time has passed, by more than a backup takes, without a successful backup. */
+bool backup_record_is_overdue(const struct backup_record *record, clk_ms now_ms);
+void backup_record_start(struct backup_record *record, clk_ms configured_ms, uint32_t node,
+                         clk_ms now_ms);
+/* Records the end of the backup, which has failed unless `error` is empty. */
+void backup_record_finish(struct backup_record *record, struct bytes cron, struct bytes error,
+                          clk_ms now_ms);
+
+/* Copies a repository's location, without any user name and password in its URL. */
+void backup_location_redact(struct bytes location, char dest[BACKUP_LOCATION_MAX]);
+
+#endif

@@ -1,0 +1,310 @@
+/* Defines the `flotilla offsite` commands, and implements the short ones. */
+#include "offsite/offsite.h"
+
+#include "cron/cron.h"
+#include "fleet_cli/fleet_cli.h"
+#include "grid/grid.h"
+#include "json_in/json_in.h"
+#include "local_node/local_node.h"
+#include "offsite/offsite_priv.h"
+#include "secret_store/secret_store.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#define SCHEDULE_TARGET  "/v1/fleet/secrets/" SECRET_STORE_BACKUP_PATH
+#define SCHEDULE_DEFAULT "0 3 * * *"
+
+static int prepare_and_run(struct offsite *o, int (*body)(struct offsite *o))
+{
+    (void)signal(SIGPIPE, SIG_IGN);
+    check_allocated(setenv("FLOTILLA_ADDR", o->client->addr_text, 1) == 0 &&
+                    setenv("FLOTILLA_TOKEN", offsite_format(o, "%s", client_token()), 1) == 0);
+    CLIENT_TRY(offsite_make_dir(o));
+    if (body != offsite_init) {
+        CLIENT_TRY(offsite_load_repository(o, o->work->words.at[0]));
+        CLIENT_TRY(offsite_write_ssh_files(o));
+    }
+    return body(o);
+}
+
+/* Runs a command whose first argument is a repository file. */
+static int run_with_repository(const struct cli_work *work, int (*body)(struct offsite *o))
+{
+    struct offsite o = {.work = work,
+                        .client = &work->client,
+                        .options = work->own,
+                        .owned = json_array(),
+                        .secret_file = work->options.secret_file};
+    const int code = prepare_and_run(&o, body);
+    offsite_remove_dir(&o);
+    json_decref(o.owned);
+    return code;
+}
+
+/* ---- the schedule ---------------------------------------------------------------------------- */
+
+int offsite_put_schedule(struct offsite *o, json_t *settings)
+{
+    static const char *const FIELDS[] = {"schedule", "keep", "logs"};
+    json_t *value = offsite_own(o, json_deep_copy(o->repository));
+    for (size_t i = 0; i < COUNT_OF(FIELDS); i++) {
+        (void)json_object_set(value, FIELDS[i], json_object_get(settings, FIELDS[i]));
+    }
+    /* An unchanged value would not be stored again, and would therefore start no backup. */
+    (void)json_object_set_new(value, "time", json_string(offsite_now(o)));
+    CLIENT_TRY(client_do(o->client, HTTP1_METHOD_PUT, BYTES_LITERAL(SCHEDULE_TARGET),
+                         offsite_json_text(o, value)));
+    offsite_print("The cluster takes a backup now, and then on the schedule \"%s\" (UTC). See "
+                  "flotilla offsite status.",
+                  client_text(value, "schedule"));
+    return CLIENT_OK;
+}
+
+static int set_schedule(struct offsite *o)
+{
+    const struct offsite_options *options = o->options;
+    const char *fault = cron_validation_error(bytes_of_str(options->schedule));
+    const uint64_t keep = options->keep > 0 ? options->keep : OFFSITE_KEEP_DEFAULT;
+    json_t *unused = NULL;
+    if (fault != NULL) {
+        return cli_usage(o->work->call, "--cron: %s", fault);
+    }
+    CLIENT_TRY(offsite_require_remote(o));
+    /* A node without this route would store the credentials as an ordinary secret. */
+    CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &unused));
+    CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &unused));
+    return offsite_put_schedule(
+        o, offsite_own(o, json_pack("{s:s,s:I,s:b}", "schedule", options->schedule, "keep",
+                                    (json_int_t)min_u64(keep, UINT32_MAX), "logs", options->logs)));
+}
+
+static int run_unschedule(const struct cli_work *work)
+{
+    CLIENT_TRY(cli_confirm(work, "Stop taking off-site backups?"));
+    CLIENT_TRY(client_do(&work->client, HTTP1_METHOD_DELETE, BYTES_LITERAL(SCHEDULE_TARGET),
+                         bytes_of(NULL, 0)));
+    cli_report_removal(work, "Removed the schedule. The repository keeps its backups.");
+    return CLIENT_OK;
+}
+
+static int print_status(const struct cli_work *work, const json_t *status)
+{
+    const char *succeeded = client_text(status, "succeeded");
+    char age[TEXT_DURATION_MAX];
+    (void)work;
+    if (!json_is_true(json_object_get(status, "scheduled"))) {
+        offsite_print("No off-site backups are scheduled; see flotilla help offsite.");
+        return CLIENT_OK;
+    }
+    offsite_print("Repository:    %s", client_text(status, "repository"));
+    offsite_print("Schedule:      %s (UTC), keeping %u backups, %s logs and metrics",
+                  client_text(status, "schedule"), cli_fleet_uint_field(status, "keep"),
+                  json_is_true(json_object_get(status, "logs")) ? "with" : "without");
+    if (succeeded[0] != '\0') {
+        offsite_print("Last success:  %s, %s ago", succeeded,
+                      cli_fleet_format_age(cli_fleet_time_field(status, "succeeded"), age));
+    } else {
+        offsite_print("Last success:  none");
+    }
+    if (client_number(status, "node_id") != 0) {
+        offsite_print("Running:       on node %u since %s", cli_fleet_uint_field(status, "node_id"),
+                      client_text(status, "started"));
+        offsite_print("Progress:      %s", client_text(status, "progress"));
+    } else {
+        offsite_print("Next backup:   %s", client_text(status, "next"));
+    }
+    if (client_text(status, "error")[0] != '\0') {
+        offsite_print("The last backup has failed:\n%s", client_text(status, "error"));
+    }
+    return CLIENT_OK;
+}
+
+static int run_status(const struct cli_work *work)
+{
+    return cli_show(work, OFFSITE_STATUS, NULL, print_status);
+}
+
+/* ---- listing and verifying ------------------------------------------------------------------- */
+
+static const char *cluster_of(const json_t *backup)
+{
+    const json_t *tags = json_object_get(backup, "tags");
+    JSON_IN_FOREACH (tag, tags) {
+        const char *text = json_string_value(tag);
+        if (text != NULL && strncmp(text, "cluster:", strlen("cluster:")) == 0) {
+            return text + strlen("cluster:");
+        }
+    }
+    return "";
+}
+
+static int list_backups(struct offsite *o)
+{
+    static const char *const HEADINGS[] = {"BACKUP", "FINISHED", "STATE", "CLUSTER"};
+    json_t *backups = NULL;
+    struct grid grid;
+    CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &backups));
+    grid_init(&grid, COUNT_OF(HEADINGS), HEADINGS);
+    JSON_IN_FOREACH (backup, backups) {
+        grid_cell(&grid, "%s", client_text(backup, "short_id"));
+        grid_cell(&grid, "%s", offsite_age(o, client_text(backup, "time")));
+        grid_cell(&grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
+        grid_cell(&grid, "%s", cluster_of(backup));
+    }
+    return cli_print_grid(o->work, &grid);
+}
+
+/* Reads every part in `parts`, and returns the number of those that fail. */
+static size_t verify_parts(struct offsite *o, const char *kind, json_t *parts, int null)
+{
+    size_t failures = 0;
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        const json_t *part = json_object_iter_value(at);
+        const char *label = offsite_format(o, "%s %s", kind, json_object_iter_key(at));
+        if (offsite_fetch_part(o, label, part, null) != CLIENT_OK) {
+            failures++;
+            continue;
+        }
+        offsite_print("%s: intact, %s from %s%s", label,
+                      offsite_size(o, client_number(part, "bytes")),
+                      offsite_age(o, client_text(part, "time")), offsite_consistency_warning(part));
+    }
+    return failures;
+}
+
+static int verify_backup(struct offsite *o)
+{
+    json_t *index = NULL;
+    const char *state = NULL;
+    CLIENT_TRY(offsite_read_index(o, o->options->backup, &index));
+    CLIENT_TRY(offsite_fetch_state(o, index, &state));
+    struct offsite_child child =
+        offsite_command(o, OFFSITE_ARGS("snapshot", "verify", state), false);
+    const int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+    size_t failures = offsite_run(o, &child) != CLIENT_OK;
+    failures += verify_parts(o, "volume", json_object_get(index, "volumes"), null);
+    failures += verify_parts(o, "logs of", json_object_get(index, "logs"), null);
+    (void)close(null);
+    const char *id = client_text(index, "id");
+    if (failures > 0) {
+        return client_fail(o->client, CLIENT_FAILED, "backup %s is corrupt or cannot be read", id);
+    }
+    if (client_text(index, "failed")[0] != '\0') {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "backup %s is intact but incomplete: it has no new copy of %s", id,
+                           client_text(index, "failed"));
+    }
+    offsite_print("Backup %s from %s is intact. Nothing was started.", id,
+                  offsite_age(o, client_text(index, "time")));
+    return CLIENT_OK;
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define REPOSITORY_ACTION(name, body)                                                              \
+    static int name(const struct cli_work *work)                                                   \
+    {                                                                                              \
+        return run_with_repository(work, body);                                                    \
+    }
+REPOSITORY_ACTION(run_init, offsite_init)
+REPOSITORY_ACTION(run_backup, offsite_backup)
+REPOSITORY_ACTION(run_schedule, set_schedule)
+REPOSITORY_ACTION(run_list, list_backups)
+REPOSITORY_ACTION(run_verify, verify_backup)
+REPOSITORY_ACTION(run_restore, offsite_restore)
+REPOSITORY_ACTION(run_restore_volumes, offsite_restore_volumes)
+
+/* clang-format off */
+#define AT(field) offsetof(struct offsite_options, field)
+#define FLAG_CONNECTION                                                                            \
+    {"addr", FLAG_TEXT, "[https://]HOST[:PORT]",                                                   \
+     "Node to connect to (default FLOTILLA_ADDR or 127.0.0.1:8500)", AT(common.addr)},             \
+    CLI_FLAG_TOKEN
+#define FLAG_SECRET {"secret-file", FLAG_TEXT, "FILE", "Cluster secret, for remote access without a token", AT(common.secret_file)}
+#define FLAG_LOGS   {"logs", FLAG_SWITCH, NULL, "Include logs, metrics and traces", AT(logs)}
+#define FLAG_BACKUP {"backup", FLAG_TEXT, "ID", "Use this backup instead of the newest one", AT(backup)}
+#define FLAG_WAIT   {"wait", FLAG_SECONDS, "DURATION", "Longest wait for a node or a service (default 15m)", AT(wait_s)}
+
+static const struct flag FLAGS_INIT[] = {
+    {"ssh-key", FLAG_TEXT, "FILE", "Private key without a passphrase, for an SFTP repository", AT(ssh_key)},
+    {"known-hosts", FLAG_TEXT, "FILE", "Host keys of the SFTP server, as ssh-keyscan prints them", AT(known_hosts)}};
+static const struct flag FLAGS_BACKUP[] = {
+    {"keep", FLAG_NUMBER, "N", "Delete all but the newest N complete backups (default: delete none)", AT(keep)},
+    {"secret-file", FLAG_TEXT, "FILE", "Cluster secret to include (default /etc/flotilla/secret)", AT(cluster_secret)},
+    FLAG_LOGS, FLAG_CONNECTION};
+static const struct flag FLAGS_SCHEDULE[] = {
+    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (default \"" SCHEDULE_DEFAULT "\")", AT(schedule)},
+    {"keep", FLAG_NUMBER, "N", "Number of complete backups to keep (default 14)", AT(keep)},
+    FLAG_LOGS, FLAG_SECRET, FLAG_CONNECTION};
+static const struct flag FLAGS_UNSCHEDULE[] = {CLI_FLAG_YES, FLAG_SECRET, FLAG_CONNECTION};
+static const struct flag FLAGS_STATUS[] = {CLI_FLAGS_COMMON};
+static const struct flag FLAGS_VERIFY[] = {FLAG_BACKUP};
+static const struct flag FLAGS_RESTORE[] = {
+    {"nodes", FLAG_NUMBER, "N", "Wait until the cluster has N members, and spread the volumes over them (default 1)", AT(nodes)},
+    {"peer-listen", FLAG_TEXT, "HOST[:PORT]", "Address at which other nodes reach this machine (default: its only address)", AT(peer_listen)},
+    {"config", FLAG_TEXT, "FILE", "The server's configuration file (default " LOCAL_NODE_SETTINGS ")", AT(config)},
+    FLAG_BACKUP, FLAG_WAIT, CLI_FLAG_YES};
+static const struct flag FLAGS_RESTORE_VOLUME[] = {
+    {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node)", AT(node)},
+    FLAG_BACKUP, FLAG_WAIT, CLI_FLAG_YES, FLAG_SECRET, FLAG_CONNECTION};
+
+static const struct cli_command COMMANDS[] = {
+    {"offsite init", "FILE LOCATION", "Create a repository, and write its password and credentials to a file",
+     "LOCATION begins with sftp:, s3:, b2:, azure: or rest:, as for restic, or is an absolute path.\n"
+     "Credentials are taken from restic's variables, such as AWS_ACCESS_KEY_ID. To use an existing\n"
+     "repository, set RESTIC_PASSWORD. Keep a copy of FILE outside the cluster.\n",
+     "  flotilla offsite init backup.key sftp:backup@vault:shop --ssh-key key --known-hosts hosts\n"
+     "  flotilla offsite init backup.key s3:s3.amazonaws.com/shop-backups\n",
+     FLAGS_OF(FLAGS_INIT), CLI_ACTION(run_init, 2, 2)},
+    {"offsite schedule", "FILE", "Let the cluster take a backup now and then on a schedule",
+     "The cluster stores FILE as an encrypted secret that no service can use. With ACLs, the command\n"
+     "requires a token with acl = write and fleet = write. Every voter needs the package restic.\n",
+     "  flotilla offsite schedule backup.key\n"
+     "  flotilla offsite schedule backup.key --cron @hourly --keep 72 --logs\n",
+     FLAGS_OF(FLAGS_SCHEDULE), CLI_PRIVILEGED_ACTION(run_schedule, 1, 1)},
+    {"offsite unschedule", "", "Stop the scheduled backups", "",
+     "  flotilla offsite unschedule\n",
+     FLAGS_OF(FLAGS_UNSCHEDULE), CLI_PRIVILEGED_ACTION(run_unschedule, 0, 0)},
+    {"offsite status", "", "Show the schedule, and the progress or result of its last backup", "",
+     "  flotilla offsite status\n",
+     FLAGS_OF(FLAGS_STATUS), CLI_ACTION(run_status, 0, 0)},
+    {"offsite backup", "FILE", "Take a complete backup now",
+     "If a volume cannot be read, the backup keeps that volume's previous data, and the exit code is 1.\n",
+     "  flotilla offsite backup backup.key\n",
+     FLAGS_OF(FLAGS_BACKUP), CLI_PRIVILEGED_ACTION(run_backup, 0, 1)},
+    {"offsite list", "FILE", "List the backups in a repository", "",
+     "  flotilla offsite list backup.key\n",
+     NO_FLAGS, CLI_ACTION(run_list, 1, 1)},
+    {"offsite verify", "FILE", "Download and verify a backup without starting anything",
+     "The command needs no cluster, and changes nothing in the repository.\n",
+     "  flotilla offsite verify backup.key\n",
+     FLAGS_OF(FLAGS_VERIFY), CLI_ACTION(run_verify, 1, 1)},
+    {"offsite restore", "FILE", "Restore a lost cluster, starting on this empty machine",
+     "Run it as root. It restores the state, starts the server, prints the command with which other\n"
+     "machines join, restores the volumes, and starts the services and jobs. After a failure, run it\n"
+     "again to resume. Asks for confirmation on a terminal.\n",
+     "  flotilla offsite restore backup.key --nodes 3\n",
+     FLAGS_OF(FLAGS_RESTORE), CLI_ACTION(run_restore, 1, 1)},
+    {"offsite restore-volume", "FILE VOLUME...", "Restore volumes from the newest backup, on any node",
+     "Prints the age of the data, stops the services, and starts them again afterwards. If a volume's\n"
+     "node is unreachable, the command removes that node from the cluster. Name all volumes of a\n"
+     "service together. Asks for confirmation on a terminal.\n",
+     "  flotilla offsite restore-volume backup.key pgdata --node n2\n",
+     FLAGS_OF(FLAGS_RESTORE_VOLUME), CLI_PRIVILEGED_ACTION(run_restore_volumes, 2, FLAGS_ANY_COUNT)},
+};
+
+static const struct cli_topic TOPIC = {"offsite", "Off-site backups",
+    "An off-site backup has everything that brings a cluster back: the state, streams, release archives,\n"
+    "images, volumes and the cluster secret. The program restic stores it encrypted and incrementally.\n"
+    "FILE has the repository's password and credentials. It is the one thing that you must keep outside\n"
+    "the cluster. Give each database the keys backup.dump and backup.restore in its service file.\n",
+    CLI_ROWS(COMMANDS)};
+
+const struct cli_table OFFSITE_CLI = {
+    .topics = {&TOPIC},
+    CLI_OPTIONS(offsite_options, .schedule = SCHEDULE_DEFAULT, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900)};
+
+/* clang-format on */

@@ -1,0 +1,415 @@
+/* Implements `flotilla offsite backup`.
+ *
+ * Invariants:
+ *   1. The index names a part only if the command that produced it has succeeded.
+ *   2. A volume that fails costs only that volume: the backup is stored with the volume's previous
+ *      part, and the command fails.
+ *   3. Old backups are deleted only after a complete one, and only those of the same cluster. */
+#include "offsite/offsite_priv.h"
+
+#include "file/file.h"
+#include "fleet_cli/cli_volume.h"
+#include "json_in/json_in.h"
+#include "loop/loop.h"
+#include "manifest/manifest.h"
+#include "mem/mem.h"
+#include "secret/secret.h"
+#include "token_cache/token_cache.h"
+#include "tunnel_client/tunnel_client.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define DEFAULT_SECRET "/etc/flotilla/secret"
+
+enum {
+    /* A part that no backup names may belong to a backup in progress until it is this old. */
+    ORPHAN_AGE_MS = 7 * 24 * 3600 * 1000
+};
+
+struct backup_run {
+    struct offsite *o;
+    const char *stage;       /* the directory that becomes the main snapshot */
+    const char *cluster_tag; /* "cluster:ID" */
+    json_t *index;
+    json_t *previous; /* the index of the previous backup; NULL until it is needed */
+    struct secret_ring ring;
+    const char *failed; /* the names of the parts that have failed, each after ", " */
+};
+
+/* ---- the cluster secret ---------------------------------------------------------------------- */
+
+/* Copies the secret into the backup, because the state's secrets are encrypted with it. */
+static int add_cluster_secret(struct backup_run *run)
+{
+    struct offsite *o = run->o;
+    const char *given = o->options->cluster_secret;
+    const char *path = given != NULL ? given : DEFAULT_SECRET;
+    struct err_note note = {{0}};
+    json_t *status = NULL;
+    struct buf text;
+    CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &status));
+    run->cluster_tag = offsite_format(o, "cluster:%s", client_text(status, "cluster_id"));
+    if (!json_is_true(json_object_get(status, "has_secret"))) {
+        return CLIENT_OK;
+    }
+    o->secret_file = offsite_format(o, "%s/secret", run->stage);
+    buf_init(&text, SECRET_FILE_BYTES_MAX);
+    const bool is_read = file_read(path, &text, &note) == ERR_OK &&
+                         secret_ring_parse(buf_bytes(&text), &run->ring, &note) == ERR_OK;
+    const int code = is_read ? offsite_write_file(o, o->secret_file, buf_bytes(&text)) : CLIENT_OK;
+    buf_done(&text);
+    CLIENT_TRY(code);
+    if (is_read) {
+        CLIENT_TRY(client_secret_file(o->client, o->secret_file));
+        CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &status));
+    }
+    if (!json_is_true(json_object_get(status, "secret_matches"))) {
+        (void)client_fail(o->client, CLIENT_FAILED, "%s: %s", path,
+                          is_read ? "this is not the secret of the cluster" : note.text);
+        return client_next(CLIENT_FAILED, "a complete backup includes the cluster secret: specify "
+                                          "its file with --secret-file");
+    }
+    return CLIENT_OK;
+}
+
+/* ---- volumes --------------------------------------------------------------------------------- */
+
+static int store_output(struct offsite *o, const char *label, struct offsite_child producer,
+                        json_t *part)
+{
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return client_fail(o->client, CLIENT_FAILED, "%s: %s", label, strerrordesc_np(errno));
+    }
+    producer.output = ends[1];
+    const pid_t pid = offsite_start(o, &producer);
+    (void)close(ends[1]);
+    const int code = offsite_store_stream(o, label, ends[0], part);
+    (void)close(ends[0]);
+    return offsite_wait(pid) == CLIENT_OK ? code : CLIENT_FAILED;
+}
+
+static struct offsite_child exec_in_service(struct offsite *o, const char *service,
+                                            const char *command)
+{
+    return offsite_command(o, OFFSITE_ARGS("exec", service, "--", "/bin/sh", "-c", command), true);
+}
+
+static bool is_first_volume(const json_t *file, const char *volume)
+{
+    const char *first = json_string_value(json_array_get(json_object_get(file, "volumes"), 0));
+    return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":")), volume);
+}
+
+/* Runs the `backup.prepare` command of a running service, and notes its `backup.dump` command in
+ * `part`. Clears `*is_consistent` if the service has neither for this volume. */
+static int prepare_service(struct offsite *o, const char *volume, const char *service, json_t *part,
+                           bool *is_consistent)
+{
+    json_t *release = NULL;
+    CLIENT_TRY(offsite_current_release(o, service, &release));
+    const json_t *file = json_object_get(release, "file");
+    json_t *commands = json_object_get(file, "backup");
+    const char *prepare = client_text(commands, "prepare");
+    if (client_text(commands, "dump")[0] != '\0' && is_first_volume(file, volume)) {
+        (void)json_object_update(part, commands);
+        (void)json_object_set_new(part, "service", json_string(service));
+    }
+    *is_consistent = *is_consistent && prepare[0] != '\0';
+    if (prepare[0] == '\0') {
+        return CLIENT_OK;
+    }
+    struct offsite_child child = exec_in_service(o, service, prepare);
+    child.output = STDOUT_FILENO;
+    return offsite_run(o, &child) == CLIENT_OK
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "backup.prepare of %s has failed", service);
+}
+
+static int store_dump(struct offsite *o, const char *label, json_t *part)
+{
+    const char *service = client_text(part, "service");
+    const int code =
+        store_output(o, label, exec_in_service(o, service, client_text(part, "dump")), part);
+    (void)json_object_set_new(part, "consistent", json_true());
+    if (code != CLIENT_OK || client_number(part, "bytes") == 0) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "backup.dump of %s has failed, or its output was empty or not stored",
+                           service);
+    }
+    return CLIENT_OK;
+}
+
+static int store_volume(struct offsite *o, const json_t *volume, json_t *part)
+{
+    const char *name = client_text(volume, "name");
+    const char *label = offsite_format(o, "volume %s", name);
+    const json_t *services = json_object_get(volume, "services");
+    bool is_consistent = true;
+    if (!cli_fleet_field_is(volume, "state", "ready") &&
+        !cli_fleet_field_is(volume, "state", "copying")) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "%s: its node %s is unreachable or was removed", label,
+                           client_text(volume, "node"));
+    }
+    JSON_IN_FOREACH (service, services) {
+        const char *user = client_text(service, "name");
+        if (bytes_has_prefix(bytes_of_str(user), BYTES_LITERAL(OFFSITE_LOADER))) {
+            return client_fail(o->client, CLIENT_FAILED, "%s: its restore has not finished", label);
+        }
+        if (json_is_true(json_object_get(service, "running"))) {
+            CLIENT_TRY(prepare_service(o, name, user, part, &is_consistent));
+        }
+    }
+    if (cli_fleet_has_field(part, "service")) {
+        return store_dump(o, label, part);
+    }
+    (void)json_object_set_new(part, "consistent", json_boolean(is_consistent));
+    return store_output(
+        o, label, offsite_command(o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"), true),
+        part);
+}
+
+/* Returns the part that the previous backup has of this volume, or NULL. */
+static json_t *previous_part(struct backup_run *run, const json_t *volume)
+{
+    if (run->previous == NULL && offsite_read_index(run->o, NULL, &run->previous) != CLIENT_OK) {
+        run->previous = offsite_own(run->o, json_object());
+    }
+    json_t *part =
+        json_object_get(json_object_get(run->previous, "volumes"), client_text(volume, "name"));
+    return cli_fleet_field_is(part, "made", client_text(volume, "made")) ? part : NULL;
+}
+
+static void print_part(struct offsite *o, const char *label, const json_t *part)
+{
+    offsite_print("%s: stored %s, of which %s is new%s", label,
+                  offsite_size(o, client_number(part, "bytes")),
+                  offsite_size(o, client_number(part, "added")), offsite_consistency_warning(part));
+}
+
+/* `known` lists the volumes from before the state was saved. The state may lack newer ones. */
+static int add_volumes(struct backup_run *run, const json_t *known)
+{
+    struct offsite *o = run->o;
+    const json_t *volumes = json_object_get(known, "volumes");
+    JSON_IN_FOREACH (listed, volumes) {
+        const char *name = client_text(listed, "name");
+        json_t *current = NULL;
+        CLIENT_TRY(offsite_get(o, CLI_VOLUMES, &current));
+        const json_t *volume = cli_volume_find(current, name);
+        if (client_text(volume, "directory")[0] == '\0') {
+            continue; /* it was deleted, or has never had any data */
+        }
+        json_t *part = offsite_own(o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"),
+                                                "made", client_text(volume, "made")));
+        if (store_volume(o, volume, part) == CLIENT_OK) {
+            print_part(o, offsite_format(o, "volume %s", name), part);
+        } else {
+            run->failed = offsite_format(o, "%s, volume %s", run->failed, name);
+            part = previous_part(run, volume);
+        }
+        (void)json_object_set(json_object_get(run->index, "volumes"), name, part);
+    }
+    return CLIENT_OK;
+}
+
+/* ---- logs, metrics and traces ---------------------------------------------------------------- */
+
+static int store_logs(struct backup_run *run, const char *label, uint32_t node, json_t *part)
+{
+    struct tunnel_client *tunnel = NULL;
+    char proof[TOKEN_CACHE_PROOF_MAX] = "";
+    if (run->ring.count > 0) {
+        token_cache_prove(&run->ring.at[0], loop_wall_clock(), proof);
+    }
+    CLIENT_TRY(
+        tunnel_client_open(run->o->client, node, BACKUP_LOGS_TUNNEL, bytes_of_str(proof), &tunnel));
+    const int code = offsite_store_stream(run->o, label, tunnel_client_fd(tunnel), part);
+    if (code != CLIENT_OK) {
+        tunnel_client_abort(tunnel);
+        return code;
+    }
+    return tunnel_client_finish(tunnel);
+}
+
+static void add_logs(struct backup_run *run, const json_t *members)
+{
+    JSON_IN_FOREACH (member, members) {
+        const char *label = offsite_format(run->o, "logs of %s", client_text(member, "name"));
+        json_t *part = offsite_own(run->o, json_object());
+        if (store_logs(run, label, (uint32_t)client_number(member, "id"), part) == CLIENT_OK) {
+            print_part(run->o, label, part);
+            (void)json_object_set(json_object_get(run->index, "logs"), client_text(member, "name"),
+                                  part);
+        } else {
+            run->failed = offsite_format(run->o, "%s, %s", run->failed, label);
+        }
+    }
+}
+
+/* ---- the main snapshot ----------------------------------------------------------------------- */
+
+static const char *add_part_tags(struct offsite *o, const char *tags, json_t *parts)
+{
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        tags = offsite_format(o, "%s,part:%s", tags,
+                              client_text(json_object_iter_value(at), "snapshot"));
+    }
+    return tags;
+}
+
+static int store_main_snapshot(struct backup_run *run, const char **ret_id)
+{
+    struct offsite *o = run->o;
+    const char *tags = offsite_format(o, OFFSITE_TAG ",%s%s", run->cluster_tag,
+                                      run->failed[0] != '\0' ? ",incomplete" : "");
+    tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
+    tags = add_part_tags(o, tags, json_object_get(run->index, "logs"));
+    if (run->failed[0] != '\0') {
+        (void)json_object_set_new(run->index, "failed", json_string(run->failed + 2));
+    }
+    if (json_dump_file(run->index, offsite_format(o, "%s/index.json", run->stage), 0) != 0) {
+        return cli_backup_unwritten(o->client, run->stage, strerrordesc_np(errno));
+    }
+    offsite_print("Uploading the state, streams, release archives and images");
+    return offsite_store(o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."),
+                         run->stage, ret_id);
+}
+
+/* Returns the backups of this cluster beyond the newest `keep` complete ones. Moves the others to
+ * `kept`. */
+static json_t *select_expired(struct backup_run *run, json_t *backups, const char *new_id,
+                              uint64_t keep, json_t *kept)
+{
+    json_t *expired = offsite_own(run->o, json_array());
+    uint64_t count = 1;
+    for (size_t i = 0; i < json_array_size(backups); i++) {
+        json_t *backup = json_array_get(backups, i);
+        const bool may_expire = offsite_has_tag(backup, run->cluster_tag) &&
+                                !cli_fleet_field_is(backup, "short_id", new_id);
+        (void)json_array_append(may_expire && count >= keep ? expired : kept, backup);
+        count += may_expire && !offsite_has_tag(backup, "incomplete");
+    }
+    return expired;
+}
+
+static bool is_part_of(struct offsite *o, const json_t *part, const json_t *backups)
+{
+    const char *tag = offsite_format(o, "part:%.*s", OFFSITE_ID_LEN, client_text(part, "id"));
+    JSON_IN_FOREACH (backup, backups) {
+        if (offsite_has_tag(backup, tag)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_old_orphan(const json_t *part)
+{
+    const uint64_t time_ms = cli_fleet_time_field(part, "time");
+    return time_ms > 0 && time_ms + ORPHAN_AGE_MS < loop_wall_clock();
+}
+
+static int delete_old_backups(struct backup_run *run, const char *new_id, uint64_t keep)
+{
+    struct offsite *o = run->o;
+    json_t *backups = NULL;
+    json_t *parts = NULL;
+    json_t *kept = offsite_own(o, json_array());
+    CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &backups));
+    const json_t *expired = select_expired(run, backups, new_id, keep, kept);
+    if (json_array_size(expired) == 0) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(offsite_snapshots(o, OFFSITE_PART_TAG, &parts));
+    const char **args =
+        mem_alloc_array(json_array_size(expired) + json_array_size(parts) + 4, sizeof(*args));
+    size_t count = 0;
+    args[count++] = "forget";
+    args[count++] = "--quiet";
+    args[count++] = "--prune";
+    JSON_IN_FOREACH (backup, expired) {
+        args[count++] = client_text(backup, "id");
+    }
+    JSON_IN_FOREACH (part, parts) {
+        if (!is_part_of(o, part, kept) && (is_part_of(o, part, expired) || is_old_orphan(part))) {
+            args[count++] = client_text(part, "id");
+        }
+    }
+    const struct offsite_child restic = offsite_restic(o, args);
+    mem_free(args);
+    offsite_print("Deleting old backups: %zu", json_array_size(expired));
+    return offsite_run(o, &restic) == CLIENT_OK
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED,
+                             "backup %s is complete, but restic could not delete the old backups",
+                             new_id);
+}
+
+static int add_state(struct backup_run *run)
+{
+    struct offsite *o = run->o;
+    const struct offsite_child child = offsite_command(
+        o, OFFSITE_ARGS("backup", offsite_format(o, "%s/state", run->stage), "--timeout", "24h"),
+        true);
+    offsite_print("Saving the state, streams, release archives and images");
+    if (offsite_run(o, &child) == CLIENT_OK) {
+        return CLIENT_OK;
+    }
+    run->failed = ", a data group or a release archive";
+    return offsite_find_state(o) != NULL
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "the cluster's state could not be saved");
+}
+
+static int take_backup(struct backup_run *run)
+{
+    struct offsite *o = run->o;
+    json_t *table = NULL;
+    json_t *known = NULL;
+    const char *id = NULL;
+    CLIENT_TRY(add_cluster_secret(run));
+    CLIENT_TRY(offsite_get(o, OFFSITE_MEMBERS, &table));
+    json_t *members = json_object_get(table, "members");
+    /* Removes only the locks of restic processes that have died. */
+    const struct offsite_child unlock = offsite_restic(o, OFFSITE_ARGS("unlock", "--quiet"));
+    if (offsite_run(o, &unlock) != CLIENT_OK) {
+        return client_fail(o->client, CLIENT_FAILED, "restic cannot open the repository");
+    }
+    run->index = offsite_own(o, json_pack("{s:i,s:s,s:O,s:{},s:{}}", "version", 1, "time",
+                                          offsite_now(o), "members", members, "volumes", "logs"));
+    /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
+     * after a restore, instead of missing from both the stream and the database. */
+    CLIENT_TRY(offsite_get(o, CLI_VOLUMES, &known));
+    CLIENT_TRY(add_state(run));
+    CLIENT_TRY(add_volumes(run, known));
+    if (o->options->logs || json_is_true(json_object_get(o->repository, "logs"))) {
+        add_logs(run, members);
+    }
+    CLIENT_TRY(store_main_snapshot(run, &id));
+    if (run->failed[0] != '\0') {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "backup %s is incomplete: it has no new copy of %s", id,
+                           run->failed + 2);
+    }
+    offsite_print("Backup %s is complete.", id);
+    const uint64_t keep =
+        o->options->keep > 0 ? o->options->keep : client_number(o->repository, "keep");
+    return keep > 0 ? delete_old_backups(run, id, keep) : CLIENT_OK;
+}
+
+int offsite_backup(struct offsite *o)
+{
+    struct backup_run run = {.o = o, .stage = offsite_format(o, "%s/main", o->dir), .failed = ""};
+    if (mkdir(run.stage, 0700) != 0) {
+        return cli_backup_unwritten(o->client, run.stage, strerrordesc_np(errno));
+    }
+    const int code = take_backup(&run);
+    secret_forget(&run.ring);
+    return code;
+}

@@ -1,0 +1,261 @@
+/* Child processes, the private directory and the output of the `flotilla offsite` commands. */
+#include "offsite/offsite_priv.h"
+
+#include "file/file.h"
+#include "loop/loop.h"
+#include "mem/mem.h"
+#include "process/process.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define PROGRESS_EVERY CLK_S(5)
+/* The directory's path becomes part of an option that restic and ssh split into words. */
+#define PATH_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
+
+enum {
+    COPY_BYTES = 256 * 1024,
+    PRINTED_MAX = 4096,
+    EXIT_NOT_STARTED = 127
+};
+
+json_t *offsite_own(struct offsite *o, json_t *json)
+{
+    (void)json_array_append_new(o->owned, json);
+    return json;
+}
+
+void *offsite_alloc(struct offsite *o, size_t size)
+{
+    void *memory = arena_alloc(o->work->call->arena, size);
+    check_allocated(memory != NULL);
+    /* for the static analyzer, which cannot see that the process has ended */
+    CHECK(memory != NULL);
+    return memory;
+}
+
+struct bytes offsite_json_text(struct offsite *o, const json_t *json)
+{
+    const size_t len = json_dumpb(json, NULL, 0, JSON_INDENT(2));
+    char *text = offsite_alloc(o, len + 1);
+    text[json_dumpb(json, text, len, JSON_INDENT(2))] = '\n';
+    return bytes_of(text, len + 1);
+}
+
+const char *offsite_format(struct offsite *o, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    const size_t size = (size_t)vsnprintf(NULL, 0, format, args) + 1;
+    va_end(args);
+    char *text = offsite_alloc(o, size);
+    va_start(args, format);
+    (void)vsnprintf(text, size, format, args);
+    va_end(args);
+    return text;
+}
+
+void offsite_print(const char *format, ...)
+{
+    char text[PRINTED_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    for (char *rest = text, *line = NULL; (line = strsep(&rest, "\n")) != NULL;) {
+        text_hide_controls((uint8_t *)line, strlen(line)); /* it may quote a service's output */
+        (void)puts(line);
+    }
+    (void)fflush(stdout);
+}
+
+const char *offsite_size(struct offsite *o, uint64_t bytes)
+{
+    static const char *const UNITS[] = {"KiB", "MiB", "GiB", "TiB"};
+    double size = (double)bytes / 1024;
+    size_t unit = 0;
+    for (; size >= 1024 && unit + 1 < COUNT_OF(UNITS); unit++) {
+        size /= 1024;
+    }
+    return bytes < 1024 ? offsite_format(o, "%u B", (unsigned)bytes)
+                        : offsite_format(o, "%.1f %s", size, UNITS[unit]);
+}
+
+const char *offsite_age(struct offsite *o, const char *utc)
+{
+    const uint64_t now_ms = loop_wall_clock();
+    uint64_t time_ms = 0;
+    char date[25];
+    char age[TEXT_DURATION_MAX];
+    if (text_parse_utc(bytes_of_str(utc), &time_ms) != ERR_OK) {
+        return "an unknown time";
+    }
+    text_utc(time_ms, date);
+    text_duration(now_ms > time_ms ? (now_ms - time_ms) / 1000 * 1000 : 0, age);
+    return offsite_format(o, "%.10s %.8s UTC (%s old)", date, date + 11, age);
+}
+
+const char *offsite_now(struct offsite *o)
+{
+    char now[25];
+    text_utc(loop_wall_clock(), now);
+    return offsite_format(o, "%s", now);
+}
+
+int offsite_get(struct offsite *o, const char *target, json_t **ret_json)
+{
+    CLIENT_TRY(client_json(o->client, bytes_of_str(target), ret_json));
+    (void)offsite_own(o, *ret_json);
+    return CLIENT_OK;
+}
+
+/* ---- child processes ------------------------------------------------------------------------- */
+
+static void exec_child(const struct offsite *o, const struct offsite_child *child)
+{
+    struct err_note note = {{0}};
+    const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
+    (void)signal(SIGPIPE, SIG_DFL);
+    if (dup2(child->input != 0 ? child->input : null, STDIN_FILENO) >= 0 &&
+        dup2(child->output != 0 ? child->output : null, STDOUT_FILENO) >= 0 &&
+        (child->owner_of == NULL ||
+         process_become_owner(child->owner_of, PROCESS_KEEP_NOTHING, &note) == ERR_OK) &&
+        (child->cwd == NULL || chdir(child->cwd) == 0) && prctl(PR_SET_PDEATHSIG, SIGINT) == 0) {
+        const bool is_self = strcmp(child->argv[0], "flotilla") == 0;
+        (void)execvpe(is_self ? "/proc/self/exe" : child->argv[0],
+                      (char *const *)(uintptr_t)child->argv,
+                      child->envp != NULL ? (char *const *)(uintptr_t)child->envp : environ);
+    }
+    (void)client_fail(o->client, CLIENT_FAILED, "cannot run %s: %s%s", child->argv[0],
+                      note.text[0] != '\0' ? note.text : strerrordesc_np(errno),
+                      errno == ENOENT ? "; install the package with that name" : "");
+}
+
+pid_t offsite_start(const struct offsite *o, const struct offsite_child *child)
+{
+    (void)fflush(stdout);
+    const pid_t pid = fork();
+    if (pid == 0) {
+        exec_child(o, child);
+        _exit(EXIT_NOT_STARTED);
+    }
+    if (pid < 0) {
+        (void)client_fail(o->client, CLIENT_FAILED, "cannot start %s: %s", child->argv[0],
+                          strerrordesc_np(errno));
+    }
+    return pid < 0 ? 0 : pid;
+}
+
+int offsite_wait(pid_t pid)
+{
+    int status = 0;
+    return pid > 0 && waitpid(pid, &status, 0) == pid && status == 0 ? CLIENT_OK : CLIENT_FAILED;
+}
+
+int offsite_run(const struct offsite *o, const struct offsite_child *child)
+{
+    return offsite_wait(offsite_start(o, child));
+}
+
+struct offsite_child offsite_command(struct offsite *o, const char *const *args, bool is_privileged)
+{
+    size_t count = 0;
+    while (args[count] != NULL) {
+        count++;
+    }
+    const char **argv = offsite_alloc(o, (count + 4) * sizeof(*argv));
+    size_t at = 0;
+    argv[at++] = "flotilla";
+    if (is_privileged && o->secret_file != NULL) {
+        argv[at++] = "--secret-file";
+        argv[at++] = o->secret_file;
+    }
+    memcpy(argv + at, args, (count + 1) * sizeof(*argv));
+    return (struct offsite_child){.argv = argv};
+}
+
+bool offsite_copy(struct offsite *o, const char *label, int from, int to, uint64_t *ret_bytes)
+{
+    uint8_t *chunk = mem_alloc(COPY_BYTES);
+    clk_ns report_at = loop_clock() + PROGRESS_EVERY;
+    ssize_t got = 0;
+    *ret_bytes = 0;
+    while ((got = read(from, chunk, COPY_BYTES)) > 0 &&
+           file_write_fd(to, bytes_of(chunk, (size_t)got)) == ERR_OK) {
+        *ret_bytes += (uint64_t)got;
+        if (loop_clock() >= report_at) {
+            report_at = loop_clock() + PROGRESS_EVERY;
+            offsite_print("%s: %s so far", label, offsite_size(o, *ret_bytes));
+        }
+    }
+    const int cause = errno;
+    mem_free(chunk);
+    if (got != 0 && cause != EPIPE) { /* a reader that has gone prints its own error */
+        (void)client_fail(o->client, CLIENT_FAILED, "%s: %s", label, strerrordesc_np(cause));
+    }
+    return got == 0;
+}
+
+/* ---- the private directory ------------------------------------------------------------------- */
+
+/* Runs in a session of its own, so that the directory is also deleted if the command is killed. */
+static void run_cleaner(const char *dir, int input)
+{
+    if (setsid() >= 0 && dup2(input, STDIN_FILENO) >= 0) {
+        (void)execl("/bin/sh", "sh", "-c", "read end; exec /bin/rm -rf -- \"$0\"", dir, NULL);
+    }
+    _exit(EXIT_NOT_STARTED);
+}
+
+int offsite_make_dir(struct offsite *o)
+{
+    const char *parent = getenv("TMPDIR");
+    int ends[2];
+    parent = parent == NULL || parent[0] == '\0' ? "/var/tmp" : parent;
+    const int len = snprintf(o->dir, sizeof(o->dir), "%s/flotilla-offsite-XXXXXX", parent);
+    if (len >= (int)sizeof(o->dir) || parent[0] != '/' || parent[strspn(parent, PATH_CHARS)] != 0) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "TMPDIR must be a short absolute path of letters, digits and / . _ -");
+    }
+    if (mkdtemp(o->dir) == NULL || pipe2(ends, O_CLOEXEC) != 0) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "cannot create a temporary directory in %s (TMPDIR): %s", parent,
+                           strerrordesc_np(errno));
+    }
+    o->cleaner = fork();
+    if (o->cleaner == 0) {
+        run_cleaner(o->dir, ends[0]);
+    }
+    (void)close(ends[0]);
+    o->cleaner_fd = ends[1];
+    return o->cleaner > 0 ? CLIENT_OK
+                          : client_fail(o->client, CLIENT_FAILED, "cannot start a process");
+}
+
+void offsite_remove_dir(struct offsite *o)
+{
+    if (o->cleaner > 0) {
+        (void)close(o->cleaner_fd);
+        (void)offsite_wait(o->cleaner);
+    }
+}
+
+int offsite_write_file(const struct offsite *o, const char *path, struct bytes contents)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    const bool is_written = fd >= 0 && file_write_fd(fd, contents) == ERR_OK && fsync(fd) == 0;
+    const int cause = errno;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return is_written ? CLIENT_OK
+                      : client_fail(o->client, CLIENT_FAILED, "cannot create %s: %s", path,
+                                    strerrordesc_np(cause));
+}

@@ -1,0 +1,314 @@
+/* The repository file: the location, the password and the credentials of a restic repository.
+ *
+ * The scheduler passes on a file that came through the API, so the file is untrusted. It cannot
+ * name a program, an option or a file of this machine: restic gets only the variables in
+ * CREDENTIALS, and the command line of ssh is built here from validated words. */
+#include "offsite/offsite_priv.h"
+
+#include "file/file.h"
+#include "mem/mem.h"
+#include "process/process.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#define NAME_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+
+enum {
+    BACKEND_VARIABLES_MAX = 2,
+    ENVIRONMENT_MAX = 32,
+    PASSWORD_PARTS = 4
+};
+
+static const struct backend {
+    const char *prefix;
+    /* Without its keys, restic would use the identity of the machine. */
+    const char *required[BACKEND_VARIABLES_MAX];
+} BACKENDS[] = {
+    {"sftp:", {NULL}},
+    {"rest:", {NULL}},
+    {"s3:", {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}},
+    {"b2:", {"B2_ACCOUNT_ID", "B2_ACCOUNT_KEY"}},
+    {"azure:", {"AZURE_ACCOUNT_NAME", "AZURE_ACCOUNT_KEY"}},
+    {"/", {NULL}},
+};
+
+static const char *const CREDENTIALS[] = {
+    "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION", "B2_ACCOUNT_ID",
+    "B2_ACCOUNT_KEY",    "AZURE_ACCOUNT_NAME",    "AZURE_ACCOUNT_KEY"};
+/* The variables of this process that restic inherits. */
+static const char *const INHERITED[] = {"PATH",     "HTTPS_PROXY",   "HTTP_PROXY",
+                                        "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"};
+
+struct sftp_target {
+    struct bytes user;
+    struct bytes host;
+    uint64_t port;
+};
+
+static bool is_plain_name(struct bytes name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        if (name.data[i] == 0 || strchr(NAME_CHARS, name.data[i]) == NULL) {
+            return false;
+        }
+    }
+    return name.len > 0 && name.data[0] != '-';
+}
+
+/* Parses sftp:USER@HOST:PATH or sftp://USER@HOST[:PORT]/PATH. */
+static bool parse_sftp(const char *location, struct sftp_target *ret_target)
+{
+    struct bytes rest = bytes_of_str(location + strlen("sftp:"));
+    const bool is_url = bytes_has_prefix(rest, BYTES_LITERAL("//"));
+    rest = bytes_from(rest, is_url ? 2 : 0);
+    const struct bytes authority = bytes_of(rest.data, bytes_find(rest, is_url ? '/' : ':'));
+    const size_t at = bytes_find(authority, '@');
+    if (authority.len == rest.len || at == authority.len) {
+        return false;
+    }
+    const struct bytes address = bytes_from(authority, at + 1);
+    const size_t colon = bytes_find(address, ':');
+    *ret_target = (struct sftp_target){bytes_of(rest.data, at), bytes_of(address.data, colon), 22};
+    return is_plain_name(ret_target->user) && is_plain_name(ret_target->host) &&
+           (colon == address.len ||
+            text_parse_u64(bytes_from(address, colon + 1), &ret_target->port) == ERR_OK) &&
+           ret_target->port > 0 && ret_target->port <= UINT16_MAX;
+}
+
+static const char *location_of(const struct offsite *o)
+{
+    return client_text(o->repository, "repository");
+}
+
+static const struct backend *backend_of(const struct offsite *o)
+{
+    for (size_t i = 0; i < COUNT_OF(BACKENDS); i++) {
+        if (bytes_has_prefix(bytes_of_str(location_of(o)), bytes_of_str(BACKENDS[i].prefix))) {
+            return &BACKENDS[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_sftp(const struct offsite *o)
+{
+    return backend_of(o) == &BACKENDS[0];
+}
+
+static int validate_credentials(const struct offsite *o)
+{
+    json_t *credentials = json_object_get(o->repository, "credentials");
+    const char *const *required = backend_of(o)->required;
+    for (void *at = json_object_iter(credentials); at != NULL;
+         at = json_object_iter_next(credentials, at)) {
+        bool is_known = false;
+        for (size_t i = 0; i < COUNT_OF(CREDENTIALS); i++) {
+            is_known = is_known || strcmp(json_object_iter_key(at), CREDENTIALS[i]) == 0;
+        }
+        if (!is_known) {
+            return client_fail(o->client, CLIENT_FAILED, "the credential %s is not supported",
+                               json_object_iter_key(at));
+        }
+    }
+    for (size_t i = 0; i < BACKEND_VARIABLES_MAX && required[i] != NULL; i++) {
+        if (client_text(credentials, required[i])[0] == '\0') {
+            return client_fail(o->client, CLIENT_FAILED,
+                               "this kind of repository requires %s: set that variable for "
+                               "flotilla offsite init",
+                               required[i]);
+        }
+    }
+    return CLIENT_OK;
+}
+
+static int validate_repository(const struct offsite *o)
+{
+    struct sftp_target target;
+    if (backend_of(o) == NULL || client_text(o->repository, "password")[0] == '\0') {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "a repository needs a password, and a location that begins with sftp:, "
+                           "s3:, b2:, azure:, rest: or /");
+    }
+    if (is_sftp(o) && !parse_sftp(location_of(o), &target)) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "invalid SFTP location: expected sftp:USER@HOST:PATH or "
+                           "sftp://USER@HOST:PORT/PATH, with names of letters, digits and . _ -");
+    }
+    if (is_sftp(o) && (client_text(o->repository, "ssh_key")[0] == '\0' ||
+                       client_text(o->repository, "known_hosts")[0] == '\0')) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "an SFTP repository requires a key and the server's host key: pass "
+                           "--ssh-key and --known-hosts to flotilla offsite init");
+    }
+    return validate_credentials(o);
+}
+
+int offsite_require_remote(const struct offsite *o)
+{
+    return location_of(o)[0] != '/'
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED,
+                             "a scheduled backup cannot use a local directory, because any node "
+                             "may take it: use an sftp:, s3:, b2:, azure: or rest: repository");
+}
+
+int offsite_load_repository(struct offsite *o, const char *path)
+{
+    const char *given = getenv(BACKUP_SCHEDULE_VARIABLE);
+    if (path == NULL && given == NULL) {
+        return cli_usage(o->work->call, "specify the file that flotilla offsite init has written");
+    }
+    json_error_t error;
+    o->repository = offsite_own(o, path != NULL ? json_load_file(path, 0, &error)
+                                                : json_loads(given, 0, &error));
+    if (!json_is_object(o->repository)) {
+        /* The parser's message could quote a credential. */
+        return client_fail(o->client, CLIENT_FAILED,
+                           "%s is missing, unreadable or not a file of flotilla offsite init",
+                           path != NULL ? path : BACKUP_SCHEDULE_VARIABLE);
+    }
+    (void)unsetenv(BACKUP_SCHEDULE_VARIABLE);
+    CLIENT_TRY(validate_repository(o));
+    return path == NULL ? offsite_require_remote(o) : CLIENT_OK;
+}
+
+/* ---- running restic -------------------------------------------------------------------------- */
+
+int offsite_write_ssh_files(struct offsite *o)
+{
+    static const char *const FIELDS[] = {"ssh_key", "known_hosts"};
+    for (size_t i = 0; i < COUNT_OF(FIELDS) && is_sftp(o); i++) {
+        const char *text = offsite_format(o, "%s\n", client_text(o->repository, FIELDS[i]));
+        CLIENT_TRY(offsite_write_file(o, offsite_format(o, "%s/%s", o->dir, FIELDS[i]),
+                                      bytes_of_str(text)));
+    }
+    return CLIENT_OK;
+}
+
+static const char *sftp_option(struct offsite *o)
+{
+    struct sftp_target target;
+    const bool is_valid = parse_sftp(location_of(o), &target);
+    CHECK(is_valid);
+    return offsite_format(
+        o,
+        "--option=sftp.command=ssh -F /dev/null -i %s/ssh_key -o UserKnownHostsFile=%s/known_hosts "
+        "-o StrictHostKeyChecking=yes -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=30 "
+        "-o ServerAliveInterval=30 -p %u -l %.*s -s -- %.*s sftp",
+        o->dir, o->dir, (unsigned)target.port, BYTES_PRINT(target.user), BYTES_PRINT(target.host));
+}
+
+static const char *const *restic_environment(struct offsite *o)
+{
+    const json_t *credentials = json_object_get(o->repository, "credentials");
+    const char **envp = offsite_alloc(o, ENVIRONMENT_MAX * sizeof(*envp));
+    size_t count = 0;
+    envp[count++] = offsite_format(o, "RESTIC_REPOSITORY=%s", location_of(o));
+    envp[count++] = offsite_format(o, "RESTIC_PASSWORD=%s", client_text(o->repository, "password"));
+    envp[count++] = offsite_format(o, "RESTIC_CACHE_DIR=%s/cache", o->dir);
+    envp[count++] = offsite_format(o, "TMPDIR=%s", o->dir);
+    envp[count++] = "TZ=UTC";
+    for (size_t i = 0; i < COUNT_OF(CREDENTIALS); i++) {
+        const char *value = client_text(credentials, CREDENTIALS[i]);
+        if (value[0] != '\0') {
+            envp[count++] = offsite_format(o, "%s=%s", CREDENTIALS[i], value);
+        }
+    }
+    for (size_t i = 0; i < COUNT_OF(INHERITED); i++) {
+        const char *value = getenv(INHERITED[i]);
+        if (value != NULL) {
+            envp[count++] = offsite_format(o, "%s=%s", INHERITED[i], value);
+        }
+    }
+    envp[count] = NULL;
+    return envp;
+}
+
+struct offsite_child offsite_restic(struct offsite *o, const char *const *args)
+{
+    size_t count = 0;
+    while (args[count] != NULL) {
+        count++;
+    }
+    const char **argv = offsite_alloc(o, (count + 3) * sizeof(*argv));
+    size_t at = 0;
+    argv[at++] = "restic";
+    if (is_sftp(o)) {
+        argv[at++] = sftp_option(o);
+    }
+    memcpy(argv + at, args, (count + 1) * sizeof(*argv));
+    return (struct offsite_child){.argv = argv, .envp = restic_environment(o)};
+}
+
+/* ---- flotilla offsite init ------------------------------------------------------------------- */
+
+static int embed_file(struct offsite *o, const char *field, const char *path)
+{
+    struct err_note note = {{0}};
+    struct buf text;
+    if (path == NULL) {
+        return CLIENT_OK;
+    }
+    buf_init(&text, BACKUP_SCHEDULE_MAX / 2);
+    const enum err err = file_read_text(path, &text, &note);
+    (void)json_object_set_new(o->repository, field,
+                              json_stringn((const char *)text.data, text.len));
+    buf_done(&text);
+    return err == ERR_OK ? CLIENT_OK
+                         : cli_file_failed(o->work->call, path,
+                                           note.text[0] != '\0' ? note.text : err_text(err), NULL);
+}
+
+static const char *new_password(struct offsite *o)
+{
+    const char *password = "";
+    for (int i = 0; i < PASSWORD_PARTS; i++) {
+        uint64_t word = 0;
+        process_random(&word, sizeof(word));
+        password = offsite_format(o, "%s%016llx", password, (unsigned long long)word);
+    }
+    return password;
+}
+
+static int describe_repository(struct offsite *o, const char *password)
+{
+    json_t *credentials = json_object();
+    o->repository = offsite_own(o, json_pack("{s:s,s:s,s:o}", "repository", o->work->words.at[1],
+                                             "password", password, "credentials", credentials));
+    const struct backend *backend = backend_of(o);
+    const char *first = backend != NULL ? backend->required[0] : NULL;
+    for (size_t i = 0; i < COUNT_OF(CREDENTIALS) && first != NULL; i++) {
+        const char *value = getenv(CREDENTIALS[i]);
+        if (value != NULL && strncmp(CREDENTIALS[i], first, strcspn(first, "_")) == 0) {
+            (void)json_object_set_new(credentials, CREDENTIALS[i], json_string(value));
+        }
+    }
+    CLIENT_TRY(embed_file(o, "ssh_key", o->options->ssh_key));
+    CLIENT_TRY(embed_file(o, "known_hosts", o->options->known_hosts));
+    return validate_repository(o);
+}
+
+int offsite_init(struct offsite *o)
+{
+    const char *path = o->work->words.at[0];
+    const char *existing = getenv("RESTIC_PASSWORD");
+    CLIENT_TRY(describe_repository(o, existing != NULL ? existing : new_password(o)));
+    CLIENT_TRY(offsite_write_ssh_files(o));
+    /* The password is on disk before any repository depends on it. */
+    CLIENT_TRY(offsite_write_file(o, path, offsite_json_text(o, o->repository)));
+    const struct offsite_child restic = offsite_restic(
+        o, existing != NULL ? OFFSITE_ARGS("cat", "config", "--no-lock") : OFFSITE_ARGS("init"));
+    if (offsite_run(o, &restic) != CLIENT_OK) {
+        (void)unlink(path);
+        return client_next(client_fail(o->client, CLIENT_FAILED, "restic cannot %s the repository",
+                                       existing != NULL ? "open" : "create"),
+                           "set RESTIC_PASSWORD if the repository exists, and only then");
+    }
+    offsite_print("Wrote %s, with the repository's password and credentials.\n"
+                  "KEEP A COPY OF THIS FILE OUTSIDE THE CLUSTER, such as in a password manager.\n"
+                  "It is all that a restore needs, and no backup can be decrypted without it.\n"
+                  "Next: flotilla offsite schedule %s",
+                  path, path);
+    return CLIENT_OK;
+}

@@ -1,0 +1,226 @@
+/* Stores and fetches the snapshots of a backup with restic. See offsite_priv.h for their layout. */
+#include "offsite/offsite_priv.h"
+
+#include "file/file.h"
+#include "json_in/json_in.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+enum {
+    OUTPUT_MAX = 256 * 1024 * 1024
+};
+
+static int fail_restic(const struct offsite *o, const char *action)
+{
+    return client_fail(o->client, CLIENT_FAILED, "restic could not %s", action);
+}
+
+static int make_pipe(const struct offsite *o, int ends[2])
+{
+    return pipe2(ends, O_CLOEXEC) == 0
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "cannot create a pipe: %s",
+                             strerrordesc_np(errno));
+}
+
+/* Starts a child whose standard output is kept in memory. */
+static pid_t start_captured(const struct offsite *o, struct offsite_child *child)
+{
+    child->output = memfd_create("restic", MFD_CLOEXEC);
+    return offsite_start(o, child);
+}
+
+/* Waits for that child, and returns the last line of its output as JSON; NULL on any failure. */
+static json_t *finish_captured(struct offsite *o, const struct offsite_child *child, pid_t pid)
+{
+    json_t *json = NULL;
+    struct buf text;
+    buf_init(&text, OUTPUT_MAX);
+    if (offsite_wait(pid) == CLIENT_OK && lseek(child->output, 0, SEEK_SET) == 0 &&
+        file_read_fd(child->output, &text, NULL) == ERR_OK) {
+        struct bytes line = text_trim(buf_bytes(&text));
+        while (bytes_find(line, '\n') < line.len) {
+            line = bytes_from(line, bytes_find(line, '\n') + 1);
+        }
+        json = offsite_own(o, json_loadb((const char *)line.data, line.len, 0, NULL));
+    }
+    (void)close(child->output);
+    buf_done(&text);
+    return json;
+}
+
+static json_t *run_captured(struct offsite *o, struct offsite_child child)
+{
+    const pid_t pid = start_captured(o, &child);
+    return finish_captured(o, &child, pid);
+}
+
+static uint64_t time_of(const json_t *snapshot)
+{
+    uint64_t time_ms = 0;
+    const enum err err = text_parse_utc(bytes_of_str(client_text(snapshot, "time")), &time_ms);
+    return err == ERR_OK ? time_ms : 0;
+}
+
+int offsite_snapshots(struct offsite *o, const char *tag, json_t **ret_list)
+{
+    json_t *found = run_captured(
+        o, offsite_restic(o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag)));
+    if (!json_is_array(found)) {
+        return fail_restic(o, "list the backups");
+    }
+    json_t *sorted = offsite_own(o, json_array());
+    for (size_t i = 0; i < json_array_size(found); i++) {
+        json_t *snapshot = json_array_get(found, i);
+        size_t at = 0;
+        while (at < i && time_of(json_array_get(sorted, at)) > time_of(snapshot)) {
+            at++;
+        }
+        (void)json_array_insert(sorted, at, snapshot);
+    }
+    *ret_list = sorted;
+    return CLIENT_OK;
+}
+
+bool offsite_has_tag(const json_t *snapshot, const char *tag)
+{
+    const json_t *tags = json_object_get(snapshot, "tags");
+    JSON_IN_FOREACH (one, tags) {
+        if (json_is_string(one) && strcmp(json_string_value(one), tag) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int read_snapshot_id(struct offsite *o, const json_t *summary, const char **ret_id)
+{
+    const char *id = client_text(summary, "snapshot_id");
+    if (strlen(id) < OFFSITE_ID_LEN) {
+        return fail_restic(o, "store the data");
+    }
+    *ret_id = offsite_format(o, "%.*s", OFFSITE_ID_LEN, id);
+    return CLIENT_OK;
+}
+
+int offsite_store(struct offsite *o, const char *const *args, const char *cwd, const char **ret_id)
+{
+    struct offsite_child restic = offsite_restic(o, args);
+    restic.cwd = cwd;
+    return read_snapshot_id(o, run_captured(o, restic), ret_id);
+}
+
+int offsite_store_stream(struct offsite *o, const char *label, int from, json_t *part)
+{
+    struct offsite_child restic =
+        offsite_restic(o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", OFFSITE_PART_TAG,
+                                       "--stdin", "--stdin-filename", OFFSITE_PART_PATH));
+    const char *id = NULL;
+    uint64_t bytes = 0;
+    int ends[2];
+    CLIENT_TRY(make_pipe(o, ends));
+    (void)json_object_set_new(part, "time", json_string(offsite_now(o)));
+    restic.input = ends[0];
+    const pid_t pid = start_captured(o, &restic);
+    (void)close(ends[0]);
+    const bool is_copied = offsite_copy(o, label, from, ends[1], &bytes);
+    (void)close(ends[1]);
+    const json_t *summary = finish_captured(o, &restic, pid);
+    CLIENT_TRY(read_snapshot_id(o, is_copied ? summary : NULL, &id));
+    (void)json_object_set_new(part, "snapshot", json_string(id));
+    (void)json_object_set_new(part, "bytes", json_integer((json_int_t)bytes));
+    (void)json_object_set_new(part, "added",
+                              json_integer((json_int_t)client_number(summary, "data_added")));
+    return CLIENT_OK;
+}
+
+int offsite_fetch_part(struct offsite *o, const char *label, const json_t *part, int to)
+{
+    struct offsite_child restic =
+        offsite_restic(o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--",
+                                       client_text(part, "snapshot"), OFFSITE_PART_PATH));
+    uint64_t bytes = 0;
+    int ends[2];
+    CLIENT_TRY(make_pipe(o, ends));
+    restic.output = ends[1];
+    const pid_t pid = offsite_start(o, &restic);
+    (void)close(ends[1]);
+    const bool is_copied = offsite_copy(o, label, ends[0], to, &bytes);
+    (void)close(ends[0]);
+    if (offsite_wait(pid) != CLIENT_OK || !is_copied || bytes != client_number(part, "bytes")) {
+        return client_fail(o->client, CLIENT_FAILED, "%s: only %llu of %llu bytes were read", label,
+                           (unsigned long long)bytes,
+                           (unsigned long long)client_number(part, "bytes"));
+    }
+    return CLIENT_OK;
+}
+
+int offsite_feed_part(struct offsite *o, const char *label, const json_t *part,
+                      struct offsite_child consumer)
+{
+    int ends[2];
+    CLIENT_TRY(make_pipe(o, ends));
+    consumer.input = ends[0];
+    const pid_t pid = offsite_start(o, &consumer);
+    (void)close(ends[0]);
+    const int code = offsite_fetch_part(o, label, part, ends[1]);
+    (void)close(ends[1]);
+    return offsite_wait(pid) == CLIENT_OK ? code : CLIENT_FAILED;
+}
+
+int offsite_read_index(struct offsite *o, const char *id, json_t **ret_index)
+{
+    json_t *backups = NULL;
+    if (id == NULL) {
+        CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &backups));
+        id = client_text(json_array_get(backups, 0), "short_id");
+    }
+    if (id[0] == '\0') {
+        return client_next(client_fail(o->client, CLIENT_FAILED, "the repository has no backup"),
+                           "flotilla offsite backup FILE takes one");
+    }
+    json_t *index = run_captured(o, offsite_restic(o, OFFSITE_ARGS("dump", "--quiet", "--no-lock",
+                                                                   "--", id, "/index.json")));
+    if (client_number(index, "version") != 1) {
+        return client_next(
+            client_fail(o->client, CLIENT_FAILED,
+                        "backup %s is missing, unreadable or from a newer version of Flotilla", id),
+            "flotilla offsite list FILE lists the backups");
+    }
+    (void)json_object_set_new(index, "id", json_string(id));
+    *ret_index = index;
+    return CLIENT_OK;
+}
+
+const char *offsite_find_state(struct offsite *o)
+{
+    glob_t found = {0};
+    const bool is_there =
+        glob(offsite_format(o, "%s/main/state/*.snap", o->dir), 0, NULL, &found) == 0;
+    const char *path = is_there ? offsite_format(o, "%s", found.gl_pathv[0]) : NULL;
+    globfree(&found);
+    return path;
+}
+
+int offsite_fetch_state(struct offsite *o, const json_t *index, const char **ret_path)
+{
+    const char *target = offsite_format(o, "%s/main", o->dir);
+    const struct offsite_child restic =
+        offsite_restic(o, OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--target", target, "--",
+                                       client_text(index, "id")));
+    offsite_print("Downloading the state, streams, release archives and images");
+    *ret_path = offsite_run(o, &restic) == CLIENT_OK ? offsite_find_state(o) : NULL;
+    return *ret_path != NULL ? CLIENT_OK : fail_restic(o, "download the cluster's state");
+}
+
+const char *offsite_consistency_warning(const json_t *part)
+{
+    return json_is_false(json_object_get(part, "consistent"))
+               ? "; copied while in use, which is not safe for a database"
+               : "";
+}

@@ -1,0 +1,498 @@
+/* Implements `flotilla offsite restore`, which makes this machine the first node of a new cluster.
+ *
+ *   restore the state offline --> start the server --> stop the services --> remove the old members
+ *   --> wait for new machines --> restore the volumes --> start the services
+ *
+ * A journal beside the node's settings records the progress, so that the same command resumes after
+ * a failure, and never restores a volume twice. */
+#include "offsite/offsite_priv.h"
+
+#include "file/file.h"
+#include "fleet_cli/cli_volume.h"
+#include "json_in/json_in.h"
+#include "local_node/local_node.h"
+#include "secret_store/secret_store.h"
+#include "token_cache/token_cache.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+struct cluster_restore {
+    struct offsite *o;
+    struct local_node *node;
+    json_t *index;
+    const char *journal_path;
+    /* {"backup", "node", "done": {STEP: true}, "stopped": {SERVICE: true}, "schedule",
+     * "placement": {OLD NODE: NEW NODE}} */
+    json_t *journal;
+};
+
+static int save_journal(const struct cluster_restore *r)
+{
+    const char *temporary = offsite_format(r->o, "%s.new", r->journal_path);
+    (void)unlink(temporary);
+    CLIENT_TRY(offsite_write_file(r->o, temporary, offsite_json_text(r->o, r->journal)));
+    return rename(temporary, r->journal_path) == 0
+               ? CLIENT_OK
+               : cli_backup_unwritten(r->o->client, r->journal_path, strerrordesc_np(errno));
+}
+
+static bool is_step_done(const struct cluster_restore *r, const char *step)
+{
+    return json_object_get(json_object_get(r->journal, "done"), step) != NULL;
+}
+
+static int finish_step(const struct cluster_restore *r, const char *step)
+{
+    (void)json_object_set(json_object_get(r->journal, "done"), step, json_true());
+    return save_journal(r);
+}
+
+static const char *data_dir(const struct cluster_restore *r)
+{
+    return r->node->config.cluster.data;
+}
+
+/* ---- offline --------------------------------------------------------------------------------- */
+
+static int check_machine_is_empty(const struct cluster_restore *r)
+{
+    const struct local_node *node = r->node;
+    const char *use = local_node_is_half_cleared(node) ? NULL : local_node_user_data(node);
+    const long server = local_node_server_pid(node);
+    if (use != NULL || node->config.cluster.join != NULL) {
+        (void)client_fail(r->o->client, CLIENT_FAILED,
+                          "the node on this machine has %s, but a restore needs an empty one",
+                          use != NULL ? use : "the setting \"join\"");
+        return client_next(CLIENT_FAILED, "restore on a newly installed machine, and let the "
+                                          "other machines join it afterwards");
+    }
+    if (server != 0 && node->unit_pid == 0) {
+        return client_fail(r->o->client, CLIENT_FAILED,
+                           "process %ld is using %s and is not managed by systemd: stop it, then "
+                           "run this command again",
+                           server, data_dir(r));
+    }
+    return CLIENT_OK;
+}
+
+static enum err install_cluster_secret(const struct cluster_restore *r, struct err_note *note)
+{
+    const char *path = offsite_format(r->o, "%s/main/secret", r->o->dir);
+    struct secret_ring ring = {0};
+    struct buf text;
+    buf_init(&text, SECRET_FILE_BYTES_MAX);
+    enum err err = file_read(path, &text, note);
+    const bool has_none = err == ERR_NOT_FOUND;
+    if (err == ERR_OK) {
+        err = secret_ring_parse(buf_bytes(&text), &ring, note);
+    }
+    if (err == ERR_OK) {
+        err = local_node_secret_write(r->node, &ring, note);
+    }
+    secret_forget(&ring);
+    buf_done(&text);
+    return has_none ? ERR_OK : err;
+}
+
+/* Runs in a child process, whose exit releases the lock for `flotilla invite`. */
+static int replace_local_node(const struct cluster_restore *r, const char *state)
+{
+    struct err_note note = {{0}};
+    char kept[PATH_MAX];
+    if (local_node_lock_for_changes(r->node, &note) != ERR_OK ||
+        (r->node->has_unit && systemd_unit_control("stop", &note) != ERR_OK) ||
+        local_node_clear(r->node, false, kept, &note) != ERR_OK ||
+        install_cluster_secret(r, &note) != ERR_OK) {
+        return client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
+    }
+    if (kept[0] != '\0') {
+        offsite_print("The previous node's files were moved to %s.", kept);
+    }
+    const char *id = offsite_format(r->o, "%u", (unsigned)client_number(r->journal, "node"));
+    const struct offsite_child child = offsite_command(
+        r->o, OFFSITE_ARGS("snapshot", "restore", state, "--data", data_dir(r), "--id", id), false);
+    return offsite_run(r->o, &child);
+}
+
+static int restore_state(const struct cluster_restore *r)
+{
+    const char *state = NULL;
+    CLIENT_TRY(offsite_fetch_state(r->o, r->index, &state));
+    const pid_t pid = fork();
+    if (pid == 0) {
+        _exit(replace_local_node(r, state));
+    }
+    CLIENT_TRY(offsite_wait(pid));
+    return finish_step(r, "state");
+}
+
+/* All logs go to this node, which passes second copies to the nodes that join. */
+static int restore_logs(const struct cluster_restore *r)
+{
+    json_t *parts = json_object_get(r->index, "logs");
+    const struct offsite_child tar = {.argv = OFFSITE_ARGS("tar", "--extract", "--ignore-zeros",
+                                                           "--no-same-owner", "--file=-",
+                                                           "--one-top-level=logs"),
+                                      .cwd = data_dir(r),
+                                      .owner_of = data_dir(r)};
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        const char *label = offsite_format(r->o, "logs of %s", json_object_iter_key(at));
+        offsite_print("Restoring the %s", label);
+        CLIENT_TRY(offsite_feed_part(r->o, label, json_object_iter_value(at), tar));
+    }
+    return finish_step(r, "logs");
+}
+
+/* ---- starting the node ----------------------------------------------------------------------- */
+
+static bool has_leader(const json_t *status, const void *unused)
+{
+    (void)unused;
+    return json_is_true(json_object_get(status, "known_leader"));
+}
+
+/* Uses the node's key as the token, because the restored cluster may have ACLs. */
+static int authenticate_as_node(const struct cluster_restore *r)
+{
+    const char *path = offsite_format(r->o, "%s/" TOKEN_CACHE_KEY_FILE, data_dir(r));
+    struct err_note note = {{0}};
+    struct secret_ring key = {0};
+    char text[SECRET_TEXT_MAX];
+    json_t *unused = NULL;
+    CLIENT_TRY(offsite_get(r->o, "/v1/fleet/key", &unused));
+    local_node_act_as_owner(r->node, true);
+    const enum err err = secret_file_read(path, &key, &note);
+    local_node_act_as_owner(r->node, false);
+    if (err != ERR_OK) {
+        return client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
+    }
+    secret_format(&key.at[0], text);
+    secret_forget(&key);
+    check_allocated(setenv("FLOTILLA_TOKEN", text, 1) == 0);
+    return CLIENT_OK;
+}
+
+static int start_node(const struct cluster_restore *r)
+{
+    struct offsite *o = r->o;
+    const char *address = o->options->peer_listen;
+    struct offsite_child invite =
+        offsite_command(o,
+                        OFFSITE_ARGS("invite", "--config", r->node->path,
+                                     address != NULL ? "--peer-listen" : NULL, address),
+                        false);
+    invite.output = STDOUT_FILENO;
+    if (offsite_run(o, &invite) != CLIENT_OK) {
+        return client_next(CLIENT_FAILED, "flotilla offsite restore also accepts --peer-listen");
+    }
+    CLIENT_TRY(offsite_await(o, "the server to start", "/v1/flotilla/status", has_leader, NULL));
+    return authenticate_as_node(r);
+}
+
+/* ---- online ---------------------------------------------------------------------------------- */
+
+/* Stops the services and jobs until their data is back, and the backups until there is any. */
+static int pause_cluster(const struct cluster_restore *r)
+{
+    struct offsite *o = r->o;
+    json_t *stopped = json_object_get(r->journal, "stopped");
+    json_t *list = NULL;
+    json_t *status = NULL;
+    CLIENT_TRY(offsite_get(o, CLI_FLEET_SERVICES, &list));
+    CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &status));
+    const json_t *services = json_object_get(list, "services");
+    JSON_IN_FOREACH (service, services) {
+        if (json_is_false(json_object_get(json_object_get(service, "release"), "ended"))) {
+            offsite_print("The rollout of %s had not finished, and is canceled: deploy it again.",
+                          client_text(service, "name"));
+        }
+        if (!cli_fleet_field_is(service, "state", "stopped") &&
+            !cli_fleet_field_is(service, "state", "removing")) {
+            (void)json_object_set(stopped, client_text(service, "name"), json_true());
+        }
+    }
+    const bool is_scheduled = json_is_true(json_object_get(status, "scheduled"));
+    if (is_scheduled) {
+        (void)json_object_set(r->journal, "schedule", status);
+    }
+    CLIENT_TRY(save_journal(r));
+    CLIENT_TRY(offsite_act_on_services(o, stopped, "stop"));
+    if (is_scheduled) {
+        CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE,
+                             BYTES_LITERAL("/v1/fleet/secrets/" SECRET_STORE_BACKUP_PATH),
+                             bytes_of(NULL, 0)));
+    }
+    return finish_step(r, "paused");
+}
+
+static bool is_old_member(const struct cluster_restore *r, const json_t *member)
+{
+    const json_t *old =
+        cli_row(json_object_get(r->index, "members"), "id", client_number(member, "id"));
+    return old != NULL && client_number(member, "id") != client_number(r->journal, "node");
+}
+
+static int remove_old_members(const struct cluster_restore *r)
+{
+    json_t *table = NULL;
+    CLIENT_TRY(offsite_get(r->o, OFFSITE_MEMBERS, &table));
+    const json_t *members = json_object_get(table, "members");
+    JSON_IN_FOREACH (member, members) {
+        if (is_old_member(r, member)) {
+            CLIENT_TRY(offsite_remove_member(r->o, client_number(member, "id")));
+        }
+    }
+    return finish_step(r, "members");
+}
+
+static bool has_enough_members(const json_t *table, const void *wanted)
+{
+    const json_t *members = json_object_get(table, "members");
+    uint64_t count = 0;
+    JSON_IN_FOREACH (member, members) {
+        count += cli_fleet_field_is(member, "state", "alive") &&
+                 !cli_fleet_field_is(member, "role", "none") && client_text(member, "name")[0] != 0;
+    }
+    return count >= *(const uint64_t *)wanted;
+}
+
+/* Returns the new node for the volumes of the node `old`: its namesake, or else the node that has
+ * taken over the fewest nodes. */
+static const char *choose_node(const struct cluster_restore *r, const json_t *nodes,
+                               const char *old)
+{
+    json_t *placement = json_object_get(r->journal, "placement");
+    const char *best = "";
+    size_t least = SIZE_MAX;
+    if (cli_fleet_has_field(placement, old)) {
+        return client_text(placement, old);
+    }
+    JSON_IN_FOREACH (node, nodes) {
+        const char *name = client_text(node, "name");
+        size_t load = strcmp(name, old) != 0;
+        for (void *at = json_object_iter(placement); at != NULL && load > 0;
+             at = json_object_iter_next(placement, at)) {
+            load += cli_fleet_field_is(placement, json_object_iter_key(at), name);
+        }
+        if (cli_fleet_field_is(node, "state", "alive") && client_text(node, "refusal")[0] == '\0' &&
+            load < least) {
+            best = name;
+            least = load;
+        }
+    }
+    (void)json_object_set_new(placement, old, json_string(best));
+    return best;
+}
+
+static bool have_nodes_offered(const json_t *list, const void *unused)
+{
+    const json_t *nodes = json_object_get(list, "nodes");
+    (void)unused;
+    JSON_IN_FOREACH (node, nodes) {
+        if (cli_fleet_field_is(node, "state", "alive") && client_text(node, "labels")[0] == '\0') {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Skips a volume that fails. */
+static int restore_volumes(const struct cluster_restore *r, bool dumps)
+{
+    struct offsite *o = r->o;
+    json_t *parts = json_object_get(r->index, "volumes");
+    json_t *list = NULL;
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        const char *name = json_object_iter_key(at);
+        const char *step = offsite_format(o, "volume %s", name);
+        const json_t *part = json_object_iter_value(at);
+        if (cli_fleet_has_field(part, "service") != dumps || is_step_done(r, step)) {
+            continue;
+        }
+        CLIENT_TRY(offsite_await(o, "the nodes to accept services", CLI_FLEET_NODES,
+                                 have_nodes_offered, NULL));
+        CLIENT_TRY(offsite_get(o, CLI_FLEET_NODES, &list));
+        const char *node =
+            choose_node(r, json_object_get(list, "nodes"), client_text(part, "node"));
+        if (offsite_restore_part(o, name, part, node) == CLIENT_OK) {
+            CLIENT_TRY(finish_step(r, step));
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* Reports each volume whose data is not back, and deletes its services from `services`. */
+static int exclude_unrestored(const struct cluster_restore *r, const json_t *volumes,
+                              json_t *services)
+{
+    int code = CLIENT_OK;
+    JSON_IN_FOREACH (volume, volumes) {
+        const char *name = client_text(volume, "name");
+        const json_t *users = json_object_get(volume, "services");
+        if (client_text(volume, "directory")[0] == '\0' ||
+            is_step_done(r, offsite_format(r->o, "volume %s", name))) {
+            continue;
+        }
+        const bool is_saved = json_object_get(json_object_get(r->index, "volumes"), name) != NULL;
+        code =
+            client_fail(r->o->client, CLIENT_FAILED, "volume %s %s, so its services stay stopped",
+                        name, is_saved ? "was not restored" : "is not in the backup");
+        JSON_IN_FOREACH (user, users) {
+            (void)json_object_del(services, client_text(user, "name"));
+        }
+    }
+    return code;
+}
+
+static int start_services(const struct cluster_restore *r)
+{
+    struct offsite *o = r->o;
+    json_t *services = offsite_own(o, json_copy(json_object_get(r->journal, "stopped")));
+    json_t *response = NULL;
+    CLIENT_TRY(offsite_get(o, CLI_VOLUMES, &response));
+    const int code = exclude_unrestored(r, json_object_get(response, "volumes"), services);
+    CLIENT_TRY(offsite_act_on_services(o, services, "start"));
+    offsite_print("Services and jobs started: %zu", json_object_size(services));
+    return code;
+}
+
+static bool is_service_pending(const json_t *service)
+{
+    return cli_fleet_field_is(service, "state", "down") ||
+           (cli_fleet_field_is(service, "state", "deploying") &&
+            cli_fleet_field_is(service, "kind", "service") && client_number(service, "ready") == 0);
+}
+
+static bool are_services_up(const json_t *list, const void *unused)
+{
+    const json_t *services = json_object_get(list, "services");
+    (void)unused;
+    JSON_IN_FOREACH (service, services) {
+        if (is_service_pending(service)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int resume_schedule(const struct cluster_restore *r)
+{
+    json_t *schedule = json_object_get(r->journal, "schedule");
+    char shown[BACKUP_LOCATION_MAX];
+    backup_location_redact(bytes_of_str(client_text(r->o->repository, "repository")), shown);
+    if (schedule != NULL && cli_fleet_field_is(schedule, "repository", shown)) {
+        return offsite_put_schedule(r->o, schedule);
+    }
+    offsite_print("No backups are scheduled: run flotilla offsite schedule FILE.");
+    return CLIENT_OK;
+}
+
+static int run_restore(const struct cluster_restore *r)
+{
+    struct offsite *o = r->o;
+    CLIENT_TRY(is_step_done(r, "state") ? CLIENT_OK : restore_state(r));
+    CLIENT_TRY(is_step_done(r, "logs") ? CLIENT_OK : restore_logs(r));
+    CLIENT_TRY(start_node(r));
+    CLIENT_TRY(is_step_done(r, "paused") ? CLIENT_OK : pause_cluster(r));
+    CLIENT_TRY(is_step_done(r, "members") ? CLIENT_OK : remove_old_members(r));
+    if (o->options->nodes > 1) {
+        offsite_print("Join the other machines now. The restore continues with %u members.",
+                      (unsigned)o->options->nodes);
+    }
+    CLIENT_TRY(offsite_await(o, "the other machines to join", OFFSITE_MEMBERS, has_enough_members,
+                             &o->options->nodes));
+    CLIENT_TRY(restore_volumes(r, false));
+    CLIENT_TRY(restore_volumes(r, true));
+    const int code = start_services(r);
+    CLIENT_TRY(resume_schedule(r));
+    return code;
+}
+
+static int finish_restore(const struct cluster_restore *r)
+{
+    (void)unlink(r->journal_path);
+    if (offsite_await(r->o, "the services to become ready", CLI_FLEET_SERVICES, are_services_up,
+                      NULL) != CLIENT_OK) {
+        return client_next(CLIENT_FAILED, "all data was restored; flotilla ps and flotilla why "
+                                          "SERVICE show what the services are waiting for");
+    }
+    offsite_print("Restored the cluster as of %s.",
+                  offsite_age(r->o, client_text(r->index, "time")));
+    return CLIENT_OK;
+}
+
+static int open_journal(struct cluster_restore *r)
+{
+    struct offsite *o = r->o;
+    r->journal_path = offsite_format(o, "%s.restore", r->node->path);
+    r->journal = offsite_own(o, json_load_file(r->journal_path, 0, NULL));
+    if (r->journal != NULL) {
+        const char *id = client_text(r->journal, "backup");
+        if (o->options->backup != NULL && strcmp(o->options->backup, id) != 0) {
+            return client_fail(
+                o->client, CLIENT_FAILED,
+                "the restore of backup %s is unfinished: omit --backup to resume it, "
+                "or stop the server and delete %s and the contents of %s",
+                id, r->journal_path, data_dir(r));
+        }
+        CLIENT_TRY(cli_confirm(o->work, "Resume the unfinished restore of backup %s?", id));
+        offsite_print("Resuming the restore of backup %s.", id);
+        return offsite_read_index(o, id, &r->index);
+    }
+    CLIENT_TRY(check_machine_is_empty(r));
+    CLIENT_TRY(offsite_read_index(o, o->options->backup, &r->index));
+    offsite_print("Backup %s is from %s.\n"
+                  "The restore starts its services and jobs, so the old cluster must be gone. To "
+                  "test a backup, use flotilla offsite verify.",
+                  client_text(r->index, "id"), offsite_age(o, client_text(r->index, "time")));
+    if (cli_fleet_has_field(r->index, "failed")) {
+        offsite_print("The backup is incomplete: it has no new copy of %s.",
+                      client_text(r->index, "failed"));
+    }
+    CLIENT_TRY(cli_confirm(o->work, "Restore the cluster on this machine?"));
+    const uint64_t configured = r->node->plan.cluster.node.id;
+    const json_t *first = json_array_get(json_object_get(r->index, "members"), 0);
+    r->journal = offsite_own(
+        o, json_pack("{s:s,s:I,s:{},s:{},s:{}}", "backup", client_text(r->index, "id"), "node",
+                     (json_int_t)(configured != 0 ? configured : client_number(first, "id")),
+                     "done", "stopped", "placement"));
+    return CLIENT_OK;
+}
+
+static int restore_on_node(struct cluster_restore *r, struct client *client)
+{
+    struct net_addr http = r->node->plan.cluster.http;
+    char address[NET_ADDR_TEXT_MAX];
+    if (net_addr_is_any(&http)) {
+        CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&http), &http));
+    }
+    check_allocated(setenv("FLOTILLA_ADDR", net_addr_format(&http, address), 1) == 0 &&
+                    unsetenv("FLOTILLA_TOKEN") == 0);
+    CLIENT_TRY(cli_open(r->o->work->call, client, NULL, NULL, CLIENT_TIMEOUT_S));
+    r->o->client = client;
+    CLIENT_TRY(open_journal(r));
+    if (run_restore(r) != CLIENT_OK) {
+        return client_fail(client, CLIENT_FAILED,
+                           "the restore is unfinished: fix the cause, then run the same command "
+                           "again to resume it");
+    }
+    return finish_restore(r);
+}
+
+int offsite_restore(struct offsite *o)
+{
+    struct cluster_restore r = {.o = o};
+    struct err_note note = {{0}};
+    struct client client;
+    if (local_node_open(o->options->config, &r.node, &note) != ERR_OK) {
+        return client_next(client_fail(o->client, CLIENT_FAILED, "%s", note.text),
+                           "run the command as root, or specify the server's file with --config");
+    }
+    const int code = restore_on_node(&r, &client);
+    o->client = &o->work->client;
+    local_node_free(r.node);
+    return code;
+}

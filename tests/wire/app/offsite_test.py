@@ -1,0 +1,144 @@
+#!/usr/bin/env python3
+"""Off-site backups with restic over SFTP: the schedule, verification, a lost volume and a lost cluster.
+
+The cases are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
+Usage: offsite_test.py PROGRAM. Needs root.
+"""
+
+import contextlib
+import json
+import pathlib
+import sys
+import types
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from machines import Machines, run_cases  # noqa: E402
+from offsite_rig import KEY, Site, deploy, expect, form_cluster, missing_requirement  # noqa: E402
+from rig import check, skip_all, wait_until  # noqa: E402
+
+SCHEDULE = "flotilla.internal/offsite"
+# The database's dump differs from its file, and names the user that made it. Each start is noted with the service's name.
+DATABASE = {"name": "db", "listen": "none", "volumes": ["rows"], "run": 'echo "$SERVICE" >>"$VOLUME_ROWS/starts"; exec sleep 9999',
+            "health": {"ready": {"run": 'grep -x "$SERVICE" "$VOLUME_ROWS/starts"'}},
+            "backup": {"dump": 'cat "$VOLUME_ROWS/rows" && echo "dumped by $(id -u)"', "restore": 'cat >"$VOLUME_ROWS/rows"'}}
+NOTES = {"name": "notes", "dir": "app", "listen": "none", "volumes": ["notes"], "run": "exec sleep 9999", "env": {"PIN": "secret:notes/pin"},
+         "backup": {"prepare": 'cp "$VOLUME_NOTES/draft" "$VOLUME_NOTES/saved"'}}
+story = contextlib.ExitStack()
+world = types.SimpleNamespace()
+
+
+def run_in(site, service, command):
+    def attempt():
+        output = site.flotilla(f"exec {service} -- sh -c '{command}' && echo succeeded", None)
+        return output if output.endswith("succeeded\n") else None
+
+    return wait_until(f"{command} succeeds in {service}", attempt, 120, 0.2).removesuffix("succeeded\n")
+
+
+def problem_codes(site):
+    return json.dumps(site.api("/v1/flotilla/problems"))
+
+
+def the_cluster_takes_a_backup_although_it_requires_tokens():
+    world.sites = story.enter_context(Machines(5, kind=Site)).all
+    first = world.sites[0]
+    form_cluster(world.sites[:3])
+    (first.lib / "home/app").mkdir()
+    (first.lib / "home/app/page").write_text("shipped\n")
+    first.flotilla("secret set notes/pin", given="4711")
+    deploy(first, **NOTES, place={"require": ["node=n1"]})
+    first.flotilla("drain n1 --force --detach")
+    first.flotilla("drain n2 --detach")
+    deploy(first, **DATABASE)
+    first.flotilla("drain n1 --undo && flotilla drain n2 --undo && flotilla access init --save root.token")
+    Site.token = (first.lib / "home/root.token").read_text().strip()
+    run_in(first, "notes", "echo note >$VOLUME_NOTES/draft")
+    world.user = run_in(first, "db", "echo order >$VOLUME_ROWS/rows; id -u").strip()
+    line = {"streams": [{"stream": {"service": "till"}, "values": [[first.sh("date +%s%N").strip(), "opened"]]}]}
+    headers = [f"X-Consul-Token: {Site.token}", "Content-Type: application/json"]
+    check(first.request("POST", "/loki/api/v1/push", line, headers=headers).status == 204, "the log entry was rejected")
+    world.key = first.create_repository()
+    status = first.take_scheduled_backup()
+    check(status["succeeded"] and not status["error"], status)
+
+
+def verification_needs_no_cluster_and_starts_nothing():
+    spare = world.sites[3]
+    spare.serve_repository()
+    (spare.lib / "home/backup.key").write_text(world.key)
+    expect(spare.flotilla(f"offsite verify {KEY}"), "volume rows: intact", "volume notes: intact", "Nothing was started")
+    check(spare.api("/v1/fleet/services")["services"] == [], "the spare machine has services")
+
+
+def a_deployer_can_neither_change_nor_read_the_schedule():
+    first = world.sites[0]
+    first.flotilla("""access policy put deploy 'fleet = "write"'""")
+    first.flotilla("access token add --policy deploy --save deploy.token")
+    for command in (f"secret set {SCHEDULE}", f"secret remove {SCHEDULE}"):
+        expect(first.flotilla(f"{command} --token-file deploy.token", 1, "{}"), "acl:write")
+    (first.lib / "home/job.json").write_text(json.dumps({"name": "show", "job": {}, "run": "true", "env": {"ALL": f"secret:{SCHEDULE}"}}))
+    expect(first.flotilla("deploy job.json", 1), "reserved for off-site backups")
+    check(json.loads(world.key)["password"] not in json.dumps(first.api("/v1/flotilla/offsite")), "the status has the password")
+
+
+def a_schedule_cannot_name_programs_options_or_local_files():
+    valid = json.loads(world.key)
+    for change, message in (({"repository": "rclone:remote:"}, "a location that begins with"),
+                            ({"repository": "/var/lib/flotilla"}, "cannot use a local directory"),
+                            ({"repository": "sftp:backup@-V:repository"}, "invalid SFTP location"),
+                            ({"repository": "sftp:backup -V@127.0.0.1:repository"}, "invalid SFTP location"),
+                            ({"credentials": {"RESTIC_PASSWORD_COMMAND": "true"}}, "is not supported")):
+        expect(world.sites[0].sh('FLOTILLA_OFFSITE="$(cat)" flotilla offsite backup', 1, json.dumps({**valid, **change})), message)
+
+
+def a_dump_needs_a_way_back():
+    first = world.sites[0]
+    (first.lib / "home/half.json").write_text(json.dumps({**DATABASE, "backup": {"dump": "true"}}))
+    expect(first.flotilla("deploy half.json --check", None), "required together")
+
+
+def a_lost_machine_fails_the_backup_and_its_volume_is_restored_elsewhere():
+    first, _, third = world.sites[:3]
+    third.destroy()
+    wait_until("the volume is unreachable", lambda: "node_unreachable" in json.dumps(first.api("/v1/fleet/volumes")), 120, 0.2)
+    expect(first.take_scheduled_backup()["error"], "incomplete", "volume rows")
+    wait_until("the failure is a problem", lambda: "backup_failed" in problem_codes(first), 60, 0.2)
+    expect(first.flotilla(f"offsite restore-volume {KEY} rows", 1), "choose one with --node")
+    expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2"), "The backup of volume rows is from", "s old)", "n3 is unreachable")
+    found = run_in(first, "db", "grep -qx db $VOLUME_ROWS/starts && cat $VOLUME_ROWS/rows $VOLUME_ROWS/starts")
+    check(found == f"order\ndumped by {world.user}\nrestoring-db\ndb\n", found)
+
+
+def the_next_backup_clears_the_problem_and_deletes_old_backups():
+    first = world.sites[0]
+    check(not first.take_scheduled_backup("--keep 1 --logs")["error"], first.flotilla("offsite status"))
+    wait_until("the problem is gone", lambda: "backup_failed" not in problem_codes(first), 60, 0.2)
+    snapshots = list((first.home.parent / "vault/files/repository/snapshots").iterdir())
+    check(len(snapshots) == 5, f"expected one main snapshot, two volumes and two nodes' logs, but found {len(snapshots)}")
+
+
+def one_command_restores_the_cluster_on_machines_with_other_addresses():
+    expect(world.sites[0].flotilla(f"offsite restore {KEY}", 1), "needs an empty one")
+    for site in world.sites[:2]:
+        site.destroy()
+    new, other = world.sites[3:]
+    other.serve_repository()
+    expect(new.flotilla(f"offsite restore {KEY} --nodes 2 --peer-listen {new.address} --wait 1s", 1), "the restore is unfinished")
+    expect(new.restore(world.key, [other]), "Resuming", "Restored the cluster as of")
+    found = run_in(other, "notes", "cat page $VOLUME_NOTES/saved; echo $PIN")
+    check(found == "shipped\nnote\n4711\n", found)
+    expect(run_in(new, "db", "cat $VOLUME_ROWS/rows"), "order\n")
+    check(len({volume["node"] for volume in new.api("/v1/fleet/volumes")["volumes"]}) == 2, "the volumes are on one node")
+    wait_until("the logs are back", lambda: "opened" in new.flotilla("logs till", None), 60, 0.2)
+    status = new.api("/v1/flotilla/offsite")
+    check(status["scheduled"] and status["keep"] == 1, status)
+
+
+if __name__ == "__main__":
+    with story:
+        code = (skip_all(missing_requirement()) if missing_requirement() else run_cases([
+            the_cluster_takes_a_backup_although_it_requires_tokens, verification_needs_no_cluster_and_starts_nothing,
+            a_deployer_can_neither_change_nor_read_the_schedule, a_schedule_cannot_name_programs_options_or_local_files, a_dump_needs_a_way_back,
+            a_lost_machine_fails_the_backup_and_its_volume_is_restored_elsewhere, the_next_backup_clears_the_problem_and_deletes_old_backups,
+            one_command_restores_the_cluster_on_machines_with_other_addresses]))
+    sys.exit(code)
