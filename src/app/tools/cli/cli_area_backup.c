@@ -162,7 +162,7 @@ static const char TEXT[] =
     "permanently lost.\n"
     "  flotilla snapshot save backup.snap\n"
     "  flotilla backup /mnt/backups          write a dated backup and keep the newest ones\n"
-    "  flotilla snapshot verify /mnt/backups test the newest backup without starting anything\n"
+    "  flotilla snapshot verify /mnt/backups  test the newest backup without starting anything\n"
     "  systemctl list-timers 'flotilla*'     show the package's daily backup to /var/backups/flotilla\n";
 /* clang-format on */
 
