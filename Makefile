@@ -21,7 +21,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
-	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-restore check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static check-package check-restore check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -66,6 +66,8 @@ Chaos tests (real processes; most run for MINUTES=10):
   chaos-logs            Push logs while nodes are killed and partitioned
   chaos-fleet           Deploy under load while servers, shims, processes and machines die
   chaos-containers      Kill servers, shims, runc and machines under real containers, ROUNDS=5 times
+  chaos-problems        Check that each fault of the chaos tests and the shop is listed as a problem, and clears
+  chaos-healthy         Check that load with releases and scaling lists no problem, for MINUTES=60
   chaos-mutants         Check that the chaos tests find deliberately inserted bugs, in MUTANT_MINUTES=2 each
 
 Compatibility with third-party software:
@@ -196,6 +198,15 @@ chaos-fleet: $(MESON_BUILD)
 chaos-containers: $(MESON_BUILD)
 	ninja -C build flotilla
 	ROUNDS=$(ROUNDS) python3 tests/chaos/container_chaos.py build/flotilla
+
+chaos-problems: $(MESON_BUILD)
+	ninja -C build flotilla tests/chaos/fabric tests/lib/faultfs.so tests/lib/wall_clock.so
+	for part in nodes services shop; do python3 tests/chaos/problems.py build/flotilla build/tests $$part || exit; done
+
+chaos-healthy: MINUTES = 60
+chaos-healthy: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/chaos/problems.py build/flotilla build/tests healthy --minutes $(MINUTES)
 
 chaos-mutants:
 	tools/sim-mutants --chaos --minutes $(MUTANT_MINUTES)

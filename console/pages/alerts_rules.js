@@ -53,7 +53,7 @@ export const rulesTable = (page, data) => table(page, {
   tools: [h('span.grow'), actionButton(t`Add an alerting rule`, setRule(data), 'primary')],
   columns: [
     { name: 'Rule', sort: rule => rule.name,
-      cell: rule => [link(rule.name, 'logs', '', { query: rule.query }), rule.builtin && [' ', tags([t`built-in`])], h('.series.muted', rule.query)] },
+      cell: rule => [rule.builtin ? [rule.name, ' ', tags([t`built-in`])] : link(rule.name, 'logs', '', { query: rule.query }), h('.series.muted', rule.query)] },
     { name: 'State', cell: rule => stateBadge(rule.state), sort: rule => Object.keys(STATES).indexOf(rule.state) },
     { name: 'Alerts', cell: findings },
     { name: 'Pending period', wide: true, cell: rule => [rule.for, h('.muted.small.nowrap', t`evaluated every ${rule.every}`)] },

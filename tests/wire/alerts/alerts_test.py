@@ -48,9 +48,6 @@ class Mock(http.server.BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def do_GET(self) -> None:
-        if self.path == "/metrics":
-            for series in [series for series in list(metrics) if "_total" in series]:
-                metrics[series] += 1
         self.respond(200, "".join(f"{series} {value}\n" for series, value in list(metrics.items())))
 
     def do_POST(self) -> None:
@@ -290,30 +287,25 @@ def imports_of_long_or_chinese_names_do_not_replace_each_other() -> None:
         command("rules", "rm", name)
 
 
-def each_builtin_rule_fires_and_can_be_disabled() -> None:
-    # The mock exposes the metrics under the names that the nodes use for them.
-    faults = {"flotilla_clock_skew_milliseconds": -5000, "flotilla_disk_free_bytes": 2 ** 20, "flotilla_disk_reserve_bytes": 2 ** 30,
-              'flotilla_gateway_certificate_expiry_seconds{name="shop.test"}': 1, 'flotilla_instance_restarts_total{service="pay"}': 0,
-              'flotilla_queue_consumer_lag_seconds{stream="ORDERS",consumer="bill"}': 3700,
-              'flotilla_gateway_service_requests_total{service="pay",class="5xx"}': 0}
-    metrics.update(faults)
+def a_builtin_rule_reports_a_failing_rule_and_can_be_disabled_or_replaced() -> None:
+    name = "flotilla-rule-failing"
     command("receivers", "set", "default", url("/default"))
     command("rules", "test", "flotilla-disk-space")
     check(notified("/default", "firing", alertname="flotilla-test"), "a built-in rule cannot be tested")
-    summaries = {"certificate-expiry": "shop.test expires in", "clock-skew": "is off by 5s", "consumer-lag": "bill of stream ORDERS is 1h 1m 40s behind",
-                 "crash-loop": "Instances of pay restarted", "disk-space": "has only 1MiB", "error-rate": "100% of the requests to pay fail"}
-    until("the receiver activates them", lambda: all(rule(f"flotilla-{name}")["state"] not in ("inactive", "unknown") for name in summaries))
-    for name in summaries:
-        command("rules", "enable", f"flotilla-{name}", "--for", "0s", "--every", "1s")
-    for name, summary in summaries.items():
-        until(f"{name} fires", lambda: any(summary in alert["annotations"]["summary"] for alert in notified("/default", "firing", alertname=f"flotilla-{name}")))
-    until("status shows a built-in rule", lambda: "rule flotilla-clock-skew is FIRING for 1 series (flotilla rules ls --all)" in command("status"))
+    until("the receiver activates the rule", lambda: rule(name)["state"] not in ("inactive", "unknown"))
+    command("rules", "enable", name, "--every", "300ms")
+    set_rule("ambiguous", 'depth * on (job) depth')
+    alert = until("the rule fires", lambda: notified("/default", "firing", alertname=name, name="ambiguous", severity="warning"))[0]
+    check(alert["annotations"]["description"] == rule("ambiguous")["problem"] and "flotilla rules ls" in alert["annotations"]["next_step"], f"{alert}")
     check("flotilla-" not in command("rules", "ls") and "flotilla-crash-loop" in command("rules", "ls", "--all"), "the lists of rules")
-    for name in summaries:
-        command("rules", "disable", f"flotilla-{name}")
-    until("disabling resolves the alert", lambda: notified("/default", "resolved", alertname="flotilla-crash-loop"))
-    check(rule("flotilla-crash-loop")["state"] == "disabled", "the state")
+    command("rules", "disable", name)
+    until("disabling resolves the alert", lambda: notified("/default", "resolved", alertname=name))
+    check(rule(name)["state"] == "disabled", "the state")
     check("no built-in rule" in command("rules", "disable", "deep", status=1), "a stored rule was disabled")
+    set_rule(name, "vector(7)")
+    until("a stored rule replaces it", lambda: any(one["annotations"]["value"] == "7" for one in notified("/default", "firing", alertname=name)))
+    for stored in (name, "ambiguous"):
+        command("rules", "rm", stored)
 
 
 def is_recorded(queue: str) -> bool:
@@ -382,7 +374,7 @@ CASES = [a_cluster_without_receivers_evaluates_no_builtin_rule, a_webhook_gets_a
          each_chat_service_gets_its_format_and_its_rejections_are_noticed,
          a_silence_suppresses_matching_alerts_until_it_ends, a_silence_matches_an_alert_about_spans,
          templates_that_cannot_be_expanded_are_rejected, an_import_skips_only_the_bad_rules_and_names_them,
-         imports_of_long_or_chinese_names_do_not_replace_each_other, each_builtin_rule_fires_and_can_be_disabled,
+         imports_of_long_or_chinese_names_do_not_replace_each_other, a_builtin_rule_reports_a_failing_rule_and_can_be_disabled_or_replaced,
          another_node_delivers_what_the_sender_could_not,
          a_resolution_is_delivered_after_all_nodes_were_killed, changes_need_operator_write_and_logs_read]
 

@@ -1,96 +1,79 @@
 #!/usr/bin/env python3
-"""The built-in alerting rules match the metrics that real nodes store. builtin_rules_test.py PROGRAM.
+"""Real faults are listed as problems, and the built-in rules notify of them. builtin_rules_test.py PROGRAM FAULTFS WALL_CLOCK.
 
-A condition that takes minutes or a broken machine to cause is checked with another threshold."""
+The cases build on each other. tests/chaos/problems.py has all faults, and checks how soon they are listed."""
 
 import json
 import os
 import pathlib
-import re
-import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.parse
-from collections.abc import Callable
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
+import faultfs  # noqa: E402
+import wall_clock  # noqa: E402
 from fleet_rig import RUN, Fleet  # noqa: E402
-from nats_rig import Link, wait_serving  # noqa: E402
 from rig import ask, check, free_ports, run_cases, server_error, until_accepted, wait_until  # noqa: E402
+from webhook import Webhook  # noqa: E402
 
-LIMIT_S = 120
+LIMIT_S = 150
+RULES = ("certificate-expiry", "clock-skew", "crash-loop", "disk-space", "error-rate", "no-quorum", "notification-undelivered")
 shared: dict[str, Any] = {}
+webhook = Webhook()
 
 
-def rule(name: str) -> dict[str, Any]:
-    rules = ask(shared["node"].http, "GET", "/v1/flotilla/alerts?stale").json()["rules"]
-    return next(one for one in rules if one["name"] == f"flotilla-{name}")
+def put(path: str, body: Any) -> None:
+    response = until_accepted(path, lambda: ask(shared["fleet"].nodes[0].http, "PUT", f"/v1/flotilla/{path}", json.dumps(body)), server_error)
+    check(response.status == 200, response.text())
 
 
-def wait_series(name: str, old: str, new: str, condition: Callable[[dict[str, float]], Any]) -> None:
-    """Evaluates a rule's query with `new` for `old`. `condition` gets the values by the rule's labels, joined with "/"."""
-    found = rule(name)
-    check(old in found["query"], found["query"])
-    labels = re.findall(r"\$labels\.(\w+)", found["annotations"]["summary"])
-    target = "/prometheus/api/v1/query?" + urllib.parse.urlencode({"query": found["query"].replace(old, new)})
-
-    def matches() -> Any:
-        response = ask(shared["node"].http, "GET", target)
-        rows = response.json()["data"]["result"] if response.status == 200 else []
-        return condition({"/".join(row["metric"].get(label, "") for label in labels): float(row["value"][1]) for row in rows})
-
-    wait_until(f"{name} has the expected series", matches, LIMIT_S, 0.2)
+def notified(rule: str, status: str = "firing", **labels: str) -> list[dict[str, Any]]:
+    return [alert for alert in webhook.alerts("/default", f"flotilla-{rule}", status) if labels.items() <= alert["labels"].items()]
 
 
-def summaries(name: str) -> list[str]:
-    return [alert["annotations"]["summary"] for alert in rule(name)["alerts"] if alert["state"] == "firing"]
+def wait_alert(rule: str, status: str = "firing", **labels: str) -> dict[str, Any]:
+    return wait_until(f"{rule} is {status}", lambda: notified(rule, status, **labels), LIMIT_S, 0.1)[0]
 
 
-def disk_space_and_clock_skew_are_known_for_each_node() -> None:
-    free = shutil.disk_usage(shared["fleet"].root).free
-    wait_series("disk-space", "< 2 *", "< 1e12 *", lambda found: len(found) == 3 and all(free / 4 < value < free * 4 for value in found.values()))
-    wait_series("clock-skew", "> 2", "<= 2", lambda found: len(found) == 3)
+def check_released(alert: dict[str, Any], lowest: float, highest: float, **labels: str) -> None:
+    """A rule that is older than the list of problems keeps its labels and the meaning of its value."""
+    check({**labels, "alertname": alert["labels"]["alertname"]} == alert["labels"], f"{alert}")
+    check(lowest <= float(alert["annotations"]["value"]) <= highest and alert["annotations"]["next_step"], f"{alert}")
 
 
 def a_certificate_has_its_remaining_seconds() -> None:
-    root = shared["fleet"].root
-    files = certificates.certificate(root, "shop", certificates.certificate(root, "ca"), "DNS:shop.example")
-    subprocess.run(["openssl", "x509", "-in", files["pem"], "-key", files["key"], "-days", "3", "-out", root / "brief.pem"], check=True)
-    subprocess.run([sys.argv[1], "certificate", "set", "--cert", root / "brief.pem", "--key", files["key"],
-                    f"--addr=127.0.0.1:{shared['node'].http}"], check=True, stdout=subprocess.DEVNULL)
-    wait_until("the rule fires", lambda: any(re.search("shop.example expires in (2d 23h|3d)", text) for text in summaries("certificate-expiry")), LIMIT_S, 0.2)
-
-
-def a_consumer_lags_by_the_age_of_its_oldest_message() -> None:
-    wait_serving(shared["nats"])
-    with Link(shared["nats"][0]) as link:
-        def request(subject: str, body: Any) -> None:
-            until_accepted(subject, lambda: json.loads(link.request(subject, json.dumps(body).encode()).data or '{"error": 1}'),
-                           lambda response: str(response.get("error", "")))
-
-        request("$JS.API.STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders"]})
-        request("$JS.API.CONSUMER.DURABLE.CREATE.ORDERS.bill", {"stream_name": "ORDERS", "config": {"durable_name": "bill", "ack_policy": "explicit"}})
-        begin = time.time()
-        request("orders", {})
-    wait_series("consumer-lag", "> 300", "> 0", lambda found: 0 < found.get("bill/ORDERS", 0) < time.time() - begin + 60)
+    fleet = shared["fleet"]
+    authority = certificates.certificate(fleet.root, "ca")
+    files = certificates.certificate(fleet.root, "shop", authority, "DNS:shop.example")
+    (fleet.root / "index").touch()
+    (fleet.root / "ca.conf").write_text("[ca]\ndefault_ca = own\n[own]\ndatabase = index\nnew_certs_dir = .\nrand_serial = yes\ndefault_md = sha256\n"
+                                        "policy = any\ncopy_extensions = copy\n[any]\ncommonName = supplied\n")
+    begin, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + days * wall_clock.DAY)) for days in (-87, 3))
+    for args in (["req", "-new", "-key", files["key"], "-subj", "/CN=shop", "-addext", "subjectAltName=DNS:shop.example", "-out", "csr"],
+                 ["ca", "-batch", "-notext", "-config", "ca.conf", "-cert", authority["pem"], "-keyfile", authority["key"], "-startdate", begin,
+                  "-enddate", end, "-in", "csr", "-out", "brief.pem"]):
+        subprocess.run(["openssl", *args], cwd=fleet.root, check=True, capture_output=True)
+    subprocess.run([sys.argv[1], "certificate", "set", "--cert", fleet.root / "brief.pem", "--key", files["key"],
+                    f"--addr=127.0.0.1:{fleet.nodes[0].http}"], check=True, stdout=subprocess.DEVNULL)
+    check_released(wait_alert("certificate-expiry"), 2 * 86400, 3 * 86400 + 60, name="shop.example", severity="warning")
 
 
 def failing_requests_fire_the_error_rate_rule() -> None:
-    fleet, node = shared["fleet"], shared["node"]
+    fleet = shared["fleet"]
     fleet.deploy("pay", env={"SICK": "/bad"})
     fleet.wait_ready("pay", 1)
 
-    def fires() -> bool:
+    def fires() -> Any:
         for target in ("/bad", "/good"):
-            node.through("pay", target)
-        return any(re.match(r"[3-6]\d(\.\d+)?% of the requests to pay fail", text) for text in summaries("error-rate"))
+            fleet.nodes[0].through("pay", target)
+        return notified("error-rate")
 
-    wait_until("half of the requests fail", fires, LIMIT_S, 0.05)
+    check_released(wait_until("half of the requests fail", fires, LIMIT_S, 0.05)[0], 0.2, 1, service="pay", severity="critical")
 
 
 def a_crashing_service_fires_the_crash_loop_rule() -> None:
@@ -101,28 +84,61 @@ def a_crashing_service_fires_the_crash_loop_rule() -> None:
     (instance,) = fleet.wait_ready("broken", 1)
     fault.touch()
     os.kill(instance["pid"], signal.SIGKILL)
-    fired = wait_until("the rule fires", lambda: summaries("crash-loop"), LIMIT_S, 0.2)
-    check(len(fired) == 1 and fired[0].startswith("Instances of broken restarted"), f"{fired}")
+    check_released(wait_alert("crash-loop"), 3, 100, service="broken", severity="critical")
+    fleet.remove("broken")
+    wait_alert("crash-loop", "resolved")
+
+
+def a_wrong_clock_has_its_difference_in_seconds() -> None:
+    shared["clock"].set(600)
+    check_released(wait_alert("clock-skew"), 590, 610, instance="n3", severity="warning")
+    shared["clock"].set(0)
+
+
+def undelivered_notifications_are_reported_to_another_receiver() -> None:
+    alert = wait_alert("notification-undelivered", name="deaf")
+    check("status 503" in alert["annotations"]["description"] and "flotilla receivers test deaf" in alert["annotations"]["next_step"], f"{alert}")
+
+
+def the_sender_reports_its_own_full_disk() -> None:
+    shared["disk"].leave(20)
+    check_released(wait_alert("disk-space", instance="n1"), 2 ** 20, 21 * 2 ** 20, instance="n1", severity="critical")
+
+
+def the_last_node_reports_the_lost_quorum_with_a_full_disk() -> None:
+    before = len(notified("no-quorum"))
+    for node in shared["fleet"].nodes[1:]:
+        node.lose_power()
+    alert = wait_until("the alert arrives", lambda: notified("no-quorum")[before:], LIMIT_S, 0.1)[0]
+    check(alert["labels"]["severity"] == "critical" and "of 3" in alert["annotations"]["description"], f"{alert}")
+    text = next(body["text"] for body in webhook.bodies("/default") if alert in body["alerts"])
+    check("Cause: `" in text and "Next step: `" in text, text)
 
 
 def main() -> int:
-    ports = free_ports(6)
+    ports = free_ports(3)
     with tempfile.TemporaryDirectory() as directory:
         subprocess.run([sys.argv[1], "secret", "new", f"{directory}/secret"], check=True, stdout=subprocess.DEVNULL)
-
-        def flags(number: int) -> dict[str, str]:
-            return {"secret_file": f"{directory}/secret", "scrape_every": "500ms", "nats": f"127.0.0.1:{ports[number - 1]}",
-                    "gateway_tls": f"127.0.0.1:{ports[number + 2]}"}
-
-        with Fleet(sys.argv[1], flags=flags) as fleet:
-            shared.update(fleet=fleet, node=fleet.nodes[0], nats=ports[:3])
-            for name in ("certificate-expiry", "crash-loop", "error-rate"):
-                response = until_accepted(name, lambda n=name: ask(shared["node"].http, "PUT", f"/v1/flotilla/alerts/builtin/flotilla-{n}",
-                                                                   json.dumps({"enabled": True, "for": "0s", "every": "500ms"})), server_error)
-                check(response.status == 200, response.text())
-            return run_cases([disk_space_and_clock_skew_are_known_for_each_node, a_certificate_has_its_remaining_seconds,
-                              a_consumer_lags_by_the_age_of_its_oldest_message, failing_requests_fire_the_error_rate_rule,
-                              a_crashing_service_fires_the_crash_loop_rule])
+        fleet = Fleet(sys.argv[1], flags=lambda number: {"secret_file": f"{directory}/secret", "gateway_tls": f"127.0.0.1:{ports[number - 1]}"})
+        fleet.start_at_once = False
+        with fleet:
+            disk = faultfs.Disk(pathlib.Path(sys.argv[2]).resolve(), fleet.nodes[0].directory)
+            clock = wall_clock.WallClock(sys.argv[3], fleet.root / "clock")
+            shared.update(fleet=fleet, disk=disk, clock=clock)
+            for node, prefix in zip(fleet.nodes, (disk.prefix(), (), clock.prefix())):
+                node.start(prefix, loop="epoll")
+            fleet.wait_settled()
+            # Only these rules are active, because no receiver is named "default".
+            put("alerts/receivers/team", {"url": webhook.url("/default")})
+            for name in RULES:
+                put(f"alerts/builtin/flotilla-{name}", {"receiver": "team", "for": "0s", "every": "300ms"})
+            webhook.rejecting.add("/deaf")
+            put("alerts/receivers/deaf", {"url": webhook.url("/deaf")})
+            put("rules/always", {"query": "vector(1)", "receiver": "deaf"})
+            return run_cases([a_certificate_has_its_remaining_seconds, failing_requests_fire_the_error_rate_rule,
+                              a_crashing_service_fires_the_crash_loop_rule, a_wrong_clock_has_its_difference_in_seconds,
+                              undelivered_notifications_are_reported_to_another_receiver, the_sender_reports_its_own_full_disk,
+                              the_last_node_reports_the_lost_quorum_with_a_full_disk])
 
 
 if __name__ == "__main__":

@@ -29,6 +29,7 @@ static void remove_rule_runtime(struct rule_runtime *runtime)
     rules->count--;
     rules->must_clean_up = true;
     alerts_done(&runtime->alerts);
+    problem_alerts_done(&runtime->problem_alerts);
     buf_done(&runtime->stored);
     mem_free(runtime);
 }
@@ -79,21 +80,54 @@ static void announce_rule_state(const struct rule_runtime *runtime, bool has_cha
     }
 }
 
-/* Applies the outcome of an evaluation. `found` is NULL if the evaluation failed. */
-static void apply_evaluation(struct rule_runtime *runtime, const struct metric_eval_result *found,
-                             const char *problem)
+static void begin_evaluation(struct rule_runtime *runtime)
 {
     rule_runtime_load_record(runtime);
     mutex_lock(&runtime->rules->lock);
+}
+
+/* `error` is "", or describes what went wrong. Releases the lock that begin_evaluation took. */
+static void end_evaluation(struct rule_runtime *runtime, bool has_changed, const char *error)
+{
     runtime->is_evaluated = true;
+    (void)err_note_set(&runtime->eval_problem, ERR_OK, "%s", error);
+    alert_rules_unlock_and_publish(runtime->rules);
+    announce_rule_state(runtime, has_changed);
+    rule_runtime_notify(runtime);
+}
+
+/* Applies the outcome of a query. `found` is NULL if the query failed. */
+static void apply_evaluation(struct rule_runtime *runtime, const struct metric_eval_result *found,
+                             const char *problem)
+{
+    begin_evaluation(runtime);
     runtime->has_failed = found == NULL;
     const bool has_changed =
         found != NULL &&
         alerts_apply_evaluation(&runtime->alerts, found, &runtime->rule, clk_cluster_ms());
-    (void)err_note_set(&runtime->eval_problem, ERR_OK, "%s", problem);
-    alert_rules_unlock_and_publish(runtime->rules);
-    announce_rule_state(runtime, has_changed);
-    rule_runtime_notify(runtime);
+    end_evaluation(runtime, has_changed, problem);
+}
+
+/* True if the active built-in rule of `cause` has the same receiver as the rule `context`. */
+static bool shares_receiver(void *context, const struct problem *cause)
+{
+    const struct rule_runtime *runtime = context;
+    char name[ALERT_NAME_MAX + 1];
+    builtin_rule_name(cause->code, name);
+    const struct rule_runtime *other = rule_runtime_find(runtime->rules, name);
+    return other != NULL && other->rule.is_builtin && !other->is_removed &&
+           bytes_eq(receiver_name_of_rule(&other->rule), receiver_name_of_rule(&runtime->rule));
+}
+
+static void evaluate_problems(struct rule_runtime *runtime)
+{
+    const struct problem_evaluation evaluation = {problems_current(runtime->rules->controller.node),
+                                                  &runtime->rule, shares_receiver, runtime,
+                                                  clk_cluster_ms()};
+    begin_evaluation(runtime);
+    const bool has_changed =
+        problem_alerts_apply(&runtime->problem_alerts, &evaluation, &runtime->alerts);
+    end_evaluation(runtime, has_changed, "");
 }
 
 static void on_rule_evaluated(struct search *search, enum err err,
@@ -183,6 +217,8 @@ static void evaluate_next_rule(struct loop_timer *timer)
     } else if (runtime->rule.source == RULE_SOURCE_HEARTBEAT) {
         runtime->delivery.is_heartbeat_due = true;
         apply_evaluation(runtime, &(struct metric_eval_result){0}, "");
+    } else if (runtime->rule.source == RULE_SOURCE_PROBLEMS) {
+        evaluate_problems(runtime);
     } else {
         start_rule_query(runtime);
     }
@@ -209,6 +245,7 @@ static void set_rule_definition(struct rule_runtime *runtime, const struct rule 
     runtime->rule.source = rule->source;
     runtime->is_removed = runtime->delivery.is_heartbeat_due = false;
     runtime->due = loop_now(rules->controller.loop);
+    runtime->eval_problem.text[0] = '\0';
     runtime->has_failed =
         rule->source == RULE_SOURCE_QUERY &&
         rule_detect_dialect(rule->query, &runtime->dialect, &runtime->eval_problem) != ERR_OK;

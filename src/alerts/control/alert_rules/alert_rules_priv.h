@@ -5,6 +5,7 @@
 
 #include "alert_rules/alert_rules.h"
 #include "alert_rules/alerts.h"
+#include "alert_rules/problem_alerts.h"
 #include "alert_rules/receiver.h"
 #include "controller/controller.h"
 #include "mutex/mutex.h"
@@ -42,7 +43,8 @@ struct rule_runtime {
     bool has_failed; /* true if the last evaluation failed */
     clk_ns due;
     struct alert_set alerts;
-    struct err_note eval_problem; /* problem of the last evaluation; "" if there is none */
+    struct problem_alerts problem_alerts; /* only for RULE_SOURCE_PROBLEMS */
+    struct err_note eval_problem;         /* problem of the last evaluation; "" if there is none */
     struct alert_delivery delivery;
     bool has_read_record;
     uint64_t record_hash; /* of the record that was read last */

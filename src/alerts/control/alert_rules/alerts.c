@@ -66,8 +66,10 @@ static void expand_alert_templates(struct alert *alert, const struct rule *rule)
         expand_label_templates(alert, (struct label){ALERT_NAME_LABEL, rule_alertname(rule)},
                                rule->labels, buf_bytes(&alert->series), &alert->labels);
     }
-    expand_label_templates(alert, (struct label){0}, rule->annotations, bytes_of(NULL, 0),
-                           &alert->annotations);
+    if (rule->source != RULE_SOURCE_PROBLEMS) {
+        expand_label_templates(alert, (struct label){0}, rule->annotations, bytes_of(NULL, 0),
+                               &alert->annotations);
+    }
 }
 
 /* ---- applying evaluation results ------------------------------------------------------------- */
@@ -98,6 +100,11 @@ static struct alert *find_or_add_alert(struct alert_set *alerts, struct bytes se
     buf_init(&alert->annotations, ALERT_PAIRS_BYTES_MAX);
     CHECK_OK(buf_append(&alert->series, kept));
     return alert;
+}
+
+struct alert *alerts_find(struct alert_set *alerts, struct bytes series)
+{
+    return find_or_add_alert(alerts, series, false);
 }
 
 bool alerts_apply_evaluation(struct alert_set *alerts, const struct metric_eval_result *found,

@@ -39,7 +39,8 @@ struct alert {
     /* The series' and the rule's labels, with "alertname". They do not change while the alert
      * fires, because receivers identify the alert by them. */
     struct buf labels;
-    struct buf annotations; /* a label set, expanded with the most recent value */
+    /* a label set, expanded with the most recent value or made from the alert's problem */
+    struct buf annotations;
     enum alert_state state;
     /* last state that the receiver has accepted; ALERT_PENDING if none */
     enum alert_state notified;
@@ -66,6 +67,8 @@ void alerts_done(struct alert_set *alerts);
  * any alert started or stopped firing. */
 bool alerts_apply_evaluation(struct alert_set *alerts, const struct metric_eval_result *found,
                              const struct rule *rule, clk_ms now_ms);
+/* Returns the alert of a series, or NULL. */
+struct alert *alerts_find(struct alert_set *alerts, struct bytes series);
 size_t alerts_count_firing(const struct alert_set *alerts);
 
 /* Returns whether the receiver must be notified. The sender reports all changes, except those of

@@ -7,59 +7,110 @@
 #include <stdio.h>
 
 #define MINUTES(count) ((count)*UINT64_C(60000))
-#define REQUESTS       "flotilla_gateway_service_requests_total"
-#define ERRORS         "sum by (service) (rate(" REQUESTS "{class=\"5xx\"}[2m]))"
-#define RESTARTS       "flotilla_instance_restarts_total"
-/* A new instance can restart several times before its first sample, and increase() misses those
- * restarts. So a series that began within the range, and has grown since, counts from zero. */
-#define RECENT_RESTARTS                                                                            \
-    "(" RESTARTS " and increase(" RESTARTS "[10m]) > 0 unless " RESTARTS                           \
-    " offset 10m) or increase(" RESTARTS "[10m])"
 
 enum {
-    BUILTIN_EVERY_MS = 30000,
-    HEARTBEAT_EVERY_MS = 60000
+    PROBLEM_EVERY_MS = 10000,
+    /* A lost node or service is listed only after CAUSE_DELAY_S. A possible consequence that is
+     * listed sooner stays pending for CAUSE_WAIT_MS, so that it can be inhibited. */
+    CAUSE_DELAY_S = 15,
+    CAUSE_WAIT_MS = 30000,
+    RELEASED_EVERY_MS = 30000,
+    HEARTBEAT_EVERY_MS = 60000,
+    BUILTIN_QUERY_MAX = 256
 };
 
-static const struct builtin_rule {
-    const char *name;
-    const char *query;
-    uint64_t for_ms;
-    const char *severity;
-    const char *summary;
-    enum rule_source source;
-} BUILTIN_RULES[] = {
-    {"flotilla-certificate-expiry",
-     "max by (name) (flotilla_gateway_certificate_expiry_seconds) - time() < 7 * 86400",
-     MINUTES(10), "warning",
-     "The certificate for {{ $labels.name }} expires in {{ $value | humanizeDuration }}",
-     RULE_SOURCE_QUERY},
-    {"flotilla-clock-skew", "max by (instance) (abs(flotilla_clock_skew_milliseconds)) / 1000 > 2",
-     MINUTES(2), "warning",
-     "The clock of node {{ $labels.instance }} is off by {{ $value | humanizeDuration }}",
-     RULE_SOURCE_QUERY},
-    {"flotilla-consumer-lag",
-     "max by (stream, consumer) (flotilla_queue_consumer_lag_seconds) > 300", MINUTES(5), "warning",
-     "Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} is "
-     "{{ $value | humanizeDuration }} behind",
-     RULE_SOURCE_QUERY},
-    {"flotilla-crash-loop", "sum by (service) (" RECENT_RESTARTS ") >= 3", 0, "critical",
-     "Instances of {{ $labels.service }} restarted {{ $value | printf \"%.0f\" }} times in 10 "
-     "minutes",
-     RULE_SOURCE_QUERY},
-    {"flotilla-disk-space",
-     "min by (instance) (flotilla_disk_free_bytes) < 2 * max by (instance) "
-     "(flotilla_disk_reserve_bytes)",
-     MINUTES(2), "critical",
-     "Node {{ $labels.instance }} has only {{ $value | humanize1024 }}B of free disk space",
-     RULE_SOURCE_QUERY},
-    {"flotilla-error-rate",
-     ERRORS " / sum by (service) (rate(" REQUESTS "[2m])) > 0.05 and " ERRORS " > 0.05", MINUTES(1),
-     "critical", "{{ $value | humanizePercentage }} of the requests to {{ $labels.service }} fail",
-     RULE_SOURCE_QUERY},
-    {"flotilla-heartbeat", "vector(1)", 0, "none",
-     "The cluster is running and can send notifications", RULE_SOURCE_HEARTBEAT},
+/* clang-format off */
+static const struct builtin_override OVERRIDES[] = {
+    {PROBLEM_CERTIFICATE_EXPIRING, "flotilla-certificate-expiry", MINUTES(10), "warning", "left_ms", 1000},
+    {PROBLEM_CLOCK_SKEW, "flotilla-clock-skew", MINUTES(2), "warning", "skew_ms", 1000},
+    {PROBLEM_CONSUMER_LAG, "flotilla-consumer-lag", MINUTES(5), "warning", "lag_ms", 1000},
+    {PROBLEM_CRASH_LOOP, "flotilla-crash-loop", 0, "critical", "restarts", 1},
+    {PROBLEM_DISK_LOW, "flotilla-disk-space", MINUTES(2), "critical", "free_bytes", 1},
+    {PROBLEM_ERROR_RATE, "flotilla-error-rate", MINUTES(1), "critical", "percent", 100},
 };
+
+/* clang-format on */
+
+/* The definition of a built-in rule, before the operator's options. */
+struct builtin_rule {
+    char name[ALERT_NAME_MAX + 1];
+    char query[BUILTIN_QUERY_MAX];
+    enum rule_source source;
+    struct builtin_options defaults;
+    const char *severity; /* "" if each alert has the severity of its problem */
+    const char *summary;  /* "" if each alert has the summary of its problem */
+};
+
+static const struct builtin_rule HEARTBEAT = {
+    .name = "flotilla-heartbeat",
+    .query = "vector(1)",
+    .source = RULE_SOURCE_HEARTBEAT,
+    .defaults = {.every_ms = HEARTBEAT_EVERY_MS},
+    .severity = "none",
+    .summary = "The cluster is running and can send notifications"};
+
+static const struct builtin_override *builtin_override_of(enum problem_code code)
+{
+    for (size_t i = 0; i < COUNT_OF(OVERRIDES); i++) {
+        if (OVERRIDES[i].code == code) {
+            return &OVERRIDES[i];
+        }
+    }
+    return NULL;
+}
+
+void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1])
+{
+    const struct builtin_override *override = builtin_override_of(code);
+    (void)snprintf(ret_name, ALERT_NAME_MAX + 1, "%s%s", override != NULL ? "" : "flotilla-",
+                   override != NULL ? override->name : PROBLEM_KINDS[code].name);
+    for (char *at = strchr(ret_name, '_'); at != NULL; at = strchr(at, '_')) {
+        *at = '-';
+    }
+}
+
+bool builtin_rule_reports(const char *name, enum problem_code code,
+                          const struct builtin_override **ret_override)
+{
+    char own[ALERT_NAME_MAX + 1];
+    builtin_rule_name(code, own);
+    /* The alert about an expiring certificate is not resolved by the expiry. */
+    if (code == PROBLEM_CERTIFICATE_EXPIRED && strcmp(name, own) != 0) {
+        code = PROBLEM_CERTIFICATE_EXPIRING;
+        builtin_rule_name(code, own);
+    }
+    *ret_override = builtin_override_of(code);
+    return strcmp(name, own) == 0;
+}
+
+/* Defines the rule at a position from 0 to PROBLEM_CODE_COUNT: that of a code, or the heartbeat.
+ * Returns false if the position has no rule. */
+static bool define_builtin_rule(size_t position, struct builtin_rule *ret_rule)
+{
+    if (position == PROBLEM_CODE_COUNT) {
+        *ret_rule = HEARTBEAT;
+        return true;
+    }
+    const enum problem_code code = (enum problem_code)position;
+    const struct builtin_override *override = builtin_override_of(code);
+    *ret_rule = (struct builtin_rule){.source = RULE_SOURCE_PROBLEMS,
+                                      .defaults = {.every_ms = PROBLEM_EVERY_MS},
+                                      .severity = "",
+                                      .summary = ""};
+    builtin_rule_name(code, ret_rule->name);
+    (void)snprintf(ret_rule->query, sizeof(ret_rule->query), "problem %s",
+                   PROBLEM_KINDS[code].name);
+    if (PROBLEM_KINDS[code].delay_s < CAUSE_DELAY_S &&
+        (PROBLEM_KINDS[code].traits & (AFTER_NODE | AFTER_SERVICE)) != 0) {
+        ret_rule->defaults.for_ms = CAUSE_WAIT_MS;
+    }
+    if (override != NULL) {
+        ret_rule->defaults.for_ms = override->for_ms;
+        ret_rule->defaults.every_ms = RELEASED_EVERY_MS;
+        ret_rule->severity = override->severity;
+    }
+    return code != PROBLEM_ALERT_FIRING; /* the stored rule sends its own notifications */
+}
 
 static enum err read_builtin_options(struct table_txn *txn, const struct builtin_rule *builtin,
                                      struct builtin_options *ret_options)
@@ -76,12 +127,8 @@ static enum err read_builtin_options(struct table_txn *txn, const struct builtin
     stored.receiver = read_blob(&from, ALERT_NAME_MAX);
     const bool is_stored = version == ALERT_STORE_VERSION && reader_ok(&from) &&
                            rule_check_durations(stored.for_ms, stored.every_ms, NULL) == ERR_OK;
-    const bool is_heartbeat = builtin->source == RULE_SOURCE_HEARTBEAT;
-    const struct builtin_options defaults = {.for_ms = builtin->for_ms,
-                                             .every_ms = is_heartbeat ? HEARTBEAT_EVERY_MS
-                                                                      : BUILTIN_EVERY_MS};
-    *ret_options = is_stored ? stored : defaults;
-    if (is_heartbeat && ret_options->receiver.len == 0) {
+    *ret_options = is_stored ? stored : builtin->defaults;
+    if (builtin->source == RULE_SOURCE_HEARTBEAT && ret_options->receiver.len == 0) {
         ret_options->receiver = BYTES_LITERAL(RECEIVER_HEARTBEAT);
     }
     return ERR_OK;
@@ -90,9 +137,10 @@ static enum err read_builtin_options(struct table_txn *txn, const struct builtin
 enum err builtin_options_get(struct table_txn *txn, struct bytes name,
                              struct builtin_options *ret_options)
 {
-    for (size_t i = 0; i < COUNT_OF(BUILTIN_RULES); i++) {
-        if (bytes_eq_str(name, BUILTIN_RULES[i].name)) {
-            return read_builtin_options(txn, &BUILTIN_RULES[i], ret_options);
+    struct builtin_rule builtin;
+    for (size_t i = 0; i <= PROBLEM_CODE_COUNT; i++) {
+        if (define_builtin_rule(i, &builtin) && bytes_eq_str(name, builtin.name)) {
+            return read_builtin_options(txn, &builtin, ret_options);
         }
     }
     return ERR_NOT_FOUND;
@@ -154,12 +202,16 @@ static enum err visit_builtin_rule(struct table_txn *txn, const struct builtin_r
 
 enum err builtin_rules_for_each(struct table_txn *txn, rule_visit_fn *visit, void *context)
 {
-    for (size_t i = 0; i < COUNT_OF(BUILTIN_RULES); i++) {
+    struct builtin_rule builtin;
+    for (size_t i = 0; i <= PROBLEM_CODE_COUNT; i++) {
+        if (!define_builtin_rule(i, &builtin)) {
+            continue;
+        }
         struct bytes value;
         const enum err err =
-            alert_store_get(txn, ALERT_ITEM_RULE, bytes_of_str(BUILTIN_RULES[i].name), &value);
+            alert_store_get(txn, ALERT_ITEM_RULE, bytes_of_str(builtin.name), &value);
         if (err == ERR_NOT_FOUND) {
-            TRY(visit_builtin_rule(txn, &BUILTIN_RULES[i], visit, context));
+            TRY(visit_builtin_rule(txn, &builtin, visit, context));
         } else {
             TRY(err);
         }

@@ -1,15 +1,16 @@
 /* Defines the built-in alerting rules, and stores an operator's options for them. May be called on
  * any thread.
  *
- * A built-in rule is evaluated only if it has a receiver or was enabled explicitly, so that it
- * costs nothing in a cluster that does not use alerting. A stored rule of the same name replaces
- * it.
+ * There is one rule for each problem code, and the heartbeat (ADR 0114). A built-in rule is
+ * evaluated only if it has a receiver or was enabled explicitly. A stored rule of the same name
+ * replaces it.
  *
  *   value = 3 | mode u8 | for varint | every varint | receiver blob */
 #ifndef ALERT_RULES_BUILTIN_RULES_H
 #define ALERT_RULES_BUILTIN_RULES_H
 
 #include "alert_rules/rule.h"
+#include "problem/problem.h"
 
 /* These numbers are stored. */
 enum builtin_mode {
@@ -24,6 +25,23 @@ struct builtin_options {
     uint64_t every_ms;
     struct bytes receiver; /* borrowed; empty for the default receiver */
 };
+
+/* What a rule that is older than the list of problems keeps as it was released. */
+struct builtin_override {
+    enum problem_code code;
+    const char *name;
+    uint64_t for_ms;
+    const char *severity;
+    const char *value_param; /* an alert's value is this parameter divided by `value_divisor` */
+    double value_divisor;
+};
+
+/* True if the built-in rule `name` raises alerts for the problems with this code. In that case,
+ * `ret_override` is the rule's override, or NULL. */
+bool builtin_rule_reports(const char *name, enum problem_code code,
+                          const struct builtin_override **ret_override);
+/* Writes the name of the rule that notifies of the problems with this code. */
+void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1]);
 
 /* Returns the options in effect. Returns ERR_NOT_FOUND if no built-in rule has this name. */
 ERR_CHECKED enum err builtin_options_get(struct table_txn *txn, struct bytes name,

@@ -43,6 +43,23 @@ static void append_inline_code(struct writer *to, struct bytes text)
     write_u8(to, '`');
 }
 
+/* Appends the cause, the consequences and the next step of a problem, as far as they fit. */
+static void append_problem_details(struct bytes annotations, struct buf *text)
+{
+    static const char *const DETAILS[][2] = {
+        {"description", "Cause"}, {"next_step", "Next step"}, {"consequences", "Consequences"}};
+    for (size_t i = 0; i < COUNT_OF(DETAILS); i++) {
+        const struct bytes detail = labels_get(annotations, bytes_of_str(DETAILS[i][0]));
+        const size_t before = text->len;
+        struct writer to = writer_of(text);
+        to.err = buf_printf(text, "\n  %s:", DETAILS[i][1]);
+        append_inline_code(&to, detail);
+        if (detail.len == 0 || to.err != ERR_OK || text->len > CHAT_TEXT_MAX - CHAT_ENDING_MAX) {
+            text->len = before;
+        }
+    }
+}
+
 /* Appends one line about an alert. Returns false, and appends nothing, if the line does not fit. */
 static bool append_alert_chat_line(const struct alert *alert, const struct rule *rule,
                                    struct buf *text)
@@ -67,6 +84,11 @@ static bool append_alert_chat_line(const struct alert *alert, const struct rule 
     buf_done(&labels);
     const bool fits = to.err == ERR_OK && text->len <= CHAT_TEXT_MAX - CHAT_ENDING_MAX;
     text->len = fits ? text->len : before;
+    /* Only the first alert has details, so that they do not displace the other alerts. */
+    if (fits && before == 0 && rule->source == RULE_SOURCE_PROBLEMS &&
+        alert->state == ALERT_FIRING) {
+        append_problem_details(annotations, text);
+    }
     return fits;
 }
 

@@ -23,6 +23,7 @@ enum {
 /* What the evaluation of a rule does. */
 enum rule_source {
     RULE_SOURCE_QUERY,    /* runs `query`, as every stored rule does */
+    RULE_SOURCE_PROBLEMS, /* reads the list of problems (problem_alerts.h) */
     RULE_SOURCE_HEARTBEAT /* raises no alert, but makes a heartbeat notification due */
 };
 

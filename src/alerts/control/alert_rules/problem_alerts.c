@@ -1,0 +1,179 @@
+/* Makes the labels, values and annotations of alerts from problems. See problem_alerts.h. */
+#include "alert_rules/problem_alerts.h"
+
+#include "alert_rules/builtin_rules.h"
+#include "text/text.h"
+
+enum {
+    PROBLEM_LABELS_MAX = 2 * PROBLEM_VALUE_MAX + 128,
+    ANNOTATION_MAX = 2048, /* bytes of each of the four annotations */
+    CONSEQUENCES_NAMED = 5
+};
+
+struct inhibited_problem {
+    uint64_t id;
+    clk_ms until_ms;
+};
+
+/* A problem that raises an alert. */
+struct problem_series {
+    const struct problem *problem;
+    struct buf labels;
+    struct metric_eval_point point;
+};
+
+void problem_alerts_done(struct problem_alerts *state)
+{
+    mem_free(state->inhibited);
+    *state = (struct problem_alerts){0};
+}
+
+/* ---- labels, values and annotations ---------------------------------------------------------- */
+
+static const char *subject_label(enum problem_subject subject)
+{
+    return subject == PROBLEM_OF_NODE      ? "instance"
+           : subject == PROBLEM_OF_SERVICE ? "service"
+           : subject == PROBLEM_OF_STREAM  ? "stream"
+                                           : "name";
+}
+
+/* The series of a rule with an override has the labels that its released query returned. In other
+ * series, the severity is a label, so that the receiver is notified when it rises. */
+static void make_series(const struct problem *problem, const struct builtin_override *override,
+                        struct problem_series *ret_series)
+{
+    const enum problem_subject subject = problem_kind_of(problem)->subject;
+    const bool has_consumer = subject == PROBLEM_OF_STREAM;
+    struct label labels[] = {
+        {bytes_of_str(subject_label(subject)), problem->subject},
+        {bytes_of_str(has_consumer ? "consumer" : "part"), problem->part},
+        {BYTES_LITERAL("severity"), bytes_of_str(problem_severity_name(problem->severity))}};
+    const size_t count = override == NULL ? COUNT_OF(labels) : has_consumer ? 2 : 1;
+    const struct problem_param *param =
+        override != NULL ? problem_param(problem, bytes_of_str(override->value_param)) : NULL;
+    ret_series->problem = problem;
+    ret_series->point.value = param != NULL      ? (double)param->number / override->value_divisor
+                              : override != NULL ? 0
+                                                 : 1;
+    buf_init(&ret_series->labels, PROBLEM_LABELS_MAX);
+    CHECK_OK(labels_encode(labels, count, &ret_series->labels));
+}
+
+static void append_consequences(const struct problem_list *problems, const struct problem *cause,
+                                struct buf *to)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < problems->count; i++) {
+        const struct problem *problem = &problems->at[i];
+        if (problem->root == cause && count++ < CONSEQUENCES_NAMED) {
+            CHECK_OK(buf_printf(to, "%s", count > 1 ? "; " : ""));
+            CHECK_OK(problem_text(problem, problem_kind_of(problem)->summary, to));
+        }
+    }
+    if (count > CONSEQUENCES_NAMED) {
+        CHECK_OK(buf_printf(to, "; and %zu more", count - CONSEQUENCES_NAMED));
+    }
+}
+
+static void annotate_alert(const struct problem_list *problems, const struct problem *problem,
+                           struct alert *alert)
+{
+    static const char *const NAMES[] = {"summary", "description", "next_step", "consequences"};
+    const struct problem_kind *kind = problem_kind_of(problem);
+    const char *const patterns[] = {kind->summary, kind->cause, kind->next_step};
+    struct buf texts[COUNT_OF(NAMES)];
+    struct label annotations[COUNT_OF(NAMES)];
+    for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
+        buf_init(&texts[i], (size_t)(CONSEQUENCES_NAMED + 1) * PROBLEM_TEXT_MAX);
+        if (i < COUNT_OF(patterns)) {
+            CHECK_OK(problem_text(problem, patterns[i], &texts[i]));
+        } else {
+            append_consequences(problems, problem, &texts[i]);
+        }
+        annotations[i] = (struct label){bytes_of_str(NAMES[i]),
+                                        text_truncate(buf_bytes(&texts[i]), ANNOTATION_MAX)};
+    }
+    buf_clear(&alert->annotations);
+    CHECK_OK(labels_encode(annotations, COUNT_OF(annotations), &alert->annotations));
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        buf_done(&texts[i]);
+    }
+}
+
+/* ---- evaluation ------------------------------------------------------------------------------ */
+
+/* Returns the end of the problem's inhibition, which may have passed. */
+static clk_ms inhibited_until(const struct problem_alerts *state,
+                              const struct problem_evaluation *evaluation,
+                              const struct problem *problem)
+{
+    const struct problem *cause = problem->root;
+    if (cause != NULL && cause->severity >= problem->severity &&
+        evaluation->is_notified_of(evaluation->context, cause)) {
+        return evaluation->now_ms + PROBLEM_RECOVERY_MS;
+    }
+    const uint64_t id = problem_id(problem);
+    for (size_t i = 0; i < state->count; i++) {
+        if (state->inhibited[i].id == id) {
+            return state->inhibited[i].until_ms;
+        }
+    }
+    return 0;
+}
+
+/* Fills `found`, which has capacity for every problem, and returns the number of series. */
+static size_t select_problems(struct problem_alerts *state,
+                              const struct problem_evaluation *evaluation, struct alert_set *alerts,
+                              struct problem_series *found)
+{
+    const struct problem_list *problems = evaluation->problems;
+    struct problem_alerts next = {0};
+    size_t count = 0;
+    for (size_t i = 0; i < problems->count; i++) {
+        const struct problem *problem = &problems->at[i];
+        const struct builtin_override *override = NULL;
+        if (!builtin_rule_reports(evaluation->rule->name, problem->code, &override)) {
+            continue;
+        }
+        make_series(problem, override, &found[count]);
+        const struct alert *alert = alerts_find(alerts, buf_bytes(&found[count].labels));
+        const clk_ms until_ms = inhibited_until(state, evaluation, problem);
+        if (until_ms <= evaluation->now_ms || (alert != NULL && alert->state == ALERT_FIRING)) {
+            count++;
+        } else {
+            buf_done(&found[count].labels);
+            next.inhibited = mem_resize(next.inhibited, (next.count + 1) * sizeof(*next.inhibited));
+            next.inhibited[next.count++] =
+                (struct inhibited_problem){problem_id(problem), until_ms};
+        }
+    }
+    problem_alerts_done(state);
+    *state = next;
+    return count;
+}
+
+bool problem_alerts_apply(struct problem_alerts *state, const struct problem_evaluation *evaluation,
+                          struct alert_set *alerts)
+{
+    const struct problem_list *problems = evaluation->problems;
+    struct problem_series *found = mem_alloc_array(problems->count, sizeof(*found));
+    const size_t count = select_problems(state, evaluation, alerts, found);
+    struct metric_eval_series *series = mem_alloc_array(count, sizeof(*series));
+    for (size_t i = 0; i < count; i++) {
+        series[i] = (struct metric_eval_series){buf_bytes(&found[i].labels), &found[i].point, 1};
+    }
+    const bool has_changed = alerts_apply_evaluation(
+        alerts, &(struct metric_eval_result){.series = series, .count = count}, evaluation->rule,
+        evaluation->now_ms);
+    for (size_t i = 0; i < count; i++) {
+        struct alert *alert = alerts_find(alerts, series[i].labels);
+        if (alert != NULL) {
+            annotate_alert(problems, found[i].problem, alert);
+        }
+        buf_done(&found[i].labels);
+    }
+    mem_free(series);
+    mem_free(found);
+    return has_changed;
+}

@@ -1,0 +1,39 @@
+/* Turns the problems with one code into the alerts of their built-in rule (ADR 0114).
+ *
+ * This code only makes decisions; the list and the current time are parameters.
+ *
+ * A consequence is *inhibited*, and raises no alert, if the same receiver is notified of its cause
+ * and the cause is at least as severe. It stays inhibited for PROBLEM_RECOVERY_MS after that, since
+ * consequences end later than their cause. An alert that already fires is never inhibited, because
+ * its resolution would be untrue. */
+#ifndef ALERT_RULES_PROBLEM_ALERTS_H
+#define ALERT_RULES_PROBLEM_ALERTS_H
+
+#include "alert_rules/alerts.h"
+#include "problem/problem_list.h"
+
+enum {
+    PROBLEM_RECOVERY_MS = 60000
+};
+
+/* The inhibited problems of one rule. Initialize by zeroing. */
+struct problem_alerts {
+    struct inhibited_problem *inhibited;
+    size_t count;
+};
+
+struct problem_evaluation {
+    const struct problem_list *problems; /* grouped */
+    const struct rule *rule;
+    /* True if the rule's receiver is notified of problems like `cause`. */
+    bool (*is_notified_of)(void *context, const struct problem *cause);
+    void *context;
+    clk_ms now_ms;
+};
+
+void problem_alerts_done(struct problem_alerts *state);
+/* Like alerts_apply_evaluation, for a rule with RULE_SOURCE_PROBLEMS. */
+bool problem_alerts_apply(struct problem_alerts *state, const struct problem_evaluation *evaluation,
+                          struct alert_set *alerts);
+
+#endif

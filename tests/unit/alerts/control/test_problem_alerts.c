@@ -1,0 +1,160 @@
+/* Tests which problems raise the alerts of the built-in rules, and what those alerts contain. */
+#include "alert_rules/builtin_rules.h"
+#include "alert_rules/notification.h"
+#include "alert_rules/problem_alerts.h"
+#include "test.h"
+
+#define NOON UINT64_C(1798286400000)
+
+struct fixture {
+    struct rule rule;
+    struct problem_alerts state;
+    struct alert_set alerts;
+    bool is_notified_of_causes;
+};
+
+static struct fixture fixture_of(enum problem_code code)
+{
+    struct fixture fixture = {.rule = {.source = RULE_SOURCE_PROBLEMS},
+                              .is_notified_of_causes = true};
+    builtin_rule_name(code, fixture.rule.name);
+    return fixture;
+}
+
+static void fixture_done(struct fixture *fixture)
+{
+    problem_alerts_done(&fixture->state);
+    alerts_done(&fixture->alerts);
+}
+
+static bool is_notified_of(void *context, const struct problem *cause)
+{
+    (void)cause;
+    return ((const struct fixture *)context)->is_notified_of_causes;
+}
+
+/* Evaluates the rule on a list in which n3 is unreachable, with or without a quorum. `quorum` is 0
+ * if there is a quorum, and otherwise the severity of its loss. Returns the firing alerts. */
+static size_t evaluate(struct fixture *fixture, enum problem_severity quorum, clk_ms after_ms)
+{
+    struct problem_list list;
+    problem_list_init(&list);
+    problem_add(&list, &(struct problem){.code = PROBLEM_NODE_UNREACHABLE,
+                                         .subject = BYTES_LITERAL("n3"),
+                                         .severity = PROBLEM_CRITICAL});
+    problem_add(&list, &(struct problem){.code = PROBLEM_DISK_LOW,
+                                         .subject = BYTES_LITERAL("n1"),
+                                         .params = {PROBLEM_NUMBER("free_bytes", 4096)}});
+    if (quorum != 0) {
+        problem_add(&list, &(struct problem){.code = PROBLEM_NO_QUORUM, .severity = quorum});
+    }
+    problem_list_group(&list);
+    const struct problem_evaluation evaluation = {&list, &fixture->rule, is_notified_of, fixture,
+                                                  NOON + after_ms};
+    (void)problem_alerts_apply(&fixture->state, &evaluation, &fixture->alerts);
+    problem_list_clear(&list);
+    return alerts_count_firing(&fixture->alerts);
+}
+
+static void every_code_has_a_rule_with_a_valid_name_of_its_own(void **state)
+{
+    (void)state;
+    char names[PROBLEM_CODE_COUNT][ALERT_NAME_MAX + 1];
+    for (enum problem_code code = 0; code < PROBLEM_CODE_COUNT; code++) {
+        builtin_rule_name(code, names[code]);
+        assert_true(strlen(names[code]) < ALERT_NAME_MAX);
+        assert_int_equal(
+            alert_store_check_name(ALERT_ITEM_BUILTIN, bytes_of_str(names[code]), NULL), ERR_OK);
+        for (enum problem_code earlier = 0; earlier < code; earlier++) {
+            assert_string_not_equal(names[earlier], names[code]);
+        }
+    }
+    assert_string_equal(names[PROBLEM_NODE_UNREACHABLE], "flotilla-node-unreachable");
+}
+
+static void a_released_rule_keeps_its_name_its_labels_and_its_value(void **state)
+{
+    (void)state;
+    struct fixture fixture = fixture_of(PROBLEM_DISK_LOW);
+    assert_string_equal(fixture.rule.name, "flotilla-disk-space");
+    assert_int_equal(evaluate(&fixture, 0, 0), 1);
+    assert_true(bytes_eq_str(buf_bytes(&fixture.alerts.at[0].series), "\10instance\2n1"));
+    assert_int_equal((uint64_t)fixture.alerts.at[0].value, 4096);
+    fixture_done(&fixture);
+}
+
+static void the_expiry_of_a_certificate_does_not_resolve_its_warning(void **state)
+{
+    (void)state;
+    const struct builtin_override *override = NULL;
+    const enum problem_code code = PROBLEM_CERTIFICATE_EXPIRED;
+    assert_true(builtin_rule_reports("flotilla-certificate-expiry", code, &override));
+    assert_non_null(override);
+    assert_true(builtin_rule_reports("flotilla-certificate-expired", code, &override));
+    assert_null(override);
+    assert_false(builtin_rule_reports("flotilla-disk-space", code, &override));
+}
+
+static void a_consequence_is_inhibited_until_it_has_outlasted_its_cause(void **state)
+{
+    (void)state;
+    struct fixture fixture = fixture_of(PROBLEM_NODE_UNREACHABLE);
+    assert_int_equal(evaluate(&fixture, PROBLEM_CRITICAL, 0), 0);
+    assert_int_equal(evaluate(&fixture, 0, 1), 0);
+    assert_int_equal(evaluate(&fixture, 0, PROBLEM_RECOVERY_MS - 1), 0);
+    assert_int_equal(evaluate(&fixture, 0, PROBLEM_RECOVERY_MS), 1);
+    fixture_done(&fixture);
+}
+
+static void a_firing_alert_is_not_resolved_by_a_new_cause(void **state)
+{
+    (void)state;
+    struct fixture fixture = fixture_of(PROBLEM_NODE_UNREACHABLE);
+    assert_int_equal(evaluate(&fixture, 0, 0), 1);
+    assert_int_equal(evaluate(&fixture, PROBLEM_CRITICAL, 1), 1);
+    fixture_done(&fixture);
+}
+
+static void a_cause_that_is_milder_or_not_notified_inhibits_nothing(void **state)
+{
+    (void)state;
+    struct fixture fixture = fixture_of(PROBLEM_NODE_UNREACHABLE);
+    assert_int_equal(evaluate(&fixture, PROBLEM_WARNING, 0), 1);
+    fixture_done(&fixture);
+    fixture.is_notified_of_causes = false;
+    assert_int_equal(evaluate(&fixture, PROBLEM_CRITICAL, 0), 1);
+    fixture_done(&fixture);
+}
+
+static void a_chat_message_has_the_cause_the_next_step_and_the_consequences(void **state)
+{
+    (void)state;
+    struct fixture fixture = fixture_of(PROBLEM_NO_QUORUM);
+    assert_int_equal(evaluate(&fixture, PROBLEM_CRITICAL, 0), 1);
+    const struct receiver receiver = {.format = RECEIVER_SLACK};
+    const struct notification notification = {&receiver, &fixture.rule, &fixture.alerts, "", NOON};
+    struct notification_request request;
+    assert_int_equal(notification_write(&notification, &request, NULL), ERR_OK);
+    assert_int_equal(buf_append(&request.body, bytes_of("", 1)), ERR_OK);
+    const char *text = (const char *)request.body.data;
+    assert_non_null(strstr(text, "firing: flotilla-no-quorum"));
+    assert_non_null(strstr(text, "\\n  Cause: `"));
+    assert_non_null(strstr(text, "\\n  Next step: `"));
+    assert_non_null(strstr(text, "\\n  Consequences: `n3 is unreachable"));
+    notification_request_done(&request);
+    fixture_done(&fixture);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(every_code_has_a_rule_with_a_valid_name_of_its_own),
+        cmocka_unit_test(a_released_rule_keeps_its_name_its_labels_and_its_value),
+        cmocka_unit_test(the_expiry_of_a_certificate_does_not_resolve_its_warning),
+        cmocka_unit_test(a_consequence_is_inhibited_until_it_has_outlasted_its_cause),
+        cmocka_unit_test(a_firing_alert_is_not_resolved_by_a_new_cause),
+        cmocka_unit_test(a_cause_that_is_milder_or_not_notified_inhibits_nothing),
+        cmocka_unit_test(a_chat_message_has_the_cause_the_next_step_and_the_consequences),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
