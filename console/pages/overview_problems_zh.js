@@ -7,6 +7,8 @@ export default {
   node_unreachable: ['{subject} 不可达', '节点在 {address} 没有响应：{detail}'],
   node_overloaded: ['{subject} 过载', '服务器大部分时间都有延迟。它已延长超时时间，因此故障检测会变慢。'],
   link_down: ['{subject} 与 {part} 无法互相连接', '其他节点可以连接这两个节点。'],
+  link_slow: ['{subject} 与 {part} 之间的网络很慢', '一次往返需要 {round_trip_ms}。'],
+  disk_stalled: ['{subject} 的磁盘没有响应', 'Raft 日志的写入无法完成。'],
   node_removed: ['{subject} 已从集群中移除', '该节点不再接收更新。'],
   node_lagging: ['{subject} 复制滞后', '该节点最多落后 Leader {entries} 条 Raft 日志。'],
   membership_blocked: ['成员变更受阻'],

@@ -12,6 +12,10 @@
 
 #define TLS_WARNING_MS (UINT64_C(14) * 86400 * 1000)
 
+enum {
+    SLOW_LINK_MS = 250 /* a round trip that delays every write noticeably */
+};
+
 struct member_scan {
     struct problem_scan *scan;
     struct member self;
@@ -68,15 +72,28 @@ static bool is_reachable_only_by_others(const struct problem_sources *sources, r
 }
 
 /* Both ends report the same problem, with the lower ID first. */
-static void add_broken_link(const struct member_scan *members, const struct member *other)
+static void add_link_problem(const struct member_scan *members, const struct member *other,
+                             struct problem *problem)
 {
     const struct member *first = members->self.node < other->node ? &members->self : other;
     const struct member *second = first == other ? &members->self : other;
-    struct problem problem = {
-        .code = PROBLEM_LINK_DOWN, .subject = first->name, .part = second->name};
-    problem_involve(&problem, first->node);
-    problem_involve(&problem, second->node);
-    problem_add(members->scan->found, &problem);
+    problem->subject = first->name;
+    problem->part = second->name;
+    problem_involve(problem, first->node);
+    problem_involve(problem, second->node);
+    problem_add(members->scan->found, problem);
+}
+
+static void examine_link(const struct member_scan *members, const struct member *other)
+{
+    const struct node_peer_status *peer =
+        node_status_peer(&members->scan->sources->status, other->node);
+    if (peer != NULL && peer->round_trip_ms > SLOW_LINK_MS) {
+        add_link_problem(
+            members, other,
+            &(struct problem){.code = PROBLEM_LINK_SLOW,
+                              .params = {PROBLEM_NUMBER("round_trip_ms", peer->round_trip_ms)}});
+    }
 }
 
 static void add_unreachable_node(const struct problem_scan *scan, const struct member *member)
@@ -144,10 +161,11 @@ static enum err examine_member(void *context, const struct member *member)
         problem_involve(&members->away, member->node);
     }
     if (is_reachable_only_by_others(sources, member->node)) {
-        add_broken_link(members, member);
+        add_link_problem(members, member, &(struct problem){.code = PROBLEM_LINK_DOWN});
     } else if (!is_peer_reachable(&sources->status, member->node)) {
         add_unreachable_node(members->scan, member);
     } else {
+        examine_link(members, member);
         examine_reachable_node(members->scan, member);
     }
     return ERR_OK;

@@ -30,6 +30,7 @@ struct problem_sources {
     _Atomic clk_ms tls_expiry_ms;
     struct node_status status;
     struct node_soft_status gossip;
+    uint64_t wal_durable_seq; /* at the last scan of the storage */
     struct hash_seed seed;
     struct map restarts; /* the restart history of each deployed instance that has restarted */
 

@@ -68,6 +68,10 @@ enum err problem_scan_storage(struct problem_scan *scan)
         sources->env.logs != NULL ? logs_status(sources->env.logs) : (struct logs_status){0};
     node_status_get(sources->controller.edge, &sources->status);
     find_lack_of_space(&status->room, scan->found);
+    if (status->wal_has_pending && status->wal_durable_seq == sources->wal_durable_seq) {
+        problem_add(scan->found, &(struct problem){.code = PROBLEM_DISK_STALLED});
+    }
+    sources->wal_durable_seq = status->wal_durable_seq;
     const uint64_t corrupt = status->scrub.damaged_now + logs.damaged;
     if (corrupt > 0) {
         problem_add(scan->found, &(struct problem){.code = PROBLEM_FILES_CORRUPT,

@@ -33,6 +33,15 @@
       "{subject} and {part} cannot reach each other",                                              \
       "Other nodes can reach both.",                                                               \
       "Check the network and the firewalls between the two machines.")                             \
+    X(PROBLEM_LINK_SLOW, "link_slow", NODE, WARNING, 20, IS_LOCAL | IS_PUBLIC,                     \
+      "The network between {subject} and {part} is slow",                                          \
+      "A round trip takes {round_trip_ms}.",                                                       \
+      "Check the network between the two machines for congestion.")                                \
+    X(PROBLEM_DISK_STALLED, "disk_stalled", NODE, CRITICAL, 10,                                    \
+      IS_LOCAL | IS_PUBLIC | IS_NODE | IS_DISK,                                                    \
+      "The disk of {subject} does not respond",                                                    \
+      "Writes to the Raft log do not complete.",                                                   \
+      "Check the disk and the kernel log of that machine.")                                        \
     X(PROBLEM_NODE_REMOVED, "node_removed", NODE, CRITICAL, 0, IS_PUBLIC,                          \
       "{subject} was removed from the cluster",                                                    \
       "The node receives no further updates.",                                                     \

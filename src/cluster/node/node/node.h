@@ -650,6 +650,7 @@ struct node_status {
     uint64_t boot_count;
     /* lowest feature level of all binaries that have started on this data directory */
     uint32_t lowest_level;
+    bool wal_has_pending;  /* records after `wal_durable_seq` wait for the disk */
     struct raft_view meta; /* the engine's latest view of group 1, at most 50 ms old */
     uint64_t applied;      /* index that the store has applied */
     uint64_t wal_bytes;
@@ -712,6 +713,7 @@ struct node_status {
          * not reported. */
         uint32_t lowest_level;
         bool reluctant; /* the peer has reported that it is more reluctant to lead than this node */
+        uint32_t round_trip_ms;         /* as TCP has measured it; valid only while connected */
         uint64_t storage_id;            /* valid only while connected */
         char refused[NODE_REFUSED_MAX]; /* why the peer's last connection was rejected, or empty */
         /* time since the peer's last message; UINT64_MAX if there was none */

@@ -30,6 +30,7 @@ static void publish_peers(struct node *node, struct node_status *status)
                                                       node->cfg.reluctance};
         (void)snprintf(out->refused, sizeof(out->refused), "%.*s", NODE_REFUSED_MAX - 1,
                        seen.refused);
+        out->round_trip_ms = seen.round_trip_ms;
         if (seen.last_heard != 0) {
             out->last_heard_ms = (now - seen.last_heard) / CLK_MS(1);
         }
@@ -94,6 +95,7 @@ void node_status_publish(struct node *node)
     status->lowest_level = node->identity.lowest_level;
     status->applied = atomic_load_explicit(&node->committed, memory_order_relaxed);
     status->wal_durable_seq = wal_durable_sequence(node->wal);
+    status->wal_has_pending = wal_has_pending(node->wal);
     status->wal_bytes = wal_stats(node->wal).segments * node->cfg.wal_segment_bytes;
     status->wal_syncs = wal_stats(node->wal).writes;
     status->backend = loop_backend_name(node->core.loop);

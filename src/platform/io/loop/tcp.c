@@ -384,6 +384,14 @@ bool tcp_is_taken(struct tcp_conn *conn)
     return taken;
 }
 
+uint32_t tcp_round_trip_ms(struct tcp_conn *conn)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof(info);
+    conn->loop->stats.syscalls++;
+    return getsockopt(conn->fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 ? info.tcpi_rtt / 1000 : 0;
+}
+
 void tcp_shutdown(struct tcp_conn *conn)
 {
     if ((conn->flags & (TCP_SHUT_WANTED | TCP_CLOSING)) != 0) {

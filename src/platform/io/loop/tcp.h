@@ -147,6 +147,9 @@ static inline size_t tcp_unsent(const struct tcp_conn *conn)
  * more for minutes while the peer keeps reading. Costs a system call, so use it just before timing
  * a peer out. */
 bool tcp_is_taken(struct tcp_conn *conn);
+/* Returns the kernel's smoothed round-trip time, which does not include delays of the two
+ * processes, or 0 if it is unknown. Costs a system call. */
+uint32_t tcp_round_trip_ms(struct tcp_conn *conn);
 /* Sends FIN after the queued sends have been sent. Receiving continues. */
 void tcp_shutdown(struct tcp_conn *conn);
 

@@ -529,6 +529,11 @@ uint64_t wal_durable_sequence(const struct wal *wal)
     return wal->durable_sequence;
 }
 
+bool wal_has_pending(const struct wal *wal)
+{
+    return wal->pending_bytes > 0;
+}
+
 struct wal_stats wal_stats(const struct wal *wal)
 {
     struct wal_stats stats = wal->stats;

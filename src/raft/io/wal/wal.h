@@ -358,6 +358,8 @@ raft_group_id wal_pinned(const struct wal *wal, size_t *ret_segments);
 /* Returns the sequence of the last durable record, which continues across restarts. Peers remember
  * this number to detect that this node has lost data. */
 uint64_t wal_durable_sequence(const struct wal *wal);
+/* True if appended records are not durable yet. */
+bool wal_has_pending(const struct wal *wal);
 /* Returns ERR_OK, or the fatal error that stopped the WAL. On an error it fills `note`, which may
  * be NULL. */
 ERR_CHECKED enum err wal_status(const struct wal *wal, struct err_note *note);

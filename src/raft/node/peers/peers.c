@@ -42,6 +42,15 @@ static void look_after(struct peers_conn *conn, clk_ns now)
     }
 }
 
+static void measure_round_trip(struct peers_peer *peer, clk_ns now)
+{
+    struct peers_conn *conn = peer->links[PEERS_LOG].conn;
+    if (peer->up && conn != NULL && now >= peer->measure_at) {
+        peer->measure_at = now + CLK_S(5);
+        peer->status.round_trip_ms = tcp_round_trip_ms(&conn->tcp);
+    }
+}
+
 static void on_tick(struct loop_timer *timer)
 {
     struct peers *peers = CONTAINER_OF(timer, struct peers, tick);
@@ -52,6 +61,7 @@ static void on_tick(struct loop_timer *timer)
         if (peers->peers[i].id != 0 && peers->peers[i].id < peers->self) {
             peers_dial_lower(&peers->peers[i]);
         }
+        measure_round_trip(&peers->peers[i], now);
         for (int c = 0; c < PEERS_CHANNEL_COUNT; c++) {
             struct peers_link *link = &peers->peers[i].links[c];
             if (link->conn != NULL) {

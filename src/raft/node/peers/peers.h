@@ -250,6 +250,7 @@ struct peers_status {
     struct net_addr addr;       /* the address at which the peer is dialled */
     char refused[ERR_NOTE_MAX]; /* why either side rejected the connection, or "" */
     clk_ns last_heard;          /* time of the last frame received; 0 if there was none */
+    uint32_t round_trip_ms;     /* of the LOG connection; valid only while connected */
     uint64_t sent_bytes;
     uint64_t received_bytes;
     uint64_t dropped_frames;

@@ -113,6 +113,7 @@ struct peers_peer {
     /* When peers_dial_lower next dials this peer, if it has a lower id; 0 means at the next
      * tick. */
     clk_ns ask_at;
+    clk_ns measure_at; /* when `status.round_trip_ms` is updated next */
     bool up;
     bool trusted;
     struct engine_hello hello; /* the hello of the LOG connection; valid while up */
