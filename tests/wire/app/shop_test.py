@@ -218,7 +218,7 @@ def the_console_leads_to_the_variable_the_log_line_and_the_trace_of_a_bad_releas
 
 def the_console_leads_to_the_message_the_log_line_and_the_trace_of_a_dead_letter() -> None:
     reason = "unsupported payment method: shells"
-    with investigating("poison", "ORDERS has 1 dead letter, the latest from billing", reason, "order not billed", reason) as tab:
+    with investigating("poison", "Stream ORDERS has dead letters", "consumers failed to process", "order not billed", reason) as tab:
         tab.see_row("dead letters", "consumer: billing", reason, "poison-")
         tab.screen()
         picture(tab, "poison-letter")
