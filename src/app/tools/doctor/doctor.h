@@ -194,6 +194,11 @@ struct doctor_report {
     } at[DOCTOR_FINDINGS_MAX];
 };
 
+struct json_t;
+/* Adds the failures that the status of a server shows to the empty `problems`. It is for servers of
+ * feature version 3, which have no list of problems. */
+void doctor_find_status_problems(const struct json_t *status, struct doctor_problems *problems);
+
 void doctor_evaluate(const struct doctor_facts *facts, struct doctor_report *ret_report);
 /* Makes it a failure that a voter is down, or that the voters could not be checked. */
 void doctor_make_strict(struct doctor_report *report);

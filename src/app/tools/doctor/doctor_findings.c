@@ -589,6 +589,9 @@ static void add_problem(struct evaluation *j, const struct doctor_problem *probl
 static void check_problems(struct evaluation *j)
 {
     const struct doctor_problems *problems = &j->facts->problems;
+    for (size_t i = 0; i < problems->count; i++) {
+        add_problem(j, &problems->at[i]);
+    }
     if (!problems->is_known) {
         add_finding(j, DOCTOR_SKIPPED, "problems_unknown",
                     "cannot read the list of problems, so services, disks and queues of the "
@@ -597,9 +600,6 @@ static void check_problems(struct evaluation *j)
                    j->facts->answers ? "upgrade the server, or check FLOTILLA_TOKEN"
                                      : advice_for_skipped_check(j->facts));
         return;
-    }
-    for (size_t i = 0; i < problems->count; i++) {
-        add_problem(j, &problems->at[i]);
     }
     if (problems->unlisted > 0) {
         add_finding(j, problems->has_unlisted_critical ? DOCTOR_FAIL : DOCTOR_WARN,

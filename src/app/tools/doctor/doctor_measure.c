@@ -329,6 +329,14 @@ static void measure_containers(const struct measurement_context *e)
                                                                : DOCTOR_UNKNOWN;
 }
 
+static void measure_problems(const struct measurement_context *e, const struct net_addr *api)
+{
+    doctor_measure_problems(api, &e->facts->problems);
+    if (!e->facts->problems.is_known) {
+        doctor_find_status_problems(e->status, &e->facts->problems);
+    }
+}
+
 static void measure_node(struct measurement_context *e)
 {
     struct doctor_facts *facts = e->facts;
@@ -351,7 +359,7 @@ static void measure_node(struct measurement_context *e)
     measure_certificates(e);
     measure_tokens(e);
     if (facts->answers) {
-        doctor_measure_problems(&node->plan.cluster.http, &facts->problems);
+        measure_problems(e, &node->plan.cluster.http);
     }
     if (process_become_owner(node->config.cluster.data, PROCESS_KEEP_NOTHING, &note) == ERR_OK &&
         geteuid() == node->owner) {
@@ -378,7 +386,7 @@ static void measure_without_settings(struct measurement_context *e)
         e->facts->answers = true;
         COPY_TEXT(e->facts->api, client.addr_text);
         list_members(e);
-        doctor_measure_problems(NULL, &e->facts->problems);
+        measure_problems(e, NULL);
     }
     http_reply_done(&reply);
 }

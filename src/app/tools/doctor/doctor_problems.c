@@ -54,6 +54,42 @@ static void copy_problem_list(const json_t *list, struct doctor_problems *proble
     }
 }
 
+static void add_critical_problem(struct doctor_problems *problems, const char *code,
+                                 const char *text, const char *advice)
+{
+    struct doctor_problem *problem = &problems->at[problems->count++];
+    problem->is_critical = true;
+    (void)snprintf(problem->code, sizeof(problem->code), "%s", code);
+    (void)snprintf(problem->text, sizeof(problem->text), "%s", text);
+    (void)snprintf(problem->advice, sizeof(problem->advice), "%s", advice);
+}
+
+void doctor_find_status_problems(const json_t *status, struct doctor_problems *problems)
+{
+    const json_t *groups = json_object_get(status, "groups");
+    const json_t *rejection = json_array_get(json_object_get(status, "publishes_rejected"), 0);
+    const bool has_leader = json_is_true(json_object_get(status, "known_leader"));
+    if (json_is_true(json_object_get(json_object_get(status, "disk"), "short"))) {
+        add_critical_problem(problems, "disk_low", "The node is low on disk space",
+                             "Free disk space on that machine.");
+    }
+    if (rejection != NULL) {
+        struct err_note text;
+        (void)err_note_set(&text, ERR_NO_SPACE, "Publishes are being rejected: %s",
+                           client_text(rejection, "detail"));
+        add_critical_problem(problems, "publishes_rejected", text.text,
+                             client_text(rejection, "advice"));
+    }
+    if (has_leader && client_number(groups, "lost") > 0) {
+        add_critical_problem(problems, "groups_lost", "Data groups are lost",
+                             "Run \"flotilla groups ls\", and see docs/guides/members.md.");
+    }
+    if (has_leader && client_number(groups, "waiting") > 0) {
+        add_critical_problem(problems, "groups_waiting", "Data groups have no quorum",
+                             "Start the nodes that \"flotilla groups ls\" lists for those groups.");
+    }
+}
+
 void doctor_measure_problems(const struct net_addr *api, struct doctor_problems *problems)
 {
     struct client client;

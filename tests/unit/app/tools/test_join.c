@@ -7,6 +7,7 @@
 #include "local_node/local_node.h"
 #include "test_dir.h"
 
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -277,6 +278,14 @@ static void list_problem(const char *code, bool is_critical)
     (void)snprintf(problem->code, sizeof(problem->code), "%s", code);
 }
 
+static void use_status_without_list(const char *text)
+{
+    json_t *status = json_loads(text, 0, NULL);
+    facts.problems.is_known = false;
+    doctor_find_status_problems(status, &facts.problems);
+    json_decref(status);
+}
+
 static void doctor_reports_cluster_problems(void **state)
 {
     (void)state;
@@ -293,7 +302,12 @@ static void doctor_reports_cluster_problems(void **state)
     WITH(list_problem("groups_lost", true), "fail:groups_lost");
     WITH(list_problem("job_failed", false), "warn:job_failed");
     WITH(list_problem("node_unreachable", true), "warn:node_unreachable");
-    WITH(facts.problems.is_known = false, "unseen:problems_unknown");
+    WITH(use_status_without_list("{}"), "unseen:problems_unknown");
+    WITH(use_status_without_list("{\"known_leader\":true,\"groups\":{\"lost\":1,\"waiting\":1}}"),
+         "fail:groups_lost fail:groups_waiting unseen:problems_unknown");
+    WITH(use_status_without_list("{\"disk\":{\"short\":true},"
+                                 "\"publishes_rejected\":[{\"advice\":\"x\"}]}"),
+         "fail:disk_low fail:publishes_rejected unseen:problems_unknown");
     WITH(facts.problems.unchecked[0] = 'x', "unseen:problems_incomplete");
     WITH((facts.problems.unlisted = 1, facts.problems.has_unlisted_critical = true),
          "fail:problems_unlisted");
@@ -323,20 +337,23 @@ static void doctor_reports_secret_tls_and_token_problems(void **state)
 static void skipped_checks_are_not_reported_as_healthy(void **state)
 {
     (void)state;
-    facts = (struct doctor_facts){.disk.sync_err = ERR_DENIED,
-                                  .port_count = 1,
-                                  .ports = {{.err = ERR_DENIED, .is_exposed = true}},
-                                  .limits = {.wants_epoll = true, .runs_services = true},
-                                  .cluster.count = 1,
-                                  .secret = {.path = "s", .stat_err = ERR_DENIED},
-                                  .certificate_count = 1,
-                                  .certificates = {{.err = ERR_DENIED}},
-                                  .backups.err = ERR_DENIED};
+    static const struct doctor_facts DENIED = {
+        .disk.sync_err = ERR_DENIED,
+        .port_count = 1,
+        .ports = {{.err = ERR_DENIED, .is_exposed = true}},
+        .limits = {.wants_epoll = true, .runs_services = true},
+        .cluster.count = 1,
+        .secret = {.path = "s", .stat_err = ERR_DENIED},
+        .certificate_count = 1,
+        .certificates = {{.err = ERR_DENIED}},
+        .backups.err = ERR_DENIED};
+    facts = DENIED;
     assert_findings(
         "fail:server_down unseen:members_unseen unseen:clock_unseen unseen:skew_unseen "
         "unseen:sync_unseen unseen:room_unseen unseen:port_unseen unseen:files_unseen "
         "unseen:backlog_unseen unseen:cgroups_unseen unseen:isolation_unseen unseen:secret_unseen "
-        "unseen:certificate_unseen unseen:tokens_unseen unseen:backup_unseen");
+        "unseen:certificate_unseen unseen:tokens_unseen unseen:backup_unseen "
+        "unseen:problems_unknown");
     WITH(facts.settings_err = ERR_DENIED, "unseen:settings_unseen");
     WITH(facts.settings_err = ERR_BAD_INPUT, "fail:settings_wrong");
 }
