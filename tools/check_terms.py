@@ -109,9 +109,16 @@ def python_names(path: pathlib.Path, is_exempt: bool) -> Iterator[tuple[int, str
             yield node.lineno, node.id, node.id.isupper()
 
 
-def check_identifiers(gate: Gate, names: dict[pathlib.Path, list[tuple[int, str, bool]]], exempt: set[pathlib.Path]) -> None:
+def event_constants(root: pathlib.Path) -> set[str]:
+    """The constant of an event spells the event's public name, which tests/unit/base/test_log.c requires."""
+    table = root / "src/base/log/events.h"
+    return set(re.findall(r"X\((LOG_\w+),", table.read_text())) if table.exists() else set()
+
+
+def check_identifiers(gate: Gate, names: dict[pathlib.Path, list[tuple[int, str, bool]]], exempt: set[pathlib.Path],
+                      public: set[str]) -> None:
     """Rejects the first use of each name with a retired word in each file. All files are of one language."""
-    kept = {name for path in exempt & names.keys() for _, name, _ in names[path]}
+    kept = public | {name for path in exempt & names.keys() for _, name, _ in names[path]}
     for path in sorted(names.keys() - exempt):
         reported = set()
         for line, name, is_shared in names[path]:
@@ -132,8 +139,8 @@ def main() -> int:
                     gate.refuse(path, line, f'"{" ".join(match.group().split())}" is a retired term: write "{standard}"')
     exempt = exempt_files(gate.root)
     scripts = [path for folder in (*C_FOLDERS, "tools", "demo", "examples") for path in (gate.root / folder).rglob("*.py")]
-    check_identifiers(gate, {path: list(c_names(path)) for path in c_files(gate.root)}, exempt)
-    check_identifiers(gate, {path: list(python_names(path, path in exempt)) for path in scripts}, exempt)
+    check_identifiers(gate, {path: list(c_names(path)) for path in c_files(gate.root)}, exempt, event_constants(gate.root))
+    check_identifiers(gate, {path: list(python_names(path, path in exempt)) for path in scripts}, exempt, set())
     return gate.verdict()
 
 

@@ -131,12 +131,12 @@
     X(LOG_SNAPSHOT_INSTALLED, "snapshot_installed", INFO,                                          \
       "A snapshot from the leader replaced a group's state on this node.")                         \
     /* log storage */                                                                              \
-    X(LOG_LOGS_UNREPLICATED, "logs_alone", INFO,                                                          \
+    X(LOG_LOGS_ALONE, "logs_alone", INFO,                                                          \
       "No other node is replicating this node's log entries. Entries are acknowledged once this "  \
       "node has stored them.")                                                                     \
-    X(LOG_LOGS_REPLICATED, "logs_followed", INFO,                                                    \
+    X(LOG_LOGS_FOLLOWED, "logs_followed", INFO,                                                    \
       "Another node is replicating this node's log entries again.")                                \
-    X(LOG_LOGS_DISK_LIMIT, "logs_crowded", INFO,                                                      \
+    X(LOG_LOGS_CROWDED, "logs_crowded", INFO,                                                      \
       "Log storage reached its disk limit. Files are deleted before their retention ends.")        \
     X(LOG_LOGS_EVICTED, "logs_evicted", WARN,                                                      \
       "The named sender uses the most log storage on this node, so its oldest logs, metrics or "   \
@@ -156,11 +156,11 @@
     X(LOG_ARTIFACT_REMOVED, "artifact_removed", INFO,                                              \
       "The artifact of a release was removed from this node because it was unused or corrupt, "    \
       "or to free disk space.")                                                                    \
-    X(LOG_SERVICE_SECRET_CHANGED, "sealed_changed", INFO,                                                  \
+    X(LOG_SEALED_CHANGED, "sealed_changed", INFO,                                                  \
       "A service secret was set or removed.")                                                      \
-    X(LOG_SECRETS_REENCRYPTED, "sealed_anew", INFO,                                                        \
+    X(LOG_SEALED_ANEW, "sealed_anew", INFO,                                                        \
       "The service secrets were re-encrypted with the leader's current cluster secrets.")          \
-    X(LOG_SECRETS_UNDECRYPTABLE, "sealed_unopened", ERROR,                                               \
+    X(LOG_SEALED_UNOPENED, "sealed_unopened", ERROR,                                               \
       "The leader cannot decrypt some service secrets. The detail says what to do.")               \
     X(LOG_EVENTS_DROPPED, "events_dropped", WARN, \
       "Standard error did not accept data for a while, so some events are missing from it. Check " \
@@ -229,27 +229,27 @@
       "The health checks and leases of a dead node were reassigned. Each one restarts with its "   \
       "full duration.")                                                                            \
     /* AP store */                                                                                 \
-    X(LOG_AP_REACHABILITY, "soft_sight", INFO,                                                          \
+    X(LOG_SOFT_SIGHT, "soft_sight", INFO,                                                          \
       "A member's reachability changed: heard (reachable), silent (reachable only from other "     \
       "nodes) or dead (reachable from no node in this partition).")                                \
-    X(LOG_AP_FULL, "soft_full", WARN,                                                            \
+    X(LOG_SOFT_FULL, "soft_full", WARN,                                                            \
       "The AP store is full: records of other nodes are dropped, or tombstones are discarded "     \
       "early. Look for a client that registers too much, and for an unreachable member.")          \
-    X(LOG_AP_MESSAGE_REFUSED, "soft_message_refused", WARN,                                      \
+    X(LOG_SOFT_MESSAGE_REFUSED, "soft_message_refused", WARN,                                      \
       "Another node sent a malformed AP store message. Compare the versions of the two nodes.")    \
-    X(LOG_AP_FILE_CORRUPT, "soft_file_damaged", WARN,                                            \
+    X(LOG_SOFT_FILE_DAMAGED, "soft_file_damaged", WARN,                                            \
       "All or part of the AP store's file is corrupt and was skipped. Other nodes and clients "    \
       "restore the records.")                                                                      \
-    X(LOG_AP_SAVE_FAILED, "soft_unsaved", ERROR,                                                     \
+    X(LOG_SOFT_UNSAVED, "soft_unsaved", ERROR,                                                     \
       "The AP store's file could not be written, and the node retries. Check the disk.")           \
     /* cluster changes: control/changes, and `flotilla changes` */                                 \
     X(LOG_SERVICE_DOWN, "service_down", WARN,                                                      \
       "The service has no healthy instance left, so requests to it fail.")                         \
     X(LOG_SERVICE_UP, "service_up", INFO,                                                          \
       "The service has a healthy instance again, or for the first time.")                          \
-    X(LOG_INSTANCE_REGISTERED, "instance_came", INFO,                                                    \
+    X(LOG_INSTANCE_CAME, "instance_came", INFO,                                                    \
       "A service instance was registered.")                                                        \
-    X(LOG_INSTANCE_DEREGISTERED, "instance_gone", INFO,                                                    \
+    X(LOG_INSTANCE_GONE, "instance_gone", INFO,                                                    \
       "A service instance was deregistered.")                                                      \
     X(LOG_INSTANCE_KEPT, "instance_kept", WARN,                                                    \
       "The lease of an instance expired, but too few instances of its service would remain. The "  \
@@ -257,7 +257,7 @@
     X(LOG_INSTANCE_CRITICAL, "instance_critical", WARN,                                            \
       "A health check of the instance is failing, so the instance receives no requests. The "      \
       "reason is the output of the check.")                                                        \
-    X(LOG_INSTANCE_HEALTHY, "instance_well", INFO,                                                    \
+    X(LOG_INSTANCE_WELL, "instance_well", INFO,                                                    \
       "The instance is healthy and receives requests: none of its checks is failing.")             \
     X(LOG_INSTANCE_CHANGED, "instance_changed", INFO,                                              \
       "An instance was registered again with different values. The event names what changed.")     \
@@ -285,10 +285,10 @@
       "A node joined the cluster.")                                                                \
     X(LOG_MEMBER_LEFT, "member_left", INFO,                                                        \
       "A node is being removed from the cluster on request.")                                      \
-    X(LOG_MEMBER_UNREACHABLE, "member_unseen", WARN,                                                    \
+    X(LOG_MEMBER_UNSEEN, "member_unseen", WARN,                                                    \
       "A member is unreachable: the leader has had no heartbeat from it for several seconds. "     \
       "Check its machine and its log.")                                                            \
-    X(LOG_MEMBER_REACHABLE, "member_back", INFO,                                                        \
+    X(LOG_MEMBER_BACK, "member_back", INFO,                                                        \
       "A member is reachable again.")                                                              \
     X(LOG_MEMBER_RESTARTED, "member_restarted", INFO,                                              \
       "A member restarted, possibly with a different version.")                                    \
@@ -319,7 +319,7 @@
     /* listeners, protocols and deployments */                                                     \
     X(LOG_DOOR_LISTENING, "door_listening", INFO,                                                  \
       "A listener is accepting clients at the given address.")                                     \
-    X(LOG_LISTENER_DISABLED, "door_left_out", WARN,                                                    \
+    X(LOG_DOOR_LEFT_OUT, "door_left_out", WARN,                                                    \
       "A listener is disabled because another process uses its default port. To enable the "       \
       "listener, set its address explicitly.")                                                     \
     X(LOG_ZOOKEEPER_NO_SESSIONS, "zookeeper_no_sessions", WARN,                                    \
@@ -345,13 +345,13 @@
     X(LOG_NATS_USERS_UNUSABLE, "nats_users_unusable", WARN,                                        \
       "The nats-server configuration file could not be reloaded. The previous users stay in "      \
       "effect.")                                                                                   \
-    X(LOG_SETTINGS_IGNORED, "settings_passed_over", WARN,                                      \
+    X(LOG_SETTINGS_PASSED_OVER, "settings_passed_over", WARN,                                      \
       "The listed Consul or nats-server flags and keys do not apply to Flotilla and are "          \
       "ignored.")                                                                                  \
     X(LOG_SERVERS_AWAITED, "servers_awaited", INFO,                                                \
       "A server started with `flotilla consul agent` has no cluster yet and is waiting for the "   \
       "other servers.")                                                                            \
-    X(LOG_SERVER_UNREACHABLE, "server_unheard", WARN,                                                  \
+    X(LOG_SERVER_UNHEARD, "server_unheard", WARN,                                                  \
       "A server that another server or an agent is trying to join does not respond or rejects "    \
       "the request.")                                                                              \
     X(LOG_AGENT_JOINED, "agent_joined", INFO,                                                      \

@@ -59,8 +59,8 @@ static bool may_read_entry(const struct changes_filter *filter, const char *line
  * autoscaler acts. */
 static bool is_routine_instance_event(const char *line, struct bytes event)
 {
-    return (bytes_eq_str(event, log_event_name(LOG_INSTANCE_REGISTERED)) ||
-            bytes_eq_str(event, log_event_name(LOG_INSTANCE_DEREGISTERED))) &&
+    return (bytes_eq_str(event, log_event_name(LOG_INSTANCE_CAME)) ||
+            bytes_eq_str(event, log_event_name(LOG_INSTANCE_GONE))) &&
            bytes_eq_str(changes_entry_field(line, "protocol"),
                         registry_origin_name(REGISTRY_ORIGIN_FLEET));
 }

@@ -49,8 +49,8 @@ static enum log_id classify_member_change(const struct changes_tracked_member *w
     }
     if (is->state != was->state) {
         return is->state == MEMBER_LEFT     ? LOG_MEMBER_LEFT
-               : is->state == MEMBER_UNSEEN ? LOG_MEMBER_UNREACHABLE
-                                            : LOG_MEMBER_REACHABLE;
+               : is->state == MEMBER_UNSEEN ? LOG_MEMBER_UNSEEN
+                                            : LOG_MEMBER_BACK;
     }
     return is->boot_count != was->boot_count ? LOG_MEMBER_RESTARTED : LOG_ID_COUNT;
 }

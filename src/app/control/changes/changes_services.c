@@ -267,7 +267,7 @@ static enum err record_instance_status(const struct service_scan *scan,
     static const struct bytes none = {NULL, 0};
     struct bytes address;
     char port[TEXT_U64_MAX];
-    bool came = event == LOG_INSTANCE_REGISTERED;
+    bool came = event == LOG_INSTANCE_CAME;
     enum err err = catalog_address(scan->txn, s->instance, &address);
     const struct log_field fields[] = {
         {"address", address},
@@ -419,7 +419,7 @@ static enum err scan_instance(void *context, const struct registry_instance *ins
          * opened is new only to this node. */
         known->is_ap =
             known->is_ap && (c->reports_services || instance->create_index >= c->opened_ms);
-        err = record_instance_status(scan, known, LOG_INSTANCE_REGISTERED, &s);
+        err = record_instance_status(scan, known, LOG_INSTANCE_CAME, &s);
     } else if (known->modify_index != instance->modify_index) {
         record_changed_fields(c, known, instance);
     }
@@ -427,7 +427,7 @@ static enum err scan_instance(void *context, const struct registry_instance *ins
     if (err == ERR_OK) {
         err = update_external_node_name(scan->txn, known, instance->node);
     }
-    enum log_id event = status == REGISTRY_CRITICAL ? LOG_INSTANCE_CRITICAL : LOG_INSTANCE_HEALTHY;
+    enum log_id event = status == REGISTRY_CRITICAL ? LOG_INSTANCE_CRITICAL : LOG_INSTANCE_WELL;
     return !is_new && turned ? record_instance_status(scan, known, event, &s) : err;
 }
 
@@ -445,7 +445,7 @@ static void record_instance_removal(struct changes *c, struct changes_tracked_in
                                            : "")},
         {"who", who},
     };
-    record_instance_event(c, known, LOG_INSTANCE_DEREGISTERED, FIELDS(fields));
+    record_instance_event(c, known, LOG_INSTANCE_GONE, FIELDS(fields));
     known->service->healthy_count -= is_healthy(known->flags) ? 1 : 0;
     service_summary_uncount_instance(&known->service->counts, &known->counted);
     untrack_instance(c, known);

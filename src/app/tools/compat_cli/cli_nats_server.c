@@ -214,7 +214,7 @@ static int run_server(struct nats_server_command *command)
         return CLIENT_FAILED;
     }
     if (conf->ignored.len > 0) {
-        log_event(LOG_SETTINGS_IGNORED, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->ignored)));
+        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->ignored)));
     }
     print_config_warnings(conf);
     if (command->scratch[0] != '\0') {

@@ -89,7 +89,7 @@ static void on_ap_message(struct lanes_handler *handler, struct lanes_address fr
     ap_store_set_busy(gossip->store, ap_queue_is_behind(gossip->queue));
     if (ap_store_receive(gossip->store, gossip_now(gossip), from.node, body) != ERR_OK &&
         may_log_warning(gossip)) {
-        log_event(LOG_AP_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
+        log_event(LOG_SOFT_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
     }
 }
 
@@ -181,7 +181,7 @@ static void on_gossip_round(struct loop_timer *timer)
     if ((counts.refused > gossip->last_counts.refused ||
          counts.forgotten_early > gossip->last_counts.forgotten_early) &&
         may_log_warning(gossip)) {
-        log_event(LOG_AP_FULL, "records=%llu bytes=%llu refused=%llu forgotten_early=%llu",
+        log_event(LOG_SOFT_FULL, "records=%llu bytes=%llu refused=%llu forgotten_early=%llu",
                   (unsigned long long)counts.records, (unsigned long long)counts.bytes,
                   (unsigned long long)counts.refused, (unsigned long long)counts.forgotten_early);
     }

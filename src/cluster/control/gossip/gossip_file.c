@@ -84,7 +84,8 @@ enum err gossip_file_bequeath(struct disk *disk, uint64_t cluster_id, struct err
 
 static void log_file_corruption(const struct gossip_file *file, const char *detail)
 {
-    log_event(LOG_AP_FILE_CORRUPT, "offset=%llu detail=%s", (unsigned long long)file->size, detail);
+    log_event(LOG_SOFT_FILE_DAMAGED, "offset=%llu detail=%s", (unsigned long long)file->size,
+              detail);
 }
 
 /* Reads the next `size` bytes of the file. Returns false on a read error, or if the file ends
@@ -217,8 +218,7 @@ static void on_pieces_written(struct job *job)
     buf_recycle(&file->pieces, file->is_complete ? SLACK_BYTES : file->pieces.max);
     if (file->err != ERR_OK) {
         if (!file->has_failed) {
-            log_event(LOG_AP_SAVE_FAILED, "error=%s detail=%s", err_name(file->err),
-                      file->note.text);
+            log_event(LOG_SOFT_UNSAVED, "error=%s detail=%s", err_name(file->err), file->note.text);
         }
         file->save_at = loop_now(gossip->controller.loop) + FAILURE_PAUSE;
     }

@@ -129,7 +129,7 @@ static void publish_reachability(struct gossip *gossip)
         uint8_t was = gossip->reachability[node];
         uint8_t is = reachability[node] = (uint8_t)reported_reachability(gossip, node);
         if (is != was && is != AP_UNKNOWN && (is != AP_REACHABLE || was != AP_UNKNOWN)) {
-            log_event(LOG_AP_REACHABILITY, "peer=%u is=%s was=%s", node, REACHABILITY_NAMES[is],
+            log_event(LOG_SOFT_SIGHT, "peer=%u is=%s was=%s", node, REACHABILITY_NAMES[is],
                       REACHABILITY_NAMES[was]);
         }
     }

@@ -62,7 +62,7 @@ static enum err probe_listener(const struct planned_listener *it, struct node_cf
     if (err != ERR_IN_USE || !it->unnamed) {
         return err_note_wrap(note, err, "--%s %s", row->name, addr);
     }
-    log_event(LOG_LISTENER_DISABLED, "door=%s addr=%s detail=%s", row->name, addr, note->text);
+    log_event(LOG_DOOR_LEFT_OUT, "door=%s addr=%s detail=%s", row->name, addr, note->text);
     CHECK(node->left_out_count < NODE_FRONTENDS_MAX);
     struct node_frontend *out = &node->left_out[node->left_out_count++];
     out->name = row->name;
@@ -95,8 +95,8 @@ static enum err probe_peer_port(struct cluster_plan *plan, struct err_note *note
     (void)net_addr_format(&addr, node->peer_addr);
     /* peers[0] is this node's own entry */
     memcpy(node->peers[0].peer_addr, node->peer_addr, sizeof(node->peer_addr));
-    log_event(LOG_LISTENER_DISABLED, "door=peers addr=%s instead=%s detail=%s", before,
-              node->peer_addr, why.text);
+    log_event(LOG_DOOR_LEFT_OUT, "door=peers addr=%s instead=%s detail=%s", before, node->peer_addr,
+              why.text);
     return ERR_OK;
 }
 

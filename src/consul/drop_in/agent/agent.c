@@ -54,7 +54,7 @@ static void log_server_rejection(struct agent *agent, const struct http_fetch *f
                        fetch->answer.len > 0 ? (const char *)fetch->answer.data : "",
                        fetch->status == 403 ? " (the agent's token is acl.tokens.agent)" : "");
     if (strcmp(note.text, agent->last_error.text) != 0) {
-        log_event(LOG_SERVER_UNREACHABLE, "addr=%s detail=%s", net_addr_format(&fetch->addr, addr),
+        log_event(LOG_SERVER_UNHEARD, "addr=%s detail=%s", net_addr_format(&fetch->addr, addr),
                   note.text);
     }
     agent->last_error = note;
@@ -80,7 +80,7 @@ static void on_heartbeat_response(struct agent_rpc *rpc, enum err err)
         log_server_rejection(agent, &rpc->fetch);
         pause = HEARTBEAT_INTERVAL;
     } else if (err == ERR_REFUSED && agent->is_known && !agent->is_disconnected) {
-        log_event(LOG_SERVER_UNREACHABLE, "detail=%s", "no server accepted the heartbeat");
+        log_event(LOG_SERVER_UNHEARD, "detail=%s", "no server accepted the heartbeat");
     } else if (done && agent->step != AGENT_JOINED) {
         agent_adopt_registrations(agent, rpc->fetch.answer);
         agent->step = agent->step == AGENT_REGISTERS && agent->store.is_complete

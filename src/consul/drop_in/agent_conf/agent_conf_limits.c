@@ -53,11 +53,11 @@ void agent_conf_log_warnings(const struct agent_conf *conf)
     for (struct bytes rest = buf_bytes(&conf->ignored); rest.len > 0;) {
         size_t len = rest.len < LOGGED_NAMES_MAX ? rest.len : LOGGED_NAMES_MAX;
         len += bytes_find(bytes_from(rest, len), ',');
-        log_event(LOG_SETTINGS_IGNORED, "names=%.*s", BYTES_PRINT(bytes_of(rest.data, len)));
+        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(bytes_of(rest.data, len)));
         rest = text_trim(bytes_from(rest, len < rest.len ? len + 1 : len));
     }
     for (size_t i = 0; i < json_array_size(conf->warnings); i++) {
-        log_event(LOG_SETTINGS_IGNORED, "names=%s",
+        log_event(LOG_SETTINGS_PASSED_OVER, "names=%s",
                   json_string_value(json_array_get(conf->warnings, i)));
     }
 }

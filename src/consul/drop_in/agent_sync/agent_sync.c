@@ -225,7 +225,7 @@ static clk_ns run_sync_round(struct agent_sync *syncer, bool reloads, bool serve
     bool knows_more = discover_servers(syncer, &trouble);
     bool soon = syncer->cfg.on_round(syncer->cfg.self);
     if (soon && trouble.text[0] != '\0' && strcmp(trouble.text, syncer->last_error.text) != 0) {
-        log_event(LOG_SERVER_UNREACHABLE, "detail=%s", trouble.text);
+        log_event(LOG_SERVER_UNHEARD, "detail=%s", trouble.text);
     }
     syncer->last_error = soon ? trouble : (struct err_note){{0}};
     if (!soon && (settled || note.text[0] != '\0')) {

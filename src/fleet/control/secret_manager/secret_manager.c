@@ -245,10 +245,10 @@ static enum err reencrypt_secret(void *context, const struct encrypted_secret *s
 static void continue_reencryption(struct secret_manager *secrets)
 {
     if (secrets->from_version == 0 && secrets->reencrypted > 0) {
-        log_event(LOG_SECRETS_REENCRYPTED, "versions=%u", secrets->reencrypted);
+        log_event(LOG_SEALED_ANEW, "versions=%u", secrets->reencrypted);
     }
     if (secrets->from_version == 0 && secrets->undecryptable > secrets->undecryptable_logged) {
-        log_event(LOG_SECRETS_UNDECRYPTABLE, "versions=%u detail=%s", secrets->undecryptable,
+        log_event(LOG_SEALED_UNOPENED, "versions=%u detail=%s", secrets->undecryptable,
                   missing_key_message(secrets));
     }
     secrets->undecryptable_logged =

@@ -134,7 +134,7 @@ static void reject_secret_request(struct secret_set_request *set, enum err err, 
 static void begin_secret_response(struct secret_set_request *set)
 {
     if (set->is_new) {
-        log_event(LOG_SERVICE_SECRET_CHANGED, "change=set path=%.*s version=%u who=%.*s",
+        log_event(LOG_SEALED_CHANGED, "change=set path=%.*s version=%u who=%.*s",
                   BYTES_PRINT(set->request.rest), set->version, BYTES_PRINT(set->call.principal));
     }
     set->is_set = true;
@@ -320,7 +320,7 @@ struct secret_remove_request {
 static void on_secret_removed(struct web_write *write, const struct node_result *result)
 {
     const struct node_call call = web_call(write->op.request);
-    log_event(LOG_SERVICE_SECRET_CHANGED, "change=removed path=%.*s who=%.*s",
+    log_event(LOG_SEALED_CHANGED, "change=removed path=%.*s who=%.*s",
               BYTES_PRINT(CONTAINER_OF(write, struct secret_remove_request, write)->path),
               BYTES_PRINT(call.principal));
     web_answer_index(write, result);

@@ -284,7 +284,7 @@ static void record_replication_state(struct logstore *store, bool is_alone)
     store->counts.alone_puts += is_alone;
     if (is_alone != store->open.is_alone && store->view.peer_count > 0) {
         store->open.is_alone = is_alone;
-        log_event_bare(is_alone ? LOG_LOGS_UNREPLICATED : LOG_LOGS_REPLICATED);
+        log_event_bare(is_alone ? LOG_LOGS_ALONE : LOG_LOGS_FOLLOWED);
     }
 }
 

@@ -207,7 +207,7 @@ void units_raise_floor(struct logstore *store, uint64_t number, uint64_t bytes)
 {
     struct segment_placement_node *self = &store->view.self;
     if (self->floor == 0) {
-        log_event(LOG_LOGS_DISK_LIMIT, "used_mib=%llu limit_mib=%llu",
+        log_event(LOG_LOGS_CROWDED, "used_mib=%llu limit_mib=%llu",
                   (unsigned long long)(store->used >> 20),
                   (unsigned long long)(store->limit >> 20));
     }
