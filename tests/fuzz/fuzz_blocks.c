@@ -42,9 +42,9 @@ static const struct blocks_stream_key KEY = {.group = 2, .stream = 1, .born = 5}
 
 struct fuzz_state {
     struct mem_disk *disk;
-    struct blocks *blocks;
+    struct block_store *blocks;
     struct blocks_reader reader;
-    struct blocks_liveness liveness;
+    struct blocks_live_seq_source liveness;
     bool damaged;
     bool appended[SEQS + 1];
     bool found[SEQS + 1]; /* by the last read */
@@ -107,7 +107,7 @@ static void read_all(struct fuzz_state *run)
     CHECK(err == ERR_OK);
 }
 
-static bool want_all(struct blocks_liveness *liveness, uint64_t from,
+static bool want_all(struct blocks_live_seq_source *liveness, uint64_t from,
                      struct blocks_seq_mask *ret_span)
 {
     (void)liveness;
@@ -117,7 +117,7 @@ static bool want_all(struct blocks_liveness *liveness, uint64_t from,
 
 static void compact_blocks(struct fuzz_state *run, bool whole)
 {
-    run->liveness = (struct blocks_liveness){.next = want_all, .is_complete = whole};
+    run->liveness = (struct blocks_live_seq_source){.next = want_all, .is_complete = whole};
     expect(run, blocks_compact(run->blocks, &KEY, &run->liveness, NULL));
 }
 

@@ -28,7 +28,7 @@ struct sim_payloads {
     struct apply_sink sink;
     struct sim_node *node;
     uint32_t group; /* whose entry is being applied */
-    struct blocks *blocks;
+    struct block_store *blocks;
     uint64_t doubts;
     bool compares[SIM_GROUPS_MAX];
 
@@ -353,7 +353,7 @@ static void maintain_stream_blocks(struct sim_node *node, bool scrubs)
 }
 
 static void check_synced_range(struct sim_node *node, uint32_t group, const struct stream *stream,
-                               struct blocks *after)
+                               struct block_store *after)
 {
     struct table_txn txn = sim_state_txn(node, group, true);
     struct blocks_stream_key key = {group + 1, stream->id, stream->born};
@@ -377,10 +377,10 @@ static void check_synced_range(struct sim_node *node, uint32_t group, const stru
 }
 
 /* What a start would find if the power failed now. The other replicas would hide a loss. */
-static struct blocks *open_blocks_after_crash(const struct sim_node *node,
-                                              struct mem_disk **ret_disk)
+static struct block_store *open_blocks_after_crash(const struct sim_node *node,
+                                                   struct mem_disk **ret_disk)
 {
-    struct blocks *after = NULL;
+    struct block_store *after = NULL;
     *ret_disk = mem_disk_clone(node->dir.blocks, 1);
     mem_disk_crash(*ret_disk, MEM_DISK_LOST);
     enum err err = blocks_open(mem_disk_base(*ret_disk), FILE_BYTES, 0, &after, NULL);
@@ -391,7 +391,7 @@ static struct blocks *open_blocks_after_crash(const struct sim_node *node,
 static void check_synced_ranges(struct sim_node *node)
 {
     struct mem_disk *disk = NULL;
-    struct blocks *after = open_blocks_after_crash(node, &disk);
+    struct block_store *after = open_blocks_after_crash(node, &disk);
     for (uint32_t g = 1; g < node->sim->group_count; g++) {
         struct table_txn txn = sim_state_txn(node, g, true);
         for (struct stream s = {.id = 0};
@@ -475,7 +475,7 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
     }
     const struct sim_group *known = &node->sim->groups[group];
     struct mem_disk *disk = NULL;
-    struct blocks *after = open_blocks_after_crash(node, &disk);
+    struct block_store *after = open_blocks_after_crash(node, &disk);
     struct table_txn txn;
     table_txn_init(&txn, table_mem_backend(), snapshot->state, group + 1, true);
     for (size_t i = 0; i < known->brought_count; i++) {

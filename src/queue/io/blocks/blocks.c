@@ -124,7 +124,7 @@ static bool stream_files_has_key(const struct map_node *node, const void *key)
     return blocks_key_eq(&CONTAINER_OF_CONST(node, struct stream_files, by_key)->key, key);
 }
 
-static struct stream_files *stream_files_find(struct blocks *blocks,
+static struct stream_files *stream_files_find(struct block_store *blocks,
                                               const struct blocks_stream_key *key)
 {
     struct map_node *node =
@@ -132,7 +132,7 @@ static struct stream_files *stream_files_find(struct blocks *blocks,
     return node == NULL ? NULL : CONTAINER_OF(node, struct stream_files, by_key);
 }
 
-static struct stream_files *stream_files_new(struct blocks *blocks,
+static struct stream_files *stream_files_new(struct block_store *blocks,
                                              const struct blocks_stream_key *key)
 {
     struct stream_files *owner = mem_alloc(sizeof(*owner));
@@ -162,7 +162,7 @@ static void stream_files_free(struct stream_files *owner)
     mem_free(owner);
 }
 
-struct stream_files *stream_files_acquire(struct blocks *blocks,
+struct stream_files *stream_files_acquire(struct block_store *blocks,
                                           const struct blocks_stream_key *key, bool make)
 {
     mutex_lock(&blocks->lock);
@@ -180,7 +180,7 @@ struct stream_files *stream_files_acquire(struct blocks *blocks,
 
 void stream_files_release(struct stream_files *owner)
 {
-    struct blocks *blocks = owner->blocks;
+    struct block_store *blocks = owner->blocks;
     stream_files_unlock(owner);
     mutex_lock(&blocks->lock);
     if (--owner->users == 0 && list_empty(&owner->files)) {
@@ -192,7 +192,7 @@ void stream_files_release(struct stream_files *owner)
     mutex_unlock(&blocks->lock);
 }
 
-struct blocks_stream_key *blocks_list_streams(struct blocks *blocks, size_t *ret_count)
+struct blocks_stream_key *blocks_list_streams(struct block_store *blocks, size_t *ret_count)
 {
     mutex_lock(&blocks->lock);
     struct blocks_stream_key *keys = mem_alloc_array(blocks->streams.count, sizeof(*keys));
@@ -205,7 +205,7 @@ struct blocks_stream_key *blocks_list_streams(struct blocks *blocks, size_t *ret
     return keys;
 }
 
-void blocks_discard_stream(struct blocks *blocks, const struct blocks_stream_key *key)
+void blocks_discard_stream(struct block_store *blocks, const struct blocks_stream_key *key)
 {
     mutex_lock(&blocks->lock);
     struct stream_files *owner = stream_files_find(blocks, key);
@@ -215,7 +215,7 @@ void blocks_discard_stream(struct blocks *blocks, const struct blocks_stream_key
     mutex_unlock(&blocks->lock);
 }
 
-void blocks_discard_group(struct blocks *blocks, uint32_t group)
+void blocks_discard_group(struct block_store *blocks, uint32_t group)
 {
     size_t count = 0;
     struct blocks_stream_key *keys = blocks_list_streams(blocks, &count);
@@ -227,7 +227,7 @@ void blocks_discard_group(struct blocks *blocks, uint32_t group)
     mem_free(keys);
 }
 
-bool blocks_delete_discarded(struct blocks *blocks)
+bool blocks_delete_discarded(struct block_store *blocks)
 {
     struct stream_files *owner = NULL;
     mutex_lock(&blocks->lock);
@@ -254,7 +254,7 @@ bool blocks_delete_discarded(struct blocks *blocks)
  * file name. */
 static void register_found_file(void *context, const char *name)
 {
-    struct blocks *blocks = context;
+    struct block_store *blocks = context;
     uint64_t parts[4] = {0};
     const char *at = name;
     for (size_t i = 0; i < 4 && *at != '\0'; i++) {
@@ -274,10 +274,10 @@ static void register_found_file(void *context, const char *name)
 }
 
 enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t skip_count,
-                     struct blocks **ret_blocks, struct err_note *note)
+                     struct block_store **ret_blocks, struct err_note *note)
 {
     CHECK(file_bytes > BLOCK_HEAD_BYTES && file_bytes <= BLOCKS_FILE_BYTES);
-    struct blocks *blocks = mem_alloc(sizeof(*blocks));
+    struct block_store *blocks = mem_alloc(sizeof(*blocks));
     blocks->disk = disk;
     blocks->file_bytes = file_bytes;
     list_init(&blocks->trash);
@@ -294,7 +294,7 @@ enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t skip_count
     return ERR_OK;
 }
 
-void blocks_close(struct blocks *blocks)
+void blocks_close(struct block_store *blocks)
 {
     if (blocks == NULL) {
         return;
@@ -308,7 +308,7 @@ void blocks_close(struct blocks *blocks)
     mem_free(blocks);
 }
 
-struct blocks_stats blocks_stats(struct blocks *blocks)
+struct blocks_stats blocks_stats(struct block_store *blocks)
 {
     return (struct blocks_stats){.files = blocks->files,
                                  .bytes = blocks->bytes,

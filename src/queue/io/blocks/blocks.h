@@ -23,7 +23,7 @@
 
 #include "disk/disk.h"
 
-struct blocks;
+struct block_store;
 
 enum {
     BLOCKS_MESSAGE_MAX = 8 * 1024 * 1024,
@@ -65,10 +65,10 @@ uint64_t blocks_seq_mask_at(struct blocks_seq_mask span, uint64_t first);
  * `file_bytes` is the size of a full file, at most BLOCKS_FILE_BYTES. `skip_count` is a random
  * count of file numbers to skip. May return ERR_IO. */
 ERR_CHECKED enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t skip_count,
-                                 struct blocks **ret_blocks, struct err_note *note);
+                                 struct block_store **ret_blocks, struct err_note *note);
 /* Frees the block store without writing anything. No other call may be in progress. Accepts
  * NULL. */
-void blocks_close(struct blocks *blocks);
+void blocks_close(struct block_store *blocks);
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
@@ -83,13 +83,13 @@ enum blocks_age_class {
 /* Appends messages to a stream's files, preferably in ascending sequence order. After ERR_NO_SPACE,
  * ERR_FULL (out of file descriptors) or ERR_IO, some messages may have been written; it is safe to
  * append all of them again. */
-ERR_CHECKED enum err blocks_append(struct blocks *blocks, const struct blocks_stream_key *key,
+ERR_CHECKED enum err blocks_append(struct block_store *blocks, const struct blocks_stream_key *key,
                                    enum blocks_age_class age, const struct blocks_message *messages,
                                    size_t count, struct err_note *note);
 /* Syncs the files of `group` to disk, or all files if `group` is 0. ERR_FULL (out of file
  * descriptors) means: retry later. ERR_POISONED means that this or an earlier sync failed, and the
  * contents of the disk are unknown. */
-ERR_CHECKED enum err blocks_sync(struct blocks *blocks, uint32_t group, struct err_note *note);
+ERR_CHECKED enum err blocks_sync(struct block_store *blocks, uint32_t group, struct err_note *note);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -104,12 +104,13 @@ struct blocks_reader {
 
 /* Reads the requested messages and passes them to reader->on_message. The errors, ERR_FULL (out of
  * file descriptors) and ERR_DENIED, do not mean that a message is missing. */
-ERR_CHECKED enum err blocks_read(struct blocks *blocks, const struct blocks_stream_key *key,
+ERR_CHECKED enum err blocks_read(struct block_store *blocks, const struct blocks_stream_key *key,
                                  struct blocks_reader *reader);
 /* Clears the bits of all messages that are stored here according to the indexes, so that only the
  * missing messages remain in `spans`. The spans must be in ascending order. Returns the same errors
  * as blocks_read. */
-ERR_CHECKED enum err blocks_find_missing(struct blocks *blocks, const struct blocks_stream_key *key,
+ERR_CHECKED enum err blocks_find_missing(struct block_store *blocks,
+                                         const struct blocks_stream_key *key,
                                          struct blocks_seq_mask *spans, size_t count);
 
 /* The scrubber's position in one stream's files. Zero it to start from the beginning. */
@@ -122,16 +123,17 @@ struct blocks_scrub_cursor {
 
 /* Verifies about `bytes` more bytes of a stream's files. Corrupt messages are treated as missing
  * from then on. Returns the same errors as blocks_read. */
-ERR_CHECKED enum err blocks_scrub(struct blocks *blocks, const struct blocks_stream_key *key,
+ERR_CHECKED enum err blocks_scrub(struct block_store *blocks, const struct blocks_stream_key *key,
                                   struct blocks_scrub_cursor *scrub, size_t bytes);
 
 /* ---- reclaiming space (one thread at a time) ------------------------------------------------- */
 
-struct blocks_liveness {
+struct blocks_live_seq_source {
     /* Returns a span that starts at the first sequence number at or after `from` that is, or may
      * be, still needed. Returns false if there is none. A message once reported as not needed must
      * never be needed again. */
-    bool (*next)(struct blocks_liveness *liveness, uint64_t from, struct blocks_seq_mask *ret_span);
+    bool (*next)(struct blocks_live_seq_source *liveness, uint64_t from,
+                 struct blocks_seq_mask *ret_span);
     /* Input: the replica lacks no message, so corrupt files need not be kept for manual
      * recovery. */
     bool is_complete;
@@ -143,21 +145,22 @@ struct blocks_liveness {
  * such file, examines the next few files in rotation. A file is compacted (its needed messages are
  * moved) if it is sparse and no longer changing, or corrupt, or one of many small files. Returns
  * the errors of blocks_append, blocks_read and blocks_sync; an error loses no data. */
-ERR_CHECKED enum err blocks_compact(struct blocks *blocks, const struct blocks_stream_key *key,
-                                    struct blocks_liveness *liveness, struct err_note *note);
+ERR_CHECKED enum err blocks_compact(struct block_store *blocks, const struct blocks_stream_key *key,
+                                    struct blocks_live_seq_source *liveness, struct err_note *note);
 /* Removes all of a stream's messages above sequence number `last`. The removal is durable after the
  * next blocks_sync. Used when the Raft log has lost its last entries. Returns the same errors as
  * blocks_compact. */
-ERR_CHECKED enum err blocks_truncate(struct blocks *blocks, const struct blocks_stream_key *key,
-                                     uint64_t last, struct err_note *note);
+ERR_CHECKED enum err blocks_truncate(struct block_store *blocks,
+                                     const struct blocks_stream_key *key, uint64_t last,
+                                     struct err_note *note);
 /* These two functions discard all messages of a stream, or of a group (0 means every group).
  * blocks_delete_discarded deletes the files later. They never block, and any thread may call
  * them. */
-void blocks_discard_stream(struct blocks *blocks, const struct blocks_stream_key *key);
-void blocks_discard_group(struct blocks *blocks, uint32_t group);
+void blocks_discard_stream(struct block_store *blocks, const struct blocks_stream_key *key);
+void blocks_discard_group(struct block_store *blocks, uint32_t group);
 /* Deletes one file discarded by blocks_discard_stream or blocks_discard_group. Returns false if no
  * such file can be deleted at the moment. */
-bool blocks_delete_discarded(struct blocks *blocks);
+bool blocks_delete_discarded(struct block_store *blocks);
 
 /* ---- standalone records, for backups --------------------------------------------------------- */
 
@@ -180,7 +183,7 @@ bool blocks_record_decode(const struct blocks_stream_key *key, struct bytes reco
 
 /* Returns the keys of all streams in the block store, in no particular order. The caller frees the
  * array with mem_free. */
-struct blocks_stream_key *blocks_list_streams(struct blocks *blocks, size_t *ret_count);
+struct blocks_stream_key *blocks_list_streams(struct block_store *blocks, size_t *ret_count);
 
 struct blocks_stats {
     uint64_t files;
@@ -193,6 +196,6 @@ struct blocks_stats {
     uint64_t damaged_files; /* current number of corrupt or torn files */
 };
 
-struct blocks_stats blocks_stats(struct blocks *blocks);
+struct blocks_stats blocks_stats(struct block_store *blocks);
 
 #endif

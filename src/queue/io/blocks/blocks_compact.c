@@ -24,10 +24,11 @@ struct live_records {
 };
 
 static enum err block_find_live_records(struct stream_files *owner, struct block *block,
-                                        struct blocks_liveness *liveness, struct live_records *live)
+                                        struct blocks_live_seq_source *liveness,
+                                        struct live_records *live)
 {
     enum err err = block_load_index(owner, block);
-    const struct block_run *runs = block->index.at;
+    const struct block_index_entry *runs = block->index.at;
     live->count = block->index.count;
     live->spans = mem_alloc_array(live->count, sizeof(live->spans[0]));
     for (size_t i = 0; i < live->count; i++) {
@@ -150,7 +151,8 @@ static bool has_too_many_small_files(struct stream_files *owner)
 
 /* Deletes one file that holds no needed message, and returns whether there was such a file. Only
  * one is deleted per call, because a deletion takes milliseconds while the file set is locked. */
-static bool remove_unneeded_file(struct stream_files *owner, struct blocks_liveness *liveness)
+static bool remove_unneeded_file(struct stream_files *owner,
+                                 struct blocks_live_seq_source *liveness)
 {
     LIST_FOREACH (link, &owner->files) {
         struct block *block = BLOCK_OF(link);
@@ -166,7 +168,7 @@ static bool remove_unneeded_file(struct stream_files *owner, struct blocks_liven
 }
 
 static enum err block_compact_if_needed(struct stream_files *owner, struct block *block,
-                                        struct blocks_liveness *liveness, bool crowded,
+                                        struct blocks_live_seq_source *liveness, bool crowded,
                                         struct err_note *note)
 {
     struct live_records live = {0};
@@ -198,8 +200,8 @@ static bool has_unsealed_file(struct stream_files *owner)
     return false;
 }
 
-enum err blocks_compact(struct blocks *blocks, const struct blocks_stream_key *key,
-                        struct blocks_liveness *liveness, struct err_note *note)
+enum err blocks_compact(struct block_store *blocks, const struct blocks_stream_key *key,
+                        struct blocks_live_seq_source *liveness, struct err_note *note)
 {
     struct stream_files *owner = stream_files_acquire(blocks, key, true);
     enum err err = stream_files_examine(owner);
@@ -225,25 +227,25 @@ enum err blocks_compact(struct blocks *blocks, const struct blocks_stream_key *k
 
 /* ---- truncating a stream --------------------------------------------------------------------- */
 
-struct truncation {
-    struct blocks_liveness liveness;
+struct truncation_filter {
+    struct blocks_live_seq_source liveness;
     uint64_t last;
 };
 
-static bool truncation_next_live(struct blocks_liveness *liveness, uint64_t from,
+static bool truncation_next_live(struct blocks_live_seq_source *liveness, uint64_t from,
                                  struct blocks_seq_mask *ret_span)
 {
-    uint64_t last = CONTAINER_OF(liveness, struct truncation, liveness)->last;
+    uint64_t last = CONTAINER_OF(liveness, struct truncation_filter, liveness)->last;
     uint64_t more = last - from;
     *ret_span = (struct blocks_seq_mask){
         from, more < BLOCKS_SPAN ? UINT64_MAX >> (BLOCKS_SPAN - 1 - more) : UINT64_MAX};
     return from <= last;
 }
 
-enum err blocks_truncate(struct blocks *blocks, const struct blocks_stream_key *key, uint64_t last,
-                         struct err_note *note)
+enum err blocks_truncate(struct block_store *blocks, const struct blocks_stream_key *key,
+                         uint64_t last, struct err_note *note)
 {
-    struct truncation truncation = {.liveness.next = truncation_next_live, .last = last};
+    struct truncation_filter truncation = {.liveness.next = truncation_next_live, .last = last};
     struct stream_files *owner = stream_files_acquire(blocks, key, true);
     enum err err = stream_files_examine(owner);
     struct block *block = NULL;

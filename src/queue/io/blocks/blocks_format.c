@@ -129,7 +129,8 @@ bool block_header_decode(const uint8_t from[BLOCK_HEAD_BYTES], uint32_t seed,
                                       .index_crc = get_u32(from + 32)};
     if (memcmp(from, BLOCK_MAGIC, sizeof(BLOCK_MAGIC) - 1) != 0 ||
         get_u32(from + HEAD_CRC_AT) != crc32c(seed, from, HEAD_CRC_AT) ||
-        head.index_at + (uint64_t)head.run_count * sizeof(struct block_run) > BLOCK_BYTES_MAX) {
+        head.index_at + (uint64_t)head.run_count * sizeof(struct block_index_entry) >
+            BLOCK_BYTES_MAX) {
         return false;
     }
     *ret = head;
@@ -161,7 +162,7 @@ static uint32_t first_run_covering(const struct block_index *index, uint64_t seq
     return first_run_at_or_after(index, seq < BLOCKS_SPAN ? 0 : seq - (BLOCKS_SPAN - 1));
 }
 
-static bool run_can_append(const struct block_run *run, uint64_t seq, uint32_t offset,
+static bool run_can_append(const struct block_index_entry *run, uint64_t seq, uint32_t offset,
                            uint32_t bytes)
 {
     uint64_t bit = seq - run->span.first;
@@ -181,11 +182,11 @@ void block_index_add(struct block *block, const struct blocks_message *message, 
         }
         uint32_t at = first_run_at_or_after(index, seq);
         memmove(&index->at[at + 1], &index->at[at], (index->count - at) * sizeof(index->at[0]));
-        index->at[at] = (struct block_run){.span.first = seq, .offset = offset};
+        index->at[at] = (struct block_index_entry){.span.first = seq, .offset = offset};
         index->newest = at;
         index->count++;
     }
-    struct block_run *run = &index->at[index->newest];
+    struct block_index_entry *run = &index->at[index->newest];
     run->span.mask |= UINT64_C(1) << (seq - run->span.first);
     run->bytes += bytes;
     block->head.first = index->at[0].span.first;
@@ -210,7 +211,7 @@ uint64_t block_index_mask(const struct block_index *index, uint64_t first)
     return mask;
 }
 
-struct block_run *block_index_find(const struct block_index *index, uint64_t seq)
+struct block_index_entry *block_index_find(const struct block_index *index, uint64_t seq)
 {
     for (uint32_t i = first_run_covering(index, seq);
          i < index->count && index->at[i].span.first <= seq; i++) {

@@ -30,17 +30,17 @@ enum {
 
 /* An index entry: a run of adjacent records with ascending sequence numbers. The struct has the
  * same layout on disk. */
-struct block_run {
+struct block_index_entry {
     struct blocks_seq_mask span;
     uint32_t offset;
     uint32_t bytes;
 };
 
-_Static_assert(sizeof(struct block_run) == 24, "its size on the disk");
+_Static_assert(sizeof(struct block_index_entry) == 24, "its size on the disk");
 
 /* A file's index: its runs of records, sorted by span.first. */
 struct block_index {
-    struct block_run *at;
+    struct block_index_entry *at;
     uint32_t count;
     uint32_t size;
     uint32_t newest; /* position in `at` of the run that was extended most recently */
@@ -80,7 +80,7 @@ struct block {
 struct stream_files {
     struct map_node by_key;
     struct list trashed;
-    struct blocks *blocks;
+    struct block_store *blocks;
     struct blocks_stream_key key;
     uint32_t users;       /* reference count, guarded by blocks->lock */
     pthread_mutex_t lock; /* guards all fields below */
@@ -91,7 +91,7 @@ struct stream_files {
 };
 
 /* The block store of one node. Any thread may use it. */
-struct blocks {
+struct block_store {
     struct disk *disk;
     uint32_t file_bytes;
     pthread_mutex_t lock; /* guards `streams` and `trash` */
@@ -115,7 +115,7 @@ struct blocks {
 /* blocks.c */
 /* Returns the stream's set of files, locked until stream_files_release. If the set does not
  * exist, creates it if `make` is set, and otherwise returns NULL. */
-struct stream_files *stream_files_acquire(struct blocks *blocks,
+struct stream_files *stream_files_acquire(struct block_store *blocks,
                                           const struct blocks_stream_key *key, bool make);
 void stream_files_release(struct stream_files *owner);
 void stream_files_lock(struct stream_files *owner);
@@ -150,14 +150,14 @@ struct bytes block_index_bytes(const struct block_index *index);
  * `first`. */
 uint64_t block_index_mask(const struct block_index *index, uint64_t first);
 /* Returns the run of records that contains message `seq`, or NULL if the index does not have it. */
-struct block_run *block_index_find(const struct block_index *index, uint64_t seq);
+struct block_index_entry *block_index_find(const struct block_index *index, uint64_t seq);
 void block_index_done(struct block_index *index);
 
 /* blocks_write.c */
 /* Syncs one stream's files, with the same errors as blocks_sync. The caller holds the file set's
  * lock, which is released while waiting for the disk. */
 ERR_CHECKED enum err stream_files_sync(struct stream_files *owner, struct err_note *note);
-ERR_CHECKED enum err blocks_sync_directory(struct blocks *blocks, struct err_note *note);
+ERR_CHECKED enum err blocks_sync_directory(struct block_store *blocks, struct err_note *note);
 
 /* blocks_read.c; these functions return the same errors as blocks_read */
 /* Examines the stream's files from earlier starts, so that no file remains in state

@@ -100,7 +100,7 @@ static bool index_is_valid(const struct block *block)
 {
     struct bytes bytes = block_index_bytes(&block->index);
     for (uint32_t i = 0; i < block->index.count; i++) {
-        const struct block_run *run = &block->index.at[i];
+        const struct block_index_entry *run = &block->index.at[i];
         if ((uint64_t)run->offset + run->bytes > block->head.index_at) {
             return false;
         }
@@ -168,7 +168,7 @@ enum err stream_files_find_missing(struct stream_files *owner, uint64_t above,
     return err;
 }
 
-enum err blocks_find_missing(struct blocks *blocks, const struct blocks_stream_key *key,
+enum err blocks_find_missing(struct block_store *blocks, const struct blocks_stream_key *key,
                              struct blocks_seq_mask *spans, size_t count)
 {
     struct stream_files *owner = stream_files_acquire(blocks, key, false);
@@ -193,7 +193,7 @@ struct block_read_state {
 };
 
 static enum err read_record_run(struct block_read_state *r, struct block *block,
-                                struct block_run *run)
+                                struct block_index_entry *run)
 {
     if (block != r->block) {
         disk_close(r->file);
@@ -239,7 +239,7 @@ static enum err load_message(struct block_read_state *r, uint64_t seq)
             continue;
         }
         TRY(block_load_index(r->owner, block));
-        struct block_run *run = NULL;
+        struct block_index_entry *run = NULL;
         while (find_loaded_message(r, seq) == NULL &&
                (run = block_index_find(&block->index, seq)) != NULL) {
             TRY(read_record_run(r, block, run));
@@ -248,7 +248,7 @@ static enum err load_message(struct block_read_state *r, uint64_t seq)
     return ERR_OK;
 }
 
-static enum err block_read_begin(struct block_read_state *r, struct blocks *blocks,
+static enum err block_read_begin(struct block_read_state *r, struct block_store *blocks,
                                  const struct blocks_stream_key *key)
 {
     *r = (struct block_read_state){.owner = stream_files_acquire(blocks, key, true)};
@@ -266,7 +266,7 @@ static void block_read_end(struct block_read_state *r)
     stream_files_release(r->owner);
 }
 
-enum err blocks_read(struct blocks *blocks, const struct blocks_stream_key *key,
+enum err blocks_read(struct block_store *blocks, const struct blocks_stream_key *key,
                      struct blocks_reader *reader)
 {
     struct block_read_state r;
@@ -292,7 +292,7 @@ static void block_drop_page_cache(const struct stream_files *owner, const struct
     }
 }
 
-enum err blocks_scrub(struct blocks *blocks, const struct blocks_stream_key *key,
+enum err blocks_scrub(struct block_store *blocks, const struct blocks_stream_key *key,
                       struct blocks_scrub_cursor *scrub, size_t bytes)
 {
     struct block_read_state r;
@@ -309,7 +309,7 @@ enum err blocks_scrub(struct blocks *blocks, const struct blocks_stream_key *key
         }
         err = block_load_index(r.owner, block);
         while (err == ERR_OK && scrub->bytes < until && scrub->run < block->index.count) {
-            struct block_run *run = &block->index.at[scrub->run++];
+            struct block_index_entry *run = &block->index.at[scrub->run++];
             scrub->bytes += run->bytes;
             err = read_record_run(&r, block, run);
         }

@@ -49,7 +49,7 @@ static enum err append_record_batch(struct block_append_state *a, struct block *
                                     struct disk_file *file, struct err_note *note)
 {
     static const uint8_t no_head[BLOCK_HEAD_BYTES];
-    struct blocks *blocks = a->owner->blocks;
+    struct block_store *blocks = a->owner->blocks;
     struct writer w = writer_from_start(&a->records);
     write_raw(&w, bytes_of(no_head, block->bytes == 0 ? sizeof(no_head) : 0));
     uint32_t offset = block->bytes + (uint32_t)a->records.len;
@@ -88,7 +88,7 @@ static enum err append_to_one_file(struct block_append_state *a, struct err_note
     return err;
 }
 
-enum err blocks_append(struct blocks *blocks, const struct blocks_stream_key *key,
+enum err blocks_append(struct block_store *blocks, const struct blocks_stream_key *key,
                        enum blocks_age_class age, const struct blocks_message *messages,
                        size_t count, struct err_note *note)
 {
@@ -190,7 +190,7 @@ enum err stream_files_sync(struct stream_files *owner, struct err_note *note)
     return ERR_OK;
 }
 
-enum err blocks_sync_directory(struct blocks *blocks, struct err_note *note)
+enum err blocks_sync_directory(struct block_store *blocks, struct err_note *note)
 {
     uint64_t names = blocks->created_files;
     if (blocks->poisoned) {
@@ -207,7 +207,7 @@ enum err blocks_sync_directory(struct blocks *blocks, struct err_note *note)
     return ERR_OK;
 }
 
-enum err blocks_sync(struct blocks *blocks, uint32_t group, struct err_note *note)
+enum err blocks_sync(struct block_store *blocks, uint32_t group, struct err_note *note)
 {
     size_t count = 0;
     struct blocks_stream_key *keys = blocks_list_streams(blocks, &count);

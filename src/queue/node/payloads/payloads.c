@@ -96,7 +96,7 @@ enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk, st
     return disk_loop_open(NULL, path, true, ret_disk, note);
 }
 
-enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks,
+enum err payloads_blocks_open(struct disk_loop *disk, struct block_store **ret_blocks,
                               struct err_note *note)
 {
     uint32_t skip_count = 0;

@@ -131,7 +131,7 @@ static struct blocks_stream_key stream_key_at_cursor(const struct live_message_l
 }
 
 /* Returns a span that starts at the stream's first listed message at or after `from`, like
- * blocks_liveness.next. Returns false if there is none. */
+ * blocks_live_seq_source.next. Returns false if there is none. */
 static bool live_list_mask_from(const struct live_message_list *list,
                                 const struct blocks_stream_key *key, uint64_t from,
                                 struct blocks_seq_mask *ret_span)
@@ -425,7 +425,7 @@ enum err payloads_import_next(struct payloads_import *import, raft_group_id grou
 
 /* A batch of one stream's messages, collected for appending to block files. */
 struct import_batch {
-    struct blocks *blocks; /* NULL if the messages are only verified, not stored */
+    struct block_store *blocks; /* NULL if the messages are only verified, not stored */
     struct blocks_stream_key key;
     struct arena bytes;
     size_t count;

@@ -81,7 +81,7 @@ struct payloads {
     struct node *node;
     struct store *store;
     struct disk_loop *disk;
-    struct blocks *blocks;
+    struct block_store *blocks;
 
     /* held while writing or removing buffered messages; acquire it before `lock` */
     pthread_mutex_t writing;
@@ -129,7 +129,7 @@ struct payloads {
 struct payloads_edge *payloads_of_edge(struct node_edge *edge);
 ERR_CHECKED enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk,
                                        struct err_note *note);
-ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks,
+ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct block_store **ret_blocks,
                                           struct err_note *note);
 /* Updates the metrics, and reports corruption and incomplete replicas. The controller thread calls
  * it periodically. */
@@ -262,8 +262,8 @@ bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool o
 ERR_CHECKED enum err payloads_truncate_marked(struct payloads *payloads, struct err_note *note);
 
 /* payloads_backup.c */
-/* Works like blocks_liveness.next for the messages that running backups need. If `any` is set,
- * merges them with the messages already in *span. */
+/* Works like blocks_live_seq_source.next for the messages that running backups need. If `any` is
+ * set, merges them with the messages already in *span. */
 bool payloads_next_backup_live(struct payloads *payloads, const struct blocks_stream_key *key,
                                uint64_t from, bool any, struct blocks_seq_mask *span);
 

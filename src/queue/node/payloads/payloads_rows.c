@@ -14,7 +14,7 @@ static uint64_t mask_above(uint64_t last, uint64_t first)
     return last - first < BLOCKS_SPAN - 1 ? UINT64_MAX << (last - first + 1) : 0;
 }
 
-static bool next_needed_mask(struct blocks_liveness *liveness, uint64_t from,
+static bool next_needed_mask(struct blocks_live_seq_source *liveness, uint64_t from,
                              struct blocks_seq_mask *ret_span)
 {
     struct payloads_liveness *rows = CONTAINER_OF(liveness, struct payloads_liveness, liveness);

@@ -66,7 +66,7 @@ bool payloads_are_diverged(struct payloads *payloads, raft_group_id group)
 /* ---- truncating block files ------------------------------------------------------------------ */
 
 struct truncate_request {
-    struct blocks *blocks;
+    struct block_store *blocks;
     const struct blocks_stream_key *key;
     raft_index trusted_index;
     struct err_note *note;

@@ -18,8 +18,8 @@ static const struct blocks_stream_key orders = {.group = 2, .stream = 7, .born =
 
 struct rig {
     struct mem_disk *disk;
-    struct blocks *blocks;
-    struct blocks_liveness liveness;
+    struct block_store *blocks;
+    struct blocks_live_seq_source liveness;
     struct blocks_reader reader;
     const struct blocks_stream_key *key;
     bool dead[SEQS];
@@ -36,7 +36,7 @@ static struct bytes text_of(const struct blocks_stream_key *key, uint64_t seq, u
     return bytes_of(to, len);
 }
 
-static bool next_alive(struct blocks_liveness *liveness, uint64_t from,
+static bool next_alive(struct blocks_live_seq_source *liveness, uint64_t from,
                        struct blocks_seq_mask *ret_span)
 {
     const struct rig *rig = CONTAINER_OF(liveness, struct rig, liveness);
@@ -62,7 +62,7 @@ static struct rig *rig_on(struct mem_disk *disk)
     struct rig *rig = mem_alloc(sizeof(*rig));
     rig->disk = disk;
     rig->key = &orders;
-    rig->liveness = (struct blocks_liveness){.next = next_alive, .is_complete = true};
+    rig->liveness = (struct blocks_live_seq_source){.next = next_alive, .is_complete = true};
     reopen(rig);
     return rig;
 }
