@@ -23,7 +23,7 @@ enum {
 static_assert(NODE_ID_MAX <= UINT8_MAX, "a trail has a byte for a node");
 
 /* The state of one message while it is being delivered. */
-struct delivery {
+struct message_delivery {
     const struct broker_msg *msg;
     struct broker_client *from;
     struct broker_client *outer; /* publisher of the enclosing delivery, restored afterwards */
@@ -109,8 +109,8 @@ static int compare_queue_names(const void *a, const void *b)
                      broker_interest_queue(*(struct broker_interest *const *)b));
 }
 
-static inline struct delivery begin_delivery(struct broker *broker, struct broker_client *from,
-                                             const struct broker_msg *msg)
+static inline struct message_delivery
+begin_delivery(struct broker *broker, struct broker_client *from, const struct broker_msg *msg)
 {
     struct subject_match_list found = subject_tree_match(broker->tree, msg->subject);
     size_t first = broker->matched_count;
@@ -129,14 +129,14 @@ static inline struct delivery begin_delivery(struct broker *broker, struct broke
     if (end - queues > 1) {
         qsort(broker->matched + queues, end - queues, sizeof(void *), compare_queue_names);
     }
-    const struct delivery delivery = {msg, from, broker->publisher, first, queues, end, 0};
+    const struct message_delivery delivery = {msg, from, broker->publisher, first, queues, end, 0};
     broker->matched_count = end;
     broker->publisher = from;
     broker->depth++;
     return delivery;
 }
 
-static inline void end_delivery(struct broker *broker, const struct delivery *delivery)
+static inline void end_delivery(struct broker *broker, const struct message_delivery *delivery)
 {
     broker->matched_count = delivery->first;
     broker->publisher = delivery->outer;
@@ -149,7 +149,7 @@ static inline void end_delivery(struct broker *broker, const struct delivery *de
 
 /* ---- subscriptions of this edge -------------------------------------------------------------- */
 
-static inline bool offer_to_sub(struct broker_sub *sub, const struct delivery *delivery)
+static inline bool offer_to_sub(struct broker_sub *sub, const struct message_delivery *delivery)
 {
     if (delivery->from == NULL || delivery->from->is_answering
             ? sub->local
@@ -160,7 +160,8 @@ static inline bool offer_to_sub(struct broker_sub *sub, const struct delivery *d
     return !is_echo && sub->deliver(sub, delivery->msg);
 }
 
-static inline bool deliver_to_plain_subs(struct broker *broker, const struct delivery *delivery)
+static inline bool deliver_to_plain_subs(struct broker *broker,
+                                         const struct message_delivery *delivery)
 {
     bool taken = false;
     struct broker_sub_cursor cursor = {.outer = broker->cursor};
@@ -178,7 +179,8 @@ static inline bool deliver_to_plain_subs(struct broker *broker, const struct del
 
 /* Offers the message to the group's members on this edge in round-robin order. True if a member
  * accepts it. */
-static bool offer_to_local_member(struct broker_interest *interest, const struct delivery *delivery)
+static bool offer_to_local_member(struct broker_interest *interest,
+                                  const struct message_delivery *delivery)
 {
     for (uint32_t left = interest->sub_count; left > 0 && interest->sub_count > 0; left--) {
         struct list *link = list_pop_front(&interest->subs);
@@ -256,7 +258,7 @@ static uint64_t no_echo_tag(struct broker *broker, struct broker_client *from)
 
 /* Offers the message to a random member of the queue group; members on all edges are equally
  * likely. If the members on this edge decline, any other member is tried. */
-static bool deliver_to_queue_group(struct broker *broker, const struct delivery *delivery,
+static bool deliver_to_queue_group(struct broker *broker, const struct message_delivery *delivery,
                                    struct queue_group_range members)
 {
     uint64_t total = 0;
@@ -362,7 +364,7 @@ static void forward_undelivered(struct broker *broker, const struct broker_msg *
 /* ---- messages -------------------------------------------------------------------------------- */
 
 static inline bool forward_to_interested_peers(struct broker *broker,
-                                               const struct delivery *delivery)
+                                               const struct message_delivery *delivery)
 {
     bool passed = false;
     broker->stamp++;
@@ -382,7 +384,7 @@ static inline bool forward_to_interested_peers(struct broker *broker,
 
 bool broker_publish(struct broker *broker, struct broker_client *from, const struct broker_msg *msg)
 {
-    const struct delivery delivery = begin_delivery(broker, from, msg);
+    const struct message_delivery delivery = begin_delivery(broker, from, msg);
     bool taken = forward_to_interested_peers(broker, &delivery);
     taken |= deliver_to_plain_subs(broker, &delivery);
     for (size_t first = delivery.queues, end = 0; first < delivery.end; first = end) {
@@ -405,7 +407,7 @@ void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *ms
                               struct broker_recipients recipients)
 {
     struct bytes queue = recipients.queue;
-    struct delivery delivery = begin_delivery(broker, NULL, msg);
+    struct message_delivery delivery = begin_delivery(broker, NULL, msg);
     delivery.no_echo_tag = recipients.no_echo_tag;
     if (queue.len == 0) {
         (void)deliver_to_plain_subs(broker, &delivery);
@@ -436,7 +438,7 @@ static struct broker_sub *sub_of_client(const struct broker_interest *interest,
 void broker_deliver_to_client(struct broker *broker, const struct broker_client *client,
                               const struct broker_msg *msg)
 {
-    const struct delivery delivery = begin_delivery(broker, NULL, msg);
+    const struct message_delivery delivery = begin_delivery(broker, NULL, msg);
     for (size_t i = delivery.first; i < delivery.end; i++) {
         struct broker_sub *sub = sub_of_client(broker->matched[i], client);
         if (sub != NULL && sub->deliver(sub, msg)) {

@@ -104,16 +104,16 @@ void broker_detach_client(struct broker_client *client);
 bool broker_publisher_is_allowed(struct broker *broker, struct bytes subject);
 
 /* The set of publishers that a slow subscriber has paused (backpressure). */
-struct broker_pause_gate {
+struct broker_paused_publishers {
     struct list held; /* private to the broker */
 };
 
 /* Pauses the publisher of the current message until `gate` is released. If the publisher is on
  * another edge, all clients there that publish to the matching filter are paused. Call it only
  * inside deliver(). */
-void broker_pause_publisher(struct broker *broker, struct broker_pause_gate *gate);
+void broker_pause_publisher(struct broker *broker, struct broker_paused_publishers *gate);
 /* Resumes the publishers that wait at `gate`. Must also be called before the gate is freed. */
-void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *gate);
+void broker_resume_publishers(struct broker *broker, struct broker_paused_publishers *gate);
 
 /* ---- barriers (ADR 0097) --------------------------------------------------------------------- */
 
@@ -122,8 +122,9 @@ void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *g
 struct broker_barrier_source {
     /* Returns a gate that the source releases when the messages for `subject` that follow from
      * `cause` have arrived, and at `until` at the latest. Returns NULL if there is no wait. */
-    struct broker_pause_gate *(*begin_barrier)(struct broker_barrier_source *source, uint64_t cause,
-                                               struct bytes subject, clk_ns until);
+    struct broker_paused_publishers *(*begin_barrier)(struct broker_barrier_source *source,
+                                                      uint64_t cause, struct bytes subject,
+                                                      clk_ns until);
 };
 
 /* Sets the edge's only source, or removes it if `source` is NULL. */

@@ -31,7 +31,7 @@
 #include "mem/mem.h"
 #include "node/node.h"
 
-enum record_type {
+enum peer_record_type {
     RECORD_HELLO = 1,
     RECORD_INTEREST,
     RECORD_WHOLE,
@@ -156,7 +156,7 @@ void broker_detach_client(struct broker_client *client)
     client->is_held = false;
 }
 
-static void pause_client(struct broker_client *client, struct broker_pause_gate *gate)
+static void pause_client(struct broker_client *client, struct broker_paused_publishers *gate)
 {
     if (gate->held.next == NULL) {
         list_init(&gate->held);
@@ -166,7 +166,7 @@ static void pause_client(struct broker_client *client, struct broker_pause_gate 
     client->may_wait = true;
 }
 
-void broker_pause_local_publisher(struct broker *broker, struct broker_pause_gate *gate)
+void broker_pause_local_publisher(struct broker *broker, struct broker_paused_publishers *gate)
 {
     struct broker_client *client = broker->publisher;
     if (client != NULL && !client->is_held && client->resume != NULL) {
@@ -194,7 +194,7 @@ bool broker_has_barrier_cause(const struct broker *broker, const struct broker_c
 bool broker_wait_at_barrier(struct broker *broker, struct broker_client *client,
                             struct bytes subject)
 {
-    struct broker_pause_gate *gate =
+    struct broker_paused_publishers *gate =
         broker->source->begin_barrier(broker->source, client->cause, subject, client->cause_until);
     if (gate != NULL) {
         pause_client(client, gate);
@@ -202,7 +202,7 @@ bool broker_wait_at_barrier(struct broker *broker, struct broker_client *client,
     return gate != NULL;
 }
 
-static void release_paused_clients(struct broker *broker, struct broker_pause_gate *gate)
+static void release_paused_clients(struct broker *broker, struct broker_paused_publishers *gate)
 {
     while (gate->held.next != NULL && !list_empty(&gate->held)) {
         move_client_to_list(CONTAINER_OF(gate->held.next, struct broker_client, link),
@@ -282,7 +282,7 @@ static void flush_all_peers(struct loop_call *call);
 
 /* Appends a record of `type` to the peer's batch and returns space for its `len` payload bytes. */
 static inline uint8_t *add_record(struct broker *broker, struct broker_peer *peer,
-                                  enum record_type type, size_t len)
+                                  enum peer_record_type type, size_t len)
 {
     if (peer->batch.len + 1 + len > BATCH_BYTES) {
         flush_batch(broker, peer);
@@ -417,7 +417,7 @@ void broker_forward(struct broker *broker, struct broker_peer *peer, const struc
 
 /* ---- pausing publishers on other edges ------------------------------------------------------- */
 
-void broker_pause_publisher(struct broker *broker, struct broker_pause_gate *gate)
+void broker_pause_publisher(struct broker *broker, struct broker_paused_publishers *gate)
 {
     if (broker->sender == NULL || broker->depth > 1) {
         broker_pause_local_publisher(broker, gate);
@@ -429,7 +429,7 @@ void broker_pause_publisher(struct broker *broker, struct broker_pause_gate *gat
     broker->sender->held_for = gate;
 }
 
-void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *gate)
+void broker_resume_publishers(struct broker *broker, struct broker_paused_publishers *gate)
 {
     release_paused_clients(broker, gate);
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
@@ -440,7 +440,7 @@ void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *g
     }
 }
 
-static void on_hold_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_pause_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     uint16_t len = read_u16(in);
     struct subject_match_list found = subject_tree_match(broker->tree, read_raw(in, len));
@@ -454,7 +454,7 @@ static void on_hold_record(struct broker *broker, struct broker_peer *peer, stru
     }
 }
 
-static void end_peer_hold(struct broker *broker, struct broker_peer *peer)
+static void end_peer_pause(struct broker *broker, struct broker_peer *peer)
 {
     peer->hold++;
     release_paused_clients(broker, &peer->gate);
@@ -500,7 +500,7 @@ static void reset_peer(struct broker *broker, struct broker_peer *peer)
     peer->is_connected = false;
     peer->hello_sent = false;
     peer->held_for = NULL;
-    end_peer_hold(broker, peer);
+    end_peer_pause(broker, peer);
     peer->round++;
     broker_drop_stale_interests(broker, peer);
     drop_backlog(peer);
@@ -581,7 +581,7 @@ static void on_hello_record(struct broker *broker, struct broker_peer *peer, str
     peer->is_connected = true;
     peer->was_connected = true;
     notify_link_change(broker);
-    end_peer_hold(broker, peer); /* a GO record may have been lost */
+    end_peer_pause(broker, peer); /* a GO record may have been lost */
     peer->round++;
     peer->marked = peer->seen; /* a SEEN record may have been lost */
     loop_defer(broker->loop, &broker->flush, flush_all_peers);
@@ -638,7 +638,8 @@ static void on_message_record(struct broker *broker, struct broker_peer *peer, s
 }
 
 /* Collects the parts of a large message. A gap, left by a lost lane, discards the message. */
-static void on_part_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_message_part_record(struct broker *broker, struct broker_peer *peer,
+                                   struct reader *in)
 {
     uint32_t offset = read_u32(in);
     uint32_t total = read_u32(in);
@@ -655,7 +656,7 @@ static void on_part_record(struct broker *broker, struct broker_peer *peer, stru
     }
 }
 
-static void on_seen_record(struct broker *broker, struct broker_peer *peer, uint64_t change)
+static void on_interest_ack_record(struct broker *broker, struct broker_peer *peer, uint64_t change)
 {
     if (change > peer->seen && change <= peer->marked) {
         peer->seen = change;
@@ -676,7 +677,7 @@ static void on_peer_batch(struct lanes_handler *handler, struct lanes_address fr
             on_message_record(broker, peer, &in);
             break;
         case RECORD_PART:
-            on_part_record(broker, peer, &in);
+            on_message_part_record(broker, peer, &in);
             break;
         case RECORD_HELLO:
             on_hello_record(broker, peer, &in);
@@ -691,13 +692,13 @@ static void on_peer_batch(struct lanes_handler *handler, struct lanes_address fr
             put_u64(add_record(broker, peer, RECORD_SEEN, 8), read_u64(&in));
             break;
         case RECORD_SEEN:
-            on_seen_record(broker, peer, read_u64(&in));
+            on_interest_ack_record(broker, peer, read_u64(&in));
             break;
         case RECORD_HOLD:
-            on_hold_record(broker, peer, &in);
+            on_pause_record(broker, peer, &in);
             break;
         case RECORD_GO:
-            end_peer_hold(broker, peer);
+            end_peer_pause(broker, peer);
             break;
         default:
             return;

@@ -49,12 +49,12 @@ struct broker_peer {
     uint32_t round;
     struct list remotes;
     uint64_t hold; /* incremented whenever the peer resumes publishers; never 0 */
-    struct broker_pause_gate gate;
+    struct broker_paused_publishers gate;
     struct buf parts; /* the received parts of a large MESSAGE record */
     /* State of what is sent to the peer: */
     bool hello_sent;
     /* the gate that the peer's publishers wait for; compared, never dereferenced */
-    const struct broker_pause_gate *held_for;
+    const struct broker_paused_publishers *held_for;
     uint64_t marked;  /* the last change number that the peer was asked to confirm */
     uint64_t seen;    /* the last change number that the peer has confirmed */
     clk_ns marked_at; /* since when a confirmation has been outstanding */
@@ -166,6 +166,6 @@ void broker_forward(struct broker *broker, struct broker_peer *peer, const struc
                     struct broker_recipients recipients);
 /* Pauses the publisher of the current message at `gate`, if the publisher is a client of this
  * edge. */
-void broker_pause_local_publisher(struct broker *broker, struct broker_pause_gate *gate);
+void broker_pause_local_publisher(struct broker *broker, struct broker_paused_publishers *gate);
 
 #endif

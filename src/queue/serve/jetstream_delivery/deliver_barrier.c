@@ -20,7 +20,7 @@ enum {
 struct client_barrier {
     struct pending_request request;
     struct edge_delivery_state *deliver;
-    struct broker_pause_gate gate;
+    struct broker_paused_publishers gate;
     struct loop_timer deadline;
 };
 
@@ -38,9 +38,9 @@ static void barrier_on_deadline(struct loop_timer *timer)
     barrier_end(CONTAINER_OF(timer, struct client_barrier, deadline));
 }
 
-static struct broker_pause_gate *barrier_begin(struct broker_barrier_source *source,
-                                               uint64_t stream_id, struct bytes subject,
-                                               clk_ns until)
+static struct broker_paused_publishers *barrier_begin(struct broker_barrier_source *source,
+                                                      uint64_t stream_id, struct bytes subject,
+                                                      clk_ns until)
 {
     struct edge_delivery_state *deliver = CONTAINER_OF(source, struct edge_delivery_state, source);
     struct js_edge *edge = deliver->edge;

@@ -86,7 +86,7 @@ struct edge_delivery_state {
     struct map orders;
     uint32_t naks_in_flight; /* NAKs without a delay that are proposed but not yet applied */
     size_t queued_ack_bytes; /* memory of the waiting and the forwarded acknowledgements */
-    struct broker_pause_gate queued_ack_gate;
+    struct broker_paused_publishers queued_ack_gate;
 
     /* State for the barriers of this edge's own clients. */
     struct broker_barrier_source source;

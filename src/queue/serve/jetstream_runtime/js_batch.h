@@ -72,7 +72,7 @@ struct js_batch_queue {
     uint32_t rejected; /* number of entries that the node has rejected */
     raft_node_id via;  /* node through which the sent entries were forwarded; 0 for this node */
     bool pauses_publishers; /* some publisher is paused at `gate` */
-    struct broker_pause_gate gate;
+    struct broker_paused_publishers gate;
     struct loop_call flush;
     struct loop_timer retry_timer;
 };

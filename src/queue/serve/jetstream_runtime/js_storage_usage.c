@@ -40,7 +40,7 @@ struct js_storage_usage {
     struct store_usage stores[2]; /* indexed by stream_config.in_memory */
     struct stream_size *sizes;    /* the last known size of each stream of the last query */
     size_t size_count;
-    struct broker_pause_gate gate; /* publishers that wait for the next measurement */
+    struct broker_paused_publishers gate; /* publishers that wait for the next measurement */
     clk_ns rest_until;
     struct loop_timer timer;
 };

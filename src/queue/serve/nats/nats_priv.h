@@ -135,7 +135,7 @@ struct nats_output {
     clk_ns moved_at;    /* when the client last accepted data */
     struct loop_timer deadline;
     /* Publishers that are paused until this client has read more of its output. */
-    struct broker_pause_gate gate;
+    struct broker_paused_publishers gate;
     size_t hold_above;
     clk_ns held_since;
     struct loop_timer hold;

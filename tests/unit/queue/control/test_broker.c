@@ -40,7 +40,7 @@ struct instance_key {
     struct broker *broker;
     struct broker_client client;
     struct test_subscriber ears[SUBS];
-    struct broker_pause_gate gate;
+    struct broker_paused_publishers gate;
     struct broker_interest_watch watch;
     _Atomic uint64_t stirred;
     _Atomic uint64_t waits;

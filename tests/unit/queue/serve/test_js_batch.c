@@ -62,14 +62,14 @@ bool js_group_is_available(const struct js_edge *edge, const struct group *row)
     return fixture.is_available;
 }
 
-void broker_pause_publisher(struct broker *broker, struct broker_pause_gate *gate)
+void broker_pause_publisher(struct broker *broker, struct broker_paused_publishers *gate)
 {
     (void)broker;
     (void)gate;
     fixture.holds++;
 }
 
-void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *gate)
+void broker_resume_publishers(struct broker *broker, struct broker_paused_publishers *gate)
 {
     (void)broker;
     (void)gate;
