@@ -121,7 +121,7 @@ bool consumer_config_needs_level_4(const struct consumer_config *config);
 
 /* Returns the consumer's weight: roughly the bytes of memory that it needs on the edge thread that
  * delivers its group's messages. Compare stream_config_weight. */
-uint64_t consumer_memory_weight(const struct consumer_config *config);
+uint64_t consumer_memory_cost(const struct consumer_config *config);
 
 /* ---- operations ------------------------------------------------------------------------------ */
 

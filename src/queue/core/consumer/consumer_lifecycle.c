@@ -9,7 +9,7 @@ enum {
     SEEK_ROWS = 32 /* cost in rows of a binary search, or of a cursor's initial reads */
 };
 
-uint64_t consumer_memory_weight(const struct consumer_config *config)
+uint64_t consumer_memory_cost(const struct consumer_config *config)
 {
     return OWN_WEIGHT + config->name.len + config->deliver_group.len +
            stream_filters_weight(config->filters) + stream_filters_weight(config->deliver_subject);
@@ -18,7 +18,7 @@ uint64_t consumer_memory_weight(const struct consumer_config *config)
 static enum err check_memory_limit(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                    uint64_t before, const struct consumer_config *config)
 {
-    enum err err = stream_charge_consumer_memory(handle, before, consumer_memory_weight(config));
+    enum err err = stream_charge_consumer_memory(handle, before, consumer_memory_cost(config));
     ctx->outcome->verdict = err == ERR_FULL ? CONSUMER_TOO_HEAVY : CONSUMER_DONE;
     return err == ERR_FULL ? ERR_OK : err;
 }
@@ -283,8 +283,7 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
     TRY(consumer_totals_get(ctx->a->txn, slot->consumer.stream, &totals));
     TRY(check_work_queue_rules(ctx, handle, config, totals.count - 1));
     if (ctx->outcome->verdict == CONSUMER_DONE) {
-        TRY(check_memory_limit(ctx, handle, consumer_memory_weight(&slot->consumer.config),
-                               config));
+        TRY(check_memory_limit(ctx, handle, consumer_memory_cost(&slot->consumer.config), config));
     }
     if (ctx->outcome->verdict != CONSUMER_DONE) {
         return ERR_OK;
@@ -343,7 +342,7 @@ enum err consumer_delete(struct consumer_apply_ctx *ctx, struct consumer_cache_s
     TRY(consumer_totals_get(a->txn, consumer->stream, &totals));
     totals.count--;
     TRY(consumer_totals_put(a, consumer->stream, &totals));
-    TRY(stream_charge_consumer_memory(handle, consumer_memory_weight(&consumer->config), 0));
+    TRY(stream_charge_consumer_memory(handle, consumer_memory_cost(&consumer->config), 0));
     TRY(consumer_pages_delete(a, consumer, &ctx->admin_rows));
     if (retention_uses_consumers(handle)) {
         TRY(consumer_index_remove(ctx, consumer));

@@ -15,7 +15,7 @@ enum {
     STATUS_SCAN_ROWS = 64
 };
 
-static bool keys_insert(struct consumer_key_set *keys, uint32_t key)
+static bool insert_ordering_key(struct consumer_key_set *keys, uint32_t key)
 {
     size_t at = hash_u64(key) & (keys->capacity - 1);
     while (keys->slots[at] != 0 && keys->slots[at] != key) {
@@ -35,13 +35,13 @@ bool consumer_keys_add(struct consumer_key_set *keys, uint32_t key)
         larger.slots = mem_alloc_array(larger.capacity, sizeof(*larger.slots));
         for (size_t i = 0; i < keys->capacity; i++) {
             if (keys->slots[i] != 0) {
-                keys_insert(&larger, keys->slots[i]);
+                insert_ordering_key(&larger, keys->slots[i]);
             }
         }
         mem_free(keys->slots);
         *keys = larger;
     }
-    return keys_insert(keys, key);
+    return insert_ordering_key(keys, key);
 }
 
 bool consumer_retries_exhausted(const struct consumer *consumer,

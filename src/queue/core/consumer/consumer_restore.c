@@ -86,7 +86,7 @@ static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_h
         return ERR_CORRUPT;
     }
     TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
-    TRY(stream_charge_consumer_memory(handle, 0, consumer_memory_weight(&consumer.config)));
+    TRY(stream_charge_consumer_memory(handle, 0, consumer_memory_cost(&consumer.config)));
     if (stream_handle_config(handle)->retention != STREAM_LIMITS) {
         TRY(consumer_index_add(ctx, &consumer));
     }

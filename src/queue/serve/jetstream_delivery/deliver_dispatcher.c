@@ -73,7 +73,7 @@ static void dispatcher_configure(struct consumer_dispatcher *dispatcher,
                                                         .is_cursor = consumer->is_cursor,
                                                         .sender_acks = consumer->sender_acks};
     dispatcher->active_at = loop_now(dispatcher_edge(dispatcher)->loop);
-    dispatcher_account_memory(dispatcher, consumer_memory_weight(config));
+    dispatcher_account_memory(dispatcher, consumer_memory_cost(config));
     dispatcher_remove_filters(dispatcher);
     push_configure(dispatcher, config);
 }
