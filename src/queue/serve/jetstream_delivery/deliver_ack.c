@@ -141,14 +141,14 @@ static void ack_publish_advisory(struct js_edge *edge, const struct js_msg *msg,
 }
 
 /* The callback data of an ack that needs no reply. */
-struct no_reply_ack_note {
+struct no_reply_ack_context {
     struct message_ack_queue *order;
     uint8_t subject[];
 };
 
 static void ack_on_applied_no_reply(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
-    const struct no_reply_ack_note *note = (const void *)outcome->note.data;
+    const struct no_reply_ack_context *note = (const void *)outcome->note.data;
     struct consumer_result result;
     if (decode_consumer_result(outcome, &result) == ERR_OK && result.verdict == CONSUMER_DONE) {
         metric_add(&edge->counts.acked, 1);
@@ -166,7 +166,7 @@ static bool ack_propose_no_reply(const struct js_request *request, const struct 
 {
     const struct bytes subject = request->msg.subject;
     enum err err = write_consumer_op(request->edge, ref, op);
-    struct no_reply_ack_note *note = js_op_end_alloc_note(
+    struct no_reply_ack_context *note = js_op_end_alloc_note(
         request->edge, err, ack_on_applied_no_reply, sizeof(*note) + subject.len, &err);
     if (note != NULL) {
         note->order = order;

@@ -60,7 +60,7 @@ struct queued_ack {
 /* One message's acknowledgements in flight. It is freed when none is proposed or waiting. */
 struct message_ack_queue {
     struct map_node by_key;
-    struct edge_delivery_state *deliver;
+    struct thread_delivery_state *deliver;
     uint64_t key;
     uint32_t proposed; /* number of this edge's own operations that have not completed */
     bool is_busy;
@@ -73,14 +73,14 @@ static bool ack_order_has_key(const struct map_node *node, const void *key)
            *(const uint64_t *)key;
 }
 
-static struct message_ack_queue *ack_order_find(const struct edge_delivery_state *deliver,
+static struct message_ack_queue *ack_order_find(const struct thread_delivery_state *deliver,
                                                 uint64_t key)
 {
     struct map_node *node = map_find(&deliver->orders, key, ack_order_has_key, &key);
     return node == NULL ? NULL : CONTAINER_OF(node, struct message_ack_queue, by_key);
 }
 
-static struct message_ack_queue *ack_order_find_or_add(struct edge_delivery_state *deliver,
+static struct message_ack_queue *ack_order_find_or_add(struct thread_delivery_state *deliver,
                                                        uint64_t stream,
                                                        const struct parsed_ack *ack)
 {
@@ -105,7 +105,7 @@ static size_t queued_ack_size(const struct js_request *request)
 
 static void queued_ack_free(struct queued_ack *queued)
 {
-    struct edge_delivery_state *deliver = queued->order->deliver;
+    struct thread_delivery_state *deliver = queued->order->deliver;
     const bool was_pausing = deliver->queued_ack_bytes > QUEUED_ACK_PAUSE_BYTES;
     deliver->queued_ack_bytes -= queued_ack_size(queued->request);
     if (was_pausing && deliver->queued_ack_bytes <= QUEUED_ACK_PAUSE_BYTES) {
@@ -151,7 +151,7 @@ static void on_forwarded_term_timeout(struct loop_timer *timer)
 /* Forwards a TERM. The response may arrive before this call returns. */
 static void forward_term_to_home(struct queued_ack *queued, const struct js_stream *stream)
 {
-    struct edge_delivery_state *deliver = queued->order->deliver;
+    struct thread_delivery_state *deliver = queued->order->deliver;
     struct loop *loop = deliver->edge->loop;
     char reply[sizeof(REPLY_PREFIX) + TEXT_U64_MAX];
     if (queued->attempts++ == 0) {
@@ -233,7 +233,7 @@ static bool queued_ack_advance(struct queued_ack *queued)
 /* Starts the waiting acknowledgements whose turn has come, and frees `order` if it is idle. */
 static void ack_order_advance(struct message_ack_queue *order)
 {
-    struct edge_delivery_state *deliver = order->deliver;
+    struct thread_delivery_state *deliver = order->deliver;
     if (order->is_busy || deliver->edge->closing) {
         return;
     }
@@ -252,7 +252,7 @@ static void ack_order_advance(struct message_ack_queue *order)
 static void ack_order_enqueue(struct message_ack_queue *order, const struct js_request *request,
                               const struct consumer_ref *ref)
 {
-    struct edge_delivery_state *deliver = order->deliver;
+    struct thread_delivery_state *deliver = order->deliver;
     struct queued_ack *queued = mem_alloc(sizeof(*queued));
     *queued = (struct queued_ack){.order = order, .request = js_request_copy(request), .ref = *ref};
     const bool is_ack = ack_parse(&queued->request->msg, &queued->ack);
@@ -267,7 +267,7 @@ static void ack_order_enqueue(struct message_ack_queue *order, const struct js_r
 void ack_order_submit(const struct js_request *request, const struct parsed_ack *ack,
                       const struct consumer_ref *ref)
 {
-    struct edge_delivery_state *deliver = request->edge->deliver;
+    struct thread_delivery_state *deliver = request->edge->deliver;
     struct message_ack_queue *order = ack_order_find_or_add(deliver, ref->stream, ack);
     const bool was_busy = order->is_busy;
     order->is_busy = true;
@@ -290,7 +290,7 @@ void ack_order_on_completed(struct message_ack_queue *order)
     }
 }
 
-void ack_orders_close(struct edge_delivery_state *deliver)
+void ack_orders_close(struct thread_delivery_state *deliver)
 {
     for (struct map_node *at = map_next(&deliver->orders, NULL), *next = NULL; at != NULL;
          at = next) {

@@ -17,16 +17,16 @@ enum {
 
 /* ---- on the client's edge -------------------------------------------------------------------- */
 
-struct client_barrier {
+struct client_delivery_barrier {
     struct pending_request request;
-    struct edge_delivery_state *deliver;
+    struct thread_delivery_state *deliver;
     struct broker_paused_publishers gate;
     struct loop_timer deadline;
 };
 
-static void barrier_end(struct client_barrier *barrier)
+static void barrier_end(struct client_delivery_barrier *barrier)
 {
-    struct edge_delivery_state *deliver = barrier->deliver;
+    struct thread_delivery_state *deliver = barrier->deliver;
     loop_timer_cancel(deliver->edge->loop, &barrier->deadline);
     broker_resume_publishers(deliver->edge->broker, &barrier->gate);
     request_table_remove(&deliver->barriers, &barrier->request);
@@ -35,14 +35,15 @@ static void barrier_end(struct client_barrier *barrier)
 
 static void barrier_on_deadline(struct loop_timer *timer)
 {
-    barrier_end(CONTAINER_OF(timer, struct client_barrier, deadline));
+    barrier_end(CONTAINER_OF(timer, struct client_delivery_barrier, deadline));
 }
 
 static struct broker_paused_publishers *barrier_begin(struct broker_barrier_source *source,
                                                       uint64_t stream_id, struct bytes subject,
                                                       clk_ns until)
 {
-    struct edge_delivery_state *deliver = CONTAINER_OF(source, struct edge_delivery_state, source);
+    struct thread_delivery_state *deliver =
+        CONTAINER_OF(source, struct thread_delivery_state, source);
     struct js_edge *edge = deliver->edge;
     const struct js_stream *stream = js_stream_by_id(edge, stream_id);
     struct lanes_address home;
@@ -51,7 +52,7 @@ static struct broker_paused_publishers *barrier_begin(struct broker_barrier_sour
         (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
         return NULL;
     }
-    struct client_barrier *barrier = mem_alloc(sizeof(*barrier));
+    struct client_delivery_barrier *barrier = mem_alloc(sizeof(*barrier));
     const uint64_t id = request_table_add(&deliver->barriers, &barrier->request, home.node);
     struct writer w = pull_frame_begin(deliver, PULL_BARRIER, id);
     write_varint(&w, stream->group);
@@ -67,25 +68,25 @@ static struct broker_paused_publishers *barrier_begin(struct broker_barrier_sour
     return &barrier->gate;
 }
 
-void barrier_on_passed(struct edge_delivery_state *deliver, raft_node_id from, uint64_t id)
+void barrier_on_passed(struct thread_delivery_state *deliver, raft_node_id from, uint64_t id)
 {
     struct pending_request *request = request_table_find(&deliver->barriers, from, id);
     if (request != NULL) {
-        barrier_end(CONTAINER_OF(request, struct client_barrier, request));
+        barrier_end(CONTAINER_OF(request, struct client_delivery_barrier, request));
     }
 }
 
-void barriers_open(struct edge_delivery_state *deliver)
+void barriers_open(struct thread_delivery_state *deliver)
 {
     request_table_init(&deliver->barriers, loop_rnd(deliver->edge->loop));
     deliver->source.begin_barrier = barrier_begin;
     broker_set_barrier_source(deliver->edge->broker, &deliver->source);
 }
 
-void barriers_close(struct edge_delivery_state *deliver)
+void barriers_close(struct thread_delivery_state *deliver)
 {
     broker_set_barrier_source(deliver->edge->broker, NULL);
-    LIST_FOREACH_ENTRY_SAFE (struct client_barrier, barrier, &deliver->barriers.entries,
+    LIST_FOREACH_ENTRY_SAFE (struct client_delivery_barrier, barrier, &deliver->barriers.entries,
                              request.link) {
         barrier_end(barrier);
     }
@@ -94,7 +95,7 @@ void barriers_close(struct edge_delivery_state *deliver)
 
 /* ---- on the home edge ------------------------------------------------------------------------ */
 
-struct home_barrier {
+struct delivery_barrier_request {
     struct list link; /* in push->barriers */
     struct lanes_address from;
     uint64_t id;
@@ -103,7 +104,7 @@ struct home_barrier {
     bool is_sent;    /* the deliveries were sent, and only their confirmation is missing */
 };
 
-static void send_barrier_passed(struct edge_delivery_state *deliver, struct lanes_address to,
+static void send_barrier_passed(struct thread_delivery_state *deliver, struct lanes_address to,
                                 uint64_t id)
 {
     const struct writer w = pull_frame_begin(deliver, PULL_BARRIER_PASSED, id);
@@ -111,7 +112,8 @@ static void send_barrier_passed(struct edge_delivery_state *deliver, struct lane
     (void)err; /* the client continues at its deadline */
 }
 
-static void home_barrier_pass(struct edge_delivery_state *deliver, struct home_barrier *barrier)
+static void home_barrier_pass(struct thread_delivery_state *deliver,
+                              struct delivery_barrier_request *barrier)
 {
     send_barrier_passed(deliver, barrier->from, barrier->id);
     list_remove(&barrier->link);
@@ -119,8 +121,8 @@ static void home_barrier_pass(struct edge_delivery_state *deliver, struct home_b
     mem_free(barrier);
 }
 
-void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_address from, uint64_t id,
-                        struct reader *r)
+void barrier_on_request(struct thread_delivery_state *deliver, struct lanes_address from,
+                        uint64_t id, struct reader *r)
 {
     const struct js_group_home *home = js_local_home(deliver->edge, (raft_group_id)read_varint(r));
     const uint64_t stream = read_varint(r);
@@ -133,9 +135,11 @@ void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_addres
         send_barrier_passed(deliver, from, id);
         return;
     }
-    struct home_barrier *barrier = mem_alloc(sizeof(*barrier));
-    *barrier = (struct home_barrier){
-        .from = from, .id = id, .fence = fence_next_read(&dispatcher->watcher->home->data_fence)};
+    struct delivery_barrier_request *barrier = mem_alloc(sizeof(*barrier));
+    *barrier = (struct delivery_barrier_request){
+        .from = from,
+        .id = id,
+        .fence = fence_next_read_number(&dispatcher->watcher->home->data_fence)};
     list_push_back(&dispatcher->push->barriers, &barrier->link);
     deliver->home_barriers++;
     dispatcher_wake(dispatcher);
@@ -146,7 +150,8 @@ void barriers_await_read(struct consumer_dispatcher *dispatcher)
     if (dispatcher->push == NULL) {
         return;
     }
-    LIST_FOREACH_ENTRY (struct home_barrier, barrier, &dispatcher->push->barriers, link) {
+    LIST_FOREACH_ENTRY (struct delivery_barrier_request, barrier, &dispatcher->push->barriers,
+                        link) {
         if (!fence_has_passed(&dispatcher->watcher->home->data_fence, barrier->fence, dispatcher)) {
             return;
         }
@@ -164,7 +169,7 @@ void barriers_pass_completed(struct consumer_dispatcher *dispatcher)
     if (push == NULL) {
         return;
     }
-    LIST_FOREACH_ENTRY_SAFE (struct home_barrier, barrier, &push->barriers, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct delivery_barrier_request, barrier, &push->barriers, link) {
         /* A consumer that waits for the broker is not idle: it could not begin a round. */
         bool is_idle = dispatcher->round == NULL && !broker_must_wait(broker, &push->client);
         if (!barrier->is_sent && barrier->rounds != 0 &&
@@ -180,7 +185,7 @@ void barriers_pass_completed(struct consumer_dispatcher *dispatcher)
 
 void barriers_pass_all(struct push_consumer *push)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct home_barrier, barrier, &push->barriers, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct delivery_barrier_request, barrier, &push->barriers, link) {
         home_barrier_pass(dispatcher_delivery_state(push->dispatcher), barrier);
     }
 }

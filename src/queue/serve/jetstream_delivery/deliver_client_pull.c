@@ -39,7 +39,7 @@ enum {
 struct client_pull {
     struct pending_request request; /* in deliver->sent while the pull is at a home edge */
     struct list link;               /* otherwise in deliver->unsent or deliver->parked */
-    struct edge_delivery_state *deliver;
+    struct thread_delivery_state *deliver;
     bool is_sent;
     bool is_parked;
     struct lanes_address home;
@@ -56,7 +56,7 @@ struct client_pull {
 
 /* ---- status messages for the client ---------------------------------------------------------- */
 
-static struct writer status_message_begin(struct edge_delivery_state *deliver, unsigned code,
+static struct writer status_message_begin(struct thread_delivery_state *deliver, unsigned code,
                                           const char *text)
 {
     buf_recycle(&deliver->headers, DELIVER_SCRATCH_KEEP);
@@ -65,7 +65,7 @@ static struct writer status_message_begin(struct edge_delivery_state *deliver, u
     return w;
 }
 
-static void status_message_send(struct edge_delivery_state *deliver, struct writer *w,
+static void status_message_send(struct thread_delivery_state *deliver, struct writer *w,
                                 struct bytes to)
 {
     natsmsg_header_end(w);
@@ -73,7 +73,7 @@ static void status_message_send(struct edge_delivery_state *deliver, struct writ
                          &(struct broker_msg){.subject = to, .headers = buf_bytes(w->to)});
 }
 
-struct writer heartbeat_headers_begin(struct edge_delivery_state *deliver,
+struct writer heartbeat_headers_begin(struct thread_delivery_state *deliver,
                                       struct consumer_position sent_position)
 {
     struct writer w = status_message_begin(deliver, 100, "Idle Heartbeat");
@@ -82,7 +82,7 @@ struct writer heartbeat_headers_begin(struct edge_delivery_state *deliver,
     return w;
 }
 
-static void send_pull_end_status(struct edge_delivery_state *deliver, struct bytes to,
+static void send_pull_end_status(struct thread_delivery_state *deliver, struct bytes to,
                                  const struct pull_remainder *remaining, enum pull_end_reason why,
                                  uint64_t limit)
 {
@@ -125,7 +125,7 @@ static void send_pull_end_status(struct edge_delivery_state *deliver, struct byt
 
 /* ---- sending a pull to its home edge --------------------------------------------------------- */
 
-static void send_pull_cancel(struct edge_delivery_state *deliver, struct lanes_address home,
+static void send_pull_cancel(struct thread_delivery_state *deliver, struct lanes_address home,
                              uint64_t id)
 {
     struct writer w = pull_frame_begin(deliver, PULL_CANCEL, id);
@@ -140,7 +140,7 @@ static size_t client_pull_memory(const struct client_pull *pull)
 
 static void client_pull_free(struct client_pull *pull)
 {
-    struct edge_delivery_state *deliver = pull->deliver;
+    struct thread_delivery_state *deliver = pull->deliver;
     request_table_remove(&deliver->sent, &pull->request);
     list_remove(&pull->link);
     loop_timer_cancel(deliver->edge->loop, &pull->timer);
@@ -169,7 +169,7 @@ static void client_pull_on_timeout(struct loop_timer *timer)
  * reached now. */
 static bool client_pull_send_to_home(struct client_pull *pull, clk_ns now)
 {
-    struct edge_delivery_state *deliver = pull->deliver;
+    struct thread_delivery_state *deliver = pull->deliver;
     const struct pull_remainder *remaining = &pull->remaining;
     if (!js_home_locate(deliver->edge, pull->group, &pull->home)) {
         return false;
@@ -195,7 +195,7 @@ static bool client_pull_send_to_home(struct client_pull *pull, clk_ns now)
 
 static void client_pulls_resend(struct loop_timer *timer);
 
-static void client_pulls_resend_soon(struct edge_delivery_state *deliver)
+static void client_pulls_resend_soon(struct thread_delivery_state *deliver)
 {
     struct loop *loop = deliver->edge->loop;
     if (!list_empty(&deliver->unsent) && !loop_timer_is_set(&deliver->resend)) {
@@ -221,7 +221,8 @@ static void client_pull_send_or_end(struct client_pull *pull)
 
 static void client_pulls_resend(struct loop_timer *timer)
 {
-    struct edge_delivery_state *deliver = CONTAINER_OF(timer, struct edge_delivery_state, resend);
+    struct thread_delivery_state *deliver =
+        CONTAINER_OF(timer, struct thread_delivery_state, resend);
     LIST_FOREACH_SAFE (link, after, &deliver->unsent) {
         client_pull_send_or_end(CONTAINER_OF(link, struct client_pull, link));
     }
@@ -230,7 +231,7 @@ static void client_pulls_resend(struct loop_timer *timer)
 
 static void client_pull_queue_resend(struct client_pull *pull)
 {
-    struct edge_delivery_state *deliver = pull->deliver;
+    struct thread_delivery_state *deliver = pull->deliver;
     request_table_remove(&deliver->sent, &pull->request);
     pull->is_sent = false;
     if ((pull->remaining.flags & PULL_RESENT) == 0) {
@@ -246,14 +247,14 @@ static void client_pull_on_home_lost(struct pending_request *request)
     client_pull_queue_resend(CONTAINER_OF(request, struct client_pull, request));
 }
 
-void client_pulls_on_lane_lost(struct edge_delivery_state *deliver, raft_node_id node)
+void client_pulls_on_lane_lost(struct thread_delivery_state *deliver, raft_node_id node)
 {
     request_table_fail_peer(&deliver->sent, node, client_pull_on_home_lost);
 }
 
 void deliver_homes_changed(struct js_edge *edge)
 {
-    struct edge_delivery_state *deliver = edge->deliver;
+    struct thread_delivery_state *deliver = edge->deliver;
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
         struct lanes_address home;
         if (js_home_locate(edge, pull->group, &home) && home.node != pull->home.node) {
@@ -263,7 +264,7 @@ void deliver_homes_changed(struct js_edge *edge)
     }
 }
 
-void client_pulls_close(struct edge_delivery_state *deliver)
+void client_pulls_close(struct thread_delivery_state *deliver)
 {
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
         client_pull_free(pull);
@@ -299,7 +300,7 @@ static void client_pull_on_abandoned(struct loop_timer *timer)
 /* Parks a pull that the home edge has been told to cancel, or does not have. */
 static void client_pull_park(struct client_pull *pull)
 {
-    struct edge_delivery_state *deliver = pull->deliver;
+    struct thread_delivery_state *deliver = pull->deliver;
     struct loop *loop = deliver->edge->loop;
     if (pull->is_sent) {
         client_pull_queue_resend(pull);
@@ -313,7 +314,7 @@ static void client_pull_park(struct client_pull *pull)
 static void client_pull_on_interest(struct broker_interest_watch *watch)
 {
     struct client_pull *pull = CONTAINER_OF(watch, struct client_pull, watch);
-    struct edge_delivery_state *deliver = pull->deliver;
+    struct thread_delivery_state *deliver = pull->deliver;
     bool has_interest = broker_has_interest(deliver->edge->broker, pull->reply, (struct bytes){0});
     if (has_interest && pull->is_parked) {
         pull->is_parked = false;
@@ -330,7 +331,7 @@ static void client_pull_on_interest(struct broker_interest_watch *watch)
 }
 
 /* Returns whether there is memory for another pull. Parked pulls give way to new ones. */
-static bool evict_parked_pulls(struct edge_delivery_state *deliver)
+static bool evict_parked_pulls(struct thread_delivery_state *deliver)
 {
     LIST_FOREACH_SAFE (link, after, &deliver->parked) {
         if (deliver->client_pull_bytes < CLIENT_PULL_BYTES_MAX) {
@@ -361,7 +362,7 @@ static void return_by_ack_subject(struct js_edge *edge, struct bytes ack_subject
 
 /* Publishes a message from the home edge to the pull's reply subject. Returns false if no
  * subscriber accepted it; it is then returned for redelivery. */
-static bool client_pull_on_message(struct edge_delivery_state *deliver, struct client_pull *pull,
+static bool client_pull_on_message(struct thread_delivery_state *deliver, struct client_pull *pull,
                                    struct reader *r)
 {
     struct js_msg msg;
@@ -396,7 +397,7 @@ static bool client_pull_on_message(struct edge_delivery_state *deliver, struct c
     return true;
 }
 
-void client_pull_on_frame(struct edge_delivery_state *deliver, struct lanes_address from,
+void client_pull_on_frame(struct thread_delivery_state *deliver, struct lanes_address from,
                           enum pull_frame_kind kind, uint64_t id, struct reader *r)
 {
     struct pending_request *request = request_table_find(&deliver->sent, from.node, id);
@@ -499,7 +500,7 @@ static bool reply_subject_fits(struct bytes reply)
     return reply.len <= PULL_REPLY_MAX && tokens <= PULL_REPLY_TOKENS;
 }
 
-static struct client_pull *client_pull_new(struct edge_delivery_state *deliver,
+static struct client_pull *client_pull_new(struct thread_delivery_state *deliver,
                                            const struct pull_remainder *remaining,
                                            struct bytes consumer, struct bytes reply)
 {
@@ -527,7 +528,7 @@ static struct client_pull *client_pull_new(struct edge_delivery_state *deliver,
 
 static void handle_pull_request(const struct js_request *request)
 {
-    struct edge_delivery_state *deliver = request->edge->deliver;
+    struct thread_delivery_state *deliver = request->edge->deliver;
     const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     const struct bytes consumer = request->consumer_name;
     struct bytes reply = request->msg.reply;

@@ -10,7 +10,7 @@
 /* The group's clock can step forward, so a long pause is compared with it at this interval. */
 #define PAUSE_CHECK_EVERY CLK_S(60)
 
-static void dispatcher_alloc_tally(struct consumer_dispatcher *dispatcher)
+static void dispatcher_alloc_count_cache(struct consumer_dispatcher *dispatcher)
 {
     if (dispatcher->tally == NULL) {
         dispatcher->tally = mem_alloc(sizeof(*dispatcher->tally));
@@ -20,7 +20,7 @@ static void dispatcher_alloc_tally(struct consumer_dispatcher *dispatcher)
 enum err dispatcher_count_pending(struct consumer_dispatcher *dispatcher,
                                   const struct consumer_snapshot *snapshot, uint64_t *ret_count)
 {
-    dispatcher_alloc_tally(dispatcher);
+    dispatcher_alloc_count_cache(dispatcher);
     uint64_t count = 0;
     enum err err = consumer_count_pending(snapshot->txn, &snapshot->consumer,
                                           dispatcher->position.seq, dispatcher->tally, &count);
@@ -155,7 +155,7 @@ struct consumer_live_state deliver_live_state(struct js_group_home *home,
         dispatcher_find_or_add(home->deliver, consumer->stream, consumer->config.name);
     const struct consumer_config *config = &consumer->config;
     bool is_loaded = dispatcher->id == consumer->id;
-    dispatcher_alloc_tally(dispatcher);
+    dispatcher_alloc_count_cache(dispatcher);
     return (struct consumer_live_state){
         .waiting = is_loaded ? dispatcher->pull_count : 0,
         .is_bound =
@@ -203,7 +203,7 @@ static void delete_inactive_consumer(struct consumer_dispatcher *dispatcher, clk
  * that read reveals it, and the home closes during the short delay before the deletion. */
 static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, clk_ns now)
 {
-    struct read_fence *meta_fence = &dispatcher->watcher->home->meta_fence;
+    struct linearizable_read_fence *meta_fence = &dispatcher->watcher->home->meta_fence;
     clk_ns ends_at = clk_after(dispatcher->active_at, dispatcher->settings.inactive_ns);
     if (dispatcher->settings.inactive_ns == 0 || dispatcher_has_recipients(dispatcher) ||
         now < ends_at) {
@@ -215,7 +215,7 @@ static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, 
         return;
     }
     if (dispatcher->idle_fence == 0) {
-        dispatcher->idle_fence = fence_next_read(meta_fence);
+        dispatcher->idle_fence = fence_next_read_number(meta_fence);
     }
     if (!fence_has_passed(meta_fence, dispatcher->idle_fence, dispatcher)) {
         return;

@@ -71,21 +71,21 @@ enum err decode_consumer_result(const struct js_op_outcome *outcome,
 
 /* ---- waking ---------------------------------------------------------------------------------- */
 
-static void dispatchers_run(struct edge_delivery_state *deliver);
+static void dispatchers_run(struct thread_delivery_state *deliver);
 
 static void dispatchers_run_deferred(struct loop_call *call)
 {
-    dispatchers_run(CONTAINER_OF(call, struct edge_delivery_state, run));
+    dispatchers_run(CONTAINER_OF(call, struct thread_delivery_state, run));
 }
 
 static void dispatchers_run_on_timer(struct loop_timer *timer)
 {
-    dispatchers_run(CONTAINER_OF(timer, struct edge_delivery_state, run_timer));
+    dispatchers_run(CONTAINER_OF(timer, struct thread_delivery_state, run_timer));
 }
 
 /* Steps the woken dispatchers for up to RUN_TIME. The remaining dispatchers run in the next loop
  * turn, after the connections have been served. */
-static void dispatchers_run(struct edge_delivery_state *deliver)
+static void dispatchers_run(struct thread_delivery_state *deliver)
 {
     struct loop *loop = deliver->edge->loop;
     clk_ns until = loop_clock() + RUN_TIME;
@@ -102,7 +102,7 @@ static void dispatchers_run(struct edge_delivery_state *deliver)
 
 void dispatcher_wake(struct consumer_dispatcher *dispatcher)
 {
-    struct edge_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
+    struct thread_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
     if (!list_linked(&dispatcher->ready)) {
         list_push_back(&deliver->ready, &dispatcher->ready);
     }
@@ -150,7 +150,7 @@ void dispatchers_wake_all(struct list *waiting)
 
 /* Handles a failed read. Resets the inactivity time of the waiting dispatchers, so that no consumer
  * is deleted as inactive while the cluster is unavailable. */
-static void fence_fail(struct read_fence *fence)
+static void fence_fail(struct linearizable_read_fence *fence)
 {
     clk_ns now = loop_now(fence->deliver->edge->loop);
     for (struct list *link = NULL; (link = list_pop_front(&fence->waiting)) != NULL;) {
@@ -164,7 +164,8 @@ static void fence_fail(struct read_fence *fence)
 static void fence_on_read(struct node_reading *reading, enum err err,
                           const struct node_snapshot *snapshot)
 {
-    struct read_fence *fence = CONTAINER_OF(reading, struct read_fence, reading);
+    struct linearizable_read_fence *fence =
+        CONTAINER_OF(reading, struct linearizable_read_fence, reading);
     (void)snapshot;
     fence->is_reading = false;
     if (err != ERR_OK) {
@@ -175,7 +176,7 @@ static void fence_on_read(struct node_reading *reading, enum err err,
     dispatchers_wake_all(&fence->waiting);
 }
 
-bool fence_has_passed(struct read_fence *fence, uint64_t number,
+bool fence_has_passed(struct linearizable_read_fence *fence, uint64_t number,
                       struct consumer_dispatcher *dispatcher)
 {
     if (fence->passed >= number) {
@@ -196,14 +197,15 @@ bool fence_has_passed(struct read_fence *fence, uint64_t number,
     return false;
 }
 
-static void fence_init(struct read_fence *fence, struct edge_delivery_state *deliver,
+static void fence_init(struct linearizable_read_fence *fence, struct thread_delivery_state *deliver,
                        raft_group_id group)
 {
-    *fence = (struct read_fence){.deliver = deliver, .group = group, .reading.done = fence_on_read};
+    *fence = (struct linearizable_read_fence){
+        .deliver = deliver, .group = group, .reading.done = fence_on_read};
     list_init(&fence->waiting);
 }
 
-static void fence_done(struct read_fence *fence)
+static void fence_done(struct linearizable_read_fence *fence)
 {
     if (fence->is_reading) {
         node_read_cancel(fence->deliver->edge->node_edge, &fence->reading);
@@ -217,14 +219,14 @@ static bool stream_watcher_has_id(const struct map_node *node, const void *key)
     return CONTAINER_OF_CONST(node, struct stream_watcher, by_id)->id == *(const uint64_t *)key;
 }
 
-static struct stream_watcher *stream_watcher_find(const struct home_delivery_state *home,
+static struct stream_watcher *stream_watcher_find(const struct group_delivery_state *home,
                                                   uint64_t id)
 {
     struct map_node *node = map_find(&home->watchers, hash_u64(id), stream_watcher_has_id, &id);
     return node == NULL ? NULL : CONTAINER_OF(node, struct stream_watcher, by_id);
 }
 
-static struct stream_watcher *stream_watcher_find_or_add(struct home_delivery_state *home,
+static struct stream_watcher *stream_watcher_find_or_add(struct group_delivery_state *home,
                                                          uint64_t id)
 {
     struct stream_watcher *watcher = stream_watcher_find(home, id);
@@ -426,13 +428,13 @@ static bool dispatcher_has_key(const struct map_node *node, const void *key)
            bytes_eq(dispatcher_name(dispatcher), wanted->name);
 }
 
-static uint64_t dispatcher_hash(const struct home_delivery_state *home,
+static uint64_t dispatcher_hash(const struct group_delivery_state *home,
                                 const struct dispatcher_key *key)
 {
     return hash_bytes(home->deliver->edge->seed, key->name) ^ hash_u64(key->stream);
 }
 
-static struct consumer_dispatcher *dispatcher_find(const struct home_delivery_state *home,
+static struct consumer_dispatcher *dispatcher_find(const struct group_delivery_state *home,
                                                    const struct dispatcher_key *key)
 {
     struct map_node *node =
@@ -448,7 +450,7 @@ struct consumer_dispatcher *dispatcher_find_by_ref(struct js_edge *edge,
     return home == NULL || home->deliver == NULL ? NULL : dispatcher_find(home->deliver, &key);
 }
 
-struct consumer_dispatcher *dispatcher_find_or_add(struct home_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_or_add(struct group_delivery_state *home,
                                                    uint64_t stream, struct bytes name)
 {
     CHECK(name.len > 0 && name.len <= STREAM_NAME_MAX);
@@ -472,7 +474,7 @@ struct consumer_dispatcher *dispatcher_find_or_add(struct home_delivery_state *h
     return dispatcher;
 }
 
-struct consumer_dispatcher *dispatcher_find_by_subject(const struct home_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_by_subject(const struct group_delivery_state *home,
                                                        uint64_t stream, struct bytes subject)
 {
     struct stream_watcher *watcher = stream_watcher_find(home, stream);
@@ -506,7 +508,7 @@ void dispatcher_free(struct consumer_dispatcher *dispatcher)
 /* ---- watching the group's tables ------------------------------------------------------------- */
 
 struct consumer_load_context {
-    struct home_delivery_state *home;
+    struct group_delivery_state *home;
     struct table_txn *txn;
     uint64_t stream;
 };
@@ -525,11 +527,11 @@ static enum err home_load_stream_consumers(void *context, const struct stream *s
     return consumer_each(loading->txn, stream->id, home_load_consumer, loading);
 }
 
-static void home_schedule_scan(struct home_delivery_state *home);
+static void home_schedule_scan(struct group_delivery_state *home);
 
 static enum err home_scan_changes(void *context, struct table_txn *txn)
 {
-    struct home_delivery_state *home = context;
+    struct group_delivery_state *home = context;
     if (home->must_load) {
         TRY(stream_each(txn, home_load_stream_consumers,
                         &(struct consumer_load_context){home, txn, 0}));
@@ -556,24 +558,24 @@ static enum err home_scan_changes(void *context, struct table_txn *txn)
 
 static void home_on_scan_retry(struct loop_timer *timer)
 {
-    home_schedule_scan(CONTAINER_OF(timer, struct home_delivery_state, scan_retry));
+    home_schedule_scan(CONTAINER_OF(timer, struct group_delivery_state, scan_retry));
 }
 
 static void home_on_scan(struct loop_call *call)
 {
-    struct home_delivery_state *home = CONTAINER_OF(call, struct home_delivery_state, scan);
+    struct group_delivery_state *home = CONTAINER_OF(call, struct group_delivery_state, scan);
     struct loop *loop = home->deliver->edge->loop;
     if (js_home_read_tables(home->home, home_scan_changes, home) != ERR_OK) {
         loop_timer_after(loop, &home->scan_retry, DELIVER_RETRY, home_on_scan_retry);
     }
 }
 
-static void home_schedule_scan(struct home_delivery_state *home)
+static void home_schedule_scan(struct group_delivery_state *home)
 {
     loop_defer(home->deliver->edge->loop, &home->scan, home_on_scan);
 }
 
-static void home_reload_consumers(struct home_delivery_state *home)
+static void home_reload_consumers(struct group_delivery_state *home)
 {
     home->must_load = true;
     home_schedule_scan(home);
@@ -581,7 +583,7 @@ static void home_reload_consumers(struct home_delivery_state *home)
 
 static void home_on_stream_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct home_delivery_state *home = CONTAINER_OF(watch, struct home_delivery_state, streams);
+    struct group_delivery_state *home = CONTAINER_OF(watch, struct group_delivery_state, streams);
     if (change->key.len != sizeof(uint64_t)) {
         home_reload_consumers(home);
         return;
@@ -609,7 +611,7 @@ static void home_on_stream_changed(struct node_watch *watch, const struct apply_
 
 static void home_on_consumer_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct home_delivery_state *home = CONTAINER_OF(watch, struct home_delivery_state, consumers);
+    struct group_delivery_state *home = CONTAINER_OF(watch, struct group_delivery_state, consumers);
     uint64_t stream = 0;
     struct bytes name;
     if (change->below) {
@@ -627,15 +629,15 @@ static void home_on_consumer_changed(struct node_watch *watch, const struct appl
 static void home_on_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        home_reload_consumers(CONTAINER_OF(listener, struct home_delivery_state, listener));
+        home_reload_consumers(CONTAINER_OF(listener, struct group_delivery_state, listener));
     }
 }
 
 enum err deliver_home_open(struct js_group_home *js_home)
 {
     struct js_edge *edge = js_home->edge;
-    struct home_delivery_state *home = mem_alloc(sizeof(*home));
-    *home = (struct home_delivery_state){
+    struct group_delivery_state *home = mem_alloc(sizeof(*home));
+    *home = (struct group_delivery_state){
         .deliver = edge->deliver,
         .home = js_home,
         .streams = {.changed = home_on_stream_changed, .group = js_home->group},
@@ -660,7 +662,7 @@ enum err deliver_home_open(struct js_group_home *js_home)
 
 void deliver_home_close(struct js_group_home *js_home)
 {
-    struct home_delivery_state *home = js_home->deliver;
+    struct group_delivery_state *home = js_home->deliver;
     struct js_edge *edge = js_home->edge;
     node_watch_remove(edge->node_edge, &home->streams);
     node_watch_remove(edge->node_edge, &home->consumers);
@@ -686,7 +688,7 @@ void deliver_home_close(struct js_group_home *js_home)
 
 void deliver_open(struct js_edge *edge)
 {
-    struct edge_delivery_state *deliver = mem_alloc(sizeof(*deliver));
+    struct thread_delivery_state *deliver = mem_alloc(sizeof(*deliver));
     edge->deliver = deliver;
     deliver->edge = edge;
     deliver->lanes = node_lanes(edge->node_edge);
@@ -706,7 +708,7 @@ void deliver_open(struct js_edge *edge)
 
 void deliver_close(struct js_edge *edge)
 {
-    struct edge_delivery_state *deliver = edge->deliver;
+    struct thread_delivery_state *deliver = edge->deliver;
     ack_orders_close(deliver);
     barriers_close(deliver);
     client_pulls_close(deliver);

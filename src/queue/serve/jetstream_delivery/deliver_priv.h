@@ -65,7 +65,7 @@ enum pull_end_reason {
 };
 
 /* The delivery state of one edge thread. */
-struct edge_delivery_state {
+struct thread_delivery_state {
     struct js_edge *edge;
     struct lanes *lanes;
     struct lanes_handler handler;
@@ -110,8 +110,8 @@ struct edge_delivery_state {
 
 /* A series of numbered linearizable reads. Each read serves all dispatchers that requested one
  * before it began. */
-struct read_fence {
-    struct edge_delivery_state *deliver;
+struct linearizable_read_fence {
+    struct thread_delivery_state *deliver;
     raft_group_id group;
     struct node_reading reading;
     struct list waiting; /* dispatchers that wait for a read */
@@ -121,8 +121,8 @@ struct read_fence {
 };
 
 /* The delivery state of one data group on its home edge. It owns the watchers and dispatchers. */
-struct home_delivery_state {
-    struct edge_delivery_state *deliver;
+struct group_delivery_state {
+    struct thread_delivery_state *deliver;
     struct js_group_home *home;
     struct map watchers;    /* keyed by stream ID */
     struct map dispatchers; /* keyed by stream ID and consumer name */
@@ -134,15 +134,15 @@ struct home_delivery_state {
     struct loop_timer scan_retry;
     bool must_load; /* some consumers may have no dispatcher yet */
     /* reads of the data group, which make all acknowledged writes visible */
-    struct read_fence data_fence;
+    struct linearizable_read_fence data_fence;
     /* reads of Raft group 1, which confirm that this edge is still the home */
-    struct read_fence meta_fence;
+    struct linearizable_read_fence meta_fence;
 };
 
 /* Wakes the dispatchers of one stream when it changes. It is freed with its last dispatcher. */
 struct stream_watcher {
     struct map_node by_id;
-    struct home_delivery_state *home;
+    struct group_delivery_state *home;
     uint64_t id;
     struct list dispatchers;
     struct list in_changed;
@@ -254,7 +254,7 @@ struct consumer_dispatcher {
     uint8_t name[];
 };
 
-static inline struct edge_delivery_state *
+static inline struct thread_delivery_state *
 dispatcher_delivery_state(const struct consumer_dispatcher *dispatcher)
 {
     return dispatcher->watcher->home->deliver;
@@ -312,10 +312,10 @@ struct consumer_dispatcher *dispatcher_find_by_ref(struct js_edge *edge,
                                                    const struct consumer_ref *ref);
 /* Returns the consumer's dispatcher, creating and waking it if necessary. The dispatcher's next
  * step checks whether the consumer really exists. */
-struct consumer_dispatcher *dispatcher_find_or_add(struct home_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_or_add(struct group_delivery_state *home,
                                                    uint64_t stream, struct bytes name);
 /* Returns the dispatcher of a push consumer of `stream` that delivers to `subject`, or NULL. */
-struct consumer_dispatcher *dispatcher_find_by_subject(const struct home_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_by_subject(const struct group_delivery_state *home,
                                                        uint64_t stream, struct bytes subject);
 void dispatcher_free(struct consumer_dispatcher *dispatcher);
 void dispatcher_wake(struct consumer_dispatcher *dispatcher);
@@ -342,14 +342,14 @@ uint64_t dispatcher_update_gap(struct consumer_dispatcher *dispatcher,
                                const struct consumer_snapshot *snapshot);
 
 /* Returns the number that the fence's next read will have. */
-static inline uint64_t fence_next_read(const struct read_fence *fence)
+static inline uint64_t fence_next_read_number(const struct linearizable_read_fence *fence)
 {
     return fence->begun + 1;
 }
 
 /* True if read `number` of the fence, or a later read, has succeeded. Otherwise returns false, and
  * the dispatcher is woken when it should check again. */
-bool fence_has_passed(struct read_fence *fence, uint64_t number,
+bool fence_has_passed(struct linearizable_read_fence *fence, uint64_t number,
                       struct consumer_dispatcher *dispatcher);
 
 /* ---- deliver_dispatcher.c -------------------------------------------------------------------- */
@@ -408,7 +408,7 @@ void round_end(struct consumer_dispatcher *dispatcher);
 /* Acquires a slot for reading payloads; release it with release_read_slot. Returns false if no slot
  * is free, and the dispatcher is woken later. */
 bool acquire_read_slot(struct consumer_dispatcher *dispatcher);
-void release_read_slot(struct edge_delivery_state *deliver);
+void release_read_slot(struct thread_delivery_state *deliver);
 
 /* ---- pull requests (home edge: deliver_pull.c; client's edge: deliver_client_pull.c) --------- */
 
@@ -446,7 +446,7 @@ bool pull_remainder_subtract(struct pull_remainder *remaining, const struct js_m
 struct waiting_pull {
     struct map_node by_id;
     struct list link; /* in a list of its dispatcher, or in deliver->ended */
-    struct edge_delivery_state *deliver;
+    struct thread_delivery_state *deliver;
     struct consumer_dispatcher *dispatcher; /* NULL once the pull has ended */
     struct lanes_address from;
     uint64_t id;
@@ -463,12 +463,12 @@ struct waiting_pull {
     uint64_t limit;
 };
 
-void pulls_open(struct edge_delivery_state *deliver);
-void pulls_close(struct edge_delivery_state *deliver);
+void pulls_open(struct thread_delivery_state *deliver);
+void pulls_close(struct thread_delivery_state *deliver);
 /* Starts a LANES_PULL frame in deliver->frame. */
-struct writer pull_frame_begin(struct edge_delivery_state *deliver, enum pull_frame_kind kind,
+struct writer pull_frame_begin(struct thread_delivery_state *deliver, enum pull_frame_kind kind,
                                uint64_t id);
-ERR_CHECKED enum err pull_frame_send(struct edge_delivery_state *deliver, struct lanes_address to,
+ERR_CHECKED enum err pull_frame_send(struct thread_delivery_state *deliver, struct lanes_address to,
                                      const struct writer *frame);
 /* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
 void pulls_admit(struct consumer_dispatcher *dispatcher);
@@ -481,14 +481,14 @@ enum send_result pull_send_message(struct waiting_pull *pull, const struct js_ms
  * pull's remaining bytes. */
 void pull_leave_round(struct waiting_pull *pull, bool is_too_small);
 
-void client_pulls_close(struct edge_delivery_state *deliver);
-void client_pull_on_frame(struct edge_delivery_state *deliver, struct lanes_address from,
+void client_pulls_close(struct thread_delivery_state *deliver);
+void client_pull_on_frame(struct thread_delivery_state *deliver, struct lanes_address from,
                           enum pull_frame_kind kind, uint64_t id, struct reader *r);
 /* Resends the pull requests that were sent to `node`, after the lane to it was lost. */
-void client_pulls_on_lane_lost(struct edge_delivery_state *deliver, raft_node_id node);
+void client_pulls_on_lane_lost(struct thread_delivery_state *deliver, raft_node_id node);
 /* Writes the headers of an idle heartbeat into deliver->headers. The caller terminates the header
  * block. */
-struct writer heartbeat_headers_begin(struct edge_delivery_state *deliver,
+struct writer heartbeat_headers_begin(struct thread_delivery_state *deliver,
                                       struct consumer_position sent_position);
 
 /* ---- deliver_push.c -------------------------------------------------------------------------- */
@@ -504,12 +504,12 @@ enum send_result push_send_message(struct consumer_dispatcher *dispatcher,
 
 /* ---- deliver_barrier.c ----------------------------------------------------------------------- */
 
-void barriers_open(struct edge_delivery_state *deliver);
-void barriers_close(struct edge_delivery_state *deliver);
+void barriers_open(struct thread_delivery_state *deliver);
+void barriers_close(struct thread_delivery_state *deliver);
 /* Handle the frames PULL_BARRIER and PULL_BARRIER_PASSED. */
-void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_address from, uint64_t id,
-                        struct reader *r);
-void barrier_on_passed(struct edge_delivery_state *deliver, raft_node_id from, uint64_t id);
+void barrier_on_request(struct thread_delivery_state *deliver, struct lanes_address from,
+                        uint64_t id, struct reader *r);
+void barrier_on_passed(struct thread_delivery_state *deliver, raft_node_id from, uint64_t id);
 /* Call at the start of a step, before the dispatcher reads the tables. */
 void barriers_await_read(struct consumer_dispatcher *dispatcher);
 /* Passes the barriers whose deliveries have arrived. Call it after the dispatcher has read the
@@ -532,7 +532,7 @@ void ack_order_on_completed(struct message_ack_queue *order);
 bool is_retryable_term(const struct js_request *request);
 /* Responds that the consumer does not exist or expects no acks, which ends such repetitions. */
 void reject_ack(const struct js_request *request);
-void ack_orders_close(struct edge_delivery_state *deliver);
+void ack_orders_close(struct thread_delivery_state *deliver);
 
 /* ---- deliver_ack.c --------------------------------------------------------------------------- */
 

@@ -17,7 +17,7 @@ bool pull_remainder_subtract(struct pull_remainder *remaining, const struct js_m
            ((remaining->flags & PULL_HAS_BYTES) != 0 && remaining->bytes == 0);
 }
 
-struct writer pull_frame_begin(struct edge_delivery_state *deliver, enum pull_frame_kind kind,
+struct writer pull_frame_begin(struct thread_delivery_state *deliver, enum pull_frame_kind kind,
                                uint64_t id)
 {
     buf_recycle(&deliver->frame, DELIVER_SCRATCH_KEEP);
@@ -27,7 +27,7 @@ struct writer pull_frame_begin(struct edge_delivery_state *deliver, enum pull_fr
     return w;
 }
 
-enum err pull_frame_send(struct edge_delivery_state *deliver, struct lanes_address to,
+enum err pull_frame_send(struct thread_delivery_state *deliver, struct lanes_address to,
                          const struct writer *frame)
 {
     if (frame->err != ERR_OK) {
@@ -56,7 +56,7 @@ static bool pull_send_end(struct waiting_pull *pull)
 
 static void pull_finish(struct waiting_pull *pull, enum pull_end_reason why, uint64_t limit)
 {
-    struct edge_delivery_state *deliver = pull->deliver;
+    struct thread_delivery_state *deliver = pull->deliver;
     struct consumer_dispatcher *dispatcher = pull->dispatcher;
     CHECK(!pull->in_round);
     loop_timer_cancel(deliver->edge->loop, &pull->timer);
@@ -238,7 +238,7 @@ static bool pull_has_id(const struct map_node *node, const void *key)
            pull->from.edge == wanted->from.edge;
 }
 
-static void pull_on_request_frame(struct edge_delivery_state *deliver, struct lanes_address from,
+static void pull_on_request_frame(struct thread_delivery_state *deliver, struct lanes_address from,
                                   uint64_t id, struct reader *r)
 {
     raft_group_id group = (raft_group_id)read_varint(r);
@@ -270,7 +270,7 @@ static void pull_on_request_frame(struct edge_delivery_state *deliver, struct la
         return;
     }
     pull->dispatcher = dispatcher_find_or_add(home->deliver, stream, name);
-    pull->fence = fence_next_read(&home->deliver->data_fence);
+    pull->fence = fence_next_read_number(&home->deliver->data_fence);
     list_push_back(&pull->dispatcher->arrived, &pull->link);
     dispatcher_wake(pull->dispatcher);
 }
@@ -278,8 +278,8 @@ static void pull_on_request_frame(struct edge_delivery_state *deliver, struct la
 static void pulls_on_frame(struct lanes_handler *handler, struct lanes_address from,
                            struct bytes body)
 {
-    struct edge_delivery_state *deliver =
-        CONTAINER_OF(handler, struct edge_delivery_state, handler);
+    struct thread_delivery_state *deliver =
+        CONTAINER_OF(handler, struct thread_delivery_state, handler);
     struct reader r = reader_of(body);
     enum pull_frame_kind kind = read_u8(&r);
     uint64_t id = read_u64(&r);
@@ -302,8 +302,8 @@ static void pulls_on_frame(struct lanes_handler *handler, struct lanes_address f
 
 static void pulls_on_lane_writable(struct lanes_handler *handler, raft_node_id node)
 {
-    struct edge_delivery_state *deliver =
-        CONTAINER_OF(handler, struct edge_delivery_state, handler);
+    struct thread_delivery_state *deliver =
+        CONTAINER_OF(handler, struct thread_delivery_state, handler);
     LIST_FOREACH_ENTRY_SAFE (struct waiting_pull, pull, &deliver->ended, link) {
         if (pull->from.node == node && pull_send_end(pull)) {
             pull_free(pull);
@@ -314,8 +314,8 @@ static void pulls_on_lane_writable(struct lanes_handler *handler, raft_node_id n
 
 static void pulls_on_lane_lost(struct lanes_handler *handler, raft_node_id node)
 {
-    struct edge_delivery_state *deliver =
-        CONTAINER_OF(handler, struct edge_delivery_state, handler);
+    struct thread_delivery_state *deliver =
+        CONTAINER_OF(handler, struct thread_delivery_state, handler);
     for (struct map_node *at = map_next(&deliver->pulls, NULL), *next = NULL; at != NULL;
          at = next) {
         struct waiting_pull *pull = CONTAINER_OF(at, struct waiting_pull, by_id);
@@ -327,14 +327,14 @@ static void pulls_on_lane_lost(struct lanes_handler *handler, raft_node_id node)
     client_pulls_on_lane_lost(deliver, node);
 }
 
-void pulls_open(struct edge_delivery_state *deliver)
+void pulls_open(struct thread_delivery_state *deliver)
 {
     deliver->handler = (struct lanes_handler){
         .message = pulls_on_frame, .writable = pulls_on_lane_writable, .lost = pulls_on_lane_lost};
     lanes_set_handler(deliver->lanes, LANES_PULL, &deliver->handler);
 }
 
-void pulls_close(struct edge_delivery_state *deliver)
+void pulls_close(struct thread_delivery_state *deliver)
 {
     lanes_set_handler(deliver->lanes, LANES_PULL, NULL);
     LIST_FOREACH_SAFE (link, after, &deliver->ended) {

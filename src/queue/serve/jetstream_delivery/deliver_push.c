@@ -38,7 +38,7 @@ static void push_on_heartbeat_timer(struct loop_timer *timer)
 {
     struct push_consumer *push = CONTAINER_OF(timer, struct push_consumer, heartbeat_timer);
     struct consumer_dispatcher *dispatcher = push->dispatcher;
-    struct edge_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
+    struct thread_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
     struct loop *loop = deliver->edge->loop;
     if (loop_now(loop) >= clk_after(push->sent_at, dispatcher->settings.heartbeat_ns)) {
         char subject[ACK_SUBJECT_MAX];

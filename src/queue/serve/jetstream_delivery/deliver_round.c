@@ -62,7 +62,7 @@ struct delivery_round {
     struct round_message messages[];
 };
 
-struct round_op_note {
+struct delivery_op_context {
     uint64_t number;
     struct consumer_ref ref;
 };
@@ -71,7 +71,7 @@ struct round_op_note {
 
 bool acquire_read_slot(struct consumer_dispatcher *dispatcher)
 {
-    struct edge_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
+    struct thread_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
     if (deliver->readers >= READERS_MAX) {
         dispatcher_join_wait_list(dispatcher, &deliver->read_slot_waiters);
         return false;
@@ -81,7 +81,7 @@ bool acquire_read_slot(struct consumer_dispatcher *dispatcher)
 }
 
 /* A woken waiter may not use its slot, so the last reader wakes all waiters. */
-void release_read_slot(struct edge_delivery_state *deliver)
+void release_read_slot(struct thread_delivery_state *deliver)
 {
     if (--deliver->readers == 0) {
         dispatchers_wake_all(&deliver->read_slot_waiters);
@@ -95,7 +95,7 @@ void release_read_slot(struct edge_delivery_state *deliver)
 
 static struct delivery_round *round_new(struct consumer_dispatcher *dispatcher, uint32_t capacity)
 {
-    struct edge_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
+    struct thread_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
     struct delivery_round *round = mem_alloc(sizeof(*round) + capacity * sizeof(*round->messages));
     round->dispatcher = dispatcher;
     round->number = ++deliver->next_round;
@@ -182,7 +182,7 @@ static void publish_max_deliver_advisory(struct js_edge *edge, const struct cons
 
 static void round_on_delivery_applied(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
-    const struct round_op_note *note = (const void *)outcome->note.data;
+    const struct delivery_op_context *note = (const void *)outcome->note.data;
     struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(edge, &note->ref);
     struct delivery_round *round =
         dispatcher != NULL && dispatcher->round != NULL && dispatcher->round->number == note->number
@@ -258,7 +258,8 @@ static struct round_recipient *round_add_recipient(struct delivery_round *round,
 static bool round_propose_delivery(struct delivery_round *round, struct waiting_pull *pull,
                                    struct consumer_op op)
 {
-    const struct round_op_note note = {round->number, dispatcher_consumer_ref(round->dispatcher)};
+    const struct delivery_op_context note = {round->number,
+                                             dispatcher_consumer_ref(round->dispatcher)};
     op.kind = CONSUMER_OP_DELIVER;
     op.gap = round->dispatcher->gap;
     if (propose_consumer_op(dispatcher_edge(round->dispatcher), &note.ref, op,
@@ -493,7 +494,7 @@ enum err round_begin(struct consumer_dispatcher *dispatcher,
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static struct bytes add_msg_size_header(struct edge_delivery_state *deliver,
+static struct bytes add_msg_size_header(struct thread_delivery_state *deliver,
                                         const struct stream_message *message)
 {
     buf_recycle(&deliver->headers, DELIVER_SCRATCH_KEEP);

@@ -18,7 +18,7 @@
 #include "stream/stream.h"
 #include "web/web.h"
 
-struct edge_delivery_state;
+struct thread_delivery_state;
 struct jetstream;
 struct js_batch_entry;
 struct js_gauges;
@@ -153,7 +153,7 @@ struct js_edge {
         struct loop_timer expiry;
     } full;
 
-    struct edge_delivery_state *deliver;
+    struct thread_delivery_state *deliver;
     const char *domain; /* the JetStream domain, or NULL */
     const char *account;
     struct js_store_bytes store_max;

@@ -13,7 +13,7 @@
 #include "jetstream_runtime/js_request.h"
 #include "node/node.h"
 
-struct home_delivery_state;
+struct group_delivery_state;
 struct js_group;
 
 /* A group's state on its home edge. It handles requests only while `is_open` is set. */
@@ -22,7 +22,7 @@ struct js_group_home {
     raft_group_id group;
     /* State of the delivery module. deliver_home_open creates it when the home opens, before any
      * request is handled. deliver_home_close frees it before the home is freed. */
-    struct home_delivery_state *deliver;
+    struct group_delivery_state *deliver;
     /* The remaining fields are private. */
     struct js_group *group_state;
     bool is_open;
