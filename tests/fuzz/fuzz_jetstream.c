@@ -40,7 +40,7 @@ static struct {
     struct stream_batch batch;
     uint64_t index;
     struct js_stream stream; /* its id is 0 until it is made */
-    struct js_edge edge;
+    struct js_thread_state edge;
 } world;
 
 /* ---- the log --------------------------------------------------------------------------------- */

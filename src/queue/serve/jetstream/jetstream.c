@@ -24,7 +24,7 @@ enum {
 
 struct jetstream {
     uint32_t count;
-    struct js_edge *edges;
+    struct js_thread_state *edges;
     struct js_metrics *metrics;
     struct node *node;
     struct problem_source problems;
@@ -41,7 +41,7 @@ static const struct js_hooks JS_HOOKS = {
 
 static void open_js_edge(void *self)
 {
-    struct js_edge *edge = self;
+    struct js_thread_state *edge = self;
     edge->loop = node_edge_loop(edge->node_edge);
     edge->broker = broker_of(edge->node_edge);
     process_random(&edge->seed, sizeof(edge->seed));
@@ -61,7 +61,7 @@ static void open_js_edge(void *self)
 
 static void close_js_edge(void *self)
 {
-    struct js_edge *edge = self;
+    struct js_thread_state *edge = self;
     edge->closing = true;
     js_forward_close(edge);
     js_state_queries_close(edge);
@@ -116,7 +116,7 @@ struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg 
     jetstream->count = node_edge_count(node);
     jetstream->edges = mem_alloc_aligned(64, jetstream->count * sizeof(*jetstream->edges));
     for (uint32_t i = 0; i < jetstream->count; i++) {
-        struct js_edge *edge = &jetstream->edges[i];
+        struct js_thread_state *edge = &jetstream->edges[i];
         edge->frontend = jetstream;
         edge->hooks = &JS_HOOKS;
         edge->node = node;
@@ -143,7 +143,7 @@ void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
                             const struct jetstream_port_settings *port)
 {
     CHECK(node_edge_number(web->edge) < jetstream->count);
-    struct js_edge *edge = &jetstream->edges[node_edge_number(web->edge)];
+    struct js_thread_state *edge = &jetstream->edges[node_edge_number(web->edge)];
     edge->port = *port;
     js_web_mount(edge, web);
 }

@@ -67,7 +67,7 @@ enum {
 
 struct js_route_subscription {
     struct broker_sub sub;
-    struct js_edge *edge;
+    struct js_thread_state *edge;
     const struct js_route *route;
     struct bytes filter;
     struct bytes head; /* the part of `filter` before its first wildcard */
@@ -79,7 +79,7 @@ struct js_route_subscription {
 static struct js_request request_from_route(const struct js_route_subscription *route_sub,
                                             const struct js_msg *msg)
 {
-    struct js_edge *edge = route_sub->edge;
+    struct js_thread_state *edge = route_sub->edge;
     struct js_request request = {.edge = edge,
                                  .route = route_sub->route,
                                  .from = edge->self,
@@ -103,7 +103,7 @@ static struct js_request request_from_route(const struct js_route_subscription *
     return request;
 }
 
-bool js_request_from_msg(struct js_edge *edge, const struct js_msg *msg,
+bool js_request_from_msg(struct js_thread_state *edge, const struct js_msg *msg,
                          struct js_request *ret_request)
 {
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
@@ -170,7 +170,7 @@ static void make_route_filter(struct js_route_subscription *route_sub)
     route_sub->head = bytes_of(route_sub->text, strcspn(pattern, "%*>"));
 }
 
-void js_api_open(struct js_edge *edge)
+void js_api_open(struct js_thread_state *edge)
 {
     edge->route_subs = mem_alloc_array(JS_ROUTE_COUNT, sizeof(*edge->route_subs));
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
@@ -189,7 +189,7 @@ void js_api_open(struct js_edge *edge)
     }
 }
 
-void js_api_close(struct js_edge *edge)
+void js_api_close(struct js_thread_state *edge)
 {
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
         broker_unsubscribe(edge->broker, &edge->route_subs[i].sub);

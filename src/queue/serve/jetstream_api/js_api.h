@@ -4,12 +4,12 @@
 
 #include "jetstream_runtime/js_request.h"
 
-void js_api_open(struct js_edge *edge);
-void js_api_close(struct js_edge *edge);
+void js_api_open(struct js_thread_state *edge);
+void js_api_close(struct js_thread_state *edge);
 
 /* Builds a request from `msg`, using the route that matches its subject. Returns false if no route
  * matches. */
-bool js_request_from_msg(struct js_edge *edge, const struct js_msg *msg,
+bool js_request_from_msg(struct js_thread_state *edge, const struct js_msg *msg,
                          struct js_request *ret_request);
 
 /* Returns true, after sending an error response, if the client lacks a permission that the request

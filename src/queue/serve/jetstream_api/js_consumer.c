@@ -21,7 +21,7 @@ enum {
 
 /* ---- INFO ------------------------------------------------------------------------------------ */
 
-static void out_consumer_position(struct json_out *out, const struct js_group_home *home,
+static void out_consumer_position(struct json_out *out, const struct js_group_owner_state *home,
                                   const char *key, const struct consumer_position *position)
 {
     json_out_field_object(out, key);
@@ -49,7 +49,7 @@ static enum err out_oldest_waiting(struct json_out *out, const struct js_request
 }
 
 /* Writes "paused" and "pause_remaining", and returns true, if the consumer is paused. */
-static bool out_pause_state(struct json_out *out, const struct js_group_home *home,
+static bool out_pause_state(struct json_out *out, const struct js_group_owner_state *home,
                             const struct consumer *consumer)
 {
     const uint64_t left_ns = consumer_pause_left_ns(consumer, js_home_now_ms(home));

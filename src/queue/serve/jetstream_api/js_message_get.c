@@ -188,7 +188,7 @@ static enum err find_selected_message(struct table_txn *txn, const struct stream
 static void fetch_selected_message(const struct js_request *request,
                                    const struct message_selector *selector)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     struct bytes filter = selector->next_of.len > 0 ? selector->next_of : selector->last_of;
     struct stream stream;
     struct stream_msg_meta item;
@@ -284,7 +284,7 @@ void js_on_direct_get(const struct js_request *request)
     }
 }
 
-void js_message_gets_close(struct js_edge *edge)
+void js_message_gets_close(struct js_thread_state *edge)
 {
     LIST_FOREACH_ENTRY_SAFE (struct pending_message_get, get, &edge->gets, link) {
         js_reject_err(get->suspended->request, ERR_STOPPING);

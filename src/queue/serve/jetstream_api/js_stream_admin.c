@@ -92,7 +92,7 @@ static void on_stream_updated(const struct js_request *request, const struct str
 static bool reject_excess_replicas(const struct js_request *request,
                                    const struct stream_config *config, bool is_update)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     enum err err = js_directory_read_cluster(edge, request->txn);
     uint32_t members = edge->directory.members;
     if (err != ERR_OK) {
@@ -140,7 +140,7 @@ static bool reject_unsupported_origins(const struct js_request *request,
 static void place_and_create_stream(const struct js_request *request,
                                     const struct stream_config *config)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     struct stream_dir_entry old = {.group = 0};
     enum err err = stream_directory_get(request->txn, config->name, &old);
     raft_group_id group = old.group;
@@ -252,7 +252,7 @@ static void remove_directory_entry(const struct js_request *request,
 
 static void on_stream_deleting(const struct js_request *request, const struct stream_result *result)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     struct js_request next = *request;
     struct stream_dir_entry entry;
     if (!stream_dir_entry_decode(result->more, &entry)) {
@@ -366,7 +366,7 @@ void js_on_message_delete(const struct js_request *request)
 
 /* Returns the next reachable voter after this node in ID order, wrapping around, or 0 if there is
  * none. */
-static raft_node_id choose_next_leader(const struct js_edge *edge, const struct group *row)
+static raft_node_id choose_next_leader(const struct js_thread_state *edge, const struct group *row)
 {
     raft_node_id best = 0;
     for (uint32_t i = 0; i < row->replica_count; i++) {
@@ -383,7 +383,7 @@ static raft_node_id choose_next_leader(const struct js_edge *edge, const struct 
 
 void js_on_leader_step_down(const struct js_request *request)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     const struct group *row = &request->stream->group_state->row;
     const struct group_wish preference = {.group = row->id,
                                           .leader = choose_next_leader(edge, row)};

@@ -38,7 +38,7 @@ static void out_stream_state(struct json_out *out, const struct js_stream_state 
     json_out_field_u64(out, "consumer_count", state->consumers);
 }
 
-static void out_stream_config_and_cluster(struct json_out *out, struct js_edge *edge,
+static void out_stream_config_and_cluster(struct json_out *out, struct js_thread_state *edge,
                                           const struct stream_dir_entry *entry)
 {
     js_out_stream_config(out, &entry->config);

@@ -41,6 +41,6 @@ void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
 /* Defined in js_message_get.c: */
 void js_on_message_get(const struct js_request *request);
 void js_on_direct_get(const struct js_request *request);
-void js_message_gets_close(struct js_edge *edge);
+void js_message_gets_close(struct js_thread_state *edge);
 
 #endif

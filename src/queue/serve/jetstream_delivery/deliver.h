@@ -13,17 +13,17 @@
 
 /* Create and free an edge thread's delivery state, together with the JetStream frontend. Close it
  * after the batches and the homes. */
-void deliver_open(struct js_edge *edge);
-void deliver_close(struct js_edge *edge);
+void deliver_open(struct js_thread_state *edge);
+void deliver_close(struct js_thread_state *edge);
 
 /* Starts deliveries for the group that this edge thread has become the home of. Returns ERR_FULL if
  * the edge cannot add more table watches. */
-ERR_CHECKED enum err deliver_home_open(struct js_group_home *home);
+ERR_CHECKED enum err deliver_home_open(struct js_group_owner_state *home);
 /* Stops deliveries for the home's group. Must not be called inside a read of the tables. */
-void deliver_home_close(struct js_group_home *home);
+void deliver_home_close(struct js_group_owner_state *home);
 /* Call when the result of js_home_locate may have changed for some group, so that pull requests
  * follow the move. */
-void deliver_homes_changed(struct js_edge *edge);
+void deliver_homes_changed(struct js_thread_state *edge);
 
 /* Request handlers. CONSUMER.MSG.NEXT and $JS.ACK run on the client's edge thread; $JS.FC (flow
  * control) runs on the stream's home edge. */
@@ -32,7 +32,8 @@ void deliver_on_ack(const struct js_request *request);
 void deliver_on_flow_control(const struct js_request *request);
 /* Handles a home edge's response to an acknowledgement that this edge has forwarded. Returns false
  * if `to` is not the reply subject of such an acknowledgement. */
-bool deliver_on_ack_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
+bool deliver_on_ack_response(struct js_thread_state *edge, struct bytes to,
+                             const struct js_msg *msg);
 
 struct dead_letter_stream_names {
     char name[STREAM_NAME_MAX + sizeof("-dead")];
@@ -54,7 +55,7 @@ struct consumer_live_state {
     struct consumer_count_cache *tally;
 };
 
-struct consumer_live_state deliver_live_state(struct js_group_home *home,
+struct consumer_live_state deliver_live_state(struct js_group_owner_state *home,
                                               const struct consumer *consumer);
 
 /* ---- parsing client messages (pure functions) ------------------------------------------------ */

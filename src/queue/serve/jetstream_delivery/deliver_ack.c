@@ -123,7 +123,7 @@ bool ack_parse(const struct js_msg *msg, struct parsed_ack *ret_ack)
 
 /* ---- after the commit ------------------------------------------------------------------------ */
 
-static void ack_publish_advisory(struct js_edge *edge, const struct js_msg *msg,
+static void ack_publish_advisory(struct js_thread_state *edge, const struct js_msg *msg,
                                  const struct consumer_result *result)
 {
     struct parsed_ack ack;
@@ -146,7 +146,8 @@ struct no_reply_ack_context {
     uint8_t subject[];
 };
 
-static void ack_on_applied_no_reply(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void ack_on_applied_no_reply(struct js_thread_state *edge,
+                                    const struct js_op_outcome *outcome)
 {
     const struct no_reply_ack_context *note = (const void *)outcome->note.data;
     struct consumer_result result;
@@ -166,7 +167,7 @@ static bool ack_propose_no_reply(const struct js_request *request, const struct 
 {
     const struct bytes subject = request->msg.subject;
     enum err err = write_consumer_op(request->edge, ref, op);
-    struct no_reply_ack_context *note = js_op_end_alloc_note(
+    struct no_reply_ack_context *note = js_op_end_with_context(
         request->edge, err, ack_on_applied_no_reply, sizeof(*note) + subject.len, &err);
     if (note != NULL) {
         note->order = order;
@@ -179,7 +180,7 @@ static bool ack_propose_no_reply(const struct js_request *request, const struct 
  * policy, and the reply to a final NAK waits for the dead letter. */
 static void ack_reply_at_home(const struct js_request *request, uint64_t stream_id)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     if (request->msg.reply.len == 0) {
         return;
     }
@@ -224,7 +225,7 @@ struct proposed_ack {
     struct message_ack_queue *order;
 };
 
-static void ack_on_applied(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void ack_on_applied(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     const struct proposed_ack *note = (const void *)outcome->note.data;
     struct consumer_dispatcher *dispatcher =
@@ -259,7 +260,7 @@ static void ack_on_applied(struct js_edge *edge, const struct js_op_outcome *out
 bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
                  const struct consumer_ref *ref, struct message_ack_queue *order)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     const bool spares_terminated =
         ack->kind == CONSUMER_OP_ACK && node_level(edge->node) >= LEVEL_FOURTH;
     const struct consumer_op op = {.kind = spares_terminated ? CONSUMER_OP_ACK_LIVE : ack->kind,
@@ -274,7 +275,7 @@ bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
     /* The note is enlarged by the request's size, so that the retained request counts against the
      * queue's memory limit. */
     enum err err = write_consumer_op(edge, ref, op);
-    struct proposed_ack *note = js_op_end_alloc_note(
+    struct proposed_ack *note = js_op_end_with_context(
         edge, err, ack_on_applied, sizeof(*note) + js_request_size(request), &err);
     if (note == NULL) {
         js_respond_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});

@@ -178,7 +178,8 @@ void reject_ack(const struct js_request *request)
                    is_retryable_term(request) ? BYTES_LITERAL(FINAL_REJECTION) : (struct bytes){0});
 }
 
-bool deliver_on_ack_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
+bool deliver_on_ack_response(struct js_thread_state *edge, struct bytes to,
+                             const struct js_msg *msg)
 {
     const struct bytes prefix = BYTES_LITERAL(REPLY_PREFIX);
     if (!bytes_has_prefix(to, prefix)) {

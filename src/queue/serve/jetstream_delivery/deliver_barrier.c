@@ -44,7 +44,7 @@ static struct broker_paused_publishers *barrier_begin(struct broker_barrier_sour
 {
     struct thread_delivery_state *deliver =
         CONTAINER_OF(source, struct thread_delivery_state, source);
-    struct js_edge *edge = deliver->edge;
+    struct js_thread_state *edge = deliver->edge;
     const struct js_stream *stream = js_stream_by_id(edge, stream_id);
     struct lanes_address home;
     if (stream == NULL || request_table_count(&deliver->barriers) >= BARRIERS_MAX ||
@@ -124,7 +124,8 @@ static void home_barrier_pass(struct thread_delivery_state *deliver,
 void barrier_on_request(struct thread_delivery_state *deliver, struct lanes_address from,
                         uint64_t id, struct reader *r)
 {
-    const struct js_group_home *home = js_local_home(deliver->edge, (raft_group_id)read_varint(r));
+    const struct js_group_owner_state *home =
+        js_local_home(deliver->edge, (raft_group_id)read_varint(r));
     const uint64_t stream = read_varint(r);
     const struct bytes subject = read_blob(r, BROKER_SUBJECT_MAX);
     struct consumer_dispatcher *dispatcher =

@@ -205,7 +205,7 @@ static void client_pulls_resend_soon(struct thread_delivery_state *deliver)
 
 static void client_pull_send_or_end(struct client_pull *pull)
 {
-    struct js_edge *edge = pull->deliver->edge;
+    struct js_thread_state *edge = pull->deliver->edge;
     clk_ns now = loop_now(edge->loop);
     bool is_no_wait = (pull->remaining.flags & PULL_NO_WAIT) != 0 && pull->expires_at == CLK_NEVER;
     if (now >= pull->expires_at) {
@@ -252,7 +252,7 @@ void client_pulls_on_lane_lost(struct thread_delivery_state *deliver, raft_node_
     request_table_fail_peer(&deliver->sent, node, client_pull_on_home_lost);
 }
 
-void deliver_homes_changed(struct js_edge *edge)
+void deliver_homes_changed(struct js_thread_state *edge)
 {
     struct thread_delivery_state *deliver = edge->deliver;
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
@@ -344,7 +344,7 @@ static bool evict_parked_pulls(struct thread_delivery_state *deliver)
 
 /* ---- frames from the home edge --------------------------------------------------------------- */
 
-static void return_by_ack_subject(struct js_edge *edge, struct bytes ack_subject)
+static void return_by_ack_subject(struct js_thread_state *edge, struct bytes ack_subject)
 {
     struct parsed_ack ack;
     const struct js_stream *stream = ack_parse(&(struct js_msg){.subject = ack_subject}, &ack)
@@ -563,7 +563,7 @@ static void handle_pull_request(const struct js_request *request)
  * back. */
 void deliver_on_pull(const struct js_request *request)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     const struct js_stream *stream =
         edge->deliver->naks_in_flight > 0 ? js_stream_by_name(edge, request->stream_name) : NULL;
     if (stream != NULL) {

@@ -101,7 +101,8 @@ static void dead_letter_handle_failure(const struct dead_letter *letter, bool is
     }
 }
 
-static void dead_letter_free(struct js_edge *edge, struct dead_letter *letter, bool has_failed)
+static void dead_letter_free(struct js_thread_state *edge, struct dead_letter *letter,
+                             bool has_failed)
 {
     struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(edge, &letter->ref);
     struct dead_letter_queue *queue = dispatcher != NULL ? dispatcher->dead_letters : NULL;
@@ -122,7 +123,8 @@ static void dead_letter_free(struct js_edge *edge, struct dead_letter *letter, b
     mem_free(letter);
 }
 
-static void dead_letter_publish_advisories(struct js_edge *edge, const struct dead_letter *letter)
+static void dead_letter_publish_advisories(struct js_thread_state *edge,
+                                           const struct dead_letter *letter)
 {
     const struct js_stream *stream = js_stream_by_id(edge, letter->ref.stream);
     metric_add(&edge->counts.dead_letters, 1);
@@ -147,7 +149,8 @@ static struct dead_letter *dead_letter_from_outcome(const struct js_op_outcome *
     return *(struct dead_letter *const *)(const void *)outcome->note.data;
 }
 
-static void dead_letter_on_applied(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void dead_letter_on_applied(struct js_thread_state *edge,
+                                   const struct js_op_outcome *outcome)
 {
     struct dead_letter *letter = dead_letter_from_outcome(outcome);
     struct consumer_result result = {0};
@@ -162,7 +165,7 @@ static void dead_letter_on_applied(struct js_edge *edge, const struct js_op_outc
     dead_letter_free(edge, letter, !is_over);
 }
 
-static enum err dead_letter_propose(struct js_edge *edge, struct dead_letter *dead_letter,
+static enum err dead_letter_propose(struct js_thread_state *edge, struct dead_letter *dead_letter,
                                     struct consumer_dead_letter content)
 {
     const struct consumer_op op = {
@@ -171,7 +174,7 @@ static enum err dead_letter_propose(struct js_edge *edge, struct dead_letter *de
                                bytes_of(&dead_letter, sizeof(struct dead_letter *)));
 }
 
-static void dead_letter_on_copied(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void dead_letter_on_copied(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     struct dead_letter *letter = dead_letter_from_outcome(outcome);
     if (outcome->err != ERR_OK || outcome->result->error != 0 ||
@@ -195,7 +198,7 @@ struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
 
 /* Returns the dead-letter stream of stream `id`. Returns NULL if stream `id` is gone, or if the
  * dead-letter stream was deleted and is being recreated. */
-static const struct js_stream *find_dead_letter_stream(struct js_edge *edge, uint64_t id)
+static const struct js_stream *find_dead_letter_stream(struct js_thread_state *edge, uint64_t id)
 {
     const struct js_stream *stream = js_stream_by_id(edge, id);
     if (stream == NULL) {
@@ -256,7 +259,7 @@ static enum err write_dead_letter(struct dead_letter_queue *queue, struct dead_l
                                   const struct stream_message *message)
 {
     struct consumer_dispatcher *dispatcher = queue->dispatcher;
-    struct js_edge *edge = dispatcher_edge(dispatcher);
+    struct js_thread_state *edge = dispatcher_edge(dispatcher);
     char subject[ACK_SUBJECT_MAX];
     char id[4 * (TEXT_U64_MAX + 1) + 8];
     const struct js_stream *dead = NULL;
@@ -326,7 +329,7 @@ static bool dead_letters_read_payload(struct dead_letter_queue *queue,
 void dead_letters_write_queued(struct consumer_dispatcher *dispatcher)
 {
     struct dead_letter_queue *queue = dispatcher->dead_letters;
-    struct js_edge *edge = dispatcher_edge(dispatcher);
+    struct js_thread_state *edge = dispatcher_edge(dispatcher);
     if (queue == NULL) {
         return;
     }

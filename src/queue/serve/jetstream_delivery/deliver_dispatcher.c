@@ -148,7 +148,7 @@ static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
     return ERR_OK;
 }
 
-struct consumer_live_state deliver_live_state(struct js_group_home *home,
+struct consumer_live_state deliver_live_state(struct js_group_owner_state *home,
                                               const struct consumer *consumer)
 {
     struct consumer_dispatcher *dispatcher =
@@ -172,7 +172,8 @@ static bool dispatcher_has_recipients(const struct consumer_dispatcher *dispatch
     return dispatcher->push != NULL ? dispatcher->push->is_bound : !list_empty(&dispatcher->pulls);
 }
 
-static void on_inactive_consumer_deleted(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void on_inactive_consumer_deleted(struct js_thread_state *edge,
+                                         const struct js_op_outcome *outcome)
 {
     const struct consumer_ref *ref = (const void *)outcome->note.data;
     const struct js_stream *stream = js_stream_by_id(edge, ref->stream);

@@ -34,7 +34,7 @@ struct consumer_ref dispatcher_consumer_ref(const struct consumer_dispatcher *di
     return ref;
 }
 
-enum err write_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
+enum err write_consumer_op(struct js_thread_state *edge, const struct consumer_ref *ref,
                            struct consumer_op op)
 {
     op.name = bytes_of(ref->name, ref->name_len);
@@ -42,13 +42,13 @@ enum err write_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
     return consumer_write_batch_op(js_op_begin(edge, ref->group), ref->stream, &op);
 }
 
-enum err propose_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
+enum err propose_consumer_op(struct js_thread_state *edge, const struct consumer_ref *ref,
                              struct consumer_op op, js_op_done_fn *done, struct bytes note)
 {
     return js_op_end(edge, write_consumer_op(edge, ref, op), done, note);
 }
 
-void propose_without_callback(struct js_edge *edge, const struct consumer_ref *ref,
+void propose_without_callback(struct js_thread_state *edge, const struct consumer_ref *ref,
                               struct consumer_op op)
 {
     enum err err = propose_consumer_op(edge, ref, op, NULL, (struct bytes){0});
@@ -442,10 +442,10 @@ static struct consumer_dispatcher *dispatcher_find(const struct group_delivery_s
     return node == NULL ? NULL : CONTAINER_OF(node, struct consumer_dispatcher, by_name);
 }
 
-struct consumer_dispatcher *dispatcher_find_by_ref(struct js_edge *edge,
+struct consumer_dispatcher *dispatcher_find_by_ref(struct js_thread_state *edge,
                                                    const struct consumer_ref *ref)
 {
-    const struct js_group_home *home = js_local_home(edge, ref->group);
+    const struct js_group_owner_state *home = js_local_home(edge, ref->group);
     const struct dispatcher_key key = {ref->stream, bytes_of(ref->name, ref->name_len)};
     return home == NULL || home->deliver == NULL ? NULL : dispatcher_find(home->deliver, &key);
 }
@@ -633,9 +633,9 @@ static void home_on_node_event(struct node_listener *listener, enum node_event e
     }
 }
 
-enum err deliver_home_open(struct js_group_home *js_home)
+enum err deliver_home_open(struct js_group_owner_state *js_home)
 {
-    struct js_edge *edge = js_home->edge;
+    struct js_thread_state *edge = js_home->edge;
     struct group_delivery_state *home = mem_alloc(sizeof(*home));
     *home = (struct group_delivery_state){
         .deliver = edge->deliver,
@@ -660,10 +660,10 @@ enum err deliver_home_open(struct js_group_home *js_home)
     return err;
 }
 
-void deliver_home_close(struct js_group_home *js_home)
+void deliver_home_close(struct js_group_owner_state *js_home)
 {
     struct group_delivery_state *home = js_home->deliver;
-    struct js_edge *edge = js_home->edge;
+    struct js_thread_state *edge = js_home->edge;
     node_watch_remove(edge->node_edge, &home->streams);
     node_watch_remove(edge->node_edge, &home->consumers);
     node_unlisten(edge->node_edge, &home->listener);
@@ -686,7 +686,7 @@ void deliver_home_close(struct js_group_home *js_home)
     js_home->deliver = NULL;
 }
 
-void deliver_open(struct js_edge *edge)
+void deliver_open(struct js_thread_state *edge)
 {
     struct thread_delivery_state *deliver = mem_alloc(sizeof(*deliver));
     edge->deliver = deliver;
@@ -706,7 +706,7 @@ void deliver_open(struct js_edge *edge)
     barriers_open(deliver);
 }
 
-void deliver_close(struct js_edge *edge)
+void deliver_close(struct js_thread_state *edge)
 {
     struct thread_delivery_state *deliver = edge->deliver;
     ack_orders_close(deliver);

@@ -66,7 +66,7 @@ enum pull_end_reason {
 
 /* The delivery state of one edge thread. */
 struct thread_delivery_state {
-    struct js_edge *edge;
+    struct js_thread_state *edge;
     struct lanes *lanes;
     struct lanes_handler handler;
     struct buf frame;   /* scratch buffer for a frame to send on a lane */
@@ -123,7 +123,7 @@ struct linearizable_read_fence {
 /* The delivery state of one data group on its home edge. It owns the watchers and dispatchers. */
 struct group_delivery_state {
     struct thread_delivery_state *deliver;
-    struct js_group_home *home;
+    struct js_group_owner_state *home;
     struct map watchers;    /* keyed by stream ID */
     struct map dispatchers; /* keyed by stream ID and consumer name */
     struct node_watch streams;
@@ -260,7 +260,7 @@ dispatcher_delivery_state(const struct consumer_dispatcher *dispatcher)
     return dispatcher->watcher->home->deliver;
 }
 
-static inline struct js_edge *dispatcher_edge(const struct consumer_dispatcher *dispatcher)
+static inline struct js_thread_state *dispatcher_edge(const struct consumer_dispatcher *dispatcher)
 {
     return dispatcher_delivery_state(dispatcher)->edge;
 }
@@ -290,16 +290,16 @@ struct consumer_ref consumer_ref_from_name(raft_group_id group, uint64_t stream,
 struct consumer_ref dispatcher_consumer_ref(const struct consumer_dispatcher *dispatcher);
 /* Starts an operation on the consumer, filling in op.name and op.id from `ref`. The caller must
  * call js_op_end next. */
-ERR_CHECKED enum err write_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
+ERR_CHECKED enum err write_consumer_op(struct js_thread_state *edge, const struct consumer_ref *ref,
                                        struct consumer_op op);
 /* Proposes an operation on the consumer by calling write_consumer_op and js_op_end. Returns the
  * errors of js_op_end. */
-ERR_CHECKED enum err propose_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
-                                         struct consumer_op op, js_op_done_fn *done,
-                                         struct bytes note);
+ERR_CHECKED enum err propose_consumer_op(struct js_thread_state *edge,
+                                         const struct consumer_ref *ref, struct consumer_op op,
+                                         js_op_done_fn *done, struct bytes note);
 /* Proposes an operation and ignores the outcome. Use it only if ack_wait or the next attempt makes
  * up for a lost operation. */
-void propose_without_callback(struct js_edge *edge, const struct consumer_ref *ref,
+void propose_without_callback(struct js_thread_state *edge, const struct consumer_ref *ref,
                               struct consumer_op op);
 /* Decodes the consumer's result from an operation's outcome. If the stream no longer exists,
  * returns ERR_OK with the verdict CONSUMER_NOT_FOUND. */
@@ -308,7 +308,7 @@ ERR_CHECKED enum err decode_consumer_result(const struct js_op_outcome *outcome,
 
 /* Returns the dispatcher (in-memory state) of a consumer, or NULL if it has none or this edge is
  * not its home. */
-struct consumer_dispatcher *dispatcher_find_by_ref(struct js_edge *edge,
+struct consumer_dispatcher *dispatcher_find_by_ref(struct js_thread_state *edge,
                                                    const struct consumer_ref *ref);
 /* Returns the consumer's dispatcher, creating and waking it if necessary. The dispatcher's next
  * step checks whether the consumer really exists. */

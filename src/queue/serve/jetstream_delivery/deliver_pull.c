@@ -264,7 +264,7 @@ static void pull_on_request_frame(struct thread_delivery_state *deliver, struct 
         .heartbeat_at = CLK_NEVER};
     list_init(&pull->link);
     map_insert(&deliver->pulls, &pull->by_id, hash_u64(id));
-    struct js_group_home *home = js_local_home(deliver->edge, group);
+    struct js_group_owner_state *home = js_local_home(deliver->edge, group);
     if (home == NULL || home->deliver == NULL) {
         pull_finish(pull, PULL_NOT_HOME, 0);
         return;

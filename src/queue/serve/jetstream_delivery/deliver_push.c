@@ -61,7 +61,7 @@ static void push_on_interest(struct broker_interest_watch *watch)
 {
     struct push_consumer *push = CONTAINER_OF(watch, struct push_consumer, watch);
     struct consumer_dispatcher *dispatcher = push->dispatcher;
-    struct js_edge *edge = dispatcher_edge(dispatcher);
+    struct js_thread_state *edge = dispatcher_edge(dispatcher);
     bool is_bound =
         broker_has_interest(edge->broker, bytes_of_str(push->subject), bytes_of_str(push->group));
     if (is_bound == push->is_bound) {
@@ -127,7 +127,7 @@ void push_free(struct consumer_dispatcher *dispatcher)
 uint64_t push_sendable_bytes(struct consumer_dispatcher *dispatcher)
 {
     struct push_consumer *push = dispatcher->push;
-    struct js_edge *edge = dispatcher_edge(dispatcher);
+    struct js_thread_state *edge = dispatcher_edge(dispatcher);
     uint64_t allowance = UINT64_MAX;
     if (broker_must_wait(edge->broker, &push->client)) {
         return 0;
@@ -163,7 +163,7 @@ static void push_request_flow_control(struct push_consumer *push)
 enum send_result push_send_message(struct consumer_dispatcher *dispatcher, const struct js_msg *msg)
 {
     struct push_consumer *push = dispatcher->push;
-    struct js_edge *edge = dispatcher_edge(dispatcher);
+    struct js_thread_state *edge = dispatcher_edge(dispatcher);
     if (push == NULL || !push->is_bound) {
         return SEND_REJECTED;
     }

@@ -116,7 +116,7 @@ static void round_end_payload_read(struct delivery_round *round)
     }
 }
 
-static void return_for_redelivery(struct js_edge *edge, const struct consumer_ref *ref,
+static void return_for_redelivery(struct js_thread_state *edge, const struct consumer_ref *ref,
                                   const struct consumer_delivery *delivery)
 {
     propose_without_callback(edge, ref,
@@ -166,7 +166,8 @@ static void round_record_byte_limit(struct delivery_round *round, struct round_r
     }
 }
 
-static void publish_max_deliver_advisory(struct js_edge *edge, const struct consumer_ref *ref,
+static void publish_max_deliver_advisory(struct js_thread_state *edge,
+                                         const struct consumer_ref *ref,
                                          const struct consumer_delivery *delivery)
 {
     const struct js_stream *stream = js_stream_by_id(edge, ref->stream);
@@ -180,7 +181,8 @@ static void publish_max_deliver_advisory(struct js_edge *edge, const struct cons
     }
 }
 
-static void round_on_delivery_applied(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void round_on_delivery_applied(struct js_thread_state *edge,
+                                      const struct js_op_outcome *outcome)
 {
     const struct delivery_op_context *note = (const void *)outcome->note.data;
     struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(edge, &note->ref);
@@ -511,7 +513,7 @@ static void round_record_sent(struct delivery_round *round, const struct round_m
                               uint64_t size)
 {
     struct consumer_dispatcher *dispatcher = round->dispatcher;
-    struct js_edge *edge = dispatcher_edge(dispatcher);
+    struct js_thread_state *edge = dispatcher_edge(dispatcher);
     metric_add(&edge->counts.delivered, 1);
     metric_add(&edge->counts.redelivered, outgoing->delivery.deliveries > 1);
     round->last_sent = outgoing->delivery.seq;

@@ -69,7 +69,7 @@ static void out_jsz_account(struct json_out *out, const struct js_state_query *q
 }
 
 /* Describes the meta group, unless the node is alone. */
-static void out_jsz_meta_cluster(struct json_out *out, const struct js_edge *edge,
+static void out_jsz_meta_cluster(struct json_out *out, const struct js_thread_state *edge,
                                  const struct node_status *status)
 {
     char *const *names = edge->directory.names;
@@ -90,7 +90,7 @@ static void respond_jsz(struct js_state_query *query)
 {
     struct jsz_request *jsz = CONTAINER_OF(query, struct jsz_request, query);
     const struct web_ask *request = &jsz->request;
-    struct js_edge *edge = query->edge;
+    struct js_thread_state *edge = query->edge;
     const struct js_stream_totals totals = js_state_query_totals(query);
     bool with_streams = web_flag(request, "streams") || web_flag(request, "consumers") ||
                         web_flag(request, "config");
@@ -136,7 +136,7 @@ static enum err read_members(void *edge, struct table_txn *txn)
 
 static void handle_jsz(const struct web_ask *request)
 {
-    struct js_edge *edge = CONTAINER_OF(request->frontend, struct js_edge, monitor);
+    struct js_thread_state *edge = CONTAINER_OF(request->frontend, struct js_thread_state, monitor);
     if (edge->directory.groups.count == 0) {
         /* The directory follows the members only while streams exist. */
         enum err err = node_peek(edge->node_edge, 0, read_members, edge);
@@ -161,7 +161,7 @@ static void handle_jsz(const struct web_ask *request)
     }
 }
 
-void js_monitor_mount(struct js_edge *edge, struct web *web, const char *server_id)
+void js_monitor_mount(struct js_thread_state *edge, struct web *web, const char *server_id)
 {
     static const struct web_route routes[] = {
         {"/jsz", WEB_GET, ACCESS_AGENT, WEB_READS, handle_jsz}};

@@ -179,7 +179,7 @@ void *js_web_call_new(const struct web_ask *request, size_t size)
 void js_web_call_send_request(struct js_web_api_call *call, const struct js_msg *msg,
                               js_web_call_fn *next)
 {
-    struct js_edge *edge = js_web_edge(&call->request);
+    struct js_thread_state *edge = js_web_edge(&call->request);
     if (edge->closing) {
         js_web_call_reject(call, ERR_STOPPING, bytes_of(NULL, 0));
         return;
@@ -211,7 +211,7 @@ void js_web_call_send_request(struct js_web_api_call *call, const struct js_msg 
  * credentials (it has users from a file) and the caller has no token. */
 static bool reject_if_closing_or_no_token(const struct web_ask *request)
 {
-    const struct js_edge *edge = js_web_edge(request);
+    const struct js_thread_state *edge = js_web_edge(request);
     const struct access_holder *who = web_caller(request->http);
     if (edge->closing) {
         web_refuse(request->frontend, request->http, ERR_STOPPING, NULL);
@@ -265,7 +265,7 @@ static void route_queue_request(const struct web_ask *request)
     }
 }
 
-void js_web_mount(struct js_edge *edge, struct web *web)
+void js_web_mount(struct js_thread_state *edge, struct web *web)
 {
     static const struct web_route routes[] = {
         {"/v1/flotilla/queues", WEB_GET, ACCESS_SUBJECT, WEB_ASKS, handle_queue_list},

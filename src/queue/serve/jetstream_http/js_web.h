@@ -17,9 +17,9 @@ enum {
     JS_WEB_SUBJECT_MAX = STREAM_NAME_MAX + 48
 };
 
-static inline struct js_edge *js_web_edge(const struct web_ask *request)
+static inline struct js_thread_state *js_web_edge(const struct web_ask *request)
 {
-    return CONTAINER_OF(request->frontend, struct js_edge, queues);
+    return CONTAINER_OF(request->frontend, struct js_thread_state, queues);
 }
 
 /* Builds the subject "$JS.API.VERB.STREAM" in `dest` and returns a view of it. `stream` must be a
@@ -82,7 +82,7 @@ void js_web_publish(const struct web_ask *request, struct bytes stream);
 void js_web_replay_dead_letters(const struct web_ask *request, struct bytes stream);
 void js_web_purge_stream(const struct web_ask *request, struct bytes stream);
 
-void js_monitor_mount(struct js_edge *edge, struct web *web, const char *server_id);
-void js_web_mount(struct js_edge *edge, struct web *web);
+void js_monitor_mount(struct js_thread_state *edge, struct web *web, const char *server_id);
+void js_web_mount(struct js_thread_state *edge, struct web *web);
 
 #endif

@@ -21,7 +21,7 @@ struct advisory_builder {
     struct json_out out;
 };
 
-static void advisory_begin(struct js_edge *edge, struct advisory_builder *a)
+static void advisory_begin(struct js_thread_state *edge, struct advisory_builder *a)
 {
     static const char LETTERS[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     char id[ADVISORY_ID_LEN];
@@ -42,7 +42,7 @@ static void advisory_begin(struct js_edge *edge, struct advisory_builder *a)
     }
 }
 
-static void advisory_finish_and_publish(struct js_edge *edge, struct advisory_builder *a)
+static void advisory_finish_and_publish(struct js_thread_state *edge, struct advisory_builder *a)
 {
     char subject[ADVISORY_SUBJECT_MAX];
     (void)snprintf(subject, sizeof(subject), "$JS.EVENT.%s.%.*s%s%.*s", a->subject,
@@ -57,8 +57,8 @@ static void advisory_finish_and_publish(struct js_edge *edge, struct advisory_bu
     buf_done(&a->body);
 }
 
-void advisory_publish_action(struct js_edge *edge, enum advisory_action action, struct bytes stream,
-                             struct bytes consumer)
+void advisory_publish_action(struct js_thread_state *edge, enum advisory_action action,
+                             struct bytes stream, struct bytes consumer)
 {
     static const struct {
         const char *word, *of_stream, *of_consumer;
@@ -78,8 +78,8 @@ void advisory_publish_action(struct js_edge *edge, enum advisory_action action, 
     advisory_finish_and_publish(edge, &a);
 }
 
-void advisory_publish_pause(struct js_edge *edge, struct bytes stream, struct bytes consumer,
-                            bool is_paused, uint64_t until_ns)
+void advisory_publish_pause(struct js_thread_state *edge, struct bytes stream,
+                            struct bytes consumer, bool is_paused, uint64_t until_ns)
 {
     struct advisory_builder a = {.subject = "ADVISORY.CONSUMER.PAUSE",
                                  .type = "advisory.v1.consumer_pause",
@@ -91,7 +91,7 @@ void advisory_publish_pause(struct js_edge *edge, struct bytes stream, struct by
     advisory_finish_and_publish(edge, &a);
 }
 
-void advisory_publish_delivery(struct js_edge *edge, enum advisory_delivery_kind kind,
+void advisory_publish_delivery(struct js_thread_state *edge, enum advisory_delivery_kind kind,
                                const struct advisory_delivery *delivery)
 {
     static const struct {

@@ -9,7 +9,7 @@
 
 #include "bytes/bytes.h"
 
-struct js_edge;
+struct js_thread_state;
 
 enum advisory_action {
     ADVISORY_CREATED,
@@ -19,12 +19,12 @@ enum advisory_action {
 
 /* Publishes that a stream or consumer was created, updated or deleted. `consumer` is empty if the
  * event concerns the stream. */
-void advisory_publish_action(struct js_edge *edge, enum advisory_action action, struct bytes stream,
-                             struct bytes consumer);
+void advisory_publish_action(struct js_thread_state *edge, enum advisory_action action,
+                             struct bytes stream, struct bytes consumer);
 
 /* Publishes that a consumer was paused or resumed. `until_ns` is the deadline as a date, or 0. */
-void advisory_publish_pause(struct js_edge *edge, struct bytes stream, struct bytes consumer,
-                            bool is_paused, uint64_t until_ns);
+void advisory_publish_pause(struct js_thread_state *edge, struct bytes stream,
+                            struct bytes consumer, bool is_paused, uint64_t until_ns);
 
 enum advisory_delivery_kind {
     ADVISORY_NAKED,
@@ -43,7 +43,7 @@ struct advisory_delivery {
     uint64_t ack_time_ns;
 };
 
-void advisory_publish_delivery(struct js_edge *edge, enum advisory_delivery_kind kind,
+void advisory_publish_delivery(struct js_thread_state *edge, enum advisory_delivery_kind kind,
                                const struct advisory_delivery *delivery);
 
 #endif

@@ -30,7 +30,7 @@ enum {
 #define ENTRY_NO_LEADER_TIMEOUT CLK_S(2)  /* how long an entry waits for an unavailable group */
 #define QUEUE_RETRY             CLK_MS(20)
 
-enum entry_state {
+enum batch_entry_state {
     ENTRY_WAITING,
     ENTRY_SENT,
     ENTRY_REJECTED,
@@ -48,7 +48,7 @@ struct op_callback {
 struct js_batch_entry {
     struct list link;
     struct js_group *group;
-    enum entry_state state;
+    enum batch_entry_state state;
     bool is_sealed; /* accepts no more operations */
     enum err err;
     clk_ns since;
@@ -66,7 +66,7 @@ static struct js_batch_entry *entry_from_link(struct list *link)
     return CONTAINER_OF(link, struct js_batch_entry, link);
 }
 
-static size_t padded_note_size(size_t size)
+static size_t padded_context_size(size_t size)
 {
     return (size + 7) & ~(size_t)7;
 }
@@ -86,7 +86,7 @@ static bool requeue_unfinished_op(const struct js_batch_entry *entry,
                                   const struct stream_operation *operation, js_op_done_fn *done,
                                   struct js_op_outcome *outcome)
 {
-    struct js_edge *edge = entry->group->edge;
+    struct js_thread_state *edge = entry->group->edge;
     enum err encoded =
         stream_write_continuation(js_op_begin(edge, entry->group->id), operation, outcome->result);
     outcome->err = js_op_end(edge, encoded, done, outcome->note);
@@ -94,7 +94,7 @@ static bool requeue_unfinished_op(const struct js_batch_entry *entry,
     return outcome->err == ERR_OK;
 }
 
-static void run_op_callbacks(struct js_edge *edge, const struct js_batch_entry *entry,
+static void run_op_callbacks(struct js_thread_state *edge, const struct js_batch_entry *entry,
                              struct bytes reply)
 {
     struct reader results = reader_of(reply);
@@ -114,14 +114,14 @@ static void run_op_callbacks(struct js_edge *edge, const struct js_batch_entry *
         if (op->done != NULL && !continues) {
             op->done(edge, &outcome);
         }
-        at += sizeof(*op) + padded_note_size(op->size);
+        at += sizeof(*op) + padded_context_size(op->size);
     }
 }
 
 static void complete_entry(struct js_batch_entry *entry, struct bytes reply)
 {
     struct js_group *group = entry->group;
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     struct js_batch_queue *queue = &group->queue;
     list_remove(&entry->link);
     queue->bytes -= entry->bytes;
@@ -222,7 +222,7 @@ static void on_entry_done(struct node_proposal *proposal, enum err err,
  * group is unreachable now. */
 static bool choose_forwarding_node(struct js_group *group, raft_node_id *ret_via)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     bool other = false;
     bool is_here = group_role_seen(&group->row, edge->self.node) == RAFT_VOTER;
     if (!js_group_is_available(edge, &group->row)) {
@@ -235,7 +235,7 @@ static bool choose_forwarding_node(struct js_group *group, raft_node_id *ret_via
 /* Proposes the entry. Returns false if it has to wait, and with it all later entries. */
 static bool propose_entry(struct js_group *group, struct js_batch_entry *entry)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     struct js_batch_queue *queue = &group->queue;
     clk_ns now = loop_now(edge->loop);
     struct node_call call = {.group = group->id, .deadline = now + ENTRY_TIMEOUT};
@@ -301,7 +301,7 @@ static void on_queue_retry(struct loop_timer *timer)
 
 static struct js_batch_entry *new_js_entry(struct js_group *group)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     struct js_batch_entry *entry = edge->spare;
     edge->spare = NULL;
     if (entry == NULL) {
@@ -322,7 +322,7 @@ static struct js_batch_entry *new_js_entry(struct js_group *group)
     return entry;
 }
 
-struct stream_batch *js_op_begin(struct js_edge *edge, raft_group_id group)
+struct stream_batch *js_op_begin(struct js_thread_state *edge, raft_group_id group)
 {
     struct js_group *js_group = js_group_find_or_add(edge, group);
     struct list *entries = &js_group->queue.entries;
@@ -339,7 +339,7 @@ struct stream_batch *js_op_begin(struct js_edge *edge, raft_group_id group)
 
 static void *add_op_callback(struct js_batch_entry *entry, struct op_callback op, size_t more)
 {
-    size_t size = sizeof(op) + padded_note_size(op.size);
+    size_t size = sizeof(op) + padded_context_size(op.size);
     struct writer w = writer_of(&entry->ops);
     struct op_callback *added = (void *)writer_take(&w, size);
     CHECK(added != NULL);
@@ -350,8 +350,8 @@ static void *add_op_callback(struct js_batch_entry *entry, struct op_callback op
     return added + 1;
 }
 
-void *js_op_end_alloc_note(struct js_edge *edge, enum err encoded, js_op_done_fn *done, size_t size,
-                           enum err *ret_err)
+void *js_op_end_with_context(struct js_thread_state *edge, enum err encoded, js_op_done_fn *done,
+                             size_t size, enum err *ret_err)
 {
     struct js_batch_entry *entry = edge->adding;
     struct js_batch_queue *queue = &entry->group->queue;
@@ -383,10 +383,11 @@ void *js_op_end_alloc_note(struct js_edge *edge, enum err encoded, js_op_done_fn
     return add_op_callback(entry, (struct op_callback){.done = done, .size = (uint32_t)size}, more);
 }
 
-enum err js_op_end(struct js_edge *edge, enum err encoded, js_op_done_fn *done, struct bytes note)
+enum err js_op_end(struct js_thread_state *edge, enum err encoded, js_op_done_fn *done,
+                   struct bytes note)
 {
     enum err err = ERR_OK;
-    void *copy = js_op_end_alloc_note(edge, encoded, done, note.len, &err);
+    void *copy = js_op_end_with_context(edge, encoded, done, note.len, &err);
     if (copy != NULL && note.len > 0) {
         memcpy(copy, note.data, note.len);
     }
@@ -402,7 +403,7 @@ void js_queue_add_marker(struct js_group *group, js_op_done_fn *done, struct byt
 
 void js_queue_apply_backpressure(struct js_group *group)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     if (group->queue.bytes > QUEUE_HOLD_BYTES ||
         (edge->queued_bytes > EDGE_HOLD_BYTES && group->queue.bytes > 0)) {
         group->queue.pauses_publishers = true;
@@ -413,7 +414,7 @@ void js_queue_apply_backpressure(struct js_group *group)
 
 void js_queue_close(struct js_group *group)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     struct js_batch_queue *queue = &group->queue;
     CHECK(edge->closing);
     while (!list_empty(&queue->entries)) {
@@ -430,7 +431,7 @@ void js_queue_close(struct js_group *group)
     loop_timer_cancel(edge->loop, &queue->retry_timer);
 }
 
-void js_spare_entry_free(struct js_edge *edge)
+void js_spare_entry_free(struct js_thread_state *edge)
 {
     if (edge->spare != NULL) {
         free_js_entry(edge->spare);

@@ -22,7 +22,7 @@
 #include "raft/raft.h"
 #include "stream/stream.h"
 
-struct js_edge;
+struct js_thread_state;
 
 struct js_op_outcome {
     /* ERR_OK if the operation was applied; `result` then holds its result. ERR_UNKNOWN if it may
@@ -35,20 +35,20 @@ struct js_op_outcome {
 
 /* Completion callback of an operation. On the group's home edge the tables already show the
  * operation, so the callback may call js_home_read_tables. It may also call js_op_begin. */
-typedef void js_op_done_fn(struct js_edge *edge, const struct js_op_outcome *outcome);
+typedef void js_op_done_fn(struct js_thread_state *edge, const struct js_op_outcome *outcome);
 
 /* Returns the batch to which the caller appends exactly one operation, using an encoder of the
  * stream or consumer module. The caller must call js_op_end immediately afterwards. */
-struct stream_batch *js_op_begin(struct js_edge *edge, raft_group_id group);
+struct stream_batch *js_op_begin(struct js_thread_state *edge, raft_group_id group);
 /* Finishes adding an operation. `encoded` is the encoder's return value. If it is an error, or the
  * queue is full (ERR_FULL), nothing is added, `done` is not called, and the error is returned.
  * `done` may be NULL. `note` is copied and passed to `done`. */
-ERR_CHECKED enum err js_op_end(struct js_edge *edge, enum err encoded, js_op_done_fn *done,
+ERR_CHECKED enum err js_op_end(struct js_thread_state *edge, enum err encoded, js_op_done_fn *done,
                                struct bytes note);
 /* Like js_op_end, but returns space for a note of `size` bytes, which the caller fills in
  * immediately. Returns NULL and sets `*ret_err` if nothing was added. */
-void *js_op_end_alloc_note(struct js_edge *edge, enum err encoded, js_op_done_fn *done, size_t size,
-                           enum err *ret_err);
+void *js_op_end_with_context(struct js_thread_state *edge, enum err encoded, js_op_done_fn *done,
+                             size_t size, enum err *ret_err);
 
 /* js_op_end_for_request is like js_op_end, but keeps a copy of `request` and calls `respond` to
  * respond to it. If the operation was not applied, the request is rejected (js_reject_err) and
@@ -87,6 +87,6 @@ void js_queue_apply_backpressure(struct js_group *group);
 void js_queue_close(struct js_group *group);
 /* Frees the entry that the edge caches for reuse. That entry can exist even when the edge has no
  * groups left. */
-void js_spare_entry_free(struct js_edge *edge);
+void js_spare_entry_free(struct js_thread_state *edge);
 
 #endif

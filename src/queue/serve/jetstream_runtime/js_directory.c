@@ -26,15 +26,15 @@ static bool js_group_has_id(const struct map_node *node, const void *key)
     return CONTAINER_OF_CONST(node, struct js_group, by_id)->id == *(const raft_group_id *)key;
 }
 
-struct js_group *js_group_find(struct js_edge *edge, raft_group_id id)
+struct js_group *js_group_find(struct js_thread_state *edge, raft_group_id id)
 {
     struct map_node *node = map_find(&edge->directory.groups, hash_u64(id), js_group_has_id, &id);
     return node == NULL ? NULL : CONTAINER_OF(node, struct js_group, by_id);
 }
 
-static void schedule_directory_refresh(struct js_edge *edge);
+static void schedule_directory_refresh(struct js_thread_state *edge);
 
-struct js_group *js_group_find_or_add(struct js_edge *edge, raft_group_id id)
+struct js_group *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id)
 {
     struct js_group *group = js_group_find(edge, id);
     if (group == NULL) {
@@ -53,7 +53,7 @@ struct js_group *js_group_find_or_add(struct js_edge *edge, raft_group_id id)
 
 static void free_js_group(struct js_group *group)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     CHECK(group->home == NULL && list_empty(&group->queue.entries));
     loop_call_cancel(&group->queue.flush);
     loop_timer_cancel(edge->loop, &group->queue.retry_timer);
@@ -62,7 +62,7 @@ static void free_js_group(struct js_group *group)
     mem_free(group);
 }
 
-bool js_group_is_available(const struct js_edge *edge, const struct group *row)
+bool js_group_is_available(const struct js_thread_state *edge, const struct group *row)
 {
     uint32_t voters = 0;
     uint32_t reachable = 0;
@@ -88,7 +88,7 @@ static enum err store_member_name(void *context, const struct member *member)
     return ERR_OK;
 }
 
-enum err js_directory_read_cluster(struct js_edge *edge, struct table_txn *txn)
+enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_txn *txn)
 {
     struct js_directory *directory = &edge->directory;
     directory->members = 0;
@@ -113,7 +113,7 @@ enum err js_directory_read_cluster(struct js_edge *edge, struct table_txn *txn)
     return err;
 }
 
-void js_out_cluster(struct json_out *out, struct js_edge *edge, raft_group_id group)
+void js_out_cluster(struct json_out *out, struct js_thread_state *edge, raft_group_id group)
 {
     const struct js_group *js_group = js_group_find(edge, group);
     char *const *names = edge->directory.names;
@@ -161,20 +161,20 @@ static bool js_stream_has_id(const struct map_node *node, const void *key)
     return CONTAINER_OF_CONST(node, struct js_stream, by_id)->id == *(const uint64_t *)key;
 }
 
-static struct js_stream *find_js_stream(struct js_edge *edge, struct bytes name)
+static struct js_stream *find_js_stream(struct js_thread_state *edge, struct bytes name)
 {
     struct map_node *node =
         map_find(&edge->directory.by_name, hash_bytes(edge->seed, name), js_stream_has_name, &name);
     return node == NULL ? NULL : CONTAINER_OF(node, struct js_stream, by_name);
 }
 
-const struct js_stream *js_stream_by_name(struct js_edge *edge, struct bytes name)
+const struct js_stream *js_stream_by_name(struct js_thread_state *edge, struct bytes name)
 {
     const struct js_stream *stream = find_js_stream(edge, name);
     return stream != NULL && !stream->deleting ? stream : NULL;
 }
 
-const struct js_stream *js_stream_by_id(struct js_edge *edge, uint64_t id)
+const struct js_stream *js_stream_by_id(struct js_thread_state *edge, uint64_t id)
 {
     struct map_node *node = map_find(&edge->directory.by_id, hash_u64(id), js_stream_has_id, &id);
     const struct js_stream *stream =
@@ -182,12 +182,12 @@ const struct js_stream *js_stream_by_id(struct js_edge *edge, uint64_t id)
     return stream != NULL && !stream->deleting ? stream : NULL;
 }
 
-bool js_stream_is_listed(struct js_edge *edge, uint64_t id)
+bool js_stream_is_listed(struct js_thread_state *edge, uint64_t id)
 {
     return map_find(&edge->directory.by_id, hash_u64(id), js_stream_has_id, &id) != NULL;
 }
 
-static void remove_js_stream(struct js_edge *edge, struct js_stream *stream)
+static void remove_js_stream(struct js_thread_state *edge, struct js_stream *stream)
 {
     for (size_t i = 0; i < stream->sub_count; i++) {
         broker_unsubscribe(edge->broker, &stream->subs[i].sub);
@@ -203,7 +203,7 @@ static void remove_js_stream(struct js_edge *edge, struct js_stream *stream)
 
 /* Subscribes to the stream's subjects. Returns ERR_FULL if the broker is full; the subscriptions
  * made so far remain, and the rest are retried later. */
-static enum err subscribe_stream(struct js_edge *edge, struct js_stream *stream)
+static enum err subscribe_stream(struct js_thread_state *edge, struct js_stream *stream)
 {
     struct bytes subject;
     size_t count = 0;
@@ -226,7 +226,7 @@ static enum err subscribe_stream(struct js_edge *edge, struct js_stream *stream)
 
 static enum err put_js_stream(void *context, const struct stream_dir_entry *entry)
 {
-    struct js_edge *edge = context;
+    struct js_thread_state *edge = context;
     const struct stream_config *config = &entry->config;
     struct js_stream *stream = find_js_stream(edge, config->name);
     if (stream != NULL) {
@@ -262,7 +262,7 @@ static enum err put_js_stream(void *context, const struct stream_dir_entry *entr
     return ERR_OK;
 }
 
-static void remove_js_streams(struct js_edge *edge)
+static void remove_js_streams(struct js_thread_state *edge)
 {
     MAP_FOREACH (node, &edge->directory.groups) {
         LIST_FOREACH_SAFE (link, after, &CONTAINER_OF(node, struct js_group, by_id)->streams) {
@@ -271,7 +271,7 @@ static void remove_js_streams(struct js_edge *edge)
     }
 }
 
-static enum err reload_changed_streams(struct js_edge *edge, struct table_txn *txn)
+static enum err reload_changed_streams(struct js_thread_state *edge, struct table_txn *txn)
 {
     struct reader r = reader_of(buf_bytes(&edge->directory.changed));
     enum err err = ERR_OK;
@@ -290,7 +290,7 @@ static enum err reload_changed_streams(struct js_edge *edge, struct table_txn *t
     return err;
 }
 
-enum err js_directory_refresh(struct js_edge *edge, struct table_txn *txn)
+enum err js_directory_refresh(struct js_thread_state *edge, struct table_txn *txn)
 {
     struct js_directory *directory = &edge->directory;
     enum err err = ERR_OK;
@@ -310,7 +310,7 @@ enum err js_directory_refresh(struct js_edge *edge, struct table_txn *txn)
     return err;
 }
 
-void js_stream_create_if_missing(struct js_edge *edge, const struct stream_config *config,
+void js_stream_create_if_missing(struct js_thread_state *edge, const struct stream_config *config,
                                  raft_group_id group)
 {
     if (js_stream_by_name(edge, config->name) == NULL) {
@@ -328,14 +328,15 @@ static enum err refresh_directory_in_txn(void *context, struct table_txn *txn)
 
 static void on_directory_retry(struct loop_timer *timer)
 {
-    struct js_edge *edge = CONTAINER_OF(timer, struct js_edge, directory.retry_timer);
+    struct js_thread_state *edge =
+        CONTAINER_OF(timer, struct js_thread_state, directory.retry_timer);
     edge->directory.all_changed = edge->directory.all_changed || edge->directory.is_broker_full;
     schedule_directory_refresh(edge);
 }
 
 /* Opens or closes each group's home and frees unused groups. Iterates over a copy, because
  * callbacks may add groups to the map. */
-static void update_group_homes(struct js_edge *edge)
+static void update_group_homes(struct js_thread_state *edge)
 {
     size_t count = 0;
     struct js_group **all = mem_alloc_array(edge->directory.groups.count, sizeof(void *));
@@ -355,7 +356,7 @@ static void update_group_homes(struct js_edge *edge)
 
 static void on_directory_refresh(struct loop_call *call)
 {
-    struct js_edge *edge = CONTAINER_OF(call, struct js_edge, directory.refresh);
+    struct js_thread_state *edge = CONTAINER_OF(call, struct js_thread_state, directory.refresh);
     struct js_directory *directory = &edge->directory;
     enum err err = node_peek(edge->node_edge, 0, refresh_directory_in_txn, edge);
     if (err != ERR_OK ||
@@ -368,7 +369,7 @@ static void on_directory_refresh(struct loop_call *call)
     }
 }
 
-static void schedule_directory_refresh(struct js_edge *edge)
+static void schedule_directory_refresh(struct js_thread_state *edge)
 {
     if (!edge->closing) {
         loop_defer(edge->loop, &edge->directory.refresh, on_directory_refresh);
@@ -377,7 +378,8 @@ static void schedule_directory_refresh(struct js_edge *edge)
 
 static void on_stream_entry_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct js_edge *edge = CONTAINER_OF(watch, struct js_edge, directory.streams_watch);
+    struct js_thread_state *edge =
+        CONTAINER_OF(watch, struct js_thread_state, directory.streams_watch);
     struct writer w = writer_of(&edge->directory.changed);
     write_blob(&w, change->key);
     edge->directory.all_changed = edge->directory.all_changed || change->below || w.err != ERR_OK;
@@ -386,7 +388,7 @@ static void on_stream_entry_changed(struct node_watch *watch, const struct apply
 
 static void on_cluster_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct js_edge *edge = CONTAINER_OF(watch, struct js_cluster_watch, watch)->edge;
+    struct js_thread_state *edge = CONTAINER_OF(watch, struct js_cluster_watch, watch)->edge;
     (void)change;
     edge->directory.cluster_changed = true;
     if (edge->directory.groups.count > 0) {
@@ -396,7 +398,8 @@ static void on_cluster_changed(struct node_watch *watch, const struct apply_chan
 
 static void on_directory_event(struct node_listener *listener, enum node_event event)
 {
-    struct js_edge *edge = CONTAINER_OF(listener, struct js_edge, directory.listener);
+    struct js_thread_state *edge =
+        CONTAINER_OF(listener, struct js_thread_state, directory.listener);
     if (event == NODE_EVENT_LAGGED) {
         edge->directory.all_changed = true;
         edge->directory.cluster_changed = true;
@@ -404,7 +407,7 @@ static void on_directory_event(struct node_listener *listener, enum node_event e
     }
 }
 
-void js_directory_open(struct js_edge *edge)
+void js_directory_open(struct js_thread_state *edge)
 {
     static const enum table_id tables[JS_CLUSTER_TABLES] = {TABLE_GROUPS, TABLE_MEMBERS,
                                                             TABLE_SETTINGS};
@@ -428,7 +431,7 @@ void js_directory_open(struct js_edge *edge)
     on_directory_refresh(&directory->refresh);
 }
 
-void js_directory_close(struct js_edge *edge)
+void js_directory_close(struct js_thread_state *edge)
 {
     struct js_directory *directory = &edge->directory;
     CHECK(edge->closing);

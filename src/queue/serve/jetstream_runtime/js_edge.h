@@ -48,12 +48,13 @@ struct js_counters {
 /* An edge thread's state for a data Raft group that holds streams or used to. */
 struct js_group {
     struct map_node by_id;
-    struct js_edge *edge;
+    struct js_thread_state *edge;
     raft_group_id id;
     struct group row;    /* the group's row; row.id is 0 if the group does not exist */
     struct list streams; /* includes streams that are being deleted */
     struct js_batch_queue queue;
-    struct js_group_home *home; /* NULL unless this edge is the group's home; may not be open yet */
+    /* NULL unless this edge is the group's home; may not be open yet */
+    struct js_group_owner_state *home;
     /* requests (struct js_suspended_request) that wait for the group to have a home */
     struct list waiting;
     struct loop_timer forward_retry;
@@ -111,7 +112,7 @@ struct js_directory {
 
     struct js_cluster_watch {
         struct node_watch watch;
-        struct js_edge *edge;
+        struct js_thread_state *edge;
     } cluster_watches[JS_CLUSTER_TABLES];
     struct node_listener listener;
     struct loop_call refresh;
@@ -121,18 +122,18 @@ struct js_directory {
 /* The calls from this module into the API and delivery modules, which are built on top of it. */
 struct js_hooks {
     /* js_request_from_msg in js_api.h */
-    bool (*read_request)(struct js_edge *edge, const struct js_msg *msg,
+    bool (*read_request)(struct js_thread_state *edge, const struct js_msg *msg,
                          struct js_request *ret_request);
     /* deliver_home_open, deliver_home_close and deliver_homes_changed in deliver.h */
-    enum err (*home_open)(struct js_group_home *home);
-    void (*home_close)(struct js_group_home *home);
-    void (*homes_changed)(struct js_edge *edge);
+    enum err (*home_open)(struct js_group_owner_state *home);
+    void (*home_close)(struct js_group_owner_state *home);
+    void (*homes_changed)(struct js_thread_state *edge);
     /* deliver_on_ack_response in deliver.h */
-    bool (*on_response)(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
+    bool (*on_response)(struct js_thread_state *edge, struct bytes to, const struct js_msg *msg);
 };
 
 /* The JetStream state of one edge thread. */
-struct js_edge {
+struct js_thread_state {
     struct jetstream *frontend;
     const struct js_hooks *hooks;
     struct node *node;
@@ -190,7 +191,8 @@ struct js_edge {
 
 /* Updates the edge's memory gauge when the size of a stream, consumer or pull changes from `before`
  * to `after`. */
-static inline void js_update_memory_gauge(struct js_edge *edge, uint64_t before, uint64_t after)
+static inline void js_update_memory_gauge(struct js_thread_state *edge, uint64_t before,
+                                          uint64_t after)
 {
     struct metric_gauge *memory = &edge->counts.memory;
     metric_gauge_set(memory, metric_gauge_get(memory) + (int64_t)after - (int64_t)before);
@@ -199,62 +201,63 @@ static inline void js_update_memory_gauge(struct js_edge *edge, uint64_t before,
 /* Publishes `msg` to the broker's subscribers of `to`. JetStream's own subscriptions do not receive
  * it, so a client cannot use a reply subject to reach a stream or API subject that it may not
  * publish to. */
-void js_publish_to_subscribers(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
+void js_publish_to_subscribers(struct js_thread_state *edge, struct bytes to,
+                               const struct js_msg *msg);
 
 /* Returns the stream with this name, or NULL if this edge's copy of the directory has none. */
-const struct js_stream *js_stream_by_name(struct js_edge *edge, struct bytes name);
-const struct js_stream *js_stream_by_id(struct js_edge *edge, uint64_t id);
+const struct js_stream *js_stream_by_name(struct js_thread_state *edge, struct bytes name);
+const struct js_stream *js_stream_by_id(struct js_thread_state *edge, uint64_t id);
 
 /* Creates the stream config->name in `group` unless it exists; used for NAME-dead streams. There is
  * no completion callback: the stream soon appears in js_stream_by_name, and otherwise the caller
  * calls again. */
-void js_stream_create_if_missing(struct js_edge *edge, const struct stream_config *config,
+void js_stream_create_if_missing(struct js_thread_state *edge, const struct stream_config *config,
                                  raft_group_id group);
 
 /* Publishes `msg` like a client message into the stream that matches msg->subject. `done` and
  * `note` are as for js_op_end. Returns ERR_NOT_FOUND if no stream matches. */
-ERR_CHECKED enum err js_publish_by_subject(struct js_edge *edge, const struct js_msg *msg,
+ERR_CHECKED enum err js_publish_by_subject(struct js_thread_state *edge, const struct js_msg *msg,
                                            js_op_done_fn *done, struct bytes note);
 
 /* ---- internal to the JetStream frontend ------------------------------------------------------ */
 
-void js_directory_open(struct js_edge *edge);
+void js_directory_open(struct js_thread_state *edge);
 /* Closes the operation queues, the waiting requests and the homes, in this order. */
-void js_directory_close(struct js_edge *edge);
+void js_directory_close(struct js_thread_state *edge);
 /* Updates the edge's copy of the directory from `txn`, which must be the edge's newest snapshot of
  * the replicated state. */
-ERR_CHECKED enum err js_directory_refresh(struct js_edge *edge, struct table_txn *txn);
+ERR_CHECKED enum err js_directory_refresh(struct js_thread_state *edge, struct table_txn *txn);
 /* Loads the members and settings, which the directory otherwise keeps only while streams exist. */
-ERR_CHECKED enum err js_directory_read_cluster(struct js_edge *edge, struct table_txn *txn);
+ERR_CHECKED enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_txn *txn);
 /* True if the directory has the stream `id`, even if it is being deleted. */
-bool js_stream_is_listed(struct js_edge *edge, uint64_t id);
+bool js_stream_is_listed(struct js_thread_state *edge, uint64_t id);
 /* Returns the edge's state for group `id`, or NULL if the edge has not used that group. */
-struct js_group *js_group_find(struct js_edge *edge, raft_group_id id);
-struct js_group *js_group_find_or_add(struct js_edge *edge, raft_group_id id);
+struct js_group *js_group_find(struct js_thread_state *edge, raft_group_id id);
+struct js_group *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id);
 /* True if the group is serving and a quorum of its voters has been reachable recently. */
-bool js_group_is_available(const struct js_edge *edge, const struct group *row);
+bool js_group_is_available(const struct js_thread_state *edge, const struct group *row);
 
 /* Defined in js_storage_usage.c: */
-void js_usage_open(struct js_edge *edge);
+void js_usage_open(struct js_thread_state *edge);
 /* Call it after js_state_queries_close. */
-void js_usage_close(struct js_edge *edge);
+void js_usage_close(struct js_thread_state *edge);
 /* Record that this edge has proposed a message of `size` bytes, and that the operation has ended
  * with any outcome. Each js_usage_begin_publish needs one js_usage_end_publish with the same
  * arguments. */
-void js_usage_begin_publish(struct js_edge *edge, bool in_memory, uint64_t size);
-void js_usage_end_publish(struct js_edge *edge, bool in_memory, uint64_t size);
+void js_usage_begin_publish(struct js_thread_state *edge, bool in_memory, uint64_t size);
+void js_usage_end_publish(struct js_thread_state *edge, bool in_memory, uint64_t size);
 /* Pauses the publishing client until the next measurement if this edge has used its share of the
  * free space. Call it like js_queue_apply_backpressure. */
 void js_usage_apply_backpressure(const struct js_stream *stream);
 /* True if the streams of this stream's storage type were last measured above edge->store_max. */
 bool js_usage_is_exceeded(const struct js_stream *stream);
 /* Returns the sums of the streams' `max_bytes`. */
-struct js_store_bytes js_usage_reserved_bytes(const struct js_edge *edge);
+struct js_store_bytes js_usage_reserved_bytes(const struct js_thread_state *edge);
 /* True if a stream can be created with `config`, or updated to it, without reserving more than
  * edge->store_max. */
-bool js_usage_can_reserve(struct js_edge *edge, const struct stream_config *config);
+bool js_usage_can_reserve(struct js_thread_state *edge, const struct stream_config *config);
 
 /* Writes this node's API counters as the JSON field "api":{total, errors}. */
-void js_out_api_stats(struct json_out *out, const struct js_edge *edge);
+void js_out_api_stats(struct json_out *out, const struct js_thread_state *edge);
 
 #endif

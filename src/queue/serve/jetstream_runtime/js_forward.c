@@ -21,15 +21,15 @@ enum {
 
 #define FORWARD_RETRY_DELAY CLK_MS(20)
 
-static bool is_this_edge(const struct js_edge *edge, struct lanes_address at)
+static bool is_this_edge(const struct js_thread_state *edge, struct lanes_address at)
 {
     return at.node == edge->self.node && at.edge == edge->self.edge;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static enum err send_forward_frame(struct js_edge *edge, struct lanes_address to, struct writer *w,
-                                   const struct js_msg *msg)
+static enum err send_forward_frame(struct js_thread_state *edge, struct lanes_address to,
+                                   struct writer *w, const struct js_msg *msg)
 {
     write_blob(w, msg->subject);
     write_blob(w, msg->reply);
@@ -44,7 +44,8 @@ static enum err send_forward_frame(struct js_edge *edge, struct lanes_address to
     return err;
 }
 
-void js_publish_to_subscribers(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
+void js_publish_to_subscribers(struct js_thread_state *edge, struct bytes to,
+                               const struct js_msg *msg)
 {
     const struct broker_msg out = {.subject = to,
                                    .shown = msg->subject,
@@ -57,8 +58,8 @@ void js_publish_to_subscribers(struct js_edge *edge, struct bytes to, const stru
     }
 }
 
-enum err js_publish_via_edge(struct js_edge *edge, struct lanes_address via, struct bytes to,
-                             const struct js_msg *msg)
+enum err js_publish_via_edge(struct js_thread_state *edge, struct lanes_address via,
+                             struct bytes to, const struct js_msg *msg)
 {
     if (is_this_edge(edge, via)) {
         js_publish_to_subscribers(edge, to, msg);
@@ -72,7 +73,7 @@ enum err js_publish_via_edge(struct js_edge *edge, struct lanes_address via, str
 
 bool js_forward_to_edge(const struct js_request *request, struct lanes_address to)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     if (is_this_edge(edge, to)) {
         return false;
     }
@@ -154,7 +155,7 @@ static void on_forward_retry(struct loop_timer *timer)
 
 void js_forward_retry_waiting(struct js_group *group)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     clk_ns now = loop_now(edge->loop);
     struct list *link = NULL;
     while ((link = list_pop_front(&group->waiting)) != NULL) {
@@ -245,7 +246,7 @@ static bool decode_forwarded_message(struct reader *r, struct js_msg *ret_msg)
     return reader_ok(r);
 }
 
-static void handle_forwarded_request(struct js_edge *edge, struct reader *r)
+static void handle_forwarded_request(struct js_thread_state *edge, struct reader *r)
 {
     struct lanes_address from = {.node = read_u32(r)};
     from.edge = read_u8(r);
@@ -272,7 +273,7 @@ static void handle_forwarded_request(struct js_edge *edge, struct reader *r)
 static void on_forward_frame(struct lanes_handler *handler, struct lanes_address from,
                              struct bytes body)
 {
-    struct js_edge *edge = CONTAINER_OF(handler, struct js_edge, lane);
+    struct js_thread_state *edge = CONTAINER_OF(handler, struct js_thread_state, lane);
     struct reader r = reader_of(body);
     uint8_t kind = read_u8(&r);
     (void)from;
@@ -287,13 +288,13 @@ static void on_forward_frame(struct lanes_handler *handler, struct lanes_address
     }
 }
 
-void js_forward_open(struct js_edge *edge)
+void js_forward_open(struct js_thread_state *edge)
 {
     edge->lane.message = on_forward_frame;
     lanes_set_handler(node_lanes(edge->node_edge), LANES_STREAM, &edge->lane);
 }
 
-void js_forward_close(struct js_edge *edge)
+void js_forward_close(struct js_thread_state *edge)
 {
     lanes_set_handler(node_lanes(edge->node_edge), LANES_STREAM, NULL);
 }

@@ -12,14 +12,14 @@ enum {
 
 #define HOME_RETRY CLK_MS(50)
 
-struct js_group_home *js_local_home(struct js_edge *edge, raft_group_id group)
+struct js_group_owner_state *js_local_home(struct js_thread_state *edge, raft_group_id group)
 {
     struct js_group *js_group = js_group_find(edge, group);
     return js_group != NULL && js_group->home != NULL && js_group->home->is_open ? js_group->home
                                                                                  : NULL;
 }
 
-bool js_home_locate(struct js_edge *edge, raft_group_id group, struct lanes_address *ret_at)
+bool js_home_locate(struct js_thread_state *edge, raft_group_id group, struct lanes_address *ret_at)
 {
     const struct js_group *js_group = js_group_find(edge, group);
     if (js_group == NULL || js_group->row.state != GROUP_SERVING ||
@@ -34,7 +34,7 @@ bool js_home_locate(struct js_edge *edge, raft_group_id group, struct lanes_addr
     return true;
 }
 
-enum err js_home_read_tables(struct js_group_home *home, node_peek_fn *fn, void *context)
+enum err js_home_read_tables(struct js_group_owner_state *home, node_peek_fn *fn, void *context)
 {
     return node_peek(home->edge->node_edge, home->group, fn, context);
 }
@@ -45,7 +45,8 @@ static void start_home_catch_up(struct loop_timer *timer);
  * the tables. */
 static void open_home(struct loop_timer *timer)
 {
-    struct js_group_home *home = CONTAINER_OF(timer, struct js_group_home, retry_timer);
+    struct js_group_owner_state *home =
+        CONTAINER_OF(timer, struct js_group_owner_state, retry_timer);
     if (home->edge->hooks->home_open(home) != ERR_OK) {
         loop_timer_after(home->edge->loop, timer, HOME_RETRY, open_home);
         return;
@@ -59,7 +60,7 @@ static void open_home(struct loop_timer *timer)
 static void on_home_caught_up(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct js_group_home *home = CONTAINER_OF(reading, struct js_group_home, reading);
+    struct js_group_owner_state *home = CONTAINER_OF(reading, struct js_group_owner_state, reading);
     struct loop *loop = home->edge->loop;
     (void)snapshot;
     home->is_reading = false;
@@ -69,7 +70,8 @@ static void on_home_caught_up(struct node_reading *reading, enum err err,
 
 static void start_home_catch_up(struct loop_timer *timer)
 {
-    struct js_group_home *home = CONTAINER_OF(timer, struct js_group_home, retry_timer);
+    struct js_group_owner_state *home =
+        CONTAINER_OF(timer, struct js_group_owner_state, retry_timer);
     const struct node_call call = {.group = home->group};
     home->is_reading = true;
     home->reading.done = on_home_caught_up;
@@ -81,7 +83,7 @@ static void start_home_catch_up(struct loop_timer *timer)
 
 void js_home_close(struct js_group *group)
 {
-    struct js_group_home *home = group->home;
+    struct js_group_owner_state *home = group->home;
     if (home == NULL) {
         return;
     }
@@ -100,7 +102,7 @@ void js_home_close(struct js_group *group)
 
 void js_home_open_or_close(struct js_group *group)
 {
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     struct lanes_address at;
     if (list_empty(&group->streams) || !js_home_locate(edge, group->id, &at) ||
         at.node != edge->self.node || at.edge != edge->self.edge) {
@@ -108,7 +110,7 @@ void js_home_open_or_close(struct js_group *group)
     } else if (group->home == NULL) {
         group->home = mem_alloc(sizeof(*group->home));
         *group->home =
-            (struct js_group_home){.edge = edge, .group = group->id, .group_state = group};
+            (struct js_group_owner_state){.edge = edge, .group = group->id, .group_state = group};
         start_home_catch_up(&group->home->retry_timer);
     } else if (group->home->is_open) {
         js_maintenance_schedule(group->home);
@@ -118,22 +120,22 @@ void js_home_open_or_close(struct js_group *group)
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
-static int64_t date_offset_ns(const struct js_edge *edge, raft_group_id group)
+static int64_t date_offset_ns(const struct js_thread_state *edge, raft_group_id group)
 {
     return cluster_clock_offset_ms(node_clock(edge->node), group) * (int64_t)CLK_MS(1);
 }
 
-clk_ms js_home_now_ms(const struct js_group_home *home)
+clk_ms js_home_now_ms(const struct js_group_owner_state *home)
 {
     return cluster_clock_now_ms(node_clock(home->edge->node), home->group);
 }
 
-uint64_t js_home_date_ns(const struct js_group_home *home, uint64_t time_ns)
+uint64_t js_home_date_ns(const struct js_group_owner_state *home, uint64_t time_ns)
 {
     return clk_shift(time_ns, date_offset_ns(home->edge, home->group));
 }
 
-uint64_t js_group_time_ns(const struct js_edge *edge, raft_group_id group, uint64_t date_ns)
+uint64_t js_group_time_ns(const struct js_thread_state *edge, raft_group_id group, uint64_t date_ns)
 {
     return clk_shift(date_ns, -date_offset_ns(edge, group));
 }

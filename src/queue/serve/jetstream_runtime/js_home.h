@@ -17,8 +17,8 @@ struct group_delivery_state;
 struct js_group;
 
 /* A group's state on its home edge. It handles requests only while `is_open` is set. */
-struct js_group_home {
-    struct js_edge *edge;
+struct js_group_owner_state {
+    struct js_thread_state *edge;
     raft_group_id group;
     /* State of the delivery module. deliver_home_open creates it when the home opens, before any
      * request is handled. deliver_home_close frees it before the home is freed. */
@@ -34,14 +34,15 @@ struct js_group_home {
 };
 
 /* Returns the group's home, or NULL if this edge thread is not currently its home. */
-struct js_group_home *js_local_home(struct js_edge *edge, raft_group_id group);
+struct js_group_owner_state *js_local_home(struct js_thread_state *edge, raft_group_id group);
 
 /* Finds the edge thread that is, or is about to be, the group's home, according to this edge's
  * view. Returns false if the group has no home. */
-bool js_home_locate(struct js_edge *edge, raft_group_id group, struct lanes_address *ret_at);
+bool js_home_locate(struct js_thread_state *edge, raft_group_id group,
+                    struct lanes_address *ret_at);
 
 /* Calls `fn` with the local replica's current snapshot of the group's tables, like node_peek. */
-ERR_CHECKED enum err js_home_read_tables(struct js_group_home *home, node_peek_fn *fn,
+ERR_CHECKED enum err js_home_read_tables(struct js_group_owner_state *home, node_peek_fn *fn,
                                          void *context);
 
 /* Forwards a request received on this edge to its stream's home edge, where route->handle is
@@ -51,11 +52,12 @@ ERR_CHECKED enum err js_home_read_tables(struct js_group_home *home, node_peek_f
 void js_forward_to_home(const struct js_request *request, const struct js_stream *stream);
 
 /* Returns the timestamp that a log entry of the home's group would get now. */
-clk_ms js_home_now_ms(const struct js_group_home *home);
+clk_ms js_home_now_ms(const struct js_group_owner_state *home);
 /* Converts a time that is stored in the home's group to the date that clients see. 0 stays 0. */
-uint64_t js_home_date_ns(const struct js_group_home *home, uint64_t time_ns);
+uint64_t js_home_date_ns(const struct js_group_owner_state *home, uint64_t time_ns);
 /* Converts a client's date to the time of the group. 0 stays 0. */
-uint64_t js_group_time_ns(const struct js_edge *edge, raft_group_id group, uint64_t date_ns);
+uint64_t js_group_time_ns(const struct js_thread_state *edge, raft_group_id group,
+                          uint64_t date_ns);
 
 /* ---- internal to the JetStream frontend ------------------------------------------------------ */
 
@@ -65,8 +67,8 @@ void js_home_open_or_close(struct js_group *group);
 void js_home_close(struct js_group *group);
 
 /* Defined in js_forward.c: */
-void js_forward_open(struct js_edge *edge);
-void js_forward_close(struct js_edge *edge);
+void js_forward_open(struct js_thread_state *edge);
+void js_forward_close(struct js_thread_state *edge);
 /* Forwards the request to the home edge of the stream that it names. If this edge does not know the
  * stream, it first refreshes its directory. */
 void js_forward_by_stream_name(const struct js_request *request);

@@ -26,7 +26,7 @@ enum {
 
 static void on_maintenance_timer(struct loop_timer *timer);
 
-static void schedule_pass_by(struct js_group_home *home, clk_ns at)
+static void schedule_pass_by(struct js_group_owner_state *home, clk_ns at)
 {
     struct js_maintenance *maintenance = &home->maintenance;
     if (at != CLK_NEVER && (!loop_timer_is_set(&maintenance->timer) || at < maintenance->at)) {
@@ -37,15 +37,16 @@ static void schedule_pass_by(struct js_group_home *home, clk_ns at)
 
 /* Callback data of a maintenance operation. If a stream is dropped, its name follows this
  * struct. */
-struct maintenance_op_note {
+struct maintenance_op_context {
     raft_group_id group;
     uint64_t dropped;
 };
 
-static void on_maintenance_op_done(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void on_maintenance_op_done(struct js_thread_state *edge,
+                                   const struct js_op_outcome *outcome)
 {
-    const struct maintenance_op_note *note = (const void *)outcome->note.data;
-    struct js_group_home *home = js_local_home(edge, note->group);
+    const struct maintenance_op_context *note = (const void *)outcome->note.data;
+    struct js_group_owner_state *home = js_local_home(edge, note->group);
     bool is_done = outcome->err == ERR_OK && outcome->result->error == 0;
     js_group_find(edge, note->group)->maintenance_ops--;
     if (is_done && note->dropped != 0) {
@@ -59,13 +60,13 @@ static void on_maintenance_op_done(struct js_edge *edge, const struct js_op_outc
     }
 }
 
-static void end_maintenance_op(struct js_group_home *home, enum err err,
+static void end_maintenance_op(struct js_group_owner_state *home, enum err err,
                                const struct js_stream *dropped)
 {
-    const struct maintenance_op_note note = {home->group, dropped != NULL ? dropped->id : 0};
+    const struct maintenance_op_context note = {home->group, dropped != NULL ? dropped->id : 0};
     struct bytes name = dropped != NULL ? dropped->name : bytes_of(NULL, 0);
-    uint8_t *at = js_op_end_alloc_note(home->edge, err, on_maintenance_op_done,
-                                       sizeof(note) + name.len, &err);
+    uint8_t *at = js_op_end_with_context(home->edge, err, on_maintenance_op_done,
+                                         sizeof(note) + name.len, &err);
     if (at == NULL) {
         schedule_pass_by(home, loop_now(home->edge->loop) + RECONCILE_PAUSE);
         return;
@@ -79,7 +80,7 @@ static void end_maintenance_op(struct js_group_home *home, enum err err,
 
 /* Returns true if the group's copy of the stream matches the directory. Otherwise proposes the
  * operation that updates or drops it. */
-static bool reconcile_stream(struct js_group_home *home, struct table_txn *txn,
+static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn *txn,
                              struct js_stream *stream)
 {
     struct stream_dir_entry entry;
@@ -103,9 +104,9 @@ static bool reconcile_stream(struct js_group_home *home, struct table_txn *txn,
     return false;
 }
 
-static void reconcile_streams(struct js_group_home *home, struct table_txn *txn)
+static void reconcile_streams(struct js_group_owner_state *home, struct table_txn *txn)
 {
-    struct js_edge *edge = home->edge;
+    struct js_thread_state *edge = home->edge;
     uint32_t requested = 1;
     uint32_t unreconciled = 0;
     LIST_FOREACH_ENTRY (struct js_stream, stream, &home->group_state->streams, in_group) {
@@ -126,14 +127,14 @@ static void reconcile_streams(struct js_group_home *home, struct table_txn *txn)
 }
 
 struct unlisted_stream_search {
-    struct js_group_home *home;
+    struct js_group_owner_state *home;
     struct table_txn *txn;
 };
 
 static enum err log_unlisted_stream(void *context, const struct stream *stream)
 {
     const struct unlisted_stream_search *search = context;
-    struct js_edge *edge = search->home->edge;
+    struct js_thread_state *edge = search->home->edge;
     struct stream_dir_entry entry;
     if (!js_stream_is_listed(edge, stream->id) &&
         stream_get_dir_entry(search->txn, stream->id, &entry) == ERR_OK &&
@@ -146,7 +147,7 @@ static enum err log_unlisted_stream(void *context, const struct stream *stream)
 
 /* ---- the maintenance pass -------------------------------------------------------------------- */
 
-static enum err propose_expiry_if_due(struct js_group_home *home, struct table_txn *txn)
+static enum err propose_expiry_if_due(struct js_group_owner_state *home, struct table_txn *txn)
 {
     struct loop *loop = home->edge->loop;
     clk_ms due_ms = 0;
@@ -163,7 +164,7 @@ static enum err propose_expiry_if_due(struct js_group_home *home, struct table_t
 
 static enum err run_maintenance_pass(void *context, struct table_txn *txn)
 {
-    struct js_group_home *home = context;
+    struct js_group_owner_state *home = context;
     struct js_maintenance *maintenance = &home->maintenance;
     clk_ns now = loop_now(home->edge->loop);
     enum err err = ERR_OK;
@@ -201,7 +202,7 @@ static enum err run_maintenance_pass(void *context, struct table_txn *txn)
 }
 
 /* Discards what is known about the group's streams, and schedules a full recheck. */
-static void schedule_full_recheck(struct js_group_home *home)
+static void schedule_full_recheck(struct js_group_owner_state *home)
 {
     LIST_FOREACH (link, &home->group_state->streams) {
         CONTAINER_OF(link, struct js_stream, in_group)->reconciled_version = 0;
@@ -213,7 +214,8 @@ static void schedule_full_recheck(struct js_group_home *home)
 
 static void on_group_streams_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct js_group_home *home = CONTAINER_OF(watch, struct js_group_home, maintenance.watch);
+    struct js_group_owner_state *home =
+        CONTAINER_OF(watch, struct js_group_owner_state, maintenance.watch);
     if (change->below) {
         schedule_full_recheck(home);
     }
@@ -223,8 +225,8 @@ static void on_group_streams_changed(struct node_watch *watch, const struct appl
 
 static void on_group_consumers_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct js_group_home *home =
-        CONTAINER_OF(watch, struct js_group_home, maintenance.consumer_watch);
+    struct js_group_owner_state *home =
+        CONTAINER_OF(watch, struct js_group_owner_state, maintenance.consumer_watch);
     (void)change;
     home->maintenance.has_stale_consumer_gauges = true;
     schedule_pass_by(home, max_u64(home->maintenance.consumer_gauges_at,
@@ -234,15 +236,17 @@ static void on_group_consumers_changed(struct node_watch *watch, const struct ap
 static void on_maintenance_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        schedule_full_recheck(CONTAINER_OF(listener, struct js_group_home, maintenance.listener));
+        schedule_full_recheck(
+            CONTAINER_OF(listener, struct js_group_owner_state, maintenance.listener));
     }
 }
 
 static void on_maintenance_timer(struct loop_timer *timer)
 {
-    struct js_group_home *home = CONTAINER_OF(timer, struct js_group_home, maintenance.timer);
+    struct js_group_owner_state *home =
+        CONTAINER_OF(timer, struct js_group_owner_state, maintenance.timer);
     struct js_maintenance *maintenance = &home->maintenance;
-    struct js_edge *edge = home->edge;
+    struct js_thread_state *edge = home->edge;
     if (!maintenance->is_watching) {
         maintenance->is_watching = node_watch_add(edge->node_edge, &maintenance->watch,
                                                   TABLE_STREAMS, bytes_of(NULL, 0), true) == ERR_OK;
@@ -259,7 +263,7 @@ static void on_maintenance_timer(struct loop_timer *timer)
     }
 }
 
-void js_maintenance_schedule(struct js_group_home *home)
+void js_maintenance_schedule(struct js_group_owner_state *home)
 {
     js_relays_schedule_sync(home);
     home->maintenance.needs_reconcile = true;
@@ -267,7 +271,7 @@ void js_maintenance_schedule(struct js_group_home *home)
     schedule_pass_by(home, loop_now(home->edge->loop));
 }
 
-void js_maintenance_open(struct js_group_home *home)
+void js_maintenance_open(struct js_group_owner_state *home)
 {
     struct js_maintenance *maintenance = &home->maintenance;
     maintenance->watch.changed = on_group_streams_changed;
@@ -279,9 +283,9 @@ void js_maintenance_open(struct js_group_home *home)
     schedule_full_recheck(home);
 }
 
-void js_maintenance_close(struct js_group_home *home)
+void js_maintenance_close(struct js_group_owner_state *home)
 {
-    struct js_edge *edge = home->edge;
+    struct js_thread_state *edge = home->edge;
     node_unlisten(edge->node_edge, &home->maintenance.listener);
     node_watch_remove(edge->node_edge, &home->maintenance.watch);
     node_watch_remove(edge->node_edge, &home->maintenance.consumer_watch);

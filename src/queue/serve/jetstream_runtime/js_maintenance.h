@@ -9,7 +9,7 @@
 
 #include "node/node.h"
 
-struct js_group_home;
+struct js_group_owner_state;
 
 struct js_maintenance {
     struct node_watch watch;
@@ -30,10 +30,10 @@ struct js_maintenance {
     clk_ns search_at;
 };
 
-void js_maintenance_open(struct js_group_home *home);
-void js_maintenance_close(struct js_group_home *home);
+void js_maintenance_open(struct js_group_owner_state *home);
+void js_maintenance_close(struct js_group_owner_state *home);
 /* Schedules a maintenance pass. Call it when the stream directory or the cluster may have
  * changed. */
-void js_maintenance_schedule(struct js_group_home *home);
+void js_maintenance_schedule(struct js_group_owner_state *home);
 
 #endif

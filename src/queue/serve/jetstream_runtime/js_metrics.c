@@ -133,7 +133,7 @@ static struct stream_gauge *claim_stream_gauge(struct js_gauges *gauges, uint64_
 }
 
 /* Logs excess message IDs, for all streams in one pass and then not for an hour. */
-static void log_excess_ids(struct js_group_home *home, const struct js_stream *stream)
+static void log_excess_ids(struct js_group_owner_state *home, const struct js_stream *stream)
 {
     const clk_ns now = loop_now(home->edge->loop);
     const clk_ns last = home->maintenance.ids_logged_at;
@@ -147,7 +147,7 @@ static void log_excess_ids(struct js_group_home *home, const struct js_stream *s
 
 static enum err update_stream_gauge(void *context, const struct stream *state)
 {
-    struct js_group_home *home = context;
+    struct js_group_owner_state *home = context;
     const struct js_stream *stream = js_stream_by_id(home->edge, state->id);
     if (stream != NULL && state->has_excess_ids) {
         log_excess_ids(home, stream);
@@ -165,7 +165,7 @@ static enum err update_stream_gauge(void *context, const struct stream *state)
     return ERR_OK;
 }
 
-void js_stream_gauges_refresh(struct js_group_home *home, struct table_txn *txn)
+void js_stream_gauges_refresh(struct js_group_owner_state *home, struct table_txn *txn)
 {
     struct js_gauges *gauges = home->edge->gauges;
     (void)pthread_mutex_lock(&gauges->lock);
@@ -184,7 +184,7 @@ void js_stream_gauges_refresh(struct js_group_home *home, struct table_txn *txn)
 /* ---- refreshing the gauges of consumers ------------------------------------------------------ */
 
 struct consumer_gauge_refresh {
-    struct js_group_home *home;
+    struct js_group_owner_state *home;
     struct table_txn *txn;
     const struct js_stream *stream;
     uint32_t examined;
@@ -301,7 +301,7 @@ static enum err refresh_stream_consumers(void *context, const struct stream *sta
                : ERR_OK;
 }
 
-void js_consumer_gauges_refresh(struct js_group_home *home, struct table_txn *txn)
+void js_consumer_gauges_refresh(struct js_group_owner_state *home, struct table_txn *txn)
 {
     struct js_gauges *gauges = home->edge->gauges;
     struct consumer_gauge_refresh refresh = {.home = home, .txn = txn};
@@ -421,9 +421,9 @@ static enum err print_gauges(struct metrics_source *source, struct buf *to)
     return ERR_OK;
 }
 
-void js_out_api_stats(struct json_out *out, const struct js_edge *edge)
+void js_out_api_stats(struct json_out *out, const struct js_thread_state *edge)
 {
-    const struct js_edge *first = edge - edge->self.edge;
+    const struct js_thread_state *first = edge - edge->self.edge;
     uint64_t total = 0;
     uint64_t errors = 0;
     for (uint32_t i = 0; i < node_edge_count(edge->node); i++) {
@@ -508,7 +508,8 @@ void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *f
 
 /* ---- creating and freeing -------------------------------------------------------------------- */
 
-struct js_metrics *js_metrics_new(struct js_edge *edges, uint32_t count, struct metrics_set *set)
+struct js_metrics *js_metrics_new(struct js_thread_state *edges, uint32_t count,
+                                  struct metrics_set *set)
 {
     struct js_metrics *metrics = mem_alloc(sizeof(*metrics) + count * sizeof(struct js_gauges));
     metrics->count = count;

@@ -12,14 +12,15 @@ struct js_metrics;
 struct problem_list;
 
 /* Registers the metrics and sets the `gauges` field of each edge. Call it before the edges open. */
-struct js_metrics *js_metrics_new(struct js_edge *edges, uint32_t count, struct metrics_set *set);
+struct js_metrics *js_metrics_new(struct js_thread_state *edges, uint32_t count,
+                                  struct metrics_set *set);
 void js_metrics_free(struct js_metrics *metrics);
 
 /* Refreshes the gauges of the home's streams from `txn`. Pass NULL when the home closes, to remove
  * them. */
-void js_stream_gauges_refresh(struct js_group_home *home, struct table_txn *txn);
+void js_stream_gauges_refresh(struct js_group_owner_state *home, struct table_txn *txn);
 /* Likewise for the durable consumers of these streams. */
-void js_consumer_gauges_refresh(struct js_group_home *home, struct table_txn *txn);
+void js_consumer_gauges_refresh(struct js_group_owner_state *home, struct table_txn *txn);
 
 /* Adds the lagging consumers and the dead letters that the gauges show. Callable from any
  * thread. */

@@ -225,7 +225,7 @@ void js_out_origins(struct json_out *out, const struct stream_config *config)
 /* ---- the state ------------------------------------------------------------------------------- */
 
 /* Returns the nanoseconds since the last contact with the origin's leader, or -1 if none. */
-static int64_t origin_silence_ns(const struct js_edge *edge, const struct js_stream *origin)
+static int64_t origin_silence_ns(const struct js_thread_state *edge, const struct js_stream *origin)
 {
     raft_node_id leader = origin != NULL ? origin->group_state->row.seen.leader : 0;
     if (leader == 0 || leader == edge->self.node) {
@@ -282,7 +282,8 @@ void js_out_origin_states(struct json_out *out, const struct js_request *request
 
 /* ---- a stream's mirrors ---------------------------------------------------------------------- */
 
-static void out_alternate(struct json_out *out, const struct js_edge *edge, struct bytes name)
+static void out_alternate(struct json_out *out, const struct js_thread_state *edge,
+                          struct bytes name)
 {
     json_out_object(out);
     json_out_field_bytes(out, "name", name);
@@ -292,7 +293,7 @@ static void out_alternate(struct json_out *out, const struct js_edge *edge, stru
 
 void js_out_alternates(struct json_out *out, const struct js_request *request)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     size_t count = 0;
     if (edge->directory.members <= 1) {
         return;

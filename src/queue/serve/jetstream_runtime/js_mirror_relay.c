@@ -55,7 +55,7 @@ struct mirror_relay {
     struct map_node by_key;
     struct list link;
     struct list in_ready;
-    struct js_group_home *home;
+    struct js_group_owner_state *home;
     struct relay_key key;
     uint64_t op_id;    /* identifies the operation in flight; 0 if there is none */
     uint64_t position; /* as last reported by the target, or NOT_KNOWN */
@@ -70,7 +70,7 @@ struct mirror_relay {
 };
 
 /* Callback data of a relay operation. */
-struct relay_op_note {
+struct relay_op_context {
     raft_group_id group;
     uint64_t hash;
     uint64_t op_id;
@@ -82,7 +82,7 @@ struct relay_op_note {
 
 static void on_relays_timer(struct loop_timer *timer);
 
-static void run_relays_soon(struct js_group_home *home)
+static void run_relays_soon(struct js_group_owner_state *home)
 {
     if (!loop_timer_is_set(&home->relays.timer)) {
         loop_timer_after(home->edge->loop, &home->relays.timer, 0, on_relays_timer);
@@ -115,18 +115,18 @@ static void on_origin_changed(struct node_watch *watch, const struct apply_chang
     wake_relay(CONTAINER_OF(watch, struct mirror_relay, watch));
 }
 
-static void release_relay_slot(struct js_group_home *home)
+static void release_relay_slot(struct js_group_owner_state *home)
 {
     home->relays.busy--;
     run_relays_soon(home);
 }
 
-static uint64_t relay_hash(const struct js_edge *edge, const struct relay_key *key)
+static uint64_t relay_hash(const struct js_thread_state *edge, const struct relay_key *key)
 {
     return hash_bytes(edge->seed, bytes_of(key, sizeof(*key)));
 }
 
-static struct mirror_relay *find_relay(struct js_group_home *home, uint64_t hash)
+static struct mirror_relay *find_relay(struct js_group_owner_state *home, uint64_t hash)
 {
     struct map_node *node = map_find_hashed(&home->relays.by_key, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct mirror_relay, by_key);
@@ -145,11 +145,11 @@ static const struct js_stream *find_relay_target(const struct mirror_relay *rela
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-static void on_relay_op_done(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void on_relay_op_done(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
-    const struct relay_op_note *note = (const void *)outcome->note.data;
+    const struct relay_op_context *note = (const void *)outcome->note.data;
     const struct stream_result *result = outcome->result;
-    struct js_group_home *home = js_local_home(edge, note->group);
+    struct js_group_owner_state *home = js_local_home(edge, note->group);
     struct mirror_relay *relay = home != NULL ? find_relay(home, note->hash) : NULL;
     js_usage_end_publish(edge, note->in_memory, note->size);
     if (relay == NULL || relay->op_id != note->op_id) {
@@ -191,10 +191,10 @@ static void on_relay_op_done(struct js_edge *edge, const struct js_op_outcome *o
 
 /* Proposes the operation that was written, with result `err`, after js_op_begin. The caller sets
  * the note's `size` and `in_memory`. */
-static enum err end_relay_op(struct mirror_relay *relay, enum err err, struct relay_op_note note)
+static enum err end_relay_op(struct mirror_relay *relay, enum err err, struct relay_op_context note)
 {
-    struct js_group_home *home = relay->home;
-    struct js_edge *edge = home->edge;
+    struct js_group_owner_state *home = relay->home;
+    struct js_thread_state *edge = home->edge;
     note.group = home->group;
     note.hash = relay_hash(edge, &relay->key);
     note.op_id = rnd_u64(loop_rnd(edge->loop)) | 1;
@@ -207,11 +207,11 @@ static enum err end_relay_op(struct mirror_relay *relay, enum err err, struct re
 
 static enum err propose_epoch(struct mirror_relay *relay)
 {
-    struct js_edge *edge = relay->home->edge;
+    struct js_thread_state *edge = relay->home->edge;
     uint64_t epoch = rnd_u64(loop_rnd(edge->loop)) | 1;
     enum err err =
         stream_write_epoch(js_op_begin(edge, relay->home->group), relay->key.origin, epoch);
-    return end_relay_op(relay, err, (struct relay_op_note){.size = 0});
+    return end_relay_op(relay, err, (struct relay_op_context){.size = 0});
 }
 
 /* Completes `op`, of which the caller sets `upto`, `lag`, `history` and `messages`, and proposes
@@ -219,8 +219,8 @@ static enum err propose_epoch(struct mirror_relay *relay)
 static enum err propose_relay(struct mirror_relay *relay, const struct js_stream *target,
                               struct stream_relay_op op)
 {
-    const struct relay_op_note note = {.size = op.messages.len,
-                                       .in_memory = target->config.in_memory};
+    const struct relay_op_context note = {.size = op.messages.len,
+                                          .in_memory = target->config.in_memory};
     op.version = relay->key.version;
     op.index = relay->key.index;
     op.origin = relay->key.origin;
@@ -240,7 +240,7 @@ static uint64_t lag_after_sequence(const struct stream *origin, uint64_t sequenc
 
 /* Builds the headers of a sourced message in the edge's scratch buffer. Expectations are dropped,
  * because they were meant for the origin. */
-static struct bytes build_source_headers(struct js_edge *edge, struct bytes headers,
+static struct bytes build_source_headers(struct js_thread_state *edge, struct bytes headers,
                                          struct bytes name, uint64_t sequence)
 {
     char source[STREAM_NAME_MAX + 32];
@@ -276,7 +276,7 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
                                    const struct js_stream *target,
                                    const struct stream_origin *origin, struct writer *w)
 {
-    const struct js_group_home *home = batch->relay->home;
+    const struct js_group_owner_state *home = batch->relay->home;
     uint8_t transformed[JS_MAPPING_MAX];
     uint8_t mapped[JS_MAPPING_MAX];
     struct stream_message message;
@@ -425,7 +425,7 @@ static enum err select_relay_batch(void *context, struct table_txn *txn)
 static enum err start_relay_batch(struct mirror_relay *relay, const struct js_stream *target,
                                   const struct stream_origin *settings)
 {
-    struct js_group_home *home = relay->home;
+    struct js_group_owner_state *home = relay->home;
     struct relay_batch *batch = mem_alloc(sizeof(*batch));
     batch->relay = relay;
     enum err err =
@@ -459,7 +459,7 @@ static enum err start_relay_batch(struct mirror_relay *relay, const struct js_st
 /* Takes the relay's next step. After an error, the caller retries later. */
 static enum err step_relay(struct mirror_relay *relay)
 {
-    struct js_edge *edge = relay->home->edge;
+    struct js_thread_state *edge = relay->home->edge;
     struct stream_origin settings;
     const struct js_stream *target = find_relay_target(relay, &settings);
     if (!relay->is_watching) {
@@ -482,7 +482,7 @@ static enum err step_relay(struct mirror_relay *relay)
 
 static void free_relay(struct mirror_relay *relay)
 {
-    struct js_group_home *home = relay->home;
+    struct js_group_owner_state *home = relay->home;
     if (relay->batch != NULL) {
         free_relay_batch(relay);
     }
@@ -498,7 +498,7 @@ static void free_relay(struct mirror_relay *relay)
 }
 
 /* Moves the relay with this key to `kept`, and starts the relay if it does not exist. */
-static void keep_or_start_relay(struct js_group_home *home, const struct relay_key *key,
+static void keep_or_start_relay(struct js_group_owner_state *home, const struct relay_key *key,
                                 struct list *kept)
 {
     uint64_t hash = relay_hash(home->edge, key);
@@ -518,7 +518,7 @@ static void keep_or_start_relay(struct js_group_home *home, const struct relay_k
     list_move_back(kept, &relay->link);
 }
 
-static void keep_target_relays(struct js_group_home *home, const struct js_stream *target,
+static void keep_target_relays(struct js_group_owner_state *home, const struct js_stream *target,
                                struct list *kept)
 {
     struct bytes list = target->config.origins;
@@ -533,7 +533,7 @@ static void keep_target_relays(struct js_group_home *home, const struct js_strea
     }
 }
 
-static void sync_relays_with_directory(struct js_group_home *home)
+static void sync_relays_with_directory(struct js_group_owner_state *home)
 {
     struct list kept;
     list_init(&kept);
@@ -553,7 +553,8 @@ static void sync_relays_with_directory(struct js_group_home *home)
 
 static void on_relays_timer(struct loop_timer *timer)
 {
-    struct js_group_home *home = CONTAINER_OF(timer, struct js_group_home, relays.timer);
+    struct js_group_owner_state *home =
+        CONTAINER_OF(timer, struct js_group_owner_state, relays.timer);
     struct js_relays *relays = &home->relays;
     if (relays->is_outdated) {
         relays->is_outdated = false;
@@ -578,13 +579,13 @@ static void on_relays_timer(struct loop_timer *timer)
     }
 }
 
-void js_relays_schedule_sync(struct js_group_home *home)
+void js_relays_schedule_sync(struct js_group_owner_state *home)
 {
     home->relays.is_outdated = true;
     run_relays_soon(home);
 }
 
-void js_relays_recheck(struct js_group_home *home)
+void js_relays_recheck(struct js_group_owner_state *home)
 {
     LIST_FOREACH_ENTRY (struct mirror_relay, relay, &home->relays.all, link) {
         relay->lag = NOT_KNOWN;
@@ -592,13 +593,13 @@ void js_relays_recheck(struct js_group_home *home)
     }
 }
 
-void js_relays_open(struct js_group_home *home)
+void js_relays_open(struct js_group_owner_state *home)
 {
     list_init(&home->relays.all);
     list_init(&home->relays.ready);
 }
 
-void js_relays_close(struct js_group_home *home)
+void js_relays_close(struct js_group_owner_state *home)
 {
     LIST_FOREACH_ENTRY_SAFE (struct mirror_relay, relay, &home->relays.all, link) {
         free_relay(relay);

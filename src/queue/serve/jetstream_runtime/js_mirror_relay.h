@@ -10,7 +10,7 @@
 #include "loop/loop.h"
 #include "map/map.h"
 
-struct js_group_home;
+struct js_group_owner_state;
 
 /* The relays of one home. The fields are private. */
 struct js_relays {
@@ -23,11 +23,11 @@ struct js_relays {
     struct loop_timer timer;
 };
 
-void js_relays_open(struct js_group_home *home);
-void js_relays_close(struct js_group_home *home);
+void js_relays_open(struct js_group_owner_state *home);
+void js_relays_close(struct js_group_owner_state *home);
 /* Starts and ends relays according to the stream directory, in a later turn of the loop. */
-void js_relays_schedule_sync(struct js_group_home *home);
+void js_relays_schedule_sync(struct js_group_owner_state *home);
 /* Makes all relays check their origin and their position. Call it if changes were missed. */
-void js_relays_recheck(struct js_group_home *home);
+void js_relays_recheck(struct js_group_owner_state *home);
 
 #endif

@@ -14,7 +14,7 @@
 #include "setting/setting.h"
 
 struct stream_placement {
-    struct js_edge *edge;
+    struct js_thread_state *edge;
     uint32_t size;
     uint32_t sized;   /* number of groups that have the wanted size */
     uint32_t forming; /* groups that are still forming, or resizing to the wanted size */
@@ -25,13 +25,13 @@ struct stream_placement {
     struct table_txn *txn;
 };
 
-uint32_t js_effective_replicas(const struct js_edge *edge, uint32_t requested)
+uint32_t js_effective_replicas(const struct js_thread_state *edge, uint32_t requested)
 {
     uint32_t least = (uint32_t)edge->directory.min_replicas;
     return (requested > least ? requested : least) | 1;
 }
 
-uint32_t js_group_target_replicas(const struct js_edge *edge, const struct group *row)
+uint32_t js_group_target_replicas(const struct js_thread_state *edge, const struct group *row)
 {
     uint32_t size = row->size != 0 ? row->size : (uint32_t)edge->directory.group_replicas;
     return (size - 1) | 1;
@@ -39,7 +39,8 @@ uint32_t js_group_target_replicas(const struct js_edge *edge, const struct group
 
 /* True if the group has at least `size` voters, or as many as the cluster allows. For a size of 1
  * it must have exactly one voter. */
-static bool has_enough_voters(const struct js_edge *edge, const struct group *row, uint32_t size)
+static bool has_enough_voters(const struct js_thread_state *edge, const struct group *row,
+                              uint32_t size)
 {
     uint32_t most = (edge->directory.members - 1) | 1;
     uint32_t voters = 0;
@@ -52,7 +53,7 @@ static bool has_enough_voters(const struct js_edge *edge, const struct group *ro
 static enum err consider_group(void *context, const struct group *row)
 {
     struct stream_placement *placement = context;
-    struct js_edge *edge = placement->edge;
+    struct js_thread_state *edge = placement->edge;
     uint32_t size = js_group_target_replicas(edge, row);
     uint32_t streams = 0;
     /* A larger group also fits if its size is the default that the operator set for all groups. */
@@ -77,8 +78,8 @@ static enum err consider_group(void *context, const struct group *row)
     return err;
 }
 
-static enum err place_in_best_group(struct js_edge *edge, struct table_txn *txn, uint32_t size,
-                                    raft_group_id *ret_group)
+static enum err place_in_best_group(struct js_thread_state *edge, struct table_txn *txn,
+                                    uint32_t size, raft_group_id *ret_group)
 {
     struct stream_placement placement = {.edge = edge, .size = size, .txn = txn};
     raft_group_id next = 0;
@@ -106,7 +107,7 @@ static enum err place_in_best_group(struct js_edge *edge, struct table_txn *txn,
     return ERR_OK;
 }
 
-enum err js_place_stream(struct js_edge *edge, struct table_txn *txn,
+enum err js_place_stream(struct js_thread_state *edge, struct table_txn *txn,
                          const struct stream_config *config, raft_group_id *ret_group)
 {
     uint32_t size = js_effective_replicas(edge, config->replicas);

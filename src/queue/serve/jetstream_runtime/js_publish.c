@@ -34,7 +34,7 @@ struct pending_publish {
 
 /* ---- reporting full streams to all nodes ----------------------------------------------------- */
 
-void js_publish_close(struct js_edge *edge)
+void js_publish_close(struct js_thread_state *edge)
 {
     loop_timer_cancel(edge->loop, &edge->full.expiry);
     news_drop(edge->node_edge, BROADCAST_STREAM_FULL,
@@ -43,11 +43,11 @@ void js_publish_close(struct js_edge *edge)
 
 static void on_full_report_expired(struct loop_timer *timer)
 {
-    js_publish_close(CONTAINER_OF(timer, struct js_edge, full.expiry));
+    js_publish_close(CONTAINER_OF(timer, struct js_thread_state, full.expiry));
 }
 
 /* Reports a rejection by a limit under the discard policy "new", once a second at most. */
-static void report_full_stream(struct js_edge *edge, struct bytes name,
+static void report_full_stream(struct js_thread_state *edge, struct bytes name,
                                const struct stream_result *result)
 {
     clk_ns now = loop_now(edge->loop);
@@ -78,7 +78,7 @@ static bool needs_json_escapes(struct bytes name)
 
 /* Sends a plain successful PubAck. This is a fast path, because nearly all JetStream responses are
  * of this kind. */
-static void send_success_puback(struct js_edge *edge, struct bytes name, struct bytes reply,
+static void send_success_puback(struct js_thread_state *edge, struct bytes name, struct bytes reply,
                                 uint64_t sequence)
 {
     uint8_t text[STREAM_NAME_MAX + 64];
@@ -95,7 +95,7 @@ static void send_success_puback(struct js_edge *edge, struct bytes name, struct 
 
 /* Sends the PubAck for a publish. If `result` is NULL, the message was not proposed or not
  * accepted, and `error` gives the reason. */
-static void send_puback(struct js_edge *edge, struct bytes name, struct bytes reply,
+static void send_puback(struct js_thread_state *edge, struct bytes name, struct bytes reply,
                         const struct stream_result *result, enum js_error error)
 {
     bool is_done = result != NULL && result->error == 0;
@@ -133,7 +133,7 @@ static void send_puback(struct js_edge *edge, struct bytes name, struct bytes re
     buf_done(&text);
 }
 
-static void republish_message(struct js_edge *edge, const struct pending_publish *note,
+static void republish_message(struct js_thread_state *edge, const struct pending_publish *note,
                               struct bytes name, struct reader *parts,
                               const struct stream_result *result)
 {
@@ -166,7 +166,7 @@ static void republish_message(struct js_edge *edge, const struct pending_publish
     buf_done(&block);
 }
 
-static void on_publish_done(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void on_publish_done(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     const struct pending_publish *note = (const void *)outcome->note.data;
     const struct stream_result *result = outcome->result;
@@ -204,7 +204,7 @@ struct stream_publish js_publish_build_op(struct bytes subject, struct bytes hea
 bool js_has_disk_space(const struct js_stream *stream)
 {
     struct js_group *group = stream->group_state;
-    struct js_edge *edge = group->edge;
+    struct js_thread_state *edge = group->edge;
     clk_ns now = loop_now(edge->loop);
     if (group->disk_checked_at != now) {
         raft_node_id voters[GROUP_MEMBERS_MAX];
@@ -282,7 +282,7 @@ static void reject_unproposed(const struct js_stream *stream, const struct strea
 void js_publish_to_stream(const struct js_stream *stream, const struct stream_publish *publish,
                           struct bytes reply)
 {
-    struct js_edge *edge = stream->group_state->edge;
+    struct js_thread_state *edge = stream->group_state->edge;
     if (publish->has_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
         send_puback(edge, stream->name, reply, NULL,
                     publish->has_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
@@ -325,7 +325,7 @@ void js_publish_to_stream(const struct js_stream *stream, const struct stream_pu
         size += republish_subject.len + note.republishers_len + note.size;
     }
     enum err err = write_publish_op(stream, publish);
-    uint8_t *at = js_op_end_alloc_note(edge, err, on_publish_done, size, &err);
+    uint8_t *at = js_op_end_with_context(edge, err, on_publish_done, size, &err);
     if (at == NULL) {
         reject_unproposed(stream, publish, reply, err);
         return;
@@ -379,8 +379,8 @@ bool js_publish_on_message(struct broker_sub *sub, const struct broker_msg *msg)
     return true;
 }
 
-enum err js_publish_by_subject(struct js_edge *edge, const struct js_msg *msg, js_op_done_fn *done,
-                               struct bytes note)
+enum err js_publish_by_subject(struct js_thread_state *edge, const struct js_msg *msg,
+                               js_op_done_fn *done, struct bytes note)
 {
     MAP_FOREACH (node, &edge->directory.by_id) {
         const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);

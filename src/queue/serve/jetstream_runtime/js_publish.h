@@ -26,7 +26,7 @@ bool js_has_disk_space(const struct js_stream *stream);
 struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
                                uint8_t dest[JS_MAPPING_MAX]);
 /* Withdraws what this edge has reported about full streams. */
-void js_publish_close(struct js_edge *edge);
+void js_publish_close(struct js_thread_state *edge);
 
 /* Handlers for `flotilla import nats`. Both respond with a PubAck, and requests keep their order.
  *   STREAM.COPY.stream.AFTER.SEQUENCE.TIME_NS.subject

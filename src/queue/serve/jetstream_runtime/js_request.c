@@ -97,7 +97,7 @@ void js_respond_raw(const struct js_request *request, struct bytes headers, stru
 
 struct json_out *js_response_begin(const struct js_request *request)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     char type[128];
     CHECK(request->route->type != NULL);
     (void)snprintf(type, sizeof(type), "io.nats.jetstream.api.v1.%s", request->route->type);
@@ -110,7 +110,7 @@ struct json_out *js_response_begin(const struct js_request *request)
 
 void js_response_end(const struct js_request *request)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     json_out_object_end(&edge->out);
     if (edge->out.err != ERR_OK) {
         metric_add(&edge->counts.api_errors, 1);

@@ -16,8 +16,8 @@
 #include "lanes/lanes.h"
 #include "json/json_out.h"
 
-struct js_edge;
-struct js_group_home;
+struct js_thread_state;
+struct js_group_owner_state;
 struct js_stream;
 struct stream_result;
 struct table_txn;
@@ -39,7 +39,7 @@ struct js_msg {
 struct js_route;
 
 struct js_request {
-    struct js_edge *edge;
+    struct js_thread_state *edge;
     const struct js_route *route;
     struct lanes_address from; /* the edge that received the request from the client */
     struct js_msg msg;
@@ -55,7 +55,7 @@ struct js_request {
     /* These fields are set only inside the handler of a JS_AT_HOME route, and are NULL
      * otherwise. */
     const struct js_stream *stream;
-    struct js_group_home *home;
+    struct js_group_owner_state *home;
     /* with JS_LINEARIZABLE: a snapshot of the group that shows all acknowledged writes */
     struct table_txn *txn;
 };
@@ -120,7 +120,7 @@ void js_respond_raw(const struct js_request *request, struct bytes headers, stru
 /* Makes edge `via`, which may be this edge, publish `msg` to the subscribers of `to`. They see
  * msg->subject as its subject. Returns ERR_FULL or ERR_CLOSED if the lane did not accept the
  * message. */
-ERR_CHECKED enum err js_publish_via_edge(struct js_edge *edge, struct lanes_address via,
+ERR_CHECKED enum err js_publish_via_edge(struct js_thread_state *edge, struct lanes_address via,
                                          struct bytes to, const struct js_msg *msg);
 
 /* Writes a JSON time field in Go's format, such as "key":"2026-01-02T03:04:05.678Z". A `time_ns` of
@@ -130,6 +130,6 @@ void js_out_time(struct json_out *out, const char *key, uint64_t time_ns);
 struct bytes js_format_time(uint64_t time_ns, char dest[JS_TIME_MAX]);
 /* Writes the JSON field "cluster":{name, leader, replicas} for a group. Writes nothing in a
  * single-node cluster. */
-void js_out_cluster(struct json_out *out, struct js_edge *edge, raft_group_id group);
+void js_out_cluster(struct json_out *out, struct js_thread_state *edge, raft_group_id group);
 
 #endif

@@ -202,7 +202,7 @@ static void on_consumer_list_response(struct js_state_query *query, struct js_st
     json_decref(root);
 }
 
-bool js_state_query_on_response(struct js_edge *edge, struct bytes to, struct bytes data)
+bool js_state_query_on_response(struct js_thread_state *edge, struct bytes to, struct bytes data)
 {
     if (to.len != QUERY_REPLY_BYTES || to.data[0] != ' ') {
         return false;
@@ -264,7 +264,7 @@ static void request_stream_states(struct js_state_query *query)
 
 static void request_all_edges_sync(struct js_state_query *query)
 {
-    struct js_edge *edge = query->edge;
+    struct js_thread_state *edge = query->edge;
     for (uint32_t i = 0; i < node_edge_count(edge->node); i++) {
         request_edge_sync(query, (struct lanes_address){edge->self.node, i}, OTHER_EDGE);
     }
@@ -278,7 +278,7 @@ static void request_all_edges_sync(struct js_state_query *query)
 static bool begin_state_query(struct js_state_query *query, clk_ns time,
                               void (*send_requests)(struct js_state_query *query))
 {
-    struct js_edge *edge = query->edge;
+    struct js_thread_state *edge = query->edge;
     if (edge->closing || edge->queried_streams + query->count >= QUERIED_STREAMS_MAX) {
         mem_free(query->states);
         return false;
@@ -362,7 +362,7 @@ void js_state_query_cancel(struct js_state_query *query)
     mem_free(query->states);
 }
 
-void js_state_queries_close(struct js_edge *edge)
+void js_state_queries_close(struct js_thread_state *edge)
 {
     LIST_DRAIN (struct js_state_query, query, &edge->state_queries.entries, request.link) {
         finish_state_query(&query->timer);

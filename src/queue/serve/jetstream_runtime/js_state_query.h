@@ -59,7 +59,7 @@ struct js_state_query {
     /* Called from the event loop when the query ends, and also when the frontend closes. It may
      * free the query. `states` is freed after it returns. */
     void (*done)(struct js_state_query *query);
-    struct js_edge *edge;
+    struct js_thread_state *edge;
     /* allocated with mem_alloc and with the IDs filled in; the query takes ownership */
     struct js_stream_state *states;
     size_t count;
@@ -81,7 +81,7 @@ bool js_state_query_start(struct js_state_query *query);
 void js_state_query_select_all(struct js_state_query *query);
 /* Cancels the query and frees its states. done() is not called. */
 void js_state_query_cancel(struct js_state_query *query);
-void js_state_queries_close(struct js_edge *edge);
+void js_state_queries_close(struct js_thread_state *edge);
 
 /* Totals over the streams whose state is known. */
 struct js_stream_totals {
@@ -103,6 +103,6 @@ void js_await_directory_sync(const struct js_request *request, js_resume_fn *nex
  * and returns false if `to` is not a query's reply subject. */
 void js_on_directory_sync(const struct js_request *request);
 void js_on_stream_states(const struct js_request *request);
-bool js_state_query_on_response(struct js_edge *edge, struct bytes to, struct bytes data);
+bool js_state_query_on_response(struct js_thread_state *edge, struct bytes to, struct bytes data);
 
 #endif

@@ -52,7 +52,8 @@ static bool is_over_limit(const struct store_usage *store)
 
 /* True if the edge's unmeasured messages exceed its share of the free space. Other nodes are
  * assumed to have as many edges as this node. */
-static bool has_used_space_share(const struct js_edge *edge, const struct store_usage *store)
+static bool has_used_space_share(const struct js_thread_state *edge,
+                                 const struct store_usage *store)
 {
     uint64_t edges = max_u64(edge->directory.members, 1) * node_edge_count(edge->node);
     return store->max != 0 && !is_over_limit(store) &&
@@ -65,7 +66,7 @@ static void measure_usage(struct loop_timer *timer);
 
 static void schedule_measurement(struct js_storage_usage *usage)
 {
-    struct js_edge *edge = usage->query.edge;
+    struct js_thread_state *edge = usage->query.edge;
     bool is_urgent = false;
     bool is_due = false;
     if (usage->is_measuring || edge->closing) {
@@ -147,7 +148,7 @@ static void measure_usage(struct loop_timer *timer)
     }
 }
 
-void js_usage_open(struct js_edge *edge)
+void js_usage_open(struct js_thread_state *edge)
 {
     edge->usage = mem_alloc(sizeof(*edge->usage));
     edge->usage->query.edge = edge;
@@ -156,7 +157,7 @@ void js_usage_open(struct js_edge *edge)
     edge->usage->stores[1].max = edge->store_max.memory;
 }
 
-void js_usage_close(struct js_edge *edge)
+void js_usage_close(struct js_thread_state *edge)
 {
     broker_resume_publishers(edge->broker, &edge->usage->gate);
     loop_timer_cancel(edge->loop, &edge->usage->timer);
@@ -167,7 +168,7 @@ void js_usage_close(struct js_edge *edge)
 
 /* ---- storing messages ------------------------------------------------------------------------ */
 
-void js_usage_begin_publish(struct js_edge *edge, bool in_memory, uint64_t size)
+void js_usage_begin_publish(struct js_thread_state *edge, bool in_memory, uint64_t size)
 {
     struct store_usage *store = &edge->usage->stores[in_memory];
     if (store->max != 0) {
@@ -175,7 +176,7 @@ void js_usage_begin_publish(struct js_edge *edge, bool in_memory, uint64_t size)
     }
 }
 
-void js_usage_end_publish(struct js_edge *edge, bool in_memory, uint64_t size)
+void js_usage_end_publish(struct js_thread_state *edge, bool in_memory, uint64_t size)
 {
     struct store_usage *store = &edge->usage->stores[in_memory];
     if (store->max != 0) {
@@ -187,7 +188,7 @@ void js_usage_end_publish(struct js_edge *edge, bool in_memory, uint64_t size)
 
 void js_usage_apply_backpressure(const struct js_stream *stream)
 {
-    struct js_edge *edge = stream->group_state->edge;
+    struct js_thread_state *edge = stream->group_state->edge;
     if (has_used_space_share(edge, &edge->usage->stores[stream->config.in_memory])) {
         broker_pause_publisher(edge->broker, &edge->usage->gate);
         schedule_measurement(edge->usage);
@@ -213,7 +214,7 @@ static uint64_t add_sizes_saturating(uint64_t a, uint64_t b)
     return a < INT64_MAX && b < INT64_MAX - a ? a + b : INT64_MAX;
 }
 
-struct js_store_bytes js_usage_reserved_bytes(const struct js_edge *edge)
+struct js_store_bytes js_usage_reserved_bytes(const struct js_thread_state *edge)
 {
     struct js_store_bytes reserved = {.storage = 0};
     MAP_FOREACH (node, &edge->directory.by_id) {
@@ -224,7 +225,7 @@ struct js_store_bytes js_usage_reserved_bytes(const struct js_edge *edge)
     return reserved;
 }
 
-bool js_usage_can_reserve(struct js_edge *edge, const struct stream_config *config)
+bool js_usage_can_reserve(struct js_thread_state *edge, const struct stream_config *config)
 {
     const struct js_stream *old = js_stream_by_name(edge, config->name);
     const uint64_t reserved = old != NULL ? old->config.max_bytes : 0;

@@ -12,7 +12,7 @@ enum {
 
 static const struct node_call JS_CALLER = {.principal = {(const uint8_t *)"system:queue", 12}};
 
-static struct js_suspended_request *alloc_suspended(struct js_edge *edge, size_t size)
+static struct js_suspended_request *alloc_suspended(struct js_thread_state *edge, size_t size)
 {
     if (edge->closing || edge->suspended_bytes + size > SUSPENDED_BYTES_MAX) {
         return NULL;
@@ -67,7 +67,7 @@ static void on_awaited_read(struct node_reading *reading, enum err err,
 
 void js_await_group_read(const struct js_request *request, raft_group_id group, js_resume_fn *next)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     struct js_suspended_request *suspended = js_suspended_new(request);
     if (suspended == NULL) {
         return;
@@ -97,7 +97,7 @@ static struct js_suspended_request *suspended_from_outcome(const struct js_op_ou
     return *(struct js_suspended_request *const *)(const void *)outcome->note.data;
 }
 
-static void on_queued_ops_done(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void on_queued_ops_done(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     struct js_suspended_request *suspended = suspended_from_outcome(outcome);
     if (edge->closing) {
@@ -132,7 +132,7 @@ static void on_request_retry(struct loop_timer *timer)
 
 bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     if (loop_now(edge->loop) >= request->until) {
         return false;
     }
@@ -158,7 +158,7 @@ static enum err respond_with_snapshot(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void on_awaited_op(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void on_awaited_op(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     struct js_suspended_request *suspended = suspended_from_outcome(outcome);
     struct js_request *request = suspended->request;
@@ -180,13 +180,13 @@ static void on_awaited_op(struct js_edge *edge, const struct js_op_outcome *outc
 void js_op_end_for_request(const struct js_request *request, enum err encoded,
                            js_respond_fn *respond)
 {
-    struct js_edge *edge = request->edge;
+    struct js_thread_state *edge = request->edge;
     enum err err = encoded;
     /* Charge the suspended request to the operation queue, whose limit is the only one that can
      * still reject the operation at this point. */
     size_t size = sizeof(struct js_suspended_request) + js_request_size(request);
     struct js_suspended_request **note =
-        js_op_end_alloc_note(edge, encoded, on_awaited_op, size, &err);
+        js_op_end_with_context(edge, encoded, on_awaited_op, size, &err);
     if (note == NULL) {
         js_reject_err(request, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err);
         return;
@@ -201,7 +201,7 @@ void js_op_end_for_request(const struct js_request *request, enum err encoded,
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-struct buf *js_command_begin(struct js_edge *edge)
+struct buf *js_command_begin(struct js_thread_state *edge)
 {
     buf_clear(&edge->scratch);
     return &edge->scratch;
@@ -239,7 +239,7 @@ static void on_awaited_command(struct node_proposal *proposal, enum err err,
 static void propose_awaited_command(struct js_suspended_request *suspended, uint16_t kind,
                                     enum err err)
 {
-    struct js_edge *edge = suspended->edge;
+    struct js_thread_state *edge = suspended->edge;
     struct node_call call = JS_CALLER;
     call.leaves_room = true;
     call.deadline = loop_now(edge->loop) + 2 * JS_REQUEST_TIMEOUT;
@@ -264,7 +264,7 @@ void js_await_command(const struct js_request *request, uint16_t kind, enum err 
     }
 }
 
-void js_command_end(struct js_edge *edge, uint16_t kind, enum err encoded)
+void js_command_end(struct js_thread_state *edge, uint16_t kind, enum err encoded)
 {
     struct js_suspended_request *suspended = alloc_suspended(edge, edge->scratch.len);
     if (suspended != NULL) {
@@ -272,7 +272,7 @@ void js_command_end(struct js_edge *edge, uint16_t kind, enum err encoded)
     }
 }
 
-void js_suspend_close(struct js_edge *edge)
+void js_suspend_close(struct js_thread_state *edge)
 {
     LIST_DRAIN (struct js_suspended_request, suspended, &edge->suspended, link) {
         bool is_proposed = suspended->proposal.done != NULL;

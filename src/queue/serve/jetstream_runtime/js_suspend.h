@@ -16,7 +16,7 @@ typedef void js_resume_fn(const struct js_request *request);
 /* A copy of a request that waits, with the function that continues it. */
 struct js_suspended_request {
     struct list link; /* in edge->suspended or group->waiting */
-    struct js_edge *edge;
+    struct js_thread_state *edge;
     struct js_request *request; /* NULL if no request waits for the command's result */
     size_t size;
     js_resume_fn *next;
@@ -48,15 +48,15 @@ bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next);
 
 /* Returns the buffer in which to encode a command for the replicated state. Call js_await_command
  * or js_command_end next. */
-struct buf *js_command_begin(struct js_edge *edge);
+struct buf *js_command_begin(struct js_thread_state *edge);
 /* Proposes the encoded stream directory command and calls `respond` on success. If the command is
  * rejected, this function sends the error response. */
 void js_await_command(const struct js_request *request, uint16_t kind, enum err encoded,
                       js_respond_fn *respond);
 /* Proposes the encoded command without reporting its result. A caller that depends on it checks the
  * state again later. */
-void js_command_end(struct js_edge *edge, uint16_t kind, enum err encoded);
+void js_command_end(struct js_thread_state *edge, uint16_t kind, enum err encoded);
 
-void js_suspend_close(struct js_edge *edge);
+void js_suspend_close(struct js_thread_state *edge);
 
 #endif

@@ -8,7 +8,7 @@ enum {
 };
 
 static struct batch_fixture {
-    struct js_edge edge;
+    struct js_thread_state edge;
     struct js_group group;
     bool is_available;
     enum err propose_result; /* what node_propose returns */
@@ -48,14 +48,14 @@ raft_node_id node_group_via(struct node_edge *edge, const struct group *group, b
     return fixture.via;
 }
 
-struct js_group *js_group_find_or_add(struct js_edge *edge, raft_group_id id)
+struct js_group *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id)
 {
     (void)edge;
     (void)id;
     return &fixture.group;
 }
 
-bool js_group_is_available(const struct js_edge *edge, const struct group *row)
+bool js_group_is_available(const struct js_thread_state *edge, const struct group *row)
 {
     (void)edge;
     (void)row;
@@ -96,7 +96,7 @@ static int tear_down_fixture(void **state)
     return 0;
 }
 
-static void record_outcome(struct js_edge *edge, const struct js_op_outcome *outcome)
+static void record_outcome(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     size_t len = strlen(fixture.outcomes);
     (void)edge;
