@@ -77,7 +77,7 @@ void nats_users_free(struct nats_users *users)
     }
 }
 
-static void post_to_edge(struct nats_edge *edge, void (*fn)(void *self))
+static void post_to_edge(struct nats_thread_state *edge, void (*fn)(void *self))
 {
     /* cannot fail: the node's few internal posts have no limit */
     NODE_EDGE_MUST_POST(edge->node, fn, edge);
@@ -102,7 +102,7 @@ static void run_on_edges(struct nats_frontend *nats, void (*fn)(void *self))
 
 static void open_on_edge(void *self)
 {
-    struct nats_edge *edge = self;
+    struct nats_thread_state *edge = self;
     struct nats_frontend *nats = edge->nats;
     if (edge == &nats->edges[0]) {
         uint64_t random = rnd_u64(loop_rnd(node_edge_loop(edge->node)));
@@ -118,12 +118,12 @@ static void open_on_edge(void *self)
  * them. */
 static void open_monitor(void *self)
 {
-    struct nats_frontend *nats = ((struct nats_edge *)self)->nats;
+    struct nats_frontend *nats = ((struct nats_thread_state *)self)->nats;
     nats->err = nats_monitor_open(nats, &nats->note);
     signal_edge_done(nats);
 }
 
-static void register_metrics(struct nats_edge *edge, struct metrics_set *set)
+static void register_metrics(struct nats_thread_state *edge, struct metrics_set *set)
 {
     (void)snprintf(edge->label, sizeof(edge->label), "edge=\"%u\"", node_edge_number(edge->node));
     for (size_t i = 0; i < NATS_METRICS; i++) {
@@ -183,14 +183,14 @@ enum err nats_start(struct node *node, const struct nats_cfg *cfg,
 
 static void check_announced(void *self)
 {
-    struct nats_edge *edge = self;
+    struct nats_thread_state *edge = self;
     edge->nats->is_announced = edge->nats->is_announced && edge->is_announced;
     signal_edge_done(edge->nats);
 }
 
 static void listen_on_edge(void *self)
 {
-    struct nats_edge *edge = self;
+    struct nats_thread_state *edge = self;
     nats_edge_listen(edge);
     signal_edge_done(edge->nats);
 }
@@ -216,7 +216,7 @@ enum err nats_listen_late(struct nats_frontend *nats, struct err_note *note)
 
 static void apply_reloaded_users(void *self)
 {
-    struct nats_edge *edge = self;
+    struct nats_thread_state *edge = self;
     edge->users = edge->nats->users;
     edge->users_ms = loop_wall_ms(edge->loop);
     LIST_FOREACH (link, &edge->conns) {
@@ -241,7 +241,7 @@ enum err nats_reload(struct nats_frontend *nats, struct err_note *note)
 
 static void drain_on_edge(void *self)
 {
-    struct nats_edge *edge = self;
+    struct nats_thread_state *edge = self;
     nats_edge_drain(edge, CLK_MS(edge->limits->lame_duck_ms));
 }
 
@@ -278,7 +278,7 @@ void nats_free(struct nats_frontend *nats)
         return;
     }
     for (uint32_t i = 0; i < nats->count; i++) {
-        struct nats_edge *edge = &nats->edges[i];
+        struct nats_thread_state *edge = &nats->edges[i];
         for (size_t k = 0; k < NATS_BLOCK_SIZES; k++) {
             pool_done(&edge->blocks[k]);
         }

@@ -34,7 +34,7 @@ struct certificate_lookup {
 static void on_certificate_name(void *self, enum tls_name kind, struct bytes name)
 {
     struct certificate_lookup *found = self;
-    const struct nats_edge *edge = found->conn->edge;
+    const struct nats_thread_state *edge = found->conn->edge;
     uint8_t hash[ACCESS_HASH_BYTES];
     (void)kind;
     if (found->table == NULL && found->user == NULL && name.len > 0) {
@@ -122,7 +122,7 @@ static const struct access_holder *find_token_holder(const struct nats_conn *con
  * if the client is rejected. */
 static bool authenticate_by_token(struct nats_conn *conn)
 {
-    const struct nats_edge *edge = conn->edge;
+    const struct nats_thread_state *edge = conn->edge;
     const struct access_table *table = token_cache_table_unconfirmed(edge->node);
     bool is_on = access_is_on(table);
     const struct access_holder *holder = is_on ? find_token_holder(conn, table) : NULL;
@@ -142,7 +142,7 @@ static bool authenticate_by_token(struct nats_conn *conn)
 
 const struct access_holder *nats_token_holder(const struct nats_conn *conn)
 {
-    const struct nats_edge *edge = conn->edge;
+    const struct nats_thread_state *edge = conn->edge;
     return conn->identity.has_token ? access_by_id(token_cache_table_unconfirmed(edge->node),
                                                    &conn->identity.token, clk_cluster_ms())
                                     : NULL;
@@ -159,7 +159,7 @@ struct bytes nats_principal(const struct nats_conn *conn)
 
 /* ---- logging in ------------------------------------------------------------------------------ */
 
-bool nats_requires_auth(const struct nats_edge *edge)
+bool nats_requires_auth(const struct nats_thread_state *edge)
 {
     return edge->users != NULL || access_is_on(token_cache_table_unconfirmed(edge->node));
 }
@@ -184,7 +184,7 @@ static void make_nonce(struct nats_conn *conn)
 
 void nats_auth_begin(struct nats_conn *conn)
 {
-    const struct nats_edge *edge = conn->edge;
+    const struct nats_thread_state *edge = conn->edge;
     enum nats_tls_mode tls = conn->tls;
     clk_ns time = CLK_MS(edge->limits->hello_ms);
     conn->identity.is_admitted = conn->identity.publishes_all =

@@ -94,7 +94,7 @@ const char *nats_close_reason_text(enum nats_close_reason end)
 
 static void record_close_reason(struct nats_conn *conn, enum nats_close_reason end)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     struct nats_conn_stats *stats = &conn->stats;
     if (stats->end != NATS_END_NONE) {
         return;
@@ -125,7 +125,7 @@ static void record_close_reason(struct nats_conn *conn, enum nats_close_reason e
 static void on_client_closed(struct conn *net)
 {
     struct nats_conn *conn = CONTAINER_OF(net, struct nats_conn, net);
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     CHECK(conn->out.sending == 0 && conn->memory == 0);
     nats_unsubscribe_all(conn);
     broker_detach_client(&conn->client);
@@ -173,7 +173,7 @@ static void on_linger_timeout(struct loop_timer *timer)
 
 void nats_conn_close(struct nats_conn *conn, enum nats_close_reason end)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     if (conn->state < NATS_LEAVING && ENDS[end].error != NULL) {
         nats_send_error(conn, bytes_of_str(ENDS[end].error));
     }
@@ -310,7 +310,7 @@ static void on_broker_resume(struct broker_client *client)
     nats_conn_resume(CONTAINER_OF(client, struct nats_conn, client));
 }
 
-static struct tls *new_tls_session(const struct nats_edge *edge)
+static struct tls *new_tls_session(const struct nats_thread_state *edge)
 {
     return tls_new(edge->nats->dependencies.tls[node_edge_number(edge->node)], false);
 }
@@ -450,7 +450,7 @@ void nats_conn_set_timer(struct nats_conn *conn)
 
 static void greet_client(struct nats_conn *conn)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     conn->state = NATS_OPEN;
     conn->ping_at = loop_now(edge->loop) + CLK_MS(edge->limits->ping_ms);
     nats_auth_begin(conn);
@@ -483,7 +483,7 @@ static void on_tokens_loaded(struct token_cache_wait *wait, enum err err)
 
 static void admit_client(struct nats_conn *conn)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     conn->wait.done = on_tokens_loaded;
     if (conn->is_over_limit) {
         nats_send_info(conn);
@@ -501,7 +501,7 @@ static void on_upgrade_timeout(struct loop_timer *timer)
     nats_conn_abort(CONTAINER_OF(timer, struct nats_conn, timer), NATS_END_HELLO_LATE);
 }
 
-void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket)
+void nats_conn_open(struct nats_thread_state *edge, int fd, bool is_websocket)
 {
     struct nats_frontend *nats = edge->nats;
     uint64_t others = atomic_fetch_add(&nats->clients, 1);

@@ -39,7 +39,7 @@ struct thread_scan {
     struct nats_frontend *nats;
     struct monitor_request *pending; /* the waiting HTTP request; NULL if it was cancelled */
     uint32_t next;                   /* index of the next edge thread to visit */
-    void (*visit)(struct thread_scan *scan, struct nats_edge *edge);
+    void (*visit)(struct thread_scan *scan, struct nats_thread_state *edge);
     void (*on_complete)(struct thread_scan *scan);
     enum err err;
     /* The request's parameters. */
@@ -258,7 +258,7 @@ static void write_sub_rows(struct json_out *out, struct bytes rows, enum subscri
     json_out_array_end(out);
 }
 
-static void collect_subs(struct thread_scan *scan, struct nats_edge *edge)
+static void collect_subs(struct thread_scan *scan, struct nats_thread_state *edge)
 {
     scan->all_subs += edge->sub_count;
     for (struct list *link = edge->conns.next; scan->listed != LISTS_NONE && link != &edge->conns;
@@ -324,7 +324,7 @@ static void add_conn_row(struct thread_scan *scan, struct connz_row *row, struct
     }
 }
 
-static void collect_conns(struct thread_scan *scan, struct nats_edge *edge)
+static void collect_conns(struct thread_scan *scan, struct nats_thread_state *edge)
 {
     LIST_FOREACH_ENTRY (const struct nats_conn, conn, &edge->conns, link) {
         struct connz_row row = {.stats = conn->stats, .is_secure = conn_tls(&conn->net) != NULL};
@@ -358,7 +358,7 @@ static int compare_rows_by_cid(const void *left, const void *right)
     return a < b ? -1 : a > b ? 1 : 0;
 }
 
-static void collect_page_subs(struct thread_scan *scan, struct nats_edge *edge)
+static void collect_page_subs(struct thread_scan *scan, struct nats_thread_state *edge)
 {
     struct connz_row **by_cid = mem_alloc_array(scan->page_len, sizeof(struct connz_row *));
     for (size_t i = 0; i < scan->page_len; i++) {

@@ -161,7 +161,7 @@ static void on_bcrypt_done(struct job *job)
 
 void nats_verify_bcrypt_password(struct nats_conn *conn, struct bytes password)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     uint8_t digest[ACCESS_HASH_BYTES];
     if (edge->passwords == NULL) {
         edge->passwords = mem_alloc(sizeof(*edge->passwords));
@@ -187,7 +187,7 @@ void nats_verify_bcrypt_password(struct nats_conn *conn, struct bytes password)
     start_next_bcrypt_job(edge->passwords);
 }
 
-void nats_bcrypt_verifier_free(struct nats_edge *edge)
+void nats_bcrypt_verifier_free(struct nats_thread_state *edge)
 {
     if (edge->passwords != NULL) {
         jobs_stop(&edge->passwords->job);

@@ -17,7 +17,7 @@ enum {
     URLS_BYTES_MAX = MEMBER_COUNT_MAX * (MEMBER_ADDRESS_MAX + 3) + 2
 };
 
-static void broadcast_info(struct nats_edge *edge)
+static void broadcast_info(struct nats_thread_state *edge)
 {
     edge->info_version++;
     LIST_FOREACH (link, &edge->conns) {
@@ -28,7 +28,7 @@ static void broadcast_info(struct nats_edge *edge)
 /* ---- addresses of other servers -------------------------------------------------------------- */
 
 struct connect_url_list {
-    const struct nats_edge *edge;
+    const struct nats_thread_state *edge;
     struct json_out out;
     bool has_others;
     bool has_self;     /* the member table has this node's current address */
@@ -38,7 +38,7 @@ struct connect_url_list {
 static enum err add_member_url(void *context, const struct member *member)
 {
     struct connect_url_list *listing = context;
-    const struct nats_edge *edge = listing->edge;
+    const struct nats_thread_state *edge = listing->edge;
     const struct node_cfg *cfg = node_config(edge->nats->node);
     bool is_self = member->node == cfg->id;
     enum broker_node_link reach = broker_node_link_state(edge->broker, member->node);
@@ -66,7 +66,7 @@ static void on_url_refresh_timer(struct loop_timer *timer);
 
 /* Rebuilds edge->urls from the member table, without the members whose connection has ended.
  * Returns true if the list changed. */
-static bool rebuild_connect_urls(struct nats_edge *edge)
+static bool rebuild_connect_urls(struct nats_thread_state *edge)
 {
     struct connect_url_list listing = {.edge = edge};
     struct buf urls;
@@ -94,7 +94,8 @@ static bool rebuild_connect_urls(struct nats_edge *edge)
 
 static void on_url_refresh_timer(struct loop_timer *timer)
 {
-    struct nats_edge *edge = CONTAINER_OF(timer, struct nats_edge, refresh_urls_timer);
+    struct nats_thread_state *edge =
+        CONTAINER_OF(timer, struct nats_thread_state, refresh_urls_timer);
     if (rebuild_connect_urls(edge)) {
         broadcast_info(edge);
     }
@@ -104,7 +105,7 @@ static void on_url_refresh_timer(struct loop_timer *timer)
  * before a snapshot shows it. */
 static void refresh_connect_urls(struct loop_call *call)
 {
-    struct nats_edge *edge = CONTAINER_OF(call, struct nats_edge, refresh_urls);
+    struct nats_thread_state *edge = CONTAINER_OF(call, struct nats_thread_state, refresh_urls);
     on_url_refresh_timer(&edge->refresh_urls_timer);
     loop_timer_after(edge->loop, &edge->refresh_urls_timer, URL_REFRESH_DELAY,
                      on_url_refresh_timer);
@@ -112,20 +113,20 @@ static void refresh_connect_urls(struct loop_call *call)
 
 static void schedule_url_refresh(void *self)
 {
-    struct nats_edge *edge = self;
+    struct nats_thread_state *edge = self;
     loop_defer(edge->loop, &edge->refresh_urls, refresh_connect_urls);
 }
 
 static void on_members_changed(struct node_watch *watch, const struct apply_change *change)
 {
     (void)change;
-    schedule_url_refresh(CONTAINER_OF(watch, struct nats_edge, members));
+    schedule_url_refresh(CONTAINER_OF(watch, struct nats_thread_state, members));
 }
 
 static void on_nats_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        schedule_url_refresh(CONTAINER_OF(listener, struct nats_edge, events));
+        schedule_url_refresh(CONTAINER_OF(listener, struct nats_thread_state, events));
     }
 }
 
@@ -139,7 +140,7 @@ static void force_loop_turn(struct loop_call *call)
 
 void nats_conn_mark_dirty(struct nats_conn *conn)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     if (!list_linked(&conn->dirty)) {
         list_push_back(&edge->dirty, &conn->dirty);
         /* forces another turn, since end-of-turn hooks that run after ours also deliver messages */
@@ -149,7 +150,7 @@ void nats_conn_mark_dirty(struct nats_conn *conn)
 
 static void on_loop_turn_end(struct loop_hook *hook)
 {
-    struct nats_edge *edge = CONTAINER_OF(hook, struct nats_edge, hook);
+    struct nats_thread_state *edge = CONTAINER_OF(hook, struct nats_thread_state, hook);
     uint64_t generation = token_cache_generation(edge->node);
     struct list *link = NULL;
     if (generation != edge->generation) {
@@ -175,7 +176,7 @@ static void on_nats_accept(struct tcp_listener *tcp, int fd)
     nats_conn_open(listener->edge, fd, listener->is_websocket);
 }
 
-static void listen_for_clients(struct nats_edge *edge, bool is_websocket)
+static void listen_for_clients(struct nats_thread_state *edge, bool is_websocket)
 {
     struct nats_frontend *nats = edge->nats;
     const struct net_addr *addr = is_websocket ? &nats->cfg.websocket : &nats->cfg.addr;
@@ -187,13 +188,13 @@ static void listen_for_clients(struct nats_edge *edge, bool is_websocket)
     }
 }
 
-void nats_edge_listen(struct nats_edge *edge)
+void nats_edge_listen(struct nats_thread_state *edge)
 {
     listen_for_clients(edge, false);
     listen_for_clients(edge, true);
 }
 
-void nats_edge_open(struct nats_edge *edge)
+void nats_edge_open(struct nats_thread_state *edge)
 {
     struct nats_frontend *nats = edge->nats;
     const struct nats_limits *limits = &nats->cfg.limits;
@@ -230,7 +231,7 @@ void nats_edge_open(struct nats_edge *edge)
 
 static void finish_edge_stop(struct loop_call *call)
 {
-    struct nats_edge *edge = CONTAINER_OF(call, struct nats_edge, end);
+    struct nats_thread_state *edge = CONTAINER_OF(call, struct nats_thread_state, end);
     struct nats_frontend *nats = edge->nats;
     loop_timer_cancel(edge->loop, &edge->lame);
     loop_timer_cancel(edge->loop, &edge->refresh_urls_timer);
@@ -246,7 +247,7 @@ static void finish_edge_stop(struct loop_call *call)
     }
 }
 
-void nats_edge_check_drained(struct nats_edge *edge)
+void nats_edge_check_drained(struct nats_thread_state *edge)
 {
     struct nats_frontend *nats = edge->nats;
     if (!edge->is_lame || edge->listening > 0 || edge->conn_count > 0) {
@@ -266,7 +267,7 @@ void nats_edge_check_drained(struct nats_edge *edge)
 
 static void on_nats_listener_closed(struct tcp_listener *tcp)
 {
-    struct nats_edge *edge = CONTAINER_OF(tcp, struct nats_listener, tcp)->edge;
+    struct nats_thread_state *edge = CONTAINER_OF(tcp, struct nats_listener, tcp)->edge;
     edge->listening--;
     nats_edge_check_drained(edge);
 }
@@ -275,7 +276,7 @@ static void on_nats_listener_closed(struct tcp_listener *tcp)
  * reconnect to other nodes at once. */
 static void disconnect_lame_duck_batch(struct loop_timer *timer)
 {
-    struct nats_edge *edge = CONTAINER_OF(timer, struct nats_edge, lame);
+    struct nats_thread_state *edge = CONTAINER_OF(timer, struct nats_thread_state, lame);
     clk_ns now = loop_now(edge->loop);
     clk_ns left = edge->lame_until > now ? edge->lame_until - now : 0;
     size_t steps = left / LAME_STEP + 1;
@@ -294,7 +295,7 @@ static void disconnect_lame_duck_batch(struct loop_timer *timer)
     }
 }
 
-void nats_edge_drain(struct nats_edge *edge, clk_ns within)
+void nats_edge_drain(struct nats_thread_state *edge, clk_ns within)
 {
     clk_ns now = loop_now(edge->loop);
     clk_ns grace = within / 10 < GRACE ? GRACE : within / 10 > GRACE_MAX ? GRACE_MAX : within / 10;
@@ -311,7 +312,7 @@ void nats_edge_drain(struct nats_edge *edge, clk_ns within)
     nats_edge_check_drained(edge);
 }
 
-void nats_edge_stop(struct nats_edge *edge)
+void nats_edge_stop(struct nats_thread_state *edge)
 {
     edge->is_stopping = true;
     if (edge == &edge->nats->edges[0]) {

@@ -9,7 +9,7 @@ enum {
     CONNECT_DEPTH_MAX = 8
 };
 
-void nats_write_server_info(const struct nats_edge *edge, const struct nats_conn *conn,
+void nats_write_server_info(const struct nats_thread_state *edge, const struct nats_conn *conn,
                             struct json_out *out)
 {
     const struct nats_frontend *nats = edge->nats;
@@ -42,7 +42,7 @@ void nats_write_server_info(const struct nats_edge *edge, const struct nats_conn
 
 void nats_send_info(struct nats_conn *conn)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     char ip[NET_IP_TEXT_MAX];
     struct json_out out;
     struct writer w = writer_from_start(&edge->line);

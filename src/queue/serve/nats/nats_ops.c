@@ -63,7 +63,7 @@ void nats_reject_subscription(struct nats_conn *conn, struct bytes filter, struc
 
 void nats_sub_free(struct nats_conn *conn, struct nats_sub *sub)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     if (conn->pushed == sub) {
         conn->pushed = NULL;
     }
@@ -146,7 +146,7 @@ static struct nats_sub *find_sub(const struct nats_conn *conn, struct bytes sid)
 static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op,
                         bool checks_each_message)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     uint64_t most = edge->limits->subscriptions_max;
     size_t bytes = sizeof(struct nats_sub) + op->sid.len + op->subject.len + op->queue.len;
     if ((most > 0 && conn->subs_by_sid.count >= most) ||
@@ -233,7 +233,7 @@ static bool validate_publish(struct nats_conn *conn, const struct natsmsg_op *op
 
 /* Removes the JetStream domain from a subject: $JS.DOMAIN.API.x becomes $JS.API.x, and
  * $JS.DOMAIN.API.$KV.x becomes $KV.x. */
-static struct bytes strip_jetstream_domain(struct nats_edge *edge, struct bytes subject)
+static struct bytes strip_jetstream_domain(struct nats_thread_state *edge, struct bytes subject)
 {
     const char *const tokens[] = {"$JS", edge->nats->cfg.domain, "API"};
     struct bytes rest = subject;
@@ -255,7 +255,7 @@ static struct bytes strip_jetstream_domain(struct nats_edge *edge, struct bytes 
 
 static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     if (op->subject.data[0] == '$') {
         op->subject = strip_jetstream_domain(edge, op->subject);
     }
@@ -378,7 +378,7 @@ static inline bool operation_must_wait(struct nats_conn *conn, const struct nats
 
 size_t nats_execute_operations(struct nats_conn *conn, struct bytes input, bool *ret_waits)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     size_t done = 0;
     bool waits = false;
     conn->need = 0;

@@ -38,7 +38,7 @@ struct nats_output_block {
     uint8_t data[];
 };
 
-void nats_output_init_edge(struct nats_edge *edge)
+void nats_output_init_edge(struct nats_thread_state *edge)
 {
     /* The memory limit must leave enough space to receive and send a message of the maximum
      * size. */
@@ -64,7 +64,7 @@ void nats_output_init_conn(struct nats_conn *conn)
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static struct nats_conn *find_largest_connection(struct nats_edge *edge)
+static struct nats_conn *find_largest_connection(struct nats_thread_state *edge)
 {
     struct nats_conn *most = NULL;
     LIST_FOREACH_ENTRY (struct nats_conn, conn, &edge->conns, link) {
@@ -76,7 +76,7 @@ static struct nats_conn *find_largest_connection(struct nats_edge *edge)
 
 bool nats_account_memory(struct nats_conn *conn, size_t more)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     /* A closing connection counts as 0, because its memory is freed within one or two loop
      * turns. */
     size_t memory = conn->state == NATS_CLOSING ? 0 : conn->out.memory + conn->in.cap + more;
@@ -170,7 +170,7 @@ static void pause_publisher(struct nats_conn *conn)
 
 uint8_t *nats_output_grow(struct nats_conn *conn, size_t len)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     struct nats_output *out = &conn->out;
     if (conn->state >= NATS_LEAVING) {
         return NULL;

@@ -120,7 +120,7 @@ static struct reply_grant *oldest_reply_grant(const struct nats_conn *conn)
 
 void nats_grant_reply(struct nats_conn *conn, struct bytes reply)
 {
-    struct nats_edge *edge = conn->edge;
+    struct nats_thread_state *edge = conn->edge;
     const struct nats_user *user = conn->identity.user;
     clk_ns now = loop_now(edge->loop);
     if (user != NULL ? user->replies_max == 0 : !bytes_has_prefix(reply, INBOX)) {

@@ -168,7 +168,7 @@ enum nats_conn_state {
 
 /* One client connection. The edge thread that accepted it owns it. */
 struct nats_conn {
-    struct nats_edge *edge;
+    struct nats_thread_state *edge;
     struct broker_client client;
     struct nats_output out;
     enum nats_conn_state state;
@@ -234,7 +234,7 @@ struct nats_metrics {
 };
 
 /* The NATS frontend's listeners, connections and buffers on one edge thread. */
-struct nats_edge {
+struct nats_thread_state {
     struct nats_frontend *nats;
     struct node_edge *node;
     struct loop *loop;
@@ -269,7 +269,7 @@ struct nats_edge {
 
     struct nats_listener {
         struct tcp_listener tcp;
-        struct nats_edge *edge;
+        struct nats_thread_state *edge;
         bool is_websocket;
     } listeners[2];
 
@@ -324,29 +324,29 @@ struct nats_frontend {
     void (*on_stopped)(void *self);
     void *on_stopped_self;
     struct nats_monitor monitor;
-    struct nats_edge edges[NODE_EDGES_MAX];
+    struct nats_thread_state edges[NODE_EDGES_MAX];
 };
 
 /* ---- nats_edge.c ----------------------------------------------------------------------------- */
 
 /* Starts the frontend on this edge thread and reports failure in nats->err and nats->note.
  * nats_edge_stop must be called later, even after a failure. */
-void nats_edge_open(struct nats_edge *edge);
+void nats_edge_open(struct nats_thread_state *edge);
 /* Opens the client listeners, and reports failure like nats_edge_open. */
-void nats_edge_listen(struct nats_edge *edge);
+void nats_edge_listen(struct nats_thread_state *edge);
 /* Enters lame duck mode and disconnects this edge thread's clients within the given time. */
-void nats_edge_drain(struct nats_edge *edge, clk_ns within);
-void nats_edge_stop(struct nats_edge *edge);
+void nats_edge_drain(struct nats_thread_state *edge, clk_ns within);
+void nats_edge_stop(struct nats_thread_state *edge);
 /* Completes a drain or stop if nothing is left open. Call it after closing a connection, a listener
  * or anything else that they wait for. */
-void nats_edge_check_drained(struct nats_edge *edge);
+void nats_edge_check_drained(struct nats_thread_state *edge);
 /* Marks the connection dirty, so that nats_conn_end_turn runs for it at the end of the loop
  * turn. */
 void nats_conn_mark_dirty(struct nats_conn *conn);
 
 /* ---- nats_conn.c ----------------------------------------------------------------------------- */
 
-void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket);
+void nats_conn_open(struct nats_thread_state *edge, int fd, bool is_websocket);
 /* Closes the connection gracefully, after sending its pending output and the -ERR for `end`, if
  * that reason has one. */
 void nats_conn_close(struct nats_conn *conn, enum nats_close_reason end);
@@ -367,7 +367,7 @@ const char *nats_close_reason_text(enum nats_close_reason end);
 /* nats_write_server_info writes the JSON fields that INFO and /varz have in common. `conn` is NULL
  * for /varz. */
 struct json_out;
-void nats_write_server_info(const struct nats_edge *edge, const struct nats_conn *conn,
+void nats_write_server_info(const struct nats_thread_state *edge, const struct nats_conn *conn,
                             struct json_out *out);
 void nats_send_info(struct nats_conn *conn);
 /* Sends a new INFO if its content has changed and the client accepts INFO updates. */
@@ -388,7 +388,7 @@ void nats_reject_subscription(struct nats_conn *conn, struct bytes filter, struc
 
 /* ---- nats_output.c --------------------------------------------------------------------------- */
 
-void nats_output_init_edge(struct nats_edge *edge);
+void nats_output_init_edge(struct nats_thread_state *edge);
 void nats_output_init_conn(struct nats_conn *conn);
 uint8_t *nats_output_grow(struct nats_conn *conn, size_t len);
 
@@ -426,7 +426,7 @@ struct nats_credentials {
 };
 
 /* True if clients must authenticate. */
-bool nats_requires_auth(const struct nats_edge *edge);
+bool nats_requires_auth(const struct nats_thread_state *edge);
 /* Call before sending INFO. Admits the client if it needs no CONNECT, and otherwise sets the
  * deadline conn->connect_deadline. */
 void nats_auth_begin(struct nats_conn *conn);
@@ -455,7 +455,7 @@ bool nats_is_same_secret(struct bytes known, struct bytes given);
 void nats_verify_bcrypt_password(struct nats_conn *conn, struct bytes password);
 void nats_bcrypt_request_free(struct nats_conn *conn);
 /* Frees the edge thread's bcrypt state. Call it when no connections are left. */
-void nats_bcrypt_verifier_free(struct nats_edge *edge);
+void nats_bcrypt_verifier_free(struct nats_thread_state *edge);
 /* True if `signature` is a valid signature of `nonce` by the nkey `key`. The signature may use the
  * standard or the URL-safe base64 alphabet. */
 bool nats_verify_nkey_signature(struct bytes key, struct bytes nonce, struct bytes signature);
