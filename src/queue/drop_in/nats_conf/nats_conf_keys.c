@@ -113,7 +113,7 @@ enum {
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-enum err conf_expect_kind(const struct conf_value *value, enum conf_kind kind,
+enum err conf_expect_kind(const struct conf_value *value, enum conf_value_kind kind,
                           struct err_note *note)
 {
     static const char *const KINDS[] = {"a single value", "a list in [ ]", "a block in { }"};

@@ -21,8 +21,8 @@ enum {
     LISTEN_MS = 1000 /* several pauses, so that every waiting server is heard */
 };
 
-struct mesh_wait {
-    const struct conf_mesh *mesh;
+struct route_quorum_wait {
+    const struct conf_route_servers *mesh;
     struct secret_ring ring;
     uint64_t agreeing; /* bit i is set if server i has shown the same list */
 };
@@ -33,7 +33,7 @@ static uint64_t add_address_to_digest(uint64_t digest, const struct net_addr *ad
     return hash_bytes((struct hash_seed){digest, 0}, bytes_of_str(net_addr_format(addr, text)));
 }
 
-static uint64_t server_list_digest(const struct conf_mesh *mesh, size_t sender)
+static uint64_t server_list_digest(const struct conf_route_servers *mesh, size_t sender)
 {
     uint64_t digest = add_address_to_digest(0, &mesh->all[sender]);
     for (size_t i = 0; i < mesh->count; i++) {
@@ -42,14 +42,14 @@ static uint64_t server_list_digest(const struct conf_mesh *mesh, size_t sender)
     return digest;
 }
 
-static bool has_majority(const struct mesh_wait *wait)
+static bool has_majority(const struct route_quorum_wait *wait)
 {
     return (size_t)__builtin_popcountll(wait->agreeing) + 1 > wait->mesh->count / 2;
 }
 
 static bool on_server_query(void *self, uint64_t digest)
 {
-    struct mesh_wait *wait = self;
+    struct route_quorum_wait *wait = self;
     for (size_t i = 1; i < wait->mesh->count; i++) {
         wait->agreeing |= digest == server_list_digest(wait->mesh, i) ? 1ULL << i : 0;
     }
@@ -57,9 +57,9 @@ static bool on_server_query(void *self, uint64_t digest)
 }
 
 /* True if a route has a cluster, or refuses this server. The join request then reports why. */
-static bool should_join_now(const struct mesh_wait *wait)
+static bool should_join_now(const struct route_quorum_wait *wait)
 {
-    const struct conf_mesh *mesh = wait->mesh;
+    const struct conf_route_servers *mesh = wait->mesh;
     struct peers_look *cluster = mem_alloc(sizeof(*cluster));
     bool joins = false;
     for (size_t i = 0; i < mesh->count && !joins; i++) {
@@ -76,11 +76,11 @@ static bool should_join_now(const struct mesh_wait *wait)
     return joins;
 }
 
-enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *mesh,
+enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_route_servers *mesh,
                         bool *ret_bootstraps, struct err_note *note)
 {
     const struct cluster_settings *cluster = &conf->config.cluster;
-    struct mesh_wait wait = {.mesh = mesh};
+    struct route_quorum_wait wait = {.mesh = mesh};
     const struct peers_bootstrap_cfg lobby = {.secret = &wait.ring,
                                               .listen = mesh->listen,
                                               .duration = CLK_MS(LISTEN_MS),

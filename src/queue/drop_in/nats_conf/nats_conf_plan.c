@@ -328,7 +328,7 @@ static size_t count_initial_members(const struct cluster_routes *m)
 static enum err wait_for_routes(const struct nats_conf *conf, const struct cluster_routes *m,
                                 size_t *founders, struct err_note *note)
 {
-    struct conf_mesh mesh = {.all = m->all, .count = m->count, .listen = m->listen};
+    struct conf_route_servers mesh = {.all = m->all, .count = m->count, .listen = m->listen};
     bool bootstraps = false;
     while (!net_addr_eq(&m->all[mesh.own], &m->own)) {
         mesh.own++;

@@ -8,7 +8,7 @@ enum {
     CONF_MEMORY_MIB = 256 /* for the text and the parsed tree of all files */
 };
 
-enum conf_kind {
+enum conf_value_kind {
     CONF_TEXT,
     CONF_LIST,
     CONF_MAP
@@ -16,7 +16,7 @@ enum conf_kind {
 
 /* A node of the parsed configuration tree. Strings are NUL-terminated and contain no other NUL. */
 struct conf_value {
-    enum conf_kind kind;
+    enum conf_value_kind kind;
     const char *name; /* the key if the parent is a map; otherwise "" */
     const char *text; /* the value of a CONF_TEXT; "" for lists and maps */
     struct conf_value *first;
@@ -53,7 +53,7 @@ void conf_ignore_setting(struct nats_conf *conf, const char *section,
  * value, and adds a warning if that differs. */
 void conf_cap_limit(struct nats_conf *conf, const struct conf_value *value, uint64_t *limit,
                     const char *unit);
-ERR_CHECKED enum err conf_expect_kind(const struct conf_value *value, enum conf_kind kind,
+ERR_CHECKED enum err conf_expect_kind(const struct conf_value *value, enum conf_value_kind kind,
                                       struct err_note *note);
 ERR_CHECKED enum err conf_parse_bool(const struct conf_value *value, bool *ret_on,
                                      struct err_note *note);
@@ -75,7 +75,7 @@ ERR_CHECKED enum err conf_move_foreign_store(const struct nats_conf *conf, const
                                              struct err_note *note);
 
 /* A server and the servers of its routes. */
-struct conf_mesh {
+struct conf_route_servers {
     const struct net_addr *all; /* sorted; 2 to 64 addresses */
     size_t count;
     size_t own; /* index of this server in `all` */
@@ -84,8 +84,9 @@ struct conf_mesh {
 
 /* Blocks until a route has a cluster to join, or until this server is to bootstrap the cluster
  * alone. Fails if the cluster secret is unreadable or the cluster port is in use. */
-ERR_CHECKED enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *mesh,
-                                    bool *ret_bootstraps, struct err_note *note);
+ERR_CHECKED enum err conf_mesh_wait(const struct nats_conf *conf,
+                                    const struct conf_route_servers *mesh, bool *ret_bootstraps,
+                                    struct err_note *note);
 
 enum conf_rejoin_result {
     CONF_REJOIN_NO_CLUSTER, /* no existing cluster was found, or this server's store is not empty */

@@ -47,7 +47,7 @@ struct parser_frame {
     struct parser_input outer; /* if `closer` is 0, the input to resume afterwards */
 };
 
-struct parser {
+struct conf_parser {
     struct nats_conf *conf;
     struct err_note *note;
     bool may_include;
@@ -127,14 +127,14 @@ enum err conf_report_error(const struct conf_value *at, struct err_note *note, c
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
-static enum err report_syntax_error(const struct parser *p, const char *why)
+static enum err report_syntax_error(const struct conf_parser *p, const char *why)
 {
     return conf_report_error(
         &(struct conf_value){.name = "", .file = p->in.file, .line = p->in.line}, p->note, "%s",
         why);
 }
 
-static enum err report_exceeded_limit(const struct parser *p, const char *why, int limit,
+static enum err report_exceeded_limit(const struct conf_parser *p, const char *why, int limit,
                                       const char *unit)
 {
     return conf_report_error(
@@ -142,12 +142,12 @@ static enum err report_exceeded_limit(const struct parser *p, const char *why, i
         "%s: the limit is %d %s", why, limit, unit);
 }
 
-static uint8_t peek_byte(const struct parser *p)
+static uint8_t peek_byte(const struct conf_parser *p)
 {
     return p->in.rest.len == 0 ? 0 : p->in.rest.data[0];
 }
 
-static uint8_t consume_byte(struct parser *p)
+static uint8_t consume_byte(struct conf_parser *p)
 {
     uint8_t byte = peek_byte(p);
     p->in.rest = bytes_from(p->in.rest, p->in.rest.len > 0 ? 1 : 0);
@@ -156,7 +156,7 @@ static uint8_t consume_byte(struct parser *p)
 }
 
 /* Skips the characters in `these`, as well as comments and no-break spaces. */
-static void skip_chars_and_comments(struct parser *p, const char *these)
+static void skip_chars_and_comments(struct conf_parser *p, const char *these)
 {
     for (;;) {
         if (peek_byte(p) == '#' || bytes_has_prefix(p->in.rest, BYTES_LITERAL("//"))) {
@@ -173,7 +173,7 @@ static void skip_chars_and_comments(struct parser *p, const char *these)
     }
 }
 
-static enum err parse_escape(struct parser *p, struct writer *w)
+static enum err parse_escape(struct conf_parser *p, struct writer *w)
 {
     uint8_t byte = consume_byte(p);
     if (byte == 'x') {
@@ -190,7 +190,7 @@ static enum err parse_escape(struct parser *p, struct writer *w)
                                         "\", \\ or xHH; use single quotes for a literal backslash");
 }
 
-static enum err parse_quoted_string(struct parser *p, bool has_escapes, struct writer *w)
+static enum err parse_quoted_string(struct conf_parser *p, bool has_escapes, struct writer *w)
 {
     const struct parser_input begun = p->in;
     uint8_t opener = consume_byte(p);
@@ -216,7 +216,7 @@ static enum err parse_quoted_string(struct parser *p, bool has_escapes, struct w
 
 /* Reads a quoted string or an unquoted word into `*ret_text`. `enders` lists the characters that
  * end an unquoted word. */
-static enum err parse_text(struct parser *p, const char *enders, bool has_escapes,
+static enum err parse_text(struct conf_parser *p, const char *enders, bool has_escapes,
                            const char **ret_text)
 {
     struct writer w = writer_from_start(&p->word);
@@ -244,7 +244,7 @@ static enum err parse_text(struct parser *p, const char *enders, bool has_escape
 
 /* ---- the stack of open frames ---------------------------------------------------------------- */
 
-static enum err push_frame(struct parser *p, struct conf_value *value, uint8_t closer)
+static enum err push_frame(struct conf_parser *p, struct conf_value *value, uint8_t closer)
 {
     if (p->depth == NATS_CONF_DEPTH_MAX) {
         return report_exceeded_limit(p, "brackets, includes or variables are nested too deeply",
@@ -256,7 +256,7 @@ static enum err push_frame(struct parser *p, struct conf_value *value, uint8_t c
 
 /* Starts parsing `text`, whose settings are added to `map`. The settings may be enclosed in braces,
  * as in JSON. */
-static enum err push_text_input(struct parser *p, struct conf_value *map, const char *file,
+static enum err push_text_input(struct conf_parser *p, struct conf_value *map, const char *file,
                                 struct bytes text)
 {
     enum err err = push_frame(p, map, 0);
@@ -270,7 +270,7 @@ static enum err push_text_input(struct parser *p, struct conf_value *map, const 
     return peek_byte(p) == '{' && consume_byte(p) != 0 ? push_frame(p, map, '}') : ERR_OK;
 }
 
-static enum err push_file_input(struct parser *p, struct conf_value *map, const char *path)
+static enum err push_file_input(struct conf_parser *p, struct conf_value *map, const char *path)
 {
     struct err_note why = {{0}};
     struct buf text;
@@ -287,7 +287,7 @@ static enum err push_file_input(struct parser *p, struct conf_value *map, const 
 
 /* Handles an `include` directive. A relative path is resolved against the directory of the
  * including file. */
-static enum err include_file(struct parser *p, struct conf_value *map)
+static enum err include_file(struct conf_parser *p, struct conf_value *map)
 {
     char path[PATH_BYTES_MAX];
     const char *name = "";
@@ -308,7 +308,7 @@ static enum err include_file(struct parser *p, struct conf_value *map)
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static struct conf_value *find_variable(const struct parser *p, const char *name)
+static struct conf_value *find_variable(const struct conf_parser *p, const char *name)
 {
     for (size_t i = p->depth; i > 0; i--) {
         const struct conf_value *map = p->open[i - 1].value;
@@ -328,7 +328,7 @@ static struct conf_value *find_variable(const struct parser *p, const char *name
 
 /* Expands the $NAME reference in `value`. Sets `*ret_again` if the parser has switched to the text
  * of an environment variable, from which the caller must parse the value. */
-static enum err expand_variable(struct parser *p, struct conf_value *value, bool *ret_again)
+static enum err expand_variable(struct conf_parser *p, struct conf_value *value, bool *ret_again)
 {
     const char *name = value->text + 1;
     struct conf_value *known = find_variable(p, name);
@@ -362,7 +362,7 @@ static enum err expand_variable(struct parser *p, struct conf_value *value, bool
     return ERR_OK;
 }
 
-static enum err add_to_frame(const struct parser *p, struct parser_frame *frame,
+static enum err add_to_frame(const struct conf_parser *p, struct parser_frame *frame,
                              struct conf_value *value)
 {
     if (frame->value->kind == CONF_MAP) {
@@ -376,7 +376,7 @@ static enum err add_to_frame(const struct parser *p, struct parser_frame *frame,
     return ERR_OK;
 }
 
-static enum err parse_value(struct parser *p, struct conf_value *value)
+static enum err parse_value(struct conf_parser *p, struct conf_value *value)
 {
     struct parser_frame *around = &p->open[p->depth - 1];
     for (bool again = true; again;) {
@@ -399,7 +399,7 @@ static enum err parse_value(struct parser *p, struct conf_value *value)
     return add_to_frame(p, around, value);
 }
 
-static enum err parse_entry(struct parser *p, struct parser_frame *frame)
+static enum err parse_entry(struct conf_parser *p, struct parser_frame *frame)
 {
     struct conf_value *value = conf_alloc(p->conf, sizeof(*value));
     if (value == NULL) {
@@ -430,7 +430,7 @@ static enum err parse_entry(struct parser *p, struct parser_frame *frame)
     return parse_value(p, value);
 }
 
-static enum err parse_next_item(struct parser *p)
+static enum err parse_next_item(struct conf_parser *p)
 {
     struct parser_frame *frame = &p->open[p->depth - 1];
     skip_chars_and_comments(p, " \t\r\n,;");
@@ -450,7 +450,7 @@ static enum err parse_next_item(struct parser *p)
 enum err conf_parse(struct nats_conf *conf, const char *path, struct bytes text,
                     struct err_note *note)
 {
-    struct parser p = {.conf = conf, .note = note, .may_include = path != NULL};
+    struct conf_parser p = {.conf = conf, .note = note, .may_include = path != NULL};
     p.in = (struct parser_input){.file = path != NULL ? path : "text"};
     buf_init(&p.word, NATS_CONF_FILE_MAX);
     enum err err = path != NULL ? push_file_input(&p, conf->root, path)
