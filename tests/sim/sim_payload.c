@@ -121,7 +121,7 @@ static bool check_blocks_result(struct sim_node *node, enum err err, const struc
 static bool is_message_live(struct sim_node *node, const struct sim_message_copy *kept)
 {
     struct table_txn txn = sim_state_txn(node, kept->key.group - 1, true);
-    struct payloads_liveness rows;
+    struct payloads_live_seq_source rows;
     payloads_liveness_init(&rows, &txn, &kept->key);
     return payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, kept->seq);
 }
@@ -319,7 +319,7 @@ static void compact_stream_blocks(struct sim_node *node, const struct blocks_str
 {
     struct sim_payloads *p = node->payloads;
     struct table_txn txn = sim_state_txn(node, key->group - 1, true);
-    struct payloads_liveness rows;
+    struct payloads_live_seq_source rows;
     struct blocks_seq_mask any;
     struct err_note note = {""};
     payloads_liveness_init(&rows, &txn, key);
@@ -482,7 +482,7 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
         const struct sim_stored_message *message = &known->brought[i];
         const struct blocks_stream_key key = {group + 1, message->stream, message->born};
         struct blocks_seq_mask is_incomplete = {message->seq, 1};
-        struct payloads_liveness rows;
+        struct payloads_live_seq_source rows;
         if (message->index < p->had[group].first || message->index > p->had[group].last) {
             continue;
         }

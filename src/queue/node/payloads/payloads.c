@@ -12,16 +12,17 @@ enum {
     PATH_BYTES = 4096 + 16
 };
 
-struct payloads_edge *payloads_of_edge(struct node_edge *edge)
+struct payloads_thread_state *payloads_of_edge(struct node_edge *edge)
 {
-    struct payloads_edge *at = &node_payloads(node_edge_node(edge))->edges[node_edge_number(edge)];
+    struct payloads_thread_state *at =
+        &node_payloads(node_edge_node(edge))->edges[node_edge_number(edge)];
     CHECK(at->edge == edge);
     return at;
 }
 
 void payloads_drop_group(struct payloads *payloads, raft_group_id group)
 {
-    payloads_tail_drop(payloads, group);
+    payloads_drop_buffers(payloads, group);
     blocks_discard_group(payloads->blocks, group);
     payloads_cancel_repairs(payloads, group);
 }
@@ -180,8 +181,8 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
 
 void payloads_register_edge(struct payloads *payloads, struct node_edge *edge)
 {
-    struct payloads_edge *at = &payloads->edges[node_edge_number(edge)];
-    *at = (struct payloads_edge){.payloads = payloads, .edge = edge};
+    struct payloads_thread_state *at = &payloads->edges[node_edge_number(edge)];
+    *at = (struct payloads_thread_state){.payloads = payloads, .edge = edge};
     list_init(&at->reads);
     list_init(&at->waiting);
     list_init(&at->peer_reads);
@@ -195,7 +196,7 @@ void payloads_register_edge(struct payloads *payloads, struct node_edge *edge)
 
 void payloads_unregister_edge(struct payloads *payloads, struct node_edge *edge)
 {
-    struct payloads_edge *at = &payloads->edges[node_edge_number(edge)];
+    struct payloads_thread_state *at = &payloads->edges[node_edge_number(edge)];
     if (at->edge == NULL) {
         return;
     }
@@ -213,7 +214,7 @@ void payloads_unregister_edge(struct payloads *payloads, struct node_edge *edge)
 void payloads_close(struct payloads *payloads)
 {
     if (payloads != NULL) {
-        payloads_tail_drop(payloads, 0);
+        payloads_drop_buffers(payloads, 0);
         payloads_cancel_repairs(payloads, 0);
         map_done(&payloads->tails);
         store_reader_free(payloads->writer_view);

@@ -246,7 +246,7 @@ enum err payloads_export_set_snapshot(struct payloads_export *export, struct sna
     }
     /* Flush buffered messages to the block files. That has not happened yet if the snapshot came
      * from another node or was found at startup. */
-    TRY(payloads_tail_flush(export->payloads, export->group, UINT64_MAX, &note));
+    TRY(payloads_flush_buffers(export->payloads, export->group, UINT64_MAX, &note));
     return buf_append(&export->records, SNAPSHOT_MESSAGES_MAGIC);
 }
 

@@ -53,7 +53,7 @@ bool payloads_group_is_empty(struct node_edge *controller_thread, raft_group_id 
 /* True if the local replica has applied `index` and lacks no message that another replica has. The
  * index must be checked first, because a replica is marked as possibly incomplete before a
  * snapshot's rows become visible. */
-static bool local_replica_is_complete(struct payloads_edge *at, raft_group_id group,
+static bool local_replica_is_complete(struct payloads_thread_state *at, raft_group_id group,
                                       raft_index index)
 {
     raft_index applied = 0;
@@ -105,7 +105,7 @@ void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
 bool payloads_replica_caught_up(struct node_edge *controller_thread, raft_node_id node,
                                 raft_group_id group, raft_index index)
 {
-    struct payloads_edge *at = payloads_of_edge(controller_thread);
+    struct payloads_thread_state *at = payloads_of_edge(controller_thread);
     struct payloads *payloads = at->payloads;
     CHECK(index > 0);
     if (node == node_config(payloads->node)->id) {
@@ -139,8 +139,8 @@ void payloads_expire_queries(struct node_edge *controller_thread)
 
 /* ---- messages from other nodes --------------------------------------------------------------- */
 
-void payloads_completeness_receive(struct payloads_edge *controller_thread, raft_node_id from,
-                                   uint8_t what, struct reader *r)
+void payloads_completeness_receive(struct payloads_thread_state *controller_thread,
+                                   raft_node_id from, uint8_t what, struct reader *r)
 {
     struct payloads *payloads = controller_thread->payloads;
     if (what == PAYLOADS_MSG_INCOMPLETE) {

@@ -47,7 +47,7 @@ bool payloads_next_response_item(struct reader *response, bool *ret_has, struct 
 
 struct peer_read_request {
     struct list link;
-    struct payloads_edge *at;
+    struct payloads_thread_state *at;
     struct lanes_address to;
     uint64_t ticket;
     struct payloads_read read;
@@ -93,7 +93,7 @@ static void on_peer_read_done(struct payloads_read *read)
     peer_read_free(request);
 }
 
-static void on_peer_read_request(struct payloads_edge *at, struct lanes_address from,
+static void on_peer_read_request(struct payloads_thread_state *at, struct lanes_address from,
                                  struct reader *r)
 {
     uint64_t ticket = read_u64(r);
@@ -120,7 +120,7 @@ static void on_peer_read_request(struct payloads_edge *at, struct lanes_address 
 
 /* ---- the lane -------------------------------------------------------------------------------- */
 
-static bool is_controller_thread(const struct payloads_edge *at)
+static bool is_controller_thread(const struct payloads_thread_state *at)
 {
     return at->edge == node_duties(at->payloads->node);
 }
@@ -128,7 +128,7 @@ static bool is_controller_thread(const struct payloads_edge *at)
 static void on_payload_message(struct lanes_handler *handler, struct lanes_address from,
                                struct bytes body)
 {
-    struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
+    struct payloads_thread_state *at = CONTAINER_OF(handler, struct payloads_thread_state, lane);
     struct reader r = reader_of(body);
     uint8_t what = read_u8(&r);
     if (what == PAYLOADS_MSG_READ) {
@@ -143,7 +143,7 @@ static void on_payload_message(struct lanes_handler *handler, struct lanes_addre
 
 static void on_payload_lane_lost(struct lanes_handler *handler, raft_node_id node)
 {
-    struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
+    struct payloads_thread_state *at = CONTAINER_OF(handler, struct payloads_thread_state, lane);
     payloads_on_peer_lost(at, node);
     if (is_controller_thread(at)) {
         payloads_completeness_reset(at->payloads, node);
@@ -153,13 +153,13 @@ static void on_payload_lane_lost(struct lanes_handler *handler, raft_node_id nod
 static void on_payload_lane_found(struct lanes_handler *handler, raft_node_id node)
 {
     (void)node;
-    struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
+    struct payloads_thread_state *at = CONTAINER_OF(handler, struct payloads_thread_state, lane);
     if (is_controller_thread(at)) {
         payloads_retry_repairs_now(at->payloads);
     }
 }
 
-void payloads_lane_start(struct payloads_edge *at)
+void payloads_lane_start(struct payloads_thread_state *at)
 {
     at->lane = (struct lanes_handler){.message = on_payload_message,
                                       .lost = on_payload_lane_lost,
@@ -167,7 +167,7 @@ void payloads_lane_start(struct payloads_edge *at)
     lanes_set_handler(node_lanes(at->edge), LANES_PAYLOAD, &at->lane);
 }
 
-void payloads_lane_stop(struct payloads_edge *at)
+void payloads_lane_stop(struct payloads_thread_state *at)
 {
     lanes_set_handler(node_lanes(at->edge), LANES_PAYLOAD, NULL);
     LIST_FOREACH_SAFE (link, after, &at->peer_reads) {

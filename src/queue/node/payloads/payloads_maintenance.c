@@ -23,7 +23,7 @@ enum {
 #define SCRUB_WAIT CLK_S(1)
 
 /* A background job that makes one pass over the block files of all streams. */
-struct stream_pass {
+struct stream_maintenance_job {
     struct job job;
     bool working;
     clk_ns due;
@@ -48,7 +48,7 @@ struct payloads_maintenance {
     enum err write_err;
     struct err_note write_note;
 
-    struct stream_pass compaction;
+    struct stream_maintenance_job compaction;
     clk_ns spent;
     bool again;
     bool removes;     /* the last cleanup action removed files */
@@ -56,7 +56,7 @@ struct payloads_maintenance {
     enum err compaction_err;
     struct err_note compaction_note;
 
-    struct stream_pass scrub;
+    struct stream_maintenance_job scrub;
     struct blocks_scrub_cursor place;
     uint64_t scrubbed; /* bytes scrubbed in the current step */
 };
@@ -77,8 +77,8 @@ static void flush_tail_job(struct job *job)
 {
     struct payloads_maintenance *maintenance =
         CONTAINER_OF(job, struct payloads_maintenance, write);
-    maintenance->write_err =
-        payloads_tail_flush(maintenance->payloads, 0, maintenance->upto, &maintenance->write_note);
+    maintenance->write_err = payloads_flush_buffers(maintenance->payloads, 0, maintenance->upto,
+                                                    &maintenance->write_note);
 }
 
 static void flush_tail_if_due(struct payloads_maintenance *maintenance)
@@ -116,7 +116,8 @@ static void on_tail_flushed(struct job *job)
 
 /* ---- passes over all streams ----------------------------------------------------------------- */
 
-static void pass_start_step(struct payloads_maintenance *maintenance, struct stream_pass *pass)
+static void start_maintenance_step(struct payloads_maintenance *maintenance,
+                                   struct stream_maintenance_job *pass)
 {
     if (pass->keys == NULL) {
         pass->keys = blocks_list_streams(maintenance->payloads->blocks, &pass->count);
@@ -127,7 +128,7 @@ static void pass_start_step(struct payloads_maintenance *maintenance, struct str
 
 /* Call this after each step of the job. Returns true, and frees the key list, if the pass is
  * complete. */
-static bool pass_finish_step(struct stream_pass *pass)
+static bool finish_maintenance_step(struct stream_maintenance_job *pass)
 {
     pass->working = false;
     if (pass->at < pass->count) {
@@ -138,8 +139,8 @@ static bool pass_finish_step(struct stream_pass *pass)
     return true;
 }
 
-static bool pass_is_due(const struct payloads_maintenance *maintenance,
-                        const struct stream_pass *pass)
+static bool maintenance_job_is_due(const struct payloads_maintenance *maintenance,
+                                   const struct stream_maintenance_job *pass)
 {
     return !pass->working && maintenance_now(maintenance) >= pass->due &&
            (pass->keys != NULL || blocks_stats(maintenance->payloads->blocks).files > 0);
@@ -152,7 +153,7 @@ static enum err compact_stream_files(void *context, struct table_txn *txn)
     struct payloads_maintenance *maintenance = context;
     struct payloads *payloads = maintenance->payloads;
     const struct blocks_stream_key *key = &maintenance->compaction.keys[maintenance->compaction.at];
-    struct payloads_liveness rows;
+    struct payloads_live_seq_source rows;
     struct blocks_seq_mask any;
     payloads_liveness_init(&rows, txn, key);
     payloads_include_backups(&rows, payloads);
@@ -179,7 +180,7 @@ static void run_compaction_step(struct job *job)
 {
     struct payloads_maintenance *maintenance =
         CONTAINER_OF(job, struct payloads_maintenance, compaction.job);
-    struct stream_pass *pass = &maintenance->compaction;
+    struct stream_maintenance_job *pass = &maintenance->compaction;
     clk_ns now = loop_clock();
     maintenance->compaction_err = ERR_OK;
     for (clk_ns until = now + PAYLOADS_STEP;
@@ -206,7 +207,7 @@ static void on_compaction_step_done(struct job *job)
     clk_ns pause = maintenance->spent * COMPACT_PAUSE_FACTOR;
     pause = pause < PAUSE_MIN || maintenance->payloads->is_disk_low ? PAUSE_MIN : pause;
     maintenance->compaction.working = false;
-    if (!maintenance->removes && pass_finish_step(&maintenance->compaction)) {
+    if (!maintenance->removes && finish_maintenance_step(&maintenance->compaction)) {
         maintenance->compaction.due =
             maintenance_now(maintenance) + (pause < PAUSE_MAX ? pause : PAUSE_MAX);
     }
@@ -219,7 +220,7 @@ static void on_compaction_step_done(struct job *job)
 static void compact_if_due(struct payloads_maintenance *maintenance)
 {
     struct payloads *payloads = maintenance->payloads;
-    if (!pass_is_due(maintenance, &maintenance->compaction)) {
+    if (!maintenance_job_is_due(maintenance, &maintenance->compaction)) {
         return;
     }
     if (maintenance->compaction.keys == NULL) {
@@ -235,7 +236,7 @@ static void compact_if_due(struct payloads_maintenance *maintenance)
         maintenance->again = false;
         maintenance->spent = 0;
     }
-    pass_start_step(maintenance, &maintenance->compaction);
+    start_maintenance_step(maintenance, &maintenance->compaction);
 }
 
 /* ---- the scrubber ---------------------------------------------------------------------------- */
@@ -244,7 +245,7 @@ static void run_scrub_step(struct job *job)
 {
     struct payloads_maintenance *maintenance =
         CONTAINER_OF(job, struct payloads_maintenance, scrub.job);
-    struct stream_pass *pass = &maintenance->scrub;
+    struct stream_maintenance_job *pass = &maintenance->scrub;
     maintenance->scrubbed = 0;
     while (pass->at < pass->count && maintenance->scrubbed < SCRUB_BYTES) {
         uint64_t before = maintenance->place.bytes;
@@ -266,7 +267,7 @@ static void on_scrub_step_done(struct job *job)
         CONTAINER_OF(job, struct payloads_maintenance, scrub.job);
     const struct node_cfg *cfg = node_config(maintenance->payloads->node);
     maintenance->scrub.due = maintenance_now(maintenance) +
-                             (pass_finish_step(&maintenance->scrub)
+                             (finish_maintenance_step(&maintenance->scrub)
                                   ? cfg->scrub_every
                                   : CLK_S(1) * maintenance->scrubbed / cfg->scrub_bytes_per_s);
 }
@@ -281,8 +282,8 @@ static void on_maintenance_tick(struct loop_timer *timer)
     flush_tail_if_due(maintenance);
     compact_if_due(maintenance);
     if (node_config(maintenance->payloads->node)->scrub_bytes_per_s > 0 &&
-        pass_is_due(maintenance, &maintenance->scrub)) {
-        pass_start_step(maintenance, &maintenance->scrub);
+        maintenance_job_is_due(maintenance, &maintenance->scrub)) {
+        start_maintenance_step(maintenance, &maintenance->scrub);
     }
     payloads_repair_tick(maintenance->payloads);
     payloads_update_metrics(maintenance->payloads);

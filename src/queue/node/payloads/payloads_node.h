@@ -60,8 +60,8 @@ bool payloads_are_diverged(struct payloads *payloads, raft_group_id group);
 
 /* Copies a message into the in-memory buffer (the tail). Call it inside the store's open write
  * transaction. */
-void payloads_put(struct payloads *payloads, raft_group_id group,
-                  const struct apply_message *message);
+void payloads_buffer_message(struct payloads *payloads, raft_group_id group,
+                             const struct apply_message *message);
 /* Writes the in-memory buffer (the tail) to disk if it is full. Call it between transactions.
  * Returns ERR_NO_SPACE, ERR_IO or ERR_FULL if the buffer is full and cannot be written. */
 ERR_CHECKED enum err payloads_flush_if_full(struct payloads *payloads, struct err_note *note);

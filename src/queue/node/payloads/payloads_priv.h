@@ -48,7 +48,7 @@ enum payloads_message_type {
 #define PAYLOADS_STEP CLK_MS(20)
 
 /* The payload state that belongs to one edge thread. */
-struct payloads_edge {
+struct payloads_thread_state {
     struct payloads *payloads;
     /* NULL before payloads_register_edge and after payloads_unregister_edge */
     struct node_edge *edge;
@@ -65,7 +65,7 @@ struct payloads_edge {
 };
 
 /* Marks a local replica that may lack messages and must be compared with its rows. */
-struct payloads_pending_check {
+struct payloads_repair_request {
     struct list link;
     raft_group_id group;
     uint64_t version; /* increases each time there is a new reason to compare */
@@ -90,8 +90,8 @@ struct payloads {
     pthread_mutex_t lock; /* guards the fields up to the next blank line; held only briefly */
     struct map tails;
     struct list tail_list;
-    struct stream_tail *last_tail; /* cache of the tail most recently added to, or NULL */
-    uint64_t put_bytes;            /* total bytes ever added to the in-memory buffer */
+    struct stream_write_buffer *last_tail; /* cache of the tail most recently added to, or NULL */
+    uint64_t put_bytes;                    /* total bytes ever added to the in-memory buffer */
     uint64_t tail_bytes;
     struct list pending_checks;
     struct list exports;
@@ -108,7 +108,7 @@ struct payloads {
     _Atomic uint64_t damages;
     _Atomic uint64_t damaged_files;
 
-    struct payloads_edge edges[NODE_EDGES_MAX + 1];
+    struct payloads_thread_state edges[NODE_EDGES_MAX + 1];
     /* The following fields belong to the controller thread. */
     struct payloads_maintenance *maintenance;
     struct payloads_repair *repair;
@@ -126,7 +126,7 @@ struct payloads {
 };
 
 /* payloads.c */
-struct payloads_edge *payloads_of_edge(struct node_edge *edge);
+struct payloads_thread_state *payloads_of_edge(struct node_edge *edge);
 ERR_CHECKED enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk,
                                        struct err_note *note);
 ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct block_store **ret_blocks,
@@ -138,8 +138,8 @@ void payloads_update_metrics(struct payloads *payloads);
 /* payloads_tail.c */
 /* Looks up a message in the in-memory buffer (the tail), and copies it into `to` unless `to` is
  * NULL. Returns false if the message is not there. The caller holds payloads->lock. */
-bool payloads_tail_get(struct payloads *payloads, const struct blocks_stream_key *key, uint64_t seq,
-                       struct arena *to, struct bytes *ret_message);
+bool payloads_get_buffered(struct payloads *payloads, const struct blocks_stream_key *key,
+                           uint64_t seq, struct arena *to, struct bytes *ret_message);
 /* Clears the bits of all messages that are in the in-memory buffer (the tail), so that only the
  * other messages remain in `spans`. */
 void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
@@ -148,10 +148,10 @@ void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_s
  * Covers the committed messages that were added before put_bytes reached `upto`. This call blocks,
  * and returns the errors of blocks_append. In an offloaded group, confirmed messages are discarded
  * and the others stay in memory. */
-ERR_CHECKED enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group,
-                                         uint64_t upto, struct err_note *note);
+ERR_CHECKED enum err payloads_flush_buffers(struct payloads *payloads, raft_group_id group,
+                                            uint64_t upto, struct err_note *note);
 /* Discards the buffered messages of `group`, or of all groups if `group` is 0. */
-void payloads_tail_drop(struct payloads *payloads, raft_group_id group);
+void payloads_drop_buffers(struct payloads *payloads, raft_group_id group);
 
 /* payloads_read.c */
 enum payloads_read_purpose {
@@ -167,7 +167,7 @@ enum payloads_read_purpose {
  * uses it while `working` is set. payloads_read.c lists its steps. */
 struct payloads_read_state {
     struct list link;
-    struct payloads_edge *at;
+    struct payloads_thread_state *at;
     struct payloads_read *read; /* the caller's request; NULL if the read was cancelled */
     enum payloads_read_purpose purpose;
     struct blocks_stream_key key;
@@ -191,18 +191,18 @@ struct payloads_read_state {
 
 /* Works like payloads_read. `purpose` selects whether other replicas are queried and whether
  * missing messages are logged. */
-bool payloads_read_start(struct payloads_edge *at, enum payloads_read_purpose purpose,
+bool payloads_read_start(struct payloads_thread_state *at, enum payloads_read_purpose purpose,
                          struct payloads_read *read);
 /* Handles another replica's response to the request identified by `ticket`. `response` is
  * positioned just after the ticket. */
-void payloads_on_peer_response(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
+void payloads_on_peer_response(struct payloads_thread_state *at, raft_node_id from, uint64_t ticket,
                                struct reader *response);
-void payloads_on_peer_lost(struct payloads_edge *at, raft_node_id node);
-void payloads_reads_stop(struct payloads_edge *at);
+void payloads_on_peer_lost(struct payloads_thread_state *at, raft_node_id node);
+void payloads_reads_stop(struct payloads_thread_state *at);
 
 /* payloads_lane.c */
-void payloads_lane_start(struct payloads_edge *at);
-void payloads_lane_stop(struct payloads_edge *at);
+void payloads_lane_start(struct payloads_thread_state *at);
+void payloads_lane_stop(struct payloads_thread_state *at);
 /* Requests the read's unresolved items from node `to`. Returns the errors of lanes_send. */
 ERR_CHECKED enum err payloads_request_from_peer(const struct payloads_read_state *state,
                                                 raft_node_id to);
@@ -213,8 +213,8 @@ bool payloads_next_response_item(struct reader *response, bool *ret_has, struct 
 /* payloads_completeness.c */
 /* Handles a message about replica completeness from another node. `what` is the message type (its
  * first byte), and `r` reads the rest. */
-void payloads_completeness_receive(struct payloads_edge *controller_thread, raft_node_id from,
-                                   uint8_t what, struct reader *r);
+void payloads_completeness_receive(struct payloads_thread_state *controller_thread,
+                                   raft_node_id from, uint8_t what, struct reader *r);
 /* Call this when the connection to `node` has closed. Discards the completeness information
  * exchanged with that node in both directions. */
 void payloads_completeness_reset(struct payloads *payloads, raft_node_id node);

@@ -50,7 +50,7 @@ static void copy_read_results(struct payloads_read_state *state)
 
 static void log_missing_payloads(struct payloads_read_state *state)
 {
-    struct payloads_edge *at = state->at;
+    struct payloads_thread_state *at = state->at;
     clk_ns now = loop_now(node_edge_loop(at->edge));
     for (uint32_t i = 0; i < state->count; i++) {
         if (state->items[i].err != ERR_CORRUPT) {
@@ -89,7 +89,7 @@ static void on_worker_unavailable(struct loop_timer *timer)
     complete_read(state);
 }
 
-static void start_queued_reads(struct payloads_edge *at)
+static void start_queued_reads(struct payloads_thread_state *at)
 {
     while (at->working < WORKING_MAX && !list_empty(&at->waiting)) {
         struct payloads_read_state *state =
@@ -131,7 +131,7 @@ static struct payloads_read_state *finish_read_job(struct job *job)
 static enum err mark_removed_items(void *context, struct table_txn *txn)
 {
     struct payloads_read_state *state = context;
-    struct payloads_liveness rows;
+    struct payloads_live_seq_source rows;
     struct blocks_seq_mask known = {0};
     payloads_liveness_init(&rows, txn, &state->key);
     for (uint32_t i = 0; i < state->count; i++) {
@@ -260,7 +260,7 @@ static void read_replica_response(struct payloads_read_state *state, struct read
     }
 }
 
-void payloads_on_peer_response(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
+void payloads_on_peer_response(struct payloads_thread_state *at, raft_node_id from, uint64_t ticket,
                                struct reader *response)
 {
     struct pending_request *request = request_table_find(&at->requests, from, ticket);
@@ -278,7 +278,7 @@ static void on_replica_lost(struct pending_request *request)
     loop_timer_set(node_edge_loop(state->at->edge), &state->timer, 0, on_replica_timeout);
 }
 
-void payloads_on_peer_lost(struct payloads_edge *at, raft_node_id node)
+void payloads_on_peer_lost(struct payloads_thread_state *at, raft_node_id node)
 {
     request_table_fail_peer(&at->requests, node, on_replica_lost);
 }
@@ -330,15 +330,15 @@ static void on_blocks_read(struct job *job)
 
 /* Fills `state` with the leading items that are either all in the in-memory buffer (the tail) or
  * all absent from it. Returns true in the first case. */
-static bool read_from_tail(struct payloads_read_state *state, uint32_t count)
+static bool read_from_write_buffer(struct payloads_read_state *state, uint32_t count)
 {
     struct payloads *payloads = state->at->payloads;
     bool in_tail = true;
     mutex_lock(&payloads->lock);
     for (; state->count < count && state->bytes.used < PAYLOADS_READ_BYTES; state->count++) {
         struct payloads_read_item item = {.seq = state->read->items[state->count].seq};
-        bool has = payloads_tail_get(payloads, &state->key, item.seq,
-                                     in_tail ? &state->bytes : NULL, &item.message);
+        bool has = payloads_get_buffered(payloads, &state->key, item.seq,
+                                         in_tail ? &state->bytes : NULL, &item.message);
         if (state->count > 0 && has != in_tail) {
             break;
         }
@@ -350,7 +350,7 @@ static bool read_from_tail(struct payloads_read_state *state, uint32_t count)
     return in_tail;
 }
 
-bool payloads_read_start(struct payloads_edge *at, enum payloads_read_purpose purpose,
+bool payloads_read_start(struct payloads_thread_state *at, enum payloads_read_purpose purpose,
                          struct payloads_read *read)
 {
     CHECK(read->run == NULL && read->count > 0 && read->count <= PAYLOADS_READ_MAX);
@@ -364,7 +364,7 @@ bool payloads_read_start(struct payloads_edge *at, enum payloads_read_purpose pu
     arena_init(&state->bytes, CHUNK_BYTES, SIZE_MAX / 4);
     read->run = state;
     read->got = 0;
-    if (read_from_tail(state, read->count)) {
+    if (read_from_write_buffer(state, read->count)) {
         copy_read_results(state);
         return true;
     }
@@ -388,7 +388,7 @@ void payloads_read_end(struct payloads_read *read)
     }
 }
 
-void payloads_reads_stop(struct payloads_edge *at)
+void payloads_reads_stop(struct payloads_thread_state *at)
 {
     struct list *link = NULL;
     while ((link = list_pop_front(&at->waiting)) != NULL ||

@@ -35,7 +35,7 @@ struct payloads_repair {
     struct node_edge *edge;
     struct job job;
     struct loop_timer pause;
-    /* version of the payloads_pending_check being handled; 0 if no repair is running */
+    /* version of the payloads_repair_request being handled; 0 if no repair is running */
     uint64_t version;
     struct blocks_stream_key key; /* the current stream; key.stream is 0 before the first */
     uint64_t below; /* sequence numbers from here up are compared; 0 when the stream is finished */
@@ -57,12 +57,12 @@ struct payloads_repair {
 
 /* ---- replicas that need checking ------------------------------------------------------------- */
 
-static struct payloads_pending_check *find_pending_check(struct payloads *payloads,
-                                                         raft_group_id group)
+static struct payloads_repair_request *find_pending_check(struct payloads *payloads,
+                                                          raft_group_id group)
 {
     LIST_FOREACH (link, &payloads->pending_checks) {
-        if (CONTAINER_OF(link, struct payloads_pending_check, link)->group == group) {
-            return CONTAINER_OF(link, struct payloads_pending_check, link);
+        if (CONTAINER_OF(link, struct payloads_repair_request, link)->group == group) {
+            return CONTAINER_OF(link, struct payloads_repair_request, link);
         }
     }
     return NULL;
@@ -70,7 +70,7 @@ static struct payloads_pending_check *find_pending_check(struct payloads *payloa
 
 void payloads_schedule_repair_locked(struct payloads *payloads, raft_group_id group)
 {
-    struct payloads_pending_check *check = find_pending_check(payloads, group);
+    struct payloads_repair_request *check = find_pending_check(payloads, group);
     if (check == NULL) {
         check = mem_alloc(sizeof(*check));
         check->group = group;
@@ -99,7 +99,7 @@ void payloads_set_loading_group(struct payloads *payloads, raft_group_id group)
 void payloads_retry_repairs_now(struct payloads *payloads)
 {
     mutex_lock(&payloads->lock);
-    LIST_FOREACH_ENTRY (struct payloads_pending_check, check, &payloads->pending_checks, link) {
+    LIST_FOREACH_ENTRY (struct payloads_repair_request, check, &payloads->pending_checks, link) {
         if (check->missing > 0) {
             check->version = ++payloads->check_versions;
             check->due = 0;
@@ -112,8 +112,8 @@ void payloads_cancel_repairs(struct payloads *payloads, raft_group_id group)
 {
     mutex_lock(&payloads->lock);
     LIST_FOREACH_SAFE (link, after, &payloads->pending_checks) {
-        struct payloads_pending_check *check =
-            CONTAINER_OF(link, struct payloads_pending_check, link);
+        struct payloads_repair_request *check =
+            CONTAINER_OF(link, struct payloads_repair_request, link);
         if (group == 0 || check->group == group) {
             list_remove(link);
             mem_free(check);
@@ -125,7 +125,7 @@ void payloads_cancel_repairs(struct payloads *payloads, raft_group_id group)
 bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool or_unrecoverable)
 {
     mutex_lock(&payloads->lock);
-    const struct payloads_pending_check *check = find_pending_check(payloads, group);
+    const struct payloads_repair_request *check = find_pending_check(payloads, group);
     bool is_complete = payloads->loading != group &&
                        (check == NULL || (or_unrecoverable && check->is_unrecoverable)) &&
                        blocks_stats(payloads->blocks).suspicions == payloads->blocks_suspicions;
@@ -283,7 +283,7 @@ static void repair_finish(struct payloads_repair *repair)
     bool is_complete = !repair->failed && repair->missing == 0;
     bool again = false;
     mutex_lock(&payloads->lock);
-    struct payloads_pending_check *check = find_pending_check(payloads, repair->key.group);
+    struct payloads_repair_request *check = find_pending_check(payloads, repair->key.group);
     if (check != NULL && check->version == repair->version && is_complete) {
         list_remove(&check->link);
         mem_free(check);
@@ -370,8 +370,8 @@ static bool repair_begin(struct payloads_repair *repair)
     clk_ns now = loop_now(node_edge_loop(repair->edge));
     mutex_lock(&payloads->lock);
     LIST_FOREACH (link, &payloads->pending_checks) {
-        const struct payloads_pending_check *check =
-            CONTAINER_OF(link, struct payloads_pending_check, link);
+        const struct payloads_repair_request *check =
+            CONTAINER_OF(link, struct payloads_repair_request, link);
         if (check->due <= now && !payloads_is_offloaded(payloads, check->group)) {
             repair->version = check->version;
             repair->key = (struct blocks_stream_key){.group = check->group};

@@ -6,7 +6,7 @@
 
 /* Returns the mask of the sequence numbers greater than `last` in the span that starts at
  * `first`. */
-static uint64_t mask_above(uint64_t last, uint64_t first)
+static uint64_t mask_sequences_after(uint64_t last, uint64_t first)
 {
     if (last < first) {
         return UINT64_MAX;
@@ -17,7 +17,8 @@ static uint64_t mask_above(uint64_t last, uint64_t first)
 static bool next_needed_mask(struct blocks_live_seq_source *liveness, uint64_t from,
                              struct blocks_seq_mask *ret_span)
 {
-    struct payloads_liveness *rows = CONTAINER_OF(liveness, struct payloads_liveness, liveness);
+    struct payloads_live_seq_source *rows =
+        CONTAINER_OF(liveness, struct payloads_live_seq_source, liveness);
     struct blocks_seq_mask span = {from, UINT64_MAX};
     if (rows->status == PAYLOADS_PRESENT && from <= rows->stream.last) {
         enum err err =
@@ -26,7 +27,7 @@ static bool next_needed_mask(struct blocks_live_seq_source *liveness, uint64_t f
             span.first = err == ERR_NOT_FOUND ? rows->stream.last + 1 : from;
             span.mask = UINT64_MAX;
         }
-        span.mask |= mask_above(rows->stream.last, span.first);
+        span.mask |= mask_sequences_after(rows->stream.last, span.first);
     }
     *ret_span = span;
     bool any = rows->status != PAYLOADS_GONE;
@@ -69,11 +70,11 @@ static enum err find_restored_stream(struct table_txn *txn, const struct blocks_
     return err == ERR_OK && stream.born != key->born ? ERR_NOT_FOUND : err;
 }
 
-void payloads_liveness_init(struct payloads_liveness *rows, struct table_txn *txn,
+void payloads_liveness_init(struct payloads_live_seq_source *rows, struct table_txn *txn,
                             const struct blocks_stream_key *key)
 {
     uint64_t applied = 0;
-    *rows = (struct payloads_liveness){
+    *rows = (struct payloads_live_seq_source){
         .liveness.next = next_needed_mask, .txn = txn, .status = PAYLOADS_UNKNOWN, .key = *key};
     if (table_applied(txn, &applied) != ERR_OK || applied < key->born) {
         return;
@@ -87,12 +88,13 @@ void payloads_liveness_init(struct payloads_liveness *rows, struct table_txn *tx
     }
 }
 
-void payloads_include_backups(struct payloads_liveness *rows, struct payloads *payloads)
+void payloads_include_backups(struct payloads_live_seq_source *rows, struct payloads *payloads)
 {
     rows->backups = payloads->export_count > 0 ? payloads : NULL;
 }
 
-bool payloads_is_needed(struct payloads_liveness *rows, struct blocks_seq_mask *known, uint64_t seq)
+bool payloads_is_needed(struct payloads_live_seq_source *rows, struct blocks_seq_mask *known,
+                        uint64_t seq)
 {
     if (known->first == 0 || seq < known->first || seq - known->first >= BLOCKS_SPAN) {
         struct blocks_seq_mask next;

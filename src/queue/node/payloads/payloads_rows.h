@@ -16,7 +16,7 @@ enum payloads_stream_status {
     PAYLOADS_GONE
 };
 
-struct payloads_liveness {
+struct payloads_live_seq_source {
     struct blocks_live_seq_source liveness;
     struct table_txn *txn;
     enum payloads_stream_status status;
@@ -33,14 +33,14 @@ ERR_CHECKED enum err payloads_restore_is_running(struct table_txn *txn);
 ERR_CHECKED enum err payloads_rows_any(struct table_txn *txn);
 /* Initializes `rows` for the stream `key`. `txn` must belong to the key's group, and is
  * borrowed. */
-void payloads_liveness_init(struct payloads_liveness *rows, struct table_txn *txn,
+void payloads_liveness_init(struct payloads_live_seq_source *rows, struct table_txn *txn,
                             const struct blocks_stream_key *key);
 /* Also counts the messages that running backups have yet to read as needed. Call it after the
  * snapshot of the transaction was taken. */
-void payloads_include_backups(struct payloads_liveness *rows, struct payloads *payloads);
+void payloads_include_backups(struct payloads_live_seq_source *rows, struct payloads *payloads);
 /* True if message `seq` is still needed. *known is a cache: zero it at first and keep it between
  * calls, so that ascending sequence numbers share one lookup. */
-bool payloads_is_needed(struct payloads_liveness *rows, struct blocks_seq_mask *known,
+bool payloads_is_needed(struct payloads_live_seq_source *rows, struct blocks_seq_mask *known,
                         uint64_t seq);
 
 #endif

@@ -24,7 +24,7 @@ struct buffered_message {
 };
 
 /* The buffered messages of one stream. A tail is never empty. */
-struct stream_tail {
+struct stream_write_buffer {
     struct map_node by_key;
     struct list link;
     struct blocks_stream_key key;
@@ -40,22 +40,25 @@ static uint64_t buffered_message_cost(const struct buffered_message *kept)
     return sizeof(*kept) + kept->size + MESSAGE_OVERHEAD;
 }
 
-static bool tail_has_key(const struct map_node *node, const void *key)
+static bool write_buffer_has_key(const struct map_node *node, const void *key)
 {
-    return blocks_key_eq(&CONTAINER_OF_CONST(node, struct stream_tail, by_key)->key, key);
+    return blocks_key_eq(&CONTAINER_OF_CONST(node, struct stream_write_buffer, by_key)->key, key);
 }
 
-static struct stream_tail *tail_find(struct payloads *payloads, const struct blocks_stream_key *key)
+static struct stream_write_buffer *find_write_buffer(struct payloads *payloads,
+                                                     const struct blocks_stream_key *key)
 {
     if (payloads->last_tail == NULL || !blocks_key_eq(&payloads->last_tail->key, key)) {
-        struct map_node *node = map_find(&payloads->tails, blocks_key_hash(key), tail_has_key, key);
-        payloads->last_tail = node == NULL ? NULL : CONTAINER_OF(node, struct stream_tail, by_key);
+        struct map_node *node =
+            map_find(&payloads->tails, blocks_key_hash(key), write_buffer_has_key, key);
+        payloads->last_tail =
+            node == NULL ? NULL : CONTAINER_OF(node, struct stream_write_buffer, by_key);
     }
     return payloads->last_tail;
 }
 
 /* Returns the index in tail->messages of the first message with sequence number `seq` or higher. */
-static size_t tail_seek(const struct stream_tail *tail, uint64_t seq)
+static size_t seek_in_write_buffer(const struct stream_write_buffer *tail, uint64_t seq)
 {
     size_t low = tail->begin;
     size_t high = tail->end;
@@ -76,7 +79,7 @@ static size_t tail_seek(const struct stream_tail *tail, uint64_t seq)
 
 /* ---- adding ---------------------------------------------------------------------------------- */
 
-static void tail_push(struct stream_tail *tail, struct buffered_message *kept)
+static void append_to_write_buffer(struct stream_write_buffer *tail, struct buffered_message *kept)
 {
     if (tail->end == tail->size) {
         size_t count = tail->end - tail->begin;
@@ -92,8 +95,8 @@ static void tail_push(struct stream_tail *tail, struct buffered_message *kept)
     tail->messages[tail->end++] = kept;
 }
 
-void payloads_put(struct payloads *payloads, raft_group_id group,
-                  const struct apply_message *message)
+void payloads_buffer_message(struct payloads *payloads, raft_group_id group,
+                             const struct apply_message *message)
 {
     const struct blocks_stream_key key = {group, message->stream, message->born};
     struct buffered_message *kept = mem_resize(NULL, sizeof(*kept) + message->bytes.len);
@@ -104,7 +107,7 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
         memcpy(kept->bytes, message->bytes.data, kept->size);
     }
     mutex_lock(&payloads->lock);
-    struct stream_tail *tail = tail_find(payloads, &key);
+    struct stream_write_buffer *tail = find_write_buffer(payloads, &key);
     if (tail == NULL) {
         tail = mem_alloc(sizeof(*tail));
         tail->key = key;
@@ -118,7 +121,7 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
         kept->at = payloads->put_bytes;
         payloads->put_bytes += buffered_message_cost(kept);
         payloads->tail_bytes += buffered_message_cost(kept);
-        tail_push(tail, kept);
+        append_to_write_buffer(tail, kept);
     }
     mutex_unlock(&payloads->lock);
     mem_free(is_new ? NULL : kept);
@@ -126,14 +129,14 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
 
 /* ---- lookups --------------------------------------------------------------------------------- */
 
-bool payloads_tail_get(struct payloads *payloads, const struct blocks_stream_key *key, uint64_t seq,
-                       struct arena *to, struct bytes *ret_message)
+bool payloads_get_buffered(struct payloads *payloads, const struct blocks_stream_key *key,
+                           uint64_t seq, struct arena *to, struct bytes *ret_message)
 {
-    const struct stream_tail *tail = tail_find(payloads, key);
+    const struct stream_write_buffer *tail = find_write_buffer(payloads, key);
     if (tail == NULL || seq < tail->messages[tail->begin]->seq) {
         return false;
     }
-    size_t at = tail_seek(tail, seq);
+    size_t at = seek_in_write_buffer(tail, seq);
     if (at == tail->end || tail->messages[at]->seq != seq) {
         return false;
     }
@@ -149,8 +152,8 @@ void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_s
 {
     for (size_t i = 0; i < count; i++) {
         mutex_lock(&payloads->lock);
-        const struct stream_tail *tail = tail_find(payloads, key);
-        for (size_t at = tail != NULL ? tail_seek(tail, spans[i].first) : 0;
+        const struct stream_write_buffer *tail = find_write_buffer(payloads, key);
+        for (size_t at = tail != NULL ? seek_in_write_buffer(tail, spans[i].first) : 0;
              tail != NULL && at < tail->end &&
              tail->messages[at]->seq - spans[i].first < BLOCKS_SPAN;
              at++) {
@@ -162,7 +165,7 @@ void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_s
 
 /* ---- flushing and removing ------------------------------------------------------------------- */
 
-struct tail_flush {
+struct write_buffer_flush {
     struct payloads *payloads;
     uint64_t upto;
     uint64_t committed;
@@ -175,7 +178,8 @@ struct tail_flush {
     struct blocks_message messages[WRITE_MESSAGES];
 };
 
-static void select_oldest_messages(struct tail_flush *w, const struct stream_tail *tail)
+static void select_oldest_messages(struct write_buffer_flush *w,
+                                   const struct stream_write_buffer *tail)
 {
     w->count = 0;
     w->has_skipped = false;
@@ -199,7 +203,7 @@ static void select_oldest_messages(struct tail_flush *w, const struct stream_tai
 
 /* Removes and frees the first w->count messages of the tail. Returns false if the tail became empty
  * and was freed too. */
-static bool remove_flushed_messages(struct tail_flush *w, struct stream_tail *tail)
+static bool remove_flushed_messages(struct write_buffer_flush *w, struct stream_write_buffer *tail)
 {
     struct payloads *payloads = w->payloads;
     uint64_t cost = 0;
@@ -229,11 +233,11 @@ static bool remove_flushed_messages(struct tail_flush *w, struct stream_tail *ta
     return stays;
 }
 
-static enum err write_live_messages(struct tail_flush *w, const struct blocks_stream_key *key,
-                                    struct err_note *note)
+static enum err write_live_messages(struct write_buffer_flush *w,
+                                    const struct blocks_stream_key *key, struct err_note *note)
 {
     struct table_txn txn;
-    struct payloads_liveness rows;
+    struct payloads_live_seq_source rows;
     struct blocks_seq_mask known = {0};
     size_t live = 0;
     store_read_tables(w->payloads->writer_view, key->group, &txn);
@@ -255,13 +259,13 @@ static enum err write_live_messages(struct tail_flush *w, const struct blocks_st
 
 /* Returns the next tail after `link` that belongs to `group` (0 means any group), or NULL if there
  * is none. */
-static struct stream_tail *next_tail_of_group(struct payloads *payloads, struct list *link,
-                                              raft_group_id group)
+static struct stream_write_buffer *
+next_write_buffer_of_group(struct payloads *payloads, struct list *link, raft_group_id group)
 {
-    struct stream_tail *tail = NULL;
+    struct stream_write_buffer *tail = NULL;
     mutex_lock(&payloads->lock);
     for (link = link->next; link != &payloads->tail_list && tail == NULL; link = link->next) {
-        tail = CONTAINER_OF(link, struct stream_tail, link);
+        tail = CONTAINER_OF(link, struct stream_write_buffer, link);
         tail = group == 0 || tail->key.group == group ? tail : NULL;
     }
     mutex_unlock(&payloads->lock);
@@ -270,13 +274,14 @@ static struct stream_tail *next_tail_of_group(struct payloads *payloads, struct 
 
 /* Removes the messages that `w` selects from all tails of `group`. If `keeps` is set, first writes
  * the live messages to block files. */
-static enum err drain_tails(struct tail_flush *w, raft_group_id group, bool keeps,
-                            struct err_note *note)
+static enum err drain_write_buffers(struct write_buffer_flush *w, raft_group_id group, bool keeps,
+                                    struct err_note *note)
 {
-    struct stream_tail *next = next_tail_of_group(w->payloads, &w->payloads->tail_list, group);
+    struct stream_write_buffer *next =
+        next_write_buffer_of_group(w->payloads, &w->payloads->tail_list, group);
     while (next != NULL) {
-        struct stream_tail *tail = next;
-        next = next_tail_of_group(w->payloads, &tail->link, group);
+        struct stream_write_buffer *tail = next;
+        next = next_write_buffer_of_group(w->payloads, &tail->link, group);
         do {
             select_oldest_messages(w, tail);
             if (keeps && w->count > 0) {
@@ -287,12 +292,12 @@ static enum err drain_tails(struct tail_flush *w, raft_group_id group, bool keep
     return ERR_OK;
 }
 
-/* Flushes like payloads_tail_flush. Returns ERR_INCOMPLETE if unconfirmed messages stay in
+/* Flushes like payloads_flush_buffers. Returns ERR_INCOMPLETE if unconfirmed messages stay in
  * memory. */
 static enum err flush_once(struct payloads *payloads, raft_group_id group, uint64_t upto,
                            bool writes_unconfirmed, struct err_note *note)
 {
-    struct tail_flush *w = mem_resize(NULL, sizeof(*w));
+    struct write_buffer_flush *w = mem_resize(NULL, sizeof(*w));
     w->payloads = payloads;
     w->upto = upto;
     w->writes_unconfirmed = writes_unconfirmed;
@@ -301,7 +306,7 @@ static enum err flush_once(struct payloads *payloads, raft_group_id group, uint6
     enum err err = store_read_begin(payloads->writer_view);
     if (err == ERR_OK) {
         w->committed = store_read_number(payloads->writer_view);
-        err = drain_tails(w, group, true, note);
+        err = drain_write_buffers(w, group, true, note);
         store_read_end(payloads->writer_view);
     }
     mutex_unlock(&payloads->writing);
@@ -310,14 +315,14 @@ static enum err flush_once(struct payloads *payloads, raft_group_id group, uint6
     return err;
 }
 
-enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group, uint64_t upto,
-                             struct err_note *note)
+enum err payloads_flush_buffers(struct payloads *payloads, raft_group_id group, uint64_t upto,
+                                struct err_note *note)
 {
     return err_ignore(flush_once(payloads, group, upto, false, note), ERR_INCOMPLETE);
 }
 
-/* Flushes like payloads_tail_flush, but leaves no message in memory: the messages of an offloaded
- * group that are not confirmed in time are written. */
+/* Flushes like payloads_flush_buffers, but leaves no message in memory: the messages of an
+ * offloaded group that are not confirmed in time are written. */
 static enum err flush_completely(struct payloads *payloads, raft_group_id group, uint64_t upto,
                                  struct err_note *note)
 {
@@ -329,14 +334,14 @@ static enum err flush_completely(struct payloads *payloads, raft_group_id group,
     return err;
 }
 
-void payloads_tail_drop(struct payloads *payloads, raft_group_id group)
+void payloads_drop_buffers(struct payloads *payloads, raft_group_id group)
 {
-    struct tail_flush *w = mem_resize(NULL, sizeof(*w));
+    struct write_buffer_flush *w = mem_resize(NULL, sizeof(*w));
     w->payloads = payloads;
     w->upto = w->committed = UINT64_MAX;
     w->writes_unconfirmed = true;
     mutex_lock(&payloads->writing);
-    CHECK_OK(drain_tails(w, group, false, NULL));
+    CHECK_OK(drain_write_buffers(w, group, false, NULL));
     mutex_unlock(&payloads->writing);
     mem_free(w);
 }

@@ -75,7 +75,7 @@ struct truncate_request {
 static enum err truncate_stream_files(void *context, struct table_txn *txn)
 {
     const struct truncate_request *cut = context;
-    struct payloads_liveness rows;
+    struct payloads_live_seq_source rows;
     uint64_t applied = 0;
     enum err err = table_applied(txn, &applied);
     payloads_liveness_init(&rows, txn, cut->key);
@@ -125,26 +125,26 @@ static enum err truncate_group(struct payloads *payloads, raft_group_id group,
     return disk_sync_dir(disk, note);
 }
 
-struct marker_search {
+struct diverged_marker_search {
     bool found;
     raft_group_id group;
 };
 
 static void find_marker_file(void *context, const char *name)
 {
-    struct marker_search *search = context;
+    struct diverged_marker_search *search = context;
     char same[DISK_NAME_MAX];
     const char *number = strchr(name, '-');
     raft_group_id group = number == NULL ? 0 : (raft_group_id)strtoul(number + 1, NULL, 16);
     if (strcmp(name, marker_file_name(same, group)) == 0) {
-        *search = (struct marker_search){true, group};
+        *search = (struct diverged_marker_search){true, group};
     }
 }
 
 enum err payloads_truncate_marked(struct payloads *payloads, struct err_note *note)
 {
     for (;;) {
-        struct marker_search search = {0};
+        struct diverged_marker_search search = {0};
         TRY(disk_list(disk_loop_base(payloads->disk), find_marker_file, &search, note));
         if (!search.found) {
             return ERR_OK;
