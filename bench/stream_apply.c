@@ -138,7 +138,7 @@ static void purge(struct bench *b, const char *what, struct stream_purge which)
 }
 
 /* As for num_pending: no entry, but the edge of the stream's home waits for it. */
-static void count(struct bench *b, const char *what, struct stream_selection choice)
+static void count(struct bench *b, const char *what, struct stream_message_filter choice)
 {
     struct table_txn txn;
     struct stream stream;
@@ -159,10 +159,11 @@ static void run_counts(struct bench *b, uint64_t messages)
     static const struct load load = {"100,000 subjects", 1, 4096, KEYS, false, {.max_bytes = 0}};
     const struct bytes filter = BYTES_LITERAL("*.eu.*");
     publish_all(b, &load, messages);
-    count(b, "  count by a wildcard", (struct stream_selection){.filters = filter});
+    count(b, "  count by a wildcard", (struct stream_message_filter){.filters = filter});
     count(b, "  from the middle",
-          (struct stream_selection){.filters = filter, .from = messages / 2});
-    count(b, "  their lasts, some being new", (struct stream_selection){.lasts_to = messages - 1});
+          (struct stream_message_filter){.filters = filter, .from = messages / 2});
+    count(b, "  their lasts, some being new",
+          (struct stream_message_filter){.lasts_to = messages - 1});
 }
 
 /* One entry: the operation, so many times, for each of the first consumers. */

@@ -120,7 +120,7 @@ struct consumer_config {
 bool consumer_config_needs_level_4(const struct consumer_config *config);
 
 /* Returns the consumer's weight: roughly the bytes of memory that it needs on the edge thread that
- * delivers its group's messages. Compare stream_config_weight. */
+ * delivers its group's messages. Compare stream_config_memory_cost. */
 uint64_t consumer_memory_cost(const struct consumer_config *config);
 
 /* ---- operations ------------------------------------------------------------------------------ */

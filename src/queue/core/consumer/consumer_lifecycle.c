@@ -12,7 +12,8 @@ enum {
 uint64_t consumer_memory_cost(const struct consumer_config *config)
 {
     return OWN_WEIGHT + config->name.len + config->deliver_group.len +
-           stream_filters_weight(config->filters) + stream_filters_weight(config->deliver_subject);
+           stream_filters_memory_cost(config->filters) +
+           stream_filters_memory_cost(config->deliver_subject);
 }
 
 static enum err check_memory_limit(struct consumer_apply_ctx *ctx, struct stream_handle *handle,

@@ -103,7 +103,7 @@ static enum err is_still_stored(struct consumer_pending_scan *scan, uint64_t seq
 {
     if (scan->live_seq == 0 || (seq > scan->live_seq && seq - scan->live_seq > STREAM_RANGE)) {
         stream_cursor_init(&scan->cursor, scan->txn, scan->stream,
-                           &(struct stream_selection){.from = seq});
+                           &(struct stream_message_filter){.from = seq});
     }
     while (scan->live_seq < seq) {
         struct stream_msg_meta item;

@@ -209,21 +209,21 @@ enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream, uint6
     return ERR_OK;
 }
 
-static struct stream_selection selection_after_seq(const struct consumer *consumer, uint64_t after,
-                                                   uint64_t to)
+static struct stream_message_filter selection_after_seq(const struct consumer *consumer,
+                                                        uint64_t after, uint64_t to)
 {
-    return (struct stream_selection){.filters = consumer->config.filters,
-                                     .from = after + 1,
-                                     .to = to != 0 ? to : consumer->none_after,
-                                     .lasts_to =
-                                         after < consumer->lasts_upto ? consumer->lasts_upto : 0};
+    return (struct stream_message_filter){
+        .filters = consumer->config.filters,
+        .from = after + 1,
+        .to = to != 0 ? to : consumer->none_after,
+        .lasts_to = after < consumer->lasts_upto ? consumer->lasts_upto : 0};
 }
 
 void consumer_search_begin(struct stream_cursor *cursor, struct table_txn *txn,
                            const struct stream *stream, const struct consumer *consumer,
                            uint64_t after, uint64_t to)
 {
-    struct stream_selection selection = selection_after_seq(consumer, after, to);
+    struct stream_message_filter selection = selection_after_seq(consumer, after, to);
     stream_cursor_init(cursor, txn, stream, &selection);
     cursor->budget = CONSUMER_SEARCH_ROWS;
 }
@@ -365,7 +365,7 @@ static enum err count_cache_extend(struct table_txn *view, const struct stream *
                                    const struct consumer *consumer,
                                    struct consumer_count_cache *cache)
 {
-    struct stream_selection selection = selection_after_seq(consumer, cache->upto, 0);
+    struct stream_message_filter selection = selection_after_seq(consumer, cache->upto, 0);
     uint64_t count = 0;
     enum err err = ERR_OK;
     selection.max_rows = STREAM_STEP_ROWS;

@@ -172,8 +172,8 @@ bool stream_captures_subject(const struct stream_config *config, struct bytes su
 
 /* These two functions return the weight of a subject list or a configuration: roughly the bytes of
  * memory that a frontend needs for it on each of its threads. */
-uint64_t stream_filters_weight(struct bytes list);
-uint64_t stream_config_weight(const struct stream_config *config);
+uint64_t stream_filters_memory_cost(struct bytes list);
+uint64_t stream_config_memory_cost(const struct stream_config *config);
 
 /* ---- the stream directory (Raft group 1) ----------------------------------------------------- */
 
@@ -308,7 +308,7 @@ void stream_publish_parse_header(struct stream_publish *publish, struct bytes na
 
 /* ---- batches of operations (data groups) ----------------------------------------------------- */
 
-enum stream_op {
+enum stream_op_kind {
     STREAM_OP_PUBLISH = 1,
     STREAM_OP_CONFIGURE = 2,
     STREAM_OP_DROP = 3,
@@ -542,7 +542,7 @@ ERR_CHECKED enum err stream_subject_scan_step(struct table_txn *txn, const struc
                                               stream_subject_fn *visit, void *context);
 
 /* Selects a subset of a stream's live messages. */
-struct stream_selection {
+struct stream_message_filter {
     struct bytes filters; /* space-separated; empty means all subjects */
     uint64_t from;        /* lowest sequence number; 0 means the stream's first */
     uint64_t to;          /* highest sequence number; 0 means the stream's last */
@@ -558,7 +558,7 @@ struct stream_selection {
  * subjects (1 ms per 4,000). Where their counters are not enough, it also scans at most half of
  * their messages (1 ms per 80,000). Returns ERR_INCOMPLETE if that exceeds selection->max_rows. */
 ERR_CHECKED enum err stream_count_messages(struct table_txn *txn, const struct stream *stream,
-                                           const struct stream_selection *selection,
+                                           const struct stream_message_filter *selection,
                                            uint64_t *ret_count);
 
 enum {
@@ -568,7 +568,7 @@ enum {
 
 /* A decoded range row: the metadata of STREAM_RANGE consecutive sequence numbers. Private to the
  * stream module. */
-struct stream_range {
+struct stream_meta_page {
     uint64_t number; /* the range's first sequence number / STREAM_RANGE */
     uint64_t live[STREAM_RANGE / 64];
     uint32_t subjects[STREAM_RANGE];
@@ -586,19 +586,19 @@ struct stream_cursor {
     /* The remaining fields are private to the stream module. */
     struct table_txn *txn;
     const struct stream *stream;
-    struct stream_selection selection;
+    struct stream_message_filter selection;
     bool begun;
     bool loaded;
     uint32_t only; /* subject number if exactly one subject is selected, otherwise 0 */
     uint64_t end;  /* no message after this sequence number is selected */
-    struct stream_range range;
+    struct stream_meta_page range;
     uint32_t memo_subject[STREAM_MEMO];
     uint64_t memo_from[STREAM_MEMO]; /* per cached subject, the first selected sequence number */
 };
 
 /* Initializes a cursor. `stream` and the filters of `selection` must outlive the cursor. */
 void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
-                        const struct stream *stream, const struct stream_selection *selection);
+                        const struct stream *stream, const struct stream_message_filter *selection);
 /* Reads the next selected message. Returns ERR_NOT_FOUND at the end, or ERR_INCOMPLETE if
  * cursor->budget is used up. */
 ERR_CHECKED enum err stream_cursor_next(struct stream_cursor *cursor,

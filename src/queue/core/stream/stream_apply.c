@@ -21,7 +21,7 @@ size_t stream_reply_capacity(const struct stream_handle *handle)
 enum err stream_charge_consumer_memory(struct stream_handle *handle, uint64_t before,
                                        uint64_t after)
 {
-    enum err err = stream_update_group_weight(handle->ctx->a->txn, before, after);
+    enum err err = stream_update_group_memory(handle->ctx->a->txn, before, after);
     if (err == ERR_OK && after != before) {
         handle->row.weight += after - before;
         stream_mark_dirty(handle, 0);
@@ -104,7 +104,7 @@ static enum err delete_stream_rows(struct stream_handle *handle)
     struct bytes own = bytes_of(entry.data, entry.len - 1);
     struct bytes id = bytes_from(own, 1);
     if (err == ERR_OK) {
-        err = stream_update_group_weight(a->txn, handle->row.weight, 0);
+        err = stream_update_group_memory(a->txn, handle->row.weight, 0);
     }
     if (err == ERR_OK) {
         err = table_delete(a->txn, TABLE_STREAM_PARTS, entry);

@@ -55,7 +55,7 @@ bool stream_filters_next(struct bytes *list, struct bytes *ret_subject)
     return true;
 }
 
-uint64_t stream_filters_weight(struct bytes list)
+uint64_t stream_filters_memory_cost(struct bytes list)
 {
     uint64_t weight = 0;
     for (struct bytes subject; stream_filters_next(&list, &subject);) {
@@ -64,14 +64,15 @@ uint64_t stream_filters_weight(struct bytes list)
     return weight;
 }
 
-uint64_t stream_config_weight(const struct stream_config *config)
+uint64_t stream_config_memory_cost(const struct stream_config *config)
 {
     uint64_t weight = CONFIG_WEIGHT + config->origins.len;
     struct stream_origin origin;
     for (struct bytes list = config->origins; stream_origin_next(&list, &origin);) {
         weight += ORIGIN_WEIGHT;
     }
-    return weight + config->name.len + config->extra.len + stream_filters_weight(config->subjects);
+    return weight + config->name.len + config->extra.len +
+           stream_filters_memory_cost(config->subjects);
 }
 
 bool stream_filters_match(struct bytes filters, struct bytes subject)

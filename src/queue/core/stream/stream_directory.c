@@ -125,7 +125,7 @@ static enum err counter_row_put(struct table_txn *txn, struct bytes key, uint64_
                        : table_delete(txn, TABLE_STREAM_PARTS, key);
 }
 
-enum err stream_update_group_weight(struct table_txn *txn, uint64_t before, uint64_t after)
+enum err stream_update_group_memory(struct table_txn *txn, uint64_t before, uint64_t after)
 {
     struct stream_row_key key;
     struct bytes where = stream_key_begin(&key, STREAM_PART_WEIGHT);
@@ -294,7 +294,7 @@ static enum err update_stream_counts(struct table_txn *txn, uint32_t group, bool
     return ERR_OK;
 }
 
-/* Converts an error from check_config_overlap or stream_update_group_weight into a rejection for
+/* Converts an error from check_config_overlap or stream_update_group_memory into a rejection for
  * the client. */
 static enum err reject_dir_entry(struct directory_change *c, enum err searched)
 {
@@ -331,7 +331,7 @@ static enum err add_dir_entry(struct directory_change *c, struct stream_dir_entr
         err = check_config_overlap(txn, &entry->config);
     }
     if (err == ERR_OK) {
-        err = stream_update_group_weight(txn, 0, stream_config_weight(&entry->config));
+        err = stream_update_group_memory(txn, 0, stream_config_memory_cost(&entry->config));
     }
     if (err != ERR_OK) {
         return reject_dir_entry(c, err);
@@ -430,8 +430,8 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
         err = check_config_overlap(c->a->txn, config);
     }
     if (err == ERR_OK) {
-        err = stream_update_group_weight(c->a->txn, stream_config_weight(&c->old.config),
-                                         stream_config_weight(config));
+        err = stream_update_group_memory(c->a->txn, stream_config_memory_cost(&c->old.config),
+                                         stream_config_memory_cost(config));
     }
     if (err != ERR_OK || same) {
         return reject_dir_entry(c, err);
@@ -468,7 +468,7 @@ static enum err remove_dir_entry(struct directory_change *c, uint64_t id)
         return stream_reject(&c->result, 500, STREAM_E_GENERAL, "the stream is not being deleted");
     }
     TRY(update_stream_counts(c->a->txn, c->old.group, false));
-    TRY(stream_update_group_weight(c->a->txn, stream_config_weight(&c->old.config), 0));
+    TRY(stream_update_group_memory(c->a->txn, stream_config_memory_cost(&c->old.config), 0));
     return apply_delete(c->a, TABLE_STREAM_NAMES, c->old.config.name);
 }
 

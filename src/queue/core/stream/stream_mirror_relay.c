@@ -68,7 +68,7 @@ static enum err position_put(struct stream_apply_ctx *ctx, struct bytes key,
     return table_put(ctx->a->txn, TABLE_STREAM_PARTS, key, buf_bytes(&ctx->row));
 }
 
-struct position_search {
+struct unused_position_search {
     struct bytes origins;
     uint32_t count;
     /* the first position of a removed source; empty if there is none */
@@ -77,7 +77,7 @@ struct position_search {
 
 static enum err find_unused_position(void *context, struct bytes key, struct bytes value)
 {
-    struct position_search *search = context;
+    struct unused_position_search *search = context;
     struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
     struct stream_origin origin = {.name = split_at_separator(&rest, ' ')};
     origin.filter = split_at_separator(&rest, '\n');
@@ -94,7 +94,7 @@ static enum err find_unused_position(void *context, struct bytes key, struct byt
 static enum err evict_unused_position(struct table_txn *txn, const struct stream_dir_entry *entry)
 {
     struct stream_row_key prefix;
-    struct position_search search = {.origins = entry->config.origins};
+    struct unused_position_search search = {.origins = entry->config.origins};
     TRY(table_each(txn, TABLE_STREAM_PARTS,
                    stream_key_per_stream(&prefix, entry->id, STREAM_OWN_POSITION),
                    find_unused_position, &search));

@@ -151,14 +151,14 @@ void stream_row_encode(const struct stream_row *row, struct writer *w);
 bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *ret_row);
 ERR_CHECKED enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *ret_row);
 
-static inline bool stream_range_is_live(const struct stream_range *range, uint64_t at)
+static inline bool stream_range_is_live(const struct stream_meta_page *range, uint64_t at)
 {
     return (range->live[at / 64] >> (at % 64) & 1) != 0;
 }
 
 /* Returns the index of the range's first live message at or after `at`, or STREAM_RANGE if there is
  * none. */
-static inline uint64_t stream_range_next_live(const struct stream_range *range, uint64_t at)
+static inline uint64_t stream_range_next_live(const struct stream_meta_page *range, uint64_t at)
 {
     for (; at < STREAM_RANGE; at = (at / 64 + 1) * 64) {
         uint64_t bits = range->live[at / 64] >> (at % 64);
@@ -169,7 +169,7 @@ static inline uint64_t stream_range_next_live(const struct stream_range *range, 
     return STREAM_RANGE;
 }
 
-static inline struct stream_msg_meta stream_range_msg_meta(const struct stream_range *range,
+static inline struct stream_msg_meta stream_range_msg_meta(const struct stream_meta_page *range,
                                                            uint64_t at)
 {
     return (struct stream_msg_meta){.sequence = range->number * STREAM_RANGE + at,
@@ -178,18 +178,18 @@ static inline struct stream_msg_meta stream_range_msg_meta(const struct stream_r
                                     .subject = range->subjects[at]};
 }
 
-void stream_range_encode(const struct stream_range *range, struct writer *w);
-bool stream_range_decode(uint64_t number, struct bytes value, struct stream_range *range);
+void stream_range_encode(const struct stream_meta_page *range, struct writer *w);
+bool stream_range_decode(uint64_t number, struct bytes value, struct stream_meta_page *range);
 
 /* A partly decoded range row, used for counting: the index and subject number of each live message,
  * in order. */
-struct stream_range_subjects {
+struct stream_page_subjects {
     size_t count;
     uint8_t places[STREAM_RANGE];
     uint64_t subjects[STREAM_RANGE];
 };
 
-bool stream_range_subjects_decode(struct bytes value, struct stream_range_subjects *range);
+bool stream_range_subjects_decode(struct bytes value, struct stream_page_subjects *range);
 /* Finds the stream's first range row whose number is at least `from`. Returns ERR_NOT_FOUND if
  * there is none. */
 ERR_CHECKED enum err stream_range_seek(struct table_txn *txn, const struct stream *stream,
@@ -262,7 +262,7 @@ ERR_CHECKED enum err stream_directory_apply(struct apply *a, uint16_t kind, stru
 /* Updates the group's total weight (estimated memory) when the weight of one stream or consumer
  * changes from `before` to `after`. Returns ERR_FULL, and changes nothing, if the total would
  * exceed STREAM_WEIGHT_MAX. The limit does not apply during a restore. */
-ERR_CHECKED enum err stream_update_group_weight(struct table_txn *txn, uint64_t before,
+ERR_CHECKED enum err stream_update_group_memory(struct table_txn *txn, uint64_t before,
                                                 uint64_t after);
 /* These two functions restore a directory entry and the highest stream ID from backup rows. They
  * return ERR_BAD_INPUT if the row is not valid for the directory. */
@@ -304,7 +304,7 @@ struct stream_range_slot {
     uint64_t used; /* LRU stamp; 0 if the slot is free */
     bool dirty;
     bool stored; /* the range has a row in the table; only the last range may lack one */
-    struct stream_range range;
+    struct stream_meta_page range;
 };
 
 /* A cached subject row. It is in the handle's `changed` list if it is dirty, otherwise in
@@ -391,7 +391,7 @@ ERR_CHECKED enum err stream_load_append_range(struct stream_handle *handle, uint
 ERR_CHECKED enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
                                           struct stream_msg_meta *ret_item);
 /* Marks a live message as removed in its range row. *ret_size is the message's size, encoded as in
- * stream_range.sizes. */
+ * stream_meta_page.sizes. */
 ERR_CHECKED enum err stream_clear_live_bit(struct stream_handle *handle, uint64_t sequence,
                                            uint32_t *ret_size);
 
@@ -409,7 +409,7 @@ ERR_CHECKED enum err stream_mark_subject_dirty(struct stream_handle *handle,
 /* ---- stream_retention.c ---------------------------------------------------------------------- */
 
 /* Returns the bytes that a message adds to the stream's byte count. `size` is encoded as in
- * stream_range.sizes. */
+ * stream_meta_page.sizes. */
 uint64_t stream_msg_accounted_bytes(const struct stream_handle *handle, uint32_t size);
 /* Returns how many of a subject's oldest messages to list in stream_subject_state.heads. */
 uint32_t stream_oldest_list_length(const struct stream_handle *handle);
@@ -489,7 +489,7 @@ ERR_CHECKED enum err stream_relay_apply(struct stream_handle *handle, struct byt
 ERR_CHECKED enum err stream_publish_apply(struct stream_handle *handle, struct bytes body,
                                           struct stream_result *result);
 /* Adds a message's metadata to the stream. No live message may have a higher sequence number.
- * `size` is encoded as in stream_range.sizes. */
+ * `size` is encoded as in stream_meta_page.sizes. */
 ERR_CHECKED enum err stream_append_meta(struct stream_handle *handle,
                                         struct stream_cached_subject *cached, uint64_t sequence,
                                         uint32_t size, uint64_t time_ns);

@@ -58,7 +58,7 @@ static enum err skip_kept_messages(struct purge_step *step)
         purge->below = step->progress.from;
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    const struct stream_range *range = &slot->range;
+    const struct stream_meta_page *range = &slot->range;
     uint64_t begin = range->number * STREAM_RANGE;
     purge->below = min_u64(purge->below, begin + STREAM_RANGE);
     while (err == ERR_OK && purge->below > begin && purge->keep > 0) {

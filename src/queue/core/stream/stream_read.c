@@ -189,8 +189,9 @@ enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
         /* The message was removed after an earlier step of the search found it. Look for a later
          * match: that message was published since then, and was the last at that time. */
         struct stream_cursor cursor;
-        stream_cursor_init(&cursor, txn, stream,
-                           &(struct stream_selection){.filters = filter, .from = search->found});
+        stream_cursor_init(
+            &cursor, txn, stream,
+            &(struct stream_message_filter){.filters = filter, .from = search->found});
         cursor.budget = STREAM_STEP_ROWS;
         err = stream_cursor_next(&cursor, ret_item);
     }
@@ -201,7 +202,7 @@ enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
 static enum err read_range_from(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                                struct stream_range *range)
+                                struct stream_meta_page *range)
 {
     uint64_t number = 0;
     struct bytes row;
@@ -212,7 +213,7 @@ static enum err read_range_from(struct table_txn *txn, const struct stream *stre
 enum err stream_msg_meta_get(struct table_txn *txn, const struct stream *stream, uint64_t sequence,
                              struct stream_msg_meta *ret_item)
 {
-    struct stream_range range;
+    struct stream_meta_page range;
     TRY(read_range_from(txn, stream, sequence / STREAM_RANGE, &range));
     if (range.number != sequence / STREAM_RANGE ||
         !stream_range_is_live(&range, sequence % STREAM_RANGE)) {
@@ -229,7 +230,7 @@ enum err stream_first_seq_at_time(struct table_txn *txn, const struct stream *st
     uint64_t low = stream->first / STREAM_RANGE;
     uint64_t high = stream->last / STREAM_RANGE + 1;
     while (low < high) {
-        struct stream_range range;
+        struct stream_meta_page range;
         uint64_t middle = low + (high - low) / 2;
         enum err err = read_range_from(txn, stream, middle, &range);
         TRY(err_ignore(err, ERR_NOT_FOUND));
@@ -280,14 +281,14 @@ static enum err scan_live_bitmap(struct table_txn *txn, const struct stream *str
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct live_window {
+struct live_message_mask {
     uint64_t first;
     uint64_t mask; /* 0 until a live message has been found */
 };
 
 static bool fill_live_window(void *context, uint64_t begin, uint64_t bits)
 {
-    struct live_window *window = context;
+    struct live_message_mask *window = context;
     if (window->mask != 0) {
         window->mask |= begin - window->first < 64 ? bits << (begin - window->first) : 0;
         return false;
@@ -302,7 +303,7 @@ static bool fill_live_window(void *context, uint64_t begin, uint64_t bits)
 enum err stream_next_live_mask(struct table_txn *txn, const struct stream *stream, uint64_t from,
                                uint64_t *ret_first, uint64_t *ret_mask)
 {
-    struct live_window window = {0, 0};
+    struct live_message_mask window = {0, 0};
     TRY(scan_live_bitmap(txn, stream, from, fill_live_window, &window));
     if (window.mask == 0) {
         return ERR_NOT_FOUND;
@@ -316,10 +317,10 @@ enum err stream_next_live_mask(struct table_txn *txn, const struct stream *strea
 
 /* Normalizes a selection: clamps its bounds to the stream, and drops the filters if they match
  * every message. */
-static struct stream_selection normalize_selection(const struct stream *stream,
-                                                   const struct stream_selection *requested)
+static struct stream_message_filter
+normalize_selection(const struct stream *stream, const struct stream_message_filter *requested)
 {
-    struct stream_selection selection = *requested;
+    struct stream_message_filter selection = *requested;
     struct bytes list = requested->filters;
     struct bytes filter;
     selection.from = max_u64(max_u64(selection.from, stream->first), 1);
@@ -336,7 +337,7 @@ static struct stream_selection normalize_selection(const struct stream *stream,
 }
 
 void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
-                        const struct stream *stream, const struct stream_selection *selection)
+                        const struct stream *stream, const struct stream_message_filter *selection)
 {
     cursor->selection = normalize_selection(stream, selection);
     cursor->next = cursor->selection.from;
@@ -354,7 +355,7 @@ enum {
 };
 
 struct cursor_bounds {
-    const struct stream_selection *selection;
+    const struct stream_message_filter *selection;
     uint32_t rows_left;
     uint64_t first;
     uint64_t last;
@@ -384,7 +385,7 @@ static enum err bound_by_subject(void *context, struct bytes key, struct bytes v
  * scanning each other's messages. */
 static enum err cursor_narrow_by_filters(struct stream_cursor *cursor)
 {
-    const struct stream_selection *selection = &cursor->selection;
+    const struct stream_message_filter *selection = &cursor->selection;
     if (selection->filters.len == 0 || selection->to < selection->from + STREAM_RANGE) {
         return ERR_OK;
     }
@@ -412,7 +413,7 @@ static enum err cursor_narrow_by_filters(struct stream_cursor *cursor)
  * row gives the sequence interval of its messages. */
 static enum err cursor_narrow_range(struct stream_cursor *cursor)
 {
-    struct stream_selection *selection = &cursor->selection;
+    struct stream_message_filter *selection = &cursor->selection;
     struct stream_subject_info subject = {.last = 0};
     cursor->begun = true;
     if (!subject_is_literal(selection->filters)) {
@@ -429,7 +430,7 @@ static enum err cursor_narrow_range(struct stream_cursor *cursor)
 
 static enum err cursor_cache_subject(struct stream_cursor *cursor, uint32_t number)
 {
-    const struct stream_selection *selection = &cursor->selection;
+    const struct stream_message_filter *selection = &cursor->selection;
     struct stream_subject_info subject = {.last = 0};
     struct bytes name;
     if (cursor->budget == 0) {
@@ -466,7 +467,7 @@ static enum err cursor_selects_subject(struct stream_cursor *cursor, uint32_t su
  * *ret_there if cursor->next is now at a live message. */
 static enum err cursor_advance(struct stream_cursor *cursor, bool *ret_there)
 {
-    struct stream_range *range = &cursor->range;
+    struct stream_meta_page *range = &cursor->range;
     if (!cursor->loaded || range->number < cursor->next / STREAM_RANGE) {
         if (cursor->budget == 0) {
             return ERR_INCOMPLETE;
@@ -515,7 +516,7 @@ enum {
 };
 
 struct message_count {
-    struct stream_selection selection;
+    struct stream_message_filter selection;
     uint64_t count;
 };
 
@@ -564,7 +565,7 @@ struct boundary_subjects {
 
 struct per_subject_count {
     const struct stream *stream;
-    const struct stream_selection *selection;
+    const struct stream_message_filter *selection;
     struct bytes earlier; /* the preceding filters, whose subjects are already counted */
     uint64_t count;
     struct boundary_subjects rest;
@@ -574,7 +575,7 @@ struct per_subject_count {
 static enum err count_subject(void *context, const struct stream_subject_info *subject)
 {
     struct per_subject_count *c = context;
-    const struct stream_selection *selection = c->selection;
+    const struct stream_message_filter *selection = c->selection;
     struct boundary_subjects *rest = &c->rest;
     bool alone = subject->messages == 1 || selection->lasts_to > 0;
     uint64_t first = alone ? subject->last : max_u64(subject->first, c->stream->first);
@@ -611,7 +612,7 @@ static enum err count_bitmap_subjects(struct table_txn *txn, const struct stream
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
                                    stream_key_add_u64(&key, from / STREAM_RANGE));
     while (err == ERR_OK) {
-        struct stream_range_subjects range;
+        struct stream_page_subjects range;
         if (scan.key.len != key.len || !stream_range_subjects_decode(scan.value, &range)) {
             err = ERR_CORRUPT;
             break;
@@ -672,7 +673,7 @@ static enum err count_boundary_subjects(struct table_txn *txn, struct per_subjec
 static enum err count_by_subjects(struct table_txn *txn, const struct stream *stream,
                                   struct message_count *counting)
 {
-    const struct stream_selection *selection = &counting->selection;
+    const struct stream_message_filter *selection = &counting->selection;
     struct per_subject_count c = {.stream = stream,
                                   .selection = selection,
                                   .rest = {.lowest = UINT32_MAX, .first = UINT64_MAX}};
@@ -716,7 +717,7 @@ static enum err count_by_cursor(struct table_txn *txn, const struct stream *stre
 /* Adds the number of selected messages to *count. The interval in `selection` must select either
  * only each subject's last message or all messages, not a mix of both. */
 static enum err count_interval(struct table_txn *txn, const struct stream *stream,
-                               struct stream_selection selection, uint64_t *count)
+                               struct stream_message_filter selection, uint64_t *count)
 {
     struct message_count c = {.selection = selection};
     if (stream->messages == 0 || selection.from > selection.to) {
@@ -732,10 +733,10 @@ static enum err count_interval(struct table_txn *txn, const struct stream *strea
 }
 
 enum err stream_count_messages(struct table_txn *txn, const struct stream *stream,
-                               const struct stream_selection *selection, uint64_t *ret_count)
+                               const struct stream_message_filter *selection, uint64_t *ret_count)
 {
-    struct stream_selection lasts = normalize_selection(stream, selection);
-    struct stream_selection later = lasts;
+    struct stream_message_filter lasts = normalize_selection(stream, selection);
+    struct stream_message_filter later = lasts;
     uint64_t count = 0;
     lasts.to = min_u64(lasts.to, lasts.lasts_to);
     later.from = max_u64(later.from, later.lasts_to + 1);

@@ -126,8 +126,8 @@ static enum err restore_stream(struct stream_apply_ctx *ctx, uint64_t id, struct
                      value);
 }
 
-static enum err restore_message_meta(struct stream_handle *handle, const struct stream_range *range,
-                                     uint64_t at)
+static enum err restore_message_meta(struct stream_handle *handle,
+                                     const struct stream_meta_page *range, uint64_t at)
 {
     struct stream_msg_meta item = stream_range_msg_meta(range, at);
     struct stream_cached_subject *cached = NULL;
@@ -149,7 +149,7 @@ static enum err restore_message_meta(struct stream_handle *handle, const struct 
 
 static enum err restore_range_row(struct stream_handle *handle, uint64_t number, struct bytes value)
 {
-    struct stream_range range;
+    struct stream_meta_page range;
     struct stream_range_slot *later = NULL;
     enum err err = stream_load_range_from(handle, number, &later);
     if (err != ERR_NOT_FOUND || number > handle->row.stream.last / STREAM_RANGE ||

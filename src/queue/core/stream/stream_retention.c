@@ -337,8 +337,8 @@ static enum err trim_next_subject(struct stream_handle *handle)
 
 /* ---- removing messages that consumers are done with ------------------------------------------ */
 
-static enum err call_needs_hook(struct stream_handle *handle, uint64_t sequence,
-                                struct bytes subject, bool *ret_needed)
+static enum err check_consumers_need_message(struct stream_handle *handle, uint64_t sequence,
+                                             struct bytes subject, bool *ret_needed)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     ctx->in_needs_hook = true;
@@ -374,7 +374,7 @@ enum err stream_has_interest(struct stream_handle *handle, struct bytes subject,
         return ERR_INCOMPLETE;
     }
     int64_t before = ctx->budget;
-    enum err err = call_needs_hook(handle, sequence, subject, ret_wanted);
+    enum err err = check_consumers_need_message(handle, sequence, subject, ret_wanted);
     ctx->interest_cost += before - ctx->budget;
     return err;
 }
@@ -388,7 +388,8 @@ static enum err remove_unless_needed(struct stream_handle *handle,
     bool needed = false;
     TRY(stream_limit_cache(handle->ctx));
     TRY(stream_load_subject_number(handle, item->subject, &cached));
-    TRY(call_needs_hook(handle, item->sequence, stream_cached_subject_name(cached), &needed));
+    TRY(check_consumers_need_message(handle, item->sequence, stream_cached_subject_name(cached),
+                                     &needed));
     if (needed) {
         return ERR_OK;
     }

@@ -193,7 +193,7 @@ static bool column_read(struct reader *r, uint64_t *values, size_t count)
     return true;
 }
 
-void stream_range_encode(const struct stream_range *range, struct writer *w)
+void stream_range_encode(const struct stream_meta_page *range, struct writer *w)
 {
     uint8_t places[STREAM_RANGE];
     uint64_t columns[3][STREAM_RANGE];
@@ -211,7 +211,7 @@ void stream_range_encode(const struct stream_range *range, struct writer *w)
     }
 }
 
-bool stream_range_decode(uint64_t number, struct bytes value, struct stream_range *range)
+bool stream_range_decode(uint64_t number, struct bytes value, struct stream_meta_page *range)
 {
     uint8_t places[STREAM_RANGE];
     uint64_t columns[3][STREAM_RANGE];
@@ -233,7 +233,7 @@ bool stream_range_decode(uint64_t number, struct bytes value, struct stream_rang
     return count > 0 && apply_body_whole(&r);
 }
 
-bool stream_range_subjects_decode(struct bytes value, struct stream_range_subjects *range)
+bool stream_range_subjects_decode(struct bytes value, struct stream_page_subjects *range)
 {
     struct reader r = reader_of(value);
     uint64_t live[STREAM_RANGE / 64];

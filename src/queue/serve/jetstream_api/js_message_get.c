@@ -171,9 +171,9 @@ static enum err find_selected_message(struct table_txn *txn, const struct stream
 {
     if (selector->next_of.len > 0) {
         struct stream_cursor cursor;
-        const struct stream_selection choice = {.filters = selector->next_of,
-                                                .from = search->found > 0 ? search->found
-                                                                          : selector->sequence};
+        const struct stream_message_filter choice = {
+            .filters = selector->next_of,
+            .from = search->found > 0 ? search->found : selector->sequence};
         stream_cursor_init(&cursor, txn, stream, &choice);
         cursor.budget = search->rows;
         enum err err = stream_cursor_next(&cursor, ret_item);

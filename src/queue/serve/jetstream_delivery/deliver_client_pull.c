@@ -135,7 +135,7 @@ static void send_pull_cancel(struct thread_delivery_state *deliver, struct lanes
 
 static size_t client_pull_memory(const struct client_pull *pull)
 {
-    return sizeof(*pull) + pull->consumer.len + stream_filters_weight(pull->reply);
+    return sizeof(*pull) + pull->consumer.len + stream_filters_memory_cost(pull->reply);
 }
 
 static void client_pull_free(struct client_pull *pull)

@@ -352,7 +352,8 @@ static enum err stream_watcher_match_filters(struct stream_watcher *watcher, str
     struct stream_cursor cursor;
     struct subject_match_list found = {0};
     uint64_t matched = UINT64_MAX; /* ID of the subject that `found` was computed for */
-    stream_cursor_init(&cursor, txn, stream, &(struct stream_selection){.from = watcher->seen + 1});
+    stream_cursor_init(&cursor, txn, stream,
+                       &(struct stream_message_filter){.from = watcher->seen + 1});
     for (uint32_t i = 0; i < MATCHES_AT_ONCE; i++) {
         struct stream_msg_meta item;
         enum err err = stream_cursor_next(&cursor, &item);

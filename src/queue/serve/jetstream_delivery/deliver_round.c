@@ -372,7 +372,7 @@ static enum err round_find_timestamps(struct delivery_round *round,
         enum err err = ERR_OK;
         if (item.sequence == 0 || seq < item.sequence || seq > item.sequence + NEAR) {
             stream_cursor_init(&cursor, snapshot->txn, &snapshot->stream,
-                               &(struct stream_selection){.from = seq});
+                               &(struct stream_message_filter){.from = seq});
             item.sequence = 0;
         }
         while (err == ERR_OK && item.sequence < seq) {

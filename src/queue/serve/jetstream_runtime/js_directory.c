@@ -196,7 +196,7 @@ static void remove_js_stream(struct js_thread_state *edge, struct js_stream *str
     map_remove(&edge->directory.by_id, &stream->by_id);
     list_remove(&stream->in_group);
     list_remove(&stream->in_mirrors);
-    js_update_memory_gauge(edge, stream_config_weight(&stream->config), 0);
+    js_update_memory_gauge(edge, stream_config_memory_cost(&stream->config), 0);
     mem_free(stream->subs);
     mem_free(stream);
 }
@@ -241,7 +241,7 @@ static enum err put_js_stream(void *context, const struct stream_dir_entry *entr
     stream->config.extra = js_append_bytes(&at, config->extra);
     stream->config.origins = js_append_bytes(&at, config->origins);
     stream->extra = js_extra_config_decode(&stream->config);
-    js_update_memory_gauge(edge, 0, stream_config_weight(config));
+    js_update_memory_gauge(edge, 0, stream_config_memory_cost(config));
     stream->name = stream->config.name;
     stream->id = entry->id;
     stream->group = entry->group;

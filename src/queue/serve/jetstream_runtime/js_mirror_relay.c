@@ -390,8 +390,8 @@ static enum err select_relay_batch(void *context, struct table_txn *txn)
     const struct stream_origin *settings = selection->settings;
     struct relay_batch *batch = selection->batch;
     struct mirror_relay *relay = batch->relay;
-    struct stream_selection choice = {.filters = settings->filter,
-                                      .from = settings->start_sequence};
+    struct stream_message_filter choice = {.filters = settings->filter,
+                                           .from = settings->start_sequence};
     TRY(stream_get(txn, relay->key.origin, &batch->origin));
     TRY(stream_history_get(txn, relay->key.origin, &batch->history));
     if (relay->epoch != stream_current_epoch(&batch->history)) {

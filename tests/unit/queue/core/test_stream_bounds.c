@@ -217,7 +217,7 @@ static void costly_consumers_are_made_by_several_entries(void **state)
     assert_int_equal(total, 30);
 }
 
-static uint64_t count_of(struct rig *r, struct stream_selection choice, uint64_t reads_max)
+static uint64_t count_of(struct rig *r, struct stream_message_filter choice, uint64_t reads_max)
 {
     struct stream stream = rig_state(r, RIG_STREAM);
     uint64_t count = 0;
@@ -230,14 +230,14 @@ static uint64_t count_of(struct rig *r, struct stream_selection choice, uint64_t
 static void a_count_reads_each_subject_once_and_no_row_for_a_message(void **state)
 {
     struct rig *r = *state;
-    struct stream_selection choice = {.filters = BYTES_LITERAL("s.*.x"), .from = 2501};
+    struct stream_message_filter choice = {.filters = BYTES_LITERAL("s.*.x"), .from = 2501};
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     publish_subjects(r, 12000, 1000);
     assert_int_equal(count_of(r, choice, 1030), 9500);
     choice.from = 9501;
     assert_int_equal(count_of(r, choice, 1030), 2500);
     /* A watch of a bucket in which ten keys have been put since it began. */
-    assert_int_equal(count_of(r, (struct stream_selection){.lasts_to = 11990}, 1030), 1000);
+    assert_int_equal(count_of(r, (struct stream_message_filter){.lasts_to = 11990}, 1030), 1000);
 }
 
 static enum err count_row(void *context, struct bytes key, struct bytes value)

@@ -194,7 +194,8 @@ static struct stream_result apply_publish(struct model *m, const struct stream_p
     return (struct stream_result){.value = m->last};
 }
 
-static bool is_selected(const struct model *m, const struct stream_selection *choice, uint64_t at)
+static bool is_selected(const struct model *m, const struct stream_message_filter *choice,
+                        uint64_t at)
 {
     uint32_t subject = m->kept[at].subject;
     return m->kept[at].live && at >= choice->from && (choice->to == 0 || at <= choice->to) &&
@@ -237,7 +238,7 @@ static struct stream_result random_publish(struct model *m)
 static struct stream_result random_purge(struct model *m)
 {
     struct stream_purge purge = {.filter = bytes_of_str(FILTERS[random_below(m, SINGLE_FILTERS)])};
-    struct stream_selection choice = {.filters = purge.filter};
+    struct stream_message_filter choice = {.filters = purge.filter};
     struct stream_result result = {.error = 0};
     purge.below = one_in(m, 2) ? random_sequence(m) : 0;
     purge.keep = purge.below == 0 ? random_below(m, 1 + m->messages / (1 + random_below(m, 9))) : 0;
@@ -393,8 +394,8 @@ static void run_batch(struct model *m)
 
 static void compare_selection(struct model *m, const struct stream *stream)
 {
-    struct stream_selection choice = {.filters =
-                                          bytes_of_str(FILTERS[random_below(m, FILTER_COUNT)])};
+    struct stream_message_filter choice = {
+        .filters = bytes_of_str(FILTERS[random_below(m, FILTER_COUNT)])};
     struct stream_cursor cursor;
     struct stream_msg_meta item;
     uint64_t count = 0;
@@ -428,8 +429,8 @@ static void compare_selection(struct model *m, const struct stream *stream)
 static void compare_points(struct model *m, const struct stream *stream)
 {
     struct table_txn *txn = &m->w->txn;
-    struct stream_selection choice = {.filters =
-                                          bytes_of_str(FILTERS[random_below(m, SINGLE_FILTERS)])};
+    struct stream_message_filter choice = {
+        .filters = bytes_of_str(FILTERS[random_below(m, SINGLE_FILTERS)])};
     struct stream_msg_meta item;
     uint64_t from = random_sequence(m);
     uint64_t got = 0;
