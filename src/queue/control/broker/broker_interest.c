@@ -132,7 +132,7 @@ static void remove_interest_if_unused(struct broker *broker, struct broker_inter
 static size_t interest_memory_cost(const struct broker_interest *interest)
 {
     return 128 + 3 * (size_t)interest->filter_len + 4 * (size_t)interest->queue_len +
-           subject_tree_weight(broker_interest_filter(interest));
+           subject_tree_memory_cost(broker_interest_filter(interest));
 }
 
 /* ---- subscriptions --------------------------------------------------------------------------- */

@@ -59,7 +59,7 @@ uint64_t stream_filters_memory_cost(struct bytes list)
 {
     uint64_t weight = 0;
     for (struct bytes subject; stream_filters_next(&list, &subject);) {
-        weight += SUBJECT_WEIGHT + 2 * subject.len + subject_tree_weight(subject);
+        weight += SUBJECT_WEIGHT + 2 * subject.len + subject_tree_memory_cost(subject);
     }
     return weight;
 }

@@ -51,7 +51,7 @@ struct subject_match_list {
 struct subject_tree *subject_tree_new(struct hash_seed seed);
 /* Returns the bytes of memory that a filter uses in a tree if it shares no token with another
  * filter. */
-size_t subject_tree_weight(struct bytes filter);
+size_t subject_tree_memory_cost(struct bytes filter);
 /* Enables a 64 KiB cache of the match results of recent subjects. */
 void subject_tree_enable_cache(struct subject_tree *tree);
 /* Frees the tree, which must be empty. Accepts NULL. */

@@ -75,7 +75,7 @@ struct subject_tree *subject_tree_new(struct hash_seed seed)
     return tree;
 }
 
-size_t subject_tree_weight(struct bytes filter)
+size_t subject_tree_memory_cost(struct bytes filter)
 {
     size_t weight = filter.len;
     for (struct bytes token; subject_next_token(&filter, &token);) {
