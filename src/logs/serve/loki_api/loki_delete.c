@@ -64,7 +64,7 @@ static void list_deletions(const struct web_ask *request, struct bytes list)
     struct json_out out;
     web_json_begin(request, &out);
     json_out_array(&out);
-    for (struct deletion deletion; deletion_next(&list, &deletion);) {
+    for (struct deletion_request deletion; deletion_next(&list, &deletion);) {
         char id[DELETION_ID_SIZE];
         deletion_id(&deletion, id);
         json_out_object(&out);
@@ -99,10 +99,10 @@ static int64_t read_deletion_time(struct telemetry_params *params, const char *n
 static enum err encode_deletion(struct telemetry_params *params, struct bytes list,
                                 struct buf *command)
 {
-    struct deletion deletion = {.from = read_deletion_time(params, "start", -1),
-                                .to = read_deletion_time(params, "end", params->now),
-                                .created = clk_cluster_ms(),
-                                .query = text_trim(telemetry_param(params, "query"))};
+    struct deletion_request deletion = {.from = read_deletion_time(params, "start", -1),
+                                        .to = read_deletion_time(params, "end", params->now),
+                                        .created = clk_cluster_ms(),
+                                        .query = text_trim(telemetry_param(params, "query"))};
     deletion.to = deletion.to < params->now ? deletion.to : params->now;
     if (deletion.query.len == 0 || deletion.from < 0) {
         telemetry_params_fail(params, "a deletion requires the parameters query and start");
@@ -110,7 +110,7 @@ static enum err encode_deletion(struct telemetry_params *params, struct bytes li
         telemetry_params_fail(params, "start is after end, or in the future");
     }
     size_t count = 0;
-    for (struct deletion other; deletion_next(&list, &other); count++) {
+    for (struct deletion_request other; deletion_next(&list, &other); count++) {
         /* The status of a request relies on its being newer than the earlier requests. */
         deletion.created = max_u64(deletion.created, other.created + 1);
     }
@@ -135,7 +135,7 @@ static enum err encode_cancellation(struct telemetry_params *params, struct byte
                               "which does not restore the entries that were removed");
     }
     TRY(params->err);
-    for (struct deletion deletion; deletion_next(&list, &deletion);) {
+    for (struct deletion_request deletion; deletion_next(&list, &deletion);) {
         char id[DELETION_ID_SIZE];
         deletion_id(&deletion, id);
         if (bytes_eq_str(wanted, id)) {

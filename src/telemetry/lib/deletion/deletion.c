@@ -6,7 +6,7 @@ enum {
     DELETION_TREES_BYTES_MAX = 32 * 1024 * 1024
 };
 
-void deletion_write(const struct deletion *deletion, struct writer *to)
+void deletion_write(const struct deletion_request *deletion, struct writer *to)
 {
     write_u64(to, (uint64_t)deletion->from);
     write_u64(to, (uint64_t)deletion->to);
@@ -14,10 +14,10 @@ void deletion_write(const struct deletion *deletion, struct writer *to)
     write_blob(to, deletion->query);
 }
 
-bool deletion_next(struct bytes *list, struct deletion *ret_deletion)
+bool deletion_next(struct bytes *list, struct deletion_request *ret_deletion)
 {
     struct reader from = reader_of(*list);
-    struct deletion deletion = {.from = (int64_t)read_u64(&from)};
+    struct deletion_request deletion = {.from = (int64_t)read_u64(&from)};
     deletion.to = (int64_t)read_u64(&from);
     deletion.created = read_u64(&from);
     deletion.query = read_blob(&from, DELETION_QUERY_MAX);
@@ -29,9 +29,9 @@ bool deletion_next(struct bytes *list, struct deletion *ret_deletion)
     return true;
 }
 
-bool deletion_list_has(struct bytes list, const struct deletion *deletion)
+bool deletion_list_has(struct bytes list, const struct deletion_request *deletion)
 {
-    for (struct deletion other; deletion_next(&list, &other);) {
+    for (struct deletion_request other; deletion_next(&list, &other);) {
         if (other.created == deletion->created && other.from == deletion->from &&
             other.to == deletion->to && bytes_eq(other.query, deletion->query)) {
             return true;
@@ -42,7 +42,7 @@ bool deletion_list_has(struct bytes list, const struct deletion *deletion)
 
 bool deletion_list_overlaps(struct bytes list, int64_t from, int64_t to)
 {
-    for (struct deletion deletion; deletion_next(&list, &deletion);) {
+    for (struct deletion_request deletion; deletion_next(&list, &deletion);) {
         if (deletion.from <= to && deletion.to >= from) {
             return true;
         }
@@ -50,8 +50,8 @@ bool deletion_list_overlaps(struct bytes list, int64_t from, int64_t to)
     return false;
 }
 
-static enum err deletion_filter_add(struct deletion_filter *filter, const struct deletion *deletion,
-                                    struct err_note *note)
+static enum err deletion_filter_add(struct deletion_filter *filter,
+                                    const struct deletion_request *deletion, struct err_note *note)
 {
     struct ql_query tree;
     TRY(ql_parse(deletion->query, QL_DIALECT_LOGQL, &filter->arena, &tree, note));
@@ -81,7 +81,7 @@ enum err deletion_filter_new(struct bytes list, int64_t from, int64_t to,
     struct deletion_filter *filter = mem_alloc(sizeof(*filter));
     arena_init(&filter->arena, DELETION_TREE_CHUNK_BYTES, DELETION_TREES_BYTES_MAX);
     enum err err = ERR_OK;
-    for (struct deletion next;
+    for (struct deletion_request next;
          err == ERR_OK && filter->count < DELETIONS_READ_MAX && deletion_next(&list, &next);) {
         if (next.from <= to && next.to >= from) {
             err = deletion_filter_add(filter, &next, note);

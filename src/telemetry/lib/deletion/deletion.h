@@ -21,18 +21,18 @@ enum {
     DELETION_LIST_BYTES_MAX = DELETIONS_READ_MAX * 1024
 };
 
-struct deletion {
+struct deletion_request {
     int64_t from; /* `from` and `to` are in ns since 1970, both inclusive */
     int64_t to;
     clk_ms created;     /* cluster time of the request */
     struct bytes query; /* borrowed */
 };
 
-void deletion_write(const struct deletion *deletion, struct writer *to);
+void deletion_write(const struct deletion_request *deletion, struct writer *to);
 /* Removes the next deletion from the front of `*list`. Returns false at the end of the list or on
  * malformed input. */
-bool deletion_next(struct bytes *list, struct deletion *ret_deletion);
-bool deletion_list_has(struct bytes list, const struct deletion *deletion);
+bool deletion_next(struct bytes *list, struct deletion_request *ret_deletion);
+bool deletion_list_has(struct bytes list, const struct deletion_request *deletion);
 /* Returns whether the time range of some deletion intersects from..to. */
 bool deletion_list_overlaps(struct bytes list, int64_t from, int64_t to);
 

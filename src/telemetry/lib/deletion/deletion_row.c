@@ -11,13 +11,13 @@ enum {
     DELETION_VERSION = 3
 };
 
-void deletion_id(const struct deletion *deletion, char dest[DELETION_ID_SIZE])
+void deletion_id(const struct deletion_request *deletion, char dest[DELETION_ID_SIZE])
 {
     const struct hash_seed seed = {(uint64_t)deletion->from, (uint64_t)deletion->to};
     text_hex64(hash_bytes(seed, deletion->query), dest);
 }
 
-static struct bytes deletion_setting_name(const struct deletion *deletion,
+static struct bytes deletion_setting_name(const struct deletion_request *deletion,
                                           char dest[SETTING_NAME_MAX])
 {
     bytes_copy(dest, DELETION_PREFIX);
@@ -25,7 +25,8 @@ static struct bytes deletion_setting_name(const struct deletion *deletion,
     return bytes_of_str(dest);
 }
 
-enum err deletion_put_encode(const struct deletion *deletion, struct buf *to, struct err_note *note)
+enum err deletion_put_encode(const struct deletion_request *deletion, struct buf *to,
+                             struct err_note *note)
 {
     if (deletion->query.len > DELETION_QUERY_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
@@ -46,7 +47,7 @@ enum err deletion_put_encode(const struct deletion *deletion, struct buf *to, st
     return setting_put_encode(deletion_setting_name(deletion, name), buf_bytes(&value), to);
 }
 
-enum err deletion_remove_encode(const struct deletion *deletion, struct buf *to)
+enum err deletion_remove_encode(const struct deletion_request *deletion, struct buf *to)
 {
     char name[SETTING_NAME_MAX];
     return setting_remove_encode(deletion_setting_name(deletion, name), to);
@@ -68,7 +69,7 @@ static enum err visit_deletion_row(void *context, struct bytes key, struct bytes
         return ERR_OK;
     }
     value = bytes_from(value, 1);
-    struct deletion deletion;
+    struct deletion_request deletion;
     struct writer to = writer_of(walk->list);
     if (deletion_next(&value, &deletion)) {
         deletion_write(&deletion, &to);

@@ -18,7 +18,7 @@ void logstore_set_deletions(struct logstore *store, struct bytes list)
     *purging = (struct purge_state){.list = purging->list,
                                     .generation = purging->generation + 1,
                                     .done_until = purging->done_until};
-    struct deletion deletion;
+    struct deletion_request deletion;
     for (struct bytes rest = list; deletion_next(&rest, &deletion);) {
         purging->newest = max_u64(purging->newest, deletion.created);
         /* Concurrent requests can be committed in another order than they were created. */

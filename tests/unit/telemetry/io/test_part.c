@@ -809,7 +809,7 @@ static bool purge(struct world *w, const char *query, int64_t from, int64_t to)
     struct buf list;
     buf_init(&list, DELETION_LIST_BYTES_MAX);
     struct writer writer = writer_of(&list);
-    deletion_write(&(struct deletion){from, to, 1, bytes_of_str(query)}, &writer);
+    deletion_write(&(struct deletion_request){from, to, 1, bytes_of_str(query)}, &writer);
     struct err_note note;
     struct deletion_filter *filter = NULL;
     assert_int_equal(deletion_filter_new(buf_bytes(&list), 0, INT64_MAX, NULL, &filter, &note),

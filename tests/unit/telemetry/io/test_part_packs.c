@@ -304,7 +304,7 @@ static void purge(struct files *files, enum form form, const char *query)
     struct buf list;
     buf_init(&list, DELETION_LIST_BYTES_MAX);
     struct writer writer = writer_of(&list);
-    deletion_write(&(struct deletion){0, INT64_MAX, 1, bytes_of_str(query)}, &writer);
+    deletion_write(&(struct deletion_request){0, INT64_MAX, 1, bytes_of_str(query)}, &writer);
     struct err_note note;
     struct deletion_filter *filter = NULL;
     assert_int_equal(deletion_filter_new(buf_bytes(&list), 0, INT64_MAX, NULL, &filter, &note),

@@ -593,9 +593,9 @@ static void delete_lines(int64_t count)
     buf_init(&list, DELETION_LIST_BYTES_MAX);
     struct writer to = writer_of(&list);
     for (int64_t i = 0; i < count; i++) {
-        deletion_write(
-            &(struct deletion){i + 1, i + 1, CREATED - (clk_ms)i, BYTES_LITERAL("{app=\"shop\"}")},
-            &to);
+        deletion_write(&(struct deletion_request){i + 1, i + 1, CREATED - (clk_ms)i,
+                                                  BYTES_LITERAL("{app=\"shop\"}")},
+                       &to);
     }
     logstore_set_deletions(rig.store, buf_bytes(&list));
     buf_done(&list);
