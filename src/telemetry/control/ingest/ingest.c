@@ -32,7 +32,7 @@ enum {
 };
 
 /* The bytes in flight of one sender. Exists only while that sender has pushes in flight. */
-struct sender_inflight {
+struct sender_inflight_bytes {
     struct map_node by_name;
     size_t bytes;
 };
@@ -67,10 +67,10 @@ struct ingest {
 
     /* Growing the table of series takes milliseconds, so it has a lock that only decoders take. */
     pthread_mutex_t series_lock;
-    struct ingest_series series;
+    struct ingest_series_limiter series;
 
     pthread_mutex_t lock; /* guards all fields below */
-    struct ingest_values values;
+    struct ingest_label_limiter values;
     size_t in_flight; /* bytes in flight, over all senders */
     struct map shares;
     uint64_t salts; /* number of salts used so far; a salt makes a batch's id unique */
@@ -87,10 +87,11 @@ struct ingest {
 /* Returns the in-flight accounting of a sender, or NULL if the sender has nothing in flight. The
  * caller holds the lock. The 64-bit hash, made with a secret seed, is enough to identify a
  * sender. */
-static struct sender_inflight *find_sender_inflight(const struct ingest *ingest, uint64_t sender)
+static struct sender_inflight_bytes *find_sender_inflight(const struct ingest *ingest,
+                                                          uint64_t sender)
 {
     struct map_node *node = map_find_hashed(&ingest->shares, sender);
-    return node != NULL ? CONTAINER_OF(node, struct sender_inflight, by_name) : NULL;
+    return node != NULL ? CONTAINER_OF(node, struct sender_inflight_bytes, by_name) : NULL;
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
@@ -169,7 +170,7 @@ static void complete_push(void *self)
     const enum err result = run->result;
     mutex_lock(&ingest->lock);
     ingest->in_flight -= run->cost;
-    struct sender_inflight *share = find_sender_inflight(ingest, run->sender);
+    struct sender_inflight_bytes *share = find_sender_inflight(ingest, run->sender);
     CHECK(share != NULL);
     share->bytes -= run->cost;
     if (share->bytes == 0) {
@@ -219,7 +220,7 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
 {
     const uint64_t name = hash_bytes(ingest->seed, sender->name);
     mutex_lock(&ingest->lock);
-    const struct sender_inflight *share = find_sender_inflight(ingest, name);
+    const struct sender_inflight_bytes *share = find_sender_inflight(ingest, name);
     const bool must_wait =
         ingest->in_flight + (share != NULL ? share->bytes : 0) >= INGEST_BYTES_MAX;
     metric_add(&ingest->waits, must_wait ? 1 : 0);
@@ -546,7 +547,7 @@ void ingest_commit(struct ingest_push *push)
     run->cost = run->record.cap + PUSH_COST_BYTES;
     mutex_lock(&ingest->lock);
     ingest->in_flight += run->cost;
-    struct sender_inflight *share = find_sender_inflight(ingest, run->sender);
+    struct sender_inflight_bytes *share = find_sender_inflight(ingest, run->sender);
     if (share == NULL) {
         share = mem_alloc(sizeof(*share));
         map_insert(&ingest->shares, &share->by_name, run->sender);

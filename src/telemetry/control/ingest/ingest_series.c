@@ -24,15 +24,15 @@ struct ingest_series_counts {
     uint32_t of_sender[1 << SENDER_BITS];
 };
 
-void ingest_series_done(struct ingest_series *series)
+void ingest_series_done(struct ingest_series_limiter *series)
 {
     mem_free(series->slots);
     mem_free(series->counts);
-    *series = (struct ingest_series){.seed = series->seed};
+    *series = (struct ingest_series_limiter){.seed = series->seed};
 }
 
 /* Returns the slot that holds the series `key`, or else the free slot in which to insert it. */
-static struct ingest_series_slot *find_series_slot(const struct ingest_series *series,
+static struct ingest_series_slot *find_series_slot(const struct ingest_series_limiter *series,
                                                    struct ingest_series_slot key)
 {
     for (size_t at = key.hash >> 1;; at++) {
@@ -46,7 +46,8 @@ static struct ingest_series_slot *find_series_slot(const struct ingest_series *s
 
 /* Moves the series to a table with `slot_count` slots. If `ends_period` is set, only the series of
  * the period that ends are kept. */
-static void rehash_series_table(struct ingest_series *series, size_t slot_count, bool ends_period)
+static void rehash_series_table(struct ingest_series_limiter *series, size_t slot_count,
+                                bool ends_period)
 {
     struct ingest_series_slot *old = series->slots;
     const size_t old_count = series->slot_count;
@@ -66,7 +67,7 @@ static void rehash_series_table(struct ingest_series *series, size_t slot_count,
     mem_free(old);
 }
 
-static void age_and_grow_table(struct ingest_series *series, clk_ms period)
+static void age_and_grow_table(struct ingest_series_limiter *series, clk_ms period)
 {
     if (period > series->period + 1) {
         ingest_series_done(series);
@@ -98,8 +99,8 @@ static enum err series_limit_error(struct bytes labels, const char *owner, uint3
                         BYTES_PRINT(name), BYTES_PRINT(job), count, owner);
 }
 
-enum err ingest_series_admit(struct ingest_series *series, uint64_t sender, struct bytes labels,
-                             clk_ms now_ms, struct err_note *why)
+enum err ingest_series_admit(struct ingest_series_limiter *series, uint64_t sender,
+                             struct bytes labels, clk_ms now_ms, struct err_note *why)
 {
     age_and_grow_table(series, now_ms / INGEST_SERIES_PERIOD_MS);
     const struct hash_seed seed = {series->seed.k0 ^ sender, series->seed.k1};

@@ -24,7 +24,7 @@ enum {
 };
 
 /* The active series. To initialize, zero the struct and set `seed`. */
-struct ingest_series {
+struct ingest_series_limiter {
     struct hash_seed seed;
     clk_ms period;
     struct ingest_series_counts *counts;
@@ -33,12 +33,12 @@ struct ingest_series {
     size_t used;
 };
 
-void ingest_series_done(struct ingest_series *series);
+void ingest_series_done(struct ingest_series_limiter *series);
 
 /* Records a sample of the series `labels`. `sender` is the hash of the sender's name, and `now_ms`
  * is monotonic time. Returns ERR_FULL if the series is new and a limit is reached; `why`, which may
  * be NULL, then names the limit. */
-ERR_CHECKED enum err ingest_series_admit(struct ingest_series *series, uint64_t sender,
+ERR_CHECKED enum err ingest_series_admit(struct ingest_series_limiter *series, uint64_t sender,
                                          struct bytes labels, clk_ms now_ms, struct err_note *why);
 
 #endif

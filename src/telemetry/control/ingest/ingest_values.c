@@ -24,15 +24,16 @@ struct ingest_sender_usage {
     uint32_t services;
 };
 
-void ingest_values_done(struct ingest_values *values)
+void ingest_values_done(struct ingest_label_limiter *values)
 {
     mem_free(values->senders);
     mem_free(values->slots);
-    *values = (struct ingest_values){.seed = values->seed};
+    *values = (struct ingest_label_limiter){.seed = values->seed};
 }
 
 /* Returns the slot that holds `hash`, or else the free slot in which to insert it. */
-static struct ingest_value_slot *find_value_slot(const struct ingest_values *values, uint64_t hash)
+static struct ingest_value_slot *find_value_slot(const struct ingest_label_limiter *values,
+                                                 uint64_t hash)
 {
     size_t at = (hash >> 1) & (values->slot_count - 1);
     while (values->slots[at].hash != 0 && values->slots[at].hash != hash) {
@@ -41,7 +42,7 @@ static struct ingest_value_slot *find_value_slot(const struct ingest_values *val
     return &values->slots[at];
 }
 
-static void reserve_two_slots(struct ingest_values *values)
+static void reserve_two_slots(struct ingest_label_limiter *values)
 {
     if (values->used >= INGEST_KNOWN_MAX - 1 || 4 * (values->used + 2) <= 3 * values->slot_count) {
         return;
@@ -60,7 +61,8 @@ static void reserve_two_slots(struct ingest_values *values)
 
 /* Returns the hash of `text` within a scope; `scope` is the hash of the enclosing service or label
  * name. The result is never 0. */
-static uint64_t hash_in_scope(const struct ingest_values *values, uint64_t scope, struct bytes text)
+static uint64_t hash_in_scope(const struct ingest_label_limiter *values, uint64_t scope,
+                              struct bytes text)
 {
     return hash_bytes((struct hash_seed){values->seed.k0 ^ scope, values->seed.k1}, text) | 1;
 }
@@ -69,7 +71,7 @@ static uint64_t hash_in_scope(const struct ingest_values *values, uint64_t scope
  * label value, or 0 when the service name itself is being recorded. Returns ERR_TOO_LARGE if the
  * label already has `max` other values, ERR_FULL if the service or the whole table has reached its
  * limit, and ERR_REFUSED if the sender has used its share. `sender` is NULL for log lines. */
-static enum err admit_value(struct ingest_values *values, struct ingest_sender_usage *sender,
+static enum err admit_value(struct ingest_label_limiter *values, struct ingest_sender_usage *sender,
                             uint64_t service, const struct label *label, uint32_t max)
 {
     const uint64_t name = hash_in_scope(values, service, label->name);
@@ -132,7 +134,7 @@ static void describe_label_limit(enum err err, struct bytes name, struct bytes s
 }
 
 /* Writes the message for a sender that has used its share. */
-static void describe_sender_limit(const struct ingest_values *values,
+static void describe_sender_limit(const struct ingest_label_limiter *values,
                                   const struct ingest_sender_usage *sender, struct bytes service,
                                   struct err_note *why)
 {
@@ -150,7 +152,7 @@ static void describe_sender_limit(const struct ingest_values *values,
     }
 }
 
-void ingest_values_admit(struct ingest_values *values, uint64_t sender, struct bytes labels,
+void ingest_values_admit(struct ingest_label_limiter *values, uint64_t sender, struct bytes labels,
                          clk_ms now_ms, struct ingest_label_split *ret_split)
 {
     if (values->hour != now_ms / INGEST_VALUES_TIME_MS) {

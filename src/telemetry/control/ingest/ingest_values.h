@@ -26,7 +26,7 @@ enum {
 #define INGEST_VALUES_TIME_MS UINT64_C(3600000)
 
 /* The label values seen in the current hour. To initialize, zero the struct and set `seed`. */
-struct ingest_values {
+struct ingest_label_limiter {
     struct hash_seed seed;
     clk_ms hour;
     struct ingest_sender_usage *senders; /* indexed by the low bits of the sender's hash */
@@ -35,7 +35,7 @@ struct ingest_values {
     size_t used;
 };
 
-void ingest_values_done(struct ingest_values *values);
+void ingest_values_done(struct ingest_label_limiter *values);
 
 /* A stream's labels, divided into the accepted and the rejected labels. The label bytes are
  * borrowed. */
@@ -50,7 +50,7 @@ struct ingest_label_split {
 /* Counts the label values of one stream of a batch, and decides which labels are accepted. If the
  * stream's service would exceed the limit on the number of services, all its labels are
  * rejected. `sender` is the hash of the sender's name. */
-void ingest_values_admit(struct ingest_values *values, uint64_t sender, struct bytes labels,
+void ingest_values_admit(struct ingest_label_limiter *values, uint64_t sender, struct bytes labels,
                          clk_ms now_ms, struct ingest_label_split *ret_split);
 
 #endif

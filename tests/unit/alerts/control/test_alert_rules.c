@@ -10,8 +10,8 @@
 
 /* ---- values of labels ------------------------------------------------------------------------ */
 
-static enum err admit_label_set(struct ingest_values *values, struct bytes labels, clk_ms now_ms,
-                                struct err_note *note)
+static enum err admit_label_set(struct ingest_label_limiter *values, struct bytes labels,
+                                clk_ms now_ms, struct err_note *note)
 {
     struct ingest_label_split verdict;
     ingest_values_admit(values, 0, labels, now_ms, &verdict);
@@ -21,7 +21,7 @@ static enum err admit_label_set(struct ingest_values *values, struct bytes label
                                       : err_note_set(note, ERR_TOO_LARGE, "%s", verdict.why.text);
 }
 
-static enum err admit_service_and_user(struct ingest_values *values, unsigned service,
+static enum err admit_service_and_user(struct ingest_label_limiter *values, unsigned service,
                                        unsigned user, clk_ms now_ms, struct err_note *note)
 {
     char texts[2][16];
@@ -40,7 +40,7 @@ static enum err admit_service_and_user(struct ingest_values *values, unsigned se
 static void a_label_with_too_many_values_gets_no_new_ones_for_an_hour(void **state)
 {
     (void)state;
-    struct ingest_values values = {.seed = {1, 2}};
+    struct ingest_label_limiter values = {.seed = {1, 2}};
     struct err_note note;
     for (unsigned i = 0; i < INGEST_VALUES_MAX; i++) {
         assert_int_equal(admit_service_and_user(&values, 1, i, NOON, &note), ERR_OK);
@@ -60,7 +60,7 @@ static void a_label_with_too_many_values_gets_no_new_ones_for_an_hour(void **sta
 static void the_table_of_values_is_bounded(void **state)
 {
     (void)state;
-    struct ingest_values values = {.seed = {3, 4}};
+    struct ingest_label_limiter values = {.seed = {3, 4}};
     struct err_note note;
     unsigned count = 0;
     while (admit_service_and_user(&values, count / 500, count, NOON, &note) == ERR_OK) {
@@ -75,7 +75,7 @@ static void the_table_of_values_is_bounded(void **state)
 static void a_service_with_many_label_names_does_not_block_others(void **state)
 {
     (void)state;
-    struct ingest_values values = {.seed = {5, 6}};
+    struct ingest_label_limiter values = {.seed = {5, 6}};
     struct err_note note;
     char set[32];
     unsigned count = 0;

@@ -326,7 +326,7 @@ static void a_sender_with_too_many_services_spares_other_senders(void **state)
 static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void **state)
 {
     (void)state;
-    struct ingest_values values = {0};
+    struct ingest_label_limiter values = {0};
     struct ingest_label_split verdict;
     struct buf labels;
     buf_init(&labels, BATCH_LABELS_BYTES_MAX);

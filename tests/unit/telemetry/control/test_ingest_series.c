@@ -2,7 +2,7 @@
 #include "ingest/ingest_series.h"
 #include "test.h"
 
-static struct ingest_series series = {.seed = {1, 2}};
+static struct ingest_series_limiter series = {.seed = {1, 2}};
 static struct err_note why;
 
 static enum err admit(uint64_t sender, const char *job, uint32_t number, clk_ms now_ms)
