@@ -19,7 +19,7 @@ static void check_label_set(struct bytes labels)
     CHECK(labels.len == 0);
 }
 
-static void check_hints(struct part_hints hints, struct bytes text)
+static void check_hints(struct part_search_hints hints, struct bytes text)
 {
     for (size_t i = 0; i < hints.needle_count; i++) {
         CHECK(text.len > 0);

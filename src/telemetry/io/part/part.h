@@ -96,7 +96,7 @@ struct part_scan {
     bool in_file_order; /* read the blocks of a section in their stored order, not by time */
     /* Deliver each pack (packed.h) as one line, with its stored labels. Needs empty hints. */
     bool keeps_packs;
-    struct part_hints hints;
+    struct part_search_hints hints;
     struct progress *progress; /* counts the bytes of lines examined */
     /* Returns whether the stream's lines are wanted. Called only for streams that overlap the time
      * range. */

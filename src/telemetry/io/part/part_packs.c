@@ -51,7 +51,7 @@ static bool may_be_in_field_name(struct bytes piece)
     return is_in_unsampled || contains_bytes(request_line_render(&entry, scratch), piece);
 }
 
-struct part_pack_hints part_pack_hints_of(const struct part_hints *hints)
+struct part_pack_hints part_pack_hints_of(const struct part_search_hints *hints)
 {
     struct part_pack_hints found = {.id = {NULL, 0}};
     for (size_t i = 0; i < hints->needle_count; i++) {

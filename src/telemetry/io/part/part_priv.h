@@ -362,7 +362,7 @@ enum {
     PART_ID_BYTES = 2 * REQUEST_TRACE_ID_BYTES
 };
 
-struct part_pack_hints part_pack_hints_of(const struct part_hints *hints);
+struct part_pack_hints part_pack_hints_of(const struct part_search_hints *hints);
 /* These two return false if the line is not exactly one pack. Neither reads the entries. */
 bool part_parse_pack(const struct log_entry *line, struct request_pack *ret_pack);
 bool part_stream_count_pack(struct part_stream_stats *stream, const struct log_entry *line);

@@ -101,7 +101,7 @@ static bool read_stream_row(struct reader *from, struct part_stream_stats *ret_r
     if (!read_table_row(from, BATCH_LABELS_BYTES_MAX, ret_row)) {
         return false;
     }
-    *ret_stored = labels_are_packed(ret_row->labels) ? read_varint(from) : ret_row->lines;
+    *ret_stored = labels_have_pack_mark(ret_row->labels) ? read_varint(from) : ret_row->lines;
     return *ret_stored > 0 && *ret_stored <= ret_row->lines;
 }
 
@@ -165,7 +165,7 @@ static enum err choose_streams(struct part_read_state *self)
     uint64_t stored = 0;
     for (uint32_t line = 0; err == ERR_OK && read_stream_row(&rows, &row, &stored);
          line += (uint32_t)stored) {
-        const bool is_packed = labels_are_packed(row.labels);
+        const bool is_packed = labels_have_pack_mark(row.labels);
         row.labels = part_visible_labels(scan, row.labels);
         const bool is_wanted =
             part_scan_overlaps(scan, row.oldest, row.newest) && scan->stream(scan, &row);
@@ -207,7 +207,7 @@ static bool block_uses_filter(const struct part_read_state *self, const struct w
 static bool block_passes_filter(struct part_read_state *self, const struct wanted_block *block,
                                 enum part_filter_kind kind, enum err *ret_err)
 {
-    const struct part_hints *hints = &self->scan->hints;
+    const struct part_search_hints *hints = &self->scan->hints;
     struct buf *filter = &self->reader->filter;
     const uint32_t chunk =
         self->first_chunk + self->block_count * (PART_COLUMNS + kind) + block->number;
@@ -289,7 +289,7 @@ static bool open_block(struct part_read_state *self, const struct wanted_block *
                        struct part_block_cursor *cursor, struct part_hint_matcher *matcher,
                        enum err *ret_err)
 {
-    const struct part_hints *hints = &self->scan->hints;
+    const struct part_search_hints *hints = &self->scan->hints;
     struct buf *columns = self->reader->columns;
     const uint32_t chunk = self->first_chunk + block->number * PART_COLUMNS;
     *cursor = (struct part_block_cursor){
@@ -462,7 +462,7 @@ enum err part_read(struct part_reader *reader, struct disk_file *file, struct pa
 {
     struct part_read_state self = {
         .reader = reader, .input = &reader->input, .scan = scan, .with_filters = with_filters};
-    const struct part_hints *hints = &scan->hints;
+    const struct part_search_hints *hints = &scan->hints;
     reader->packs = part_pack_hints_of(hints);
     self.uses_filter[PART_TOKENS] = self.uses_filter[PART_GRAMS] = with_filters;
     self.uses_filter[PART_VALUES] = with_filters || hints->label_count > 0;

@@ -187,7 +187,7 @@ static enum err deliver_series(struct sample_read_state *self)
 static enum err read_section(struct sample_read_state *self)
 {
     struct part_scan *scan = self->scan;
-    const struct part_hints *hints = &scan->hints;
+    const struct part_search_hints *hints = &scan->hints;
     bool is_wanted = part_scan_overlaps(scan, self->block.oldest, self->block.newest);
     enum err of_filter = ERR_OK;
     if (is_wanted && (self->with_filters || hints->stream_value_count > 0)) {

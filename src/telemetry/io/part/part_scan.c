@@ -58,7 +58,8 @@ static const uint8_t *find_needle(struct bytes text, struct bytes needle)
     return text.len < needle.len ? NULL : memmem(text.data, text.len, needle.data, needle.len);
 }
 
-static bool contains_all_needles(const struct part_hints *hints, size_t first, struct bytes text)
+static bool contains_all_needles(const struct part_search_hints *hints, size_t first,
+                                 struct bytes text)
 {
     for (size_t i = first; i < hints->needle_count; i++) {
         if (hints->needles[i].len > 0 && find_needle(text, hints->needles[i]) == NULL) {
@@ -71,7 +72,7 @@ static bool contains_all_needles(const struct part_hints *hints, size_t first, s
 bool part_matcher_init(struct part_hint_matcher *matcher, const struct part_scan *scan,
                        struct bytes all)
 {
-    const struct part_hints *hints = &scan->hints;
+    const struct part_search_hints *hints = &scan->hints;
     *matcher = (struct part_hint_matcher){.scan = scan};
     if (hints->needle_count > 0 && hints->needles[0].len > 0) {
         matcher->hit = find_needle(all, hints->needles[0]);
@@ -108,7 +109,7 @@ static bool line_has_first_needle(struct part_hint_matcher *matcher, struct byte
 
 bool part_matcher_accepts(struct part_hint_matcher *matcher, const struct part_line *line)
 {
-    const struct part_hints *hints = &matcher->scan->hints;
+    const struct part_search_hints *hints = &matcher->scan->hints;
     if (!part_scan_overlaps(matcher->scan, line->line.time, line->line.time) ||
         (matcher->hit != NULL && !line_has_first_needle(matcher, line->line.text)) ||
         !contains_all_needles(hints, 1, line->line.text)) {
@@ -138,7 +139,7 @@ struct segment_scan {
 static enum err scan_run_templates(struct segment_scan *self, const struct part_line_run *run)
 {
     struct part_templates *templates = &self->reader->templates;
-    const bool is_packed = labels_are_packed(run->stream.labels);
+    const bool is_packed = labels_have_pack_mark(run->stream.labels);
     part_templates_begin(templates, part_visible_labels(self->scan, run->stream.labels));
     struct bytes rest = run->lines;
     struct log_entry line;
@@ -160,7 +161,7 @@ static enum err scan_run_templates(struct segment_scan *self, const struct part_
 
 static enum err scan_run_lines(struct segment_scan *self, const struct part_line_run *run)
 {
-    const bool is_packed = labels_are_packed(run->stream.labels);
+    const bool is_packed = labels_have_pack_mark(run->stream.labels);
     struct part_hint_matcher matcher = {.scan = self->scan};
     if (!is_packed && !part_matcher_init(&matcher, self->scan, run->lines)) {
         return ERR_OK;

@@ -293,17 +293,17 @@ bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes
     return matches && (is_named || pipeline->is_promql || selector_matches(pipeline, labels));
 }
 
-struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)
+struct part_search_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)
 {
-    return (struct part_hints){.needles = pipeline->plan.needles,
-                               .needle_count = pipeline->plan.needle_count,
-                               .labels = pipeline->plan.labels,
-                               .label_count = pipeline->plan.label_count,
-                               .no_text = pipeline->no_text,
-                               .no_metadata = pipeline->no_metadata,
-                               .no_samples = !pipeline->is_promql,
-                               .stream_values = pipeline->stream_values,
-                               .stream_value_count = pipeline->stream_value_count};
+    return (struct part_search_hints){.needles = pipeline->plan.needles,
+                                      .needle_count = pipeline->plan.needle_count,
+                                      .labels = pipeline->plan.labels,
+                                      .label_count = pipeline->plan.label_count,
+                                      .no_text = pipeline->no_text,
+                                      .no_metadata = pipeline->no_metadata,
+                                      .no_samples = !pipeline->is_promql,
+                                      .stream_values = pipeline->stream_values,
+                                      .stream_value_count = pipeline->stream_value_count};
 }
 
 /* ---- processing a line ----------------------------------------------------------------------- */

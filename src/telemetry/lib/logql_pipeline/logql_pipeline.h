@@ -70,7 +70,7 @@ bool logql_pipeline_selects(struct logql_pipeline *pipeline, struct bytes labels
 bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes labels);
 /* Returns hints that let a scan skip lines that cannot match. They are valid until the pipeline is
  * freed. */
-struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline);
+struct part_search_hints logql_pipeline_hints(const struct logql_pipeline *pipeline);
 /* Runs the stages on one line of a selected stream. Returns ERR_TOO_LARGE and sets `note` if the
  * line exceeds a limit on work or memory, or ERR_CANCELED. */
 ERR_CHECKED enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels,

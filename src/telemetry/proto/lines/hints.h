@@ -6,7 +6,7 @@
 #include "lines/labels.h"
 
 /* Properties of every log line that the query can match. All pointers are borrowed. */
-struct part_hints {
+struct part_search_hints {
     const struct bytes *needles; /* substrings that the line's text contains */
     size_t needle_count;
     /* Values that occur, under any name, in the line's metadata or in its stream's labels. */

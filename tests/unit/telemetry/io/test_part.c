@@ -140,7 +140,7 @@ static uint64_t chain_hash(uint64_t before, struct bytes more)
 
 static void count_line(struct scan_totals *seen, const struct part_line *line)
 {
-    const struct part_hints *hints = &seen->scan.hints;
+    const struct part_search_hints *hints = &seen->scan.hints;
     uint64_t hash = chain_hash((uint64_t)line->line.time + line->line.text.len, line->labels);
     hash = chain_hash(hash, bytes_of(line->id, BATCH_ID_BYTES));
     hash = hints->no_text ? hash : chain_hash(hash, line->line.text);
@@ -200,7 +200,7 @@ static enum err scan_file(struct world *w, const char *name, struct scan_totals 
 
 static bool model_wants(const struct scan_totals *seen, const struct part_line *line)
 {
-    const struct part_hints *hints = &seen->scan.hints;
+    const struct part_search_hints *hints = &seen->scan.hints;
     bool wants = has(line->labels, seen->only) && line->line.time >= seen->scan.from &&
                  line->line.time <= seen->scan.to;
     for (size_t i = 0; i < hints->needle_count; i++) {
@@ -307,12 +307,12 @@ static uint64_t random_scan_params(struct world *w, char kept[KEPT][TEXT_BYTES])
     char value[8];
     (void)snprintf(value, sizeof(value), "s%d", (int)rnd_range(rnd, 6, 8));
     const struct label label = {BYTES_LITERAL("trace"), bytes_of_str(value)};
-    seen->scan.hints = (struct part_hints){.needles = needles,
-                                           .needle_count = rnd_below(rnd, 3),
-                                           .labels = &label,
-                                           .label_count = rnd_below(rnd, 5) == 0,
-                                           .no_text = rnd_below(rnd, 4) == 0,
-                                           .no_metadata = rnd_below(rnd, 4) == 0};
+    seen->scan.hints = (struct part_search_hints){.needles = needles,
+                                                  .needle_count = rnd_below(rnd, 3),
+                                                  .labels = &label,
+                                                  .label_count = rnd_below(rnd, 5) == 0,
+                                                  .no_text = rnd_below(rnd, 4) == 0,
+                                                  .no_metadata = rnd_below(rnd, 4) == 0};
     if (rnd_below(rnd, 3) == 0) {
         seen->scan.from = T0 + (int64_t)rnd_below(rnd, 100) * 1000;
         seen->scan.to = seen->scan.from + (int64_t)rnd_below(rnd, 60) * 1000;
@@ -383,17 +383,17 @@ static void filters_and_times_spare_blocks(void **state)
                                     BYTES_LITERAL("order=104321 ")};
     struct scan_totals *seen = everything();
     for (size_t i = 0; i < 3; i++) {
-        seen->scan.hints = (struct part_hints){.needles = &needles[i], .needle_count = 1};
+        seen->scan.hints = (struct part_search_hints){.needles = &needles[i], .needle_count = 1};
         assert_int_equal(all_agree(w, seen, ERR_OK), 1);
         assert_in_range(seen->scan.blocks_read, 1, 2);
         assert_int_equal(seen->scan.blocks_read + seen->scan.blocks_skipped, 10);
     }
     const struct label label = {BYTES_LITERAL("trace"), needles[0]};
-    seen->scan.hints = (struct part_hints){.labels = &label, .label_count = 1};
+    seen->scan.hints = (struct part_search_hints){.labels = &label, .label_count = 1};
     assert_int_equal(all_agree(w, seen, ERR_OK), 1);
     assert_int_equal(seen->scan.blocks_read, 1);
 
-    seen->scan.hints = (struct part_hints){0};
+    seen->scan.hints = (struct part_search_hints){0};
     assert_int_equal(all_agree(w, seen, ERR_OK), 10000);
     seen->scan.backward = seen->narrows = true;
     assert_int_equal(scan_file(w, "part", seen), ERR_OK);
@@ -779,7 +779,7 @@ static void more_series_and_samples_than_the_tables_hold_are_kept(void **state)
     assert_in_range(mem_disk_content(w->disk, "part").len, 1, series_count + 3 * sample_count);
     const struct bytes name = BYTES_LITERAL("m100000");
     seen->only = name;
-    seen->scan.hints = (struct part_hints){.stream_values = &name, .stream_value_count = 1};
+    seen->scan.hints = (struct part_search_hints){.stream_values = &name, .stream_value_count = 1};
     assert_int_equal(all_agree(w, seen, ERR_OK), 1);
     assert_true(seen->scan.blocks_read < 5 && seen->scan.blocks_skipped > 40);
     mem_free(seen);
@@ -856,7 +856,7 @@ static void a_purge_removes_exactly_the_matching_lines(void **state)
     struct scan_totals *matching = everything();
     const struct bytes needle = BYTES_LITERAL("error");
     matching->only = BYTES_LITERAL("shop");
-    matching->scan.hints = (struct part_hints){.needles = &needle, .needle_count = 1};
+    matching->scan.hints = (struct part_search_hints){.needles = &needle, .needle_count = 1};
     matching->scan.from = T0 + 20000;
     matching->scan.to = T0 + 70000;
     int purges = 0;

@@ -376,7 +376,7 @@ static void a_sender_cannot_mark_a_stream_as_packed(void **state)
     struct bytes stored;
     struct bytes lines;
     assert_true(batch_next_stream(&rest, &stored, &lines));
-    assert_false(labels_are_packed(stored));
+    assert_false(labels_have_pack_mark(stored));
     buf_done(&batch);
 }
 

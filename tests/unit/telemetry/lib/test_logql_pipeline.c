@@ -455,7 +455,7 @@ static void hints_say_only_what_every_line_has(void **state)
     struct rig *rig = *state;
     for (size_t i = 0; i < COUNT(rows); i++) {
         assert_int_equal(prepare(rig, rows[i][0], LOGQL_PIPELINE_COUNT, rows[i][2]), ERR_OK);
-        struct part_hints hints = logql_pipeline_hints(rig->pipeline);
+        struct part_search_hints hints = logql_pipeline_hints(rig->pipeline);
         buf_clear(&rig->shown);
         for (size_t k = 0; k < hints.needle_count; k++) {
             show(rig, " '", hints.needles[k]);
