@@ -21,7 +21,7 @@ static void put_plain_cells(struct metric_evaluation *evaluation)
         for (int64_t i = 0; i < 24; i++) {
             int64_t time = i * 7 % 24 * 5 * SECOND;
             int64_t slice = metric_eval_cell_slice(leaf, time);
-            struct aggregate_cell cell = {0};
+            struct time_slice_aggregate cell = {0};
             cell_add_value(&cell, time, (double)(i % 5));
             CHECK(slice == -1 || metric_eval_add_cell(evaluation, number, bytes_of_str(sets[i % 3]),
                                                       slice, &cell) != ERR_BAD_INPUT);
@@ -39,7 +39,7 @@ static void put_any_cells(struct metric_evaluation *evaluation, struct bytes cel
         }
         int64_t slice = (int64_t)read_u8(&from) + METRIC_EVAL_OWN_CELL;
         struct bytes set = choice < 128 ? bytes_of_str(sets[choice / 4 % 4]) : read_blob(&from, 64);
-        struct aggregate_cell cell;
+        struct time_slice_aggregate cell;
         cell_read(leaf, &from, &cell);
         enum err err = metric_eval_add_cell(evaluation, choice & 3, set, slice, &cell);
         CHECK(err == ERR_OK || err == ERR_BAD_INPUT || err == ERR_FULL);
@@ -67,7 +67,7 @@ static enum err evaluate(const struct ql_expr *expr, int64_t start, struct bytes
     struct progress progress = {0};
     struct metric_eval_result result;
     enum err err =
-        metric_eval_new(expr, (struct metric_eval_grid){start, 100 * SECOND, 20 * SECOND},
+        metric_eval_new(expr, (struct metric_eval_step_times){start, 100 * SECOND, 20 * SECOND},
                         MEMORY_MAX, (struct hash_seed){0}, &evaluation, note);
     if (err != ERR_OK) {
         return err;

@@ -8,7 +8,7 @@ struct open_cell {
     size_t leaf;
     struct buf series;
     int64_t slice;
-    struct aggregate_cell cell;
+    struct time_slice_aggregate cell;
 };
 
 static enum err put_cell(struct open_cell *open)
@@ -22,11 +22,11 @@ static enum err put_cell(struct open_cell *open)
     struct writer to = writer_of(&wire);
     cell_write(leaf, &open->cell, &to);
     struct reader from = reader_of(buf_bytes(&wire));
-    struct aggregate_cell cell;
+    struct time_slice_aggregate cell;
     cell_read(leaf, &from, &cell);
     CHECK(to.err == ERR_OK && reader_ok(&from) && reader_left(&from) == 0);
     buf_done(&wire);
-    open->cell = (struct aggregate_cell){0};
+    open->cell = (struct time_slice_aggregate){0};
     return metric_eval_add_cell(open->evaluation, open->leaf, buf_bytes(&open->series), open->slice,
                                 &cell);
 }

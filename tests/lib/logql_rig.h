@@ -14,7 +14,7 @@ struct logql_rig {
     const struct logql_rig_line *lines;
     size_t count;
     enum ql_dialect dialect;
-    struct metric_eval_grid grid;
+    struct metric_eval_step_times grid;
     size_t memory_max;
     bool is_backward; /* the lines come in the other order, each in a cell of its own */
 };

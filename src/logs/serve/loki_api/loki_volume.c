@@ -262,7 +262,7 @@ void loki_handle_volume_range(const struct web_ask *request)
         telemetry_params_fail(&params,
                               "aggregateBy=labels is not supported for a range: use index/volume");
     }
-    struct metric_eval_grid *grid = &summary.grid;
+    struct metric_eval_step_times *grid = &summary.grid;
     grid->step = telemetry_param_step(&params, *grid);
     if (params.err == ERR_OK) {
         /* Each point counts the step that ends at its time. */

@@ -80,8 +80,8 @@ struct search {
     const struct bytes *texts; /* the query text, or the selectors; copied by search_start */
     size_t text_count;
     /* The time range. For lines, streams and templates it is start <= time < end. For time series,
-     * see struct metric_eval_grid. */
-    struct metric_eval_grid grid;
+     * see struct metric_eval_step_times. */
+    struct metric_eval_step_times grid;
     uint32_t limit; /* maximum number of log lines to return */
     bool backward;
     clk_ns time; /* time limit for reading; 0 selects the default, which is also the maximum */

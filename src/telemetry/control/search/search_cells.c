@@ -37,7 +37,7 @@ struct unflushed_cell {
     uint32_t batch; /* batch number as assigned by the file scan */
     uint32_t series;
     int64_t slice;
-    struct aggregate_cell cell;
+    struct time_slice_aggregate cell;
 };
 
 struct unflushed_extent {
@@ -166,7 +166,7 @@ static enum err cells_extend_extent(struct cells_scan *self, const struct part_l
 static enum err cells_write_entry(struct cells_scan *self, const struct part_line *line,
                                   uint32_t series, int64_t slice, double value)
 {
-    struct aggregate_cell cell = {0};
+    struct time_slice_aggregate cell = {0};
     cell_add_value(&cell, line->line.time, value);
     write_u8(&self->to, CELLS_BATCH);
     write_u64(&self->to,
@@ -351,7 +351,7 @@ static enum err cells_read_cell(struct cells_decoder *self)
         series >= self->series.len / sizeof(labels)) {
         return ERR_MISMATCH;
     }
-    struct aggregate_cell cell;
+    struct time_slice_aggregate cell;
     cell_read(self->leaf, &self->from, &cell);
     if (self->batches.data[batch] == 0) {
         return ERR_OK;

@@ -143,7 +143,7 @@ enum err prepared_query_new(const struct search_request *request, struct hash_se
         prepared_query_free(query);
         return err;
     }
-    const struct metric_eval_grid *grid = &request->grid;
+    const struct metric_eval_step_times *grid = &request->grid;
     struct search_time_range requested = {grid->start, grid->end > 0 ? grid->end - 1 : -1};
     if (query->kind == QUERY_SERIES) {
         requested = time_range_of_leaves(query->evaluation);

@@ -52,7 +52,7 @@ struct search_request {
     enum ql_dialect dialect;
     bool backward;
     uint32_t limit;
-    struct metric_eval_grid grid;
+    struct metric_eval_step_times grid;
     /* lines outside this range are ignored, even if `grid` covers them */
     struct search_time_range times;
     struct bytes texts[SEARCH_SELECTORS_MAX];

@@ -81,14 +81,14 @@ static const struct ql_grouping *grouping_of_window(const struct ql_expr *expr,
 }
 
 /* Returns the times at which a range function's windows end, before its offset is applied. */
-static struct metric_eval_grid grid_of_window(const struct metric_evaluation *evaluation,
-                                              const struct ql_expr *expr)
+static struct metric_eval_step_times grid_of_window(const struct metric_evaluation *evaluation,
+                                                    const struct ql_expr *expr)
 {
     const int64_t time = expr->at_modifier == QL_AT_START ? evaluation->whole_grid.start
                          : expr->at_modifier == QL_AT_END ? evaluation->whole_grid.end
                                                           : expr->at_time;
     return expr->at_modifier == QL_AT_NONE ? evaluation->grid
-                                           : (struct metric_eval_grid){time, time, 1};
+                                           : (struct metric_eval_step_times){time, time, 1};
 }
 
 static enum err plan_window(const struct metric_evaluation *evaluation, const struct ql_expr *expr,
@@ -99,7 +99,7 @@ static enum err plan_window(const struct metric_evaluation *evaluation, const st
         return err_note_set(note, ERR_BAD_INPUT,
                             "a range needs a function like rate() around it, or an instant query");
     }
-    const struct metric_eval_grid grid = grid_of_window(evaluation, expr);
+    const struct metric_eval_step_times grid = grid_of_window(evaluation, expr);
     struct metric_eval_leaf leaf = {.log = &expr->log,
                                     .goal = pipeline_output_of_window(expr),
                                     .grouping = grouping_of_window(expr, parent),
@@ -138,7 +138,7 @@ static enum err plan_expr(struct metric_evaluation *evaluation, const struct ql_
 static enum err plan_subquery(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                               struct err_note *note)
 {
-    const struct metric_eval_grid outer = evaluation->grid;
+    const struct metric_eval_step_times outer = evaluation->grid;
     struct subquery subquery = {.grid = outer, .first_leaf = evaluation->leaf_count};
     TRY(plan_window(evaluation, expr, NULL, &subquery.table, note));
     TRY(metric_eval_subquery_grid(&subquery.table.leaf, expr->interval, &subquery.grid, note));
@@ -180,7 +180,7 @@ static enum err plan_expr(struct metric_evaluation *evaluation, const struct ql_
     return ERR_OK;
 }
 
-enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_grid grid,
+enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_step_times grid,
                          size_t memory_max, struct hash_seed seed,
                          struct metric_evaluation **ret_evaluation, struct err_note *note)
 {

@@ -29,7 +29,7 @@ struct metric_evaluation;
 
 /* The evaluation times in ns: start, start + step, ... up to end. An instant query has start ==
  * end. */
-struct metric_eval_grid {
+struct metric_eval_step_times {
     int64_t start;
     int64_t end;
     int64_t step;
@@ -53,7 +53,7 @@ struct metric_eval_leaf {
 /* An aggregate of the values of one series in one time slice. Each step's window contains either
  * all of these values or none. A zeroed cell is empty. Among values with the same timestamp, the
  * smallest counts as first and the largest as last. */
-struct aggregate_cell {
+struct time_slice_aggregate {
     uint64_t count;
     double sum;
     double rest;    /* accumulated rounding error of `sum` */
@@ -71,12 +71,12 @@ struct aggregate_cell {
  * separate cell. */
 #define METRIC_EVAL_OWN_CELL INT64_C(-2)
 int64_t metric_eval_cell_slice(const struct metric_eval_leaf *leaf, int64_t time);
-void cell_add_value(struct aggregate_cell *cell, int64_t time, double value);
+void cell_add_value(struct time_slice_aggregate *cell, int64_t time, double value);
 /* These two serialize and deserialize a cell. Only the fields that the leaf needs are included. */
-void cell_write(const struct metric_eval_leaf *leaf, const struct aggregate_cell *cell,
+void cell_write(const struct metric_eval_leaf *leaf, const struct time_slice_aggregate *cell,
                 struct writer *to);
 void cell_read(const struct metric_eval_leaf *leaf, struct reader *from,
-               struct aggregate_cell *ret_cell);
+               struct time_slice_aggregate *ret_cell);
 
 struct metric_eval_point {
     int64_t time;
@@ -100,7 +100,7 @@ struct metric_eval_result {
 
 /* Creates an evaluation. `expr` must outlive it. On failure, sets `note` and returns ERR_BAD_INPUT,
  * or ERR_TOO_LARGE if there are too many steps, leaves or subqueries. */
-ERR_CHECKED enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_grid grid,
+ERR_CHECKED enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_step_times grid,
                                      size_t memory_max, struct hash_seed seed,
                                      struct metric_evaluation **ret_evaluation,
                                      struct err_note *note);
@@ -118,7 +118,7 @@ const struct metric_eval_leaf *metric_eval_leaf(const struct metric_evaluation *
  * `series` is not a valid label set. */
 ERR_CHECKED enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
                                           struct bytes series, int64_t slice,
-                                          const struct aggregate_cell *cell);
+                                          const struct time_slice_aggregate *cell);
 /* Computes the result; call this only once. Returns ERR_BAD_INPUT if the series cannot be matched
  * as the query requires, or ERR_FULL if the memory limit is reached; both set `note`. May also
  * return ERR_CANCELED. */

@@ -106,8 +106,8 @@ static void derive_match_labels(struct metric_evaluation *evaluation, const stru
 
 /* Indexes the "one" side of a vector match: stores the position of each item in its group, and
  * fails if a group has two items. Returns the stamp that marks these groups. */
-static uint64_t index_one_side(struct metric_evaluation *evaluation, struct instant_vector side,
-                               bool is_left)
+static uint64_t index_match_one_side(struct metric_evaluation *evaluation,
+                                     struct instant_vector side, bool is_left)
 {
     uint64_t stamp = ++evaluation->stamp;
     for (size_t i = 0; i < side.count; i++) {
@@ -133,7 +133,7 @@ static void apply_vector_matching(struct metric_evaluation *evaluation, const st
     bool is_turned = expr->many == QL_MANY_RIGHT;
     struct instant_vector many = is_turned ? right : left;
     struct instant_vector single = is_turned ? left : right;
-    uint64_t stamp = index_one_side(evaluation, single, is_turned);
+    uint64_t stamp = index_match_one_side(evaluation, single, is_turned);
     struct instant_vector pairs = {many.at, 0};
     for (size_t i = 0; i < many.count; i++) {
         const struct vector_item item = many.at[i];

@@ -23,18 +23,18 @@ int64_t metric_eval_cell_slice(const struct metric_eval_leaf *leaf, int64_t time
     return slice >= 0 && leaf->needs >= METRIC_EVAL_VALUES ? METRIC_EVAL_OWN_CELL : slice;
 }
 
-void cell_add_value(struct aggregate_cell *cell, int64_t time, double value)
+void cell_add_value(struct time_slice_aggregate *cell, int64_t time, double value)
 {
     if (cell->count == 0) {
-        *cell = (struct aggregate_cell){.count = 1,
-                                        .sum = value,
-                                        .squares = isfinite(value) ? 0 : (double)NAN,
-                                        .min = value,
-                                        .max = value,
-                                        .first = value,
-                                        .last = value,
-                                        .first_time = time,
-                                        .last_time = time};
+        *cell = (struct time_slice_aggregate){.count = 1,
+                                              .sum = value,
+                                              .squares = isfinite(value) ? 0 : (double)NAN,
+                                              .min = value,
+                                              .max = value,
+                                              .first = value,
+                                              .last = value,
+                                              .first_time = time,
+                                              .last_time = time};
         return;
     }
     /* Update the variance with Welford's algorithm, which avoids subtracting large squares. */
@@ -61,27 +61,27 @@ void cell_add_value(struct aggregate_cell *cell, int64_t time, double value)
  * count. Each field takes 8 bytes. */
 static const uint8_t cell_fields[][5] = {
     [METRIC_EVAL_COUNT] = {0},
-    [METRIC_EVAL_SUM] = {offsetof(struct aggregate_cell, sum),
-                         offsetof(struct aggregate_cell, rest)},
-    [METRIC_EVAL_VARIANCE] = {offsetof(struct aggregate_cell, sum),
-                              offsetof(struct aggregate_cell, squares),
-                              offsetof(struct aggregate_cell, min),
-                              offsetof(struct aggregate_cell, max)},
-    [METRIC_EVAL_MIN] = {offsetof(struct aggregate_cell, min)},
-    [METRIC_EVAL_MAX] = {offsetof(struct aggregate_cell, max)},
-    [METRIC_EVAL_FIRST] = {offsetof(struct aggregate_cell, first_time),
-                           offsetof(struct aggregate_cell, first)},
-    [METRIC_EVAL_LAST] = {offsetof(struct aggregate_cell, last_time),
-                          offsetof(struct aggregate_cell, last)},
-    [METRIC_EVAL_VALUES] = {offsetof(struct aggregate_cell, last_time),
-                            offsetof(struct aggregate_cell, last)},
-    [METRIC_EVAL_POINTS] = {offsetof(struct aggregate_cell, last_time),
-                            offsetof(struct aggregate_cell, last)},
+    [METRIC_EVAL_SUM] = {offsetof(struct time_slice_aggregate, sum),
+                         offsetof(struct time_slice_aggregate, rest)},
+    [METRIC_EVAL_VARIANCE] = {offsetof(struct time_slice_aggregate, sum),
+                              offsetof(struct time_slice_aggregate, squares),
+                              offsetof(struct time_slice_aggregate, min),
+                              offsetof(struct time_slice_aggregate, max)},
+    [METRIC_EVAL_MIN] = {offsetof(struct time_slice_aggregate, min)},
+    [METRIC_EVAL_MAX] = {offsetof(struct time_slice_aggregate, max)},
+    [METRIC_EVAL_FIRST] = {offsetof(struct time_slice_aggregate, first_time),
+                           offsetof(struct time_slice_aggregate, first)},
+    [METRIC_EVAL_LAST] = {offsetof(struct time_slice_aggregate, last_time),
+                          offsetof(struct time_slice_aggregate, last)},
+    [METRIC_EVAL_VALUES] = {offsetof(struct time_slice_aggregate, last_time),
+                            offsetof(struct time_slice_aggregate, last)},
+    [METRIC_EVAL_POINTS] = {offsetof(struct time_slice_aggregate, last_time),
+                            offsetof(struct time_slice_aggregate, last)},
 };
 
-_Static_assert(offsetof(struct aggregate_cell, count) == 0, "0 ends a list of fields");
+_Static_assert(offsetof(struct time_slice_aggregate, count) == 0, "0 ends a list of fields");
 
-void cell_write(const struct metric_eval_leaf *leaf, const struct aggregate_cell *cell,
+void cell_write(const struct metric_eval_leaf *leaf, const struct time_slice_aggregate *cell,
                 struct writer *to)
 {
     write_varint(to, cell->count);
@@ -91,9 +91,9 @@ void cell_write(const struct metric_eval_leaf *leaf, const struct aggregate_cell
 }
 
 void cell_read(const struct metric_eval_leaf *leaf, struct reader *from,
-               struct aggregate_cell *ret_cell)
+               struct time_slice_aggregate *ret_cell)
 {
-    *ret_cell = (struct aggregate_cell){.count = read_varint(from)};
+    *ret_cell = (struct time_slice_aggregate){.count = read_varint(from)};
     for (const uint8_t *field = cell_fields[leaf->needs]; *field != 0; field++) {
         put_u64((uint8_t *)ret_cell + *field, read_u64(from));
     }

@@ -8,7 +8,7 @@ struct label_derivation {
     const struct interned_labels *other;
 };
 
-struct derived_set {
+struct derived_label_set {
     struct map_node node;
     struct label_derivation from;
     struct interned_labels *set;
@@ -79,7 +79,8 @@ static struct interned_labels *make_derived_set(struct metric_evaluation *evalua
 
 static bool is_derived_from(const struct map_node *node, const void *key)
 {
-    const struct label_derivation *a = &CONTAINER_OF_CONST(node, struct derived_set, node)->from;
+    const struct label_derivation *a =
+        &CONTAINER_OF_CONST(node, struct derived_label_set, node)->from;
     const struct label_derivation *b = key;
     return a->make == b->make && a->expr == b->expr && a->set == b->set && a->other == b->other;
 }
@@ -94,11 +95,11 @@ struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *eval
     uint64_t hash = hash_u64(set->node.hash + 2 * from.other->node.hash + (uintptr_t)expr);
     struct map_node *node = map_find(&evaluation->derived, hash, is_derived_from, &from);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct derived_set, node)->set;
+        return CONTAINER_OF(node, struct derived_label_set, node)->set;
     }
-    struct derived_set *derived = metric_eval_may_continue(evaluation)
-                                      ? metric_eval_alloc(evaluation, sizeof(*derived))
-                                      : NULL;
+    struct derived_label_set *derived = metric_eval_may_continue(evaluation)
+                                            ? metric_eval_alloc(evaluation, sizeof(*derived))
+                                            : NULL;
     if (derived == NULL) {
         return &evaluation->no_labels;
     }

@@ -152,7 +152,7 @@ struct series_table {
  * as the samples of `table`, like those of a leaf. */
 struct subquery {
     struct series_table table;
-    struct metric_eval_grid grid;
+    struct metric_eval_step_times grid;
     size_t first_leaf; /* the leaves in [first_leaf, end_leaf) are inside the subquery */
     size_t end_leaf;
 };
@@ -161,8 +161,9 @@ struct subquery {
  * metric_eval_add_cell, and computed by metric_eval_finish. */
 struct metric_evaluation {
     const struct ql_expr *root;
-    struct metric_eval_grid whole_grid;
-    struct metric_eval_grid grid; /* of the query or subquery that is being planned or computed */
+    struct metric_eval_step_times whole_grid;
+    /* of the query or subquery that is being planned or computed */
+    struct metric_eval_step_times grid;
     int64_t steps;
     struct series_table leaves[METRIC_EVAL_LEAVES_MAX];
     size_t leaf_count;
@@ -216,7 +217,7 @@ static inline int64_t metric_eval_step_time(const struct metric_evaluation *eval
 }
 
 static inline void metric_eval_use_grid(struct metric_evaluation *evaluation,
-                                        struct metric_eval_grid grid)
+                                        struct metric_eval_step_times grid)
 {
     evaluation->grid = grid;
     evaluation->steps = (grid.end - grid.start) / grid.step + 1;
@@ -245,7 +246,7 @@ static inline int metric_eval_compare_points(int64_t time, double value, int64_t
 }
 
 /* Returns the mean of the cell's values. The result is exact if all values are equal. */
-static inline double metric_eval_cell_mean(const struct aggregate_cell *cell)
+static inline double metric_eval_cell_mean(const struct time_slice_aggregate *cell)
 {
     return metric_eval_equal(cell->min, cell->max) ? cell->min : cell->sum / (double)cell->count;
 }
@@ -381,7 +382,8 @@ void metric_eval_compact_series(const struct series_table *leaf, struct leaf_ser
 /* Like metric_eval_add_cell, for a leaf or a subquery. */
 ERR_CHECKED enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation,
                                              struct series_table *table, struct bytes series,
-                                             int64_t slice, const struct aggregate_cell *cell);
+                                             int64_t slice,
+                                             const struct time_slice_aggregate *cell);
 /* Resizes the series' array to `capacity` elements. The caller must check the memory limit
  * first. */
 void metric_eval_resize_series(struct metric_evaluation *evaluation, struct leaf_series *series,
@@ -409,7 +411,8 @@ void metric_eval_range_function(struct metric_evaluation *evaluation, const stru
 /* Computes the grid of a subquery whose results are needed for the windows of `leaf`. Returns
  * ERR_TOO_LARGE and sets `note` if it has too many steps. */
 ERR_CHECKED enum err metric_eval_subquery_grid(const struct metric_eval_leaf *leaf,
-                                               int64_t interval, struct metric_eval_grid *ret_grid,
+                                               int64_t interval,
+                                               struct metric_eval_step_times *ret_grid,
                                                struct err_note *note);
 /* Evaluates all subqueries. Call this once, after the leaves are prepared. */
 void metric_eval_subqueries(struct metric_evaluation *evaluation);

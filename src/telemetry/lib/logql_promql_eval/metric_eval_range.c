@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 /* The window of one leaf (a selector with a range) at one evaluation step. */
-struct window_step {
+struct range_window {
     const struct ql_expr *expr;
     enum metric_eval_statistic needs;
     int64_t end;       /* last timestamp in the window */
@@ -114,7 +114,7 @@ static void fenwick_add(struct leaf_series *series, uint32_t rank, uint32_t weig
     }
 }
 
-static void slide_window(struct leaf_series *series, const struct window_step *step)
+static void slide_window(struct leaf_series *series, const struct range_window *step)
 {
     struct series_element *elements = series->elements;
     for (; series->high < series->count && elements[series->high].key <= step->last_key;
@@ -225,7 +225,7 @@ static bool discard_points_before(struct metric_evaluation *evaluation, struct l
 /* Unpacks the points up to the end of this step's window, plus one more, which shows when the
  * series has data again. */
 static void unpack_points(struct metric_evaluation *evaluation, struct leaf_series *series,
-                          const struct window_step *step)
+                          const struct range_window *step)
 {
     while (series->pack->count > 0 &&
            (series->count == 0 || series->elements[series->count - 1].key <= step->last_key)) {
@@ -246,7 +246,7 @@ static void unpack_points(struct metric_evaluation *evaluation, struct leaf_seri
 /* Computes rate, increase or delta: the rise from the first to the last point, extrapolated to the
  * edges of the window. Where the series appears to begin or end, extrapolates by only half the
  * average interval between points. A counter is never extrapolated below 0. */
-static double extrapolate_rise(struct leaf_series *series, const struct window_step *step)
+static double extrapolate_rise(struct leaf_series *series, const struct range_window *step)
 {
     const struct series_element *first = &series->elements[series->low];
     const struct series_element *last = &series->elements[series->high - 1];
@@ -268,7 +268,7 @@ static double extrapolate_rise(struct leaf_series *series, const struct window_s
 }
 
 /* Computes deriv or predict_linear by least-squares linear regression over the window's points. */
-static double regress_points(const struct leaf_series *series, const struct window_step *step)
+static double regress_points(const struct leaf_series *series, const struct range_window *step)
 {
     const struct series_element *first = &series->elements[series->low];
     double count = 0;
@@ -293,7 +293,7 @@ static double regress_points(const struct leaf_series *series, const struct wind
 
 /* Computes a range function that needs individual points. Returns false if the window has too few
  * points for a result. */
-static bool compute_from_points(struct leaf_series *series, const struct window_step *step,
+static bool compute_from_points(struct leaf_series *series, const struct range_window *step,
                                 double *ret_value)
 {
     enum ql_range_function window = step->expr->window;
@@ -321,7 +321,7 @@ static bool compute_from_points(struct leaf_series *series, const struct window_
 /* Pushes the range function's value for one series. If the next window shares no points with this
  * window, frees the points at once, so an instant query has only one series unpacked at a time. */
 static void push_point_function(struct metric_evaluation *evaluation, struct leaf_series *series,
-                                const struct window_step *step)
+                                const struct range_window *step)
 {
     double value = 0;
     if (compute_from_points(series, step, &value)) {
@@ -334,7 +334,7 @@ static void push_point_function(struct metric_evaluation *evaluation, struct lea
 
 /* ---- evaluating a step ----------------------------------------------------------------------- */
 
-static double compute_from_slices(struct leaf_series *series, const struct window_step *step)
+static double compute_from_slices(struct leaf_series *series, const struct range_window *step)
 {
     enum ql_range_function window = step->expr->window;
     struct series_element all = merge_window(series, step->needs, series->low);
@@ -354,14 +354,14 @@ static double compute_from_slices(struct leaf_series *series, const struct windo
 
 /* True if the last value in the window is a staleness marker. Only selectors without a range get
  * markers. A marker is a NaN, so a number with the same timestamp counts as later. */
-static bool series_is_stale(struct leaf_series *series, const struct window_step *step)
+static bool series_is_stale(struct leaf_series *series, const struct range_window *step)
 {
     return step->needs == METRIC_EVAL_LAST &&
            sample_is_stale(merge_window(series, step->needs, series->low).value);
 }
 
-static struct window_step current_window_of_leaf(struct metric_evaluation *evaluation,
-                                                 const struct series_table *table)
+static struct range_window current_window_of_leaf(struct metric_evaluation *evaluation,
+                                                  const struct series_table *table)
 {
     const struct metric_eval_leaf *leaf = &table->leaf;
     /* With the @ modifier, every step has the same window, so its points are kept. */
@@ -373,7 +373,7 @@ static struct window_step current_window_of_leaf(struct metric_evaluation *evalu
                       : ql_ns_to_seconds(metric_eval_step_time(evaluation)) - ql_ns_to_seconds(end);
     bool is_by_time = leaf->needs == METRIC_EVAL_POINTS;
     bool is_last = evaluation->step + 1 == evaluation->steps;
-    return (struct window_step){
+    return (struct range_window){
         .expr = table->expr,
         .needs = leaf->needs,
         .end = end,
@@ -387,7 +387,7 @@ static struct window_step current_window_of_leaf(struct metric_evaluation *evalu
 void metric_eval_range_function(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     const struct series_table *leaf = metric_eval_series_table(evaluation, expr);
-    const struct window_step step = current_window_of_leaf(evaluation, leaf);
+    const struct range_window step = current_window_of_leaf(evaluation, leaf);
     size_t base = evaluation->top;
     for (size_t i = 0; i < leaf->by_set.count; i++) {
         struct series_list_entry *listed = &leaf->sorted[i];

@@ -109,7 +109,8 @@ void metric_eval_compact_series(const struct series_table *leaf, struct leaf_ser
 /* Converts a cell to an element. Returns false if the slice or the cell is not valid for this
  * leaf. */
 static bool element_from_cell(const struct metric_eval_leaf *leaf, int64_t slice,
-                              const struct aggregate_cell *cell, struct series_element *ret_element)
+                              const struct time_slice_aggregate *cell,
+                              struct series_element *ret_element)
 {
     struct series_element element = {.key = slice, .count = (double)cell->count};
     switch ((enum metric_eval_statistic)leaf->needs) {
@@ -255,7 +256,8 @@ static enum err put_point(struct metric_evaluation *evaluation, struct compresse
 }
 
 enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
-                              struct bytes series, int64_t slice, const struct aggregate_cell *cell)
+                              struct bytes series, int64_t slice,
+                              const struct time_slice_aggregate *cell)
 {
     CHECK(evaluation->stack == NULL);
     return leaf < evaluation->leaf_count
@@ -265,7 +267,7 @@ enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
 
 enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation, struct series_table *table,
                                  struct bytes series, int64_t slice,
-                                 const struct aggregate_cell *cell)
+                                 const struct time_slice_aggregate *cell)
 {
     struct series_element element;
     if (!element_from_cell(&table->leaf, slice, cell, &element)) {

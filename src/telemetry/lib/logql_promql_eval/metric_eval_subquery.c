@@ -10,16 +10,16 @@
 #define SUBQUERY_WORK_MAX UINT64_C(50000000)
 
 enum err metric_eval_subquery_grid(const struct metric_eval_leaf *leaf, int64_t interval,
-                                   struct metric_eval_grid *ret_grid, struct err_note *note)
+                                   struct metric_eval_step_times *ret_grid, struct err_note *note)
 {
     const int64_t rest = leaf->from % interval;
     const int64_t wait = rest <= 0 ? -rest : interval - rest;
     /* If no step is in range, one step is computed anyway, and its result is dropped. */
     if (wait > leaf->to - leaf->from) {
-        *ret_grid = (struct metric_eval_grid){leaf->to, leaf->to, interval};
+        *ret_grid = (struct metric_eval_step_times){leaf->to, leaf->to, interval};
         return ERR_OK;
     }
-    *ret_grid = (struct metric_eval_grid){leaf->from + wait, leaf->to, interval};
+    *ret_grid = (struct metric_eval_step_times){leaf->from + wait, leaf->to, interval};
     if ((ret_grid->end - ret_grid->start) / interval >= METRIC_EVAL_SUBQUERY_STEPS_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "a subquery can have at most %d steps: use a longer step after the "
@@ -36,7 +36,7 @@ static void store_subquery_step(struct metric_evaluation *evaluation, struct ser
     const int64_t slice =
         now % table->expr->interval == 0 ? metric_eval_cell_slice(&table->leaf, now) : -1;
     for (size_t i = 0; slice != -1 && i < vector.count && evaluation->err == ERR_OK; i++) {
-        struct aggregate_cell cell = {0};
+        struct time_slice_aggregate cell = {0};
         cell_add_value(&cell, now, vector.at[i].value);
         if (metric_eval_add_cell_to(evaluation, table, vector.at[i].set->labels, slice, &cell) !=
             ERR_OK) {

@@ -196,8 +196,8 @@ int64_t telemetry_param_duration(struct telemetry_params *params, const char *na
     return fallback;
 }
 
-struct metric_eval_grid telemetry_param_range(struct telemetry_params *params,
-                                              int64_t default_since)
+struct metric_eval_step_times telemetry_param_range(struct telemetry_params *params,
+                                                    int64_t default_since)
 {
     int64_t since = telemetry_param_duration(params, "since", default_since);
     int64_t end = telemetry_param_time(params, "end", params->now);
@@ -206,10 +206,10 @@ struct metric_eval_grid telemetry_param_range(struct telemetry_params *params,
     if (end < start) {
         telemetry_params_fail(params, "end is before start");
     }
-    return (struct metric_eval_grid){.start = start, .end = end};
+    return (struct metric_eval_step_times){.start = start, .end = end};
 }
 
-int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_grid range)
+int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_step_times range)
 {
     const int64_t usual_s = (range.end - range.start) / TELEMETRY_SECOND / DEFAULT_STEPS;
     const int64_t step =

@@ -336,7 +336,7 @@ void telemetry_handle_query(const struct web_ask *request)
                               "log queries are not supported as instant queries: use query_range");
     }
     query->instant = true;
-    query->search.grid = (struct metric_eval_grid){time, time, TELEMETRY_SECOND};
+    query->search.grid = (struct metric_eval_step_times){time, time, TELEMETRY_SECOND};
     query_start(query, &params);
 }
 
@@ -358,7 +358,7 @@ static void read_log_query_params(struct query_request *query, struct telemetry_
  * multiples of the step. For Prometheus, the steps begin at "start". */
 static void read_step_param(struct query_request *query, struct telemetry_params *params)
 {
-    struct metric_eval_grid *grid = &query->search.grid;
+    struct metric_eval_step_times *grid = &query->search.grid;
     grid->step = telemetry_param_step(params, *grid);
     if (grid->step > 0 && query->frontend->api == TELEMETRY_API_LOKI &&
         !text_is_off(telemetry_param(params, "align"))) {

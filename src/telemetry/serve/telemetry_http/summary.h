@@ -8,7 +8,7 @@
 struct telemetry_summary_request {
     enum search_kind kind;
     struct bytes text; /* the query or selector to search for; empty selects all streams */
-    struct metric_eval_grid grid;
+    struct metric_eval_step_times grid;
     uint32_t line_limit; /* number of lines to search for, if `text` is a log query */
     uint32_t limit;      /* maximum number of items in the response */
     /* For volumes, a label set with the names to group by. For the values of a field, its name. */

@@ -157,10 +157,10 @@ int64_t telemetry_param_duration(struct telemetry_params *params, const char *na
                                  int64_t fallback);
 /* Returns the time range given by the parameters "start", "end" and "since". The result's `step` is
  * 0. */
-struct metric_eval_grid telemetry_param_range(struct telemetry_params *params,
-                                              int64_t default_since);
+struct metric_eval_step_times telemetry_param_range(struct telemetry_params *params,
+                                                    int64_t default_since);
 /* Returns the parameter "step" in ns. The default depends on the length of `range`. */
-int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_grid range);
+int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_step_times range);
 /* Returns the NAME of a path that ends in NAME/values. For any other path, rejects the request and
  * returns an empty name. */
 struct bytes telemetry_label_name_in_path(const struct web_ask *request);

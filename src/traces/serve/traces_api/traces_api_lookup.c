@@ -98,8 +98,9 @@ static void start_next_search(struct trace_lookup_op *lookup_op)
     struct search *search = &lookup_op->search;
     search->kind = query->kind == TRACE_QUERY_STREAMS ? SEARCH_STREAMS : SEARCH_QUERY;
     search->dialect = of_samples ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL;
-    search->grid = of_samples ? (struct metric_eval_grid){query->end, query->end, TELEMETRY_SECOND}
-                              : (struct metric_eval_grid){query->start, query->end, 0};
+    search->grid = of_samples
+                       ? (struct metric_eval_step_times){query->end, query->end, TELEMETRY_SECOND}
+                       : (struct metric_eval_step_times){query->start, query->end, 0};
     search->limit = query->limit;
     search->backward = query->backward;
     /* Each query gets a second at least, so that a slow one does not empty the later ones. */

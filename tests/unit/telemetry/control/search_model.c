@@ -173,7 +173,7 @@ static void expect_lines(const struct model *model, enum model_query query,
 }
 
 static void expect_series(const struct model *model, enum model_query query,
-                          const struct metric_eval_grid *grid, char app, struct buf *text)
+                          const struct metric_eval_step_times *grid, char app, struct buf *text)
 {
     static struct model_line lines[ALL_LINES_MAX];
     for (int64_t at = grid->start; at <= grid->end; at += grid->step) {

@@ -443,7 +443,7 @@ static void a_kept_result_stays_and_a_wrong_query_says_why(void **state)
 {
     (void)state;
     struct test_search search = make_test_search(0, "vector(1)+vector(1)", 0);
-    search.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
+    search.question.grid = (struct metric_eval_step_times){model.zero, model.zero, SECOND};
     search.search.keeps_result = true;
     run_search(&search);
     struct test_search wrong = make_test_search(0, "{app=", 1);
@@ -501,7 +501,7 @@ static void search_behind_long_ones(size_t count, bool is_urgent)
         test_on_edge(cluster.nodes[0], do_start, &all[i]);
     }
     struct test_search brief = make_test_search(0, "vector(1)", 0);
-    brief.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
+    brief.question.grid = (struct metric_eval_step_times){model.zero, model.zero, SECOND};
     brief.search.is_urgent = is_urgent;
     run_search(&brief);
     assert_true(brief.err == ERR_OK && brief.shown != NULL);

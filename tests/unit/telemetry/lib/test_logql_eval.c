@@ -241,7 +241,7 @@ static void samples_give_what_promql_says(void **state)
     load("h{le='+Inf'}", "8");
     struct logql_rig rig = {.dialect = QL_DIALECT_PROMQL, .grid = {45 * SECOND, 45 * SECOND, 0}};
     check(of_samples, COUNT(of_samples), rig);
-    rig.grid = (struct metric_eval_grid){0, SECOND, SECOND};
+    rig.grid = (struct metric_eval_step_times){0, SECOND, SECOND};
     check(&(struct row){"c[1m]", "!or an instant query"}, 1, rig);
 }
 
@@ -445,8 +445,9 @@ static void windows_slide_to_what_plain_loops_find(void **state)
             }
         }
         struct logql_rig rig = {.dialect = QL_DIALECT_PROMQL, .is_backward = round % 2 == 1};
-        rig.grid = (struct metric_eval_grid){(int64_t)(rnd_u64(&rnd) % 50) * SECOND, 99 * SECOND,
-                                             (int64_t)(1 + rnd_u64(&rnd) % 12) * SECOND};
+        rig.grid =
+            (struct metric_eval_step_times){(int64_t)(rnd_u64(&rnd) % 50) * SECOND, 99 * SECOND,
+                                            (int64_t)(1 + rnd_u64(&rnd) % 12) * SECOND};
         int range = (int)(1 + rnd_u64(&rnd) % (round % 3 == 0 ? 120 : 15));
         for (size_t window = 0; window < COUNT(windows); window++) {
             check_window(window, values, rig, range);
@@ -456,7 +457,7 @@ static void windows_slide_to_what_plain_loops_find(void **state)
 
 /* ---- the plan, and limits -------------------------------------------------------------------- */
 
-static enum err plan(const char *query, struct metric_eval_grid grid,
+static enum err plan(const char *query, struct metric_eval_step_times grid,
                      struct metric_evaluation **ret_evaluation)
 {
     struct ql_query tree;
@@ -467,8 +468,8 @@ static enum err plan(const char *query, struct metric_eval_grid grid,
 static struct metric_evaluation *planned(const char *query)
 {
     struct metric_evaluation *evaluation = NULL;
-    assert_int_equal(plan(query, (struct metric_eval_grid){0, 999 * SECOND, SECOND}, &evaluation),
-                     ERR_OK);
+    assert_int_equal(
+        plan(query, (struct metric_eval_step_times){0, 999 * SECOND, SECOND}, &evaluation), ERR_OK);
     return evaluation;
 }
 
@@ -511,17 +512,18 @@ static void grids_and_leaves_have_limits(void **state)
 {
     (void)state;
     struct metric_evaluation *none = NULL;
-    assert_int_equal(plan("1", (struct metric_eval_grid){1, 0, 1}, &none), ERR_BAD_INPUT);
-    assert_int_equal(plan("1", (struct metric_eval_grid){0, 1, 0}, &none), ERR_BAD_INPUT);
-    assert_int_equal(plan("1", (struct metric_eval_grid){INT64_MIN, INT64_MAX, 1}, &none),
+    assert_int_equal(plan("1", (struct metric_eval_step_times){1, 0, 1}, &none), ERR_BAD_INPUT);
+    assert_int_equal(plan("1", (struct metric_eval_step_times){0, 1, 0}, &none), ERR_BAD_INPUT);
+    assert_int_equal(plan("1", (struct metric_eval_step_times){INT64_MIN, INT64_MAX, 1}, &none),
                      ERR_BAD_INPUT);
-    assert_int_equal(plan("1", (struct metric_eval_grid){0, METRIC_EVAL_STEPS_MAX + 1, 1}, &none),
-                     ERR_TOO_LARGE);
+    assert_int_equal(
+        plan("1", (struct metric_eval_step_times){0, METRIC_EVAL_STEPS_MAX + 1, 1}, &none),
+        ERR_TOO_LARGE);
     for (size_t i = 0; i <= METRIC_EVAL_LEAVES_MAX; i++) {
         assert_int_equal(buf_printf(&printed, "rate(" A "[1m]) + "), ERR_OK);
     }
     assert_int_equal(buf_printf(&printed, "1%c", 0), ERR_OK);
-    assert_int_equal(plan((const char *)printed.data, (struct metric_eval_grid){0}, &none),
+    assert_int_equal(plan((const char *)printed.data, (struct metric_eval_step_times){0}, &none),
                      ERR_TOO_LARGE);
 }
 
@@ -530,7 +532,7 @@ static void what_no_node_would_send_is_refused(void **state)
     (void)state;
     struct metric_evaluation *evaluation = planned("rate(" A "[1s]) + rate_counter(" V "[1s])");
     const struct bytes good = set_of("{a='b'}");
-    const struct aggregate_cell one = {.count = 1};
+    const struct time_slice_aggregate one = {.count = 1};
     assert_int_equal(metric_eval_add_cell(evaluation, 0, good, 1999, &one), ERR_OK);
     assert_int_equal(metric_eval_add_cell(evaluation, 1, good, METRIC_EVAL_OWN_CELL, &one), ERR_OK);
 
@@ -538,10 +540,10 @@ static void what_no_node_would_send_is_refused(void **state)
         metric_eval_add_cell(evaluation, 2, good, 1, &one),
         metric_eval_add_cell(evaluation, 0, good, 2000, &one),
         metric_eval_add_cell(evaluation, 0, good, METRIC_EVAL_OWN_CELL, &one),
-        metric_eval_add_cell(evaluation, 0, good, 1, &(struct aggregate_cell){0}),
+        metric_eval_add_cell(evaluation, 0, good, 1, &(struct time_slice_aggregate){0}),
         metric_eval_add_cell(evaluation, 1, good, 1, &one),
         metric_eval_add_cell(evaluation, 1, good, METRIC_EVAL_OWN_CELL,
-                             &(struct aggregate_cell){.count = 1, .last_time = INT64_MIN}),
+                             &(struct time_slice_aggregate){.count = 1, .last_time = INT64_MIN}),
         metric_eval_add_cell(evaluation, 0, bytes_of(good.data, good.len - 1), 1, &one),
         metric_eval_add_cell(evaluation, 0, BYTES_LITERAL("\1b\1x\1a\1x"), 1, &one),
     };
@@ -556,7 +558,7 @@ static enum err put_numbered(struct metric_evaluation *evaluation, uint32_t seri
 {
     uint8_t labels[7] = {1, 'a', 4};
     put_u32(labels + 3, series);
-    struct aggregate_cell cell = {0};
+    struct time_slice_aggregate cell = {0};
     cell_add_value(&cell, time, 1);
     return metric_eval_add_cell(evaluation, 0, bytes_of(labels, sizeof(labels)),
                                 metric_eval_cell_slice(metric_eval_leaf(evaluation, 0), time),
@@ -571,8 +573,8 @@ static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
         char query[64];
         (void)snprintf(query, sizeof(query), "count_over_time(" A "[%dns])", (int)range);
         struct metric_evaluation *evaluation = NULL;
-        assert_int_equal(plan(query, (struct metric_eval_grid){10, 30, 1 + i % 7}, &evaluation),
-                         ERR_OK);
+        assert_int_equal(
+            plan(query, (struct metric_eval_step_times){10, 30, 1 + i % 7}, &evaluation), ERR_OK);
         for (int64_t time = 0; time < 40; time++) {
             if (metric_eval_cell_slice(metric_eval_leaf(evaluation, 0), time) != -1) {
                 assert_int_equal(put_numbered(evaluation, 0, time), ERR_OK);
@@ -618,7 +620,7 @@ enum {
 };
 
 static struct metric_evaluation *planned_for_samples(const char *query,
-                                                     struct metric_eval_grid grid)
+                                                     struct metric_eval_step_times grid)
 {
     struct ql_query tree;
     struct metric_evaluation *evaluation = NULL;
@@ -632,7 +634,7 @@ static enum err put_sample(struct metric_evaluation *evaluation, uint8_t series,
                            double value)
 {
     const uint8_t labels[] = {1, 'a', 1, series};
-    struct aggregate_cell cell = {0};
+    struct time_slice_aggregate cell = {0};
     cell_add_value(&cell, time, value);
     return metric_eval_add_cell(evaluation, 0, bytes_of(labels, sizeof(labels)),
                                 METRIC_EVAL_OWN_CELL, &cell);
@@ -666,8 +668,8 @@ static void a_day_of_counters_takes_three_bytes_for_a_sample(void **state)
 
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
-        const struct metric_eval_grid grid = {rows[i].start_s * SECOND, DAY_S * SECOND,
-                                              60 * SECOND};
+        const struct metric_eval_step_times grid = {rows[i].start_s * SECOND, DAY_S * SECOND,
+                                                    60 * SECOND};
         struct metric_evaluation *evaluation = planned_for_samples(rows[i].query, grid);
         const size_t before = heap_bytes();
         put_a_day(evaluation);
@@ -691,7 +693,7 @@ static void samples_come_back_bit_for_bit_from_any_order(void **state)
     const int64_t apart = INT64_C(300000000000500000); /* every other is no whole ms */
     (void)state;
     struct metric_evaluation *evaluation =
-        planned_for_samples("x[200y]", (struct metric_eval_grid){13 * apart, 13 * apart, 1});
+        planned_for_samples("x[200y]", (struct metric_eval_step_times){13 * apart, 13 * apart, 1});
     for (size_t i = 0; i < 2 * COUNT(values); i++) {
         size_t at = i * 5 % COUNT(values);
         assert_int_equal(put_sample(evaluation, 0, (int64_t)at * apart, values[at]), ERR_OK);
@@ -709,7 +711,7 @@ static void samples_come_back_bit_for_bit_from_any_order(void **state)
 static void samples_and_their_windows_have_limits(void **state)
 {
     (void)state;
-    const struct metric_eval_grid grid = {(DAY_S - 1) * SECOND, DAY_S * SECOND, SECOND};
+    const struct metric_eval_step_times grid = {(DAY_S - 1) * SECOND, DAY_S * SECOND, SECOND};
     struct metric_evaluation *evaluation = planned_for_samples("rate(x[1d])", grid);
     int64_t count = 0;
     while (put_sample(evaluation, 0, count, 0.5) == ERR_OK) {
