@@ -31,7 +31,7 @@ static void check_hints(struct part_search_hints hints, struct bytes text)
     }
 }
 
-static void check_single_label_grouping(const struct ql_selection *log,
+static void check_single_label_grouping(const struct ql_log_query *log,
                                         const struct log_entry *line, struct label label)
 {
     const struct ql_matcher name = {.name = label.name};
@@ -46,7 +46,7 @@ static void check_single_label_grouping(const struct ql_selection *log,
     logql_pipeline_free(pipeline);
 }
 
-static void run_and_check_pipeline(const struct ql_selection *log, const struct log_entry *line)
+static void run_and_check_pipeline(const struct ql_log_query *log, const struct log_entry *line)
 {
     struct err_note note = {{0}};
     struct logql_pipeline *pipeline = NULL;

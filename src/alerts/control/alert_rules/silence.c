@@ -13,7 +13,7 @@ enum {
 /* A silence's matchers as a pipeline, which borrows from the other fields. */
 struct silence_matcher {
     struct arena arena;
-    struct ql_selection selector;
+    struct ql_log_query selector;
     struct logql_pipeline *pipeline;
 };
 
@@ -89,7 +89,7 @@ bool silence_decode(struct bytes value, clk_ms now_ms, struct silence *ret_silen
 
 /* Appends an alert's labels, except those that hide a stream from a selector of log streams:
  * LABEL_METRIC, and LABEL_SPAN unless `selector` names it. */
-static void write_matchable_labels(struct bytes labels, const struct ql_selection *selector,
+static void write_matchable_labels(struct bytes labels, const struct ql_log_query *selector,
                                    struct writer *to)
 {
     bool names_span = false;

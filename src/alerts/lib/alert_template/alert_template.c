@@ -130,7 +130,7 @@ struct compiled_template {
     struct buf text;
     struct ql_matcher matcher;
     struct logql_stage stage;
-    struct ql_selection log;
+    struct ql_log_query log;
     struct logql_pipeline *pipeline;
 };
 
@@ -150,7 +150,7 @@ static enum err compile_template(struct bytes text, struct compiled_template *to
     to->matcher = (struct ql_matcher){
         .name = BYTES_LITERAL(ALL_LABELS), .op = QL_NE, .value = BYTES_LITERAL("")};
     to->stage = (struct logql_stage){.kind = LOGQL_LINE_FORMAT, .text = buf_bytes(&to->text)};
-    to->log = (struct ql_selection){
+    to->log = (struct ql_log_query){
         .dialect = QL_DIALECT_LOGQL, .matchers = &to->matcher, .stages = &to->stage};
     return logql_pipeline_new(&to->log, LOGQL_PIPELINE_LINES, NULL, &to->pipeline, note);
 }

@@ -45,7 +45,7 @@ void tails_selector_write(const struct ql_matcher *matchers, struct buf *to)
  * node; the peer then receives all streams. */
 static struct logql_pipeline *compile_peer_selector(struct bytes selector, struct arena *arena)
 {
-    struct ql_selection log = {.dialect = QL_DIALECT_LOGQL};
+    struct ql_log_query log = {.dialect = QL_DIALECT_LOGQL};
     struct reader from = reader_of(selector);
     struct ql_matcher *matcher = NULL;
     while (reader_left(&from) > 0 && (matcher = arena_alloc(arena, sizeof(*matcher))) != NULL) {

@@ -120,7 +120,7 @@ static const struct label_count *find_fields(const struct search_result *result,
 {
     const struct logql_stage stages[DETECTED_PARSERS] = {{.kind = LOGQL_JSON},
                                                          {.kind = LOGQL_LOGFMT}};
-    const struct ql_selection logs[DETECTED_PARSERS] = {{.stages = &stages[0]},
+    const struct ql_log_query logs[DETECTED_PARSERS] = {{.stages = &stages[0]},
                                                         {.stages = &stages[1]}};
     struct field_finder finder = {.counts = counts, .only = only};
     label_counts_init(counts);

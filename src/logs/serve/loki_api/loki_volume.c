@@ -215,7 +215,7 @@ static struct telemetry_summary_request read_volume_request(struct telemetry_par
     if (summary.text.len == 0) {
         telemetry_params_fail(params, "the parameter \"query\" is missing");
     }
-    struct ql_selection selector = {.matchers = NULL};
+    struct ql_log_query selector = {.matchers = NULL};
     if (params->err == ERR_OK) {
         params->err = ql_parse_selector(summary.text, QL_DIALECT_LOGQL, params->request->arena,
                                         &selector, &params->note);

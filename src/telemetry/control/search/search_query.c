@@ -68,7 +68,7 @@ bool search_request_read(struct reader *from, struct search_request *ret_request
     return true;
 }
 
-static enum err query_add_pipeline(struct prepared_query *query, const struct ql_selection *log,
+static enum err query_add_pipeline(struct prepared_query *query, const struct ql_log_query *log,
                                    struct err_note *note)
 {
     enum err err = logql_pipeline_new(log, LOGQL_PIPELINE_LINES, NULL,

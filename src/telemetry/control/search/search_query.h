@@ -86,7 +86,7 @@ struct prepared_query {
      * time series has none here: its pipelines are made from the leaves of `evaluation`. */
     struct logql_pipeline *pipelines[SEARCH_SELECTORS_MAX];
     size_t pipeline_count;
-    struct ql_selection selectors[SEARCH_SELECTORS_MAX];
+    struct ql_log_query selectors[SEARCH_SELECTORS_MAX];
     struct metric_evaluation *evaluation; /* set only for QUERY_SERIES */
 };
 

@@ -71,7 +71,7 @@ static void warn_about_members(struct search_run *run)
 struct eviction_search {
     const struct prepared_query *query;
     struct logql_pipeline *pipeline;      /* of the selector that is being compared */
-    const struct ql_selection *selection; /* from which `pipeline` is created on demand, or NULL */
+    const struct ql_log_query *selection; /* from which `pipeline` is created on demand, or NULL */
     struct reported_eviction newest;      /* `node` is 0 if there is none */
     uint8_t labels[SENDER_LABELS_BYTES_MAX];
     bool has_other_senders;

@@ -187,7 +187,7 @@ static void plan_required_columns(struct logql_pipeline *pipeline)
     }
 }
 
-enum err logql_pipeline_new(const struct ql_selection *log, enum logql_pipeline_output_kind goal,
+enum err logql_pipeline_new(const struct ql_log_query *log, enum logql_pipeline_output_kind goal,
                             const struct ql_grouping *grouping,
                             struct logql_pipeline **ret_pipeline, struct err_note *note)
 {

@@ -43,7 +43,7 @@ struct logql_pipeline_result {
  * series keeps; NULL keeps all. Returns ERR_BAD_INPUT and sets `note` if a regular expression,
  * pattern or template is invalid, or if every matcher of the selector accepts an empty value.
  * Returns ERR_TOO_LARGE if the query exceeds a limit. */
-ERR_CHECKED enum err logql_pipeline_new(const struct ql_selection *log,
+ERR_CHECKED enum err logql_pipeline_new(const struct ql_log_query *log,
                                         enum logql_pipeline_output_kind goal,
                                         const struct ql_grouping *grouping,
                                         struct logql_pipeline **ret_pipeline,

@@ -48,7 +48,7 @@ static enum logql_pipeline_output_kind pipeline_output_of_window(const struct ql
 /* True if `grouping` names the label that `log` unwraps. A series does not have that label unless
  * the leaf's own grouping names it. */
 static bool groups_by_unwrapped_label(const struct ql_grouping *grouping,
-                                      const struct ql_selection *log)
+                                      const struct ql_log_query *log)
 {
     const struct logql_stage *stage = log->stages;
     while (stage != NULL && stage->kind != LOGQL_UNWRAP) {

@@ -36,7 +36,7 @@ struct metric_eval_step_times {
 };
 
 struct metric_eval_leaf {
-    const struct ql_selection *log;
+    const struct ql_log_query *log;
     enum logql_pipeline_output_kind goal;
     /* The labels that a series keeps, or NULL for all. These are as few as the result needs: the
      * grouping of a sum around the leaf is already applied here. */

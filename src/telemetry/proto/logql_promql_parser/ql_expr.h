@@ -161,7 +161,7 @@ struct ql_expr {
      * operations, on () is stored as by () and ignoring () as without (). */
     const struct ql_grouping *grouping;
     const struct ql_matcher *included;
-    struct ql_selection log;
+    struct ql_log_query log;
     bool is_unwrapped; /* the log pipeline has an unwrap stage */
     int64_t range;     /* window length in ns, > 0 */
     int64_t offset;

@@ -627,14 +627,14 @@ static struct ql_expr *parse_binary_expr(struct ql_parser *p, unsigned precedenc
 
 /* Parses the query as a log query (one that returns log lines). If it is a metric query, rewinds
  * the parser to the start and returns NULL. */
-static const struct ql_selection *try_parse_log_query(struct ql_parser *p)
+static const struct ql_log_query *try_parse_log_query(struct ql_parser *p)
 {
     size_t open = skip_open_parentheses(p);
     if (p->dialect != QL_DIALECT_LOGQL || !ql_token_is(p, "{")) {
         ql_seek_token(p, 0);
         return NULL;
     }
-    struct ql_selection *log = QL_NEW_NODE(p, log);
+    struct ql_log_query *log = QL_NEW_NODE(p, log);
     log->host = p->host;
     log->matchers = parse_query_selector(p);
     if (logql_parse_stages(p, log) || ql_token_is(p, "[")) {
@@ -674,7 +674,7 @@ enum err ql_parse_with_time_source(const struct ql_time_source *host, struct byt
 }
 
 enum err ql_parse_selector(struct bytes text, enum ql_dialect dialect, struct arena *arena,
-                           struct ql_selection *ret_log, struct err_note *note)
+                           struct ql_log_query *ret_log, struct err_note *note)
 {
     struct ql_parser p;
     ql_parser_init(&p, text, dialect, arena, note);
@@ -683,7 +683,7 @@ enum err ql_parse_selector(struct bytes text, enum ql_dialect dialect, struct ar
         ql_fail_expected(&p, "the end of the selector");
     }
     if (p.err == ERR_OK) {
-        *ret_log = (struct ql_selection){.dialect = dialect, .matchers = matchers};
+        *ret_log = (struct ql_log_query){.dialect = dialect, .matchers = matchers};
     }
     return p.err;
 }

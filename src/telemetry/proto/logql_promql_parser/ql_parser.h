@@ -2,7 +2,7 @@
  *
  * Names that begin with ql_ serve both query languages, and those with logql_ only LogQL.
  * The two languages differ only in the leaves of the tree. The logql_pipeline module runs a `struct
- * ql_selection`, and metric_eval.h covers the rest. Regular expressions, patterns and templates are
+ * ql_log_query`, and metric_eval.h covers the rest. Regular expressions, patterns and templates are
  * kept as text here.
  *
  * Sources: the manuals of Loki 3 and Prometheus 3. docs/reference/logql.md lists what is not
@@ -125,7 +125,7 @@ struct ql_time_source {
 };
 
 /* A log query: a stream selector, and the pipeline stages applied to each selected line. */
-struct ql_selection {
+struct ql_log_query {
     const struct ql_time_source *host; /* NULL if the query was parsed without a host */
     /* with QL_DIALECT_PROMQL there are no stages, and a line's text is the sample value */
     enum ql_dialect dialect;
@@ -145,7 +145,7 @@ struct ql_expr;
 /* A parsed query: either a log query (`log`) or a metric query (`expr`). The other field is
  * NULL. */
 struct ql_query {
-    const struct ql_selection *log;
+    const struct ql_log_query *log;
     const struct ql_expr *expr;
 };
 
@@ -161,7 +161,7 @@ ERR_CHECKED enum err ql_parse_with_time_source(const struct ql_time_source *host
 /* Parses a stream selector without stages; allocation and errors are as in ql_parse. A selector
  * that matches everything is allowed. */
 ERR_CHECKED enum err ql_parse_selector(struct bytes text, enum ql_dialect dialect,
-                                       struct arena *arena, struct ql_selection *ret_log,
+                                       struct arena *arena, struct ql_log_query *ret_log,
                                        struct err_note *note);
 /* Parses all of `text` as a QL_NUMBER ("1.5e3", "NaN", "+Inf"), QL_DURATION ("1m30.5s") or
  * QL_BYTES ("1.5 kB", "2KiB"). Returns false if the text is not a valid value of that unit. */

@@ -33,7 +33,7 @@ struct ql_parser {
     struct {
         struct ql_expr expr;
         struct ql_grouping grouping;
-        struct ql_selection log;
+        struct ql_log_query log;
         struct logql_stage stage;
         struct logql_label_filter cond;
         struct logql_assignment assign;
@@ -83,6 +83,6 @@ bool ql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns);
 const struct ql_matcher *ql_parse_label_names(struct ql_parser *p);
 const struct ql_matcher *ql_parse_matchers(struct ql_parser *p);
 /* Parses all following pipeline stages into `log`. Returns true if they include an unwrap stage. */
-bool logql_parse_stages(struct ql_parser *p, struct ql_selection *log);
+bool logql_parse_stages(struct ql_parser *p, struct ql_log_query *log);
 
 #endif

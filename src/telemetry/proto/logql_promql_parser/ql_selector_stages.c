@@ -409,7 +409,7 @@ static struct logql_stage *parse_stage(struct ql_parser *p)
     return stage;
 }
 
-bool logql_parse_stages(struct ql_parser *p, struct ql_selection *log)
+bool logql_parse_stages(struct ql_parser *p, struct ql_log_query *log)
 {
     const struct logql_stage **link = &log->stages;
     bool is_unwrapped = false;

@@ -53,7 +53,7 @@ static struct bytes kept(struct bytes text)
 
 static struct bytes set_of(const char *selector)
 {
-    struct ql_selection log;
+    struct ql_log_query log;
     assert_int_equal(
         ql_parse_selector(bytes_of_str(selector), QL_DIALECT_PROMQL, &arena, &log, NULL), ERR_OK);
     struct label list[8];

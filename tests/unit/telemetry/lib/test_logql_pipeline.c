@@ -480,7 +480,7 @@ static void a_selector_takes_lines_or_samples(void **state)
         assert_false(logql_pipeline_selects(rig->pipeline, set_of(others[i], &rig->labels)));
     }
     logql_pipeline_free(rig->pipeline);
-    const struct ql_selection all = {.dialect = QL_DIALECT_PROMQL};
+    const struct ql_log_query all = {.dialect = QL_DIALECT_PROMQL};
     assert_int_equal(logql_pipeline_new(&all, LOGQL_PIPELINE_VALUE, NULL, &rig->pipeline, NULL),
                      ERR_OK);
     assert_false(logql_pipeline_selects(rig->pipeline, set_of("a=x", &rig->labels)));

@@ -43,7 +43,7 @@ static void print_cond(const struct logql_label_filter *c)
     }
 }
 
-static void print_log(const struct ql_selection *log)
+static void print_log(const struct ql_log_query *log)
 {
     static const char *const kinds[] = {"has",     "re",     "fits",   "json", "logfmt",
                                         "pattern", "regexp", "unpack", "if",   "line",
@@ -325,7 +325,7 @@ static void a_selector_alone_may_be_empty(void **state)
 {
     (void)state;
     struct arena arena;
-    struct ql_selection log;
+    struct ql_log_query log;
     arena_init(&arena, 4096, 4096);
     assert_int_equal(ql_parse_selector(BYTES_LITERAL("{ }"), QL_DIALECT_LOGQL, &arena, &log, NULL),
                      ERR_OK);
