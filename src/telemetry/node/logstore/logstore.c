@@ -279,7 +279,7 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
  * lost lines may have other timestamps than the remaining lines, and a search for those times must
  * also notice the corruption. */
 static struct logstore_unit_info describe_unit(const struct logstore *store,
-                                               const struct stored_unit *unit)
+                                               const struct stored_log_file *unit)
 {
     const struct unit_copy local_copy = unit->placement.local;
     const int64_t ended = (int64_t)(CLK_MS(unit->placement.key.number >> LOGSTORE_TIME_SHIFT) +
@@ -293,7 +293,7 @@ static struct logstore_unit_info describe_unit(const struct logstore *store,
         .size = local_copy.is_sealed ? unit->bytes : local_copy.covers};
 }
 
-static bool unit_overlaps_range(const struct logstore *store, const struct stored_unit *unit,
+static bool unit_overlaps_range(const struct logstore *store, const struct stored_log_file *unit,
                                 int64_t from, int64_t to)
 {
     const struct logstore_unit_info listed = describe_unit(store, unit);
@@ -334,7 +334,7 @@ bool logstore_is_complete(const struct logstore *store)
 
 bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_info *unit)
 {
-    struct stored_unit *found =
+    struct stored_log_file *found =
         units_find(store, (struct segment_placement_key){unit->number, unit->origin});
     if (found != NULL) {
         unit_suspect_corruption(store, found);
@@ -366,7 +366,7 @@ enum err logstore_open_unit(const struct logstore *store, const struct logstore_
     return ERR_OK;
 }
 
-static uint64_t unreplicated_bytes(const struct logstore *store, const struct stored_unit *unit)
+static uint64_t unreplicated_bytes(const struct logstore *store, const struct stored_log_file *unit)
 {
     const struct unit_copy local_copy = unit->placement.local;
     uint64_t here = local_copy.is_open ? store->open.done : local_copy.covers;
@@ -387,7 +387,7 @@ struct logs_status logstore_status(const struct logstore *store)
                                  .follower = open_segment_follower(store),
                                  .refuses = accepts ? ERR_OK : writable};
     for (size_t i = 0; i < store->unit_count; i++) {
-        const struct stored_unit *unit = store->units[i];
+        const struct stored_log_file *unit = store->units[i];
         if (!unit->placement.local.is_present) {
             continue;
         }

@@ -37,7 +37,7 @@ static struct sender_usage *find_usage(const struct eviction_state *state, uint3
     return node == NULL ? NULL : CONTAINER_OF(node, struct sender_usage, by_id);
 }
 
-static void add_shares(struct eviction_state *state, struct stored_unit *unit,
+static void add_shares(struct eviction_state *state, struct stored_log_file *unit,
                        struct sender_shares shares)
 {
     for (uint32_t i = 0; i < shares.count; i++) {
@@ -53,7 +53,7 @@ static void add_shares(struct eviction_state *state, struct stored_unit *unit,
     state->unmeasured--;
 }
 
-static void remove_shares(struct eviction_state *state, struct stored_unit *unit)
+static void remove_shares(struct eviction_state *state, struct stored_log_file *unit)
 {
     for (uint32_t i = 0; i < unit->shares.count; i++) {
         struct sender_usage *usage = find_usage(state, unit->shares.list[i].id);
@@ -69,7 +69,7 @@ static void remove_shares(struct eviction_state *state, struct stored_unit *unit
     unit->shares = (struct sender_shares){0};
 }
 
-void eviction_track_unit(struct logstore *store, struct stored_unit *unit,
+void eviction_track_unit(struct logstore *store, struct stored_log_file *unit,
                          struct unit_file_info info)
 {
     struct eviction_state *state = &store->eviction;
@@ -100,8 +100,8 @@ void eviction_free(struct logstore *store)
 
 /* ---- tasks ----------------------------------------------------------------------------------- */
 
-static void queue_task(struct logstore *store, struct stored_unit *unit, enum unit_task_kind kind,
-                       bool is_urgent)
+static void queue_task(struct logstore *store, struct stored_log_file *unit,
+                       enum log_file_task_kind kind, bool is_urgent)
 {
     store->eviction.has_task = true;
     unit_queue_task(store, unit, kind);
@@ -112,7 +112,7 @@ static void queue_task(struct logstore *store, struct stored_unit *unit, enum un
 }
 
 /* Returns the oldest part that has lines of the sender, or NULL. */
-static struct stored_unit *find_oldest_part(const struct logstore *store, uint32_t id)
+static struct stored_log_file *find_oldest_part(const struct logstore *store, uint32_t id)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
         if (sender_shares_find(store->units[i]->shares, id) != NULL) {
@@ -124,7 +124,7 @@ static struct stored_unit *find_oldest_part(const struct logstore *store, uint32
 
 /* Senders of at least half the largest size go together, so that a part is not rewritten once for
  * each of many similar senders. No sender loses this part while it has an older one. */
-void eviction_prepare_task(struct logstore *store, struct unit_task *task)
+void eviction_prepare_task(struct logstore *store, struct log_file_task *task)
 {
     const struct eviction_state *state = &store->eviction;
     const struct sender_shares shares = task->unit->shares;
@@ -143,9 +143,9 @@ void eviction_prepare_task(struct logstore *store, struct unit_task *task)
     }
 }
 
-static void finish_measuring(struct logstore *store, struct unit_task *task)
+static void finish_measuring(struct logstore *store, struct log_file_task *task)
 {
-    struct stored_unit *unit = task->unit;
+    struct stored_log_file *unit = task->unit;
     if (task->shares.count == 0) { /* The part is empty or unreadable. */
         mem_free(task->shares.list);
         task->shares = (struct sender_shares){mem_alloc(sizeof(struct sender_share)), 1};
@@ -179,9 +179,9 @@ static void adopt_evictions(struct logstore *store, const struct logstore_evicti
     state->list = *list;
 }
 
-void eviction_finish_task(struct logstore *store, struct unit_task *task)
+void eviction_finish_task(struct logstore *store, struct log_file_task *task)
 {
-    struct stored_unit *unit = task->unit;
+    struct stored_log_file *unit = task->unit;
     store->eviction.has_task = false;
     if (store->is_stopping) {
         return;
@@ -222,7 +222,7 @@ static bool must_evict_whole_units(const struct logstore *store)
 static bool evict_oldest_unit(struct logstore *store, size_t *from)
 {
     for (; *from < store->unit_count; ++*from) {
-        struct stored_unit *unit = store->units[*from];
+        struct stored_log_file *unit = store->units[*from];
         if (!unit->placement.local.is_present || unit->is_streamed) {
             continue;
         }
@@ -241,7 +241,7 @@ static bool measure_next_part(struct logstore *store)
     struct eviction_state *state = &store->eviction;
     const size_t first = units_lower_bound(store, state->cursor);
     for (size_t i = 0; state->unmeasured > 0 && i < store->unit_count; i++) {
-        struct stored_unit *unit = store->units[(first + i) % store->unit_count];
+        struct stored_log_file *unit = store->units[(first + i) % store->unit_count];
         if (unit->placement.local.is_sealed && unit->shares.list == NULL && !unit_is_busy(unit)) {
             state->cursor = unit->placement.key;
             queue_task(store, unit, UNIT_TASK_MEASURE, is_short_of_space(store));
@@ -262,7 +262,7 @@ static bool reduce_unsealed_data(struct logstore *store)
         return true;
     }
     for (size_t i = 0; i < store->unit_count; i++) {
-        struct stored_unit *unit = store->units[i];
+        struct stored_log_file *unit = store->units[i];
         const struct unit_copy copy = unit->placement.local;
         if (!copy.is_present || copy.is_sealed || unit_is_busy(unit)) {
             continue;
@@ -289,7 +289,7 @@ static bool evict_largest_sender(struct logstore *store)
             state->largest_bytes = usage->bytes;
         }
     }
-    struct stored_unit *unit = find_oldest_part(store, state->largest);
+    struct stored_log_file *unit = find_oldest_part(store, state->largest);
     if (unit != NULL && !unit_is_busy(unit)) {
         queue_task(store, unit, UNIT_TASK_EVICT, true);
     }

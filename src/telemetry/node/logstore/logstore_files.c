@@ -237,7 +237,7 @@ static int listed_file_cmp(const void *a, const void *b)
 
 static void load_unit_file(struct logstore *store, struct listed_file file)
 {
-    struct stored_unit *unit = units_get_or_create(store, file.key);
+    struct stored_log_file *unit = units_get_or_create(store, file.key);
     struct unit_file_info info = {0};
     struct err_note note;
     if (file.which == FILE_OF_PART) {
@@ -288,7 +288,7 @@ enum err files_load(struct logstore *store, struct err_note *note)
 
 /* ---- background tasks ------------------------------------------------------------------------ */
 
-static enum err promote_draft_to_part(struct unit_task *task)
+static enum err promote_draft_to_part(struct log_file_task *task)
 {
     char name[DISK_NAME_MAX];
     name_unit_file(task->key, FILE_OF_PART, name);
@@ -300,7 +300,7 @@ static enum err promote_draft_to_part(struct unit_task *task)
     return ERR_OK;
 }
 
-static enum err seal_unit(struct unit_task *task)
+static enum err seal_unit(struct log_file_task *task)
 {
     struct err_note *note = &task->note;
     struct disk_file *segment = NULL;
@@ -328,7 +328,7 @@ static enum err seal_unit(struct unit_task *task)
     return promote_draft_to_part(task);
 }
 
-static enum err install_part(struct unit_task *task)
+static enum err install_part(struct log_file_task *task)
 {
     const struct unit_copy old = task->info.copy;
     TRY(part_verify(task->file, &task->job.progress, &task->note));
@@ -340,7 +340,7 @@ static enum err install_part(struct unit_task *task)
     return promote_draft_to_part(task);
 }
 
-static enum err verify_stored_part(struct unit_task *task)
+static enum err verify_stored_part(struct log_file_task *task)
 {
     TRY(files_open(task->disk, task->key, FILE_OF_PART, &task->file, &task->note));
     disk_uncache(task->file);
@@ -351,7 +351,7 @@ static enum err verify_stored_part(struct unit_task *task)
     return part_verify(task->file, &task->job.progress, &task->note);
 }
 
-static enum err purge_open_part(struct unit_task *task, struct disk_file *part,
+static enum err purge_open_part(struct log_file_task *task, struct disk_file *part,
                                 struct deletion_filter *filter)
 {
     struct err_note *note = &task->note;
@@ -367,7 +367,7 @@ static enum err purge_open_part(struct unit_task *task, struct disk_file *part,
     return promote_draft_to_part(task);
 }
 
-static enum err purge_part(struct unit_task *task)
+static enum err purge_part(struct log_file_task *task)
 {
     struct disk_file *part = NULL;
     struct deletion_filter *filter = NULL;
@@ -382,7 +382,7 @@ static enum err purge_part(struct unit_task *task)
     return err;
 }
 
-static enum err measure_or_trim_part(struct unit_task *task)
+static enum err measure_or_trim_part(struct log_file_task *task)
 {
     struct disk_file *part = NULL;
     TRY(files_open(task->disk, task->key, FILE_OF_PART, &part, &task->note));
@@ -395,7 +395,7 @@ static enum err measure_or_trim_part(struct unit_task *task)
     return promote_draft_to_part(task);
 }
 
-static enum err remove_unit_files(struct unit_task *task)
+static enum err remove_unit_files(struct log_file_task *task)
 {
     for (int which = 0; which < FILES_OF_UNIT; which++) {
         TRY(remove_unit_file(task->disk, task->key, (enum unit_file_kind)which, &task->note));
@@ -403,7 +403,7 @@ static enum err remove_unit_files(struct unit_task *task)
     return ERR_OK;
 }
 
-static enum err dispatch_task(struct unit_task *task)
+static enum err dispatch_task(struct log_file_task *task)
 {
     const struct logstore_env *env = &task->store->env;
     switch (task->kind) {
@@ -432,7 +432,7 @@ static enum err dispatch_task(struct unit_task *task)
 
 void files_run_task(struct job *job)
 {
-    struct unit_task *task = CONTAINER_OF(job, struct unit_task, job);
+    struct log_file_task *task = CONTAINER_OF(job, struct log_file_task, job);
     task->err = dispatch_task(task);
     disk_close(task->file);
     task->file = NULL;

@@ -49,7 +49,7 @@ static void restart_inventory(struct logstore *store, struct logstore_peer *peer
 static void forget_peer_copies(struct logstore *store, raft_node_id node)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        unit_set_holder(store, store->units[i], node, (struct unit_copy){0});
+        unit_set_remote_replica(store, store->units[i], node, (struct unit_copy){0});
     }
 }
 
@@ -210,7 +210,7 @@ void inventory_announce_change(struct logstore *store, struct segment_placement_
 static void write_inventory_entry(const struct logstore *store, struct writer *to,
                                   struct inventory_update update)
 {
-    const struct stored_unit *unit = units_find(store, update.key);
+    const struct stored_log_file *unit = units_find(store, update.key);
     logstore_write_key(to, update.key);
     write_u8(to, update.wants_reply);
     logstore_write_copy(to, unit != NULL ? unit->placement.local : (struct unit_copy){0});
@@ -295,7 +295,7 @@ static void apply_inventory_entry(struct logstore *store, struct logstore_peer *
     const struct segment_placement_key key = logstore_read_key(from);
     const bool wants_reply = read_u8(from) != 0;
     const struct unit_copy copy = logstore_read_copy(from);
-    struct stored_unit *unit = units_find(store, key);
+    struct stored_log_file *unit = units_find(store, key);
     if (!reader_ok(from)) {
         return;
     }
@@ -304,7 +304,7 @@ static void apply_inventory_entry(struct logstore *store, struct logstore_peer *
         unit = store->unit_count < TRACKED_UNITS_MAX ? units_get_or_create(store, key) : NULL;
     }
     if (unit != NULL) {
-        unit_set_holder(store, unit, peer->placement.id, copy);
+        unit_set_remote_replica(store, unit, peer->placement.id, copy);
         if (wants_reply && copy.is_present && unit->placement.local.is_present) {
             queue_inventory_update(store, peer, (struct inventory_update){key, false});
         }

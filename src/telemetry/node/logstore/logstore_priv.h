@@ -74,7 +74,7 @@ enum transfer_status {
     TRANSFER_CORRUPT   /* the received data is corrupt */
 };
 
-enum unit_task_kind {
+enum log_file_task_kind {
     UNIT_TASK_NONE,
     UNIT_TASK_CREATE_DIR,
     UNIT_TASK_SEAL,
@@ -114,16 +114,16 @@ struct sender_shares {
 
 /* A unit (a log segment or part) that is stored on this node or is being received, or that
  * originated on this node and now exists only on other nodes. */
-struct stored_unit {
+struct stored_log_file {
     struct segment_placement_unit placement;
     int64_t oldest;
-    uint64_t bytes;           /* size of the segment or part file */
-    uint64_t draft_bytes;     /* bytes written so far of a part that is being received */
-    struct disk_file *file;   /* the file that is being written, if any */
-    struct list link;         /* in the store's `to_evaluate`, `to_send` or `tasks`, or in none */
-    enum unit_task_kind task; /* background job that is queued or running for this unit */
-    enum err installed;       /* result of the last UNIT_TASK_INSTALL */
-    uint32_t offers;          /* number of incoming transfers for this unit */
+    uint64_t bytes;         /* size of the segment or part file */
+    uint64_t draft_bytes;   /* bytes written so far of a part that is being received */
+    struct disk_file *file; /* the file that is being written, if any */
+    struct list link;       /* in the store's `to_evaluate`, `to_send` or `tasks`, or in none */
+    enum log_file_task_kind task; /* background job that is queued or running for this unit */
+    enum err installed;           /* result of the last UNIT_TASK_INSTALL */
+    uint32_t offers;              /* number of incoming transfers for this unit */
     /* generation of the deletions against which the part was checked, or the segment was begun */
     uint32_t purged;
     struct sender_shares shares;
@@ -133,12 +133,12 @@ struct stored_unit {
 };
 
 /* The blocking operation on a unit that a worker thread runs. The store runs one at a time. */
-struct unit_task {
+struct log_file_task {
     struct job job;
     struct logstore *store;
-    enum unit_task_kind kind; /* UNIT_TASK_NONE if no job is in progress */
+    enum log_file_task_kind kind; /* UNIT_TASK_NONE if no job is in progress */
     /* must not be accessed by the worker thread, which uses the fields below */
-    struct stored_unit *unit;
+    struct stored_log_file *unit;
     struct disk *disk;
     struct segment_placement_key key;
     struct disk_file *file;
@@ -199,7 +199,7 @@ struct outgoing_transfer {
 
 /* An asynchronous write to a unit's file. Writes to a segment are synced, and the first write to a
  * segment also syncs the directory. */
-struct unit_append {
+struct log_file_append {
     struct disk_op op;
     struct logstore *store;
     bool is_first;
@@ -213,7 +213,7 @@ struct unit_append {
 
 /* The segment to which this node appends, and the puts that wait for it (see logstore_put.c). */
 struct open_segment {
-    struct stored_unit *unit; /* NULL if no segment is open */
+    struct stored_log_file *unit; /* NULL if no segment is open */
     clk_ns since;
     bool is_ending; /* true if the segment accepts no more writes */
     uint64_t done;  /* end offset of the last put that has completed */
@@ -224,7 +224,7 @@ struct open_segment {
     struct list queued;
     struct list written;
     struct list synced; /* puts that are synced locally and wait for the follower */
-    struct unit_append append;
+    struct log_file_append append;
     struct iovec iov[LOGSTORE_WRITE_PUTS];
 };
 
@@ -292,7 +292,7 @@ struct logstore {
      * that change */
     clk_ns handed_at;
 
-    struct stored_unit **units; /* sorted by key */
+    struct stored_log_file **units; /* sorted by key */
     size_t unit_count;
     size_t unit_cap;
     /* true if peers have reported more of this node's units than the table can hold */
@@ -311,7 +311,7 @@ struct logstore {
     clk_ns next_error_log_at;
 
     struct list tasks;
-    struct unit_task task;
+    struct log_file_task task;
     /* The buffer into which UNIT_TASK_SEAL reads a segment. The worker thread owns it during a
      * task. */
     struct buf seal_memory;
@@ -348,32 +348,33 @@ struct unit_copy logstore_read_copy(struct reader *from);
 /* ---- logstore_units.c ------------------------------------------------------------------------ */
 /* Returns the index of the first unit whose key is greater than or equal to `key`. */
 size_t units_lower_bound(const struct logstore *store, struct segment_placement_key key);
-struct stored_unit *units_find(const struct logstore *store, struct segment_placement_key key);
+struct stored_log_file *units_find(const struct logstore *store, struct segment_placement_key key);
 /* Returns the unit with this key, creating it if it does not exist. */
-struct stored_unit *units_get_or_create(struct logstore *store, struct segment_placement_key key);
+struct stored_log_file *units_get_or_create(struct logstore *store,
+                                            struct segment_placement_key key);
 void units_free(struct logstore *store);
-bool unit_is_busy(const struct stored_unit *unit);
-struct unit_file_info unit_get_file_info(const struct stored_unit *unit);
+bool unit_is_busy(const struct stored_log_file *unit);
+struct unit_file_info unit_get_file_info(const struct stored_log_file *unit);
 /* Records a change of the unit's local file: updates the store's totals and, where needed, notifies
  * the peers and queues the unit for evaluation. */
-void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
+void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
                         struct unit_file_info info);
-void unit_set_draft_size(struct logstore *store, struct stored_unit *unit, uint64_t bytes);
-void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node_id node,
-                     struct unit_copy copy);
+void unit_set_draft_size(struct logstore *store, struct stored_log_file *unit, uint64_t bytes);
+void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
+                             raft_node_id node, struct unit_copy copy);
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
-void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit);
+void unit_suspect_corruption(struct logstore *store, struct stored_log_file *unit);
 /* Deletes the unit for lack of disk space, and raises the floor so that it is not sent back. */
-void unit_evict(struct logstore *store, struct stored_unit *unit);
+void unit_evict(struct logstore *store, struct stored_log_file *unit);
 /* Releases a unit that is no longer written to, because the open segment was closed or an incoming
  * transfer has ended. */
-void unit_end_writing(struct logstore *store, struct stored_unit *unit);
-void unit_queue_evaluation(struct logstore *store, struct stored_unit *unit);
+void unit_end_writing(struct logstore *store, struct stored_log_file *unit);
+void unit_queue_evaluation(struct logstore *store, struct stored_log_file *unit);
 void units_reevaluate_all(struct logstore *store);
 /* Raises the floor (the unit number up to which this node has no disk space) as if a unit with this
  * number and size had been evicted. */
-void units_raise_floor(struct logstore *store, uint64_t number, uint64_t bytes);
+void units_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes);
 /* Returns ERR_OK if the store may write now, ERR_FULL if disk space is expected to be freed soon,
  * or else the error that prevents writing. */
 enum err units_check_writable(const struct logstore *store);
@@ -391,25 +392,26 @@ ERR_CHECKED enum err files_load(struct logstore *store, struct err_note *note);
 void files_run_task(struct job *job);
 
 /* ---- logstore_tasks.c ------------------------------------------------------------------------ */
-void unit_queue_task(struct logstore *store, struct stored_unit *unit, enum unit_task_kind kind);
+void unit_queue_task(struct logstore *store, struct stored_log_file *unit,
+                     enum log_file_task_kind kind);
 void unit_tasks_start_next(struct logstore *store);
 
 /* ---- logstore_purge.c ------------------------------------------------------------------------ */
 /* Returns whether the unit may have deleted lines that it has not been checked for. */
-bool unit_awaits_purge(const struct logstore *store, const struct stored_unit *unit);
+bool unit_awaits_purge(const struct logstore *store, const struct stored_log_file *unit);
 /* Queues UNIT_TASK_PURGE for the next part that needs it, if any. */
 void purge_next_part(struct logstore *store);
 void purge_record_failure(struct logstore *store);
 
 /* ---- logstore_evict.c ------------------------------------------------------------------------ */
 /* Updates the accounts of the senders. Call it before the unit's file info becomes `info`. */
-void eviction_track_unit(struct logstore *store, struct stored_unit *unit,
+void eviction_track_unit(struct logstore *store, struct stored_log_file *unit,
                          struct unit_file_info info);
 /* Takes the next step towards keeping the files within the disk limit. */
 void eviction_process(struct logstore *store);
 /* Fill in the input of a UNIT_TASK_EVICT, and apply the result of that or a UNIT_TASK_MEASURE. */
-void eviction_prepare_task(struct logstore *store, struct unit_task *task);
-void eviction_finish_task(struct logstore *store, struct unit_task *task);
+void eviction_prepare_task(struct logstore *store, struct log_file_task *task);
+void eviction_finish_task(struct logstore *store, struct log_file_task *task);
 void eviction_free(struct logstore *store);
 
 /* ---- logstore_senders.c ---------------------------------------------------------------------- */
@@ -419,20 +421,20 @@ struct logstore_eviction *evictions_find(struct logstore_evictions *list, uint32
 /* Reads the stored list of evictions. A missing or corrupt file yields an empty list. */
 void evictions_load(struct disk *disk, struct logstore_evictions *ret_list);
 /* Sets `task->shares` from the task's part. Returns the errors of part_scan. */
-ERR_CHECKED enum err senders_measure(struct unit_task *task, struct disk_file *part);
+ERR_CHECKED enum err senders_measure(struct log_file_task *task, struct disk_file *part);
 /* Adds the senders to be evicted to `task->evictions`, and stores that list. If the part has other
  * senders, writes their lines to a draft, `task->file`. Returns the errors of part_purge. */
-ERR_CHECKED enum err senders_evict(struct unit_task *task, struct disk_file *part);
+ERR_CHECKED enum err senders_evict(struct log_file_task *task, struct disk_file *part);
 
 /* ---- logstore_put.c -------------------------------------------------------------------------- */
-void append_init(struct unit_append *append, struct logstore *store);
+void append_init(struct log_file_append *append, struct logstore *store);
 /* Adds a record's size and time range to the totals of the next write. */
-void append_add(struct unit_append *append, size_t bytes, int64_t oldest, int64_t newest);
-void append_start(struct unit_append *append, struct stored_unit *unit, struct iovec *iov,
+void append_add(struct log_file_append *append, size_t bytes, int64_t oldest, int64_t newest);
+void append_start(struct log_file_append *append, struct stored_log_file *unit, struct iovec *iov,
                   int count);
 /* Processes a completed write: extends the unit on success, or puts the store into the failed
  * state. Resets `append` for the next write. */
-enum err append_finish(struct unit_append *append, struct stored_unit *unit);
+enum err append_finish(struct log_file_append *append, struct stored_log_file *unit);
 void puts_init(struct logstore *store);
 void puts_process(struct logstore *store);
 raft_node_id open_segment_follower(const struct logstore *store);
@@ -459,7 +461,7 @@ void inventory_send_pending(struct logstore *store);
 /* ---- logstore_send.c ------------------------------------------------------------------------- */
 void outgoing_transfers_init(struct logstore *store);
 bool outgoing_transfer_is_free(const struct outgoing_transfer *transfer);
-void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_unit *unit,
+void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_log_file *unit,
                              raft_node_id to);
 void outgoing_transfer_end(struct outgoing_transfer *transfer);
 void outgoing_transfers_on_ack(struct logstore *store, raft_node_id node, struct reader *from);

@@ -36,7 +36,7 @@ clk_ms logstore_purged_until(const struct logstore *store)
     return store->purging.done_until;
 }
 
-bool unit_awaits_purge(const struct logstore *store, const struct stored_unit *unit)
+bool unit_awaits_purge(const struct logstore *store, const struct stored_log_file *unit)
 {
     return unit->placement.local.is_present && unit->purged != store->purging.generation &&
            deletion_list_overlaps(buf_bytes(&store->purging.list), unit->oldest,
@@ -56,7 +56,7 @@ void purge_next_part(struct logstore *store)
         return;
     }
     for (size_t at = units_lower_bound(store, purging->cursor); at < store->unit_count; at++) {
-        struct stored_unit *unit = store->units[at];
+        struct stored_log_file *unit = store->units[at];
         if (segment_placement_key_cmp(unit->placement.key, purging->cursor) == 0) {
             continue;
         }

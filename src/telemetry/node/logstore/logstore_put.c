@@ -24,7 +24,7 @@ enum {
 
 static void on_append_done(struct disk_op *op, enum err err, size_t bytes)
 {
-    struct unit_append *append = CONTAINER_OF(op, struct unit_append, op);
+    struct log_file_append *append = CONTAINER_OF(op, struct log_file_append, op);
     (void)bytes;
     if (err == ERR_OK && append->is_first && op->kind != DISK_SYNC_DIR) {
         op->kind = DISK_SYNC_DIR;
@@ -36,19 +36,19 @@ static void on_append_done(struct disk_op *op, enum err err, size_t bytes)
     logstore_wake(append->store);
 }
 
-void append_init(struct unit_append *append, struct logstore *store)
+void append_init(struct log_file_append *append, struct logstore *store)
 {
-    *append = (struct unit_append){.store = store, .oldest = INT64_MAX};
+    *append = (struct log_file_append){.store = store, .oldest = INT64_MAX};
 }
 
-void append_add(struct unit_append *append, size_t bytes, int64_t oldest, int64_t newest)
+void append_add(struct log_file_append *append, size_t bytes, int64_t oldest, int64_t newest)
 {
     append->bytes += bytes;
     append->oldest = oldest < append->oldest ? oldest : append->oldest;
     append->newest = newest > append->newest ? newest : append->newest;
 }
 
-void append_start(struct unit_append *append, struct stored_unit *unit, struct iovec *iov,
+void append_start(struct log_file_append *append, struct stored_log_file *unit, struct iovec *iov,
                   int count)
 {
     struct logstore *store = append->store;
@@ -71,7 +71,7 @@ void append_start(struct unit_append *append, struct stored_unit *unit, struct i
     disk_start(store->disk, &append->op);
 }
 
-enum err append_finish(struct unit_append *append, struct stored_unit *unit)
+enum err append_finish(struct log_file_append *append, struct stored_log_file *unit)
 {
     struct logstore *store = append->store;
     struct unit_file_info info = unit_get_file_info(unit);
@@ -172,7 +172,7 @@ static void begin_own_segment(struct logstore *store)
 static void write_queued_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    struct unit_append *append = &open->append;
+    struct log_file_append *append = &open->append;
     const uint64_t offset = open->unit->placement.local.covers;
     int count = 0;
     do {

@@ -31,7 +31,7 @@ struct incoming_transfer {
     struct unit_copy offered;
     uint64_t size; /* total size in bytes, if the offered file is a part */
     enum incoming_transfer_state state;
-    struct stored_unit *unit; /* NULL until the transfer has opened the unit's file */
+    struct stored_log_file *unit; /* NULL until the transfer has opened the unit's file */
     enum transfer_status status;
     bool owes_ack;
     clk_ns progress_at;
@@ -41,7 +41,7 @@ struct incoming_transfer {
     struct buf pending;
     struct buf written;
     struct iovec iov;
-    struct unit_append append;
+    struct log_file_append append;
 };
 
 static void end_transfer(struct incoming_transfer *transfer, enum transfer_status status)
@@ -100,9 +100,9 @@ void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, stru
     buf_init(&transfer->written, INCOMING_BYTES_MAX);
     append_init(&transfer->append, store);
     list_push_back(&store->incoming, &transfer->link);
-    struct stored_unit *unit = units_get_or_create(store, offer.key);
+    struct stored_log_file *unit = units_get_or_create(store, offer.key);
     unit->offers++;
-    unit_set_holder(store, unit, node, offer.offered);
+    unit_set_remote_replica(store, unit, node, offer.offered);
 }
 
 void incoming_transfers_on_piece(struct logstore *store, raft_node_id node, struct reader *from)
@@ -158,7 +158,8 @@ bool incoming_transfers_reject_segments(struct logstore *store)
     return has_any;
 }
 
-static void send_transfer_ack(struct incoming_transfer *transfer, const struct stored_unit *unit)
+static void send_transfer_ack(struct incoming_transfer *transfer,
+                              const struct stored_log_file *unit)
 {
     struct writer to = logstore_begin_message(transfer->store, LOGSTORE_ACK);
     write_u64(&to, transfer->stream);
@@ -181,7 +182,7 @@ static bool transfer_may_write(struct incoming_transfer *transfer)
     return writable == ERR_OK;
 }
 
-static void open_transfer_file(struct incoming_transfer *transfer, struct stored_unit *unit)
+static void open_transfer_file(struct incoming_transfer *transfer, struct stored_log_file *unit)
 {
     struct logstore *store = transfer->store;
     const bool is_part = transfer->offered.is_sealed;
@@ -205,7 +206,7 @@ static void open_transfer_file(struct incoming_transfer *transfer, struct stored
     transfer->owes_ack = true;
 }
 
-static void accept_or_reject_offer(struct incoming_transfer *transfer, struct stored_unit *unit)
+static void accept_or_reject_offer(struct incoming_transfer *transfer, struct stored_log_file *unit)
 {
     struct logstore *store = transfer->store;
     const struct unit_copy local_copy = unit->placement.local;
@@ -218,7 +219,7 @@ static void accept_or_reject_offer(struct incoming_transfer *transfer, struct st
         return;
     }
     if (transfer->size > store->limit / 2) {
-        units_raise_floor(store, transfer->key.number, transfer->size);
+        units_raise_eviction_floor(store, transfer->key.number, transfer->size);
     }
     if (!segment_placement_is_wanted(&store->view.self, transfer->key, transfer->offered)) {
         end_transfer(transfer, TRANSFER_REJECTED);
@@ -234,7 +235,7 @@ static void accept_or_reject_offer(struct incoming_transfer *transfer, struct st
  * corrupt. */
 static bool collect_complete_records(struct incoming_transfer *transfer)
 {
-    struct unit_append *append = &transfer->append;
+    struct log_file_append *append = &transfer->append;
     while (append->bytes < LOGSTORE_WRITE_BYTES) {
         struct segment_record record;
         enum err err =
@@ -249,7 +250,7 @@ static bool collect_complete_records(struct incoming_transfer *transfer)
 
 static void write_received_data(struct incoming_transfer *transfer)
 {
-    struct unit_append *append = &transfer->append;
+    struct log_file_append *append = &transfer->append;
     if (transfer->offered.is_sealed) {
         append->bytes = transfer->pending.len;
     } else if (!collect_complete_records(transfer)) {
@@ -296,7 +297,7 @@ static void continue_receiving(struct incoming_transfer *transfer)
 /* ---- advancing the transfers ----------------------------------------------------------------- */
 
 static bool transfer_is_abandoned(const struct incoming_transfer *transfer,
-                                  const struct stored_unit *unit)
+                                  const struct stored_log_file *unit)
 {
     const struct logstore *store = transfer->store;
     if (transfer->state == INCOMING_RECEIVING && !transfer->offered.is_sealed) {
@@ -306,7 +307,8 @@ static bool transfer_is_abandoned(const struct incoming_transfer *transfer,
     return store->now >= transfer->progress_at + 2 * LOGSTORE_TIMEOUT;
 }
 
-static void advance_incoming_transfer(struct incoming_transfer *transfer, struct stored_unit *unit)
+static void advance_incoming_transfer(struct incoming_transfer *transfer,
+                                      struct stored_log_file *unit)
 {
     if (transfer->append.has_ended) {
         transfer->owes_ack = transfer->owes_ack || transfer->state == INCOMING_RECEIVING;
@@ -330,7 +332,7 @@ static void advance_incoming_transfer(struct incoming_transfer *transfer, struct
 void incoming_transfers_process(struct logstore *store)
 {
     LIST_FOREACH_ENTRY_SAFE (struct incoming_transfer, transfer, &store->incoming, link) {
-        struct stored_unit *unit = units_find(store, transfer->key);
+        struct stored_log_file *unit = units_find(store, transfer->key);
         const struct logstore_peer *peer = logstore_find_peer(store, transfer->from);
         const bool is_gone = store->is_stopping || peer == NULL || !peer->is_reachable;
         if (is_gone || transfer_is_abandoned(transfer, unit)) {

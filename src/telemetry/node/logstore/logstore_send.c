@@ -25,7 +25,7 @@ bool outgoing_transfer_is_free(const struct outgoing_transfer *transfer)
 
 void outgoing_transfer_end(struct outgoing_transfer *transfer)
 {
-    struct stored_unit *unit =
+    struct stored_log_file *unit =
         transfer->to != 0 ? units_find(transfer->store, transfer->key) : NULL;
     if (unit != NULL) {
         unit_queue_evaluation(transfer->store, unit);
@@ -49,7 +49,7 @@ void outgoing_transfer_end(struct outgoing_transfer *transfer)
  * resent immediately, in an endless loop. */
 static void fail_transfer(struct outgoing_transfer *transfer, bool suspects_file)
 {
-    struct stored_unit *unit = units_find(transfer->store, transfer->key);
+    struct stored_log_file *unit = units_find(transfer->store, transfer->key);
     if (unit != NULL && suspects_file &&
         unit->placement.local.is_sealed == transfer->copy.is_sealed) {
         unit_suspect_corruption(transfer->store, unit);
@@ -61,7 +61,7 @@ static void fail_transfer(struct outgoing_transfer *transfer, bool suspects_file
     logstore_wake(transfer->store);
 }
 
-void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_unit *unit,
+void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_log_file *unit,
                              raft_node_id to)
 {
     struct logstore *store = transfer->store;
@@ -121,7 +121,7 @@ static void read_next_piece(struct outgoing_transfer *transfer)
     disk_start(store->disk, &transfer->op);
 }
 
-static void offer_file(struct outgoing_transfer *transfer, const struct stored_unit *unit)
+static void offer_file(struct outgoing_transfer *transfer, const struct stored_log_file *unit)
 {
     struct writer to = logstore_begin_message(transfer->store, LOGSTORE_OFFER);
     write_u64(&to, transfer->stream);
@@ -135,7 +135,7 @@ static void offer_file(struct outgoing_transfer *transfer, const struct stored_u
 static void advance_outgoing_transfer(struct outgoing_transfer *transfer)
 {
     struct logstore *store = transfer->store;
-    const struct stored_unit *unit = units_find(store, transfer->key);
+    const struct stored_log_file *unit = units_find(store, transfer->key);
     const struct logstore_peer *peer = logstore_find_peer(store, transfer->to);
     if (store->is_stopping || !peer->is_reachable || unit == NULL ||
         !copy_includes(unit->placement.local, transfer->copy) ||
@@ -164,7 +164,7 @@ static void advance_outgoing_transfer(struct outgoing_transfer *transfer)
     }
 }
 
-static bool is_being_sent(const struct logstore *store, const struct stored_unit *unit)
+static bool is_being_sent(const struct logstore *store, const struct stored_log_file *unit)
 {
     for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
         const struct outgoing_transfer *transfer = &store->outgoing[i];
@@ -180,8 +180,8 @@ static void send_next_part(struct logstore *store, struct outgoing_transfer *tra
 {
     while (outgoing_transfer_is_free(transfer) && !list_empty(&store->to_send) &&
            !store->is_stopping) {
-        struct stored_unit *unit =
-            CONTAINER_OF(list_pop_front(&store->to_send), struct stored_unit, link);
+        struct stored_log_file *unit =
+            CONTAINER_OF(list_pop_front(&store->to_send), struct stored_log_file, link);
         struct segment_placement_step step = segment_placement_plan(&store->view, &unit->placement);
         if (step.action == SEGMENT_PLACEMENT_SEND && !unit_is_busy(unit) &&
             !is_being_sent(store, unit)) {
@@ -206,9 +206,9 @@ static void apply_transfer_ack(struct outgoing_transfer *transfer, uint8_t statu
                                struct unit_copy peer_copy)
 {
     struct logstore *store = transfer->store;
-    struct stored_unit *unit = units_find(store, transfer->key);
+    struct stored_log_file *unit = units_find(store, transfer->key);
     if (unit != NULL) {
-        unit_set_holder(store, unit, transfer->to, peer_copy);
+        unit_set_remote_replica(store, unit, transfer->to, peer_copy);
         unit->placement.is_fresh = unit->placement.is_fresh && !peer_copy.is_sealed;
     }
     if (status == TRANSFER_DONE) {

@@ -36,7 +36,8 @@ struct sender_share *sender_shares_find(struct sender_shares shares, uint32_t id
     return at < shares.count && shares.list[at].id == id ? &shares.list[at] : NULL;
 }
 
-static enum err scan_part(struct unit_task *task, struct disk_file *part, struct part_scan *scan)
+static enum err scan_part(struct log_file_task *task, struct disk_file *part,
+                          struct part_scan *scan)
 {
     const struct part_file file = {.file = part, .is_sealed = true};
     struct part_reader *reader = part_reader_new();
@@ -87,7 +88,7 @@ static enum err weigh_metadata(struct part_scan *scan, const struct part_line *l
     return ERR_OK;
 }
 
-enum err senders_measure(struct unit_task *task, struct disk_file *part)
+enum err senders_measure(struct log_file_task *task, struct disk_file *part)
 {
     struct measurement self = {.scan = {.stream = weigh_stream}};
     self.shares.list = mem_alloc_array(SHARES_MAX + 1, sizeof(*self.shares.list));
@@ -183,7 +184,7 @@ static void save_evictions(struct disk *disk, const struct logstore_evictions *l
 struct trimming {
     struct part_scan scan;
     struct part_stream_choice choice;
-    struct unit_task *task;
+    struct log_file_task *task;
     bool has_others; /* the part has a stream that stays */
 };
 
@@ -210,7 +211,7 @@ static bool record_evicted_stream(struct part_scan *scan, const struct part_stre
     return false;
 }
 
-enum err senders_evict(struct unit_task *task, struct disk_file *part)
+enum err senders_evict(struct log_file_task *task, struct disk_file *part)
 {
     struct trimming self = {
         .scan = {.stream = record_evicted_stream}, .choice = {keeps_stream}, .task = task};

@@ -7,7 +7,8 @@
 /* how long the memory for sealing is kept for the next segment */
 #define SEAL_MEMORY_KEPT CLK_S(3)
 
-void unit_queue_task(struct logstore *store, struct stored_unit *unit, enum unit_task_kind kind)
+void unit_queue_task(struct logstore *store, struct stored_log_file *unit,
+                     enum log_file_task_kind kind)
 {
     CHECK(unit->task == UNIT_TASK_NONE);
     unit->task = kind;
@@ -16,8 +17,8 @@ void unit_queue_task(struct logstore *store, struct stored_unit *unit, enum unit
     logstore_wake(store);
 }
 
-static void apply_task_result(struct logstore *store, const struct unit_task *task,
-                              struct stored_unit *unit)
+static void apply_task_result(struct logstore *store, const struct log_file_task *task,
+                              struct stored_log_file *unit)
 {
     if (task->kind == UNIT_TASK_REMOVE) {
         store->leaving -= unit->bytes;
@@ -38,8 +39,8 @@ static void apply_task_result(struct logstore *store, const struct unit_task *ta
 
 /* Applies the result of UNIT_TASK_PURGE. A renamed file has replaced the part even if the task then
  * failed. */
-static void apply_purge_result(struct logstore *store, const struct unit_task *task,
-                               struct stored_unit *unit)
+static void apply_purge_result(struct logstore *store, const struct log_file_task *task,
+                               struct stored_log_file *unit)
 {
     if (task->is_renamed) {
         unit_set_file_info(store, unit, task->info);
@@ -56,8 +57,8 @@ static void apply_purge_result(struct logstore *store, const struct unit_task *t
     unit_queue_evaluation(store, unit);
 }
 
-static void handle_task_failure(struct logstore *store, const struct unit_task *task,
-                                struct stored_unit *unit)
+static void handle_task_failure(struct logstore *store, const struct log_file_task *task,
+                                struct stored_log_file *unit)
 {
     struct unit_file_info info = unit_get_file_info(unit);
     const bool was_damaged = info.copy.is_damaged;
@@ -97,9 +98,9 @@ static void handle_task_failure(struct logstore *store, const struct unit_task *
 
 static void on_task_done(struct job *job)
 {
-    struct unit_task *task = CONTAINER_OF(job, struct unit_task, job);
+    struct log_file_task *task = CONTAINER_OF(job, struct log_file_task, job);
     struct logstore *store = task->store;
-    struct stored_unit *unit = task->unit;
+    struct stored_log_file *unit = task->unit;
     if (unit == NULL && task->err == ERR_OK) {
         store->disk = task->disk;
     } else if (unit == NULL) {
@@ -124,18 +125,18 @@ static void on_task_done(struct job *job)
     logstore_wake(store);
 }
 
-static void start_task(struct logstore *store, struct stored_unit *unit)
+static void start_task(struct logstore *store, struct stored_log_file *unit)
 {
-    struct unit_task *task = &store->task;
+    struct log_file_task *task = &store->task;
     buf_done(&task->deletions);
     mem_free(task->shares.list);
     mem_free(task->evictions);
-    *task =
-        (struct unit_task){.job = {.work = files_run_task, .done = on_task_done, .rank = JOB_SEAL},
-                           .store = store,
-                           .kind = unit != NULL ? unit->task : UNIT_TASK_CREATE_DIR,
-                           .unit = unit,
-                           .disk = store->disk};
+    *task = (struct log_file_task){
+        .job = {.work = files_run_task, .done = on_task_done, .rank = JOB_SEAL},
+        .store = store,
+        .kind = unit != NULL ? unit->task : UNIT_TASK_CREATE_DIR,
+        .unit = unit,
+        .disk = store->disk};
     if (unit != NULL) {
         task->key = unit->placement.key;
         task->info = unit_get_file_info(unit);
@@ -162,7 +163,7 @@ static void start_task(struct logstore *store, struct stored_unit *unit)
 static void scrub_next_part(struct logstore *store)
 {
     for (size_t at = units_lower_bound(store, store->scrubbed); at < store->unit_count; at++) {
-        struct stored_unit *unit = store->units[at];
+        struct stored_log_file *unit = store->units[at];
         if (unit->placement.local.is_sealed && !unit_is_busy(unit) &&
             segment_placement_key_cmp(unit->placement.key, store->scrubbed) > 0) {
             store->scrubbed = unit->placement.key;
@@ -196,6 +197,6 @@ void unit_tasks_start_next(struct logstore *store)
     if (store->wants_disk) {
         start_task(store, NULL);
     } else if (!list_empty(&store->tasks)) {
-        start_task(store, CONTAINER_OF(store->tasks.next, struct stored_unit, link));
+        start_task(store, CONTAINER_OF(store->tasks.next, struct stored_log_file, link));
     }
 }

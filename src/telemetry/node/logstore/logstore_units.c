@@ -26,7 +26,7 @@ size_t units_lower_bound(const struct logstore *store, struct segment_placement_
     return low;
 }
 
-struct stored_unit *units_find(const struct logstore *store, struct segment_placement_key key)
+struct stored_log_file *units_find(const struct logstore *store, struct segment_placement_key key)
 {
     size_t at = units_lower_bound(store, key);
     bool is_it = at < store->unit_count &&
@@ -34,26 +34,27 @@ struct stored_unit *units_find(const struct logstore *store, struct segment_plac
     return is_it ? store->units[at] : NULL;
 }
 
-struct stored_unit *units_get_or_create(struct logstore *store, struct segment_placement_key key)
+struct stored_log_file *units_get_or_create(struct logstore *store,
+                                            struct segment_placement_key key)
 {
-    struct stored_unit *unit = units_find(store, key);
+    struct stored_log_file *unit = units_find(store, key);
     if (unit != NULL) {
         return unit;
     }
     if (store->unit_count == store->unit_cap) {
         store->unit_cap = store->unit_cap * 2 + 16;
-        store->units = mem_resize(store->units, store->unit_cap * sizeof(struct stored_unit *));
+        store->units = mem_resize(store->units, store->unit_cap * sizeof(struct stored_log_file *));
     }
     size_t at = units_lower_bound(store, key);
     memmove(store->units + at + 1, store->units + at,
-            (store->unit_count++ - at) * sizeof(struct stored_unit *));
+            (store->unit_count++ - at) * sizeof(struct stored_log_file *));
     unit = store->units[at] = mem_alloc(sizeof(*unit));
     unit->placement.key = key;
     list_push_back(&store->to_evaluate, &unit->link);
     return unit;
 }
 
-static void free_unit(struct stored_unit *unit)
+static void free_unit(struct stored_log_file *unit)
 {
     disk_close(unit->file);
     mem_free(unit->placement.holders);
@@ -61,11 +62,11 @@ static void free_unit(struct stored_unit *unit)
     mem_free(unit);
 }
 
-static void forget_unit(struct logstore *store, struct stored_unit *unit)
+static void forget_unit(struct logstore *store, struct stored_log_file *unit)
 {
     size_t at = units_lower_bound(store, unit->placement.key);
     memmove(store->units + at, store->units + at + 1,
-            (--store->unit_count - at) * sizeof(struct stored_unit *));
+            (--store->unit_count - at) * sizeof(struct stored_log_file *));
     free_unit(unit);
 }
 
@@ -79,12 +80,12 @@ void units_free(struct logstore *store)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-bool unit_is_busy(const struct stored_unit *unit)
+bool unit_is_busy(const struct stored_log_file *unit)
 {
     return unit->is_streamed || unit->task != UNIT_TASK_NONE;
 }
 
-struct unit_file_info unit_get_file_info(const struct stored_unit *unit)
+struct unit_file_info unit_get_file_info(const struct stored_log_file *unit)
 {
     return (struct unit_file_info){unit->placement.local, unit->oldest, unit->bytes};
 }
@@ -95,14 +96,14 @@ static bool is_in_same_state(struct unit_copy a, struct unit_copy b)
            a.is_damaged == b.is_damaged;
 }
 
-static bool waits_for_seal(const struct logstore *store, const struct stored_unit *unit)
+static bool waits_for_seal(const struct logstore *store, const struct stored_log_file *unit)
 {
     const struct unit_copy local_copy = unit->placement.local;
     return unit->placement.key.origin == store->cfg.storage_id && local_copy.is_present &&
            !local_copy.is_sealed && !local_copy.is_damaged;
 }
 
-void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
+void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
                         struct unit_file_info info)
 {
     const struct unit_copy was = unit->placement.local;
@@ -128,14 +129,14 @@ void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
     }
 }
 
-void unit_set_draft_size(struct logstore *store, struct stored_unit *unit, uint64_t bytes)
+void unit_set_draft_size(struct logstore *store, struct stored_log_file *unit, uint64_t bytes)
 {
     store->used = store->used - unit->draft_bytes + bytes;
     unit->draft_bytes = bytes;
 }
 
-void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node_id node,
-                     struct unit_copy copy)
+void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
+                             raft_node_id node, struct unit_copy copy)
 {
     struct segment_placement_unit *placement = &unit->placement;
     const struct unit_copy was = segment_placement_copy_on(placement, node);
@@ -158,7 +159,7 @@ void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node
     unit_queue_evaluation(store, unit);
 }
 
-void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit)
+void unit_suspect_corruption(struct logstore *store, struct stored_log_file *unit)
 {
     struct unit_file_info info = unit_get_file_info(unit);
     if (!info.copy.is_present || info.copy.is_damaged) {
@@ -173,14 +174,14 @@ void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit)
     }
 }
 
-static void remove_unit(struct logstore *store, struct stored_unit *unit)
+static void remove_unit(struct logstore *store, struct stored_log_file *unit)
 {
     unit_set_file_info(store, unit, (struct unit_file_info){.bytes = unit->bytes});
     store->leaving += unit->bytes;
     unit_queue_task(store, unit, UNIT_TASK_REMOVE);
 }
 
-void unit_end_writing(struct logstore *store, struct stored_unit *unit)
+void unit_end_writing(struct logstore *store, struct stored_log_file *unit)
 {
     struct unit_file_info info = unit_get_file_info(unit);
     unit->is_streamed = false;
@@ -203,7 +204,7 @@ void unit_end_writing(struct logstore *store, struct stored_unit *unit)
 
 /* ---- disk space ------------------------------------------------------------------------------ */
 
-void units_raise_floor(struct logstore *store, uint64_t number, uint64_t bytes)
+void units_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes)
 {
     struct segment_placement_node *self = &store->view.self;
     if (self->floor == 0) {
@@ -215,9 +216,9 @@ void units_raise_floor(struct logstore *store, uint64_t number, uint64_t bytes)
     store->largest_evicted = bytes > store->largest_evicted ? bytes : store->largest_evicted;
 }
 
-void unit_evict(struct logstore *store, struct stored_unit *unit)
+void unit_evict(struct logstore *store, struct stored_log_file *unit)
 {
-    units_raise_floor(store, unit->placement.key.number, unit->bytes);
+    units_raise_eviction_floor(store, unit->placement.key.number, unit->bytes);
     store->counts.evictions++;
     remove_unit(store, unit);
 }
@@ -247,7 +248,7 @@ enum err units_check_writable(const struct logstore *store)
 
 /* ---- evaluating units ------------------------------------------------------------------------ */
 
-void unit_queue_evaluation(struct logstore *store, struct stored_unit *unit)
+void unit_queue_evaluation(struct logstore *store, struct stored_log_file *unit)
 {
     /* Otherwise the unit is queued when its background job ends. */
     if (unit->task == UNIT_TASK_NONE) {
@@ -262,7 +263,7 @@ void units_reevaluate_all(struct logstore *store)
     }
 }
 
-static void apply_placement_plan(struct logstore *store, struct stored_unit *unit)
+static void apply_placement_plan(struct logstore *store, struct stored_log_file *unit)
 {
     if (unit_is_busy(unit)) {
         return;
@@ -297,6 +298,6 @@ void units_evict_and_evaluate(struct logstore *store)
     reset_floor_if_spacious(store);
     for (int i = 0; i < EVALUATIONS_PER_STEP && !list_empty(&store->to_evaluate); i++) {
         apply_placement_plan(
-            store, CONTAINER_OF(list_pop_front(&store->to_evaluate), struct stored_unit, link));
+            store, CONTAINER_OF(list_pop_front(&store->to_evaluate), struct stored_log_file, link));
     }
 }
