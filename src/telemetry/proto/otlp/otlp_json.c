@@ -196,7 +196,7 @@ static bool key_matches_field(struct bytes key, const char *name)
     return *name == '\0';
 }
 
-static bool translate_id(struct writer *out, enum otlp_tag tag, struct bytes hex)
+static bool translate_id(struct writer *out, enum otlp_protobuf_tag tag, struct bytes hex)
 {
     write_varint(out, tag);
     write_varint(out, hex.len / 2);

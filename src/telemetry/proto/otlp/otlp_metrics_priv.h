@@ -4,7 +4,7 @@
 
 #include "otlp/otlp_priv.h"
 
-enum otlp_metric_tag {
+enum otlp_metric_protobuf_tag {
     OTLP_METRIC_NAME = PROTOBUF_BYTES(1),
     OTLP_METRIC_UNIT = PROTOBUF_BYTES(3),
     OTLP_METRIC_GAUGE = PROTOBUF_BYTES(5),

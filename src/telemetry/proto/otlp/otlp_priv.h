@@ -7,7 +7,7 @@
 #include "protobuf/protobuf.h"
 #include "json/json_out.h"
 
-enum otlp_tag {
+enum otlp_protobuf_tag {
     OTLP_REQUEST_RESOURCES = PROTOBUF_BYTES(1),
     /* These tags serve two messages with the same layout: ResourceLogs (a resource and its
      * ScopeLogs) and ScopeLogs (a scope and its records). The other signals have that layout
@@ -84,7 +84,7 @@ struct otlp_decode_state {
 bool otlp_next_field(struct otlp_decode_state *state, struct reader *message,
                      struct protobuf_field *ret_field);
 struct bytes otlp_find_bytes(struct otlp_decode_state *state, struct bytes message,
-                             enum otlp_tag tag);
+                             enum otlp_protobuf_tag tag);
 /* Returns the field that is set in an AnyValue message. The tag is 0 if the value is empty. */
 struct protobuf_field otlp_read_any_value(struct otlp_decode_state *state, struct bytes any_value);
 /* Writes a value as JSON. Bytes become a base64 string. */

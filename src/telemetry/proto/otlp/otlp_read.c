@@ -109,7 +109,7 @@ static void push_attribute(struct otlp_logs_request *request, struct bytes prefi
  * attributes that the item pushed. A malformed item causes only its own records to be rejected; if
  * it has no readable record, it counts as one rejected record. */
 static void read_otlp_items(struct otlp_logs_request *request, struct bytes message,
-                            enum otlp_tag tag,
+                            enum otlp_protobuf_tag tag,
                             void (*read_item)(struct otlp_logs_request *request, struct bytes item))
 {
     const size_t count = request->count;

@@ -35,7 +35,7 @@ struct traces_request {
 
 /* Writes the member "attributes" with the fields of `message` that have this tag, if it has any. */
 static void write_attributes(struct otlp_decode_state *state, struct json_out *out,
-                             struct bytes message, enum otlp_tag tag)
+                             struct bytes message, enum otlp_protobuf_tag tag)
 {
     bool is_open = false;
     struct reader from = reader_of(message);
@@ -59,7 +59,7 @@ static void write_attributes(struct otlp_decode_state *state, struct json_out *o
 }
 
 static uint64_t find_number(struct otlp_decode_state *state, struct bytes message,
-                            enum otlp_tag tag)
+                            enum otlp_protobuf_tag tag)
 {
     struct protobuf_field field;
     state->is_malformed |= !protobuf_find_field(message, tag, &field);
@@ -88,7 +88,7 @@ static void write_link(struct otlp_decode_state *state, struct json_out *out, st
 
 /* Writes an array with an object for each event or link of a span. */
 static void write_span_list(struct otlp_decode_state *state, struct json_out *out,
-                            struct bytes span, enum otlp_tag tag)
+                            struct bytes span, enum otlp_protobuf_tag tag)
 {
     json_out_field_array(out, tag == OTLP_SPAN_EVENTS ? "events" : "links");
     struct reader from = reader_of(span);

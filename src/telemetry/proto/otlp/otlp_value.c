@@ -14,7 +14,7 @@ bool otlp_next_field(struct otlp_decode_state *state, struct reader *message,
 }
 
 struct bytes otlp_find_bytes(struct otlp_decode_state *state, struct bytes message,
-                             enum otlp_tag tag)
+                             enum otlp_protobuf_tag tag)
 {
     struct protobuf_field field;
     state->is_malformed |= !protobuf_find_field(message, tag, &field);
