@@ -9,7 +9,7 @@
 #include "bytes/word.h"
 
 struct part_block_writer {
-    struct part_output *output;
+    struct part_file_output *output;
     struct buf table;
     struct buf filters[PART_FILTERS]; /* one filter blob for each block of the section */
     /* The fields below describe the block being written. */
@@ -25,7 +25,7 @@ _Static_assert(PART_BLOCK_FULL_BYTES + BATCH_TEXT_MAX < PART_CHUNK_BYTES_MAX, "a
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct part_block_writer *part_blocks_new(struct part_output *output, uint64_t segment_bytes)
+struct part_block_writer *part_blocks_new(struct part_file_output *output, uint64_t segment_bytes)
 {
     struct part_block_writer *blocks = mem_alloc(sizeof(*blocks));
     blocks->output = output;

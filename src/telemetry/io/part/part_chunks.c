@@ -20,23 +20,24 @@ enum {
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-void part_output_init(struct part_output *output, struct disk_file *file, struct err_note *note)
+void part_output_init(struct part_file_output *output, struct disk_file *file,
+                      struct err_note *note)
 {
-    *output = (struct part_output){
+    *output = (struct part_file_output){
         .file = file, .note = note, .offset = PART_HEAD_BYTES, .zstd = ZSTD_createCCtx()};
     check_allocated(output->zstd != NULL);
     buf_init(&output->pending, WRITE_BYTES + ZSTD_compressBound(PART_CHUNK_BYTES_MAX));
     buf_init(&output->directory, PART_CHUNKS_MAX * ENTRY_BYTES);
 }
 
-void part_output_done(struct part_output *output)
+void part_output_done(struct part_file_output *output)
 {
     (void)ZSTD_freeCCtx(output->zstd);
     buf_done(&output->pending);
     buf_done(&output->directory);
 }
 
-static void output_write(struct part_output *output, struct bytes bytes)
+static void output_write(struct part_file_output *output, struct bytes bytes)
 {
     if (output->err == ERR_OK && bytes.len > 0) {
         output->err = disk_write(output->file, output->offset, bytes, output->note);
@@ -44,7 +45,7 @@ static void output_write(struct part_output *output, struct bytes bytes)
     output->offset += bytes.len;
 }
 
-static void output_flush(struct part_output *output)
+static void output_flush(struct part_file_output *output)
 {
     output_write(output, buf_bytes(&output->pending));
     buf_clear(&output->pending);
@@ -52,7 +53,8 @@ static void output_flush(struct part_output *output)
 
 /* Adds the directory entry for the chunk `stored`, which will be written right after the pending
  * bytes. */
-static void add_directory_entry(struct part_output *output, struct bytes stored, size_t raw_bytes)
+static void add_directory_entry(struct part_file_output *output, struct bytes stored,
+                                size_t raw_bytes)
 {
     struct writer to = writer_of(&output->directory);
     write_u32(&to, (uint32_t)(output->offset + output->pending.len + stored.len));
@@ -61,7 +63,7 @@ static void add_directory_entry(struct part_output *output, struct bytes stored,
     CHECK(to.err == ERR_OK);
 }
 
-void part_output_uncompressed(struct part_output *output, struct bytes chunk)
+void part_output_uncompressed(struct part_file_output *output, struct bytes chunk)
 {
     add_directory_entry(output, chunk, chunk.len);
     if (output->pending.len + chunk.len > WRITE_BYTES) {
@@ -72,7 +74,7 @@ void part_output_uncompressed(struct part_output *output, struct bytes chunk)
     }
 }
 
-void part_output_compressed(struct part_output *output, struct bytes chunk)
+void part_output_compressed(struct part_file_output *output, struct bytes chunk)
 {
     const size_t capacity = ZSTD_compressBound(chunk.len);
     CHECK(buf_reserve(&output->pending, capacity) == ERR_OK);
@@ -117,7 +119,7 @@ enum err part_summary_replace(struct disk_file *part, const struct part_summary 
     return disk_write(part, 0, buf_bytes(&head), note);
 }
 
-enum err part_output_finish(struct part_output *output, const struct part_summary *summary)
+enum err part_output_finish(struct part_file_output *output, const struct part_summary *summary)
 {
     const struct bytes directory = buf_bytes(&output->directory);
     output_flush(output);
@@ -138,26 +140,27 @@ enum err part_output_finish(struct part_output *output, const struct part_summar
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-void part_input_init(struct part_input *input)
+void part_input_init(struct part_file_input *input)
 {
-    *input = (struct part_input){0};
+    *input = (struct part_file_input){0};
     buf_init(&input->directory, PART_CHUNKS_MAX * ENTRY_BYTES);
     buf_init(&input->stored, PART_CHUNK_BYTES_MAX);
 }
 
-void part_input_done(struct part_input *input)
+void part_input_done(struct part_file_input *input)
 {
     (void)ZSTD_freeDCtx(input->zstd);
     buf_done(&input->directory);
     buf_done(&input->stored);
 }
 
-enum err part_input_corrupt_error(const struct part_input *input, const char *what)
+enum err part_input_corrupt_error(const struct part_file_input *input, const char *what)
 {
     return err_note_set(input->note, ERR_CORRUPT, "%s: %s is corrupt", input->file->name, what);
 }
 
-static enum err input_read_head(struct part_input *input, const uint8_t *head, uint64_t file_bytes)
+static enum err input_read_head(struct part_file_input *input, const uint8_t *head,
+                                uint64_t file_bytes)
 {
     struct reader from = reader_of(bytes_of(head, AT_HEAD_CRC));
     if (!bytes_eq(read_raw(&from, PART_MAGIC.len), PART_MAGIC) ||
@@ -191,7 +194,8 @@ static enum err input_read_head(struct part_input *input, const uint8_t *head, u
     return ERR_OK;
 }
 
-enum err part_input_open(struct part_input *input, struct disk_file *file, struct err_note *note)
+enum err part_input_open(struct part_file_input *input, struct disk_file *file,
+                         struct err_note *note)
 {
     input->file = file;
     input->note = note;
@@ -204,7 +208,7 @@ enum err part_input_open(struct part_input *input, struct disk_file *file, struc
 }
 
 /* Reads the file range [from, to) into `into`, and verifies it against the checksum `crc`. */
-static enum err read_verified_range(struct part_input *input, uint64_t from, uint64_t to,
+static enum err read_verified_range(struct part_file_input *input, uint64_t from, uint64_t to,
                                     uint32_t crc, struct buf *into)
 {
     buf_clear(into);
@@ -223,14 +227,14 @@ static enum err read_verified_range(struct part_input *input, uint64_t from, uin
     return ERR_OK;
 }
 
-enum err part_input_read_directory(struct part_input *input)
+enum err part_input_read_directory(struct part_file_input *input)
 {
     const uint64_t end = input->directory_at + (uint64_t)input->chunk_count * ENTRY_BYTES;
     return read_verified_range(input, input->directory_at, end, input->directory_crc,
                                &input->directory);
 }
 
-enum err part_input_read_chunk(struct part_input *input, uint32_t number, struct buf *to)
+enum err part_input_read_chunk(struct part_file_input *input, uint32_t number, struct buf *to)
 {
     CHECK(number < input->directory.len / ENTRY_BYTES);
     const uint8_t *entry = input->directory.data + (size_t)number * ENTRY_BYTES;
@@ -264,7 +268,7 @@ enum err part_input_read_chunk(struct part_input *input, uint32_t number, struct
 enum err part_summary_read(struct disk_file *part, struct part_summary *ret_summary,
                            struct err_note *note)
 {
-    struct part_input input = {0};
+    struct part_file_input input = {0};
     TRY(part_input_open(&input, part, note));
     *ret_summary = input.summary;
     return ERR_OK;

@@ -51,9 +51,9 @@ static bool may_be_in_field_name(struct bytes piece)
     return is_in_unsampled || contains_bytes(request_line_render(&entry, scratch), piece);
 }
 
-struct part_pack_hints part_pack_hints_of(const struct part_search_hints *hints)
+struct access_log_search_hints part_pack_hints_of(const struct part_search_hints *hints)
 {
-    struct part_pack_hints found = {.id = {NULL, 0}};
+    struct access_log_search_hints found = {.id = {NULL, 0}};
     for (size_t i = 0; i < hints->needle_count; i++) {
         struct bytes rest = hints->needles[i];
         size_t end = 0;
@@ -136,7 +136,7 @@ void part_pack_index(const struct log_entry *line, struct part_templates *templa
     }
 }
 
-static bool pack_may_match(struct bytes pack, const struct part_pack_hints *hints)
+static bool pack_may_match(struct bytes pack, const struct access_log_search_hints *hints)
 {
     if (hints->id.len == 0) {
         return hints->text.len == 0 || contains_bytes(pack, hints->text);
@@ -170,7 +170,7 @@ enum err part_pack_deliver(struct part_reader *reader, struct part_scan *scan,
     for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor); line.order++) {
         line.line.text = has_text ? request_line_render(&cursor.entry, scratch)
                                   : bytes_of(NULL, request_line_json_size(&cursor.entry));
-        struct part_hint_matcher matcher;
+        struct part_substring_matcher matcher;
         if (part_matcher_init(&matcher, scan, line.line.text) &&
             part_matcher_accepts(&matcher, &line)) {
             TRY(scan->line(scan, &line));

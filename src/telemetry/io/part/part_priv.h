@@ -41,7 +41,7 @@ enum part_filter_kind {
     PART_FILTERS
 };
 
-enum part_table {
+enum part_table_kind {
     PART_TEMPLATES,
     PART_STREAMS,
     PART_BLOCKS,
@@ -134,7 +134,7 @@ struct bytes part_set_key(const struct part_string_set *set, uint32_t number);
 
 /* Writes the chunks of a part file. The first error is kept in `err`, and later calls do
  * nothing. */
-struct part_output {
+struct part_file_output {
     struct disk_file *file;
     struct err_note *note;
     enum err err;
@@ -145,20 +145,21 @@ struct part_output {
     ZSTD_CCtx *zstd;
 };
 
-void part_output_init(struct part_output *output, struct disk_file *file, struct err_note *note);
-void part_output_done(struct part_output *output);
+void part_output_init(struct part_file_output *output, struct disk_file *file,
+                      struct err_note *note);
+void part_output_done(struct part_file_output *output);
 /* These two append the next chunk: part_output_compressed compresses it, and
  * part_output_uncompressed stores it uncompressed. */
-void part_output_compressed(struct part_output *output, struct bytes chunk);
-void part_output_uncompressed(struct part_output *output, struct bytes chunk);
-ERR_CHECKED enum err part_output_finish(struct part_output *output,
+void part_output_compressed(struct part_file_output *output, struct bytes chunk);
+void part_output_uncompressed(struct part_file_output *output, struct bytes chunk);
+ERR_CHECKED enum err part_output_finish(struct part_file_output *output,
                                         const struct part_summary *summary);
 /* Overwrites the summary in the header of a part that has just been written. */
 ERR_CHECKED enum err part_summary_replace(struct disk_file *part,
                                           const struct part_summary *summary,
                                           struct err_note *note);
 
-struct part_input {
+struct part_file_input {
     struct disk_file *file;
     struct err_note *note;
     struct part_summary summary;
@@ -172,19 +173,19 @@ struct part_input {
     ZSTD_DCtx *zstd;
 };
 
-void part_input_init(struct part_input *input);
-void part_input_done(struct part_input *input);
+void part_input_init(struct part_file_input *input);
+void part_input_done(struct part_file_input *input);
 /* part_input_open switches the input to `file` and reads its header. part_input_read_directory then
  * reads the chunk directory, which part_input_read_chunk requires. */
-ERR_CHECKED enum err part_input_open(struct part_input *input, struct disk_file *file,
+ERR_CHECKED enum err part_input_open(struct part_file_input *input, struct disk_file *file,
                                      struct err_note *note);
-ERR_CHECKED enum err part_input_read_directory(struct part_input *input);
+ERR_CHECKED enum err part_input_read_directory(struct part_file_input *input);
 /* Reads chunk `number` into `to`, replacing the buffer's contents. Returns ERR_IO, or ERR_CORRUPT
  * if the chunk is corrupt or exceeds the buffer's size limit. */
-ERR_CHECKED enum err part_input_read_chunk(struct part_input *input, uint32_t number,
+ERR_CHECKED enum err part_input_read_chunk(struct part_file_input *input, uint32_t number,
                                            struct buf *to);
 /* Returns ERR_CORRUPT, and sets the input's error message to say that `what` is corrupt. */
-enum err part_input_corrupt_error(const struct part_input *input, const char *what);
+enum err part_input_corrupt_error(const struct part_file_input *input, const char *what);
 
 /* ---- part_filter.c: Bloom filters for blocks ------------------------------------------------- */
 
@@ -267,12 +268,12 @@ enum {
  * failure. */
 ERR_CHECKED enum err part_walk_segment(struct part_segment_walk *walk);
 /* Repeats a forward walk that has `keeps_all`, without reading the file. */
-ERR_CHECKED enum err part_walk_again(struct part_segment_walk *walk);
+ERR_CHECKED enum err part_rewalk_segment(struct part_segment_walk *walk);
 
 /* ---- part_block.c: writing and reading the blocks of a section ------------------------------- */
 
 struct part_block_writer;
-struct part_block_writer *part_blocks_new(struct part_output *output, uint64_t segment_bytes);
+struct part_block_writer *part_blocks_new(struct part_file_output *output, uint64_t segment_bytes);
 void part_blocks_free(struct part_block_writer *blocks);
 /* Starts a stream. Packs and other lines never share a block. Returns the keys of the current
  * block's value filter, which stay valid until the blocks are freed. */
@@ -315,19 +316,19 @@ bool part_cursor_next(struct part_block_cursor *cursor, struct log_entry *ret_li
 /* ---- part_scan.c, part_read.c: scanning a segment or a part ---------------------------------- */
 
 /* Pieces of a scan's needles that exclude a pack without rendering it. Either may be empty. */
-struct part_pack_hints {
+struct access_log_search_hints {
     struct bytes id;   /* an ID that every matching line contains */
     struct bytes text; /* bytes that every matching entry has in one of its stored texts */
 };
 
 struct part_reader {
-    struct part_input input;
+    struct part_file_input input;
     struct buf columns[PART_COLUMNS];
     struct buf tables[PART_TABLES];
     struct buf filter;
     struct buf ids;
     struct buf sample_table;
-    struct part_pack_hints packs; /* of the current scan */
+    struct access_log_search_hints packs; /* of the current scan */
     /* The fields below are used only to scan segments. */
     struct buf window;
     struct part_string_set batches;
@@ -337,7 +338,7 @@ struct part_reader {
 
 /* Searches a buffer of many lines for the first needle (search string) in one pass, instead of line
  * by line. The lines must be tested in buffer order. */
-struct part_hint_matcher {
+struct part_substring_matcher {
     const struct part_scan *scan;
     const uint8_t *hit; /* next occurrence of the needle, or `end` if there is none */
     const uint8_t *end;
@@ -345,10 +346,10 @@ struct part_hint_matcher {
 
 /* Prepares the search in `all`, a buffer of many lines. Returns false if some needle does not occur
  * in the buffer at all. */
-bool part_matcher_init(struct part_hint_matcher *matcher, const struct part_scan *scan,
+bool part_matcher_init(struct part_substring_matcher *matcher, const struct part_scan *scan,
                        struct bytes all);
 /* True if the line is within the scan's time range and satisfies its hints. */
-bool part_matcher_accepts(struct part_hint_matcher *matcher, const struct part_line *line);
+bool part_matcher_accepts(struct part_substring_matcher *matcher, const struct part_line *line);
 bool part_labels_have_value(struct bytes labels, struct bytes value);
 
 /* Scans a sealed part. If `with_filters` is set, reads all Bloom filters, even those that the scan
@@ -362,7 +363,7 @@ enum {
     PART_ID_BYTES = 2 * REQUEST_TRACE_ID_BYTES
 };
 
-struct part_pack_hints part_pack_hints_of(const struct part_search_hints *hints);
+struct access_log_search_hints part_pack_hints_of(const struct part_search_hints *hints);
 /* These two return false if the line is not exactly one pack. Neither reads the entries. */
 bool part_parse_pack(const struct log_entry *line, struct request_pack *ret_pack);
 bool part_stream_count_pack(struct part_stream_stats *stream, const struct log_entry *line);
@@ -404,7 +405,7 @@ bool part_run_has_samples(const struct part_line_run *run);
 
 struct part_sample_writer;
 /* Creates a writer for at most `sample_count` samples. Call after the last section of lines. */
-struct part_sample_writer *part_samples_new(struct part_output *output, uint64_t sample_count);
+struct part_sample_writer *part_samples_new(struct part_file_output *output, uint64_t sample_count);
 void part_samples_free(struct part_sample_writer *samples);
 /* Adds a run for which part_run_has_samples is true. */
 void part_samples_add(struct part_sample_writer *samples, const struct part_line_run *run);

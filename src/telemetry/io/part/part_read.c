@@ -35,7 +35,7 @@ struct wanted_block {
 
 struct part_read_state {
     struct part_reader *reader;
-    struct part_input *input;
+    struct part_file_input *input;
     struct part_scan *scan;
     bool uses_filter[PART_FILTERS];
     bool with_filters;
@@ -73,7 +73,7 @@ static void record_corruption(struct part_read_state *self, const char *what)
     self->is_damaged = true;
 }
 
-static uint32_t table_chunk_number(const struct part_read_state *self, enum part_table table)
+static uint32_t table_chunk_number(const struct part_read_state *self, enum part_table_kind table)
 {
     return self->first_chunk + self->block_count * CHUNKS_PER_BLOCK + table;
 }
@@ -286,7 +286,7 @@ static int compare_blocks_by_time(const void *left, const void *right, void *sca
 /* Reads the needed columns of a block, and initializes `cursor` and `matcher`. Returns false if the
  * block has no line to deliver or cannot be read. */
 static bool open_block(struct part_read_state *self, const struct wanted_block *block,
-                       struct part_block_cursor *cursor, struct part_hint_matcher *matcher,
+                       struct part_block_cursor *cursor, struct part_substring_matcher *matcher,
                        enum err *ret_err)
 {
     const struct part_search_hints *hints = &self->scan->hints;
@@ -339,7 +339,7 @@ static enum err deliver_pack(struct part_read_state *self, const struct part_lin
 static enum err deliver_block(struct part_read_state *self, const struct wanted_block *block)
 {
     struct part_block_cursor cursor;
-    struct part_hint_matcher matcher = {.scan = self->scan};
+    struct part_substring_matcher matcher = {.scan = self->scan};
     enum err err = ERR_OK;
     if (!open_block(self, block, &cursor, &matcher, &err)) {
         return err;

@@ -147,7 +147,7 @@ static enum err deliver_samples(struct sample_read_state *self, const struct ser
         line.batch = self->batches[i];
         line.id = (const void *)(self->reader->ids.data + (size_t)line.batch * BATCH_ID_BYTES);
         line.order = self->delivered++;
-        struct part_hint_matcher matcher;
+        struct part_substring_matcher matcher;
         if (part_matcher_init(&matcher, self->scan, line.line.text) &&
             part_matcher_accepts(&matcher, &line)) {
             TRY(self->scan->line(self->scan, &line));
@@ -211,7 +211,7 @@ static enum err read_section(struct sample_read_state *self)
 
 enum err part_samples_locate(struct part_reader *reader, uint32_t *ret_first_chunk)
 {
-    struct part_input *input = &reader->input;
+    struct part_file_input *input = &reader->input;
     struct buf *table = &reader->sample_table;
     if (input->chunk_count < 2) {
         return part_input_corrupt_error(input, "the header");

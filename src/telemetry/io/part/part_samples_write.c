@@ -34,7 +34,7 @@ struct buffered_series {
 };
 
 struct part_sample_writer {
-    struct part_output *output;
+    struct part_file_output *output;
     struct buf table; /* a row for each section that has been written */
     /* The fields below hold the samples that are not in a section yet. */
     struct part_string_set labels;
@@ -68,7 +68,7 @@ bool part_run_has_samples(const struct part_line_run *run)
     return true;
 }
 
-struct part_sample_writer *part_samples_new(struct part_output *output, uint64_t sample_count)
+struct part_sample_writer *part_samples_new(struct part_file_output *output, uint64_t sample_count)
 {
     struct part_sample_writer *samples = mem_alloc(sizeof(*samples));
     const size_t count = sample_count < SAMPLES_MAX ? sample_count : SAMPLES_MAX;

@@ -69,11 +69,11 @@ static bool contains_all_needles(const struct part_search_hints *hints, size_t f
     return true;
 }
 
-bool part_matcher_init(struct part_hint_matcher *matcher, const struct part_scan *scan,
+bool part_matcher_init(struct part_substring_matcher *matcher, const struct part_scan *scan,
                        struct bytes all)
 {
     const struct part_search_hints *hints = &scan->hints;
-    *matcher = (struct part_hint_matcher){.scan = scan};
+    *matcher = (struct part_substring_matcher){.scan = scan};
     if (hints->needle_count > 0 && hints->needles[0].len > 0) {
         matcher->hit = find_needle(all, hints->needles[0]);
         if (matcher->hit == NULL) {
@@ -96,7 +96,7 @@ bool part_labels_have_value(struct bytes labels, struct bytes value)
 
 /* True if the line `text` contains the first needle. If the next occurrence extends past the end of
  * the line, the line has no match, because that occurrence is the first from the line's start. */
-static bool line_has_first_needle(struct part_hint_matcher *matcher, struct bytes text)
+static bool line_has_first_needle(struct part_substring_matcher *matcher, struct bytes text)
 {
     const struct bytes needle = matcher->scan->hints.needles[0];
     if (matcher->hit < text.data) {
@@ -107,7 +107,7 @@ static bool line_has_first_needle(struct part_hint_matcher *matcher, struct byte
     return (size_t)(matcher->hit - text.data) + needle.len <= text.len;
 }
 
-bool part_matcher_accepts(struct part_hint_matcher *matcher, const struct part_line *line)
+bool part_matcher_accepts(struct part_substring_matcher *matcher, const struct part_line *line)
 {
     const struct part_search_hints *hints = &matcher->scan->hints;
     if (!part_scan_overlaps(matcher->scan, line->line.time, line->line.time) ||
@@ -162,7 +162,7 @@ static enum err scan_run_templates(struct segment_scan *self, const struct part_
 static enum err scan_run_lines(struct segment_scan *self, const struct part_line_run *run)
 {
     const bool is_packed = labels_have_pack_mark(run->stream.labels);
-    struct part_hint_matcher matcher = {.scan = self->scan};
+    struct part_substring_matcher matcher = {.scan = self->scan};
     if (!is_packed && !part_matcher_init(&matcher, self->scan, run->lines)) {
         return ERR_OK;
     }

@@ -26,20 +26,20 @@ struct gathered_stream {
     uint32_t last_run;
 };
 
-struct gathered_run {
+struct segment_run_ref {
     uint32_t at; /* offset in the segment */
     uint32_t size;
     uint32_t batch;
     uint32_t next; /* index of the stream's next run, or NO_RUN */
 };
 
-struct gathered_line {
+struct segment_line_ref {
     int64_t time;
     uint32_t at;
     uint32_t batch;
 };
 
-struct seal_state {
+struct segment_seal_state {
     struct part_segment_walk walk; /* must be first: the callback casts it to this struct */
     struct buf segment;
     struct progress *progress;
@@ -47,7 +47,7 @@ struct seal_state {
     struct part_string_set ids;
     struct part_string_set streams;
     struct part_templates templates;
-    struct part_output output;
+    struct part_file_output output;
     struct part_block_writer *blocks;
     uint64_t sample_count;
     struct part_sample_writer *samples;
@@ -58,14 +58,14 @@ struct seal_state {
     uint64_t packs;
     uint32_t run_count;
     struct gathered_stream *gathered;
-    struct gathered_run *runs;
-    struct gathered_line *lines;
+    struct segment_run_ref *runs;
+    struct segment_line_ref *lines;
 };
 
 static int compare_lines_by_time(const void *left, const void *right)
 {
-    const struct gathered_line *a = left;
-    const struct gathered_line *b = right;
+    const struct segment_line_ref *a = left;
+    const struct segment_line_ref *b = right;
     if (a->time != b->time) {
         return a->time < b->time ? -1 : 1;
     }
@@ -79,7 +79,7 @@ static int compare_streams_by_labels(const void *left, const void *right, void *
     return bytes_cmp(part_set_key(streams, a->number), part_set_key(streams, b->number));
 }
 
-static void seal_pack(struct seal_state *self, const struct log_entry *line, uint32_t batch,
+static void seal_pack(struct segment_seal_state *self, const struct log_entry *line, uint32_t batch,
                       struct part_stream_stats *stream)
 {
     part_pack_index(line, &self->templates, self->pack_ids);
@@ -90,7 +90,8 @@ static void seal_pack(struct seal_state *self, const struct log_entry *line, uin
 
 /* Sorts the first `count` entries of `self->lines` by time, writes them to blocks, and adds them to
  * the statistics in `stream`. */
-static enum err seal_lines(struct seal_state *self, size_t count, struct part_stream_stats *stream)
+static enum err seal_lines(struct segment_seal_state *self, size_t count,
+                           struct part_stream_stats *stream)
 {
     size_t sorted = 1;
     while (sorted < count && self->lines[sorted - 1].time <= self->lines[sorted].time) {
@@ -128,7 +129,7 @@ static void write_table_row(struct writer *to, struct bytes name,
     CHECK(to->err == ERR_OK);
 }
 
-static void seal_section(struct seal_state *self)
+static void seal_section(struct segment_seal_state *self)
 {
     if (self->stream_table.len > 0) {
         part_blocks_end_section(self->blocks, buf_bytes(&self->template_table),
@@ -138,7 +139,8 @@ static void seal_section(struct seal_state *self)
     buf_clear(&self->stream_table);
 }
 
-static void write_stream_rows(struct seal_state *self, const struct part_stream_stats *stream)
+static void write_stream_rows(struct segment_seal_state *self,
+                              const struct part_stream_stats *stream)
 {
     struct writer streams = writer_of(&self->stream_table);
     struct writer templates = writer_of(&self->template_table);
@@ -156,7 +158,7 @@ static void write_stream_rows(struct seal_state *self, const struct part_stream_
     }
 }
 
-static enum err seal_stream(struct seal_state *self, const struct gathered_stream *gathered)
+static enum err seal_stream(struct segment_seal_state *self, const struct gathered_stream *gathered)
 {
     struct part_stream_stats stream =
         part_stream_stats_empty(part_set_key(&self->streams, gathered->number));
@@ -168,7 +170,7 @@ static enum err seal_stream(struct seal_state *self, const struct gathered_strea
     size_t count = 0;
     enum err err = ERR_OK;
     for (uint32_t i = gathered->first_run; i != NO_RUN; i = self->runs[i].next) {
-        const struct gathered_run *run = &self->runs[i];
+        const struct segment_run_ref *run = &self->runs[i];
         struct bytes rest = bytes_of(self->segment.data + run->at, run->size);
         uint32_t fetched = run->at;
         while (rest.len > 0 && err == ERR_OK) {
@@ -185,7 +187,7 @@ static enum err seal_stream(struct seal_state *self, const struct gathered_strea
             }
             struct log_entry line;
             CHECK(batch_next_line(&rest, &line));
-            self->lines[count++] = (struct gathered_line){line.time, at, run->batch};
+            self->lines[count++] = (struct segment_line_ref){line.time, at, run->batch};
         }
     }
     TRY(err);
@@ -194,7 +196,7 @@ static enum err seal_stream(struct seal_state *self, const struct gathered_strea
     return ERR_OK;
 }
 
-static enum err seal_gathered_streams(struct seal_state *self)
+static enum err seal_gathered_streams(struct segment_seal_state *self)
 {
     const uint32_t count = self->streams.count;
     qsort_r(self->gathered, count, sizeof(*self->gathered), compare_streams_by_labels,
@@ -210,7 +212,7 @@ static enum err seal_gathered_streams(struct seal_state *self)
 
 static enum err gather_line_run(struct part_segment_walk *walk, const struct part_line_run *run)
 {
-    struct seal_state *self = (void *)walk;
+    struct segment_seal_state *self = (void *)walk;
     if (part_run_has_samples(run)) {
         self->sample_count += run->stream.lines;
         return ERR_OK;
@@ -223,8 +225,8 @@ static enum err gather_line_run(struct part_segment_walk *walk, const struct par
         CHECK(part_set_add(&self->streams, run->stream.labels, &stream));
     }
     const uint32_t number = self->run_count++;
-    self->runs[number] = (struct gathered_run){(uint32_t)(run->lines.data - self->segment.data),
-                                               (uint32_t)run->lines.len, run->batch, NO_RUN};
+    self->runs[number] = (struct segment_run_ref){(uint32_t)(run->lines.data - self->segment.data),
+                                                  (uint32_t)run->lines.len, run->batch, NO_RUN};
     if (stream == known) {
         self->gathered[stream] = (struct gathered_stream){.number = stream, .first_run = number};
     } else {
@@ -236,7 +238,7 @@ static enum err gather_line_run(struct part_segment_walk *walk, const struct par
 
 static enum err seal_sample_run(struct part_segment_walk *walk, const struct part_line_run *run)
 {
-    struct seal_state *self = (void *)walk;
+    struct segment_seal_state *self = (void *)walk;
     if (!part_run_has_samples(run)) {
         return ERR_OK;
     }
@@ -250,13 +252,13 @@ static enum err seal_sample_run(struct part_segment_walk *walk, const struct par
 }
 
 /* Walks the segment again. It is still in memory, so the batches get the same numbers. */
-static enum err seal_samples(struct seal_state *self)
+static enum err seal_samples(struct segment_seal_state *self)
 {
     const uint64_t damaged_bytes = self->walk.damaged_bytes;
     self->samples = part_samples_new(&self->output, self->sample_count);
     self->walk.run = seal_sample_run;
     part_set_clear(&self->ids);
-    const enum err err = part_walk_again(&self->walk);
+    const enum err err = part_rewalk_segment(&self->walk);
     if (err == ERR_OK) {
         part_samples_finish(self->samples);
     }
@@ -265,7 +267,7 @@ static enum err seal_samples(struct seal_state *self)
     return err;
 }
 
-static enum err seal_whole_segment(struct seal_state *self, uint64_t size,
+static enum err seal_whole_segment(struct segment_seal_state *self, uint64_t size,
                                    struct part_summary *ret_summary)
 {
     /* Reserve the ID buffer in one step, because growing it gradually would leave old copies in
@@ -304,7 +306,7 @@ enum err part_seal_with_buffer(struct buf *memory, const struct part_file *segme
 {
     CHECK(!segment->is_sealed && memory->max == SEGMENT_BYTES_MAX);
     const uint64_t size = segment->size;
-    struct seal_state *self = mem_alloc(sizeof(*self));
+    struct segment_seal_state *self = mem_alloc(sizeof(*self));
     self->walk = (struct part_segment_walk){.file = segment->file,
                                             .size = size,
                                             .window = &self->segment,

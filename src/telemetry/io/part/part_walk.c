@@ -217,7 +217,7 @@ enum err part_walk_segment(struct part_segment_walk *walk)
                                                         : walk_forward(walk, 0, walk->size);
 }
 
-enum err part_walk_again(struct part_segment_walk *walk)
+enum err part_rewalk_segment(struct part_segment_walk *walk)
 {
     CHECK(walk->keeps_all && walk->ids->count == 0);
     return walk_forward(walk, 0, walk->size);
