@@ -45,8 +45,8 @@ static bool is_missing_target_label(const struct telemetry_summary_request *summ
 
 /* Adds a stream to its groups. A row's name is a label name or, for a series, a label set. */
 static void add_stream_volume(const struct telemetry_summary_request *summary,
-                              const struct search_tally *stream, struct label_counts *groups,
-                              struct buf *group)
+                              const struct search_stream_totals *stream,
+                              struct label_counts *groups, struct buf *group)
 {
     const bool takes_all =
         summary->names.len == 0 || (summary->by_label && !summary->needs_all_names);

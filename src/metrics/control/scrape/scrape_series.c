@@ -293,7 +293,7 @@ void scrape_series_end_lookup(struct scrape_series_tracker *tracker,
                               const struct search_result *result)
 {
     for (size_t i = 0; result != NULL && i < result->tally_count; i++) {
-        const struct search_tally *found = &result->tallies[i];
+        const struct search_stream_totals *found = &result->tallies[i];
         struct tracked_target *target =
             find_or_add_target(tracker, labels_get(found->key, SCRAPE_LABEL_JOB),
                                labels_get(found->key, SCRAPE_LABEL_INSTANCE), false);

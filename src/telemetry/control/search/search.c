@@ -32,7 +32,7 @@ static void searches_begin_next(struct search_service *searches)
 static void searches_on_tick(struct loop_timer *timer)
 {
     struct search_service *searches = CONTAINER_OF(timer, struct search_service, tick);
-    calls_tick(&searches->calls);
+    remote_calls_tick(&searches->calls);
     replies_tick(&searches->replies);
     searches_begin_next(searches);
     if (request_table_count(&searches->calls.all) > 0 || searches->replies.count > 0) {

@@ -48,7 +48,7 @@ struct search_line {
 
 /* Totals for one log stream or one line template. The counts cover whole files that overlap the
  * requested time range. */
-struct search_tally {
+struct search_stream_totals {
     struct bytes key; /* the stream's labels, or the template's text */
     int64_t newest;
     uint64_t files;
@@ -62,7 +62,7 @@ struct search_result {
     struct metric_eval_result series;
     const struct search_line *lines; /* in the requested order */
     size_t line_count;
-    const struct search_tally *tallies; /* sorted by key */
+    const struct search_stream_totals *tallies; /* sorted by key */
     size_t tally_count;
     /* true if the time or memory limit ended the search; implies `is_partial` */
     bool is_truncated;

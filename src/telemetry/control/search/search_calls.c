@@ -9,8 +9,8 @@ enum {
     CALL_LONG_MESSAGE_BYTES = 16 * 1024
 };
 
-static struct writer call_begin(struct search_calls *calls, struct search_call *call,
-                                enum search_message_kind kind)
+static struct writer remote_call_begin(struct search_calls *calls, struct search_remote_call *call,
+                                       enum search_message_kind kind)
 {
     call->state = CALL_UNSENT;
     buf_init(&call->request, 2 * SEARCH_REQUEST_BYTES_MAX);
@@ -21,7 +21,7 @@ static struct writer call_begin(struct search_calls *calls, struct search_call *
     return to;
 }
 
-static bool call_send_request(struct search_calls *calls, struct search_call *call)
+static bool call_send_request(struct search_calls *calls, struct search_remote_call *call)
 {
     enum err err = search_send_message(calls->lanes, call->to, buf_bytes(&call->request));
     if (err == ERR_OK) {
@@ -31,20 +31,20 @@ static bool call_send_request(struct search_calls *calls, struct search_call *ca
     return err == ERR_OK || err == ERR_FULL;
 }
 
-bool call_request_unit_list(struct search_calls *calls, struct search_call *call,
+bool call_request_unit_list(struct search_calls *calls, struct search_remote_call *call,
                             struct search_time_range times)
 {
-    struct writer to = call_begin(calls, call, WIRE_LIST);
+    struct writer to = remote_call_begin(calls, call, WIRE_LIST);
     write_u64(&to, (uint64_t)times.from);
     write_u64(&to, (uint64_t)times.to);
     return call_send_request(calls, call);
 }
 
-bool call_request_unit_read(struct search_calls *calls, struct search_call *call,
+bool call_request_unit_read(struct search_calls *calls, struct search_remote_call *call,
                             const struct logstore_unit_info *unit,
                             const struct search_request *request)
 {
-    struct writer to = call_begin(calls, call, WIRE_READ);
+    struct writer to = remote_call_begin(calls, call, WIRE_READ);
     search_encode_unit(unit, &to);
     search_request_write(request, &to);
     CHECK(to.err == ERR_OK);
@@ -55,7 +55,7 @@ void calls_send_pending(struct search_calls *calls)
 {
     /* Memory is granted in list order, or else the largest response would starve. */
     bool fits = true;
-    LIST_FOREACH_ENTRY (struct search_call, call, &calls->all.entries, entry.link) {
+    LIST_FOREACH_ENTRY (struct search_remote_call, call, &calls->all.entries, entry.link) {
         if (call->state == CALL_UNSENT) {
             (void)call_send_request(calls, call);
         } else if (call->state == CALL_NEEDS_MEMORY) {
@@ -70,7 +70,7 @@ void calls_send_pending(struct search_calls *calls)
     }
 }
 
-void call_end(struct search_calls *calls, struct search_call *call)
+void remote_call_release(struct search_calls *calls, struct search_remote_call *call)
 {
     if (call->state != CALL_UNSENT && call->state != CALL_OVER) {
         /* If this send fails, the node's next heartbeat triggers another cancel. */
@@ -85,13 +85,13 @@ void call_end(struct search_calls *calls, struct search_call *call)
     }
 }
 
-static void call_finish(struct search_call *call, enum err err)
+static void remote_call_complete(struct search_remote_call *call, enum err err)
 {
     call->state = CALL_OVER;
     call->done(call, err);
 }
 
-static void call_receive_piece(struct search_calls *calls, struct search_call *call,
+static void call_receive_piece(struct search_calls *calls, struct search_remote_call *call,
                                struct bytes message)
 {
     struct reader from = reader_of(message);
@@ -102,13 +102,13 @@ static void call_receive_piece(struct search_calls *calls, struct search_call *c
                                 : call->state == CALL_RECEIVES && size == call->size;
     if (!reader_ok(&from) || !is_expected || size > UNIT_RESPONSE_BYTES_MAX ||
         call->response.len + piece.len > size) {
-        call_finish(call, ERR_MISMATCH);
+        remote_call_complete(call, ERR_MISMATCH);
         return;
     }
     CHECK_OK(buf_append(&call->response, piece));
     call->size = size;
     if (call->response.len == size) {
-        call_finish(call, ERR_OK);
+        remote_call_complete(call, ERR_OK);
     } else if (is_first) {
         call->state = CALL_NEEDS_MEMORY;
         calls_send_pending(calls);
@@ -120,7 +120,7 @@ void calls_on_message(struct search_calls *calls, const struct search_message *m
     /* Heartbeats can be delayed behind long messages, so a long message resets the timeout of all
      * calls to that node. */
     if (message->rest.len >= CALL_LONG_MESSAGE_BYTES) {
-        LIST_FOREACH_ENTRY (struct search_call, call, &calls->all.entries, entry.link) {
+        LIST_FOREACH_ENTRY (struct search_remote_call, call, &calls->all.entries, entry.link) {
             call->silent_ticks = call->to == message->from ? 0 : call->silent_ticks;
         }
     }
@@ -128,8 +128,8 @@ void calls_on_message(struct search_calls *calls, const struct search_message *m
         return;
     }
     struct pending_request *entry = request_table_find(&calls->all, message->from, message->tag);
-    struct search_call *call =
-        entry == NULL ? NULL : CONTAINER_OF(entry, struct search_call, entry);
+    struct search_remote_call *call =
+        entry == NULL ? NULL : CONTAINER_OF(entry, struct search_remote_call, entry);
     if (call != NULL && call->state != CALL_OVER) {
         call->silent_ticks = 0;
         if (message->kind == WIRE_PIECE) {
@@ -143,15 +143,15 @@ void calls_on_message(struct search_calls *calls, const struct search_message *m
 /* Fails the calls to `node` and the calls that have timed out; pass node 0 for only the timed-out
  * calls. Restarts from the head of the list after each failure, because done() may end other
  * calls. */
-static void calls_fail(struct search_calls *calls, raft_node_id node, enum err why)
+static void remote_calls_fail(struct search_calls *calls, raft_node_id node, enum err why)
 {
     struct list *link = calls->all.entries.next;
     while (link != &calls->all.entries) {
-        struct search_call *call = CONTAINER_OF(link, struct search_call, entry.link);
+        struct search_remote_call *call = CONTAINER_OF(link, struct search_remote_call, entry.link);
         link = link->next;
         if (call->state != CALL_OVER &&
             (call->to == node || call->silent_ticks > CALL_SILENT_TICKS_MAX)) {
-            call_finish(call, why);
+            remote_call_complete(call, why);
             link = calls->all.entries.next;
         }
     }
@@ -159,13 +159,13 @@ static void calls_fail(struct search_calls *calls, raft_node_id node, enum err w
 
 void calls_on_peer_lost(struct search_calls *calls, raft_node_id node)
 {
-    calls_fail(calls, node, ERR_CLOSED);
+    remote_calls_fail(calls, node, ERR_CLOSED);
 }
 
-void calls_tick(struct search_calls *calls)
+void remote_calls_tick(struct search_calls *calls)
 {
-    LIST_FOREACH_ENTRY (struct search_call, call, &calls->all.entries, entry.link) {
+    LIST_FOREACH_ENTRY (struct search_remote_call, call, &calls->all.entries, entry.link) {
         call->silent_ticks += call->to != calls->self ? 1 : 0;
     }
-    calls_fail(calls, 0, ERR_TIMEOUT);
+    remote_calls_fail(calls, 0, ERR_TIMEOUT);
 }

@@ -15,7 +15,7 @@
 #include "crc/crc32c.h"
 #include "lines/batch_id.h"
 
-enum cells_record_kind {
+enum aggregate_record_kind {
     CELLS_LEAF,
     CELLS_BATCH,
     CELLS_SERIES,
@@ -33,23 +33,23 @@ enum {
 
 /* ---- scanning one file ----------------------------------------------------------------------- */
 
-struct unflushed_cell {
+struct pending_aggregate {
     uint32_t batch; /* batch number as assigned by the file scan */
     uint32_t series;
     int64_t slice;
     struct time_slice_aggregate cell;
 };
 
-struct unflushed_extent {
+struct pending_time_range {
     bool is_used;
     uint32_t batch; /* batch and stream numbers as assigned by the file scan */
     uint32_t stream;
-    struct batch_extent extent;
+    struct batch_time_range extent;
 };
 
-struct cells_scan {
+struct metric_aggregate_scan {
     struct part_scan scan;
-    struct unit_search *search;
+    struct log_file_search *search;
     const struct metric_eval_leaf *leaf;
     struct logql_pipeline *pipeline;
     struct writer to;
@@ -61,13 +61,13 @@ struct cells_scan {
     uint32_t batch_count;
     /* cache of series, indexed by a hash that is cheaper than the map's */
     const struct tally_entry *recent[CELLS_RECENT];
-    struct unflushed_cell open[1 << CELLS_OPEN_BITS];
-    struct unflushed_extent extents[CELLS_EXTENTS];
+    struct pending_aggregate open[1 << CELLS_OPEN_BITS];
+    struct pending_time_range extents[CELLS_EXTENTS];
 };
 
 /* Completes the record being written. If the record did not fit, removes it and returns
  * ERR_FULL. */
-static enum err cells_end_record(struct cells_scan *self)
+static enum err cells_end_record(struct metric_aggregate_scan *self)
 {
     if (self->to.err != ERR_OK) {
         self->to.to->len = self->whole;
@@ -79,7 +79,8 @@ static enum err cells_end_record(struct cells_scan *self)
 
 /* Returns the series with these labels; a new series is added and written to the body. Returns NULL
  * if the series table or the body is full. */
-static const struct tally_entry *cells_intern_series(struct cells_scan *self, struct bytes labels)
+static const struct tally_entry *cells_intern_series(struct metric_aggregate_scan *self,
+                                                     struct bytes labels)
 {
     const struct tally_entry **recent =
         &self->recent[crc32c(0, labels.data, labels.len) % CELLS_RECENT];
@@ -96,7 +97,8 @@ static const struct tally_entry *cells_intern_series(struct cells_scan *self, st
     return cells_end_record(self) == ERR_OK ? *recent : NULL;
 }
 
-static enum err cells_declare_batch(struct cells_scan *self, const struct part_line *line)
+static enum err cells_declare_batch(struct metric_aggregate_scan *self,
+                                    const struct part_line *line)
 {
     struct buf *batches = &self->batches;
     size_t at = (size_t)line->batch * sizeof(uint32_t);
@@ -117,7 +119,8 @@ static enum err cells_declare_batch(struct cells_scan *self, const struct part_l
     return cells_end_record(self);
 }
 
-static enum err cells_flush_cell(struct cells_scan *self, const struct unflushed_cell *open)
+static enum err cells_flush_cell(struct metric_aggregate_scan *self,
+                                 const struct pending_aggregate *open)
 {
     if (open->cell.count == 0) {
         return ERR_OK;
@@ -130,7 +133,8 @@ static enum err cells_flush_cell(struct cells_scan *self, const struct unflushed
     return cells_end_record(self);
 }
 
-static enum err cells_flush_extent(struct cells_scan *self, const struct unflushed_extent *open)
+static enum err cells_flush_extent(struct metric_aggregate_scan *self,
+                                   const struct pending_time_range *open)
 {
     if (!open->is_used) {
         return ERR_OK;
@@ -145,16 +149,18 @@ static enum err cells_flush_extent(struct cells_scan *self, const struct unflush
 }
 
 /* Includes the line in the extent of its batch and stream. */
-static enum err cells_extend_extent(struct cells_scan *self, const struct part_line *line)
+static enum err cells_extend_extent(struct metric_aggregate_scan *self,
+                                    const struct part_line *line)
 {
     const int64_t time = line->line.time;
-    struct unflushed_extent *open =
+    struct pending_time_range *open =
         &self->extents[(line->batch + line->stream * 97) % CELLS_EXTENTS];
     if (!open->is_used || open->batch != line->batch || open->stream != line->stream) {
         TRY(cells_declare_batch(self, line));
         TRY(cells_flush_extent(self, open));
         const uint32_t stream = crc32c(0, line->labels.data, line->labels.len);
-        *open = (struct unflushed_extent){true, line->batch, line->stream, {{time, time}, stream}};
+        *open =
+            (struct pending_time_range){true, line->batch, line->stream, {{time, time}, stream}};
     }
     struct search_time_range *times = &open->extent.times;
     times->from = time < times->from ? time : times->from;
@@ -163,7 +169,7 @@ static enum err cells_extend_extent(struct cells_scan *self, const struct part_l
 }
 
 /* Writes one entry as a batch of its own, whose id is the entry's fingerprint. */
-static enum err cells_write_entry(struct cells_scan *self, const struct part_line *line,
+static enum err cells_write_entry(struct metric_aggregate_scan *self, const struct part_line *line,
                                   uint32_t series, int64_t slice, double value)
 {
     struct time_slice_aggregate cell = {0};
@@ -181,7 +187,7 @@ static enum err cells_write_entry(struct cells_scan *self, const struct part_lin
     return cells_end_record(self);
 }
 
-static enum err pipeline_error_of_line(struct cells_scan *self, struct bytes series,
+static enum err pipeline_error_of_line(struct metric_aggregate_scan *self, struct bytes series,
                                        struct bytes labels)
 {
     struct bytes error = labels_get(series, BYTES_LITERAL("__error__"));
@@ -195,13 +201,13 @@ static enum err pipeline_error_of_line(struct cells_scan *self, struct bytes ser
 
 static bool cells_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    return logql_pipeline_selects(CONTAINER_OF(scan, struct cells_scan, scan)->pipeline,
+    return logql_pipeline_selects(CONTAINER_OF(scan, struct metric_aggregate_scan, scan)->pipeline,
                                   stream->labels);
 }
 
 static enum err cells_scan_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct cells_scan *self = CONTAINER_OF(scan, struct cells_scan, scan);
+    struct metric_aggregate_scan *self = CONTAINER_OF(scan, struct metric_aggregate_scan, scan);
     int64_t slice = metric_eval_cell_slice(self->leaf, line->line.time);
     if (slice == -1) {
         return ERR_OK;
@@ -223,7 +229,7 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
         const struct search_time_range at = {line->line.time, line->line.time};
         if (!dedup->is_second_pass) {
             TRY(cells_extend_extent(self, line));
-        } else if (overlaps_within(dedup->overlaps, at).len > 0) {
+        } else if (overlaps_in_time_range(dedup->overlaps, at).len > 0) {
             return cells_write_entry(self, line, series->number, slice, out.value);
         }
     }
@@ -231,24 +237,24 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
         line->batch * 0x9e3779b1u + series->number * 0x85ebca6bu + (uint32_t)slice * 0xc2b2ae35u;
     /* Values that need a cell of their own (METRIC_EVAL_OWN_CELL) all use slot 0. This keeps them
      * in order, so they pack better. */
-    struct unflushed_cell *open =
+    struct pending_aggregate *open =
         &self->open[slice == METRIC_EVAL_OWN_CELL ? 0 : mixed >> (32 - CELLS_OPEN_BITS)];
     if (open->cell.count == 0 || open->batch != line->batch || open->series != series->number ||
         open->slice != slice || slice == METRIC_EVAL_OWN_CELL) {
         if (cells_declare_batch(self, line) != ERR_OK || cells_flush_cell(self, open) != ERR_OK) {
             return ERR_FULL;
         }
-        *open =
-            (struct unflushed_cell){.batch = line->batch, .series = series->number, .slice = slice};
+        *open = (struct pending_aggregate){
+            .batch = line->batch, .series = series->number, .slice = slice};
     }
     cell_add_value(&open->cell, line->line.time, out.value);
     return ERR_OK;
 }
 
-static enum err cells_scan_leaf(struct unit_search *search, size_t number,
+static enum err cells_scan_leaf(struct log_file_search *search, size_t number,
                                 struct logql_pipeline *pipeline)
 {
-    struct cells_scan *self = mem_alloc(sizeof(*self));
+    struct metric_aggregate_scan *self = mem_alloc(sizeof(*self));
     self->scan = (struct part_scan){.hints = logql_pipeline_hints(pipeline),
                                     .stream = cells_scan_stream,
                                     .line = cells_scan_line};
@@ -280,7 +286,7 @@ static enum err cells_scan_leaf(struct unit_search *search, size_t number,
     return err;
 }
 
-enum err cells_scan(struct unit_search *search)
+enum err scan_metric_aggregates(struct log_file_search *search)
 {
     const struct metric_eval_leaf *leaf = NULL;
     enum err err = ERR_OK;
@@ -365,7 +371,7 @@ static enum err cells_read_cell(struct cells_decoder *self)
 static enum err cells_read_extent(struct cells_decoder *self)
 {
     const uint64_t batch = read_varint(&self->from);
-    struct batch_extent extent = {.stream = read_u32(&self->from) + self->leaf_number};
+    struct batch_time_range extent = {.stream = read_u32(&self->from) + self->leaf_number};
     const uint64_t from = read_u64(&self->from);
     extent.times =
         (struct search_time_range){(int64_t)from, (int64_t)(from + read_varint(&self->from))};
@@ -399,8 +405,8 @@ static enum err cells_read_body(struct seen_batches *seen, const struct prepared
     return reader_ok(&self.from) ? err : ERR_MISMATCH;
 }
 
-enum err cells_merge(struct seen_batches *seen, const struct prepared_query *query,
-                     struct bytes body)
+enum err merge_metric_aggregates(struct seen_batches *seen, const struct prepared_query *query,
+                                 struct bytes body)
 {
     if (cells_read_body(NULL, query, body) != ERR_OK) {
         return ERR_MISMATCH;

@@ -37,7 +37,7 @@ struct tally_entry *tallies_get_or_create(struct tally_table *tallies, struct ha
     return tally;
 }
 
-static void add_to_tally(struct search_tally *tally, const struct part_stream_stats *more)
+static void add_to_tally(struct search_stream_totals *tally, const struct part_stream_stats *more)
 {
     tally->newest = more->newest > tally->newest ? more->newest : tally->newest;
     tally->lines += more->lines;
@@ -58,9 +58,9 @@ void tallies_done(struct tally_table *tallies)
 
 /* ---- scanning one file ----------------------------------------------------------------------- */
 
-struct tallies_scan {
+struct stream_totals_scan {
     struct part_scan scan;
-    struct unit_search *search;
+    struct log_file_search *search;
     struct tally_table tallies;
     enum err err; /* error from evaluating a selector */
 };
@@ -68,8 +68,8 @@ struct tallies_scan {
 static enum err tally_scanned_lines(struct part_scan *scan, const struct part_stream_stats *lines,
                                     struct bytes key)
 {
-    struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
-    struct unit_search *search = self->search;
+    struct stream_totals_scan *self = CONTAINER_OF(scan, struct stream_totals_scan, scan);
+    struct log_file_search *search = self->search;
     /* A tally is larger in memory than in the response body, so this memory limit ensures that the
      * body fits. */
     struct tally_entry *tally = tallies_get_or_create(&self->tallies, search->query->seed, key,
@@ -83,8 +83,8 @@ static enum err tally_scanned_lines(struct part_scan *scan, const struct part_st
 
 static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
-    struct unit_search *search = self->search;
+    struct stream_totals_scan *self = CONTAINER_OF(scan, struct stream_totals_scan, scan);
+    struct log_file_search *search = self->search;
     const struct prepared_query *query = search->query;
     bool is_wanted = false;
     for (size_t i = 0; i < query->pipeline_count && !is_wanted && self->err == ERR_OK; i++) {
@@ -98,9 +98,9 @@ static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream
     return is_wanted && query->of_templates;
 }
 
-enum err tallies_scan(struct unit_search *search)
+enum err tallies_scan(struct log_file_search *search)
 {
-    struct tallies_scan self = {
+    struct stream_totals_scan self = {
         .scan = {.stream = tallies_scan_stream,
                  .template = search->query->of_templates ? tally_scanned_lines : NULL},
         .search = search};
@@ -113,7 +113,8 @@ enum err tallies_scan(struct unit_search *search)
     enum err err = unit_search_scan(search, &self.scan, search->query->times);
     struct writer to = writer_of(search->to);
     MAP_FOREACH (node, &self.tallies.map) {
-        const struct search_tally *tally = &CONTAINER_OF(node, struct tally_entry, node)->shown;
+        const struct search_stream_totals *tally =
+            &CONTAINER_OF(node, struct tally_entry, node)->shown;
         write_blob(&to, tally->key);
         write_u64(&to, (uint64_t)tally->newest);
         write_varint(&to, tally->lines);
@@ -170,7 +171,8 @@ enum err tallies_merge(struct tally_table *tallies, const struct prepared_query 
 
 static int tally_compare(const void *a, const void *b)
 {
-    return bytes_cmp(((const struct search_tally *)a)->key, ((const struct search_tally *)b)->key);
+    return bytes_cmp(((const struct search_stream_totals *)a)->key,
+                     ((const struct search_stream_totals *)b)->key);
 }
 
 void tallies_to_result(struct tally_table *tallies, struct search_result *result)

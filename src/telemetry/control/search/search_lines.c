@@ -135,7 +135,7 @@ static bool ranked_line_read(const struct prepared_query *query, struct reader *
 
 struct lines_scan {
     struct part_scan scan;
-    struct unit_search *search;
+    struct log_file_search *search;
     struct logql_pipeline *pipeline;
     /* binary heap; its root is the line that would come last in the result */
     struct ranked_line **heap;
@@ -273,7 +273,7 @@ static enum err lines_scan_line(struct part_scan *scan, const struct part_line *
     return keep_top_line(self, &next);
 }
 
-enum err top_lines_scan(struct unit_search *search)
+enum err top_lines_scan(struct log_file_search *search)
 {
     const struct prepared_query *query = search->query;
     struct lines_scan self = {.scan = {.hints = logql_pipeline_hints(query->pipelines[0]),
@@ -332,21 +332,22 @@ static void top_lines_free_from(struct top_lines *best, size_t first)
 }
 
 /* The lines of a merged list that have the same time and labels as its last line. */
-struct tied_lines {
+struct same_timestamp_lines {
     struct hash_seed seed;
     size_t known;       /* the lines before this index have been looked at */
     struct map entries; /* the lines that merge */
     struct map batches; /* one line of each batch */
 };
 
-static uint64_t hash_line_batch(const struct tied_lines *tied, const struct ranked_line *line)
+static uint64_t hash_line_batch(const struct same_timestamp_lines *tied,
+                                const struct ranked_line *line)
 {
     return hash_bytes(tied->seed, bytes_of(line->line.batch.bytes, BATCH_HASH_BYTES));
 }
 
 /* Returns whether `next`, which sorts at the end of `list`, is a duplicate of a line in the
  * list. */
-static bool is_duplicate_line(struct tied_lines *tied, const struct top_lines *list,
+static bool is_duplicate_line(struct same_timestamp_lines *tied, const struct top_lines *list,
                               const struct ranked_line *next)
 {
     struct ranked_line *last = list->count > 0 ? list->lines[list->count - 1] : NULL;
@@ -354,7 +355,7 @@ static bool is_duplicate_line(struct tied_lines *tied, const struct top_lines *l
         !bytes_eq(last->labels, next->labels)) {
         map_done(&tied->entries);
         map_done(&tied->batches);
-        *tied = (struct tied_lines){.seed = tied->seed, .known = list->count};
+        *tied = (struct same_timestamp_lines){.seed = tied->seed, .known = list->count};
         return false;
     }
     if (tied->known < list->count) {
@@ -389,7 +390,7 @@ enum err top_lines_merge(struct top_lines *best, const struct prepared_query *qu
     struct reader from = reader_of(body);
     struct ranked_line next;
     bool has_next = ranked_line_read(query, &from, &next);
-    struct tied_lines tied = {.seed = query->seed};
+    struct same_timestamp_lines tied = {.seed = query->seed};
     size_t old = 0;
     while (both.count < query->limit) {
         bool has_old = old < best->count;

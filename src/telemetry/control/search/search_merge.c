@@ -15,7 +15,7 @@ struct result_merger {
     struct top_lines lines;
     struct tally_table tallies;
     struct seen_batches seen;
-    struct overlap_finder overlaps;
+    struct time_overlap_finder overlaps;
     struct buf damaged; /* deferred responses from corrupt files: { is truncated u8 | body blob } */
     struct search_result result; /* accumulates the read statistics and `is_partial` */
 };
@@ -100,7 +100,7 @@ static enum err merge_response_body(struct result_merger *merger, struct bytes b
         return top_lines_merge(&merger->lines, query, body, is_truncated);
     }
     enum err err = query->kind == QUERY_SERIES
-                       ? cells_merge(&merger->seen, query, body)
+                       ? merge_metric_aggregates(&merger->seen, query, body)
                        : tallies_merge(&merger->tallies, query, body, is_again);
     if (err == ERR_OK && is_truncated) {
         err = ERR_FULL;
@@ -199,7 +199,7 @@ enum err merger_finish(struct result_merger *merger, struct progress *progress,
 
 bool merger_overlaps(const struct result_merger *merger, struct bytes *ret_ranges)
 {
-    const struct overlap_finder *overlaps = &merger->overlaps;
+    const struct time_overlap_finder *overlaps = &merger->overlaps;
     *ret_ranges = bytes_of(overlaps->ranges, overlaps->range_count * sizeof(*overlaps->ranges));
     return !overlaps->is_full;
 }

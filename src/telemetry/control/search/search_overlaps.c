@@ -47,7 +47,7 @@ static size_t ranges_lower_bound(struct bytes ranges, int64_t time)
     return low;
 }
 
-struct bytes overlaps_within(struct bytes ranges, struct search_time_range times)
+struct bytes overlaps_in_time_range(struct bytes ranges, struct search_time_range times)
 {
     const size_t first = ranges_lower_bound(ranges, times.from);
     size_t end = first;
@@ -64,7 +64,7 @@ static int ranges_compare(const void *left, const void *right)
     return (a->from > b->from) - (a->from < b->from);
 }
 
-static void coalesce_ranges(struct overlap_finder *self)
+static void coalesce_ranges(struct time_overlap_finder *self)
 {
     qsort(self->ranges, self->range_count, sizeof(*self->ranges), ranges_compare);
     size_t kept = 0;
@@ -84,14 +84,14 @@ static void coalesce_ranges(struct overlap_finder *self)
 
 static int extents_compare(const void *left, const void *right)
 {
-    const struct batch_extent *a = left;
-    const struct batch_extent *b = right;
+    const struct batch_time_range *a = left;
+    const struct batch_time_range *b = right;
     return a->stream != b->stream ? (a->stream > b->stream) - (a->stream < b->stream)
                                   : ranges_compare(&a->times, &b->times);
 }
 
 /* Records the overlaps among the extents, and keeps the extents that start by `horizon`. */
-static void record_extent_overlaps(struct overlap_finder *self, int64_t horizon)
+static void record_extent_overlaps(struct time_overlap_finder *self, int64_t horizon)
 {
     if (self->extent_count == 0) {
         return;
@@ -99,10 +99,10 @@ static void record_extent_overlaps(struct overlap_finder *self, int64_t horizon)
     qsort(self->extents, self->extent_count, sizeof(*self->extents), extents_compare);
     self->ranges =
         mem_resize(self->ranges, (self->range_count + self->extent_count) * sizeof(*self->ranges));
-    struct batch_extent longest = {0}; /* the extent of the current stream that ends last */
+    struct batch_time_range longest = {0}; /* the extent of the current stream that ends last */
     size_t kept = 0;
     for (size_t i = 0; i < self->extent_count; i++) {
-        const struct batch_extent next = self->extents[i];
+        const struct batch_time_range next = self->extents[i];
         const bool continues = i > 0 && next.stream == longest.stream;
         if (continues && next.times.from <= longest.times.to) {
             self->ranges[self->range_count++] = time_range_intersect(next.times, longest.times);
@@ -117,7 +117,7 @@ static void record_extent_overlaps(struct overlap_finder *self, int64_t horizon)
     self->is_full |= kept > (size_t)EXTENTS_MAX / 4 * 3 || self->range_count > OVERLAPS_MAX;
 }
 
-void overlaps_add(struct overlap_finder *self, struct batch_extent extent, int64_t horizon)
+void overlaps_add(struct time_overlap_finder *self, struct batch_time_range extent, int64_t horizon)
 {
     if (!self->is_full && self->extent_count == self->extent_cap) {
         record_extent_overlaps(self, horizon);
@@ -130,7 +130,7 @@ void overlaps_add(struct overlap_finder *self, struct batch_extent extent, int64
     }
 }
 
-void overlaps_finish(struct overlap_finder *self)
+void overlaps_finish(struct time_overlap_finder *self)
 {
     record_extent_overlaps(self, INT64_MIN);
     mem_free(self->extents);
@@ -138,12 +138,12 @@ void overlaps_finish(struct overlap_finder *self)
     self->extent_cap = 0;
 }
 
-size_t overlaps_memory(const struct overlap_finder *self)
+size_t overlaps_memory(const struct time_overlap_finder *self)
 {
     return self->extent_cap * sizeof(*self->extents) + self->range_count * sizeof(*self->ranges);
 }
 
-void overlaps_done(struct overlap_finder *self)
+void overlaps_done(struct time_overlap_finder *self)
 {
     mem_free(self->extents);
     mem_free(self->ranges);

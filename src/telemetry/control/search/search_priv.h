@@ -54,7 +54,7 @@ enum search_stage {
 };
 
 /* Records why a search stopped before it had read all files. */
-struct search_cutoff {
+struct search_early_stop {
     /* ERR_TIMEOUT for the time limit, ERR_FULL for the memory limit, ERR_OK if neither was
      * reached */
     enum err by;
@@ -95,7 +95,7 @@ struct search_run {
     struct queried_members members;
     struct list requests;
     struct read_plan plan;
-    struct search_cutoff cut;
+    struct search_early_stop cut;
     uint64_t response_bytes; /* total size of the responses merged in this pass */
     struct search_first_pass first;
     bool has_unmerged; /* true if the result may count equal entries more than once */

@@ -34,7 +34,7 @@ struct search_reply {
     size_t sent;
     /* While the job is running, the worker thread owns the following fields. */
     struct job job;
-    struct unit_source source;
+    struct log_file_source source;
     struct logstore_unit_info unit;
     enum err damage;
     struct buf response; /* empty if the request was malformed */
@@ -94,7 +94,7 @@ static void build_unit_list_reply(struct search_reply *reply)
 static void run_unit_read_job(struct job *job)
 {
     struct search_reply *reply = CONTAINER_OF(job, struct search_reply, job);
-    struct unit_source *source = &reply->source;
+    struct log_file_source *source = &reply->source;
     struct reader from = reader_of(reply->request.rest);
     struct search_request request;
     reply->unit = search_decode_unit(&from);
@@ -149,7 +149,7 @@ static void reply_start_reading(struct search_reply *reply)
     struct search_replies *replies = reply->replies;
     struct rnd *rnd = loop_rnd(node_edge_loop(replies->edge));
     bool has_reader = replies->reader_count > 0;
-    reply->source = (struct unit_source){
+    reply->source = (struct log_file_source){
         .reader = has_reader ? replies->readers[replies->reader_count - 1] : NULL,
         .progress = &reply->job.progress,
         .seed = {rnd_u64(rnd), rnd_u64(rnd)}};

@@ -22,7 +22,7 @@ enum {
 };
 
 /* Outcome of reading one log file for a search. These values are sent between nodes. */
-enum unit_response_status {
+enum file_search_status {
     UNIT_RESPONSE_OK,
     UNIT_RESPONSE_CORRUPT,   /* the file is corrupt; the body has the data that could be read */
     UNIT_RESPONSE_GONE,      /* the file no longer exists */
@@ -33,7 +33,7 @@ enum unit_response_status {
 
 /* ---- on the node that stores the file -------------------------------------------------------- */
 
-struct unit_source {
+struct log_file_source {
     struct part_reader *reader;
     struct part_file file;
     struct progress *progress;
@@ -44,8 +44,8 @@ struct unit_source {
  * truncated at the buffer's limit. Returns ERR_CORRUPT, ERR_IO or ERR_MISMATCH if the file has such
  * a problem, in which case the response is still valid. Only after ERR_CANCELED is there no
  * response. */
-enum err search_unit_file(const struct search_request *request, const struct unit_source *source,
-                          struct buf *to);
+enum err search_unit_file(const struct search_request *request,
+                          const struct log_file_source *source, struct buf *to);
 /* Writes the response for a log file that could not be opened because of the error `why`. */
 void search_write_open_error(enum err why, struct buf *to);
 
@@ -91,6 +91,6 @@ ERR_CHECKED enum err merger_finish(struct result_merger *merger, struct progress
  * has too many extents or overlaps to tell. */
 bool merger_overlaps(const struct result_merger *merger, struct bytes *ret_ranges);
 /* Returns those of such `ranges` that intersect `times`. */
-struct bytes overlaps_within(struct bytes ranges, struct search_time_range times);
+struct bytes overlaps_in_time_range(struct bytes ranges, struct search_time_range times);
 
 #endif

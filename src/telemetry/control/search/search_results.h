@@ -12,9 +12,9 @@
 #include "search/search_response.h"
 
 /* State for reading one log file (a segment or part) for a query. */
-struct unit_search {
+struct log_file_search {
     const struct prepared_query *query;
-    const struct unit_source *source;
+    const struct log_file_source *source;
     struct deletion_filter *deletions;
     struct buf *to;
     bool is_truncated; /* true if the output was truncated because the buffer was full */
@@ -26,7 +26,7 @@ struct unit_search {
 
 /* Runs `scan`, whose callbacks must be set, over the file. ERR_FULL from a callback and corruption
  * of the file are recorded in `search` instead of being returned as errors. */
-ERR_CHECKED enum err unit_search_scan(struct unit_search *search, struct part_scan *scan,
+ERR_CHECKED enum err unit_search_scan(struct log_file_search *search, struct part_scan *scan,
                                       struct search_time_range times);
 /* Reads a blob that must be a valid label set. If the blob is invalid, puts the reader into its
  * error state. */
@@ -49,7 +49,7 @@ struct top_lines {
     struct search_line *shown;
 };
 
-ERR_CHECKED enum err top_lines_scan(struct unit_search *search);
+ERR_CHECKED enum err top_lines_scan(struct log_file_search *search);
 ERR_CHECKED enum err top_lines_merge(struct top_lines *best, const struct prepared_query *query,
                                      struct bytes body, bool is_truncated);
 struct search_time_range top_lines_relevant_range(const struct top_lines *best,
@@ -62,21 +62,21 @@ void top_lines_done(struct top_lines *best);
 struct tally_entry {
     struct map_node node;
     uint32_t number; /* index of this tally in order of insertion */
-    struct search_tally shown;
+    struct search_stream_totals shown;
     uint8_t key[];
 };
 
 struct tally_table {
     struct map map;
     size_t bytes;
-    struct search_tally *shown;
+    struct search_stream_totals *shown;
 };
 
 /* Returns the tally (the counters) for `key`, creating it with zero counts if necessary. Returns
  * NULL if a new tally would make all tallies use more than `bytes_max` bytes. */
 struct tally_entry *tallies_get_or_create(struct tally_table *tallies, struct hash_seed seed,
                                           struct bytes key, size_t bytes_max);
-ERR_CHECKED enum err tallies_scan(struct unit_search *search);
+ERR_CHECKED enum err tallies_scan(struct log_file_search *search);
 /* Merges the tallies of a response body into `tallies`. If `is_again` is true (the body may repeat
  * data that is already merged), only keys not seen before are counted. */
 ERR_CHECKED enum err tallies_merge(struct tally_table *tallies, const struct prepared_query *query,
@@ -87,14 +87,14 @@ void tallies_done(struct tally_table *tallies);
 /* ---- series ---------------------------------------------------------------------------------- */
 
 /* The time range of the entries that one batch has in one stream. */
-struct batch_extent {
+struct batch_time_range {
     struct search_time_range times;
     uint32_t stream; /* hash of the stream's labels and the query's leaf */
 };
 
 /* Collects extents, and finds the time ranges in which two extents of one stream overlap. */
-struct overlap_finder {
-    struct batch_extent *extents;
+struct time_overlap_finder {
+    struct batch_time_range *extents;
     size_t extent_count;
     size_t extent_cap;
     struct search_time_range *ranges; /* sorted and disjoint; complete after overlaps_finish */
@@ -103,10 +103,11 @@ struct overlap_finder {
 };
 
 /* Adds an extent. No extent that is still to be added ends after `horizon`. */
-void overlaps_add(struct overlap_finder *self, struct batch_extent extent, int64_t horizon);
-void overlaps_finish(struct overlap_finder *self);
-size_t overlaps_memory(const struct overlap_finder *self);
-void overlaps_done(struct overlap_finder *self);
+void overlaps_add(struct time_overlap_finder *self, struct batch_time_range extent,
+                  int64_t horizon);
+void overlaps_finish(struct time_overlap_finder *self);
+size_t overlaps_memory(const struct time_overlap_finder *self);
+void overlaps_done(struct time_overlap_finder *self);
 
 struct seen_batch_slot;
 
@@ -120,7 +121,7 @@ struct seen_batches {
      * the range `kept`. */
     int64_t horizon;
     struct search_time_range kept;
-    struct overlap_finder *overlaps; /* receives the extents of the counted batches */
+    struct time_overlap_finder *overlaps; /* receives the extents of the counted batches */
 };
 
 /* Adds a batch to the set. `time` is the timestamp of any line of the batch. Returns ERR_EXISTS if
@@ -130,10 +131,10 @@ ERR_CHECKED enum err seen_batches_add(struct seen_batches *seen, struct hash_see
 size_t seen_batches_memory(const struct seen_batches *seen);
 void seen_batches_done(struct seen_batches *seen);
 
-ERR_CHECKED enum err cells_scan(struct unit_search *search);
+ERR_CHECKED enum err scan_metric_aggregates(struct log_file_search *search);
 /* Merges the cells (partial aggregates) of a response body into `query->evaluation`, skipping the
  * batches that are already in `seen`. */
-ERR_CHECKED enum err cells_merge(struct seen_batches *seen, const struct prepared_query *query,
-                                 struct bytes body);
+ERR_CHECKED enum err merge_metric_aggregates(struct seen_batches *seen,
+                                             const struct prepared_query *query, struct bytes body);
 
 #endif

@@ -29,7 +29,7 @@ enum {
 };
 
 struct member_request {
-    struct search_call call;
+    struct search_remote_call call;
     struct list link;
     struct search_run *run;
     uint8_t holder;
@@ -39,7 +39,7 @@ struct member_request {
 };
 
 static void advance_search(struct search_run *run);
-static void on_member_response(struct search_call *call, enum err err);
+static void on_member_response(struct search_remote_call *call, enum err err);
 static void start_stage_job(struct search_run *run, enum search_stage stage);
 
 /* ---- requests to members --------------------------------------------------------------------- */
@@ -62,7 +62,7 @@ static struct member_request *member_request_new(struct search_run *run, uint8_t
 static void member_request_free(struct member_request *request)
 {
     request->run->members.holders[request->holder].pending--;
-    call_end(&request->run->searches->calls, &request->call);
+    remote_call_release(&request->run->searches->calls, &request->call);
     list_remove(&request->link);
     mem_free(request);
 }
@@ -133,7 +133,7 @@ static void on_search_deadline(struct loop_timer *timer)
     struct loop *loop = run->searches->controller.loop;
     loop_timer_after(loop, timer, RUN_GRACE, on_grace_period_expired);
     if (run->stage < RUN_FINISHING && run->cut.by == ERR_OK) {
-        run->cut = (struct search_cutoff){ERR_TIMEOUT, run->searches->calls.self};
+        run->cut = (struct search_early_stop){ERR_TIMEOUT, run->searches->calls.self};
         if (!list_empty(&run->requests)) {
             run->cut.waits_for =
                 CONTAINER_OF(run->requests.next, struct member_request, link)->call.to;
@@ -280,7 +280,7 @@ static struct bytes overlaps_for_unit(const struct search_run *run,
 {
     const struct search_time_range times = {unit->oldest,
                                             unit->is_sealed ? unit->newest : INT64_MAX};
-    return overlaps_within(run->first.overlaps, times);
+    return overlaps_in_time_range(run->first.overlaps, times);
 }
 
 /* Starts the second pass of a metric query that needs one. If the second pass reaches a limit, the
@@ -353,7 +353,7 @@ static void start_stage_job(struct search_run *run, enum search_stage stage)
 
 /* ---- advancing the search -------------------------------------------------------------------- */
 
-static void on_member_response(struct search_call *call, enum err err)
+static void on_member_response(struct search_remote_call *call, enum err err)
 {
     struct member_request *request = CONTAINER_OF(call, struct member_request, call);
     struct search_run *run = request->run;

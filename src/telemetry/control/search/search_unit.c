@@ -50,7 +50,7 @@ static enum err forward_template(struct part_scan *scan, const struct part_strea
 
 /* A template can contain the text of a deleted line. Until a file is purged, the streams that a
  * deletion selects therefore report no templates from that file. */
-static bool must_hide_templates(const struct unit_search *search)
+static bool must_hide_templates(const struct log_file_search *search)
 {
     struct err_note ignored;
     bool has_deleted = true;
@@ -59,7 +59,7 @@ static bool must_hide_templates(const struct unit_search *search)
            has_deleted;
 }
 
-enum err unit_search_scan(struct unit_search *search, struct part_scan *scan,
+enum err unit_search_scan(struct log_file_search *search, struct part_scan *scan,
                           struct search_time_range times)
 {
     if (time_range_is_empty(times)) {
@@ -106,7 +106,7 @@ struct bytes search_read_labels(struct reader *from)
     return labels;
 }
 
-static void begin_unit_response(enum unit_response_status status, struct buf *to)
+static void begin_unit_response(enum file_search_status status, struct buf *to)
 {
     const uint8_t head[UNIT_RESPONSE_HEAD_BYTES] = {(uint8_t)status};
     buf_clear(to);
@@ -118,7 +118,8 @@ void search_write_open_error(enum err why, struct buf *to)
     begin_unit_response(why == ERR_NOT_FOUND ? UNIT_RESPONSE_GONE : UNIT_RESPONSE_CORRUPT, to);
 }
 
-static enum err run_query_on_unit(struct unit_search *search, const struct search_request *request)
+static enum err run_query_on_unit(struct log_file_search *search,
+                                  const struct search_request *request)
 {
     struct prepared_query *query = NULL;
     TRY(prepared_query_new(request, search->source->seed, &query, &search->note));
@@ -127,7 +128,7 @@ static enum err run_query_on_unit(struct unit_search *search, const struct searc
                                        search->source->progress, &search->deletions, &search->note);
     if (err == ERR_OK) {
         err = query->kind == QUERY_LINES    ? top_lines_scan(search)
-              : query->kind == QUERY_SERIES ? cells_scan(search)
+              : query->kind == QUERY_SERIES ? scan_metric_aggregates(search)
                                             : tallies_scan(search);
     }
     deletion_filter_free(search->deletions);
@@ -145,11 +146,11 @@ static bool unit_has_lost_lines(const struct part_file *file)
            summary.damaged_bytes > 0;
 }
 
-enum err search_unit_file(const struct search_request *request, const struct unit_source *source,
-                          struct buf *to)
+enum err search_unit_file(const struct search_request *request,
+                          const struct log_file_source *source, struct buf *to)
 {
     CHECK(to->max >= UNIT_RESPONSE_HEAD_BYTES + ERR_NOTE_MAX);
-    struct unit_search search = {.source = source, .to = to};
+    struct log_file_search search = {.source = source, .to = to};
     begin_unit_response(UNIT_RESPONSE_OK, to);
     enum err err = run_query_on_unit(&search, request);
     if (err == ERR_CANCELED) {

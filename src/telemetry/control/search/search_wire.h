@@ -72,12 +72,12 @@ enum search_call_state {
     CALL_OVER
 };
 
-struct search_call {
+struct search_remote_call {
     /* Completion callback; never called from inside another function of the call API. With ERR_OK,
-     * `response` holds the complete response until call_end. The errors are ERR_CLOSED, ERR_TIMEOUT
-     * (the node stopped responding) and ERR_MISMATCH (malformed response). The callback may end any
-     * call. */
-    void (*done)(struct search_call *call, enum err err);
+     * `response` holds the complete response until remote_call_release. The errors are ERR_CLOSED,
+     * ERR_TIMEOUT (the node stopped responding) and ERR_MISMATCH (malformed response). The callback
+     * may end any call. */
+    void (*done)(struct search_remote_call *call, enum err err);
     raft_node_id to;
     struct buf response;
     /* The remaining fields are private to search_calls.c. */
@@ -99,21 +99,21 @@ struct search_calls {
 /* call_request_unit_list and call_request_unit_read start a request, and return whether the
  * destination node is connected. If it is not, the call waits for the connection with the same
  * timeout as for a response. */
-bool call_request_unit_list(struct search_calls *calls, struct search_call *call,
+bool call_request_unit_list(struct search_calls *calls, struct search_remote_call *call,
                             struct search_time_range times);
-bool call_request_unit_read(struct search_calls *calls, struct search_call *call,
+bool call_request_unit_read(struct search_calls *calls, struct search_remote_call *call,
                             const struct logstore_unit_info *unit,
                             const struct search_request *request);
 /* Releases a call, cancelling it if it has not completed. Must be called exactly once for each
  * call. */
-void call_end(struct search_calls *calls, struct search_call *call);
+void remote_call_release(struct search_calls *calls, struct search_remote_call *call);
 /* Handles an incoming WIRE_PIECE or WIRE_HEARTBEAT. Messages of other kinds serve only as a sign
  * that the sender is alive. */
 void calls_on_message(struct search_calls *calls, const struct search_message *message);
 /* Sends the pending requests and WIRE_MORE messages that can be sent now. */
 void calls_send_pending(struct search_calls *calls);
 void calls_on_peer_lost(struct search_calls *calls, raft_node_id node);
-void calls_tick(struct search_calls *calls);
+void remote_calls_tick(struct search_calls *calls);
 
 /* ---- replies --------------------------------------------------------------------------------- */
 

@@ -232,7 +232,7 @@ void telemetry_write_labels(struct json_out *out, const struct search_result *re
 
 void loki_write_index_stats(struct json_out *out, const struct search_result *result)
 {
-    struct search_tally sum = {.files = 0};
+    struct search_stream_totals sum = {.files = 0};
     for (size_t i = 0; i < result->tally_count; i++) {
         sum.files += result->tallies[i].files;
         sum.lines += result->tallies[i].lines;
@@ -267,7 +267,7 @@ void loki_write_patterns(struct json_out *out, const struct search_result *resul
     telemetry_sort_ranks(ranks, result->tally_count);
     json_out_array(out);
     for (size_t i = 0; i < result->tally_count; i++) {
-        const struct search_tally *tally = &result->tallies[ranks[i].index];
+        const struct search_stream_totals *tally = &result->tallies[ranks[i].index];
         json_out_object(out);
         json_out_field_bytes(out, "pattern", tally->key);
         json_out_field_array(out, "samples");

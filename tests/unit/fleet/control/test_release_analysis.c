@@ -362,9 +362,10 @@ static void more_errors_than_a_search_returns_still_fail_a_busy_release(void **s
 static void a_word_that_varies_makes_no_new_error(void **state)
 {
     (void)state;
-    const struct search_tally tallies[] = {{.key = BYTES_LITERAL("ERROR no user alice in <_>")},
-                                           {.key = BYTES_LITERAL("ERROR no user bob in <_>")},
-                                           {.key = BYTES_LITERAL("ERROR cache is down")}};
+    const struct search_stream_totals tallies[] = {
+        {.key = BYTES_LITERAL("ERROR no user alice in <_>")},
+        {.key = BYTES_LITERAL("ERROR no user bob in <_>")},
+        {.key = BYTES_LITERAL("ERROR cache is down")}};
     const struct search_result stable = {.tallies = tallies, .tally_count = 3};
     the.manifest.rollout.fail.new_logs = true;
     assert_int_equal(begin_canary_step(), ROLLOUT_NO_DATA);

@@ -164,7 +164,7 @@ static void unit_response_of(struct world *w, const struct held_unit *held,
     struct search_request come;
     assert_true(search_request_read(&from, &come));
     struct progress progress = {0};
-    const struct unit_source source = {
+    const struct log_file_source source = {
         w->reader, {held->file, held->unit.is_sealed, held->unit.size}, &progress, {1, 2}};
     buf_init(answer, w->answer_max);
     assert_int_not_equal(search_unit_file(&come, &source, answer), ERR_CANCELED);
@@ -389,10 +389,11 @@ static void resent_entries_count_once_and_keep_their_order_of_arrival(void **sta
 static void extents_overlap_only_within_a_stream_and_are_bounded(void **state)
 {
     (void)state;
-    struct overlap_finder overlaps = {0};
+    struct time_overlap_finder overlaps = {0};
     for (int64_t time = 200000; time > 0; time -= 10) {
-        overlaps_add(&overlaps, (struct batch_extent){{time, time + 9}, 1}, time + 100);
-        overlaps_add(&overlaps, (struct batch_extent){{time, time + (time == 5000 ? 12 : 9)}, 2},
+        overlaps_add(&overlaps, (struct batch_time_range){{time, time + 9}, 1}, time + 100);
+        overlaps_add(&overlaps,
+                     (struct batch_time_range){{time, time + (time == 5000 ? 12 : 9)}, 2},
                      time + 100);
     }
     assert_true(overlaps_memory(&overlaps) < (size_t)16 * 1024);
@@ -400,7 +401,7 @@ static void extents_overlap_only_within_a_stream_and_are_bounded(void **state)
     assert_true(!overlaps.is_full && overlaps.range_count == 1);
     assert_true(overlaps.ranges[0].from == 5010 && overlaps.ranges[0].to == 5012);
     for (int64_t time = 0; !overlaps.is_full; time++) {
-        overlaps_add(&overlaps, (struct batch_extent){{time, time}, 1}, INT64_MAX);
+        overlaps_add(&overlaps, (struct batch_time_range){{time, time}, 1}, INT64_MAX);
     }
     assert_true(overlaps_memory(&overlaps) < (size_t)13 * 1024 * 1024);
     overlaps_done(&overlaps);
@@ -571,7 +572,7 @@ static void streams_and_templates_count_a_unit_once(void **state)
         assert_int_equal(search_with(w, question, 3), ERR_OK);
         assert_int_equal(w->opened, 3);
         assert_int_equal(w->result.tally_count, 1);
-        const struct search_tally *tally = &w->result.tallies[0];
+        const struct search_stream_totals *tally = &w->result.tallies[0];
         assert_true(tally->files == 2 && tally->lines == 10 && tally->newest == ZERO + 2 * SECOND);
     }
     question.kind = SEARCH_STREAMS;
