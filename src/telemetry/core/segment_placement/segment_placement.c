@@ -11,37 +11,38 @@ int segment_placement_key_cmp(struct segment_placement_key a, struct segment_pla
     return (a.origin > b.origin) - (a.origin < b.origin);
 }
 
-bool copy_includes(struct unit_copy a, struct unit_copy b)
+bool copy_includes(struct log_file_replica a, struct log_file_replica b)
 {
     /* The reported size of an open segment may be stale, but no node has more of it than the origin
      * that is writing it. */
     return a.is_present && !a.is_damaged && (a.is_open || a.covers >= b.covers);
 }
 
-bool copy_replaces(struct unit_copy part, struct unit_copy old)
+bool copy_replaces(struct log_file_replica part, struct log_file_replica old)
 {
     return !old.is_open && copy_includes(part, old) &&
            (!old.is_sealed || !copy_includes(old, part));
 }
 
-struct unit_copy segment_placement_copy_on(const struct segment_placement_unit *unit, uint32_t node)
+struct log_file_replica segment_placement_replica_on(const struct segment_placement_file *unit,
+                                                     uint32_t node)
 {
     for (uint32_t i = 0; i < unit->holder_count; i++) {
         if (unit->holders[i].node == node) {
             return unit->holders[i].copy;
         }
     }
-    return (struct unit_copy){0};
+    return (struct log_file_replica){0};
 }
 
 static bool copy_is_expired(const struct segment_placement_node *node,
-                            struct segment_placement_key key, struct unit_copy copy)
+                            struct segment_placement_key key, struct log_file_replica copy)
 {
     return copy.newest < node->horizon || key.number < node->first_kept;
 }
 
 bool segment_placement_is_wanted(const struct segment_placement_node *node,
-                                 struct segment_placement_key key, struct unit_copy copy)
+                                 struct segment_placement_key key, struct log_file_replica copy)
 {
     return key.number > node->floor && (copy.is_open || !copy_is_expired(node, key, copy));
 }
@@ -56,8 +57,8 @@ static uint64_t rendezvous_score(uint64_t salt, const struct segment_placement_n
 /* Returns the peer that is the unit's origin. Returns NULL if the origin is the local node, is
  * gone, or has not listed its copies yet. */
 static const struct segment_placement_node *
-find_origin_peer(const struct segment_placement_view *view,
-                 const struct segment_placement_unit *unit)
+find_origin_peer(const struct segment_placement_cluster *view,
+                 const struct segment_placement_file *unit)
 {
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct segment_placement_node *peer = view->peers[i];
@@ -70,7 +71,7 @@ find_origin_peer(const struct segment_placement_view *view,
 
 /* True if a peer whose copies count has not sent its complete list yet. That peer might hold any
  * unit, so it is worth waiting for. */
-static bool has_pending_inventory(const struct segment_placement_view *view)
+static bool has_pending_inventory(const struct segment_placement_cluster *view)
 {
     for (uint32_t i = 0; i < view->peer_count; i++) {
         if (view->peers[i]->is_counted && !view->peers[i]->is_listed) {
@@ -82,11 +83,11 @@ static bool has_pending_inventory(const struct segment_placement_view *view)
 
 /* True if `peer` is live and holds a sealed copy of the unit that ranks before this node's copy
  * (invariant 1 in segment_placement.h). */
-static bool peer_outranks_self(const struct segment_placement_view *view,
-                               const struct segment_placement_unit *unit,
+static bool peer_outranks_self(const struct segment_placement_cluster *view,
+                               const struct segment_placement_file *unit,
                                const struct segment_placement_node *peer)
 {
-    const struct unit_copy peer_copy = segment_placement_copy_on(unit, peer->id);
+    const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
     if (!peer->is_live || !peer_copy.is_sealed || !copy_includes(peer_copy, unit->local)) {
         return false;
     }
@@ -103,8 +104,8 @@ static bool node_reaches_node(const struct segment_placement_node *node,
 
 /* True if two peers rank before this node as holders of the unit, so the local copy is not needed.
  * The two must be able to reach each other; otherwise they would send the unit here again. */
-static bool copy_is_surplus(const struct segment_placement_view *view,
-                            const struct segment_placement_unit *unit)
+static bool copy_is_surplus(const struct segment_placement_cluster *view,
+                            const struct segment_placement_file *unit)
 {
     for (uint32_t i = 0; unit->holder_count >= 2 && i < view->peer_count; i++) {
         const struct segment_placement_node *one = view->peers[i];
@@ -120,23 +121,23 @@ static bool copy_is_surplus(const struct segment_placement_view *view,
 }
 
 static bool peer_would_accept_copy(const struct segment_placement_node *peer,
-                                   const struct segment_placement_unit *unit)
+                                   const struct segment_placement_file *unit)
 {
-    const struct unit_copy peer_copy = segment_placement_copy_on(unit, peer->id);
+    const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
     bool fits = unit->local.is_sealed ? copy_replaces(unit->local, peer_copy)
                                       : !peer_copy.is_sealed && !peer_copy.is_damaged;
     return fits && peer->is_live && !peer->is_avoided &&
            segment_placement_is_wanted(peer, unit->key, unit->local);
 }
 
-uint32_t segment_placement_follower(const struct segment_placement_view *view,
-                                    const struct segment_placement_unit *unit, uint64_t salt)
+uint32_t segment_placement_pick_follower(const struct segment_placement_cluster *view,
+                                         const struct segment_placement_file *unit, uint64_t salt)
 {
     const struct segment_placement_node *best = NULL;
     uint64_t most = 0;
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct segment_placement_node *peer = view->peers[i];
-        const struct unit_copy peer_copy = segment_placement_copy_on(unit, peer->id);
+        const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
         uint64_t has = (uint64_t)peer_copy.covers + peer_copy.is_present;
         if (peer_would_accept_copy(peer, unit) &&
             (best == NULL || has > most ||
@@ -150,8 +151,8 @@ uint32_t segment_placement_follower(const struct segment_placement_view *view,
 
 /* ---- plans ----------------------------------------------------------------------------------- */
 
-static bool is_top_ranked_holder(const struct segment_placement_view *view,
-                                 const struct segment_placement_unit *unit)
+static bool is_top_ranked_holder(const struct segment_placement_cluster *view,
+                                 const struct segment_placement_file *unit)
 {
     for (uint32_t i = 0; i < view->peer_count; i++) {
         if (peer_outranks_self(view, unit, view->peers[i])) {
@@ -163,13 +164,13 @@ static bool is_top_ranked_holder(const struct segment_placement_view *view,
 
 /* Returns the node that should receive this node's part so that two copies exist, or 0 if nothing
  * should be sent now. */
-static uint32_t choose_second_holder(const struct segment_placement_view *view,
-                                     const struct segment_placement_unit *unit)
+static uint32_t choose_second_holder(const struct segment_placement_cluster *view,
+                                     const struct segment_placement_file *unit)
 {
     bool can_wait = !unit->is_fresh && has_pending_inventory(view);
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct segment_placement_node *peer = view->peers[i];
-        const struct unit_copy peer_copy = segment_placement_copy_on(unit, peer->id);
+        const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
         if (!peer->is_counted || !copy_includes(peer_copy, unit->local)) {
             continue;
         }
@@ -178,16 +179,16 @@ static uint32_t choose_second_holder(const struct segment_placement_view *view,
         }
         can_wait = true;
     }
-    uint32_t to = segment_placement_follower(view, unit, unit->key.number);
-    return can_wait && !segment_placement_copy_on(unit, to).is_present ? 0 : to;
+    uint32_t to = segment_placement_pick_follower(view, unit, unit->key.number);
+    return can_wait && !segment_placement_replica_on(unit, to).is_present ? 0 : to;
 }
 
-static uint32_t choose_part_receiver(const struct segment_placement_view *view,
-                                     const struct segment_placement_unit *unit)
+static uint32_t choose_part_receiver(const struct segment_placement_cluster *view,
+                                     const struct segment_placement_file *unit)
 {
     const struct segment_placement_node *origin = find_origin_peer(view, unit);
     if (origin != NULL &&
-        !copy_includes(segment_placement_copy_on(unit, origin->id), unit->local)) {
+        !copy_includes(segment_placement_replica_on(unit, origin->id), unit->local)) {
         if (!segment_placement_is_wanted(origin, unit->key, unit->local) && !view->is_leaving) {
             return 0;
         }
@@ -200,22 +201,22 @@ static uint32_t choose_part_receiver(const struct segment_placement_view *view,
 
 /* True if this node should seal its own copy of another node's segment. Only sealed parts are
  * forwarded, so a copy that the origin will not replace with a part must be sealed where it is. */
-static bool must_seal_foreign_segment(const struct segment_placement_view *view,
-                                      const struct segment_placement_unit *unit)
+static bool must_seal_foreign_segment(const struct segment_placement_cluster *view,
+                                      const struct segment_placement_file *unit)
 {
     const struct segment_placement_node *origin = find_origin_peer(view, unit);
     if (origin == NULL) {
         return !has_pending_inventory(view);
     }
-    const struct unit_copy peer_copy = segment_placement_copy_on(unit, origin->id);
+    const struct log_file_replica peer_copy = segment_placement_replica_on(unit, origin->id);
     return !copy_includes(peer_copy, unit->local) ||
            !segment_placement_is_wanted(&view->self, unit->key, peer_copy);
 }
 
-struct segment_placement_step segment_placement_plan(const struct segment_placement_view *view,
-                                                     const struct segment_placement_unit *unit)
+struct segment_placement_step segment_placement_plan(const struct segment_placement_cluster *view,
+                                                     const struct segment_placement_file *unit)
 {
-    const struct unit_copy local_copy = unit->local;
+    const struct log_file_replica local_copy = unit->local;
     const bool is_own = unit->key.origin == view->self.storage;
     if (!local_copy.is_present || local_copy.is_open) {
         return (struct segment_placement_step){SEGMENT_PLACEMENT_KEEP, 0};
@@ -235,12 +236,13 @@ struct segment_placement_step segment_placement_plan(const struct segment_placem
         to != 0 ? SEGMENT_PLACEMENT_SEND : SEGMENT_PLACEMENT_KEEP, to};
 }
 
-uint32_t segment_placement_remote_bytes(const struct segment_placement_view *view,
-                                        const struct segment_placement_unit *unit)
+uint32_t segment_placement_remote_bytes(const struct segment_placement_cluster *view,
+                                        const struct segment_placement_file *unit)
 {
     uint32_t most = 0;
     for (uint32_t i = 0; i < view->peer_count; i++) {
-        const struct unit_copy peer_copy = segment_placement_copy_on(unit, view->peers[i]->id);
+        const struct log_file_replica peer_copy =
+            segment_placement_replica_on(unit, view->peers[i]->id);
         if (view->peers[i]->is_counted && !peer_copy.is_damaged) {
             uint32_t covers = peer_copy.is_open ? unit->local.covers : peer_copy.covers;
             most = covers > most ? covers : most;
@@ -249,11 +251,11 @@ uint32_t segment_placement_remote_bytes(const struct segment_placement_view *vie
     return most;
 }
 
-bool segment_placement_misses_lines(const struct segment_placement_view *view,
-                                    const struct segment_placement_unit *unit)
+bool segment_placement_misses_lines(const struct segment_placement_cluster *view,
+                                    const struct segment_placement_file *unit)
 {
     for (uint32_t i = 0; unit->key.origin == view->self.storage && i < unit->holder_count; i++) {
-        const struct unit_copy peer_copy = unit->holders[i].copy;
+        const struct log_file_replica peer_copy = unit->holders[i].copy;
         if (!copy_includes(unit->local, peer_copy) &&
             (unit->local.is_present ||
              segment_placement_is_wanted(&view->self, unit->key, peer_copy))) {

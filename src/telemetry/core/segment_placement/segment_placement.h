@@ -31,7 +31,7 @@ struct segment_placement_key {
 };
 
 /* One node's copy of a unit of log lines. All zero if the node has no copy. */
-struct unit_copy {
+struct log_file_replica {
     bool is_present;
     bool is_sealed;
     bool is_open; /* the origin node is still appending to this copy */
@@ -42,12 +42,12 @@ struct unit_copy {
 
 struct segment_placement_holder {
     uint32_t node;
-    struct unit_copy copy;
+    struct log_file_replica copy;
 };
 
-struct segment_placement_unit {
+struct segment_placement_file {
     struct segment_placement_key key;
-    struct unit_copy local;
+    struct log_file_replica local;
     /* sealed by this node since startup and not sent yet, so no other node has this part */
     bool is_fresh;
     uint32_t holder_count;
@@ -73,7 +73,7 @@ struct segment_placement_node {
     bool is_avoided;
 };
 
-struct segment_placement_view {
+struct segment_placement_cluster {
     struct segment_placement_node self;
     struct segment_placement_node **peers; /* the other cluster members */
     uint32_t peer_count;
@@ -83,16 +83,16 @@ struct segment_placement_view {
 /* Compares two keys by number, then by origin. Returns <0, 0 or >0. */
 int segment_placement_key_cmp(struct segment_placement_key a, struct segment_placement_key b);
 /* True if copy `a` is intact and contains every line of copy `b`. */
-bool copy_includes(struct unit_copy a, struct unit_copy b);
+bool copy_includes(struct log_file_replica a, struct log_file_replica b);
 /* True if the sealed copy `part` should replace `old`: it includes `old`, and `old` is closed and
  * either unsealed, corrupt or shorter. */
-bool copy_replaces(struct unit_copy part, struct unit_copy old);
+bool copy_replaces(struct log_file_replica part, struct log_file_replica old);
 /* Returns the copy of the unit that the peer `node` has, or all zeroes if it has none. */
-struct unit_copy segment_placement_copy_on(const struct segment_placement_unit *unit,
-                                           uint32_t node);
+struct log_file_replica segment_placement_replica_on(const struct segment_placement_file *unit,
+                                                     uint32_t node);
 /* True if the node would keep this copy, given its retention period and disk space. */
 bool segment_placement_is_wanted(const struct segment_placement_node *node,
-                                 struct segment_placement_key key, struct unit_copy copy);
+                                 struct segment_placement_key key, struct log_file_replica copy);
 
 enum segment_placement_action {
     SEGMENT_PLACEMENT_KEEP,
@@ -106,19 +106,19 @@ struct segment_placement_step {
     uint32_t to; /* destination node for SEGMENT_PLACEMENT_SEND */
 };
 
-struct segment_placement_step segment_placement_plan(const struct segment_placement_view *view,
-                                                     const struct segment_placement_unit *unit);
+struct segment_placement_step segment_placement_plan(const struct segment_placement_cluster *view,
+                                                     const struct segment_placement_file *unit);
 /* Chooses the node that should receive a replica of the unit's open segment. Returns 0 if no node
  * is suitable. `salt` spreads the choices across the nodes. */
-uint32_t segment_placement_follower(const struct segment_placement_view *view,
-                                    const struct segment_placement_unit *unit, uint64_t salt);
+uint32_t segment_placement_pick_follower(const struct segment_placement_cluster *view,
+                                         const struct segment_placement_file *unit, uint64_t salt);
 /* Returns the longest prefix of the segment, in bytes, that is known to be intact on another node
  * with `is_counted` set. */
-uint32_t segment_placement_remote_bytes(const struct segment_placement_view *view,
-                                        const struct segment_placement_unit *unit);
+uint32_t segment_placement_remote_bytes(const struct segment_placement_cluster *view,
+                                        const struct segment_placement_file *unit);
 /* True if this node is the unit's origin and another node has lines of the unit that are missing
  * locally. */
-bool segment_placement_misses_lines(const struct segment_placement_view *view,
-                                    const struct segment_placement_unit *unit);
+bool segment_placement_misses_lines(const struct segment_placement_cluster *view,
+                                    const struct segment_placement_file *unit);
 
 #endif

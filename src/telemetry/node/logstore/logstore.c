@@ -64,7 +64,7 @@ struct segment_placement_key logstore_read_key(struct reader *from)
     return (struct segment_placement_key){number, read_u64(from)};
 }
 
-void logstore_write_copy(struct writer *to, struct unit_copy copy)
+void logstore_write_copy(struct writer *to, struct log_file_replica copy)
 {
     write_u8(to, (uint8_t)(copy.is_present | copy.is_sealed << 1 | copy.is_open << 2 |
                            copy.is_damaged << 3));
@@ -72,13 +72,13 @@ void logstore_write_copy(struct writer *to, struct unit_copy copy)
     write_u64(to, (uint64_t)copy.newest);
 }
 
-struct unit_copy logstore_read_copy(struct reader *from)
+struct log_file_replica logstore_read_copy(struct reader *from)
 {
     uint8_t flags = read_u8(from);
-    struct unit_copy copy = {.is_present = (flags & 1) != 0,
-                             .is_sealed = (flags & 2) != 0,
-                             .is_open = (flags & 4) != 0,
-                             .is_damaged = (flags & 8) != 0};
+    struct log_file_replica copy = {.is_present = (flags & 1) != 0,
+                                    .is_sealed = (flags & 2) != 0,
+                                    .is_open = (flags & 4) != 0,
+                                    .is_damaged = (flags & 8) != 0};
     copy.covers = read_u32(from);
     copy.newest = (int64_t)read_u64(from);
     return copy;
@@ -281,7 +281,7 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
 static struct logstore_unit_info describe_unit(const struct logstore *store,
                                                const struct stored_log_file *unit)
 {
-    const struct unit_copy local_copy = unit->placement.local;
+    const struct log_file_replica local_copy = unit->placement.local;
     const int64_t ended = (int64_t)(CLK_MS(unit->placement.key.number >> LOGSTORE_TIME_SHIFT) +
                                     store->cfg.segment_age);
     return (struct logstore_unit_info){
@@ -368,7 +368,7 @@ enum err logstore_open_unit(const struct logstore *store, const struct logstore_
 
 static uint64_t unreplicated_bytes(const struct logstore *store, const struct stored_log_file *unit)
 {
-    const struct unit_copy local_copy = unit->placement.local;
+    const struct log_file_replica local_copy = unit->placement.local;
     uint64_t here = local_copy.is_open ? store->open.done : local_copy.covers;
     uint64_t elsewhere = segment_placement_remote_bytes(&store->view, &unit->placement);
     if (elsewhere >= here) {

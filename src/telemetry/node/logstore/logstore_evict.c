@@ -263,7 +263,7 @@ static bool reduce_unsealed_data(struct logstore *store)
     }
     for (size_t i = 0; i < store->unit_count; i++) {
         struct stored_log_file *unit = store->units[i];
-        const struct unit_copy copy = unit->placement.local;
+        const struct log_file_replica copy = unit->placement.local;
         if (!copy.is_present || copy.is_sealed || unit_is_busy(unit)) {
             continue;
         }

@@ -71,11 +71,11 @@ static enum err read_part_info(struct disk_file *file, struct unit_file_info *in
     TRY(disk_size(file, &info->bytes, note));
     TRY(part_summary_read(file, &summary, note));
     info->oldest = summary.oldest;
-    info->copy = (struct unit_copy){.is_present = true,
-                                    .is_sealed = true,
-                                    .is_damaged = summary.damaged_bytes > 0,
-                                    .covers = (uint32_t)summary.segment_bytes,
-                                    .newest = summary.newest};
+    info->copy = (struct log_file_replica){.is_present = true,
+                                           .is_sealed = true,
+                                           .is_damaged = summary.damaged_bytes > 0,
+                                           .covers = (uint32_t)summary.segment_bytes,
+                                           .newest = summary.newest};
     return ERR_OK;
 }
 
@@ -94,11 +94,12 @@ static struct unit_file_info examine_part(struct disk *disk, struct segment_plac
          * that no other copy replaces it. A unit's log lines are at most one day newer than its
          * creation time. */
         clk_ms began_ms = key.number >> LOGSTORE_TIME_SHIFT;
-        info.copy = (struct unit_copy){.is_present = true,
-                                       .is_sealed = true,
-                                       .is_damaged = true,
-                                       .covers = err == ERR_CORRUPT ? 0 : UINT32_MAX,
-                                       .newest = (int64_t)(CLK_MS(began_ms) + CLK_S(24 * 3600))};
+        info.copy =
+            (struct log_file_replica){.is_present = true,
+                                      .is_sealed = true,
+                                      .is_damaged = true,
+                                      .covers = err == ERR_CORRUPT ? 0 : UINT32_MAX,
+                                      .newest = (int64_t)(CLK_MS(began_ms) + CLK_S(24 * 3600))};
     }
     return info;
 }
@@ -138,7 +139,7 @@ static bool is_torn_record(struct bytes all, size_t at)
  * record. Returns false if the segment is corrupt. */
 static bool scan_segment_records(struct bytes all, struct unit_file_info *info, size_t *last)
 {
-    struct unit_copy *copy = &info->copy;
+    struct log_file_replica *copy = &info->copy;
     while (copy->covers < all.len) {
         struct segment_record record;
         enum err err = segment_record_read(bytes_from(all, copy->covers), &record);
@@ -186,7 +187,7 @@ static enum err examine_segment(struct disk *disk, struct segment_placement_key 
     }
     if (err != ERR_OK || !scan_segment_records(bytes_of(all, size), info, &last)) {
         info->oldest = 0;
-        info->copy = (struct unit_copy){
+        info->copy = (struct log_file_replica){
             .is_present = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
     } else if (info->copy.is_present) {
         info->copy.is_damaged =
@@ -330,7 +331,7 @@ static enum err seal_unit(struct log_file_task *task)
 
 static enum err install_part(struct log_file_task *task)
 {
-    const struct unit_copy old = task->info.copy;
+    const struct log_file_replica old = task->info.copy;
     TRY(part_verify(task->file, &task->job.progress, &task->note));
     TRY(read_part_info(task->file, &task->info, &task->note));
     if (!copy_replaces(task->info.copy, old)) {

@@ -141,10 +141,10 @@ static void finish_received_groups(struct logstore *store)
 
 raft_node_id forwarding_choose_peer(const struct logstore *store)
 {
-    const struct segment_placement_unit next = {.key = {.number = UINT64_MAX},
+    const struct segment_placement_file next = {.key = {.number = UINT64_MAX},
                                                 .local = {.is_open = true}};
     return store->forwarding.is_allowed
-               ? segment_placement_follower(&store->view, &next, store->open.salt)
+               ? segment_placement_pick_follower(&store->view, &next, store->open.salt)
                : 0;
 }
 

@@ -49,7 +49,7 @@ static void restart_inventory(struct logstore *store, struct logstore_peer *peer
 static void forget_peer_copies(struct logstore *store, raft_node_id node)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        unit_set_remote_replica(store, store->units[i], node, (struct unit_copy){0});
+        unit_set_remote_replica(store, store->units[i], node, (struct log_file_replica){0});
     }
 }
 
@@ -71,7 +71,7 @@ void logstore_peers_free(struct logstore *store)
 
 static void add_logstore_peer(struct logstore *store, raft_node_id node)
 {
-    struct segment_placement_view *view = &store->view;
+    struct segment_placement_cluster *view = &store->view;
     struct logstore_peer *peer = mem_alloc(sizeof(*peer));
     CHECK(node > 0 && node < SEGMENT_PLACEMENT_NODES && node != store->cfg.node);
     peer->placement = (struct segment_placement_node){.id = node, .is_counted = true};
@@ -213,7 +213,7 @@ static void write_inventory_entry(const struct logstore *store, struct writer *t
     const struct stored_log_file *unit = units_find(store, update.key);
     logstore_write_key(to, update.key);
     write_u8(to, update.wants_reply);
-    logstore_write_copy(to, unit != NULL ? unit->placement.local : (struct unit_copy){0});
+    logstore_write_copy(to, unit != NULL ? unit->placement.local : (struct log_file_replica){0});
 }
 
 static size_t cap_entries_per_message(size_t count)
@@ -294,7 +294,7 @@ static void apply_inventory_entry(struct logstore *store, struct logstore_peer *
 {
     const struct segment_placement_key key = logstore_read_key(from);
     const bool wants_reply = read_u8(from) != 0;
-    const struct unit_copy copy = logstore_read_copy(from);
+    const struct log_file_replica copy = logstore_read_copy(from);
     struct stored_log_file *unit = units_find(store, key);
     if (!reader_ok(from)) {
         return;

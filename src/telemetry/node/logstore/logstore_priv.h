@@ -96,7 +96,7 @@ enum unit_file_kind {
 
 /* Summary of the contents of a segment or part file. */
 struct unit_file_info {
-    struct unit_copy copy;
+    struct log_file_replica copy;
     int64_t oldest;
     uint64_t bytes;
 };
@@ -115,7 +115,7 @@ struct sender_shares {
 /* A unit (a log segment or part) that is stored on this node or is being received, or that
  * originated on this node and now exists only on other nodes. */
 struct stored_log_file {
-    struct segment_placement_unit placement;
+    struct segment_placement_file placement;
     int64_t oldest;
     uint64_t bytes;         /* size of the segment or part file */
     uint64_t draft_bytes;   /* bytes written so far of a part that is being received */
@@ -182,7 +182,7 @@ struct outgoing_transfer {
     raft_node_id to; /* destination node; 0 if no transfer is in progress */
     uint64_t stream;
     struct segment_placement_key key;
-    struct unit_copy copy;
+    struct log_file_replica copy;
     struct disk_file *file;
     uint64_t size;
     uint64_t sent;
@@ -284,7 +284,7 @@ struct logstore {
     clk_ns sweep_at;
 
     /* each element of `view.peers` is embedded in a struct logstore_peer */
-    struct segment_placement_view view;
+    struct segment_placement_cluster view;
     bool knows_members;
     bool leaves[SEGMENT_PLACEMENT_NODES];
     clk_ms leaves_since_ms; /* cluster time at which `leaves` last changed */
@@ -342,8 +342,8 @@ struct writer logstore_begin_message(struct logstore *store, enum logstore_messa
 bool logstore_send_message(struct logstore *store, raft_node_id to);
 void logstore_write_key(struct writer *to, struct segment_placement_key key);
 struct segment_placement_key logstore_read_key(struct reader *from);
-void logstore_write_copy(struct writer *to, struct unit_copy copy);
-struct unit_copy logstore_read_copy(struct reader *from);
+void logstore_write_copy(struct writer *to, struct log_file_replica copy);
+struct log_file_replica logstore_read_copy(struct reader *from);
 
 /* ---- logstore_units.c ------------------------------------------------------------------------ */
 /* Returns the index of the first unit whose key is greater than or equal to `key`. */
@@ -361,7 +361,7 @@ void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
                         struct unit_file_info info);
 void unit_set_draft_size(struct logstore *store, struct stored_log_file *unit, uint64_t bytes);
 void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
-                             raft_node_id node, struct unit_copy copy);
+                             raft_node_id node, struct log_file_replica copy);
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
 void unit_suspect_corruption(struct logstore *store, struct stored_log_file *unit);

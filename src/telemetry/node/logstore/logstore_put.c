@@ -231,14 +231,14 @@ static void finish_local_write(struct logstore *store)
 raft_node_id open_segment_follower(const struct logstore *store)
 {
     const struct open_segment *open = &store->open;
-    const struct segment_placement_unit next = {.key = {.number = UINT64_MAX},
+    const struct segment_placement_file next = {.key = {.number = UINT64_MAX},
                                                 .local = {.is_open = true}};
     if (store->outgoing[0].to != 0) {
         return store->outgoing[0].to;
     }
     bool has_begun = open->unit != NULL && open->unit->placement.local.is_present;
-    return segment_placement_follower(&store->view, has_begun ? &open->unit->placement : &next,
-                                      open->salt);
+    return segment_placement_pick_follower(&store->view, has_begun ? &open->unit->placement : &next,
+                                           open->salt);
 }
 
 static void choose_follower(struct logstore *store)
@@ -316,7 +316,7 @@ static void complete_synced_puts(struct logstore *store)
 
 static bool open_segment_must_close(const struct logstore *store)
 {
-    const struct segment_placement_unit *placement = &store->open.unit->placement;
+    const struct segment_placement_file *placement = &store->open.unit->placement;
     for (uint32_t i = 0; i < placement->holder_count; i++) {
         if (placement->holders[i].copy.is_sealed || placement->holders[i].copy.is_damaged) {
             /* That node's copy cannot be appended to, so it can only replicate a new segment. */

@@ -28,7 +28,7 @@ struct incoming_transfer {
     uint64_t stream;
     uint8_t sender_slot;
     struct segment_placement_key key;
-    struct unit_copy offered;
+    struct log_file_replica offered;
     uint64_t size; /* total size in bytes, if the offered file is a part */
     enum incoming_transfer_state state;
     struct stored_log_file *unit; /* NULL until the transfer has opened the unit's file */
@@ -209,7 +209,7 @@ static void open_transfer_file(struct incoming_transfer *transfer, struct stored
 static void accept_or_reject_offer(struct incoming_transfer *transfer, struct stored_log_file *unit)
 {
     struct logstore *store = transfer->store;
-    const struct unit_copy local_copy = unit->placement.local;
+    const struct log_file_replica local_copy = unit->placement.local;
     if (unit_is_busy(unit)) {
         return;
     }
@@ -301,7 +301,7 @@ static bool transfer_is_abandoned(const struct incoming_transfer *transfer,
 {
     const struct logstore *store = transfer->store;
     if (transfer->state == INCOMING_RECEIVING && !transfer->offered.is_sealed) {
-        return !segment_placement_copy_on(&unit->placement, transfer->from).is_open ||
+        return !segment_placement_replica_on(&unit->placement, transfer->from).is_open ||
                unit->placement.local.is_damaged;
     }
     return store->now >= transfer->progress_at + 2 * LOGSTORE_TIMEOUT;

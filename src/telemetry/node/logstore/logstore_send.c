@@ -203,7 +203,7 @@ void outgoing_transfers_process(struct logstore *store)
 }
 
 static void apply_transfer_ack(struct outgoing_transfer *transfer, uint8_t status, uint64_t taken,
-                               struct unit_copy peer_copy)
+                               struct log_file_replica peer_copy)
 {
     struct logstore *store = transfer->store;
     struct stored_log_file *unit = units_find(store, transfer->key);
@@ -233,7 +233,7 @@ void outgoing_transfers_on_ack(struct logstore *store, raft_node_id node, struct
     const uint64_t stream = read_u64(from);
     const uint8_t status = read_u8(from);
     const uint64_t taken = read_u64(from);
-    const struct unit_copy peer_copy = logstore_read_copy(from);
+    const struct log_file_replica peer_copy = logstore_read_copy(from);
     for (size_t i = 0; i < LOGSTORE_SEND_SLOTS && reader_ok(from); i++) {
         if (store->outgoing[i].to == node && store->outgoing[i].stream == stream) {
             apply_transfer_ack(&store->outgoing[i], status, taken, peer_copy);

@@ -90,7 +90,7 @@ struct unit_file_info unit_get_file_info(const struct stored_log_file *unit)
     return (struct unit_file_info){unit->placement.local, unit->oldest, unit->bytes};
 }
 
-static bool is_in_same_state(struct unit_copy a, struct unit_copy b)
+static bool is_in_same_state(struct log_file_replica a, struct log_file_replica b)
 {
     return a.is_present == b.is_present && a.is_sealed == b.is_sealed && a.is_open == b.is_open &&
            a.is_damaged == b.is_damaged;
@@ -98,7 +98,7 @@ static bool is_in_same_state(struct unit_copy a, struct unit_copy b)
 
 static bool waits_for_seal(const struct logstore *store, const struct stored_log_file *unit)
 {
-    const struct unit_copy local_copy = unit->placement.local;
+    const struct log_file_replica local_copy = unit->placement.local;
     return unit->placement.key.origin == store->cfg.storage_id && local_copy.is_present &&
            !local_copy.is_sealed && !local_copy.is_damaged;
 }
@@ -106,7 +106,7 @@ static bool waits_for_seal(const struct logstore *store, const struct stored_log
 void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
                         struct unit_file_info info)
 {
-    const struct unit_copy was = unit->placement.local;
+    const struct log_file_replica was = unit->placement.local;
     eviction_track_unit(store, unit, info);
     store->unsealed -= waits_for_seal(store, unit);
     store->held = store->held - was.is_present + info.copy.is_present;
@@ -136,10 +136,10 @@ void unit_set_draft_size(struct logstore *store, struct stored_log_file *unit, u
 }
 
 void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
-                             raft_node_id node, struct unit_copy copy)
+                             raft_node_id node, struct log_file_replica copy)
 {
-    struct segment_placement_unit *placement = &unit->placement;
-    const struct unit_copy was = segment_placement_copy_on(placement, node);
+    struct segment_placement_file *placement = &unit->placement;
+    const struct log_file_replica was = segment_placement_replica_on(placement, node);
     if (is_in_same_state(was, copy) && was.covers == copy.covers) {
         return;
     }
