@@ -15,7 +15,7 @@ enum {
 };
 
 /* The parsers in the order in which they are tried. A label count has one flag bit for each. */
-enum detected_parser {
+enum detected_log_format {
     DETECTED_JSON,
     DETECTED_LOGFMT,
     DETECTED_PARSERS
