@@ -34,7 +34,7 @@ void tails_batch_messages_free(struct list *messages)
     }
 }
 
-void tails_enqueue_batch(struct tails *tails, raft_node_id from, struct bytes head,
+void tails_enqueue_batch(struct live_tail_service *tails, raft_node_id from, struct bytes head,
                          struct bytes rest)
 {
     if (tails->waiting_bytes < TAILS_WAITING_BYTES) {
@@ -54,7 +54,7 @@ void tails_enqueue_batch(struct tails *tails, raft_node_id from, struct bytes he
 
 static void on_batch_ingested(void *self, struct bytes record)
 {
-    struct tails *tails = self;
+    struct live_tail_service *tails = self;
     struct segment_record head;
     if ((list_empty(&tails->queries) && tails->subscriber_count == 0) ||
         segment_head_read(record, &head) != ERR_OK) {
@@ -92,7 +92,7 @@ static void on_filter_job_done(struct job *job)
 
 /* Updates the queries and peer subscriptions that the worker thread's next job will use, and frees
  * unused queries. Call only while no job is running. */
-static void prepare_filter_job(struct tails *tails, struct tails_filter_job *filter)
+static void prepare_filter_job(struct live_tail_service *tails, struct tails_filter_job *filter)
 {
     filter->query_count = 0;
     LIST_FOREACH_SAFE (link, after, &tails->queries) {
@@ -119,7 +119,7 @@ static void prepare_filter_job(struct tails *tails, struct tails_filter_job *fil
     }
 }
 
-static void start_filter_job(struct tails *tails, struct tails_filter_job *filter)
+static void start_filter_job(struct live_tail_service *tails, struct tails_filter_job *filter)
 {
     for (size_t bytes = 0; bytes < FILTER_JOB_BYTES && !list_empty(&tails->waiting);) {
         struct list *link = list_pop_front(&tails->waiting);
@@ -142,7 +142,7 @@ static void start_filter_job(struct tails *tails, struct tails_filter_job *filte
 
 static void tails_on_tick(struct loop_timer *timer)
 {
-    struct tails *tails = CONTAINER_OF(timer, struct tails, tick);
+    struct live_tail_service *tails = CONTAINER_OF(timer, struct live_tail_service, tick);
     if (tails->has_lost) {
         tails->has_lost = false;
         tail_query_warn(tails, NULL,
@@ -155,7 +155,7 @@ static void tails_on_tick(struct loop_timer *timer)
 
 /* Frees the working memory once there are no tails on this node and no subscribed peers. Also
  * completes a pending shutdown. */
-static void free_idle_state(struct tails *tails)
+static void free_idle_state(struct live_tail_service *tails)
 {
     tails_batch_messages_free(&tails->waiting);
     tails->waiting_bytes = 0;
@@ -177,7 +177,7 @@ static void free_idle_state(struct tails *tails)
 
 static void tails_run_update(struct loop_call *call)
 {
-    struct tails *tails = CONTAINER_OF(call, struct tails, update);
+    struct live_tail_service *tails = CONTAINER_OF(call, struct live_tail_service, update);
     if (tails->filter == NULL) {
         tails->filter = mem_alloc(sizeof(*tails->filter));
         tails->filter->tails = tails;
@@ -201,7 +201,7 @@ static void tails_run_update(struct loop_call *call)
     }
 }
 
-void tails_schedule_update(struct tails *tails)
+void tails_schedule_update(struct live_tail_service *tails)
 {
     loop_defer(tails->controller.loop, &tails->update, tails_run_update);
 }
@@ -210,7 +210,8 @@ void tails_schedule_update(struct tails *tails)
 
 static void open_tails_controller(struct controller *controller)
 {
-    struct tails *tails = CONTAINER_OF(controller, struct tails, controller);
+    struct live_tail_service *tails =
+        CONTAINER_OF(controller, struct live_tail_service, controller);
     /* Start at random values, so that peers do not confuse them with values from before a
      * restart. */
     tails->version = 1 + rnd_u64(loop_rnd(controller->loop)) / 2;
@@ -221,7 +222,8 @@ static void open_tails_controller(struct controller *controller)
 
 static void close_tails_controller(struct controller *controller)
 {
-    struct tails *tails = CONTAINER_OF(controller, struct tails, controller);
+    struct live_tail_service *tails =
+        CONTAINER_OF(controller, struct live_tail_service, controller);
     tails->is_closing = true;
     ingest_set_observer(tails->ingest, NULL, NULL);
     tails_peers_close(tails);
@@ -232,11 +234,11 @@ static void close_tails_controller(struct controller *controller)
 }
 
 enum err tails_start(struct node *node, struct ingest *ingest, struct search_service *searches,
-                     struct tails **ret_tails)
+                     struct live_tail_service **ret_tails)
 {
     static const struct controller_kind kind = {open_tails_controller, NULL,
                                                 close_tails_controller};
-    struct tails *tails = mem_alloc(sizeof(*tails));
+    struct live_tail_service *tails = mem_alloc(sizeof(*tails));
     tails->ingest = ingest;
     tails->searches = searches;
     list_init(&tails->update.link);
@@ -255,7 +257,7 @@ enum err tails_start(struct node *node, struct ingest *ingest, struct search_ser
     return ERR_OK;
 }
 
-void tails_stop(struct tails *tails, void (*on_stopped)(void *self), void *self)
+void tails_stop(struct live_tail_service *tails, void (*on_stopped)(void *self), void *self)
 {
     controller_stop(&tails->controller, on_stopped, self);
 }

@@ -21,7 +21,7 @@
 #include "ingest/ingest.h"
 #include "search/search.h"
 
-struct tails;
+struct live_tail_service;
 struct tail_reader;
 
 enum {
@@ -37,23 +37,23 @@ typedef enum err tail_write_fn(const struct search_line *lines, size_t count, st
 
 /* A live tail of a log query. The caller embeds this struct in its own object. The callbacks run on
  * the edge thread that opened the tail, never inside a call into this module. */
-struct tail {
+struct live_tail {
     struct bytes query; /* copied by tail_open */
     int64_t start;      /* earliest timestamp of the history lines to deliver, in ns since 1970 */
     uint32_t limit;
     tail_write_fn *write;
     /* Called once, when the tail has started or has failed to start. The errors are those of a
      * search, with a message in `why`. The tail must be closed even after an error. */
-    void (*begun)(struct tail *tail, enum err err, const char *why);
+    void (*begun)(struct live_tail *tail, enum err err, const char *why);
     /* Called when more data is available after tail_next has returned false. */
-    void (*more)(struct tail *tail);
+    void (*more)(struct live_tail *tail);
     /* The remaining field is private to this module. */
     struct tail_reader *reader;
 };
 
 /* One item returned by tail_next: either a message, or warnings, or a report of dropped lines. The
  * bytes are borrowed until the next call for the same tail. */
-struct tail_item {
+struct live_tail_item {
     struct bytes message;  /* log lines, as encoded by the tail's write() callback */
     struct bytes warnings; /* warning texts, encoded as { text blob } */
     /* Number of lines dropped for this reader. `dropped` lists some of these lines, encoded as {
@@ -63,19 +63,20 @@ struct tail_item {
 };
 
 ERR_CHECKED enum err tails_start(struct node *node, struct ingest *ingest,
-                                 struct search_service *searches, struct tails **ret_tails);
+                                 struct search_service *searches,
+                                 struct live_tail_service **ret_tails);
 /* Stops the tail service and then calls `on_stopped`. May be called on any thread, after all tails
  * have been closed. */
-void tails_stop(struct tails *tails, void (*on_stopped)(void *self), void *self);
+void tails_stop(struct live_tail_service *tails, void (*on_stopped)(void *self), void *self);
 
 /* Opens a tail; may be called on any edge thread. Returns ERR_BAD_INPUT or ERR_TOO_LARGE for a bad
  * query, and ERR_FULL if the node has too many tails, with the reason in `note`. */
-ERR_CHECKED enum err tail_open(struct tails *tails, struct node_edge *edge, struct tail *tail,
-                               struct err_note *note);
+ERR_CHECKED enum err tail_open(struct live_tail_service *tails, struct node_edge *edge,
+                               struct live_tail *tail, struct err_note *note);
 /* Gets the tail's next item. Call only after begun() has reported ERR_OK. Returns false if no item
  * is available now; more() is then called when there is a new item. */
-bool tail_next(struct tail *tail, struct tail_item *ret_item);
+bool tail_next(struct live_tail *tail, struct live_tail_item *ret_item);
 /* Closes the tail. No callback is called afterwards. */
-void tail_close(struct tail *tail);
+void tail_close(struct live_tail *tail);
 
 #endif

@@ -102,7 +102,7 @@ static bool is_stream_subscribed(struct tails_forwarder *forwarder, struct bytes
 
 /* Queues the collected streams for a peer, or records their loss. A peer's backlog may be as large
  * as the memory that is still free, so a stalled peer leaves memory for the other peers. */
-static void queue_streams_for_peer(struct tails *tails, struct tails_peer *peer,
+static void queue_streams_for_peer(struct live_tail_service *tails, struct tails_peer *peer,
                                    const struct tails_batch_message *source, struct buf *streams)
 {
     if (streams->len > 0 && peer->outgoing_bytes + tails->outgoing_bytes >= TAILS_OUTGOING_BYTES) {
@@ -122,7 +122,7 @@ static struct bytes batch_of_message(const struct tails_batch_message *message)
     return bytes_of(message->bytes + TAILS_BATCH_HEAD, message->size - TAILS_BATCH_HEAD);
 }
 
-static void forward_subscribed_streams(struct tails *tails, struct tails_peer *peer,
+static void forward_subscribed_streams(struct live_tail_service *tails, struct tails_peer *peer,
                                        const struct tails_batch_message *message)
 {
     struct buf streams;
@@ -301,7 +301,7 @@ static void assign_cpu_shares(struct tails_filter_job *filter)
     }
 }
 
-void tails_filter_batches(struct tails *tails)
+void tails_filter_batches(struct live_tail_service *tails)
 {
     struct tails_filter_job *filter = tails->filter;
     struct tail_encoder encoder;

@@ -11,7 +11,7 @@ enum {
     SUBSCRIPTION_HEAD = 1 + 8
 };
 
-static struct tails_peer *find_or_add_peer(struct tails *tails, raft_node_id node)
+static struct tails_peer *find_or_add_peer(struct live_tail_service *tails, raft_node_id node)
 {
     if (tails->peers[node] == NULL) {
         struct tails_peer *peer = tails->peers[node] = mem_alloc(sizeof(*peer));
@@ -24,7 +24,7 @@ static struct tails_peer *find_or_add_peer(struct tails *tails, raft_node_id nod
     return tails->peers[node];
 }
 
-static enum err send_to_peer(struct tails *tails, const struct tails_peer *peer,
+static enum err send_to_peer(struct live_tail_service *tails, const struct tails_peer *peer,
                              struct bytes message)
 {
     return lanes_send(tails->lanes, (struct lanes_address){peer->node, LANES_CONTROLLER_THREAD},
@@ -33,14 +33,15 @@ static enum err send_to_peer(struct tails *tails, const struct tails_peer *peer,
 
 /* ---- subscribing to other nodes -------------------------------------------------------------- */
 
-static void format_peer_warning(struct tails *tails, raft_node_id node, const char *what,
-                                struct err_note *ret_warning)
+static void format_peer_warning(struct live_tail_service *tails, raft_node_id node,
+                                const char *what, struct err_note *ret_warning)
 {
     (void)err_note_set(ret_warning, ERR_OK, "node %s %s",
                        search_get_node_name(tails->controller.edge, node).text, what);
 }
 
-void tails_format_peer_missing(struct tails *tails, raft_node_id node, struct err_note *ret_warning)
+void tails_format_peer_missing(struct live_tail_service *tails, raft_node_id node,
+                               struct err_note *ret_warning)
 {
     format_peer_warning(
         tails, node,
@@ -49,7 +50,7 @@ void tails_format_peer_missing(struct tails *tails, raft_node_id node, struct er
         ret_warning);
 }
 
-static void warn_readers_about_peer(struct tails *tails, const struct tails_peer *peer,
+static void warn_readers_about_peer(struct live_tail_service *tails, const struct tails_peer *peer,
                                     const char *what)
 {
     struct err_note warning;
@@ -57,7 +58,7 @@ static void warn_readers_about_peer(struct tails *tails, const struct tails_peer
     tail_query_warn(tails, NULL, warning.text);
 }
 
-static void mark_peer_unresponsive(struct tails *tails, struct tails_peer *peer)
+static void mark_peer_unresponsive(struct live_tail_service *tails, struct tails_peer *peer)
 {
     if (peer->is_member && !peer->is_unresponsive) {
         struct err_note warning;
@@ -69,7 +70,7 @@ static void mark_peer_unresponsive(struct tails *tails, struct tails_peer *peer)
 
 /* Refreshes the set of members to subscribe to. A member that joins while tails are open may
  * already have ingested lines, so readers are warned as for an unresponsive node. */
-static void refresh_members(struct tails *tails)
+static void refresh_members(struct live_tail_service *tails)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     struct node_soft_status ap_status;
@@ -99,7 +100,7 @@ static void refresh_members(struct tails *tails)
     }
 }
 
-static void encode_subscription(const struct tails *tails, struct buf *to)
+static void encode_subscription(const struct live_tail_service *tails, struct buf *to)
 {
     struct writer w = writer_of(to);
     uint32_t count = 0;
@@ -118,7 +119,7 @@ static void encode_subscription(const struct tails *tails, struct buf *to)
 
 /* Sends this node's subscription to the members that need it. If `renews` is true, also sends it to
  * members that already have it or have not responded yet. */
-static void send_subscription(struct tails *tails, bool renews)
+static void send_subscription(struct live_tail_service *tails, bool renews)
 {
     struct buf subscription;
     buf_init(&subscription, TAILS_WIRE_MAX);
@@ -141,7 +142,7 @@ static void send_subscription(struct tails *tails, bool renews)
     buf_done(&subscription);
 }
 
-void tails_peers_subscribe(struct tails *tails)
+void tails_peers_subscribe(struct live_tail_service *tails)
 {
     bool has_queries = !list_empty(&tails->queries);
     if (has_queries && !tails->is_subscribed) {
@@ -157,7 +158,7 @@ void tails_peers_subscribe(struct tails *tails)
     tails->is_subscribed = has_queries;
 }
 
-bool tails_peers_have_acked(const struct tails *tails, uint64_t version)
+bool tails_peers_have_acked(const struct live_tail_service *tails, uint64_t version)
 {
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         const struct tails_peer *peer = tails->peers[node];
@@ -169,7 +170,7 @@ bool tails_peers_have_acked(const struct tails *tails, uint64_t version)
     return true;
 }
 
-static void handle_subscription_ack(struct tails *tails, struct tails_peer *peer,
+static void handle_subscription_ack(struct live_tail_service *tails, struct tails_peer *peer,
                                     struct reader *from)
 {
     uint64_t acked = read_u64(from);
@@ -197,7 +198,7 @@ static void handle_subscription_ack(struct tails *tails, struct tails_peer *peer
 
 /* ---- serving other nodes' subscriptions ------------------------------------------------------ */
 
-void tails_peer_flush_outgoing(struct tails *tails, struct tails_peer *peer)
+void tails_peer_flush_outgoing(struct live_tail_service *tails, struct tails_peer *peer)
 {
     LIST_FOREACH_ENTRY_SAFE (struct tails_batch_message, message, &peer->outgoing, link) {
         if (peer->subscription.len > 0 &&
@@ -213,8 +214,8 @@ void tails_peer_flush_outgoing(struct tails *tails, struct tails_peer *peer)
 
 /* Replaces a peer's subscription with the encoded selectors in `list`. An empty `list` removes the
  * subscription. */
-static void set_peer_subscription(struct tails *tails, struct tails_peer *peer, uint64_t version,
-                                  struct bytes list)
+static void set_peer_subscription(struct live_tail_service *tails, struct tails_peer *peer,
+                                  uint64_t version, struct bytes list)
 {
     tails->subscriber_count -= peer->subscription.len > 0;
     buf_done(&peer->subscription);
@@ -225,7 +226,7 @@ static void set_peer_subscription(struct tails *tails, struct tails_peer *peer, 
     tails_peer_flush_outgoing(tails, peer);
 }
 
-static void handle_peer_subscription(struct tails *tails, struct tails_peer *peer,
+static void handle_peer_subscription(struct live_tail_service *tails, struct tails_peer *peer,
                                      struct reader *from)
 {
     uint64_t version = read_u64(from);
@@ -243,7 +244,7 @@ static void handle_peer_subscription(struct tails *tails, struct tails_peer *pee
 
 /* ---- events for both directions -------------------------------------------------------------- */
 
-void tails_peers_tick(struct tails *tails)
+void tails_peers_tick(struct live_tail_service *tails)
 {
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         struct tails_peer *peer = tails->peers[node];
@@ -263,7 +264,7 @@ void tails_peers_tick(struct tails *tails)
 static void on_peer_message(struct lanes_handler *handler, struct lanes_address at,
                             struct bytes body)
 {
-    struct tails *tails = CONTAINER_OF(handler, struct tails, handler);
+    struct live_tail_service *tails = CONTAINER_OF(handler, struct live_tail_service, handler);
     struct tails_peer *peer = find_or_add_peer(tails, at.node);
     struct reader from = reader_of(body);
     uint8_t kind = read_u8(&from);
@@ -282,7 +283,7 @@ static void on_peer_message(struct lanes_handler *handler, struct lanes_address 
 
 static void on_peer_writable(struct lanes_handler *handler, raft_node_id node)
 {
-    struct tails *tails = CONTAINER_OF(handler, struct tails, handler);
+    struct live_tail_service *tails = CONTAINER_OF(handler, struct live_tail_service, handler);
     if (tails->peers[node] != NULL) {
         tails_peer_flush_outgoing(tails, tails->peers[node]);
     }
@@ -290,7 +291,7 @@ static void on_peer_writable(struct lanes_handler *handler, raft_node_id node)
 
 static void on_peer_disconnected(struct lanes_handler *handler, raft_node_id node)
 {
-    struct tails *tails = CONTAINER_OF(handler, struct tails, handler);
+    struct live_tail_service *tails = CONTAINER_OF(handler, struct live_tail_service, handler);
     struct tails_peer *peer = tails->peers[node];
     if (peer != NULL) {
         mark_peer_unresponsive(tails, peer);
@@ -300,7 +301,7 @@ static void on_peer_disconnected(struct lanes_handler *handler, raft_node_id nod
     }
 }
 
-void tails_peers_open(struct tails *tails)
+void tails_peers_open(struct live_tail_service *tails)
 {
     tails->lanes = node_lanes(tails->controller.edge);
     tails->handler = (struct lanes_handler){
@@ -308,7 +309,7 @@ void tails_peers_open(struct tails *tails)
     lanes_set_handler(tails->lanes, LANES_TAIL, &tails->handler);
 }
 
-void tails_peers_close(struct tails *tails)
+void tails_peers_close(struct live_tail_service *tails)
 {
     lanes_set_handler(tails->lanes, LANES_TAIL, NULL);
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
@@ -318,7 +319,7 @@ void tails_peers_close(struct tails *tails)
     }
 }
 
-void tails_peers_free(struct tails *tails)
+void tails_peers_free(struct live_tail_service *tails)
 {
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         mem_free(tails->peers[node]);

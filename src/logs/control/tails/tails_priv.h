@@ -68,15 +68,15 @@ struct tail_message {
     atomic_uint references;
     uint64_t batch; /* first 8 bytes of the batch id; 0 for history lines */
     uint32_t line_count;
-    /* time and labels of the first line, encoded as in tail_item.dropped; like `text`, stored after
-     * this struct */
+    /* time and labels of the first line, encoded as in live_tail_item.dropped; like `text`, stored
+     * after this struct */
     struct bytes first;
     struct bytes text;
 };
 
 /* Collects log lines and encodes them into messages for tail readers. Used on a worker thread. */
 struct tail_encoder {
-    struct tails *tails;
+    struct live_tail_service *tails;
     struct tail_query *query;
     /* the only reader that receives the messages; NULL for all readers of the query */
     struct tail_reader *only;
@@ -121,7 +121,7 @@ struct tails_peer {
  * job is running. */
 struct tails_filter_job {
     struct job job;
-    struct tails *tails;
+    struct live_tail_service *tails;
     bool is_running;
     struct list messages;
     struct tail_query *queries[TAILS_MAX];
@@ -138,7 +138,7 @@ struct tails_filter_job {
 
 /* One node's live tail service. At most one filter job runs at a time, and queries are freed only
  * between jobs. */
-struct tails {
+struct live_tail_service {
     struct controller controller; /* must be the first member */
     struct ingest *ingest;
     struct search_service *searches;
@@ -176,14 +176,14 @@ struct tails {
 
 /* Schedules the work that follows from a state change, to run at the end of the event loop
  * iteration. */
-void tails_schedule_update(struct tails *tails);
+void tails_schedule_update(struct live_tail_service *tails);
 /* Allocates a batch message that holds a copy of `head` followed by `rest`. */
 struct tails_batch_message *tails_batch_message_new(raft_node_id from, struct bytes head,
                                                     struct bytes rest);
 void tails_batch_messages_free(struct list *messages);
 /* Queues a copy of `head` and `rest` as a message for the worker thread. If the queue is full,
  * drops the lines and records the loss. */
-void tails_enqueue_batch(struct tails *tails, raft_node_id from, struct bytes head,
+void tails_enqueue_batch(struct live_tail_service *tails, raft_node_id from, struct bytes head,
                          struct bytes rest);
 
 /* ---- tails_readers.c ------------------------------------------------------------------------- */
@@ -191,11 +191,12 @@ void tails_enqueue_batch(struct tails *tails, raft_node_id from, struct bytes he
 void tail_query_free(struct tail_query *query);
 /* Starts the history search of each waiting reader whose selector the other nodes have
  * acknowledged. */
-void tail_start_history_searches(struct tails *tails);
+void tail_start_history_searches(struct live_tail_service *tails);
 /* Sends a warning to the readers of `query`; may be called on any thread. If `query` is NULL, warns
  * the readers of all queries, which is allowed only on the controller thread. */
-void tail_query_warn(struct tails *tails, struct tail_query *query, const char *warning);
-void tail_encoder_init(struct tail_encoder *encoder, struct tails *tails);
+void tail_query_warn(struct live_tail_service *tails, struct tail_query *query,
+                     const char *warning);
+void tail_encoder_init(struct tail_encoder *encoder, struct live_tail_service *tails);
 void tail_encoder_add(struct tail_encoder *encoder, const struct search_line *line);
 /* Encodes the collected lines as a message and queues it for the readers. Call before changing
  * `encoder->query` or `encoder->batch`, and before tail_encoder_done. */
@@ -204,27 +205,27 @@ void tail_encoder_done(struct tail_encoder *encoder);
 
 /* ---- tails_peers.c --------------------------------------------------------------------------- */
 
-void tails_peers_open(struct tails *tails);
+void tails_peers_open(struct live_tail_service *tails);
 /* Sends this node's subscription (its tails' selectors) to the members that do not have the current
  * version. */
-void tails_peers_subscribe(struct tails *tails);
-void tails_peers_tick(struct tails *tails);
+void tails_peers_subscribe(struct live_tail_service *tails);
+void tails_peers_tick(struct live_tail_service *tails);
 /* Returns whether all members, except the unresponsive members, have acknowledged this subscription
  * version or a later version. */
-bool tails_peers_have_acked(const struct tails *tails, uint64_t version);
+bool tails_peers_have_acked(const struct live_tail_service *tails, uint64_t version);
 /* Writes the warning that informs a reader that `node` is not responding. */
-void tails_format_peer_missing(struct tails *tails, raft_node_id node,
+void tails_format_peer_missing(struct live_tail_service *tails, raft_node_id node,
                                struct err_note *ret_warning);
-void tails_peer_flush_outgoing(struct tails *tails, struct tails_peer *peer);
-void tails_peers_close(struct tails *tails);
-void tails_peers_free(struct tails *tails);
+void tails_peer_flush_outgoing(struct live_tail_service *tails, struct tails_peer *peer);
+void tails_peers_close(struct live_tail_service *tails);
+void tails_peers_free(struct live_tail_service *tails);
 
 /* ---- tails_filter.c -------------------------------------------------------------------------- */
 
 void tails_selector_write(const struct ql_matcher *matchers, struct buf *to);
 /* Filters the job's batches of new log lines for subscribed peers and for local queries.
  * Runs on the worker thread. */
-void tails_filter_batches(struct tails *tails);
+void tails_filter_batches(struct live_tail_service *tails);
 /* Frees the worker thread's copy of a peer's subscription, and the selectors compiled from it. */
 void tails_forwarder_done(struct tails_forwarder *forwarder);
 

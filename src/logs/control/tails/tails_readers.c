@@ -30,7 +30,7 @@ enum {
     NOTICES_BYTES_MAX = 16 * 1024
 };
 
-enum reader_stage {
+enum tail_reader_state {
     READER_WAITS,
     READER_SEARCHES,
     READER_ENCODES_HISTORY,
@@ -43,13 +43,13 @@ struct message_queue {
 };
 
 struct tail_reader {
-    struct tails *tails;
+    struct live_tail_service *tails;
     struct node_edge *edge;
     struct tail_query *query;
     size_t text_bytes;
 
     /* The following fields belong to the edge thread. */
-    struct tail *tail; /* NULL once the tail is closed */
+    struct live_tail *tail; /* NULL once the tail is closed */
     bool has_reported_start;
     bool gave_notices; /* true if the last item was a warning or drop report, so lines come next */
     struct tail_message *given;
@@ -58,7 +58,7 @@ struct tail_reader {
     /* The following fields belong to the controller thread. Once the tail has begun, the edge
      * thread may read `shown`, `shown_count`, `err` and `why`. */
     struct list opening;
-    enum reader_stage stage;
+    enum tail_reader_state stage;
     bool is_released;
     struct search search;
     struct bytes text;
@@ -91,7 +91,7 @@ static size_t message_memory_cost(const struct tail_message *message)
 
 /* Releases a reference to `message`, which may be NULL. Frees the message after the last
  * reference. */
-static void unref_message(struct tails *tails, struct tail_message *message)
+static void unref_message(struct live_tail_service *tails, struct tail_message *message)
 {
     if (message != NULL && atomic_fetch_sub(&message->references, 1) == 1) {
         tails->unread_bytes -= message_memory_cost(message);
@@ -139,7 +139,7 @@ static void wake_reader(struct tail_reader *reader)
 static void enqueue_or_drop_message(struct tail_reader *reader, struct message_queue *queue,
                                     struct tail_message *message)
 {
-    struct tails *tails = reader->tails;
+    struct live_tail_service *tails = reader->tails;
     bool has_capacity = reader->unread_bytes == 0 ||
                         reader->unread_bytes + tails->unread_bytes <= TAILS_UNREAD_BYTES;
     if (has_capacity &&
@@ -174,7 +174,8 @@ static void warn_reader(struct tail_reader *reader, const char *warning)
     wake_reader(reader);
 }
 
-static void warn_query_readers(struct tails *tails, struct tail_query *query, const char *warning)
+static void warn_query_readers(struct live_tail_service *tails, struct tail_query *query,
+                               const char *warning)
 {
     mutex_lock(&tails->lock);
     LIST_FOREACH (link, &query->readers) {
@@ -183,7 +184,7 @@ static void warn_query_readers(struct tails *tails, struct tail_query *query, co
     mutex_unlock(&tails->lock);
 }
 
-void tail_query_warn(struct tails *tails, struct tail_query *query, const char *warning)
+void tail_query_warn(struct live_tail_service *tails, struct tail_query *query, const char *warning)
 {
     if (query != NULL) {
         warn_query_readers(tails, query, warning);
@@ -196,7 +197,7 @@ void tail_query_warn(struct tails *tails, struct tail_query *query, const char *
 
 /* ---- encoding messages, on a worker thread --------------------------------------------------- */
 
-void tail_encoder_init(struct tail_encoder *encoder, struct tails *tails)
+void tail_encoder_init(struct tail_encoder *encoder, struct live_tail_service *tails)
 {
     *encoder = (struct tail_encoder){.tails = tails};
     arena_init(&encoder->copies, 2 * MESSAGE_FULL_BYTES, MESSAGE_BYTES_MAX);
@@ -272,7 +273,7 @@ void tail_encoder_flush(struct tail_encoder *encoder)
 
 static void free_reader(struct tail_reader *reader)
 {
-    struct tails *tails = reader->tails;
+    struct live_tail_service *tails = reader->tails;
     search_cancel(&reader->search);
     tails->search_count -= reader->stage == READER_SEARCHES;
     list_remove(&reader->opening);
@@ -306,7 +307,7 @@ static void on_reader_released(void *self)
 
 static void finish_reader_startup(struct tail_reader *reader, enum err err, const char *why)
 {
-    struct tails *tails = reader->tails;
+    struct live_tail_service *tails = reader->tails;
     search_cancel(&reader->search);
     tails->search_count--;
     reader->stage = READER_HAS_BEGUN;
@@ -373,7 +374,7 @@ static void on_history_found(struct search *search, enum err err,
     }
 }
 
-void tail_start_history_searches(struct tails *tails)
+void tail_start_history_searches(struct live_tail_service *tails)
 {
     while (!list_empty(&tails->openings) && tails->search_count < HISTORIES_AT_ONCE) {
         struct tail_reader *reader =
@@ -388,7 +389,8 @@ void tail_start_history_searches(struct tails *tails)
     }
 }
 
-static struct tail_query *find_or_add_shared_query(struct tails *tails, struct tail_query *own)
+static struct tail_query *find_or_add_shared_query(struct live_tail_service *tails,
+                                                   struct tail_query *own)
 {
     LIST_FOREACH_ENTRY (struct tail_query, query, &tails->queries, link) {
         if (query->users > 0 && query->write == own->write &&
@@ -405,7 +407,7 @@ static struct tail_query *find_or_add_shared_query(struct tails *tails, struct t
 static void register_reader(void *self)
 {
     struct tail_reader *reader = self;
-    struct tails *tails = reader->tails;
+    struct live_tail_service *tails = reader->tails;
     reader->query = find_or_add_shared_query(tails, reader->query);
     reader->query->users++;
     reader->text = buf_bytes(&reader->query->text);
@@ -439,7 +441,7 @@ void tail_query_free(struct tail_query *query)
     mem_free(query);
 }
 
-static enum err compile_tail_query(struct tail_query *query, const struct tail *tail,
+static enum err compile_tail_query(struct tail_query *query, const struct live_tail *tail,
                                    struct err_note *note)
 {
     query->write = tail->write;
@@ -460,7 +462,7 @@ static enum err compile_tail_query(struct tail_query *query, const struct tail *
     return logql_pipeline_new(tree.log, LOGQL_PIPELINE_LINES, NULL, &query->pipeline, note);
 }
 
-static bool admit_reader(struct tails *tails, size_t text_bytes)
+static bool admit_reader(struct live_tail_service *tails, size_t text_bytes)
 {
     mutex_lock(&tails->lock);
     bool has_capacity =
@@ -473,7 +475,7 @@ static bool admit_reader(struct tails *tails, size_t text_bytes)
     return has_capacity;
 }
 
-enum err tail_open(struct tails *tails, struct node_edge *edge, struct tail *tail,
+enum err tail_open(struct live_tail_service *tails, struct node_edge *edge, struct live_tail *tail,
                    struct err_note *note)
 {
     struct tail_query *query = mem_alloc(sizeof(*query));
@@ -537,7 +539,7 @@ static struct bytes pop_notices(struct tail_reader *reader, struct buf *notices)
 
 /* Takes the reader's next item, and returns false if there is none. Warnings and drop reports
  * alternate with messages of log lines. The caller holds the lock. */
-static bool pop_next_item(struct tail_reader *reader, struct tail_item *item)
+static bool pop_next_item(struct tail_reader *reader, struct live_tail_item *item)
 {
     bool has_notices = reader->warnings.len > 0 || reader->dropped_count > 0;
     reader->given = has_notices && !reader->gave_notices ? NULL : pop_message(reader);
@@ -555,14 +557,14 @@ static bool pop_next_item(struct tail_reader *reader, struct tail_item *item)
     return reader->given != NULL || has_notices;
 }
 
-bool tail_next(struct tail *tail, struct tail_item *ret_item)
+bool tail_next(struct live_tail *tail, struct live_tail_item *ret_item)
 {
     struct tail_reader *reader = tail->reader;
     bool is_some = false;
     do {
         unref_message(reader->tails, reader->given);
         buf_done(&reader->given_notices);
-        *ret_item = (struct tail_item){.dropped_count = 0};
+        *ret_item = (struct live_tail_item){.dropped_count = 0};
         mutex_lock(&reader->tails->lock);
         is_some = pop_next_item(reader, ret_item);
         mutex_unlock(&reader->tails->lock);
@@ -572,7 +574,7 @@ bool tail_next(struct tail *tail, struct tail_item *ret_item)
     return is_some;
 }
 
-void tail_close(struct tail *tail)
+void tail_close(struct live_tail *tail)
 {
     struct tail_reader *reader = tail->reader;
     tail->reader = NULL;

@@ -28,7 +28,7 @@ enum {
 struct loki_tail_connection {
     struct web_op op; /* must be the first member */
     struct web_ask request;
-    struct tail tail;
+    struct live_tail tail;
     struct websocket_reader frames;
     struct loop_timer ping;
     bool waits; /* true while waiting for the client to read the data already written */
@@ -95,7 +95,7 @@ static void write_dropped_entries(struct json_out *out, struct bytes dropped)
     json_out_array_end(out);
 }
 
-static void encode_tail_notices(const struct tail_item *item, struct buf *to)
+static void encode_tail_notices(const struct live_tail_item *item, struct buf *to)
 {
     struct json_out out;
     size_t at = begin_tail_message(&out, to);
@@ -164,7 +164,7 @@ static void send_pending_tail_items(struct loki_tail_connection *tail)
     buf_init(&notices, TAIL_NOTICES_MAX);
     enum err err = ERR_OK;
     size_t written = 0;
-    for (struct tail_item item;
+    for (struct live_tail_item item;
          err == ERR_OK && written < TAIL_ROUND_BYTES && tail_next(&tail->tail, &item);) {
         if (item.message.len == 0) {
             buf_clear(&notices);
@@ -184,7 +184,7 @@ static void send_pending_tail_items(struct loki_tail_connection *tail)
     }
 }
 
-static void on_tail_items_available(struct tail *more)
+static void on_tail_items_available(struct live_tail *more)
 {
     struct loki_tail_connection *tail = CONTAINER_OF(more, struct loki_tail_connection, tail);
     if (!tail->waits) {
@@ -219,7 +219,7 @@ static void on_tail_ping_timer(struct loop_timer *timer)
     loop_timer_after(loop, timer, TAIL_PING, on_tail_ping_timer);
 }
 
-static void on_tail_begun(struct tail *begun, enum err err, const char *why)
+static void on_tail_begun(struct live_tail *begun, enum err err, const char *why)
 {
     struct loki_tail_connection *tail = CONTAINER_OF(begun, struct loki_tail_connection, tail);
     struct loop *loop = tail->op.frontend->web->loop;
@@ -239,7 +239,7 @@ void loki_handle_tail(const struct web_ask *request)
 {
     struct telemetry_params params = telemetry_params_of(request);
     int64_t since = telemetry_param_duration(&params, "since", 3600 * TELEMETRY_SECOND);
-    const struct tail requested = {
+    const struct live_tail requested = {
         .query = telemetry_param(&params, "query"),
         .start =
             telemetry_param_time(&params, "start", since < params.now ? params.now - since : 0),

@@ -46,7 +46,7 @@ struct logs_server {
     struct logstore_controller *logstore_controller;
     struct ingest *ingest;
     struct search_service *searches;
-    struct tails *tails;
+    struct live_tail_service *tails;
     struct alert_rules *alert_rules;
     struct loki_listener *loki;
     struct syslog *syslog;            /* NULL if disabled */

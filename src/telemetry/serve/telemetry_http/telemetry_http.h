@@ -16,7 +16,7 @@
 #define OTLP_GRPC_PREFIX "/opentelemetry.proto.collector."
 
 struct ingest;
-struct tails;
+struct live_tail_service;
 
 /* The receivers are the standard ports of OpenTelemetry and Zipkin. They only accept data, and each
  * of them accepts all three protocols. */
@@ -36,7 +36,7 @@ struct telemetry_http_cfg {
     struct tls_context *const *tls;            /* TLS contexts, indexed by edge thread number */
     struct ingest *ingest;
     struct search_service *searches;
-    struct tails *tails;
+    struct live_tail_service *tails;
 };
 
 /* The API that a request belongs to, which determines the paths and the format of error

@@ -19,7 +19,7 @@ enum {
 static struct test_cluster cluster;
 
 static struct logs_node parts[NODES];
-static struct tails *tails[NODES];
+static struct live_tail_service *tails[NODES];
 
 static int64_t zero;
 static atomic_uint written; /* messages */
@@ -78,7 +78,7 @@ static void push_numbered_lines(uint32_t node, const char *app, int first, int c
 
 /* A tail and what it has received. It belongs to its edge thread. */
 struct test_reader {
-    struct tail tail; /* first */
+    struct live_tail tail; /* first */
     uint32_t node;
     enum err err;
     struct err_note note;
@@ -113,10 +113,10 @@ static void record_message(struct test_reader *reader, struct bytes message)
     }
 }
 
-static void on_more(struct tail *tail)
+static void on_more(struct live_tail *tail)
 {
     struct test_reader *reader = (struct test_reader *)tail;
-    for (struct tail_item item; !reader->is_slow && tail_next(tail, &item);) {
+    for (struct live_tail_item item; !reader->is_slow && tail_next(tail, &item);) {
         record_message(reader, item.message);
         CHECK(buf_append(&reader->warnings, item.warnings) == ERR_OK);
         reader->dropped_count += item.dropped_count;
@@ -125,7 +125,7 @@ static void on_more(struct tail *tail)
     }
 }
 
-static void on_begun(struct tail *tail, enum err err, const char *why)
+static void on_begun(struct live_tail *tail, enum err err, const char *why)
 {
     struct test_reader *reader = (struct test_reader *)tail;
     reader->err = err_note_set(&reader->note, err, "%s", why);
