@@ -4,7 +4,7 @@
 #include "lines/sample.h"
 #include "protobuf/protobuf.h"
 
-enum remote_write_tag {
+enum remote_write_protobuf_tag {
     REQUEST_SERIES = PROTOBUF_BYTES(1),
     /* Only version 2 has this field. Such a request would otherwise read as an empty version 1. */
     REQUEST_SERIES_V2 = PROTOBUF_BYTES(5),
