@@ -158,7 +158,7 @@ static int commit_download(struct archive_download *download, const char *part_n
 static int download_archive(struct archive_download *download)
 {
     char part_name[PART_NAME_MAX];
-    const struct archive_entry *entry = &download->list->entries[download->index];
+    const struct release_archive_entry *entry = &download->list->entries[download->index];
     (void)snprintf(part_name, sizeof(part_name), "%s" PART_SUFFIX,
                    artifact_format_name(&entry->hash, download->name));
     (void)unlinkat(download->folder_fd, part_name, 0);

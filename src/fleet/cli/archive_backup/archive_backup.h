@@ -20,7 +20,7 @@ enum {
     ARCHIVE_BACKUP_RESERVE_BYTES = 256 * 1024 * 1024
 };
 
-struct archive_entry {
+struct release_archive_entry {
     struct artifact_hash hash;
     /* a release that has the archive; a required one if there is any */
     char service[MANIFEST_NAME_MAX + 1];
@@ -32,7 +32,7 @@ struct archive_entry {
 
 /* What a backup has of the fleet. Zero-initialize it, and free it with archive_list_done. */
 struct archive_list {
-    struct archive_entry *entries; /* ordered by hash, without duplicates */
+    struct release_archive_entry *entries; /* ordered by hash, without duplicates */
     size_t count;
     uint32_t active_services; /* services and jobs that are neither stopped nor removed */
     uint32_t volumes;

@@ -12,13 +12,13 @@ int archive_open_parent(const char *path);
 int archive_open_folder(const char *backup_path);
 /* Opens an archive in `folder_fd`, which may be -1, and verifies its hash. On success the caller
  * owns `*ret_fd`. Errors, explained in `note`: ERR_NOT_FOUND, ERR_CORRUPT, system errors. */
-ERR_CHECKED enum err archive_open_verified(int folder_fd, const struct archive_entry *entry,
+ERR_CHECKED enum err archive_open_verified(int folder_fd, const struct release_archive_entry *entry,
                                            int *ret_fd, uint64_t *ret_bytes, struct err_note *note);
 /* Names an archive as the current step of the progress report. `verb` is like "downloading". */
 void archive_report_step(const char *verb, const struct archive_list *list, size_t index,
                          uint64_t total_bytes);
 /* Prints a warning about an archive that is not available, and counts it. */
-void archive_report_missing(const char *title, const struct archive_entry *entry, const char *cause,
-                            struct archive_totals *totals);
+void archive_report_missing(const char *title, const struct release_archive_entry *entry,
+                            const char *cause, struct archive_totals *totals);
 
 #endif

@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-struct list_reader {
+struct archive_list_reader {
     struct archive_list *list;
     size_t capacity;
     uint8_t side;
@@ -35,7 +35,8 @@ static const char *split_path(const char *path, char dest[PATH_MAX])
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
-static void add_release(struct list_reader *reader, const struct fleet_row *row, bool is_required)
+static void add_release(struct archive_list_reader *reader, const struct fleet_row *row,
+                        bool is_required)
 {
     struct archive_list *list = reader->list;
     struct artifact_hash hashes[ARTIFACT_SYNC_LIST_MAX];
@@ -45,14 +46,14 @@ static void add_release(struct list_reader *reader, const struct fleet_row *row,
         list->entries = mem_resize(list->entries, reader->capacity * sizeof(*list->entries));
     }
     for (size_t i = 0; i < count; i++) {
-        struct archive_entry *entry = &list->entries[list->count++];
-        *entry = (struct archive_entry){
+        struct release_archive_entry *entry = &list->entries[list->count++];
+        *entry = (struct release_archive_entry){
             .hash = hashes[i], .release = row->number, .is_required = is_required};
         (void)snprintf(entry->service, sizeof(entry->service), "%.*s", BYTES_PRINT(row->name));
     }
 }
 
-static void add_fleet_row(struct list_reader *reader, const struct fleet_row *row)
+static void add_fleet_row(struct archive_list_reader *reader, const struct fleet_row *row)
 {
     char id[FLEET_ID_MAX];
     if (row->kind == FLEET_INSTANCE && row->instance.desired != FLEET_GONE) {
@@ -73,7 +74,7 @@ static void add_fleet_row(struct list_reader *reader, const struct fleet_row *ro
 static enum err read_stored_row(void *context, enum table_id stored, struct bytes key,
                                 struct bytes value)
 {
-    struct list_reader *reader = context;
+    struct archive_list_reader *reader = context;
     struct table_applied applied;
     struct fleet_row row;
     enum table_id table;
@@ -91,8 +92,8 @@ static enum err read_stored_row(void *context, enum table_id stored, struct byte
 /* Orders by hash, and puts the required entries of a hash first. */
 static int compare_entries(const void *left, const void *right)
 {
-    const struct archive_entry *a = left;
-    const struct archive_entry *b = right;
+    const struct release_archive_entry *a = left;
+    const struct release_archive_entry *b = right;
     const int order = memcmp(&a->hash, &b->hash, sizeof(a->hash));
     return order != 0 ? order : (int)b->is_required - (int)a->is_required;
 }
@@ -121,7 +122,7 @@ enum err archive_list_read(const char *backup_path, struct archive_list *list,
     struct snapshot_parts parts = {0};
     struct snapshot_info info;
     TRY(snapshot_dir_look(directory, &dir, note));
-    struct list_reader reader = {.list = list, .running = json_object()};
+    struct archive_list_reader reader = {.list = list, .running = json_object()};
     const struct snapshot_rows rows = {.row = read_stored_row, .context = &reader};
     cli_progress_step(0, "reading the releases in %s", name);
     enum err err = snapshot_parts_get(dir, name, &parts, note);
@@ -161,8 +162,8 @@ int archive_open_folder(const char *backup_path)
     return fd;
 }
 
-enum err archive_open_verified(int folder_fd, const struct archive_entry *entry, int *ret_fd,
-                               uint64_t *ret_bytes, struct err_note *note)
+enum err archive_open_verified(int folder_fd, const struct release_archive_entry *entry,
+                               int *ret_fd, uint64_t *ret_bytes, struct err_note *note)
 {
     char name[ARTIFACT_NAME_MAX];
     struct progress progress = {0};
@@ -190,8 +191,8 @@ void archive_report_step(const char *verb, const struct archive_list *list, size
                       list->entries[index].service);
 }
 
-void archive_report_missing(const char *title, const struct archive_entry *entry, const char *cause,
-                            struct archive_totals *totals)
+void archive_report_missing(const char *title, const struct release_archive_entry *entry,
+                            const char *cause, struct archive_totals *totals)
 {
     totals->missing++;
     totals->missing_required += entry->is_required ? 1 : 0;

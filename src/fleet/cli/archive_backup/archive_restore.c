@@ -27,7 +27,7 @@ static void ignore_stored_artifact(void *self, const struct artifact_hash *hash,
 }
 
 static enum err copy_into_store(const struct artifact_store *store,
-                                const struct archive_entry *entry, int fd, uint64_t size,
+                                const struct release_archive_entry *entry, int fd, uint64_t size,
                                 struct err_note *note)
 {
     struct progress progress = {0};
@@ -102,7 +102,7 @@ struct archive_upload {
 
 static int upload_archive(struct archive_upload *upload, size_t index)
 {
-    const struct archive_entry *entry = &upload->list->entries[index];
+    const struct release_archive_entry *entry = &upload->list->entries[index];
     const bool warns = upload->warns && entry->is_required;
     char name[ARTIFACT_NAME_MAX];
     struct err_note note = {{0}};
