@@ -137,8 +137,8 @@ static int download_piece(struct archive_download *download)
 static int commit_download(struct archive_download *download, const char *part_name)
 {
     struct progress progress = {0};
-    struct artifact_task task = {.hash = download->list->entries[download->index].hash,
-                                 .progress = &progress};
+    struct artifact_store_op task = {.hash = download->list->entries[download->index].hash,
+                                     .progress = &progress};
     archive_report_step("verifying", download->list, download->index, 0);
     if (lseek(download->fd, 0, SEEK_SET) != 0 ||
         artifact_store_check_hash(&task, download->fd) != ERR_OK) {

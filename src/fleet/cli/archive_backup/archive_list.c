@@ -167,7 +167,7 @@ enum err archive_open_verified(int folder_fd, const struct release_archive_entry
 {
     char name[ARTIFACT_NAME_MAX];
     struct progress progress = {0};
-    struct artifact_task task = {.hash = entry->hash, .progress = &progress};
+    struct artifact_store_op task = {.hash = entry->hash, .progress = &progress};
     artifact_format_name(&entry->hash, name);
     const int fd = folder_fd < 0 ? -1 : openat(folder_fd, name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0) {

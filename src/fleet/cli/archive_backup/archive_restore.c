@@ -18,7 +18,7 @@ enum {
 /* ---- offline --------------------------------------------------------------------------------- */
 
 static void ignore_stored_artifact(void *self, const struct artifact_hash *hash,
-                                   enum artifact_form form, uint64_t bytes)
+                                   enum artifact_storage_form form, uint64_t bytes)
 {
     (void)self;
     (void)hash;
@@ -31,7 +31,7 @@ static enum err copy_into_store(const struct artifact_store *store,
                                 struct err_note *note)
 {
     struct progress progress = {0};
-    struct artifact_task task = {.store = store, .hash = entry->hash, .progress = &progress};
+    struct artifact_store_op task = {.store = store, .hash = entry->hash, .progress = &progress};
     uint8_t *piece = mem_alloc(COPY_BYTES);
     enum err err = ERR_OK;
     for (uint64_t offset = 0; err == ERR_OK && offset < size;) {

@@ -101,13 +101,14 @@ bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id nod
 
 /* ---- the next step --------------------------------------------------------------------------- */
 
-static bool is_form_available(const struct artifact_sync_item *item, enum artifact_form form)
+static bool is_form_available(const struct artifact_sync_item *item,
+                              enum artifact_storage_form form)
 {
     return form == ARTIFACT_PACKED ? artifact_sync_is_verified(item) : item->has[form];
 }
 
 /* Returns a form that is requested but not available, or ARTIFACT_FORMS if there is none. */
-static enum artifact_form find_missing_form(struct artifact_sync_item *item)
+static enum artifact_storage_form find_missing_form(struct artifact_sync_item *item)
 {
     LIST_FOREACH_ENTRY (struct artifact_sync_request, request, &item->waiting, link) {
         if (!is_form_available(item, request->form)) {
@@ -120,7 +121,7 @@ static enum artifact_form find_missing_form(struct artifact_sync_item *item)
 /* Notifies each waiting request of the path of its form if available, and otherwise of `status`. */
 static void notify_requests(struct artifact_sync_item *item, enum err status)
 {
-    const struct artifact_task task = {.store = &item->artifacts->store, .hash = item->hash};
+    const struct artifact_store_op task = {.store = &item->artifacts->store, .hash = item->hash};
     char path[ARTIFACT_STORE_PATH_MAX];
     struct list notified;
     struct list *link = NULL;
@@ -157,8 +158,8 @@ static void notify_requests_and_peers(struct artifact_sync_item *item)
 
 /* True if this form of the artifact has been unused for long enough to be removed. `is_disk_low`
  * selects the rules for low disk space, which remove more and sooner. */
-static bool is_form_removable(const struct artifact_sync_item *item, enum artifact_form form,
-                              bool is_disk_low)
+static bool is_form_removable(const struct artifact_sync_item *item,
+                              enum artifact_storage_form form, bool is_disk_low)
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns grace = artifacts->cfg.grace;
@@ -182,7 +183,7 @@ static void remove_unused_forms(struct artifact_sync_item *item)
 {
     struct artifact_sync_operation *op = NULL;
     char name[ARTIFACT_NAME_MAX];
-    for (enum artifact_form form = 0; form < ARTIFACT_FORMS; form++) {
+    for (enum artifact_storage_form form = 0; form < ARTIFACT_FORMS; form++) {
         if (is_form_removable(item, form, item->is_evictable) &&
             (op != NULL || (op = artifact_sync_op_new(item)) != NULL)) {
             op->removes[form] = true;
@@ -208,9 +209,9 @@ static void run_next_step(struct loop_call *call)
     if (item->op != NULL) {
         return;
     }
-    const enum artifact_form missing = find_missing_form(item);
-    const enum artifact_form corrupt = artifact_sync_form_to_repair(item);
-    const enum artifact_form wanted = missing != ARTIFACT_FORMS ? missing : corrupt;
+    const enum artifact_storage_form missing = find_missing_form(item);
+    const enum artifact_storage_form corrupt = artifact_sync_form_to_repair(item);
+    const enum artifact_storage_form wanted = missing != ARTIFACT_FORMS ? missing : corrupt;
     const bool is_missed = artifacts->is_replica && item->need != ARTIFACT_SYNC_UNREFERENCED &&
                            !item->has[ARTIFACT_PACKED];
     if ((wanted != ARTIFACT_FORMS || item->requester_count > 0 || is_missed) &&
@@ -257,7 +258,8 @@ void artifact_sync_request_dir(struct artifact_sync *artifacts, struct bytes has
 }
 
 void artifact_sync_request_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
-                                enum artifact_form form, struct artifact_sync_request *request)
+                                enum artifact_storage_form form,
+                                struct artifact_sync_request *request)
 {
     CHECK(request->item == NULL && form != ARTIFACT_PARTIAL);
     request->item = artifact_sync_ensure_item(artifacts, hash);
@@ -271,8 +273,9 @@ const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
                                     const struct artifact_hash *hash,
                                     char dest[ARTIFACT_STORE_PATH_MAX])
 {
-    return artifact_store_path(&(struct artifact_task){.store = &artifacts->store, .hash = *hash},
-                               ARTIFACT_PACKED, dest);
+    return artifact_store_path(
+        &(struct artifact_store_op){.store = &artifacts->store, .hash = *hash}, ARTIFACT_PACKED,
+        dest);
 }
 
 void artifact_sync_withdraw(struct artifact_sync_request *request)
@@ -461,7 +464,7 @@ static void close_artifact_sync(struct controller *controller)
 }
 
 static void on_stored_artifact_found(void *self, const struct artifact_hash *hash,
-                                     enum artifact_form form, uint64_t bytes)
+                                     enum artifact_storage_form form, uint64_t bytes)
 {
     struct artifact_sync_item *item = artifact_sync_ensure_item(self, hash);
     item->has[form] = true;

@@ -66,7 +66,7 @@ struct artifact_sync_request {
     /* The remaining fields are private and must be zero-initialized. */
     struct artifact_sync_item *item;
     struct list link;
-    enum artifact_form form;
+    enum artifact_storage_form form;
 };
 
 /* Requests the unpacked directory of an artifact. `hash` has ARTIFACT_HASH_BYTES bytes and is
@@ -77,7 +77,8 @@ void artifact_sync_request_dir(struct artifact_sync *artifacts, struct bytes has
                                struct artifact_sync_request *request);
 /* Like artifact_sync_want, for the file itself (ARTIFACT_PACKED) or either unpacked form. */
 void artifact_sync_request_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
-                                enum artifact_form form, struct artifact_sync_request *request);
+                                enum artifact_storage_form form,
+                                struct artifact_sync_request *request);
 /* Writes to `dest` the path of an artifact's file, which may not exist, and returns `dest`. */
 const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
                                     const struct artifact_hash *hash,

@@ -144,7 +144,7 @@ struct piece_read_job {
     struct list link;
     struct artifact_sync *artifacts;
     struct lanes_address to;
-    struct artifact_task task;
+    struct artifact_store_op task;
     uint64_t offset;
     struct buf message; /* the response to send; empty if this node does not have the artifact */
 };

@@ -36,7 +36,7 @@ static struct node_room get_disk_space(struct node_edge *edge)
 }
 
 void artifact_sync_set_disk_limits(struct node_edge *edge, bool may_evict,
-                                   struct artifact_task *task)
+                                   struct artifact_store_op *task)
 {
     const struct node_room space = get_disk_space(edge);
     task->min_free_bytes = may_evict ? budget_release_floor(space.free_bytes, space.reserve_bytes)
@@ -47,7 +47,7 @@ void artifact_sync_set_disk_limits(struct node_edge *edge, bool may_evict,
 /* Checks the space in advance, so that logs are not deleted for an artifact that cannot fit
  * anyway. */
 enum err artifact_sync_check_space(struct artifact_sync *artifacts, struct node_edge *edge,
-                                   uint64_t bytes, struct artifact_task *task)
+                                   uint64_t bytes, struct artifact_store_op *task)
 {
     const uint64_t free_bytes = get_disk_space(edge).free_bytes;
     uint64_t space = free_bytes;
@@ -80,7 +80,7 @@ struct artifact_sync_operation *artifact_sync_op_new(struct artifact_sync_item *
     struct artifact_sync_operation *op = mem_alloc(sizeof(*op));
     op->item = item;
     op->spawner = -1;
-    op->task = (struct artifact_task){
+    op->task = (struct artifact_store_op){
         .store = &artifacts->store, .hash = item->hash, .progress = &op->job.progress};
     artifact_sync_set_disk_limits(artifacts->controller.edge,
                                   is_awaited || item->need == ARTIFACT_SYNC_LIVE, &op->task);
@@ -155,7 +155,7 @@ void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err)
 static void run_step_on_worker(struct job *job)
 {
     struct artifact_sync_operation *op = CONTAINER_OF(job, struct artifact_sync_operation, job);
-    struct artifact_task *task = &op->task;
+    struct artifact_store_op *task = &op->task;
     task->note.text[0] = '\0';
     if (op->step == ARTIFACT_SYNC_VERIFY) {
         op->err = artifact_store_verify(task, &op->offset);
@@ -178,7 +178,7 @@ static void run_step_on_worker(struct job *job)
     /* If the disk is full, remove the partial file, so that it does not hold space that other data
      * needs. */
     op->removes[ARTIFACT_PARTIAL] |= op->err == ERR_NO_SPACE;
-    for (enum artifact_form form = 0; form < ARTIFACT_LAYER; form++) {
+    for (enum artifact_storage_form form = 0; form < ARTIFACT_LAYER; form++) {
         if (op->removes[form]) {
             artifact_store_remove(task, form);
         }
@@ -244,12 +244,12 @@ static void on_step_done(struct job *job)
 
 struct mtime_lookup {
     struct node_reading reading;
-    struct artifact_task *task;
+    struct artifact_store_op *task;
 };
 
 static enum err take_earliest_release_time(void *context, const struct fleet_row *row)
 {
-    struct artifact_task *task = context;
+    struct artifact_store_op *task = context;
     if (bytes_eq(row->release.artifact, bytes_of(&task->hash, sizeof(task->hash))) &&
         (task->modified_ms == 0 || row->release.created_ms < task->modified_ms)) {
         task->modified_ms = row->release.created_ms;
@@ -260,7 +260,7 @@ static enum err take_earliest_release_time(void *context, const struct fleet_row
 static void on_mtime_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct artifact_task *task = CONTAINER_OF(reading, struct mtime_lookup, reading)->task;
+    struct artifact_store_op *task = CONTAINER_OF(reading, struct mtime_lookup, reading)->task;
     if (err != ERR_OK || fleet_each_row(snapshot->txn, FLEET_RELEASE, bytes_of(NULL, 0),
                                         take_earliest_release_time, task) != ERR_OK) {
         task->modified_ms = 0;
@@ -293,7 +293,7 @@ void artifact_sync_op_run(struct artifact_sync_operation *op, enum artifact_sync
         choose_file_mtime(op);
     }
     if (jobs_run(node_jobs(op->item->artifacts->controller.edge), &op->job) != ERR_OK) {
-        for (enum artifact_form form = 0; form < ARTIFACT_FORMS; form++) {
+        for (enum artifact_storage_form form = 0; form < ARTIFACT_FORMS; form++) {
             op->item->has[form] |= op->removes[form];
         }
         artifact_sync_op_end(op, err_note_set(&op->task.note, ERR_FULL, "the node is too busy"));

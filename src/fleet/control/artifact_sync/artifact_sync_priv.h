@@ -115,10 +115,11 @@ struct artifact_sync_operation {
     struct list link; /* entry in the controller's `operations` list */
     struct artifact_sync_item *item;
     enum artifact_sync_step step;
-    struct artifact_task task;
+    struct artifact_store_op task;
     enum err err;
     bool removes[ARTIFACT_FORMS];
-    enum artifact_form form; /* the form to unpack, or ARTIFACT_LAYER if a layer is to be removed */
+    /* the form to unpack, or ARTIFACT_LAYER if a layer is to be removed */
+    enum artifact_storage_form form;
     int spawner; /* copy of the spawner's socket while a layer is changed; otherwise -1 */
     /* State for fetching the artifact from other nodes: */
     struct controller_live_nodes sources;
@@ -139,8 +140,8 @@ struct artifact_sync_thread_uploads {
 /* The scrubber verifies one unpacked release or layer at a time. */
 struct artifact_sync_scrubber {
     struct job job;
-    struct artifact_task task;
-    enum artifact_form form;
+    struct artifact_store_op task;
+    enum artifact_storage_form form;
     int spawner; /* as in struct artifact_sync_operation */
     enum err err;
     bool is_running;
@@ -193,12 +194,12 @@ bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id nod
 /* Sets the limits on the task's use of disk space. If `may_evict` is true, the task may take space
  * from logs and unused releases, which are then evicted. May be called on any edge thread. */
 void artifact_sync_set_disk_limits(struct node_edge *edge, bool may_evict,
-                                   struct artifact_task *task);
+                                   struct artifact_store_op *task);
 /* Checks that the disk can take `bytes` more bytes. If not, returns ERR_NO_SPACE and sets the
  * task's note. May be called on any edge thread. */
 ERR_CHECKED enum err artifact_sync_check_space(struct artifact_sync *artifacts,
                                                struct node_edge *edge, uint64_t bytes,
-                                               struct artifact_task *task);
+                                               struct artifact_store_op *task);
 /* Allocates the operation for `item`, to be started with artifact_sync_op_run. Returns NULL if
  * too many operations are in progress; the item is then queued and evaluated again later. */
 struct artifact_sync_operation *artifact_sync_op_new(struct artifact_sync_item *item);
@@ -216,14 +217,14 @@ void artifact_sync_op_free(struct artifact_sync_operation *op);
 int artifact_sync_connect_spawner(const struct artifact_sync *artifacts);
 /* Has the spawner work on the task's layer, and closes `*spawner`. Blocks. */
 ERR_CHECKED enum err artifact_sync_request_layer(int *spawner, enum layers_action action,
-                                                 struct artifact_task *task);
+                                                 struct artifact_store_op *task);
 
 /* ---- artifact_sync_scrub.c ------------------------------------------------------------------- */
 
 /* Starts the scrubber's next job, if one is due. */
 void artifact_sync_scrub(struct artifact_sync *artifacts);
 /* Returns a form of the item that is to be repaired, or ARTIFACT_FORMS if there is none. */
-enum artifact_form artifact_sync_form_to_repair(struct artifact_sync_item *item);
+enum artifact_storage_form artifact_sync_form_to_repair(struct artifact_sync_item *item);
 /* Handles the result of ARTIFACT_SYNC_REPAIR, and ends the operation. */
 void artifact_sync_on_repaired(struct artifact_sync_operation *op);
 void artifact_sync_scrub_close(struct artifact_sync *artifacts);

@@ -33,7 +33,7 @@ static void on_directory_verified(struct job *job)
     artifact_sync_scrub(artifacts);
 }
 
-static void verify_directory(struct artifact_sync_item *item, enum artifact_form form)
+static void verify_directory(struct artifact_sync_item *item, enum artifact_storage_form form)
 {
     struct artifact_sync *artifacts = item->artifacts;
     struct artifact_sync_scrubber *scrubber = &artifacts->scrubber;
@@ -71,7 +71,7 @@ void artifact_sync_scrub(struct artifact_sync *artifacts)
         return;
     }
     LIST_FOREACH_ENTRY (struct artifact_sync_item, item, &artifacts->items, link) {
-        for (enum artifact_form form = ARTIFACT_UNPACKED; form < ARTIFACT_FORMS; form++) {
+        for (enum artifact_storage_form form = ARTIFACT_UNPACKED; form < ARTIFACT_FORMS; form++) {
             const bool is_due = item->is_unscrubbed[form] && item->has[form] &&
                                 !item->needs_repair[form] && item->op == NULL;
             item->is_unscrubbed[form] = false;
@@ -84,7 +84,7 @@ void artifact_sync_scrub(struct artifact_sync *artifacts)
     scrubber->pass_at = now + cfg->scrub_every;
 }
 
-static void log_corruption(struct artifact_sync_item *item, enum artifact_form form,
+static void log_corruption(struct artifact_sync_item *item, enum artifact_storage_form form,
                            const char *detail)
 {
     char name[ARTIFACT_NAME_MAX];
@@ -97,7 +97,7 @@ static void log_corruption(struct artifact_sync_item *item, enum artifact_form f
     }
 }
 
-static void end_repair(struct artifact_sync_item *item, enum artifact_form form)
+static void end_repair(struct artifact_sync_item *item, enum artifact_storage_form form)
 {
     char name[ARTIFACT_NAME_MAX];
     if (item->is_reported[form]) {
@@ -110,9 +110,9 @@ static void end_repair(struct artifact_sync_item *item, enum artifact_form form)
     item->needs_repair[form] = false;
 }
 
-enum artifact_form artifact_sync_form_to_repair(struct artifact_sync_item *item)
+enum artifact_storage_form artifact_sync_form_to_repair(struct artifact_sync_item *item)
 {
-    for (enum artifact_form form = ARTIFACT_UNPACKED; form < ARTIFACT_FORMS; form++) {
+    for (enum artifact_storage_form form = ARTIFACT_UNPACKED; form < ARTIFACT_FORMS; form++) {
         if (!item->has[form]) {
             end_repair(item, form);
         }

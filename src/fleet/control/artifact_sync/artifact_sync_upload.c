@@ -40,7 +40,7 @@ struct artifact_sync_upload {
     struct node_edge *edge;
     const struct node *node;
     struct artifact_store store;
-    struct artifact_task task;
+    struct artifact_store_op task;
     enum err err;
     uint64_t offset; /* number of received bytes that have been written */
     bool is_patch;
@@ -346,7 +346,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
 {
     CHECK(node_edge_number(edge) < NODE_EDGES_MAX);
     struct artifact_sync_thread_uploads *thread = &artifacts->threads[node_edge_number(edge)];
-    struct artifact_task task = {.hash = info->hash};
+    struct artifact_store_op task = {.hash = info->hash};
     if (thread->count == UPLOADS_MAX) {
         return err_note_set(
             note, ERR_FULL,
@@ -392,6 +392,6 @@ const struct artifact_store *artifact_sync_store(const struct artifact_sync *art
 enum err artifact_sync_read_index(const struct artifact_sync *artifacts,
                                   const struct artifact_hash *hash, struct buf *to)
 {
-    struct artifact_task task = {.store = &artifacts->store, .hash = *hash};
+    struct artifact_store_op task = {.store = &artifacts->store, .hash = *hash};
     return artifact_store_read_index(&task, to);
 }

@@ -37,7 +37,7 @@ struct bytes artifact_index_entries(struct bytes tail)
     return len <= end ? bytes_of(tail.data + end - len, len) : bytes_of(NULL, 0);
 }
 
-enum err artifact_store_read_index(struct artifact_task *task, struct buf *to)
+enum err artifact_store_read_index(struct artifact_store_op *task, struct buf *to)
 {
     struct buf tail;
     buf_init(&tail, ARTIFACT_INDEX_MAX + 1);
@@ -57,7 +57,7 @@ enum err artifact_store_read_index(struct artifact_task *task, struct buf *to)
 
 /* ---- making a patch -------------------------------------------------------------------------- */
 
-struct base_frame {
+struct patch_base_frame {
     uint8_t entry[ARTIFACT_ENTRY_BYTES]; /* must be the first member */
     uint64_t offset;
 };
@@ -84,7 +84,7 @@ enum err artifact_patch_write(struct bytes packed, struct bytes base, int to_fd,
 {
     const size_t count = base.len / ARTIFACT_ENTRY_BYTES;
     const struct bytes entries = artifact_index_entries(packed);
-    struct base_frame *frames = mem_alloc_array(count, sizeof(*frames));
+    struct patch_base_frame *frames = mem_alloc_array(count, sizeof(*frames));
     uint64_t total = 0;
     for (size_t i = 0, offset = 0; i < count; i++) {
         memcpy(frames[i].entry, base.data + i * ARTIFACT_ENTRY_BYTES, ARTIFACT_ENTRY_BYTES);
@@ -95,7 +95,7 @@ enum err artifact_patch_write(struct bytes packed, struct bytes base, int to_fd,
     enum err err = ERR_OK;
     for (size_t at = 0; at < entries.len && err == ERR_OK; at += ARTIFACT_ENTRY_BYTES) {
         const uint32_t len = (uint32_t)min_u64(get_u32(entries.data + at), packed.len);
-        const struct base_frame *same =
+        const struct patch_base_frame *same =
             bsearch(entries.data + at, frames, count, sizeof(*frames), compare_entries);
         err = same != NULL ? write_patch_record(to_fd, same->offset, len, bytes_of(NULL, 0), &total)
                            : write_patch_record(to_fd, 0, 0, bytes_of(packed.data, len), &total);
@@ -113,8 +113,8 @@ enum err artifact_patch_write(struct bytes packed, struct bytes base, int to_fd,
 
 /* ---- applying a patch ------------------------------------------------------------------------ */
 
-static enum err append_patch_output(struct artifact_task *task, struct artifact_patch_state *patch,
-                                    struct bytes piece)
+static enum err append_patch_output(struct artifact_store_op *task,
+                                    struct artifact_patch_state *patch, struct bytes piece)
 {
     if (patch->written + piece.len > ARTIFACT_SMALL_BYTES_MAX) {
         return err_note_set(&task->note, ERR_CORRUPT, "the artifact exceeds the limit of 4 GiB");
@@ -124,10 +124,10 @@ static enum err append_patch_output(struct artifact_task *task, struct artifact_
     return ERR_OK;
 }
 
-static enum err copy_from_base(struct artifact_task *task, struct artifact_patch_state *patch,
+static enum err copy_from_base(struct artifact_store_op *task, struct artifact_patch_state *patch,
                                uint64_t offset, uint32_t len)
 {
-    struct artifact_task base = {.store = task->store, .hash = patch->base};
+    struct artifact_store_op base = {.store = task->store, .hash = patch->base};
     struct buf step;
     enum err err = ERR_OK;
     buf_init(&step, COPY_STEP);
@@ -146,8 +146,8 @@ static enum err copy_from_base(struct artifact_task *task, struct artifact_patch
     return err;
 }
 
-enum err artifact_store_apply_patch(struct artifact_task *task, struct artifact_patch_state *patch,
-                                    struct bytes piece)
+enum err artifact_store_apply_patch(struct artifact_store_op *task,
+                                    struct artifact_patch_state *patch, struct bytes piece)
 {
     while (piece.len > 0) {
         size_t len = min_u64(patch->literal_left, piece.len);

@@ -28,7 +28,7 @@ ERR_CHECKED enum err artifact_index_write(struct bytes entries, struct buf *to);
 struct bytes artifact_index_entries(struct bytes tail);
 /* Appends the entries of a stored artifact to `to`, which must be able to hold ARTIFACT_INDEX_MAX
  * bytes. Returns ERR_NOT_FOUND if the artifact is missing or has no index. */
-ERR_CHECKED enum err artifact_store_read_index(struct artifact_task *task, struct buf *to);
+ERR_CHECKED enum err artifact_store_read_index(struct artifact_store_op *task, struct buf *to);
 
 /* Writes to `to_fd` a patch that turns the artifact with the entries `base` into the artifact
  * `packed`, and stores the patch's size. On failure, leaves errno set. */
@@ -46,7 +46,7 @@ struct artifact_patch_state {
 
 /* Applies the next piece of a patch to the task's partial file. Returns ERR_CORRUPT if the base is
  * missing or the patch does not fit it, and the errors of artifact_store_write. */
-ERR_CHECKED enum err artifact_store_apply_patch(struct artifact_task *task,
+ERR_CHECKED enum err artifact_store_apply_patch(struct artifact_store_op *task,
                                                 struct artifact_patch_state *patch,
                                                 struct bytes piece);
 

@@ -32,7 +32,7 @@ enum {
 /* ---- names ----------------------------------------------------------------------------------- */
 
 static const char *format_store_directory(const struct artifact_store *store,
-                                          enum artifact_form form,
+                                          enum artifact_storage_form form,
                                           char dest[ARTIFACT_STORE_PATH_MAX])
 {
     (void)snprintf(dest, ARTIFACT_STORE_PATH_MAX, "%s/%s", store->root,
@@ -42,8 +42,8 @@ static const char *format_store_directory(const struct artifact_store *store,
     return dest;
 }
 
-const char *artifact_store_path(const struct artifact_task *task, enum artifact_form form,
-                                char dest[ARTIFACT_STORE_PATH_MAX])
+const char *artifact_store_path(const struct artifact_store_op *task,
+                                enum artifact_storage_form form, char dest[ARTIFACT_STORE_PATH_MAX])
 {
     char name[ARTIFACT_NAME_MAX];
     const size_t len = strlen(format_store_directory(task->store, form, dest));
@@ -56,7 +56,7 @@ const char *artifact_store_path(const struct artifact_task *task, enum artifact_
     return dest;
 }
 
-static const char *format_temporary_path(const struct artifact_task *task,
+static const char *format_temporary_path(const struct artifact_store_op *task,
                                          char dest[ARTIFACT_STORE_PATH_MAX])
 {
     const size_t len = strlen(artifact_store_path(task, ARTIFACT_UNPACKED, dest));
@@ -71,7 +71,7 @@ struct unpacked_paths {
     struct file_tree tree;
 };
 
-static const struct file_tree *format_unpacked_paths(const struct artifact_task *task,
+static const struct file_tree *format_unpacked_paths(const struct artifact_store_op *task,
                                                      bool is_temporary, struct unpacked_paths *dest)
 {
     const char *directory = is_temporary
@@ -118,7 +118,8 @@ static void remove_tree(const char *path)
     (void)nftw(path, remove_tree_entry, WALK_FDS, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
 }
 
-static enum err create_store_directory(struct artifact_task *task, enum artifact_form form)
+static enum err create_store_directory(struct artifact_store_op *task,
+                                       enum artifact_storage_form form)
 {
     char home[ARTIFACT_STORE_PATH_MAX];
     if (mkdir(format_store_directory(task->store, form, home), 0700) != 0 && errno != EEXIST) {
@@ -131,8 +132,8 @@ static enum err create_store_directory(struct artifact_task *task, enum artifact
 
 /* Durably renames `from` to the artifact's final path. Also syncs the data directory, because the
  * task that created the parent directory may not have synced its entry yet. */
-static enum err rename_durably(struct artifact_task *task, const char *from,
-                               enum artifact_form form)
+static enum err rename_durably(struct artifact_store_op *task, const char *from,
+                               enum artifact_storage_form form)
 {
     char to[ARTIFACT_STORE_PATH_MAX];
     if (rename(from, artifact_store_path(task, form, to)) != 0 ||
@@ -145,7 +146,7 @@ static enum err rename_durably(struct artifact_task *task, const char *from,
 
 enum err artifact_store_wait_for_space(void *self, uint64_t bytes, struct err_note *note)
 {
-    const struct artifact_task *task = self;
+    const struct artifact_store_op *task = self;
     struct statvfs fs;
     for (clk_ns waited = 0; !progress_is_canceled(task->progress); waited += SPACE_POLL_INTERVAL) {
         if (statvfs(task->store->root, &fs) != 0) {
@@ -170,7 +171,7 @@ enum err artifact_store_wait_for_space(void *self, uint64_t bytes, struct err_no
 
 /* ---- packed artifacts ------------------------------------------------------------------------ */
 
-enum err artifact_store_write(struct artifact_task *task, uint64_t offset, struct bytes piece)
+enum err artifact_store_write(struct artifact_store_op *task, uint64_t offset, struct bytes piece)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
     if (offset == 0) {
@@ -193,7 +194,7 @@ enum err artifact_store_write(struct artifact_task *task, uint64_t offset, struc
     return err;
 }
 
-enum err artifact_store_check_hash(struct artifact_task *task, int fd)
+enum err artifact_store_check_hash(struct artifact_store_op *task, int fd)
 {
     uint8_t *step = mem_alloc(ARTIFACT_STEP);
     EVP_MD_CTX *sum = artifact_sha256_new();
@@ -216,7 +217,7 @@ enum err artifact_store_check_hash(struct artifact_task *task, int fd)
 
 /* Checks the file's SHA-256 against the task's hash, and removes the file if it is corrupt. A valid
  * file is also synced, because a process that died may not have done that. */
-static enum err verify_and_sync_file(struct artifact_task *task, const char *path)
+static enum err verify_and_sync_file(struct artifact_store_op *task, const char *path)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
@@ -235,14 +236,14 @@ static enum err verify_and_sync_file(struct artifact_task *task, const char *pat
     return err;
 }
 
-enum err artifact_store_commit(struct artifact_task *task)
+enum err artifact_store_commit(struct artifact_store_op *task)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
     TRY(verify_and_sync_file(task, artifact_store_path(task, ARTIFACT_PARTIAL, path)));
     return rename_durably(task, path, ARTIFACT_PACKED);
 }
 
-enum err artifact_store_verify(struct artifact_task *task, uint64_t *ret_part_bytes)
+enum err artifact_store_verify(struct artifact_store_op *task, uint64_t *ret_part_bytes)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
     struct stat part;
@@ -253,7 +254,7 @@ enum err artifact_store_verify(struct artifact_task *task, uint64_t *ret_part_by
     return rename_durably(task, path, ARTIFACT_PACKED);
 }
 
-enum err artifact_store_read(struct artifact_task *task, uint64_t offset, size_t max,
+enum err artifact_store_read(struct artifact_store_op *task, uint64_t offset, size_t max,
                              struct buf *to)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
@@ -278,7 +279,7 @@ enum err artifact_store_read(struct artifact_task *task, uint64_t offset, size_t
 
 /* ---- unpacked artifacts ---------------------------------------------------------------------- */
 
-static enum err unpack_and_sync(struct artifact_task *task, int from_fd, const char *scratch)
+static enum err unpack_and_sync(struct artifact_store_op *task, int from_fd, const char *scratch)
 {
     struct artifact_unpack_options sink = {-1, artifact_store_wait_for_space, task,
                                            task->modified_ms};
@@ -297,7 +298,7 @@ static enum err unpack_and_sync(struct artifact_task *task, int from_fd, const c
 }
 
 /* The checksums are not synced: if a crash loses them, a repair writes them again. */
-static enum err unpack_or_repair(struct artifact_task *task, bool repairs)
+static enum err unpack_or_repair(struct artifact_store_op *task, bool repairs)
 {
     const struct file_tree_scan scan = {0, task->progress, -1, &task->note};
     char path[ARTIFACT_STORE_PATH_MAX];
@@ -326,24 +327,24 @@ static enum err unpack_or_repair(struct artifact_task *task, bool repairs)
     return err;
 }
 
-enum err artifact_store_unpack(struct artifact_task *task)
+enum err artifact_store_unpack(struct artifact_store_op *task)
 {
     return unpack_or_repair(task, false);
 }
 
-enum err artifact_store_repair(struct artifact_task *task)
+enum err artifact_store_repair(struct artifact_store_op *task)
 {
     return unpack_or_repair(task, true);
 }
 
-enum err artifact_store_scrub(struct artifact_task *task)
+enum err artifact_store_scrub(struct artifact_store_op *task)
 {
     const struct file_tree_scan scan = {task->scrub_bytes_per_s, task->progress, -1, &task->note};
     struct unpacked_paths paths;
     return file_tree_verify(format_unpacked_paths(task, false, &paths), &scan);
 }
 
-void artifact_store_remove(const struct artifact_task *task, enum artifact_form form)
+void artifact_store_remove(const struct artifact_store_op *task, enum artifact_storage_form form)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
     char scratch[ARTIFACT_STORE_PATH_MAX];
@@ -365,8 +366,9 @@ void artifact_store_remove(const struct artifact_task *task, enum artifact_form 
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-static enum err list_stored_artifacts(const struct artifact_store *store, enum artifact_form form,
-                                      artifact_found_fn *found, void *self, struct err_note *note)
+static enum err list_stored_artifacts(const struct artifact_store *store,
+                                      enum artifact_storage_form form, artifact_found_fn *found,
+                                      void *self, struct err_note *note)
 {
     char home[ARTIFACT_STORE_PATH_MAX];
     char path[ARTIFACT_STORE_PATH_MAX + NAME_MAX + 1];

@@ -36,7 +36,7 @@ enum {
 };
 
 struct layer_extraction {
-    struct artifact_task *task;
+    struct artifact_store_op *task;
     pid_t child;
     int output; /* socket to bsdtar's standard output and standard error */
     char line[MESSAGE_MAX];
@@ -179,8 +179,8 @@ static uint64_t count_bytes_written(pid_t child)
 
 static enum err check_disk_limits(const struct layer_extraction *self)
 {
-    struct artifact_task *task = self->task;
-    struct artifact_task at_once = *task;
+    struct artifact_store_op *task = self->task;
+    struct artifact_store_op at_once = *task;
     struct statvfs fs;
     at_once.space_timeout = 0;
     if (artifact_store_wait_for_space(&at_once, 0, NULL) != ERR_OK) {
@@ -239,7 +239,7 @@ static enum err check_bsdtar_exit(const struct layer_extraction *self, int statu
                         "the layer is corrupt or unsafe (%s). Rebuild the image", self->fault);
 }
 
-enum err layers_extract(int dir, int archive, int server, struct artifact_task *task)
+enum err layers_extract(int dir, int archive, int server, struct artifact_store_op *task)
 {
     struct layer_extraction self = {.task = task, .child = -1, .output = -1};
     int status = 0;

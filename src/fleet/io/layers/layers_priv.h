@@ -31,7 +31,8 @@ ERR_CHECKED enum err layers_open_store(int home, int *ret_store, struct err_note
 
 /* Extracts `archive` into LAYERS_FILES in `dir`, within the task's limits on disk space. Returns
  * ERR_CANCELED as soon as the socket `server` is closed. */
-ERR_CHECKED enum err layers_extract(int dir, int archive, int server, struct artifact_task *task);
+ERR_CHECKED enum err layers_extract(int dir, int archive, int server,
+                                    struct artifact_store_op *task);
 /* Converts the whiteouts of an extracted layer, and lists its implied directories. Changes the
  * working directory. */
 ERR_CHECKED enum err layers_convert_for_overlayfs(int dir, struct err_note *note);

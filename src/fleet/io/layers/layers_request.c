@@ -33,7 +33,7 @@ enum {
 static const enum err RESULTS[] = {ERR_IO,        ERR_OK,       ERR_CORRUPT,
                                    ERR_BAD_INPUT, ERR_NO_SPACE, ERR_MISMATCH};
 
-enum err layers_send_request(int socket, enum layers_action action, struct artifact_task *task)
+enum err layers_send_request(int socket, enum layers_action action, struct artifact_store_op *task)
 {
     uint8_t packet[ERR_NOTE_MAX] = {(uint8_t)action};
     memcpy(packet + 1, task->hash.bytes, ARTIFACT_HASH_BYTES);
@@ -92,7 +92,7 @@ static enum err remove_layer(int store, const char *name, char *scratch, struct 
     return err;
 }
 
-static enum err verify_layer(const char *name, int server, struct artifact_task *task)
+static enum err verify_layer(const char *name, int server, struct artifact_store_op *task)
 {
     const struct file_tree tree = {open(name, LAYERS_DIR_FLAGS), LAYERS_FILES, LAYERS_CHECKSUMS};
     const struct file_tree_scan scan = {task->scrub_bytes_per_s, task->progress, server, NULL};
@@ -114,7 +114,7 @@ static enum err repair_layer(const char *name, const struct file_tree *fresh,
 
 /* Unpacks the layer. If it exists already, repairs it with the new copy. */
 static enum err add_layer(int store, const char *name, char *scratch, const int *fds,
-                          struct artifact_task *task)
+                          struct artifact_store_op *task)
 {
     TRY(artifact_store_check_hash(task, fds[LAYERS_FD_ARCHIVE]));
     const int dir = mkdir(scratch, 0700) == 0 ? open(scratch, LAYERS_DIR_FLAGS) : -1;
@@ -160,7 +160,7 @@ static void prepare_cgroups(void)
 /* Holds a lock for the digest meanwhile, because the request of a server that has just been killed
  * may still be in progress. */
 static enum err run_layer_action(int store, uint8_t action, const int *fds,
-                                 struct artifact_task *task)
+                                 struct artifact_store_op *task)
 {
     char name[ARTIFACT_NAME_MAX];
     char scratch[ARTIFACT_NAME_MAX + sizeof(".tmp")];
@@ -193,7 +193,7 @@ static bool has_owner_and_type(int fd, uid_t owner, mode_t type)
 }
 
 static enum err handle_layer_request(uid_t owner, const int *fds, size_t fd_count,
-                                     struct artifact_task *task)
+                                     struct artifact_store_op *task)
 {
     uint8_t request[REQUEST_BYTES] = {0};
     int store = -1;
@@ -228,7 +228,7 @@ void layers_serve_request(uid_t owner, const int *fds, size_t fd_count)
 {
     static const struct artifact_store here = {"."};
     struct progress progress = {0};
-    struct artifact_task task = {.store = &here, .progress = &progress};
+    struct artifact_store_op task = {.store = &here, .progress = &progress};
     uint8_t response[ERR_NOTE_MAX] = {0};
     const enum err err = handle_layer_request(owner, fds, fd_count, &task);
     const size_t len = strlen(task.note.text);

@@ -29,7 +29,7 @@ enum layers_request_fd {
  * response. Errors, explained in the task's note: ERR_CORRUPT (wrong digest), ERR_BAD_INPUT (not a
  * valid layer), ERR_NO_SPACE, ERR_CANCELED, ERR_IO. */
 ERR_CHECKED enum err layers_send_request(int socket, enum layers_action action,
-                                         struct artifact_task *task);
+                                         struct artifact_store_op *task);
 
 /* Serves one request in a child of the spawner. `owner` is the server's user. */
 void layers_serve_request(uid_t owner, const int *fds, size_t fd_count);

@@ -27,7 +27,7 @@ struct archive_fetch {
 struct archive_read {
     struct api_look job; /* must be the first member */
     const struct artifact_sync *artifacts;
-    struct artifact_task task;
+    struct artifact_store_op task;
     uint64_t offset;
     struct buf piece;
 };

@@ -366,8 +366,8 @@ static void the_paths_of_a_release_are_limited(void **state)
 
 /* ---- the store ------------------------------------------------------------------------------- */
 
-static void count_found(void *self, const struct artifact_hash *hash, enum artifact_form form,
-                        uint64_t bytes)
+static void count_found(void *self, const struct artifact_hash *hash,
+                        enum artifact_storage_form form, uint64_t bytes)
 {
     (void)hash;
     (void)bytes;
@@ -389,7 +389,7 @@ static void only_a_verified_artifact_gets_its_final_name(void **state)
     const struct bytes all = bytes_of(bytes, (size_t)pread(fd, bytes, sizeof(bytes), 0));
     DONE(close(fd));
     OK(artifact_store_open(&store, "out", count_found, found, &note));
-    struct artifact_task task = {.store = &store, .hash = packed.hash, .progress = &progress};
+    struct artifact_store_op task = {.store = &store, .hash = packed.hash, .progress = &progress};
 
     OK(artifact_store_write(&task, 0, bytes_from(all, 1)));
     assert_int_equal(artifact_store_commit(&task), ERR_CORRUPT);
@@ -493,7 +493,7 @@ static void read_and_close(int fd, struct buf *to)
     DONE(close(fd));
 }
 
-static enum err apply_patch(struct artifact_task *task, struct artifact_hash base,
+static enum err apply_patch(struct artifact_store_op *task, struct artifact_hash base,
                             struct bytes patch)
 {
     struct artifact_patch_state state = {.base = base};
@@ -523,7 +523,7 @@ static void a_patch_has_about_the_changed_files_and_must_give_the_hash(void **st
     put_noise("in/big", 2 << 20, 1000);
     (void)snprintf(store.root, sizeof(store.root), "%s", root);
     read_and_close(pack("in", NULL, 0, &old), &packed);
-    struct artifact_task task = {.store = &store, .hash = old.hash, .progress = &progress};
+    struct artifact_store_op task = {.store = &store, .hash = old.hash, .progress = &progress};
     OK(artifact_store_write(&task, 0, buf_bytes(&packed)));
     OK(artifact_store_commit(&task));
     buf_done(&packed);
