@@ -23,23 +23,23 @@ enum {
 
 static bool item_has_hash(const struct map_node *node, const void *hash)
 {
-    const struct artifact_sync_item *item =
-        CONTAINER_OF_CONST(node, struct artifact_sync_item, by_hash);
+    const struct tracked_artifact *item =
+        CONTAINER_OF_CONST(node, struct tracked_artifact, by_hash);
     return memcmp(&item->hash, hash, sizeof(item->hash)) == 0;
 }
 
-struct artifact_sync_item *artifact_sync_find_item(struct artifact_sync *artifacts,
-                                                   const struct artifact_hash *hash)
+struct tracked_artifact *artifact_sync_find_item(struct artifact_sync *artifacts,
+                                                 const struct artifact_hash *hash)
 {
     struct map_node *node =
         map_find(&artifacts->by_hash, get_u64(hash->bytes), item_has_hash, hash);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct artifact_sync_item, by_hash);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct tracked_artifact, by_hash);
 }
 
-struct artifact_sync_item *artifact_sync_ensure_item(struct artifact_sync *artifacts,
-                                                     const struct artifact_hash *hash)
+struct tracked_artifact *artifact_sync_ensure_item(struct artifact_sync *artifacts,
+                                                   const struct artifact_hash *hash)
 {
-    struct artifact_sync_item *item = artifact_sync_find_item(artifacts, hash);
+    struct tracked_artifact *item = artifact_sync_find_item(artifacts, hash);
     if (item != NULL) {
         return item;
     }
@@ -56,7 +56,7 @@ struct artifact_sync_item *artifact_sync_ensure_item(struct artifact_sync *artif
     return item;
 }
 
-static void free_item(struct artifact_sync_item *item)
+static void free_item(struct tracked_artifact *item)
 {
     loop_call_cancel(&item->step_call);
     list_remove(&item->queued);
@@ -68,23 +68,23 @@ static void free_item(struct artifact_sync_item *item)
 static void free_items(struct artifact_sync *artifacts)
 {
     LIST_FOREACH_SAFE (link, after, &artifacts->items) {
-        free_item(CONTAINER_OF(link, struct artifact_sync_item, link));
+        free_item(CONTAINER_OF(link, struct tracked_artifact, link));
     }
     map_done(&artifacts->by_hash);
 }
 
-bool artifact_sync_is_verified(const struct artifact_sync_item *item)
+bool artifact_sync_is_verified(const struct tracked_artifact *item)
 {
     return item->has[ARTIFACT_PACKED] &&
            loop_now(item->artifacts->controller.loop) < item->verified_until;
 }
 
-bool artifact_sync_is_awaited(const struct artifact_sync_item *item)
+bool artifact_sync_is_awaited(const struct tracked_artifact *item)
 {
     return !list_empty(&item->waiting) || item->requester_count > 0;
 }
 
-static bool is_item_in_use(const struct artifact_sync_item *item)
+static bool is_item_in_use(const struct tracked_artifact *item)
 {
     return item->runs_here || artifact_sync_is_awaited(item) || !list_empty(&item->holding);
 }
@@ -101,14 +101,13 @@ bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id nod
 
 /* ---- the next step --------------------------------------------------------------------------- */
 
-static bool is_form_available(const struct artifact_sync_item *item,
-                              enum artifact_storage_form form)
+static bool is_form_available(const struct tracked_artifact *item, enum artifact_storage_form form)
 {
     return form == ARTIFACT_PACKED ? artifact_sync_is_verified(item) : item->has[form];
 }
 
 /* Returns a form that is requested but not available, or ARTIFACT_FORMS if there is none. */
-static enum artifact_storage_form find_missing_form(struct artifact_sync_item *item)
+static enum artifact_storage_form find_missing_form(struct tracked_artifact *item)
 {
     LIST_FOREACH_ENTRY (struct artifact_sync_request, request, &item->waiting, link) {
         if (!is_form_available(item, request->form)) {
@@ -119,7 +118,7 @@ static enum artifact_storage_form find_missing_form(struct artifact_sync_item *i
 }
 
 /* Notifies each waiting request of the path of its form if available, and otherwise of `status`. */
-static void notify_requests(struct artifact_sync_item *item, enum err status)
+static void notify_requests(struct tracked_artifact *item, enum err status)
 {
     const struct artifact_store_op task = {.store = &item->artifacts->store, .hash = item->hash};
     char path[ARTIFACT_STORE_PATH_MAX];
@@ -146,7 +145,7 @@ static void notify_requests(struct artifact_sync_item *item, enum err status)
     }
 }
 
-static void notify_requests_and_peers(struct artifact_sync_item *item)
+static void notify_requests_and_peers(struct tracked_artifact *item)
 {
     const enum err status = item->pending_status;
     item->pending_status = ERR_OK;
@@ -158,8 +157,8 @@ static void notify_requests_and_peers(struct artifact_sync_item *item)
 
 /* True if this form of the artifact has been unused for long enough to be removed. `is_disk_low`
  * selects the rules for low disk space, which remove more and sooner. */
-static bool is_form_removable(const struct artifact_sync_item *item,
-                              enum artifact_storage_form form, bool is_disk_low)
+static bool is_form_removable(const struct tracked_artifact *item, enum artifact_storage_form form,
+                              bool is_disk_low)
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns grace = artifacts->cfg.grace;
@@ -179,7 +178,7 @@ static bool is_form_removable(const struct artifact_sync_item *item,
            (form >= ARTIFACT_UNPACKED || now >= item->referenced_at + grace);
 }
 
-static void remove_unused_forms(struct artifact_sync_item *item)
+static void remove_unused_forms(struct tracked_artifact *item)
 {
     struct artifact_sync_operation *op = NULL;
     char name[ARTIFACT_NAME_MAX];
@@ -202,7 +201,7 @@ static void remove_unused_forms(struct artifact_sync_item *item)
 
 static void run_next_step(struct loop_call *call)
 {
-    struct artifact_sync_item *item = CONTAINER_OF(call, struct artifact_sync_item, step_call);
+    struct tracked_artifact *item = CONTAINER_OF(call, struct tracked_artifact, step_call);
     const struct artifact_sync *artifacts = item->artifacts;
     list_remove(&item->queued);
     notify_requests_and_peers(item);
@@ -242,7 +241,7 @@ static void schedule_periodic_pass(struct artifact_sync *artifacts)
     }
 }
 
-void artifact_sync_schedule_step(struct artifact_sync_item *item)
+void artifact_sync_schedule_step(struct tracked_artifact *item)
 {
     loop_defer(item->artifacts->controller.loop, &item->step_call, run_next_step);
     schedule_periodic_pass(item->artifacts);
@@ -278,7 +277,7 @@ const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
         dest);
 }
 
-void artifact_sync_withdraw(struct artifact_sync_request *request)
+void artifact_sync_cancel_request(struct artifact_sync_request *request)
 {
     if (request->item != NULL) {
         request->item->used[request->form] = loop_now(request->item->artifacts->controller.loop);
@@ -313,7 +312,7 @@ static enum err mark_referenced_artifacts(void *context, const struct fleet_row 
     const enum artifact_sync_need_level need = is_live ? ARTIFACT_SYNC_LIVE : ended;
     struct artifact_hash hashes[ARTIFACT_SYNC_LIST_MAX];
     for (size_t i = artifact_sync_list_hashes(&of.release, hashes); i-- > 0;) {
-        struct artifact_sync_item *item = artifact_sync_ensure_item(scan->artifacts, &hashes[i]);
+        struct tracked_artifact *item = artifact_sync_ensure_item(scan->artifacts, &hashes[i]);
         item->need = need > item->need ? need : item->need;
         item->runs_here |= runs_here;
     }
@@ -329,7 +328,7 @@ static void on_fleet_snapshot(struct node_reading *reading, enum err err,
         return;
     }
     struct reference_scan scan = {artifacts, snapshot->txn};
-    LIST_FOREACH_ENTRY (struct artifact_sync_item, item, &artifacts->items, link) {
+    LIST_FOREACH_ENTRY (struct tracked_artifact, item, &artifacts->items, link) {
         item->need = ARTIFACT_SYNC_UNREFERENCED;
         item->runs_here = false;
     }
@@ -359,7 +358,7 @@ static void on_fleet_row_change(struct controller *controller, const struct appl
 
 /* ---- periodic pass --------------------------------------------------------------------------- */
 
-static void update_progress_message(struct artifact_sync_item *item)
+static void update_progress_message(struct tracked_artifact *item)
 {
     const struct artifact_sync_operation *op = item->op;
     if (item->pending_status != ERR_OK || list_empty(&item->waiting)) {
@@ -382,7 +381,7 @@ static void update_progress_message(struct artifact_sync_item *item)
     }
 }
 
-static void update_last_used(struct artifact_sync_item *item)
+static void update_last_used(struct tracked_artifact *item)
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns now = loop_now(artifacts->controller.loop);
@@ -398,7 +397,7 @@ static void update_last_used(struct artifact_sync_item *item)
     }
 }
 
-static bool is_item_empty(const struct artifact_sync_item *item)
+static bool is_item_empty(const struct tracked_artifact *item)
 {
     return !item->has[ARTIFACT_PARTIAL] && !item->has[ARTIFACT_PACKED] &&
            !item->has[ARTIFACT_UNPACKED] && !item->has[ARTIFACT_LAYER] &&
@@ -418,7 +417,7 @@ static void on_periodic_pass(struct loop_timer *timer)
          artifacts->is_stale)) {
         schedule_periodic_pass(artifacts);
     }
-    LIST_FOREACH_ENTRY_SAFE (struct artifact_sync_item, item, &artifacts->items, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct tracked_artifact, item, &artifacts->items, link) {
         if (is_item_empty(item)) {
             free_item(item);
             continue;
@@ -466,7 +465,7 @@ static void close_artifact_sync(struct controller *controller)
 static void on_stored_artifact_found(void *self, const struct artifact_hash *hash,
                                      enum artifact_storage_form form, uint64_t bytes)
 {
-    struct artifact_sync_item *item = artifact_sync_ensure_item(self, hash);
+    struct tracked_artifact *item = artifact_sync_ensure_item(self, hash);
     item->has[form] = true;
     item->bytes = form == ARTIFACT_PACKED ? bytes : item->bytes;
 }

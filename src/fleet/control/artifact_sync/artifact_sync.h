@@ -61,18 +61,18 @@ struct artifact_sync_request {
      * even while no node has the artifact. It is then called once with the result: ERR_OK with the
      * directory's absolute path in `text`, or ERR_NO_SPACE, ERR_BAD_INPUT, ERR_TOO_LARGE or ERR_IO
      * with the reason in `text`. `text` is valid only during the call. The callback may call
-     * artifact_sync_want or artifact_sync_withdraw for any request. */
+     * artifact_sync_want or artifact_sync_cancel_request for any request. */
     void (*on_status)(struct artifact_sync_request *request, enum err err, const char *text);
     /* The remaining fields are private and must be zero-initialized. */
-    struct artifact_sync_item *item;
+    struct tracked_artifact *item;
     struct list link;
     enum artifact_storage_form form;
 };
 
 /* Requests the unpacked directory of an artifact. `hash` has ARTIFACT_HASH_BYTES bytes and is
  * copied. `request->on_status` is never called inside this call; if the directory already exists,
- * it is called in the same loop iteration. The directory is kept until artifact_sync_withdraw. No
- * quorum is required. */
+ * it is called in the same loop iteration. The directory is kept until
+ * artifact_sync_cancel_request. No quorum is required. */
 void artifact_sync_request_dir(struct artifact_sync *artifacts, struct bytes hash,
                                struct artifact_sync_request *request);
 /* Like artifact_sync_want, for the file itself (ARTIFACT_PACKED) or either unpacked form. */
@@ -85,22 +85,22 @@ const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
                                     char dest[ARTIFACT_STORE_PATH_MAX]);
 /* Withdraws a request made with artifact_sync_want; this is also required after a failure. Does
  * nothing if the request is not active. */
-void artifact_sync_withdraw(struct artifact_sync_request *request);
+void artifact_sync_cancel_request(struct artifact_sync_request *request);
 
 /* ---- on an edge thread that serves clients --------------------------------------------------- */
 
 /* An operation that stores an artifact on the voters. The data comes from a client's upload, or
  * from any node that already has the artifact. */
-struct artifact_sync_put {
+struct artifact_sync_store_op {
     /* Called when the next piece may be written, after artifact_sync_put_write has returned
      * false. */
-    void (*on_writable)(struct artifact_sync_put *put);
+    void (*on_writable)(struct artifact_sync_store_op *put);
     /* Completion callback; never called inside a call to this module. ERR_OK means that the
      * artifact is synced on a quorum of the voters, and on at least two nodes if another node is
      * reachable. Otherwise `text` explains the error: ERR_NOT_FOUND (no data was uploaded and no
      * node has the artifact), ERR_BAD_INPUT (hash mismatch), ERR_TOO_LARGE, ERR_NO_SPACE,
      * ERR_NO_LEADER (too few voters respond), ERR_FULL or ERR_IO. */
-    void (*done)(struct artifact_sync_put *put, enum err err, const char *text);
+    void (*done)(struct artifact_sync_store_op *put, enum err err, const char *text);
     struct artifact_sync_upload *upload; /* private to the artifact_sync module */
 };
 
@@ -126,14 +126,15 @@ ERR_CHECKED enum err artifact_sync_read_index(const struct artifact_sync *artifa
 ERR_CHECKED enum err artifact_sync_put_start(struct artifact_sync *artifacts,
                                              struct node_edge *edge,
                                              const struct artifact_sync_upload_info *info,
-                                             struct artifact_sync_put *put, struct err_note *note);
+                                             struct artifact_sync_store_op *put,
+                                             struct err_note *note);
 /* Copies the next piece of the upload. If it returns false, the caller must wait for the
  * `on_writable` or `done` callback. */
-bool artifact_sync_put_write(struct artifact_sync_put *put, struct bytes piece);
+bool artifact_sync_put_write(struct artifact_sync_store_op *put, struct bytes piece);
 /* Marks the end of the uploaded data. Must not be called while waiting for the `on_writable`
  * callback. */
-void artifact_sync_put_end(struct artifact_sync_put *put);
+void artifact_sync_put_end(struct artifact_sync_store_op *put);
 /* Cancels an upload whose `done` callback has not been called yet. No callback follows. */
-void artifact_sync_put_cancel(struct artifact_sync_put *put);
+void artifact_sync_put_cancel(struct artifact_sync_store_op *put);
 
 #endif

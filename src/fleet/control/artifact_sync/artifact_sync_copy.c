@@ -213,7 +213,7 @@ static void on_piece_requested(struct artifact_sync *artifacts, struct lanes_add
 
 /* ---- STORE requests -------------------------------------------------------------------------- */
 
-void artifact_sync_reply_to_requesters(struct artifact_sync_item *item,
+void artifact_sync_reply_to_requesters(struct tracked_artifact *item,
                                        enum artifact_sync_message_kind kind, const char *text)
 {
     const struct artifact_sync_message answer = {(uint8_t)kind, item->hash, bytes_of_str(text)};
@@ -224,7 +224,7 @@ void artifact_sync_reply_to_requesters(struct artifact_sync_item *item,
     item->requester_count = 0;
 }
 
-static void on_store_request(struct artifact_sync_item *item, struct lanes_address from)
+static void on_store_request(struct tracked_artifact *item, struct lanes_address from)
 {
     uint32_t at = 0;
     while (at < item->requester_count &&
@@ -250,7 +250,7 @@ static void on_copy_message(struct lanes_handler *handler, struct lanes_address 
     if (!artifact_sync_decode_message(body, &message)) {
         return;
     }
-    struct artifact_sync_item *item = artifact_sync_find_item(artifacts, &message.hash);
+    struct tracked_artifact *item = artifact_sync_find_item(artifacts, &message.hash);
     const bool is_source = item != NULL && is_fetching_from(item->op, from.node);
     if (message.kind == ARTIFACT_MSG_FETCH) {
         on_piece_requested(artifacts, from, &message);
@@ -283,7 +283,7 @@ static void on_node_reachable(struct lanes_handler *handler, raft_node_id node)
 {
     (void)node;
     LIST_FOREACH (link, &CONTAINER_OF(handler, struct artifact_sync, handler)->items) {
-        CONTAINER_OF(link, struct artifact_sync_item, link)->retry_at = 0;
+        CONTAINER_OF(link, struct tracked_artifact, link)->retry_at = 0;
     }
 }
 

@@ -67,7 +67,7 @@ enum err artifact_sync_check_space(struct artifact_sync *artifacts, struct node_
 
 /* ---- starting and ending operations ---------------------------------------------------------- */
 
-struct artifact_sync_operation *artifact_sync_op_new(struct artifact_sync_item *item)
+struct artifact_sync_operation *artifact_sync_op_new(struct tracked_artifact *item)
 {
     struct artifact_sync *artifacts = item->artifacts;
     const bool is_awaited = artifact_sync_is_awaited(item);
@@ -104,8 +104,7 @@ void artifact_sync_op_free(struct artifact_sync_operation *op)
     mem_free(op);
 }
 
-static void record_failure(struct artifact_sync_item *item, enum err err,
-                           const struct err_note *note)
+static void record_failure(struct tracked_artifact *item, enum err err, const struct err_note *note)
 {
     const bool is_layer = item->op->form == ARTIFACT_LAYER;
     const char *text = note->text[0] != '\0' ? note->text : err_text(err);
@@ -136,7 +135,7 @@ static void record_failure(struct artifact_sync_item *item, enum err err,
 
 void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err)
 {
-    struct artifact_sync_item *item = op->item;
+    struct tracked_artifact *item = op->item;
     struct list *next = list_pop_front(&item->artifacts->queue);
     if (err != ERR_OK) {
         record_failure(item, err, &op->task.note);
@@ -146,7 +145,7 @@ void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err)
     artifact_sync_op_free(op);
     artifact_sync_schedule_step(item);
     if (next != NULL) {
-        artifact_sync_schedule_step(CONTAINER_OF(next, struct artifact_sync_item, queued));
+        artifact_sync_schedule_step(CONTAINER_OF(next, struct tracked_artifact, queued));
     }
 }
 
@@ -187,7 +186,7 @@ static void run_step_on_worker(struct job *job)
 
 static void on_verified(struct artifact_sync_operation *op)
 {
-    struct artifact_sync_item *item = op->item;
+    struct tracked_artifact *item = op->item;
     const clk_ns now = loop_now(item->artifacts->controller.loop);
     char name[ARTIFACT_NAME_MAX];
     if (op->err == ERR_OK) {
@@ -216,7 +215,7 @@ static void on_verified(struct artifact_sync_operation *op)
 static void on_step_done(struct job *job)
 {
     struct artifact_sync_operation *op = CONTAINER_OF(job, struct artifact_sync_operation, job);
-    struct artifact_sync_item *item = op->item;
+    struct tracked_artifact *item = op->item;
     if (op->step == ARTIFACT_SYNC_VERIFY || op->step == ARTIFACT_SYNC_COMMIT) {
         on_verified(op);
     } else if (op->step == ARTIFACT_SYNC_REPAIR) {

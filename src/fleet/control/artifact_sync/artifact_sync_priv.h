@@ -59,7 +59,7 @@ enum artifact_sync_need_level {
 };
 
 /* This node's state for one artifact. An item has at most one operation in progress. */
-struct artifact_sync_item {
+struct tracked_artifact {
     struct map_node by_hash;
     struct list link;   /* entry in the controller's `items` list */
     struct list queued; /* entry in the controller's `queue` while the item waits for a free slot */
@@ -113,7 +113,7 @@ enum artifact_sync_step {
 struct artifact_sync_operation {
     struct job job;
     struct list link; /* entry in the controller's `operations` list */
-    struct artifact_sync_item *item;
+    struct tracked_artifact *item;
     enum artifact_sync_step step;
     struct artifact_store_op task;
     enum err err;
@@ -178,14 +178,14 @@ struct artifact_sync {
 /* ---- artifact_sync.c ------------------------------------------------------------------------- */
 
 /* Returns the item for `hash`, or NULL if this node does not know the artifact. */
-struct artifact_sync_item *artifact_sync_find_item(struct artifact_sync *artifacts,
+struct tracked_artifact *artifact_sync_find_item(struct artifact_sync *artifacts,
+                                                 const struct artifact_hash *hash);
+struct tracked_artifact *artifact_sync_ensure_item(struct artifact_sync *artifacts,
                                                    const struct artifact_hash *hash);
-struct artifact_sync_item *artifact_sync_ensure_item(struct artifact_sync *artifacts,
-                                                     const struct artifact_hash *hash);
 /* Schedules the item's next step for the end of the current loop iteration. */
-void artifact_sync_schedule_step(struct artifact_sync_item *item);
-bool artifact_sync_is_verified(const struct artifact_sync_item *item);
-bool artifact_sync_is_awaited(const struct artifact_sync_item *item);
+void artifact_sync_schedule_step(struct tracked_artifact *item);
+bool artifact_sync_is_verified(const struct tracked_artifact *item);
+bool artifact_sync_is_awaited(const struct tracked_artifact *item);
 /* True if `node` must keep every artifact that a release refers to. */
 bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id node);
 
@@ -202,7 +202,7 @@ ERR_CHECKED enum err artifact_sync_check_space(struct artifact_sync *artifacts,
                                                struct artifact_store_op *task);
 /* Allocates the operation for `item`, to be started with artifact_sync_op_run. Returns NULL if
  * too many operations are in progress; the item is then queued and evaluated again later. */
-struct artifact_sync_operation *artifact_sync_op_new(struct artifact_sync_item *item);
+struct artifact_sync_operation *artifact_sync_op_new(struct tracked_artifact *item);
 void artifact_sync_op_run(struct artifact_sync_operation *op, enum artifact_sync_step step);
 /* Ends and frees the operation. If `err` is a failure, the task's note must describe it. */
 void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err);
@@ -224,7 +224,7 @@ ERR_CHECKED enum err artifact_sync_request_layer(int *spawner, enum layers_actio
 /* Starts the scrubber's next job, if one is due. */
 void artifact_sync_scrub(struct artifact_sync *artifacts);
 /* Returns a form of the item that is to be repaired, or ARTIFACT_FORMS if there is none. */
-enum artifact_storage_form artifact_sync_form_to_repair(struct artifact_sync_item *item);
+enum artifact_storage_form artifact_sync_form_to_repair(struct tracked_artifact *item);
 /* Handles the result of ARTIFACT_SYNC_REPAIR, and ends the operation. */
 void artifact_sync_on_repaired(struct artifact_sync_operation *op);
 void artifact_sync_scrub_close(struct artifact_sync *artifacts);
@@ -241,7 +241,7 @@ void artifact_sync_fetch_piece(struct artifact_sync_operation *op);
  * copies. */
 void artifact_sync_report_corruption(struct artifact_sync_operation *op);
 /* Sends the final response `kind` to every sender of a pending STORE request for this item. */
-void artifact_sync_reply_to_requesters(struct artifact_sync_item *item,
+void artifact_sync_reply_to_requesters(struct tracked_artifact *item,
                                        enum artifact_sync_message_kind kind, const char *text);
 void artifact_sync_copy_open(struct artifact_sync *artifacts);
 void artifact_sync_copy_close(struct artifact_sync *artifacts);

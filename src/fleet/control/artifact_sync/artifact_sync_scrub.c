@@ -23,7 +23,7 @@ static void on_directory_verified(struct job *job)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(job, struct artifact_sync, scrubber.job);
     struct artifact_sync_scrubber *scrubber = &artifacts->scrubber;
-    struct artifact_sync_item *item = artifact_sync_find_item(artifacts, &scrubber->task.hash);
+    struct tracked_artifact *item = artifact_sync_find_item(artifacts, &scrubber->task.hash);
     scrubber->is_running = false;
     node_add_scrub_stats(artifacts->controller.node, job->progress.bytes, 0, 0);
     if (scrubber->err == ERR_CORRUPT && item != NULL) {
@@ -33,7 +33,7 @@ static void on_directory_verified(struct job *job)
     artifact_sync_scrub(artifacts);
 }
 
-static void verify_directory(struct artifact_sync_item *item, enum artifact_storage_form form)
+static void verify_directory(struct tracked_artifact *item, enum artifact_storage_form form)
 {
     struct artifact_sync *artifacts = item->artifacts;
     struct artifact_sync_scrubber *scrubber = &artifacts->scrubber;
@@ -63,14 +63,14 @@ void artifact_sync_scrub(struct artifact_sync *artifacts)
     }
     if (now >= scrubber->pass_at) {
         scrubber->pass_at = CLK_NEVER;
-        LIST_FOREACH_ENTRY (struct artifact_sync_item, item, &artifacts->items, link) {
+        LIST_FOREACH_ENTRY (struct tracked_artifact, item, &artifacts->items, link) {
             memcpy(item->is_unscrubbed, item->has, sizeof(item->has));
         }
     }
     if (scrubber->pass_at != CLK_NEVER) {
         return;
     }
-    LIST_FOREACH_ENTRY (struct artifact_sync_item, item, &artifacts->items, link) {
+    LIST_FOREACH_ENTRY (struct tracked_artifact, item, &artifacts->items, link) {
         for (enum artifact_storage_form form = ARTIFACT_UNPACKED; form < ARTIFACT_FORMS; form++) {
             const bool is_due = item->is_unscrubbed[form] && item->has[form] &&
                                 !item->needs_repair[form] && item->op == NULL;
@@ -84,7 +84,7 @@ void artifact_sync_scrub(struct artifact_sync *artifacts)
     scrubber->pass_at = now + cfg->scrub_every;
 }
 
-static void log_corruption(struct artifact_sync_item *item, enum artifact_storage_form form,
+static void log_corruption(struct tracked_artifact *item, enum artifact_storage_form form,
                            const char *detail)
 {
     char name[ARTIFACT_NAME_MAX];
@@ -97,7 +97,7 @@ static void log_corruption(struct artifact_sync_item *item, enum artifact_storag
     }
 }
 
-static void end_repair(struct artifact_sync_item *item, enum artifact_storage_form form)
+static void end_repair(struct tracked_artifact *item, enum artifact_storage_form form)
 {
     char name[ARTIFACT_NAME_MAX];
     if (item->is_reported[form]) {
@@ -110,7 +110,7 @@ static void end_repair(struct artifact_sync_item *item, enum artifact_storage_fo
     item->needs_repair[form] = false;
 }
 
-enum artifact_storage_form artifact_sync_form_to_repair(struct artifact_sync_item *item)
+enum artifact_storage_form artifact_sync_form_to_repair(struct tracked_artifact *item)
 {
     for (enum artifact_storage_form form = ARTIFACT_UNPACKED; form < ARTIFACT_FORMS; form++) {
         if (!item->has[form]) {
@@ -129,7 +129,7 @@ enum artifact_storage_form artifact_sync_form_to_repair(struct artifact_sync_ite
 
 void artifact_sync_on_repaired(struct artifact_sync_operation *op)
 {
-    struct artifact_sync_item *item = op->item;
+    struct tracked_artifact *item = op->item;
     char *text = op->task.note.text;
     const enum err err = err_ignore(op->err, ERR_MISMATCH);
     text_hide_controls((uint8_t *)text, strlen(text));

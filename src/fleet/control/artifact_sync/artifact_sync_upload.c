@@ -30,12 +30,12 @@ struct upload_replica {
 };
 
 /* The internal state of an upload. While a job is running, this state and the partial file outlive
- * the caller's struct artifact_sync_put. */
+ * the caller's struct artifact_sync_store_op. */
 struct artifact_sync_upload {
     struct job job;
     struct list link;
     /* NULL once the upload has finished or was cancelled; its partial file is then removed */
-    struct artifact_sync_put *put;
+    struct artifact_sync_store_op *put;
     struct artifact_sync_thread_uploads *thread;
     struct node_edge *edge;
     const struct node *node;
@@ -73,7 +73,7 @@ static void discard_partial_upload(struct artifact_sync_upload *upload)
     }
 }
 
-void artifact_sync_put_cancel(struct artifact_sync_put *put)
+void artifact_sync_put_cancel(struct artifact_sync_store_op *put)
 {
     struct artifact_sync_upload *upload = put->upload;
     loop_timer_cancel(node_edge_loop(upload->edge), &upload->timer);
@@ -92,7 +92,7 @@ void artifact_sync_put_cancel(struct artifact_sync_put *put)
 
 static void finish_upload(struct artifact_sync_upload *upload, enum err err)
 {
-    struct artifact_sync_put *put = upload->put;
+    struct artifact_sync_store_op *put = upload->put;
     const struct err_note note = upload->task.note;
     artifact_sync_put_cancel(put);
     put->done(put, err, note.text[0] != '\0' ? note.text : err_text(err));
@@ -310,7 +310,7 @@ static enum err check_artifact_size(const struct node *node, uint64_t size, stru
                               "nodes, then see flotilla members level");
 }
 
-bool artifact_sync_put_write(struct artifact_sync_put *put, struct bytes piece)
+bool artifact_sync_put_write(struct artifact_sync_store_op *put, struct bytes piece)
 {
     struct artifact_sync_upload *upload = put->upload;
     enum err err = check_artifact_size(
@@ -329,7 +329,7 @@ bool artifact_sync_put_write(struct artifact_sync_put *put, struct bytes piece)
     return false;
 }
 
-void artifact_sync_put_end(struct artifact_sync_put *put)
+void artifact_sync_put_end(struct artifact_sync_store_op *put)
 {
     struct artifact_sync_upload *upload = put->upload;
     upload->is_ended = true;
@@ -342,7 +342,7 @@ void artifact_sync_put_end(struct artifact_sync_put *put)
 
 enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_edge *edge,
                                  const struct artifact_sync_upload_info *info,
-                                 struct artifact_sync_put *put, struct err_note *note)
+                                 struct artifact_sync_store_op *put, struct err_note *note)
 {
     CHECK(node_edge_number(edge) < NODE_EDGES_MAX);
     struct artifact_sync_thread_uploads *thread = &artifacts->threads[node_edge_number(edge)];

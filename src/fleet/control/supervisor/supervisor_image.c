@@ -147,7 +147,7 @@ void supervised_image_release(struct supervised_instance *it)
 {
     if (it->image != NULL) {
         for (size_t i = 0; i < it->image->wanted; i++) {
-            artifact_sync_withdraw(&it->image->blobs[i].request);
+            artifact_sync_cancel_request(&it->image->blobs[i].request);
         }
         arena_done(&it->image->arena);
         mem_free(it->image);

@@ -109,7 +109,7 @@ void supervised_acquire_resources(struct supervised_instance *it)
 
 void supervised_release_resources(struct supervised_instance *it)
 {
-    artifact_sync_withdraw(&it->files_request);
+    artifact_sync_cancel_request(&it->files_request);
     supervised_image_release(it);
     supervised_static_release(it);
     mem_free(it->dir);

@@ -127,7 +127,7 @@ bool supervised_static_prepare(struct supervised_instance *it)
 void supervised_static_release(struct supervised_instance *it)
 {
     for (size_t i = 0; it->site != NULL && i < it->site->count; i++) {
-        artifact_sync_withdraw(&it->site->earlier[i].request);
+        artifact_sync_cancel_request(&it->site->earlier[i].request);
         mem_free(it->site->earlier[i].dir);
     }
     mem_free(it->site);

@@ -20,7 +20,7 @@ struct archive_fetch {
     struct web_op op; /* must be the first member */
     struct web_ask request;
     struct artifact_hash hash;
-    struct artifact_sync_put put;
+    struct artifact_sync_store_op put;
 };
 
 /* State of a request while its piece is read. Allocated by web_op_new. */
@@ -87,7 +87,7 @@ static void start_read(const struct web_ask *request, const struct artifact_hash
     api_look_start(&self->job);
 }
 
-static void on_archive_fetched(struct artifact_sync_put *put, enum err err, const char *text)
+static void on_archive_fetched(struct artifact_sync_store_op *put, enum err err, const char *text)
 {
     struct archive_fetch *self = CONTAINER_OF(put, struct archive_fetch, put);
     const struct web_ask request = self->request;

@@ -368,7 +368,7 @@ struct rollback_request {
     uint32_t release;
     struct artifact_hash files[ARTIFACT_SYNC_LIST_MAX];
     size_t unchecked; /* number of `files` that have not been searched for yet */
-    struct artifact_sync_put put;
+    struct artifact_sync_store_op put;
     struct loop_timer timeout;
 };
 
@@ -407,7 +407,8 @@ static bool search_next_artifact(struct rollback_request *self)
 
 /* Proposes the rollback unless it is certain that no node has the release's files. One copy is
  * enough, even if a disk is full or a voter is unreachable. */
-static void on_rollback_file_searched(struct artifact_sync_put *put, enum err err, const char *text)
+static void on_rollback_file_searched(struct artifact_sync_store_op *put, enum err err,
+                                      const char *text)
 {
     (void)text;
     struct rollback_request *self = CONTAINER_OF(put, struct rollback_request, put);

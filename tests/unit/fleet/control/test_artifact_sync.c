@@ -132,12 +132,12 @@ static void stop_artifact_sync(uint32_t node)
 /* ---- putting and wanting --------------------------------------------------------------------- */
 
 static struct {
-    struct artifact_sync_put put;
+    struct artifact_sync_store_op put;
     struct bytes left;
     enum err err;
 } sending;
 
-static void write_upload_pieces(struct artifact_sync_put *put)
+static void write_upload_pieces(struct artifact_sync_store_op *put)
 {
     while (sending.left.len > 0) {
         const struct bytes piece =
@@ -150,7 +150,7 @@ static void write_upload_pieces(struct artifact_sync_put *put)
     artifact_sync_put_end(put);
 }
 
-static void on_upload_done(struct artifact_sync_put *put, enum err err, const char *text)
+static void on_upload_done(struct artifact_sync_store_op *put, enum err err, const char *text)
 {
     (void)text;
     sending.err = err;
@@ -162,7 +162,7 @@ static void start_upload(void *self)
     const struct artifact_sync_upload_info offer = {.hash = sample.packed.hash,
                                                     .bytes = sending.left.len};
     sending.put =
-        (struct artifact_sync_put){.on_writable = write_upload_pieces, .done = on_upload_done};
+        (struct artifact_sync_store_op){.on_writable = write_upload_pieces, .done = on_upload_done};
     enum err err = artifact_sync_put_start(self, node_edge_at(cluster.nodes[0], 0), &offer,
                                            &sending.put, NULL);
     CHECK(err == ERR_OK);
@@ -208,7 +208,7 @@ static void request_sample(void *self)
 
 static void withdraw_request(void *self)
 {
-    artifact_sync_withdraw(&wanting.want);
+    artifact_sync_cancel_request(&wanting.want);
     signal_done(self);
 }
 
