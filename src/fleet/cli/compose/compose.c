@@ -15,7 +15,7 @@ enum {
     LABEL_MAX = MANIFEST_NAME_MAX - 4 /* leaves space for a suffix such as "-12" */
 };
 
-static json_t *keep_until_done(struct compose_project *project, json_t *value)
+static json_t *retain_json_in_project(struct compose_project *project, json_t *value)
 {
     (void)json_array_append_new(project->kept, value);
     return value;
@@ -25,7 +25,7 @@ const char *compose_format(struct compose_project *project, const char *format, 
 {
     va_list args;
     va_start(args, format);
-    const json_t *text = keep_until_done(project, json_vsprintf(format, args));
+    const json_t *text = retain_json_in_project(project, json_vsprintf(format, args));
     va_end(args);
     return text != NULL ? json_string_value(text) : "?"; /* NULL: a path that is not UTF-8 */
 }
@@ -77,7 +77,7 @@ json_t *compose_take_key(struct compose_project *project, json_t *object, const 
     if (value == NULL || json_typeof(value) != type) {
         return NULL;
     }
-    keep_until_done(project, json_incref(value));
+    retain_json_in_project(project, json_incref(value));
     (void)json_object_del(object, path);
     return value;
 }
@@ -150,7 +150,7 @@ static void name_services(struct compose_project *project, json_t *services)
     json_object_foreach(services, original, in)
     {
         project->services[project->count++] = (struct compose_service){
-            project, original, original, in, .out = keep_until_done(project, json_object())};
+            project, original, original, in, .out = retain_json_in_project(project, json_object())};
         (void)json_object_set_new(project->hosts, original, json_string(original));
     }
     for (size_t i = 0; i < project->count; i++) {
@@ -164,8 +164,9 @@ static void name_services(struct compose_project *project, json_t *services)
             service->name = compose_format(project, "%.*s-%u", LABEL_MAX, label, n);
         }
         (void)json_object_set_new(project->hosts, service->name, json_string(service->original));
-        compose_report(service, COMPOSE_NOTE,
-                       "renamed to %s, because a service name is a DNS label", service->name);
+        compose_add_report_message(service, COMPOSE_NOTE,
+                                   "renamed to %s, because a service name is a DNS label",
+                                   service->name);
     }
 }
 
@@ -208,7 +209,7 @@ static void check_service(struct compose_service *service)
     struct bytes fields;
     struct arena arena;
     struct buf text;
-    json_t *named = keep_until_done(service->project, json_copy(service->out));
+    json_t *named = retain_json_in_project(service->project, json_copy(service->out));
     (void)json_object_set_new(named, "name", json_string(service->name));
     buf_init(&text, COMPOSE_BYTES_MAX);
     arena_init(&arena, MANIFEST_CHUNK_BYTES, CHECK_TREE_MAX);
@@ -220,8 +221,9 @@ static void check_service(struct compose_service *service)
         const struct bytes key =
             colon != NULL ? find_key_at_error_line(buf_bytes(&text), note.text) : BYTES_LITERAL("");
         text_hide_controls((uint8_t *)note.text, strlen(note.text));
-        compose_report(service, COMPOSE_REJECTED, "the translated service is invalid: %.*s%s",
-                       BYTES_PRINT(key), colon != NULL ? colon : note.text);
+        compose_add_report_message(service, COMPOSE_REJECTED,
+                                   "the translated service is invalid: %.*s%s", BYTES_PRINT(key),
+                                   colon != NULL ? colon : note.text);
     }
     arena_done(&arena);
     buf_done(&text);
@@ -260,7 +262,8 @@ static void translate_dependencies(struct compose_service *service)
     {
         const struct compose_service *other = compose_find_service(service->project, name);
         if (other == NULL || other->is_rejected || other->is_disabled) {
-            compose_report(service, COMPOSE_WARNING, "depends_on: %s is not imported", name);
+            compose_add_report_message(service, COMPOSE_WARNING, "depends_on: %s is not imported",
+                                       name);
         } else {
             compose_append_output(service, "after", other->name);
         }
@@ -275,7 +278,7 @@ static void report_project(struct compose_project *project)
 {
     static const char *const DEFINITIONS[] = {"volumes", "secrets", "configs"};
     struct compose_service top = {project, .original = "project"};
-    json_t *rest = keep_until_done(project, json_copy(project->in));
+    json_t *rest = retain_json_in_project(project, json_copy(project->in));
     for (size_t i = 0; i < COUNT_OF(DEFINITIONS); i++) {
         const char *name;
         json_t *definition;
@@ -310,7 +313,7 @@ static enum err write_result(struct compose_project *project)
         }
         compose_write_yaml(
             project, &w, is_left_out ? "  # " : "  ",
-            keep_until_done(project, json_pack("{sO}", service->name, service->out)));
+            retain_json_in_project(project, json_pack("{sO}", service->name, service->out)));
         result->rejected += service->is_rejected;
         result->imported += !is_left_out;
     }
@@ -339,11 +342,11 @@ static enum err translate_project(struct compose_project *project, struct err_no
                             DOC_SERVICES_MAX);
     }
     project->name = compose_to_dns_label(project, name);
-    project->whole = keep_until_done(project, json_deep_copy(project->in));
-    project->hosts = keep_until_done(project, json_object());
-    project->volumes = keep_until_done(project, json_object());
+    project->whole = retain_json_in_project(project, json_deep_copy(project->in));
+    project->hosts = retain_json_in_project(project, json_object());
+    project->volumes = retain_json_in_project(project, json_object());
     for (size_t i = 0; i < COMPOSE_LEVELS; i++) {
-        project->report[i] = keep_until_done(project, json_object());
+        project->report[i] = retain_json_in_project(project, json_object());
     }
     project->services = mem_alloc_array(json_object_size(services), sizeof(*project->services));
     name_services(project, services);

@@ -19,8 +19,9 @@ static uint64_t clamp_with_warning(struct compose_service *service, const char *
                                    uint64_t value, uint64_t most)
 {
     if (value > most) {
-        compose_report(service, COMPOSE_WARNING, "%s is lowered from %llu to the limit of %llu",
-                       what, (unsigned long long)value, (unsigned long long)most);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "%s is lowered from %llu to the limit of %llu", what,
+                                   (unsigned long long)value, (unsigned long long)most);
     }
     return min_u64(value, most);
 }
@@ -83,9 +84,10 @@ void compose_translate_image(struct compose_service *service)
         return;
     }
     if (image != NULL) {
-        compose_report(service, COMPOSE_NOTE,
-                       "image: flotilla deploy builds the image; to pull it instead, replace "
-                       "\"build\" with \"image\"");
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "image: flotilla deploy builds the image; to pull it instead, replace "
+            "\"build\" with \"image\"");
     }
     const bool is_local = context[0] == '/';
     const char *file = compose_take_text(project, in, "build.dockerfile");
@@ -103,8 +105,9 @@ void compose_translate_image(struct compose_service *service)
         (void)json_object_update(compose_ensure_output(service, "build.args", JSON_OBJECT), args);
     }
     if (!is_local) {
-        compose_report(service, COMPOSE_WARNING,
-                       "build.context is not a local directory: clone it, and correct the path");
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "build.context is not a local directory: clone it, and correct the path");
     }
 }
 
@@ -150,8 +153,8 @@ static void translate_signal(struct compose_service *service)
             return;
         }
     }
-    compose_report(service, COMPOSE_WARNING, "stop_signal is not imported: %s is not supported",
-                   given);
+    compose_add_report_message(service, COMPOSE_WARNING,
+                               "stop_signal is not imported: %s is not supported", given);
 }
 
 void compose_translate_process(struct compose_service *service)
@@ -205,16 +208,17 @@ void compose_translate_environment(struct compose_service *service)
     {
         const char *text = json_string_value(value);
         if (json_is_null(value)) {
-            compose_report(service, COMPOSE_WARNING, "environment: %s has no value and is not set",
-                           name);
+            compose_add_report_message(service, COMPOSE_WARNING,
+                                       "environment: %s has no value and is not set", name);
             continue;
         }
         if (text != NULL && bytes_has_prefix(bytes_of_str(text), MANIFEST_SECRET)) {
             /* A service file cannot have this value literally, but a secret can. */
             const char *path =
                 compose_format(project, "%s/%s/%s", project->name, service->name, name);
-            compose_report(service, COMPOSE_COMMAND, "printf %%s %s | flotilla secret set %s",
-                           compose_shell_quote(project, text), compose_shell_quote(project, path));
+            compose_add_report_message(
+                service, COMPOSE_COMMAND, "printf %%s %s | flotilla secret set %s",
+                compose_shell_quote(project, text), compose_shell_quote(project, path));
             (void)json_string_set(value, compose_format(project, "secret:%s", path));
         } else if (text != NULL && is_probably_password(name, text)) {
             passwords =
@@ -224,10 +228,11 @@ void compose_translate_environment(struct compose_service *service)
     }
     if (passwords != NULL) {
         project->result->has_passwords = true;
-        compose_report(service, COMPOSE_WARNING,
-                       "environment: %s may contain a password in plain text; store the value with "
-                       "flotilla secret set PATH, and replace it with secret:PATH",
-                       passwords);
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "environment: %s may contain a password in plain text; store the value with "
+            "flotilla secret set PATH, and replace it with secret:PATH",
+            passwords);
     }
 }
 
@@ -261,8 +266,9 @@ static void translate_health(struct compose_service *service)
     if (service->is_job || (!is_shell && !bytes_eq_str(kind, "CMD")) ||
         json_is_true(compose_get_key(service->in, "healthcheck.disable"))) {
         (void)json_object_del(service->in, "healthcheck");
-        compose_report(service, COMPOSE_WARNING, "healthcheck is not imported: %s",
-                       service->is_job ? "a job has no probes"
+        compose_add_report_message(service, COMPOSE_WARNING, "healthcheck is not imported: %s",
+                                   service->is_job
+                                       ? "a job has no probes"
                                        : "it has no test, so the image's HEALTHCHECK or else the "
                                          "default readiness probe applies");
         return;
@@ -317,8 +323,9 @@ static void translate_restart(struct compose_service *service)
                                         (unsigned)clamp_with_warning(service, "restart: on-failure",
                                                                      tries, MANIFEST_RETRIES_MAX))
                        : NULL);
-        compose_report(service, COMPOSE_NOTE,
-                       "imported as a job, because another service waits for its completion");
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "imported as a job, because another service waits for its completion");
         return;
     }
     if (on_failure || strcmp(policy, "no") == 0 || strcmp(policy, "none") == 0) {
@@ -333,8 +340,9 @@ static void translate_restart(struct compose_service *service)
         return;
     }
     if (json_object_get(service->out, "port") == NULL) {
-        compose_report(service, COMPOSE_NOTE,
-                       "expected to keep running; if it runs once and exits, add \"job: {}\"");
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "expected to keep running; if it runs once and exits, add \"job: {}\"");
     }
 }
 
@@ -348,18 +356,21 @@ void compose_translate_lifecycle(struct compose_service *service)
     const char *mode = compose_take_text(project, service->in, "deploy.mode");
     replicas = replicas != NULL ? replicas : scale;
     if (mode != NULL && strcmp(mode, "replicated") != 0) {
-        compose_report(service, COMPOSE_WARNING,
-                       "deploy.mode is not imported: set \"scale\" and \"place.per_node\" instead");
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "deploy.mode is not imported: set \"scale\" and \"place.per_node\" instead");
     }
     if (replicas == NULL || strcmp(replicas, "1") == 0) {
         return;
     }
     if (strcmp(replicas, "0") == 0) {
         service->is_disabled = true;
-        compose_report(service, COMPOSE_WARNING, "has 0 replicas, and is written as a comment");
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "has 0 replicas, and is written as a comment");
     } else if (json_object_get(service->out, "volumes") != NULL) {
-        compose_report(service, COMPOSE_WARNING,
-                       "runs 1 instance instead of %s, because it has a volume", replicas);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "runs 1 instance instead of %s, because it has a volume",
+                                   replicas);
     } else {
         compose_set_output(service, service->is_job ? "job.count" : "scale", replicas);
     }

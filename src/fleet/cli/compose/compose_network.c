@@ -33,10 +33,11 @@ static bool add_port(struct compose_service *service, unsigned port, const char 
     const size_t count = json_array_size(exposed) + (json_object_get(service->out, "port") != NULL);
     if (count > MANIFEST_CONTAINER_PORTS_MAX) {
         (void)json_array_remove(exposed, json_array_size(exposed) - 1);
-        compose_report(service, COMPOSE_REJECTED,
-                       "ports and expose exceed the limit of %d ports of a container; use smaller "
-                       "ranges",
-                       MANIFEST_CONTAINER_PORTS_MAX);
+        compose_add_report_message(
+            service, COMPOSE_REJECTED,
+            "ports and expose exceed the limit of %d ports of a container; use smaller "
+            "ranges",
+            MANIFEST_CONTAINER_PORTS_MAX);
         return false;
     }
     return true;
@@ -54,14 +55,16 @@ static void translate_port(struct compose_service *service, json_t *entry)
                              : compose_format(project, "/%s", protocol);
     (void)json_object_del(entry, "mode");
     if (target == 0) {
-        compose_report(service, COMPOSE_REJECTED, "ports: an entry has no valid \"target\"");
+        compose_add_report_message(service, COMPOSE_REJECTED,
+                                   "ports: an entry has no valid \"target\"");
     } else if (!add_port(service, target, suffix)) {
         return;
     } else if (read_port(published) == 0) {
-        compose_report(service, COMPOSE_NOTE,
-                       "ports: a port without a fixed host port is reachable only in the cluster");
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "ports: a port without a fixed host port is reachable only in the cluster");
     } else if (address != NULL && strcmp(address, "0.0.0.0") != 0 && strcmp(address, "::") != 0) {
-        compose_report(
+        compose_add_report_message(
             service, COMPOSE_WARNING,
             "ports: a port for %s only is not published, because \"publish\" would open it "
             "on every node",
@@ -70,18 +73,20 @@ static void translate_port(struct compose_service *service, json_t *entry)
         compose_append_output(
             service, "publish",
             compose_format(project, "%u:%u%s", read_port(published), target, suffix));
-        compose_report(service, COMPOSE_NOTE,
-                       "ports: every node opens the ports in \"publish\", on 127.0.0.1 unless its "
-                       "--publish-address is set");
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "ports: every node opens the ports in \"publish\", on 127.0.0.1 unless its "
+            "--publish-address is set");
         if (strstr(NODE_PORTS, compose_format(project, " %u ", read_port(published))) != NULL) {
-            compose_report(service, COMPOSE_WARNING,
-                           "ports: the nodes use port %s by default; publish another port, or use "
-                           "\"route\" for HTTP",
-                           published);
+            compose_add_report_message(
+                service, COMPOSE_WARNING,
+                "ports: the nodes use port %s by default; publish another port, or use "
+                "\"route\" for HTTP",
+                published);
         }
         if (strchr(published, '-') != NULL) {
-            compose_report(service, COMPOSE_NOTE, "ports: only the first port of %s is published",
-                           published);
+            compose_add_report_message(service, COMPOSE_NOTE,
+                                       "ports: only the first port of %s is published", published);
         }
     }
 }
@@ -99,8 +104,9 @@ static void translate_exposed(struct compose_service *service, const char *text)
         port++;
     }
     if (first == 0 || first > last) {
-        compose_report(service, COMPOSE_WARNING,
-                       "expose: \"%s\" is not imported: it is not a port or a range", text);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "expose: \"%s\" is not imported: it is not a port or a range",
+                                   text);
     }
 }
 
@@ -208,7 +214,8 @@ void compose_translate_ports(struct compose_service *service)
     const json_t *exposed = compose_take_key(project, service->in, "expose", JSON_ARRAY);
     if (service->is_job) {
         if (json_object_del(service->in, "ports") == 0 || exposed != NULL) {
-            compose_report(service, COMPOSE_WARNING, "ports are not imported: a job has no ports");
+            compose_add_report_message(service, COMPOSE_WARNING,
+                                       "ports are not imported: a job has no ports");
         }
         return;
     }
@@ -240,14 +247,15 @@ void compose_translate_ports(struct compose_service *service)
     }
     if (json_object_get(service->out, "expose") == NULL && is_worker(service)) {
         compose_set_output(service, "listen", "none");
-        compose_report(
+        compose_add_report_message(
             service, COMPOSE_WARNING,
             "imported as a worker that accepts no connections; if it is a server, replace "
             "\"listen: none\" with \"port\"");
     } else {
-        compose_report(service, COMPOSE_NOTE,
-                       "has no TCP port in the compose file and uses the ports that its image "
-                       "exposes; set \"port\" for another port, or \"listen: none\" for a worker");
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "has no TCP port in the compose file and uses the ports that its image "
+            "exposes; set \"port\" for another port, or \"listen: none\" for a worker");
     }
 }
 
@@ -258,8 +266,9 @@ static void add_alias(struct compose_service *service, const char *text)
         return;
     }
     if (service->is_job || json_object_get(service->out, "listen") != NULL) {
-        compose_report(service, COMPOSE_NOTE,
-                       "host names are not imported: a job or a worker accepts no connections");
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "host names are not imported: a job or a worker accepts no connections");
         return;
     }
     char *lower = mem_strdup(text);
@@ -268,9 +277,9 @@ static void add_alias(struct compose_service *service, const char *text)
     }
     const char *owner = json_string_value(json_object_get(project->hosts, lower));
     if (owner != NULL && strcmp(owner, service->original) != 0) {
-        compose_report(service, COMPOSE_WARNING,
-                       "the host name %s is not imported: it belongs to the service %s", text,
-                       owner);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "the host name %s is not imported: it belongs to the service %s",
+                                   text, owner);
     } else if (strcmp(lower, service->name) != 0) {
         (void)json_object_set_new(project->hosts, lower, json_string(service->original));
         compose_append_output(service, "aliases", lower);
@@ -289,7 +298,7 @@ void compose_translate_aliases(struct compose_service *service)
     const char *hostname = compose_take_text(project, service->in, "hostname");
     add_alias(service, hostname);
     if (hostname != NULL) {
-        compose_report(
+        compose_add_report_message(
             service,
             json_array_size(json_object_get(service->in, "volumes")) > 0 ? COMPOSE_WARNING
                                                                          : COMPOSE_NOTE,

@@ -97,8 +97,8 @@ const char *compose_shell_quote(struct compose_project *project, const char *tex
 /* ---- compose_report.c ------------------------------------------------------------------------ */
 
 /* Adds a message about the service to the report. */
-void compose_report(struct compose_service *service, enum compose_report_section level,
-                    const char *format, ...) __attribute__((format(printf, 3, 4)));
+void compose_add_report_message(struct compose_service *service, enum compose_report_section level,
+                                const char *format, ...) __attribute__((format(printf, 3, 4)));
 /* Rejects the service if it needs privileges, devices or the host's namespaces. */
 void compose_check_privileges(struct compose_service *service);
 /* Reports every key below `value` that has an effect. `path` is the path of `value`, or "". */

@@ -79,8 +79,8 @@ static const char CAPABILITIES[] = " AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETI
                                    "NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID "
                                    "SYS_CHROOT ";
 
-void compose_report(struct compose_service *service, enum compose_report_section level,
-                    const char *format, ...)
+void compose_add_report_message(struct compose_service *service, enum compose_report_section level,
+                                const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -130,8 +130,8 @@ void compose_check_privileges(struct compose_service *service)
         json_t *value = compose_get_key(service->in, REJECTED[i].path);
         if (value != NULL && value_matches_pattern(REJECTED[i].pattern, value)) {
             compose_take_key(project, service->in, REJECTED[i].path, json_typeof(value));
-            compose_report(service, COMPOSE_REJECTED, "%s: %s", REJECTED[i].path,
-                           REJECTED[i].reason);
+            compose_add_report_message(service, COMPOSE_REJECTED, "%s: %s", REJECTED[i].path,
+                                       REJECTED[i].reason);
         }
     }
     json_t *added = json_object_get(service->in, "cap_add");
@@ -140,8 +140,9 @@ void compose_check_privileges(struct compose_service *service)
         const size_t skip = bytes_eq_nocase(text_truncate(name, 4), BYTES_LITERAL("CAP_")) ? 4 : 0;
         const char *word = compose_format(project, " %.*s ", BYTES_PRINT(bytes_from(name, skip)));
         if (strcasestr(CAPABILITIES, word) == NULL) {
-            compose_report(service, COMPOSE_REJECTED,
-                           "cap_add:%sis not one of Docker's default capabilities", word);
+            compose_add_report_message(service, COMPOSE_REJECTED,
+                                       "cap_add:%sis not one of Docker's default capabilities",
+                                       word);
             (void)json_array_remove(added, i);
         }
     }
@@ -157,8 +158,8 @@ void compose_report_untranslated(struct compose_service *service, const char *pa
     }
     for (size_t i = 0; i < COUNT_OF(LEFT_OUT); i++) {
         if (fnmatch(LEFT_OUT[i].pattern, path, 0) == 0) {
-            compose_report(service, LEFT_OUT[i].level, "%s is not imported: %s", path,
-                           LEFT_OUT[i].meaning);
+            compose_add_report_message(service, LEFT_OUT[i].level, "%s is not imported: %s", path,
+                                       LEFT_OUT[i].meaning);
             return;
         }
     }
@@ -173,8 +174,8 @@ void compose_report_untranslated(struct compose_service *service, const char *pa
         compose_report_untranslated(service, path, item);
     }
     if (!json_is_object(value) && !json_is_array(value)) {
-        compose_report(service, COMPOSE_WARNING, "%s is not imported: Flotilla has no equivalent",
-                       path);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "%s is not imported: Flotilla has no equivalent", path);
     }
 }
 

@@ -44,8 +44,8 @@ const char *compose_add_file(struct compose_service *service, const char *name, 
         compose_format(project, COMPOSE_FILES_DIR "/%s-%zu-%s", service->name,
                        json_object_size(files) + 1, compose_to_dns_label(project, name));
     (void)json_object_set_new(files, path, json_string(content));
-    compose_report(service, COMPOSE_NOTE, "the inline content of %s is now the file %s", name,
-                   path);
+    compose_add_report_message(service, COMPOSE_NOTE, "the inline content of %s is now the file %s",
+                               name, path);
     return compose_format(project, "%s/%s", project->dir, path);
 }
 
@@ -123,7 +123,7 @@ static const char *add_volume(struct compose_service *service, const char *origi
     }
     (void)json_object_set_new(project->volumes, name, json_string(origin));
     compose_append_output(service, "volumes", compose_format(project, "%s:%s", name, target));
-    compose_report(
+    compose_add_report_message(
         service, COMPOSE_WARNING,
         "volumes start without Docker's data, are kept on one node and are not replicated; "
         "see flotilla volume restore and flotilla volume backup");
@@ -137,15 +137,15 @@ static void add_mount(struct compose_service *service, json_t *mounts, const cha
     if (is_project_path(service->project, source)) {
         (void)json_object_set_new(mounts, target, json_string(source));
         if (!is_inside_directory(source, service->project->dir)) {
-            compose_report(service, COMPOSE_WARNING,
-                           "volumes: %s is outside this directory, and is uploaded to the cluster",
-                           source);
+            compose_add_report_message(
+                service, COMPOSE_WARNING,
+                "volumes: %s is outside this directory, and is uploaded to the cluster", source);
         }
     } else if (strcmp(source, "/etc/localtime") == 0 || strcmp(source, "/etc/timezone") == 0) {
-        compose_report(service, COMPOSE_WARNING, "volumes: %s is not mounted; set TZ in \"env\"",
-                       source);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "volumes: %s is not mounted; set TZ in \"env\"", source);
     } else {
-        compose_report(
+        compose_add_report_message(
             service, COMPOSE_REJECTED, "volumes: %s: %s", source,
             fnmatch("*/docker.sock", source, 0) == 0
                 ? "there is no Docker daemon on the nodes"
@@ -194,7 +194,7 @@ static void translate_bind(struct compose_service *service, json_t *entry, json_
                          (context != NULL && strcmp(context, shown) == 0);
     if (!is_code && is_data_directory(source, is_read_only)) {
         const char *origin = compose_format(project, "%s/%s", project->name, shown);
-        compose_report(
+        compose_add_report_message(
             service, COMPOSE_WARNING,
             "volumes: %s is missing, empty or a data directory, and becomes the volume %s", shown,
             add_volume(service, origin, target));
@@ -202,9 +202,10 @@ static void translate_bind(struct compose_service *service, json_t *entry, json_
     }
     add_mount(service, mounts, source, target);
     if (!is_read_only) {
-        compose_report(service, COMPOSE_WARNING,
-                       "volumes: the files in \"mounts\" are uploaded and mounted read-only; use "
-                       "\"volumes\" for a directory that the service writes to");
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "volumes: the files in \"mounts\" are uploaded and mounted read-only; use "
+            "\"volumes\" for a directory that the service writes to");
     }
 }
 
@@ -215,14 +216,15 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
     const char *source = compose_take_text(project, entry, "source");
     const char *target = compose_take_text(project, entry, "target");
     if (type == NULL || target == NULL) {
-        compose_report(service, COMPOSE_REJECTED,
-                       "volumes: an entry has no \"type\" or \"target\"");
+        compose_add_report_message(service, COMPOSE_REJECTED,
+                                   "volumes: an entry has no \"type\" or \"target\"");
     } else if (is_development_mount(service, target) ||
                (source == NULL && fnmatch("*/node_modules", target, 0) == 0)) {
-        compose_report(service, COMPOSE_WARNING,
-                       "volumes: %s looks like a mount for development and is not imported; the "
-                       "service uses the files of its image",
-                       target);
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "volumes: %s looks like a mount for development and is not imported; the "
+            "service uses the files of its image",
+            target);
     } else if (strcmp(type, "bind") == 0 && source != NULL) {
         translate_bind(service, entry, mounts, source, target);
     } else if (strcmp(type, "tmpfs") == 0) {
@@ -231,8 +233,9 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
                               size != NULL ? compose_format(project, "%s:size=%s", target, size)
                                            : target);
     } else if (strcmp(type, "volume") != 0) {
-        compose_report(service, COMPOSE_WARNING,
-                       "volumes: %s is not imported: the type %s is not supported", target, type);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "volumes: %s is not imported: the type %s is not supported",
+                                   target, type);
     } else if (source != NULL) {
         const json_t *definition = json_object_get(json_object_get(project->in, "volumes"), source);
         const char *name = json_string_value(json_object_get(definition, "name"));
@@ -240,14 +243,15 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
     } else if (json_integer_value(compose_get_key(service->in, "deploy.replicas")) > 1 ||
                json_integer_value(json_object_get(service->in, "scale")) > 1) {
         compose_append_output(service, "container.tmpfs", target);
-        compose_report(service, COMPOSE_WARNING,
-                       "volumes: the anonymous volume at %s becomes a tmpfs for each instance",
-                       target);
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "volumes: the anonymous volume at %s becomes a tmpfs for each instance", target);
     } else {
         const char *origin =
             compose_format(project, "%s/%s%s", project->name, service->name, target);
-        compose_report(service, COMPOSE_NOTE, "volumes: the anonymous volume at %s is named %s",
-                       target, add_volume(service, origin, target));
+        compose_add_report_message(service, COMPOSE_NOTE,
+                                   "volumes: the anonymous volume at %s is named %s", target,
+                                   add_volume(service, origin, target));
     }
 }
 
@@ -272,9 +276,9 @@ static void translate_config(struct compose_service *service, json_t *entry, jso
     const char *content = take_top_level_key(project, "configs", name, "content");
     target = target != NULL ? target : name;
     if (file == NULL && content == NULL) {
-        compose_report(service, COMPOSE_WARNING,
-                       "configs: %s is not imported: it has neither \"file\" nor \"content\"",
-                       name);
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "configs: %s is not imported: it has neither \"file\" nor \"content\"", name);
         return;
     }
     add_mount(service, mounts, file != NULL ? file : compose_add_file(service, name, content),
@@ -297,9 +301,9 @@ static void report_missing_mount_point(struct compose_service *service, json_t *
         const char *path =
             compose_format(project, "%s%s", json_string_value(source), target + strlen(outer));
         if (strcmp(target, outer) != 0 && access(path, F_OK) != 0) {
-            compose_report(service, COMPOSE_COMMAND, "%s %s  # mount point",
-                           is_file ? "install -D -m 644 /dev/null" : "mkdir -p",
-                           compose_shell_quote(project, path));
+            compose_add_report_message(service, COMPOSE_COMMAND, "%s %s  # mount point",
+                                       is_file ? "install -D -m 644 /dev/null" : "mkdir -p",
+                                       compose_shell_quote(project, path));
         }
     }
 }
@@ -372,19 +376,20 @@ static void translate_secret(struct compose_service *service, const char *name, 
     take_top_level_key(project, "secrets", name, "external");
     if (file != NULL) {
         file = file[0] == '/' ? compose_relative_path(project, project->dir, file) : file;
-        compose_report(service, COMPOSE_COMMAND, "%s --from-file %s", command,
-                       compose_shell_quote(project, file));
+        compose_add_report_message(service, COMPOSE_COMMAND, "%s --from-file %s", command,
+                                   compose_shell_quote(project, file));
     } else if (variable != NULL) {
-        compose_report(service, COMPOSE_COMMAND, "printenv %s | %s",
-                       compose_shell_quote(project, variable), command);
+        compose_add_report_message(service, COMPOSE_COMMAND, "printenv %s | %s",
+                                   compose_shell_quote(project, variable), command);
     } else {
-        compose_report(service, COMPOSE_COMMAND, "%s", command);
+        compose_add_report_message(service, COMPOSE_COMMAND, "%s", command);
     }
     const char *slash = strrchr(target, '/');
     const char *base = slash != NULL ? slash + 1 : target;
     if (slash != NULL && strcmp(target, compose_format(project, SECRETS_DIR "%s", base)) != 0) {
-        compose_report(service, COMPOSE_WARNING,
-                       "secrets: %s is at " SECRETS_DIR "%s instead of %s", name, base, target);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "secrets: %s is at " SECRETS_DIR "%s instead of %s", name, base,
+                                   target);
     }
     (void)json_object_set_new(compose_ensure_output(service, "files", JSON_OBJECT), base,
                               json_sprintf("secret:%s", path));
