@@ -274,8 +274,9 @@ static void copy_runtime_error(struct err_note *note)
     buf_done(&log);
 }
 
-static enum err run_runtime(const struct container *container, const struct container_run *run,
-                            const char *verb, struct err_note *note)
+static enum err run_runtime(const struct container *container,
+                            const struct container_start_options *run, const char *verb,
+                            struct err_note *note)
 {
     char program[PATH_MAX];
     if (!container_find_program(container->runtime, program)) {
@@ -367,8 +368,9 @@ static enum err check_program_exists(const struct container *container, pid_t in
                                   : "check container.entrypoint and container.args");
 }
 
-enum err container_start(const struct container *container, const struct container_run *run,
-                         pid_t *ret_init, struct err_note *note)
+enum err container_start(const struct container *container,
+                         const struct container_start_options *run, pid_t *ret_init,
+                         struct err_note *note)
 {
     pid_t init = 0;
     /* The runtime's own memory and threads must not count against the container's limits. Its last

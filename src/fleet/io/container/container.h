@@ -57,7 +57,7 @@ struct container {
     struct image_layers layers; /* held open so that no layer is removed between runs */
 };
 
-struct container_run {
+struct container_start_options {
     char *const *argv;
     bool signals_group; /* true if signals go to the command's whole process group */
     int lease_timer;    /* the start fails once this descriptor is readable; may be -1 */
@@ -74,7 +74,7 @@ ERR_CHECKED enum err container_open(struct container *container, struct err_note
  * shims' directory. The caller becomes the container's parent, is moved to a new mount namespace,
  * and must exit after a failure or when the run is over. */
 ERR_CHECKED enum err container_start(const struct container *container,
-                                     const struct container_run *run, pid_t *ret_init,
+                                     const struct container_start_options *run, pid_t *ret_init,
                                      struct err_note *note);
 /* Runs a command in the running container whose process 1 has the pidfd `init`, with the same user,
  * environment and restrictions, and exits with the command's status. Call it in a child process

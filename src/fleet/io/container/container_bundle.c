@@ -294,8 +294,8 @@ static enum err fill_bundle(struct container_bundle *bundle, struct err_note *no
 }
 
 /* The descriptors that this function opens stay open: the caller closes all of its own at once. */
-enum err container_bundle_make(const struct container *container, const struct container_run *run,
-                               struct err_note *note)
+enum err container_bundle_make(const struct container *container,
+                               const struct container_start_options *run, struct err_note *note)
 {
     struct container_bundle bundle = {.container = container, .run = run};
     const enum err err = fill_bundle(&bundle, note);

@@ -39,7 +39,7 @@ struct container_mount {
 
 struct container_bundle {
     const struct container *container;
-    const struct container_run *run;
+    const struct container_start_options *run;
     struct container_user user;
     /* ordered by the length of the target, so a mount comes after those that contain it */
     struct container_mount *mounts;
@@ -72,7 +72,8 @@ ERR_CHECKED enum err container_rlimits(const struct container *container,
 
 /* container_bundle.c: moves the caller to a new mount namespace, and prepares CONTAINER_BUNDLE. */
 ERR_CHECKED enum err container_bundle_make(const struct container *container,
-                                           const struct container_run *run, struct err_note *note);
+                                           const struct container_start_options *run,
+                                           struct err_note *note);
 
 /* container_config.c: appends the runtime's config.json to `to`. */
 ERR_CHECKED enum err container_config_write(const struct container_bundle *bundle, struct buf *to,

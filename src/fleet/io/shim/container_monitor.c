@@ -197,9 +197,10 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
     struct err_note note = {"the instance has no command"};
     bool is_direct = true;
     const char *script = build_main_script(spec, &is_direct);
-    const struct container_run run = {build_command_argv(spec->container.entrypoint, script,
-                                                         spec->container.args, spec->parameters),
-                                      !is_direct, launch->lease_timer};
+    const struct container_start_options run = {build_command_argv(spec->container.entrypoint,
+                                                                   script, spec->container.args,
+                                                                   spec->parameters),
+                                                !is_direct, launch->lease_timer};
     sigset_t all;
     pid_t init = 0;
     (void)sigfillset(&all);

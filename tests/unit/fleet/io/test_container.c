@@ -8,12 +8,14 @@
 #include <unistd.h>
 
 enum err __wrap_container_bundle_make(const struct container *container,
-                                      const struct container_run *run, struct err_note *note);
+                                      const struct container_start_options *run,
+                                      struct err_note *note);
 __typeof__(cgroup_lift_limits) __wrap_cgroup_lift_limits;
 __typeof__(cgroup_join) __wrap_cgroup_join;
 
 enum err __wrap_container_bundle_make(const struct container *container,
-                                      const struct container_run *run, struct err_note *note)
+                                      const struct container_start_options *run,
+                                      struct err_note *note)
 {
     (void)container;
     (void)run;
@@ -38,7 +40,7 @@ static void an_expired_lease_is_not_reported_as_a_slow_runtime(void **state)
     (void)state;
     const struct cgroup_limits limits = {0};
     const struct container container = {.runtime = "true", .limits = &limits};
-    const struct container_run run = {.lease_timer = eventfd(1, EFD_CLOEXEC)};
+    const struct container_start_options run = {.lease_timer = eventfd(1, EFD_CLOEXEC)};
     struct err_note note = {{0}};
     pid_t init = 0;
     assert_int_equal(container_start(&container, &run, &init, &note), ERR_TIMEOUT);
