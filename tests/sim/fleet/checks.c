@@ -160,7 +160,7 @@ static void check_volumes_at_start(struct fleet_simulation *w, const struct sim_
 
 void check_volume(struct fleet_simulation *w, uint32_t place, const struct fleet_volume *volume)
 {
-    const struct fleet_directory was = w->volumes[place].home;
+    const struct fleet_volume_directory was = w->volumes[place].home;
     const bool is_switched =
         was.node != 0 && (was.node != volume->home.node || was.id != volume->home.id);
     trace(w, "volume %u is on n%u, next n%u", place, volume->home.node, volume->next.node);
@@ -299,7 +299,7 @@ static void check_task_results(struct fleet_simulation *w, const struct sim_serv
 
 void check_run(struct fleet_simulation *w, struct sim_service *app, const struct fleet_row *row)
 {
-    const struct fleet_run *run = &row->run;
+    const struct fleet_job_run *run = &row->run;
     trace(w, "%.*s: run %u is %s: %.*s", BYTES_PRINT(app->name), row->number,
           FLEET_RUN_STATE_NAMES[run->state], BYTES_PRINT(run->reason));
     w->coverage->run_states[run->state]++;

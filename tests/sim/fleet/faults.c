@@ -183,11 +183,11 @@ static void propose_random_action(struct fleet_simulation *w, struct sim_service
 static void propose_volume_step(struct fleet_simulation *w)
 {
     const uint32_t place = random_between(w, 0, VOLUMES - 1);
-    struct fleet_directory next = w->volumes[place].next;
+    struct fleet_volume_directory next = w->volumes[place].next;
     enum fleet_volume_operation verb =
         with_probability(w, 80) ? FLEET_VOLUME_COMMIT : FLEET_VOLUME_ABORT;
     if (next.id == 0) {
-        next = (struct fleet_directory){random_between(w, 1, HOSTS), w->now_ms + 1};
+        next = (struct fleet_volume_directory){random_between(w, 1, HOSTS), w->now_ms + 1};
         verb = with_probability(w, 80) ? FLEET_VOLUME_BEGIN : FLEET_VOLUME_REMOVE;
     }
     for (uint32_t i = 0; i < w->app_count; i++) {

@@ -113,12 +113,12 @@ struct sim_instance {
     struct release_spec *spec;
     bool has_row;
     struct fleet_instance row;
-    struct fleet_report reported;
+    struct fleet_instance_report reported;
     bool was_up; /* when the plan under way was made */
     /* The node's: */
     bool is_known;
     bool has_lease;
-    struct fleet_report is;
+    struct fleet_instance_report is;
     bool runs;
     bool is_written_off; /* it has no lease, and its node was lost */
     bool is_abandoned;   /* its node was removed from the cluster */

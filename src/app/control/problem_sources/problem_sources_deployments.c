@@ -43,7 +43,7 @@ struct service_scan {
     uint32_t slow;     /* those of `changing` that have taken longer than START_GRACE_MS */
     uint32_t restarts;
     clk_ms last_restart_ms;
-    struct fleet_report last_exit;
+    struct fleet_instance_report last_exit;
     clk_ms last_memory_kill_ms;
     struct bytes failure; /* the status text of an instance that is not ready */
 };
@@ -76,7 +76,7 @@ static bool is_same_hash(const struct map_node *node, const void *key)
 
 static const struct restart_history *record_restarts(const struct service_scan *of,
                                                      const struct fleet_row *row,
-                                                     const struct fleet_report *report)
+                                                     const struct fleet_instance_report *report)
 {
     struct problem_sources *sources = of->scan->sources;
     const uint64_t hash = hash_bytes(sources->seed, row->name) ^
@@ -101,7 +101,7 @@ static const struct restart_history *record_restarts(const struct service_scan *
 }
 
 static void count_restarts(struct service_scan *of, const struct fleet_row *row,
-                           const struct fleet_report *report)
+                           const struct fleet_instance_report *report)
 {
     const bool is_down = report->state == FLEET_BACKING_OFF || report->state == FLEET_GIVEN_UP;
     clk_ms last_ms = is_down ? report->state_ms : 0;
@@ -171,7 +171,7 @@ static void find_restarts(const struct service_scan *of)
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
-static bool is_starting_in_order(const struct fleet_report *report)
+static bool is_starting_in_order(const struct fleet_instance_report *report)
 {
     /* While an instance is fetching, its text says what blocks it. */
     return report->state == FLEET_FETCHING   ? report->text.len == 0
@@ -190,7 +190,7 @@ static enum err examine_instance(void *context, const struct fleet_row *row)
     }
     TRY(err_ignore(member_get(of->scan->txn, instance->node, &member), ERR_NOT_FOUND));
     TRY(read_row_or_zero(of, FLEET_REPORT, row->number, &reported));
-    const struct fleet_report *report = &reported.report;
+    const struct fleet_instance_report *report = &reported.report;
     const bool is_gone = instance->desired == FLEET_GONE;
     const bool is_of_current_release =
         instance->release == of->deployment.stable || instance->release == of->deployment.candidate;

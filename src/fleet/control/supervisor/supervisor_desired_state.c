@@ -46,7 +46,7 @@ struct instance_rows {
     bool is_here;
     bool has_report;
     struct fleet_instance instance;
-    struct fleet_report report;
+    struct fleet_instance_report report;
 };
 
 static enum err read_instance_rows(const struct supervisor *s, struct table_txn *txn,

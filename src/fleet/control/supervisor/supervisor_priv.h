@@ -426,7 +426,7 @@ ERR_CHECKED enum err supervisor_exec_open(struct tunnel_handler *handler,
 /* Records the instance's report as it is stored in the fleet table. `report` is NULL if the table
  * has no report. */
 void supervised_set_stored_report(struct supervised_instance *it,
-                                  const struct fleet_report *report);
+                                  const struct fleet_instance_report *report);
 void supervised_queue_report(struct supervised_instance *it);
 void supervisor_schedule_offer(struct supervisor *s);
 void supervisor_reports_close(struct supervisor *s);

@@ -27,7 +27,7 @@ enum {
 /* ---- one report ------------------------------------------------------------------------------ */
 
 static void add_shim_status_to_report(const struct supervised_instance *it,
-                                      struct fleet_report *report)
+                                      struct fleet_instance_report *report)
 {
     static const enum fleet_exit_cause causes[] = {
         [SHIM_EXITED] = FLEET_EXITED,       [SHIM_SIGNALED] = FLEET_SIGNALED,
@@ -78,7 +78,7 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
 }
 
 static uint64_t hash_of_report(const struct supervised_instance *it,
-                               const struct fleet_report *report)
+                               const struct fleet_instance_report *report)
 {
     struct fleet_row row = {
         .kind = FLEET_REPORT, .name = bytes_of_str(it->key.name), .report = *report};
@@ -91,7 +91,8 @@ static uint64_t hash_of_report(const struct supervised_instance *it,
     return hash;
 }
 
-void supervised_set_stored_report(struct supervised_instance *it, const struct fleet_report *report)
+void supervised_set_stored_report(struct supervised_instance *it,
+                                  const struct fleet_instance_report *report)
 {
     it->reported_hash = report != NULL ? hash_of_report(it, report) : 0;
     it->reported_pid = report != NULL ? report->pid : 0;
@@ -103,7 +104,7 @@ void supervised_set_stored_report(struct supervised_instance *it, const struct f
  * early to report. In particular the rows must be confirmed first: a report based on stale rows
  * could erase the record that a one-shot instance has started. */
 static bool should_propose_report(const struct supervised_instance *it,
-                                  const struct fleet_report *report)
+                                  const struct fleet_instance_report *report)
 {
     return it->lifecycle.freshness == LIFECYCLE_CONFIRMED && !it->lifecycle.is_end_recorded &&
            !it->is_writing && it->lifecycle.process != LIFECYCLE_FOUND && !list_linked(&it->due) &&
@@ -111,7 +112,7 @@ static bool should_propose_report(const struct supervised_instance *it,
 }
 
 static void log_instance_state_change(struct supervised_instance *it,
-                                      const struct fleet_report *report)
+                                      const struct fleet_instance_report *report)
 {
     const bool fails = report->state == FLEET_UNREADY || report->state == FLEET_BACKING_OFF ||
                        report->state == FLEET_GIVEN_UP;

@@ -191,7 +191,7 @@ static void on_directory_result_applied(struct node_proposal *proposal, enum err
 static void propose_directory_result(struct volume_directory_task *task)
 {
     const struct supervisor *s = task->supervisor;
-    const struct fleet_directory directory = {node_config_of(s)->id, task->id};
+    const struct fleet_volume_directory directory = {node_config_of(s)->id, task->id};
     struct buf body;
     buf_init(&body, FLEET_VOLUME_COMMAND_MAX);
     CHECK_OK(fleet_volume_encode(task->verb, bytes_of_str(task->name), directory, &body));
@@ -210,7 +210,7 @@ static enum err select_row_if_due(void *context, const struct fleet_row *row)
 {
     struct volume_directory_task *task = context;
     const bool makes = row->kind == FLEET_VOLUME;
-    const struct fleet_directory directory = makes ? row->volume.home : row->discard;
+    const struct fleet_volume_directory directory = makes ? row->volume.home : row->discard;
     if (directory.node != node_config_of(task->supervisor)->id ||
         (makes && (directory.id != 0 || row->volume.next.id != 0)) ||
         task->seen++ > task->failures) {

@@ -290,7 +290,7 @@ static enum err apply_restored_row(struct apply *a, struct reader *r)
         /* A copy may have been committed since the backup. Canceling it would delete the data. */
         const bool is_import = row.volume.home.id == 0 && row.volume.next.id != 0;
         row.volume.home = is_import ? row.volume.next : row.volume.home;
-        row.volume.next = (struct fleet_directory){0};
+        row.volume.next = (struct fleet_volume_directory){0};
     } else if (row.kind == FLEET_REPORT) {
         err = fleet_get_row(a->txn, FLEET_INSTANCE, row.name, row.number, &other);
         /* Keep the report of a test or task: without the report, the finished instance would run

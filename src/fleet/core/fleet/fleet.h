@@ -139,7 +139,7 @@ enum fleet_run_state {
 
 /* One run of a job. The run's tasks are stored as instances; those instances and their reports are
  * kept as long as the run is kept. */
-struct fleet_run {
+struct fleet_job_run {
     /* the principal that started the run; empty if the job's schedule started it */
     struct bytes who;
     clk_ms created_ms;
@@ -264,7 +264,7 @@ enum fleet_exit_cause {
 
 /* The status of an instance as reported by its node. The row has the same number as the
  * instance. */
-struct fleet_report {
+struct fleet_instance_report {
     uint64_t created_index; /* copy of the instance's `created_index` */
     uint32_t state;         /* enum fleet_instance_state */
     clk_ms state_ms; /* when `state` or `restarts` last changed; set when the report is applied */
@@ -299,14 +299,14 @@ struct fleet_node {
 };
 
 /* A directory that holds the contents of a volume. */
-struct fleet_directory {
+struct fleet_volume_directory {
     uint32_t node;
     uint64_t id; /* random, and part of the directory's name; 0 if there is no directory */
 };
 
 struct fleet_volume {
-    struct fleet_directory home; /* its `id` is 0 until the node has created the directory */
-    struct fleet_directory next; /* the target of a restore or a move in progress */
+    struct fleet_volume_directory home; /* its `id` is 0 until the node has created the directory */
+    struct fleet_volume_directory next; /* the target of a restore or a move in progress */
     clk_ms created_ms;
 };
 
@@ -319,14 +319,14 @@ struct fleet_row {
     union {
         struct fleet_service service;
         struct fleet_release release;
-        struct fleet_run run;
+        struct fleet_job_run run;
         struct fleet_deployment deployment;
         struct fleet_instance instance;
-        struct fleet_report report;
+        struct fleet_instance_report report;
         struct fleet_node node;
         struct bytes arguments; /* each argument is followed by a zero byte */
         struct fleet_volume volume;
-        struct fleet_directory discard; /* a directory that its node is to delete */
+        struct fleet_volume_directory discard; /* a directory that its node is to delete */
     };
 };
 

@@ -109,7 +109,7 @@ static enum err require_volume_unused(struct apply *a, struct bytes name, bool *
 /* ---- commands -------------------------------------------------------------------------------- */
 
 enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
-                             struct fleet_directory directory, struct buf *to)
+                             struct fleet_volume_directory directory, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u8(&w, (uint8_t)operation);
@@ -126,8 +126,9 @@ static uint32_t discard_row_number(uint64_t id)
 
 /* Asks the node of `old` to delete that directory. Does nothing if the node has left the cluster,
  * or if the directory is `kept`: a machine that has joined again has a new node ID. */
-static enum err discard_directory(struct apply *a, struct bytes name, struct fleet_directory old,
-                                  struct fleet_directory kept)
+static enum err discard_directory(struct apply *a, struct bytes name,
+                                  struct fleet_volume_directory old,
+                                  struct fleet_volume_directory kept)
 {
     struct fleet_row row;
     enum err err = fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), old.node, &row);
@@ -141,8 +142,8 @@ static enum err discard_directory(struct apply *a, struct bytes name, struct fle
 /* Discards the directory of an unfinished restore or move. The caller stores the row. */
 static enum err cancel_volume_copy(struct apply *a, struct fleet_row *row)
 {
-    const struct fleet_directory next = row->volume.next;
-    row->volume.next = (struct fleet_directory){0};
+    const struct fleet_volume_directory next = row->volume.next;
+    row->volume.next = (struct fleet_volume_directory){0};
     return discard_directory(a, row->name, next, row->volume.home);
 }
 
@@ -160,7 +161,7 @@ enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node)
 }
 
 static enum err begin_volume_copy(struct apply *a, struct fleet_row *row,
-                                  struct fleet_directory next)
+                                  struct fleet_volume_directory next)
 {
     struct fleet_row node;
     bool is_idle = false;
@@ -185,14 +186,14 @@ static enum err begin_volume_copy(struct apply *a, struct fleet_row *row,
 
 /* Replaces the volume's directory with `next`, or deletes the volume if next.id is 0. */
 static enum err replace_volume_directory(struct apply *a, struct fleet_row *row,
-                                         struct fleet_directory next)
+                                         struct fleet_volume_directory next)
 {
     TRY(discard_directory(a, row->name, row->volume.home, next));
     /* A plan that is in progress may place an instance by the old row. Counting a plan here makes
      * that plan fail. */
     TRY(fleet_totals_add(a, 1, 0));
     row->volume.home = next;
-    row->volume.next = (struct fleet_directory){0};
+    row->volume.next = (struct fleet_volume_directory){0};
     return next.id == 0 ? fleet_delete_row(a, FLEET_VOLUME, row->name, 0) : fleet_store_row(a, row);
 }
 
@@ -218,16 +219,16 @@ static enum err remove_volume(struct apply *a, struct fleet_row *row)
         return err;
     }
     TRY(cancel_volume_copy(a, row));
-    return replace_volume_directory(a, row, (struct fleet_directory){0});
+    return replace_volume_directory(a, row, (struct fleet_volume_directory){0});
 }
 
-static bool is_same_directory(struct fleet_directory a, struct fleet_directory b)
+static bool is_same_directory(struct fleet_volume_directory a, struct fleet_volume_directory b)
 {
     return a.node == b.node && a.id == b.id;
 }
 
 static enum err change_volume(struct apply *a, enum fleet_volume_operation operation,
-                              struct fleet_row *row, struct fleet_directory given)
+                              struct fleet_row *row, struct fleet_volume_directory given)
 {
     struct fleet_volume *volume = &row->volume;
     const bool is_next = is_same_directory(given, volume->next);
@@ -270,7 +271,7 @@ static enum err change_volume(struct apply *a, enum fleet_volume_operation opera
 enum err fleet_apply_volume(struct apply *a, struct reader *r)
 {
     struct fleet_row row;
-    struct fleet_directory given;
+    struct fleet_volume_directory given;
     const uint8_t operation = read_u8(r);
     const struct bytes name = read_blob(r, MANIFEST_NAME_MAX);
     given.node = read_u32(r);
@@ -296,7 +297,7 @@ static enum err keep_volume_on_restore(void *context, const struct fleet_row *li
         return ERR_OK;
     }
     /* The snapshot's instances start without a plan, so no copy may be committed afterwards. */
-    kept.volume.next = (struct fleet_directory){0};
+    kept.volume.next = (struct fleet_volume_directory){0};
     table_turn(staging->txn, true);
     enum err err =
         err_ignore(fleet_get_row(staging->txn, FLEET_VOLUME, live->name, 0, &saved), ERR_NOT_FOUND);

@@ -38,7 +38,7 @@ static inline bool fleet_uses_volumes(const struct manifest *manifest, uint32_t 
 /* Encodes a VOLUME command. The command may be rejected with ERR_BAD_INPUT, ERR_NOT_FOUND,
  * ERR_IN_USE or ERR_CONFLICT. */
 ERR_CHECKED enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
-                                         struct fleet_directory directory, struct buf *to);
+                                         struct fleet_volume_directory directory, struct buf *to);
 /* Appends to a section of a plan that an instance on `node` is given the volume `name`. */
 ERR_CHECKED enum err fleet_plan_volume(struct bytes name, uint32_t node, struct buf *to);
 

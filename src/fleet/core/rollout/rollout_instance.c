@@ -215,7 +215,7 @@ void rollout_add_instance(struct rollout_evaluation *eval, struct rollout_releas
 
 /* True if the process ended as a stopped process does: with exit code 0, by a stop signal, or with
  * the shell's exit code for such a signal (128 + signal). */
-static bool is_graceful_exit(const struct fleet_report *report)
+static bool is_graceful_exit(const struct fleet_instance_report *report)
 {
     bool has_exited = report->cause == FLEET_EXITED;
     uint32_t signal = report->exit_code - (has_exited ? SHELL_SIGNALED : 0);

@@ -83,7 +83,7 @@ struct rollout_release {
 struct rollout_run {
     struct rollout_run *next;
     uint32_t number;
-    struct fleet_run row;
+    struct fleet_job_run row;
     bool is_changed;
     bool is_dropped;
 };
@@ -93,7 +93,7 @@ struct rollout_instance {
     struct rollout_instance *next;
     uint32_t number;
     struct fleet_instance row;
-    struct fleet_report report; /* all zero if the instance has no report yet */
+    struct fleet_instance_report report; /* all zero if the instance has no report yet */
     struct rollout_release *release;
     struct rollout_machine *machine; /* NULL if the instance's node is no longer a cluster member */
     /* row.desired before this evaluation; FLEET_DESIRED_STATES for a new instance */

@@ -99,7 +99,7 @@ static enum err read_instance_status(struct table_txn *txn, const struct fleet_r
 }
 
 static void render_instance_report(struct json_out *out, const struct fleet_instance *instance,
-                                   const struct fleet_report *report)
+                                   const struct fleet_instance_report *report)
 {
     json_out_field_str(out, "state",
                        report->created_index > 0 ? FLEET_STATE_NAMES[report->state] : "placed");
@@ -167,7 +167,7 @@ static enum err count_fleet_instance(void *context, const struct fleet_row *row)
 {
     struct render_context *s = context;
     struct instance_status status;
-    const struct fleet_report *report = &status.report.report;
+    const struct fleet_instance_report *report = &status.report.report;
     TRY(read_instance_status(s->page.txn, row, &status));
     s->alive += status.alive;
     if (row->instance.role == FLEET_SERVER) {
@@ -279,7 +279,7 @@ static const char *state_of_service(const struct render_context *s, uint32_t pha
 }
 
 static const char *problem_of_service(const struct render_context *s, uint32_t phase,
-                                      const struct fleet_run *run)
+                                      const struct fleet_job_run *run)
 {
     if (s->service.service.stopped) {
         return "";

@@ -102,7 +102,7 @@ enum err api_fleet_render_volumes(const struct api_fleet_page *page)
 }
 
 static bool parse_directory_params(const struct web_ask *request, struct bytes name,
-                                   struct fleet_directory *ret_directory)
+                                   struct fleet_volume_directory *ret_directory)
 {
     struct bytes node_text;
     struct bytes directory;
@@ -111,12 +111,13 @@ static bool parse_directory_params(const struct web_ask *request, struct bytes n
         node == 0 || node > MEMBER_COUNT_MAX || !web_param(request, "directory", &directory)) {
         return false;
     }
-    *ret_directory = (struct fleet_directory){(uint32_t)node, volume_directory_id(name, directory)};
+    *ret_directory =
+        (struct fleet_volume_directory){(uint32_t)node, volume_directory_id(name, directory)};
     return ret_directory->id != 0;
 }
 
 static void propose_volume_command(const struct web_ask *request, enum fleet_volume_operation verb,
-                                   struct bytes name, struct fleet_directory directory)
+                                   struct bytes name, struct fleet_volume_directory directory)
 {
     struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
@@ -139,7 +140,7 @@ void api_volume_change(const struct web_ask *request)
                                              : bytes_eq_str(action, "abort")  ? FLEET_VOLUME_ABORT
                                                                               : FLEET_VOLUME_REMOVE;
     const bool removes = verb == FLEET_VOLUME_REMOVE;
-    struct fleet_directory directory = {0};
+    struct fleet_volume_directory directory = {0};
     if (manifest_validate_name(name) != NULL || (removes && action.len > 0)) {
         web_refuse_path(request->frontend, request->http);
     } else if (removes != (request->http->method == HTTP1_METHOD_DELETE)) {

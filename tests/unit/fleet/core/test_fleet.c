@@ -176,7 +176,7 @@ static void a_finished_task_stays_finished_after_a_restore(void **state)
     plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.role = FLEET_TASK});
     send_report(w, w->index, FLEET_ENDED);
     OK(table_each(&w->txn, TABLE_FLEET, bytes_of(NULL, 0), restore_row, to));
-    const struct fleet_report kept = read_row(to, FLEET_REPORT, 1).report;
+    const struct fleet_instance_report kept = read_row(to, FLEET_REPORT, 1).report;
     assert_int_equal(kept.state, FLEET_ENDED);
     assert_int_equal(kept.created_index, read_row(to, FLEET_INSTANCE, 1).instance.created_index);
     world_free(to);

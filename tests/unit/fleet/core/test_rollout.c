@@ -119,7 +119,7 @@ struct service_summary {
 static enum err add_to_summary(void *context, const struct fleet_row *row)
 {
     struct service_summary *c = context;
-    struct fleet_report report = read_row(row->name, FLEET_REPORT, row->number).report;
+    struct fleet_instance_report report = read_row(row->name, FLEET_REPORT, row->number).report;
     c->rows++;
     if (row->instance.desired == c->desired && !fleet_state_is_final(report.state) &&
         (c->release == 0 || row->instance.release == c->release)) {
@@ -143,34 +143,36 @@ static void assert_serving(uint32_t release, uint32_t n1, uint32_t n2, uint32_t 
     assert_int_equal(c.on[1] * 10000 + c.on[2] * 100 + c.on[3], n1 * 10000 + n2 * 100 + n3);
 }
 
-static struct fleet_report report_for(const struct fleet_instance *instance, struct bytes command)
+static struct fleet_instance_report report_for(const struct fleet_instance *instance,
+                                               struct bytes command)
 {
     bool is_server = instance->role == FLEET_SERVER;
     if (instance->desired == FLEET_GONE) {
-        return (struct fleet_report){.state = FLEET_ENDED};
+        return (struct fleet_instance_report){.state = FLEET_ENDED};
     }
     if (bytes_eq_str(command, "deny")) {
-        return (struct fleet_report){.state = FLEET_GIVEN_UP, .text = BYTES_LITERAL("no user")};
+        return (struct fleet_instance_report){.state = FLEET_GIVEN_UP,
+                                              .text = BYTES_LITERAL("no user")};
     }
     if (bytes_eq_str(command, "hang")) {
-        return (struct fleet_report){.state = FLEET_STARTING};
+        return (struct fleet_instance_report){.state = FLEET_STARTING};
     }
     if (bytes_eq_str(command, "crash") || bytes_eq_str(command, "fail")) {
-        return (struct fleet_report){.state = is_server ? FLEET_BACKING_OFF : FLEET_ENDED,
-                                     .cause = FLEET_EXITED,
-                                     .exit_code = 3,
-                                     .text = BYTES_LITERAL("oh no\n")};
+        return (struct fleet_instance_report){.state = is_server ? FLEET_BACKING_OFF : FLEET_ENDED,
+                                              .cause = FLEET_EXITED,
+                                              .exit_code = 3,
+                                              .text = BYTES_LITERAL("oh no\n")};
     }
-    return is_server ? (struct fleet_report){.state = FLEET_READY,
-                                             .routed = instance->desired == FLEET_SERVING}
-                     : (struct fleet_report){.state = FLEET_ENDED, .cause = FLEET_EXITED};
+    return is_server ? (struct fleet_instance_report){.state = FLEET_READY,
+                                                      .routed = instance->desired == FLEET_SERVING}
+                     : (struct fleet_instance_report){.state = FLEET_ENDED, .cause = FLEET_EXITED};
 }
 
 static enum err simulate_instance(void *context, const struct fleet_row *row)
 {
     (void)context;
     const struct fleet_instance *instance = &row->instance;
-    struct fleet_report was = read_row(row->name, FLEET_REPORT, row->number).report;
+    struct fleet_instance_report was = read_row(row->name, FLEET_REPORT, row->number).report;
     struct manifest m;
     const char *reason = NULL;
     arena_reset(&s.arena);
@@ -308,7 +310,7 @@ static void apply_operation(enum fleet_operation verb, uint32_t number)
 
 static void report_given_up(uint32_t number)
 {
-    const struct fleet_report report = {
+    const struct fleet_instance_report report = {
         read_row(SHOP, FLEET_INSTANCE, number).instance.created_index, FLEET_GIVEN_UP,
         .restarts = 10, .cause = FLEET_OUT_OF_MEMORY};
     OK(fleet_report_begin(&s.w->body));
@@ -675,7 +677,7 @@ static void services_and_jobs_that_share_a_volume_share_its_node(void **state)
 
 static enum err apply_volume_command(enum fleet_volume_operation verb, uint32_t node, uint64_t id)
 {
-    OK(fleet_volume_encode(verb, BYTES_LITERAL("data"), (struct fleet_directory){node, id},
+    OK(fleet_volume_encode(verb, BYTES_LITERAL("data"), (struct fleet_volume_directory){node, id},
                            &s.w->body));
     return world_run(s.w, FLEET_CMD_VOLUME);
 }
