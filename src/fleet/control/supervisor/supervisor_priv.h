@@ -127,7 +127,7 @@ struct supervised_instance {
     struct supervised_key key;
     struct bytes id; /* the instance's ID; points into `id_text` */
     char id_text[FLEET_ID_MAX];
-    struct lifecycle lifecycle;
+    struct instance_lifecycle lifecycle;
     struct instance_saved_state memo;
     struct loop_timer timer;
     enum fleet_instance_state state;

@@ -46,7 +46,7 @@ static enum lifecycle_probe_kind probe_type_of(const struct supervised_probe *pr
 void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_probe_kind probe,
                                 bool passes, struct bytes text)
 {
-    struct lifecycle *lifecycle = &it->lifecycle;
+    struct instance_lifecycle *lifecycle = &it->lifecycle;
     const bool was_ready = lifecycle->is_ready;
     const struct loop *loop = it->supervisor->controller.loop;
     const struct manifest_probe *given =

@@ -22,7 +22,7 @@ static struct lifecycle_step make_step(enum lifecycle_action action,
     return (struct lifecycle_step){.action = action, .state = state, .due = CLK_NEVER};
 }
 
-static struct lifecycle_step next_stop_step(const struct lifecycle *lifecycle, clk_ns now)
+static struct lifecycle_step next_stop_step(const struct instance_lifecycle *lifecycle, clk_ns now)
 {
     const clk_ns drain =
         lifecycle->manifest != NULL ? lifecycle->manifest->stop.drain : DRAIN_UNKNOWN;
@@ -47,7 +47,7 @@ static struct lifecycle_step next_stop_step(const struct lifecycle *lifecycle, c
     return step;
 }
 
-static struct lifecycle_step next_start_step(const struct lifecycle *lifecycle)
+static struct lifecycle_step next_start_step(const struct instance_lifecycle *lifecycle)
 {
     struct lifecycle_step step = make_step(LIFECYCLE_WAIT, FLEET_FETCHING);
     if (lifecycle->manifest == NULL ||
@@ -70,7 +70,8 @@ static struct lifecycle_step next_start_step(const struct lifecycle *lifecycle)
     return step;
 }
 
-static struct lifecycle_step next_running_step(const struct lifecycle *lifecycle, clk_ns now)
+static struct lifecycle_step next_running_step(const struct instance_lifecycle *lifecycle,
+                                               clk_ns now)
 {
     const struct manifest *manifest = lifecycle->manifest;
     struct lifecycle_step step = make_step(LIFECYCLE_WAIT, lifecycle->is_ready    ? FLEET_READY
@@ -91,7 +92,7 @@ static struct lifecycle_step next_running_step(const struct lifecycle *lifecycle
     return step;
 }
 
-struct lifecycle_step lifecycle_next_step(const struct lifecycle *lifecycle, clk_ns now)
+struct lifecycle_step lifecycle_next_step(const struct instance_lifecycle *lifecycle, clk_ns now)
 {
     /* An instance that listens on an obsolete address is unreachable, so restart it without
      * draining. */
@@ -129,8 +130,8 @@ struct lifecycle_step lifecycle_next_step(const struct lifecycle *lifecycle, clk
 
 /* ---- the process and its probes -------------------------------------------------------------- */
 
-void lifecycle_set_process_state(struct lifecycle *lifecycle, enum lifecycle_process_state process,
-                                 bool is_new, clk_ns now)
+void lifecycle_set_process_state(struct instance_lifecycle *lifecycle,
+                                 enum lifecycle_process_state process, bool is_new, clk_ns now)
 {
     if (process == lifecycle->process && !is_new) {
         return;
@@ -142,7 +143,7 @@ void lifecycle_set_process_state(struct lifecycle *lifecycle, enum lifecycle_pro
     lifecycle->ready_fails = lifecycle->live_fails = 0;
 }
 
-void lifecycle_restore_readiness(struct lifecycle *lifecycle, bool is_ready)
+void lifecycle_restore_readiness(struct instance_lifecycle *lifecycle, bool is_ready)
 {
     if (lifecycle->process == LIFECYCLE_RUNNING && !lifecycle->was_ready) {
         lifecycle->was_ready = true;
@@ -150,14 +151,14 @@ void lifecycle_restore_readiness(struct lifecycle *lifecycle, bool is_ready)
     }
 }
 
-static const struct manifest_probe *get_probe_settings(const struct lifecycle *lifecycle,
+static const struct manifest_probe *get_probe_settings(const struct instance_lifecycle *lifecycle,
                                                        enum lifecycle_probe_kind probe)
 {
     return probe == LIFECYCLE_READY ? &lifecycle->manifest->health.ready
                                     : &lifecycle->manifest->health.live;
 }
 
-enum lifecycle_probe_method lifecycle_probe_method(const struct lifecycle *lifecycle,
+enum lifecycle_probe_method lifecycle_probe_method(const struct instance_lifecycle *lifecycle,
                                                    enum lifecycle_probe_kind probe)
 {
     const struct manifest_probe *given = get_probe_settings(lifecycle, probe);
@@ -177,8 +178,8 @@ enum lifecycle_probe_method lifecycle_probe_method(const struct lifecycle *lifec
                                                                   : LIFECYCLE_METHOD_NONE;
 }
 
-clk_ns lifecycle_probe_interval(const struct lifecycle *lifecycle, enum lifecycle_probe_kind probe,
-                                clk_ns now)
+clk_ns lifecycle_probe_interval(const struct instance_lifecycle *lifecycle,
+                                enum lifecycle_probe_kind probe, clk_ns now)
 {
     if (lifecycle->manifest == NULL || lifecycle->process != LIFECYCLE_RUNNING ||
         lifecycle->desired == FLEET_GONE || lifecycle->runs_once) {
@@ -202,7 +203,7 @@ clk_ns lifecycle_probe_interval(const struct lifecycle *lifecycle, enum lifecycl
     return pause < soonest ? soonest : pause < given->every ? pause : given->every;
 }
 
-void lifecycle_record_probe(struct lifecycle *lifecycle, enum lifecycle_probe_kind probe,
+void lifecycle_record_probe(struct instance_lifecycle *lifecycle, enum lifecycle_probe_kind probe,
                             bool passes)
 {
     if (probe == LIFECYCLE_LIVE) {

@@ -46,7 +46,7 @@ enum lifecycle_process_state {
 };
 
 /* The inputs of the state machine for one instance. The supervisor owns it. */
-struct lifecycle {
+struct instance_lifecycle {
     /* Inputs from the replicated fleet rows: */
     /* NULL if the instance has no rows, or the local rows are older than its shim */
     const struct manifest *manifest;
@@ -107,7 +107,7 @@ struct lifecycle_step {
     bool is_registered;
 };
 
-struct lifecycle_step lifecycle_next_step(const struct lifecycle *lifecycle, clk_ns now);
+struct lifecycle_step lifecycle_next_step(const struct instance_lifecycle *lifecycle, clk_ns now);
 
 /* ---- the process and its probes -------------------------------------------------------------- */
 
@@ -132,20 +132,20 @@ enum lifecycle_probe_method {
 
 /* Records the process state, and resets the probe results if the state has changed. `is_new` is
  * true if the process was started again since the last call. */
-void lifecycle_set_process_state(struct lifecycle *lifecycle, enum lifecycle_process_state process,
-                                 bool is_new, clk_ns now);
+void lifecycle_set_process_state(struct instance_lifecycle *lifecycle,
+                                 enum lifecycle_process_state process, bool is_new, clk_ns now);
 /* Restores the readiness of a process that was found running after a server restart and had been
  * ready before. */
-void lifecycle_restore_readiness(struct lifecycle *lifecycle, bool is_ready);
+void lifecycle_restore_readiness(struct instance_lifecycle *lifecycle, bool is_ready);
 /* Returns the method to use for a probe. LIFECYCLE_METHOD_NONE means that the probe passes as soon
  * as the process runs. lifecycle->manifest must not be NULL. */
-enum lifecycle_probe_method lifecycle_probe_method(const struct lifecycle *lifecycle,
+enum lifecycle_probe_method lifecycle_probe_method(const struct instance_lifecycle *lifecycle,
                                                    enum lifecycle_probe_kind probe);
 /* Returns the delay between one probe result and the next probe, or CLK_NEVER if the probe should
  * not run now. */
-clk_ns lifecycle_probe_interval(const struct lifecycle *lifecycle, enum lifecycle_probe_kind probe,
-                                clk_ns now);
-void lifecycle_record_probe(struct lifecycle *lifecycle, enum lifecycle_probe_kind probe,
+clk_ns lifecycle_probe_interval(const struct instance_lifecycle *lifecycle,
+                                enum lifecycle_probe_kind probe, clk_ns now);
+void lifecycle_record_probe(struct instance_lifecycle *lifecycle, enum lifecycle_probe_kind probe,
                             bool passes);
 
 #endif

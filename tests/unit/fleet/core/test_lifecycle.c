@@ -6,27 +6,27 @@
 
 static struct manifest manifest;
 
-static struct lifecycle placed_instance(enum fleet_desired_state desired)
+static struct instance_lifecycle placed_instance(enum fleet_desired_state desired)
 {
     const struct manifest_probe probe = {.every = CLK_S(10), .timeout = CLK_S(2), .fails = 3};
     manifest = (struct manifest){.health = {.ready = probe, .live = probe, .start = CLK_S(300)},
                                  .stop = {.drain = CLK_S(30)}};
-    return (struct lifecycle){
+    return (struct instance_lifecycle){
         .manifest = &manifest, .freshness = LIFECYCLE_CONFIRMED, .desired = desired};
 }
 
-static struct lifecycle serving_instance(void)
+static struct instance_lifecycle serving_instance(void)
 {
-    struct lifecycle lifecycle = placed_instance(FLEET_SERVING);
+    struct instance_lifecycle lifecycle = placed_instance(FLEET_SERVING);
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_RUNNING, true, T0);
     lifecycle_record_probe(&lifecycle, LIFECYCLE_READY, true);
     lifecycle.is_registered = lifecycle.has_requests = true;
     return lifecycle;
 }
 
-static struct lifecycle one_shot_instance(void)
+static struct instance_lifecycle one_shot_instance(void)
 {
-    struct lifecycle lifecycle = placed_instance(FLEET_HIDDEN);
+    struct instance_lifecycle lifecycle = placed_instance(FLEET_HIDDEN);
     lifecycle.runs_once = lifecycle.is_prepared = true;
     return lifecycle;
 }
@@ -42,7 +42,7 @@ static struct lifecycle one_shot_instance(void)
 static void an_instance_is_prepared_started_and_registered(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = placed_instance(FLEET_SERVING);
+    struct instance_lifecycle lifecycle = placed_instance(FLEET_SERVING);
     assert_step(&lifecycle, T0, LIFECYCLE_PREPARE, FLEET_FETCHING, false);
     lifecycle.is_prepared = true;
     assert_step(&lifecycle, T0, LIFECYCLE_START, FLEET_STARTING, false);
@@ -56,7 +56,7 @@ static void an_instance_is_prepared_started_and_registered(void **state)
 static void hidden_instances_and_workers_are_not_registered(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = serving_instance();
+    struct instance_lifecycle lifecycle = serving_instance();
     lifecycle.desired = FLEET_HIDDEN;
     assert_step(&lifecycle, T0, LIFECYCLE_WAIT, FLEET_READY, false);
     lifecycle = serving_instance();
@@ -67,7 +67,7 @@ static void hidden_instances_and_workers_are_not_registered(void **state)
 static void an_ended_process_is_deregistered_until_ready_again(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = serving_instance();
+    struct instance_lifecycle lifecycle = serving_instance();
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_BACKING_OFF, false, T0);
     assert_step(&lifecycle, T0, LIFECYCLE_WAIT, FLEET_BACKING_OFF, false);
     lifecycle = serving_instance();
@@ -79,7 +79,7 @@ static void an_ended_process_is_deregistered_until_ready_again(void **state)
 static void only_consecutive_probe_failures_count(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = serving_instance();
+    struct instance_lifecycle lifecycle = serving_instance();
     for (int i = 0; i < 8; i++) {
         lifecycle_record_probe(&lifecycle, LIFECYCLE_READY, i % 3 == 2);
         lifecycle_record_probe(&lifecycle, LIFECYCLE_LIVE, i % 3 == 2);
@@ -96,7 +96,7 @@ static void only_consecutive_probe_failures_count(void **state)
 static void a_start_has_a_deadline(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = placed_instance(FLEET_SERVING);
+    struct instance_lifecycle lifecycle = placed_instance(FLEET_SERVING);
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_RUNNING, true, T0);
     const clk_ns due = lifecycle_next_step(&lifecycle, T0).due;
     assert_int_equal(due, T0 + CLK_S(300));
@@ -109,7 +109,7 @@ static void a_start_has_a_deadline(void **state)
 static void a_stop_deregisters_then_drains_then_signals(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = serving_instance();
+    struct instance_lifecycle lifecycle = serving_instance();
     lifecycle.desired = FLEET_GONE;
     lifecycle.gone_at = T0;
     assert_step(&lifecycle, T0, LIFECYCLE_WAIT, FLEET_STOPPING, false);
@@ -130,7 +130,7 @@ static void a_stop_deregisters_then_drains_then_signals(void **state)
 static void a_stop_without_drain_still_waits_for_the_registry(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = serving_instance();
+    struct instance_lifecycle lifecycle = serving_instance();
     manifest.stop.drain = 0;
     lifecycle.desired = FLEET_GONE;
     lifecycle.gone_at = T0;
@@ -141,7 +141,7 @@ static void a_stop_without_drain_still_waits_for_the_registry(void **state)
 static void an_instance_without_a_row_is_drained_too(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = serving_instance();
+    struct instance_lifecycle lifecycle = serving_instance();
     lifecycle.manifest = NULL;
     lifecycle.desired = FLEET_GONE;
     lifecycle.gone_at = T0;
@@ -152,7 +152,7 @@ static void an_instance_without_a_row_is_drained_too(void **state)
 static void an_unstarted_instance_ends_and_is_deregistered(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = placed_instance(FLEET_GONE);
+    struct instance_lifecycle lifecycle = placed_instance(FLEET_GONE);
     lifecycle.is_registered = lifecycle.is_end_recorded = true;
     assert_int_equal(lifecycle_next_step(&lifecycle, T0).action, LIFECYCLE_END);
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_ENDED, false, T0);
@@ -162,7 +162,7 @@ static void an_unstarted_instance_ends_and_is_deregistered(void **state)
 static void nothing_changes_until_rows_and_shim_are_known(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = {.desired = FLEET_SERVING, .is_registered = true};
+    struct instance_lifecycle lifecycle = {.desired = FLEET_SERVING, .is_registered = true};
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_FOUND, true, T0);
     assert_step(&lifecycle, T0, LIFECYCLE_WAIT, FLEET_STARTING, true);
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_RUNNING, true, T0);
@@ -174,7 +174,7 @@ static void nothing_changes_until_rows_and_shim_are_known(void **state)
 static void only_one_shots_need_a_quorum_to_start(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = one_shot_instance();
+    struct instance_lifecycle lifecycle = one_shot_instance();
     lifecycle.freshness = LIFECYCLE_NO_QUORUM;
     assert_step(&lifecycle, T0, LIFECYCLE_WAIT, FLEET_FETCHING, false);
     lifecycle.runs_once = false;
@@ -186,7 +186,7 @@ static void only_one_shots_need_a_quorum_to_start(void **state)
 static void a_one_shot_starts_after_its_start_is_recorded(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = one_shot_instance();
+    struct instance_lifecycle lifecycle = one_shot_instance();
     assert_step(&lifecycle, T0, LIFECYCLE_CLAIM, FLEET_STARTING, false);
     lifecycle.is_claimed = true;
     assert_step(&lifecycle, T0, LIFECYCLE_WAIT, FLEET_STARTING, false);
@@ -200,7 +200,7 @@ static void a_one_shot_starts_after_its_start_is_recorded(void **state)
 static void a_one_shot_that_is_lost_does_not_run_twice(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = one_shot_instance();
+    struct instance_lifecycle lifecycle = one_shot_instance();
     lifecycle.was_started = true;
     assert_step(&lifecycle, T0, LIFECYCLE_END, FLEET_ENDED, false);
     assert_int_equal(lifecycle_next_step(&lifecycle, T0).cause, FLEET_LOST);
@@ -209,7 +209,7 @@ static void a_one_shot_that_is_lost_does_not_run_twice(void **state)
 static void probes_are_fast_at_first_and_the_default_one_ends(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = placed_instance(FLEET_SERVING);
+    struct instance_lifecycle lifecycle = placed_instance(FLEET_SERVING);
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_RUNNING, true, T0);
     assert_int_equal(lifecycle_probe_interval(&lifecycle, LIFECYCLE_READY, T0), CLK_MS(2));
     assert_true(lifecycle_probe_interval(&lifecycle, LIFECYCLE_READY, T0 + CLK_S(2)) < CLK_MS(40));
@@ -225,7 +225,7 @@ static void probes_are_fast_at_first_and_the_default_one_ends(void **state)
 static void an_inherited_socket_is_ready_after_an_accept(void **state)
 {
     (void)state;
-    const struct lifecycle lifecycle = placed_instance(FLEET_SERVING);
+    const struct instance_lifecycle lifecycle = placed_instance(FLEET_SERVING);
     assert_int_equal(lifecycle_probe_method(&lifecycle, LIFECYCLE_READY), LIFECYCLE_METHOD_CONNECT);
     manifest.listen = MANIFEST_LISTEN_INHERIT;
     assert_int_equal(lifecycle_probe_method(&lifecycle, LIFECYCLE_READY), LIFECYCLE_METHOD_ACCEPT);
@@ -236,7 +236,7 @@ static void an_inherited_socket_is_ready_after_an_accept(void **state)
 static void an_instance_on_a_stale_address_gets_a_new_shim(void **state)
 {
     (void)state;
-    struct lifecycle lifecycle = serving_instance();
+    struct instance_lifecycle lifecycle = serving_instance();
     lifecycle.has_stale_address = true;
     assert_step(&lifecycle, T0, LIFECYCLE_STOP, FLEET_STARTING, false);
     lifecycle.is_stopped = true;
