@@ -62,9 +62,9 @@ void load_report_add_cpu(struct load_report *reporter, struct bytes service, uin
 
 /* Waits until no gateway on a reachable node still routes to an instance or has a request or tunnel
  * open to it. There is no timeout: cancel the wait when the drain period is over. */
-struct load_report_drain {
+struct instance_drain_request {
     /* completion callback; never called from inside load_report_drain_start */
-    void (*done)(struct load_report_drain *drain);
+    void (*done)(struct instance_drain_request *drain);
     /* private: */
     struct load_report_drain_wait *wait;
 };
@@ -74,9 +74,9 @@ struct load_report_drain {
  * deregistration may still be in progress. `drain` must be zeroed except for `done`, or must have
  * finished an earlier wait. */
 void load_report_drain_start(struct load_report *reporter, struct bytes id,
-                             struct load_report_drain *drain);
+                             struct instance_drain_request *drain);
 /* Cancels the wait; done() will not be called. Does nothing if no wait is in progress. */
-void load_report_drain_cancel(struct load_report *reporter, struct load_report_drain *drain);
+void load_report_drain_cancel(struct load_report *reporter, struct instance_drain_request *drain);
 
 /* ---- the gateway: called on an edge thread that serves clients ------------------------------- */
 

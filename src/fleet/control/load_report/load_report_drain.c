@@ -17,7 +17,7 @@ enum {
 struct load_report_drain_wait {
     struct pending_request request;
     struct list link; /* link in reporter->completed; unlinked while the wait is incomplete */
-    struct load_report_drain *drain;
+    struct instance_drain_request *drain;
     /* by node ID: true if that node has reported the instance as unused */
     bool unused[NODE_ID_MAX + 1];
     size_t len;
@@ -111,7 +111,7 @@ static void complete_drain_waits(struct load_report *reporter,
         }
     }
     for (struct list *link; (link = list_pop_front(&reporter->completed)) != NULL;) {
-        struct load_report_drain *drain =
+        struct instance_drain_request *drain =
             CONTAINER_OF(link, struct load_report_drain_wait, link)->drain;
         load_report_drain_cancel(reporter, drain);
         drain->done(drain);
@@ -168,7 +168,7 @@ static void on_drain_poll_due(struct loop_timer *timer)
 }
 
 void load_report_drain_start(struct load_report *reporter, struct bytes id,
-                             struct load_report_drain *drain)
+                             struct instance_drain_request *drain)
 {
     CHECK(drain->wait == NULL && id.len > 0);
     struct load_report_drain_wait *wait = mem_alloc(sizeof(*wait) + id.len);
@@ -183,7 +183,7 @@ void load_report_drain_start(struct load_report *reporter, struct bytes id,
                    loop_now(reporter->controller.loop), on_drain_poll_due);
 }
 
-void load_report_drain_cancel(struct load_report *reporter, struct load_report_drain *drain)
+void load_report_drain_cancel(struct load_report *reporter, struct instance_drain_request *drain)
 {
     struct load_report_drain_wait *wait = drain->wait;
     if (wait == NULL) {

@@ -109,7 +109,7 @@ void supervised_give_up(struct supervised_instance *it, const char *why)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-static void on_instance_drained(struct load_report_drain *drain)
+static void on_instance_drained(struct instance_drain_request *drain)
 {
     struct supervised_instance *it = CONTAINER_OF(drain, struct supervised_instance, drain);
     it->lifecycle.has_requests = false;

@@ -167,7 +167,7 @@ struct supervised_instance {
     clk_ns usage_measured; /* like `measured` and `cpu`, for the last published usage */
     clk_ns usage_cpu;
     uint64_t usage_rate; /* in thousandths of a core */
-    struct load_report_drain drain;
+    struct instance_drain_request drain;
     bool is_draining;
 
     struct supervised_probe probes[LIFECYCLE_PROBES];

@@ -193,13 +193,13 @@ static int stop_cluster(void **state)
 /* --- drains --- */
 
 struct drain_waiter {
-    struct load_report_drain drain;
+    struct instance_drain_request drain;
     struct fake_node *at;
     const char *id;
     _Atomic bool done;
 };
 
-static void on_drained(struct load_report_drain *drain)
+static void on_drained(struct instance_drain_request *drain)
 {
     CONTAINER_OF(drain, struct drain_waiter, drain)->done = true;
 }
