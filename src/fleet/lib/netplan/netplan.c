@@ -63,7 +63,7 @@ bool netplan_read_entry(struct reader *r, struct netplan_entry *ret_entry)
     if (reader_left(r) == 0 || !reader_ok(r)) {
         return false;
     }
-    ret_entry->kind = (enum netplan_kind)read_u8(r);
+    ret_entry->kind = (enum netplan_entry_kind)read_u8(r);
     ret_entry->is_udp = read_u8(r) != 0;
     ret_entry->address = read_u32(r);
     ret_entry->port = read_u16(r);

@@ -38,7 +38,7 @@ enum {
     NETPLAN_TARGET_BYTES = 6
 };
 
-enum netplan_kind {
+enum netplan_entry_kind {
     NETPLAN_NAME,    /* containers resolve `name` to `address` */
     NETPLAN_ALIAS,   /* the same, unless a NETPLAN_NAME entry has that name */
     NETPLAN_SERVICE, /* containers reach the targets at `address` and `port` */
@@ -55,7 +55,7 @@ struct netplan_endpoint {
 };
 
 struct netplan_entry {
-    enum netplan_kind kind;
+    enum netplan_entry_kind kind;
     bool is_udp;
     uint32_t address;
     uint16_t port;

@@ -70,7 +70,7 @@ static enum err write_dnat_rule(const struct netplan_entry *entry, struct buf *t
     return buf_printf(to, " }\n");
 }
 
-static enum err write_dnat_rules(struct bytes plan, enum netplan_kind kind, struct buf *to)
+static enum err write_dnat_rules(struct bytes plan, enum netplan_entry_kind kind, struct buf *to)
 {
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {

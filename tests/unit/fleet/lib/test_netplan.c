@@ -40,7 +40,7 @@ static void add_entry(struct netplan_entry entry, struct netplan_endpoint target
     buf_done(&targets);
 }
 
-static void add_name(enum netplan_kind kind, const char *name, uint32_t address)
+static void add_name(enum netplan_entry_kind kind, const char *name, uint32_t address)
 {
     add_entry((struct netplan_entry){.kind = kind, .address = address, .name = bytes_of_str(name)},
               (struct netplan_endpoint){0}, 0);
