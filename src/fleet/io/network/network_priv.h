@@ -56,16 +56,16 @@ enum {
 struct router;
 
 /* A descriptor that the router waits for. */
-struct router_watch {
+struct router_fd_watch {
     int fd; /* -1 if closed */
-    void (*on_ready)(struct router *router, struct router_watch *watch);
+    void (*on_ready)(struct router *router, struct router_fd_watch *watch);
 };
 
 /* The state of the node's nftables table. A new plan sets `is_due`. At most one child runs at a
  * time, and a change that arrives meanwhile waits for that child to exit. */
 struct router_firewall {
-    struct router_watch output; /* the standard error of the child that runs nft */
-    pid_t child;                /* 0 if no child is running */
+    struct router_fd_watch output; /* the standard error of the child that runs nft */
+    pid_t child;                   /* 0 if no child is running */
     bool is_due;
     bool may_have_table; /* true while ROUTER_TABLE_FILE exists */
     /* True if the table may stay until `check_at` after its last container has ended. Otherwise a
@@ -83,8 +83,8 @@ struct router {
     int epoll;
     clk_ns now;
     struct netplan_node node;
-    struct router_watch listener;
-    struct router_watch server;
+    struct router_fd_watch listener;
+    struct router_fd_watch server;
     struct buf arriving; /* the part of the next plan that has been received */
     /* the plan in effect, without the targets of ports that could not be bound */
     struct buf plan;
@@ -108,8 +108,8 @@ struct router {
 };
 
 /* Starts waiting for `events` (epoll(7)) on the watch's descriptor. Returns false on failure. */
-bool router_watch_start(struct router *router, struct router_watch *watch, uint32_t events);
-void router_watch_close(struct router *router, struct router_watch *watch);
+bool router_watch_start(struct router *router, struct router_fd_watch *watch, uint32_t events);
+void router_watch_close(struct router *router, struct router_fd_watch *watch);
 /* Has the server show `text` as the node's warning for a minute. Further warnings during that time
  * are dropped. */
 void router_warn(struct router *router, const char *text);

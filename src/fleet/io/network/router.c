@@ -23,13 +23,13 @@ enum {
     TICK_MS = 250
 };
 
-bool router_watch_start(struct router *router, struct router_watch *watch, uint32_t events)
+bool router_watch_start(struct router *router, struct router_fd_watch *watch, uint32_t events)
 {
     struct epoll_event event = {.events = events, .data.ptr = watch};
     return epoll_ctl(router->epoll, EPOLL_CTL_ADD, watch->fd, &event) == 0;
 }
 
-void router_watch_close(struct router *router, struct router_watch *watch)
+void router_watch_close(struct router *router, struct router_fd_watch *watch)
 {
     if (watch->fd >= 0) {
         /* Closing is not enough, because a child may still have a copy of the descriptor. */
@@ -51,7 +51,7 @@ static void apply_network_plan(struct router *router, struct bytes plan)
     }
 }
 
-static void on_server_ready(struct router *router, struct router_watch *watch)
+static void on_server_ready(struct router *router, struct router_fd_watch *watch)
 {
     const ssize_t got = recv(watch->fd, router->buffer, sizeof(router->buffer), MSG_DONTWAIT);
     if (got < 0 && errno == EAGAIN) {
@@ -68,14 +68,14 @@ static void on_server_ready(struct router *router, struct router_watch *watch)
 }
 
 /* Only the server's user can reach the socket, which is in the shims' directory. */
-static void on_server_connects(struct router *router, struct router_watch *watch)
+static void on_server_connects(struct router *router, struct router_fd_watch *watch)
 {
     const int fd = accept4(watch->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
         return;
     }
     router_watch_close(router, &router->server);
-    router->server = (struct router_watch){fd, on_server_ready};
+    router->server = (struct router_fd_watch){fd, on_server_ready};
     router->owes_reply = false;
     buf_done(&router->arriving);
     if (!router_watch_start(router, &router->server, EPOLLIN)) {
@@ -103,9 +103,9 @@ static void reply_to_server(struct router *router)
                                             : router->firewall.failure.text;
     const char *partial =
         router->now < router->warning_until ? router->warning.text : router->failure.text;
-    const enum router_result result = fatal[0] != '\0'     ? ROUTER_FAILED
-                                      : partial[0] != '\0' ? ROUTER_PORT_FAILED
-                                                           : ROUTER_DONE;
+    const enum router_plan_result result = fatal[0] != '\0'     ? ROUTER_FAILED
+                                           : partial[0] != '\0' ? ROUTER_PORT_FAILED
+                                                                : ROUTER_DONE;
     reply[0] = (char)result;
     const int len =
         snprintf(reply + 1, sizeof(reply) - 1, "%s", result == ROUTER_FAILED ? fatal : partial);
@@ -182,7 +182,7 @@ static void handle_next_event(struct router *router)
     const int count = epoll_wait(router->epoll, &event, 1, TICK_MS);
     router->now = loop_clock();
     if (count == 1) {
-        struct router_watch *watch = event.data.ptr;
+        struct router_fd_watch *watch = event.data.ptr;
         watch->on_ready(router, watch);
     }
     router_firewall_update(router);
@@ -196,7 +196,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
     struct router *router = mem_alloc(sizeof(*router));
     router->epoll = epoll_create1(EPOLL_CLOEXEC);
     router->node.tag = veth_node_tag(home);
-    router->listener = (struct router_watch){listener, on_server_connects};
+    router->listener = (struct router_fd_watch){listener, on_server_connects};
     router->server.fd = -1;
     buf_init(&router->arriving, NETPLAN_BYTES_MAX);
     buf_init(&router->plan, NETPLAN_BYTES_MAX);

@@ -7,7 +7,7 @@
  * left. It then deletes its table and links.
  *
  *   server -> router   is_last u8 | part of a plan
- *   router -> server   when the plan is in effect: enum router_result u8 | text of a failure
+ *   router -> server   when the plan is in effect: enum router_plan_result u8 | text of a failure
  *   router -> server   at any time: ROUTER_PORT_FAILED without a text
  *
  * The last message says that the router has a new warning. The server then repeats its plan, and
@@ -29,7 +29,7 @@ enum {
     ROUTER_PART_MAX = 32 * 1024
 };
 
-enum router_result {
+enum router_plan_result {
     ROUTER_DONE,
     ROUTER_PORT_FAILED, /* the rest of the plan is in effect */
     ROUTER_FAILED

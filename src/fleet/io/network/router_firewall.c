@@ -57,7 +57,7 @@ static void record_load_failure(struct router_firewall *firewall, struct bytes c
                        BYTES_PRINT(bytes_of(cause.data, bytes_find(cause, '\n'))));
 }
 
-static void on_nft_output(struct router *router, struct router_watch *watch)
+static void on_nft_output(struct router *router, struct router_fd_watch *watch)
 {
     struct router_firewall *firewall = &router->firewall;
     int status = -1;
@@ -90,7 +90,7 @@ static bool start_nft_child(struct router *router, struct bytes script)
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return false;
     }
-    firewall->output = (struct router_watch){ends[0], on_nft_output};
+    firewall->output = (struct router_fd_watch){ends[0], on_nft_output};
     const pid_t child = router_watch_start(router, &firewall->output, EPOLLIN) ? fork() : -1;
     if (child == 0) {
         exec_nft_script(router, script, ends[1]);

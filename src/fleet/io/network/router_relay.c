@@ -36,7 +36,7 @@ enum port_purpose {
 };
 
 struct router_port {
-    struct router_watch watch;
+    struct router_fd_watch watch;
     struct list link;
     enum port_purpose use;
     bool is_udp;
@@ -49,7 +49,7 @@ struct router_port {
 };
 
 struct relay_connection_end {
-    struct router_watch watch;
+    struct router_fd_watch watch;
     struct relay_connection *connection;
     bool has_ended; /* true if the end of its input has been passed on */
 };
@@ -65,7 +65,7 @@ struct relay_connection {
 
 /* The datagrams of one client of a UDP port. */
 struct udp_flow {
-    struct router_watch watch;
+    struct router_fd_watch watch;
     struct list link;
     struct router_port *port;
     struct net_addr client;
@@ -168,7 +168,7 @@ static void close_connection(struct router *router, struct relay_connection *con
 
 static void try_next_target(struct router *router, struct relay_connection *connection)
 {
-    struct router_watch *watch = &connection->target.watch;
+    struct router_fd_watch *watch = &connection->target.watch;
     struct net_addr target;
     connection->port->turn += connection->port->use == PORT_DNS && connection->tries > 0;
     router_watch_close(router, watch);
@@ -215,7 +215,7 @@ static void set_tcp_options(int fd)
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
 }
 
-static void on_stream_ready(struct router *router, struct router_watch *watch)
+static void on_stream_ready(struct router *router, struct router_fd_watch *watch)
 {
     struct relay_connection *connection =
         CONTAINER_OF(watch, struct relay_connection_end, watch)->connection;
@@ -241,7 +241,7 @@ static void on_stream_ready(struct router *router, struct router_watch *watch)
     }
 }
 
-static void on_client_connects(struct router *router, struct router_watch *watch)
+static void on_client_connects(struct router *router, struct router_fd_watch *watch)
 {
     const int fd = accept4(watch->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
@@ -282,7 +282,7 @@ static void close_flow(struct router *router, struct udp_flow *flow)
     mem_free(flow);
 }
 
-static void on_flow_ready(struct router *router, struct router_watch *watch)
+static void on_flow_ready(struct router *router, struct router_fd_watch *watch)
 {
     struct udp_flow *flow = CONTAINER_OF(watch, struct udp_flow, watch);
     const ssize_t got = recv(watch->fd, router->buffer, sizeof(router->buffer), 0);
@@ -309,8 +309,8 @@ static struct udp_flow *find_or_create_flow(struct router *router, struct router
     }
     struct udp_flow *flow = mem_alloc(sizeof(*flow));
     *flow = (struct udp_flow){.port = port, .client = *client, .turn = port->turn};
-    flow->watch =
-        (struct router_watch){connect_to_next_target(router, port, &flow->target), on_flow_ready};
+    flow->watch = (struct router_fd_watch){connect_to_next_target(router, port, &flow->target),
+                                           on_flow_ready};
     list_init(&flow->link);
     list_push_back(&router->flows, &flow->link);
     router->flow_count++;
@@ -321,7 +321,7 @@ static struct udp_flow *find_or_create_flow(struct router *router, struct router
     return flow;
 }
 
-static void on_datagram(struct router *router, struct router_watch *watch)
+static void on_datagram(struct router *router, struct router_fd_watch *watch)
 {
     struct router_port *port = CONTAINER_OF(watch, struct router_port, watch);
     struct net_addr client = {.len = sizeof(client.sa)};
@@ -404,7 +404,7 @@ static bool bind_port(struct router *router, struct router_port *port)
     const bool listens = port->use != PORT_HELD && !port->is_udp;
     const int fd = socket(
         AF_INET, (port->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    port->watch = (struct router_watch){fd, port->is_udp ? on_datagram : on_client_connects};
+    port->watch = (struct router_fd_watch){fd, port->is_udp ? on_datagram : on_client_connects};
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){listens}, sizeof(int)) != 0 ||
         bind(fd, &addr.sa.any, addr.len) != 0 || getsockname(fd, &addr.sa.any, &addr.len) != 0) {
         return false;
