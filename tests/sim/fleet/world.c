@@ -261,14 +261,14 @@ static void set_service_due(void *self, struct bytes name, clk_ms when_ms)
     ((struct fleet_simulation *)self)->apps[name.data[0] - 'a'].due_ms = when_ms;
 }
 
-static size_t list_members(struct fleet_simulation *w, struct rollout_member *members)
+static size_t list_members(struct fleet_simulation *w, struct rollout_member_status *members)
 {
     static const char *const names[HOSTS] = {"n1", "n2", "n3", "n4", "n5"};
     size_t count = 0;
     for (uint32_t i = 0; i < HOSTS; i++) {
         clk_ms silent_ms = unreachable_ms(w, &w->hosts[i]);
         if (w->hosts[i].is_member) {
-            members[count++] = (struct rollout_member){
+            members[count++] = (struct rollout_member_status){
                 i + 1, bytes_of_str(names[i]), silent_ms,
                 .steady_ms = rollout_track_outages(&w->hosts[i].presence, silent_ms,
                                                    w->now_ms + w->ahead_ms)};
@@ -289,20 +289,20 @@ static size_t list_members(struct fleet_simulation *w, struct rollout_member *me
  * leaves work undone. Returns whether it has made a plan. */
 static bool evaluate_services(struct fleet_simulation *w)
 {
-    struct rollout_member members[HOSTS];
+    struct rollout_member_status members[HOSTS];
     struct bytes names[APPS];
-    struct rollout_input input = {&w->txn,
-                                  w->now_ms + w->ahead_ms,
-                                  w->led_ms + w->ahead_ms,
-                                  LOST_MS,
-                                  members,
-                                  list_members(w, members),
-                                  names,
-                                  .self = w,
-                                  .analyze = get_advice,
-                                  .due = set_service_due,
-                                  .rebalances = true,
-                                  .date_offset_ms = w->date_offset_ms};
+    struct rollout_planner_input input = {&w->txn,
+                                          w->now_ms + w->ahead_ms,
+                                          w->led_ms + w->ahead_ms,
+                                          LOST_MS,
+                                          members,
+                                          list_members(w, members),
+                                          names,
+                                          .self = w,
+                                          .analyze = get_advice,
+                                          .due = set_service_due,
+                                          .rebalances = true,
+                                          .date_offset_ms = w->date_offset_ms};
     for (struct sim_service *app = w->apps; app < w->apps + w->app_count; app++) {
         if (app->is_dirty || (app->due_ms != 0 && app->due_ms <= input.now_ms)) {
             names[input.name_count++] = app->name;

@@ -79,7 +79,7 @@ struct deployer {
     struct rollout_outage_history presences[NODE_ID_MAX + 1];
     size_t member_count;
     /* the members' names are valid only while a plan is being built */
-    struct rollout_member members[MEMBER_COUNT_MAX];
+    struct rollout_member_status members[MEMBER_COUNT_MAX];
 };
 
 static const struct node_call DEPLOYER_CALL = {.principal = {(const uint8_t *)"system:fleet", 12}};
@@ -290,7 +290,7 @@ static enum err add_rollout_member(void *context, const struct member *member)
         const clk_ms silent_ms = node_unreachable_ms(deployer, member->node);
         struct rollout_outage_history *presence =
             &deployer->presences[member->node % (NODE_ID_MAX + 1)];
-        deployer->members[deployer->member_count++] = (struct rollout_member){
+        deployer->members[deployer->member_count++] = (struct rollout_member_status){
             .id = member->node,
             .name = member->name,
             .silent_ms = silent_ms,
@@ -340,18 +340,18 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
         err = setting_u64(txn, SETTING_FLEET_REBALANCE, &rebalances);
     }
     struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
-    struct rollout_input input = {.txn = txn,
-                                  .now_ms = plan_clock_ms(deployer),
-                                  .date_offset_ms = wall_clock_offset_ms(deployer),
-                                  .led_ms = deployer->elected_ms,
-                                  .lost_ms = deployer->lost_ms,
-                                  .members = deployer->members,
-                                  .member_count = deployer->member_count,
-                                  .names = deployer->all_are_stale ? NULL : names,
-                                  .self = deployer,
-                                  .analyze = get_service_advice,
-                                  .due = set_service_timer,
-                                  .rebalances = rebalances != 0};
+    struct rollout_planner_input input = {.txn = txn,
+                                          .now_ms = plan_clock_ms(deployer),
+                                          .date_offset_ms = wall_clock_offset_ms(deployer),
+                                          .led_ms = deployer->elected_ms,
+                                          .lost_ms = deployer->lost_ms,
+                                          .members = deployer->members,
+                                          .member_count = deployer->member_count,
+                                          .names = deployer->all_are_stale ? NULL : names,
+                                          .self = deployer,
+                                          .analyze = get_service_advice,
+                                          .due = set_service_timer,
+                                          .rebalances = rebalances != 0};
     while (!list_empty(&deployer->stale)) {
         struct tracked_service *service =
             CONTAINER_OF(deployer->stale.next, struct tracked_service, stale);
@@ -471,7 +471,7 @@ static void on_deployer_tick(struct loop_timer *timer)
     struct deployer *deployer = CONTAINER_OF(timer, struct deployer, tick_timer);
     bool all_nodes_up = true;
     for (size_t i = 0; i < deployer->member_count; i++) {
-        const struct rollout_member *member = &deployer->members[i];
+        const struct rollout_member_status *member = &deployer->members[i];
         const clk_ms silence = node_unreachable_ms(deployer, member->id);
         const clk_ms before = deployer->silences[i];
         deployer->silences[i] = silence;

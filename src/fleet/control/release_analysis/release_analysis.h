@@ -36,7 +36,7 @@ struct release_analysis *release_analysis_new(const struct release_analysis_cfg 
 void release_analysis_free(struct release_analysis *analysis);
 
 /* Returns the recommended count and the canary verdict for a service; implements the `advise`
- * callback of rollout_input. This call is also how the module learns about new and changed
+ * callback of rollout_planner_input. This call is also how the module learns about new and changed
  * services. */
 void release_analysis_get_advice(struct release_analysis *analysis,
                                  const struct rollout_analysis_input *subject,

@@ -203,7 +203,7 @@ static void write_service_section(struct plan_builder *p, struct rollout_evaluat
 static enum err evaluate_service(void *context, const struct fleet_row *row)
 {
     struct plan_builder *p = context;
-    const struct rollout_input *input = p->round.input;
+    const struct rollout_planner_input *input = p->round.input;
     struct rollout_evaluation eval = {
         .round = &p->round,
         .now_ms = input->now_ms,
@@ -231,7 +231,7 @@ static enum err evaluate_service(void *context, const struct fleet_row *row)
 
 static void evaluate_named_services(struct plan_builder *p)
 {
-    const struct rollout_input *input = p->round.input;
+    const struct rollout_planner_input *input = p->round.input;
     for (size_t i = 0; i < input->name_count && p->round.err == ERR_OK; i++) {
         struct fleet_row row;
         enum err err = fleet_get_row(input->txn, FLEET_SERVICE, input->names[i], 0, &row);
@@ -311,7 +311,7 @@ static void write_plan_sections(struct plan_builder *p)
     }
 }
 
-enum err rollout_build_plan(const struct rollout_input *input, struct buf *to)
+enum err rollout_build_plan(const struct rollout_planner_input *input, struct buf *to)
 {
     struct plan_builder p = {.round = {.input = input}, .to = to, .begin = to->len};
     arena_init(&p.round.round_arena, ROUND_CHUNK_BYTES, SIZE_MAX / 4);

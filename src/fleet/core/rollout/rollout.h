@@ -45,7 +45,7 @@ struct rollout_analysis_input {
     uint32_t failing;
 };
 
-struct rollout_member {
+struct rollout_member_status {
     uint32_t id;
     struct bytes name;
     /* time since the leader last had contact with this node; at most the time since its election */
@@ -67,12 +67,12 @@ struct rollout_outage_history {
 };
 
 /* Returns the member's silence without the part that the leader's own delays explain. */
-clk_ms rollout_member_silence_ms(const struct rollout_member *member);
+clk_ms rollout_member_silence_ms(const struct rollout_member_status *member);
 /* True if the member's instances must be started elsewhere. */
-bool rollout_member_is_lost(const struct rollout_member *member, clk_ms lost_ms);
+bool rollout_member_is_lost(const struct rollout_member_status *member, clk_ms lost_ms);
 /* Sets `postponed_ms` of all members, to at most `lost_ms`; call before each plan. `histories` is
  * indexed by member ID. */
-void rollout_postpone_losses(struct rollout_member *members, size_t count,
+void rollout_postpone_losses(struct rollout_member_status *members, size_t count,
                              struct rollout_outage_history *histories, clk_ms lost_ms);
 
 /* Updates a member's outage record; call before each plan. Returns the member's steady_ms, the
@@ -89,14 +89,14 @@ static inline bool rollout_is_replacement(const struct fleet_instance *instance)
     return instance->role == FLEET_SERVER && instance->task != 0;
 }
 
-struct rollout_input {
+struct rollout_planner_input {
     struct table_txn *txn;
     /* current time: the time of Raft group 1 at led_ms, plus the monotonic time elapsed since */
     clk_ms now_ms;
     clk_ms led_ms; /* when this node became leader */
     /* how long a node may be unreachable before its instances are started elsewhere */
     clk_ms lost_ms;
-    const struct rollout_member *members;
+    const struct rollout_member_status *members;
     size_t member_count;
     /* Names of the services to evaluate; NULL for all services. */
     const struct bytes *names;
@@ -115,6 +115,6 @@ struct rollout_input {
 /* Appends the body of a FLEET_CMD_PLAN command, or nothing if there is nothing to do. Services
  * whose changes do not fit into this plan are reported as due immediately. Errors: ERR_CORRUPT,
  * ERR_IO. */
-ERR_CHECKED enum err rollout_build_plan(const struct rollout_input *input, struct buf *to);
+ERR_CHECKED enum err rollout_build_plan(const struct rollout_planner_input *input, struct buf *to);
 
 #endif

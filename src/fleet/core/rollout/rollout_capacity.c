@@ -14,8 +14,8 @@ enum {
     AVOIDED_MS = 30 * 60000, /* how long a node is avoided after an instance has failed on it */
 };
 
-struct rollout_machine *rollout_find_machine(const struct rollout_planning_round *round,
-                                             uint32_t id)
+struct rollout_node_capacity *rollout_find_machine(const struct rollout_planning_round *round,
+                                                   uint32_t id)
 {
     for (size_t i = 0; i < round->machine_count; i++) {
         if (round->machines[i].id == id) {
@@ -27,14 +27,14 @@ struct rollout_machine *rollout_find_machine(const struct rollout_planning_round
 
 void rollout_load_machines(struct rollout_planning_round *round)
 {
-    const struct rollout_input *input = round->input;
+    const struct rollout_planner_input *input = round->input;
     size_t count = input->member_count;
     clk_ms quiet_ms = min_u64(input->lost_ms, max_u64(input->lost_ms / 3, UNREACHABLE_MIN_MS));
     round->machine_count = count;
     round->machines = rollout_alloc(&round->round_arena, (count + 1) * sizeof(*round->machines));
     round->nodes = rollout_alloc(&round->round_arena, (count + 1) * sizeof(*round->nodes));
     for (size_t i = 0; i < count; i++) {
-        const struct rollout_member *member = &input->members[i];
+        const struct rollout_member_status *member = &input->members[i];
         struct fleet_row row = {.node = {.memory = 0}};
         enum err err = fleet_get_row(input->txn, FLEET_NODE, BYTES_LITERAL(""), member->id, &row);
         rollout_record_error(round, err == ERR_NOT_FOUND ? ERR_OK : err);
@@ -42,7 +42,7 @@ void rollout_load_machines(struct rollout_planning_round *round)
          * that has died. */
         bool was_never_reached =
             member->silent_ms > 0 && input->led_ms + member->silent_ms >= input->now_ms;
-        round->machines[i] = (struct rollout_machine){
+        round->machines[i] = (struct rollout_node_capacity){
             .id = member->id,
             .name = member->name,
             .has_offer = err == ERR_OK,
@@ -59,7 +59,7 @@ bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
                                 const struct rollout_release *release)
 {
     for (size_t i = 0; i < eval->round->machine_count; i++) {
-        const struct rollout_machine *machine = &eval->round->machines[i];
+        const struct rollout_node_capacity *machine = &eval->round->machines[i];
         if (!machine->has_offer && !machine->is_unreachable) {
             clk_ms since_ms = min_u64(release->row.created_ms, release->row.phase_ms);
             return !rollout_is_due(eval, since_ms + OFFERS_AWAITED_MS);
@@ -128,7 +128,7 @@ static enum err add_instance_usage(void *context, const struct fleet_row *row)
 {
     struct usage_counter *c = context;
     struct rollout_planning_round *round = c->round;
-    struct rollout_machine *machine = rollout_find_machine(round, row->instance.node);
+    struct rollout_node_capacity *machine = rollout_find_machine(round, row->instance.node);
     struct fleet_row report = {.report = {.created_index = 0}};
     enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t scopes = rollout_usage_scope_count(&row->instance, report.report.state, c->stable);
@@ -190,7 +190,7 @@ static void update_instance_usage(const struct rollout_evaluation *eval,
 
 /* ---- placing instances ----------------------------------------------------------------------- */
 
-struct bytes rollout_ineligibility_reason(const struct rollout_machine *machine)
+struct bytes rollout_ineligibility_reason(const struct rollout_node_capacity *machine)
 {
     if (machine->is_unreachable) {
         return BYTES_LITERAL("unreachable");
@@ -222,7 +222,7 @@ static void count_placement_peer(struct rollout_evaluation *eval,
         instance->scopes == PLACE_SCOPES && !is_restarted && !instance->machine->is_draining;
     if (rollout_has_ended(instance) && instance->report.state_ms + AVOIDED_MS > eval->now_ms &&
         (instance->report.state == FLEET_GIVEN_UP ||
-         (instance->row.role == FLEET_TASK && !rollout_has_passed(instance)))) {
+         (instance->row.role == FLEET_TASK && !rollout_exited_successfully(instance)))) {
         node->has_failed = true;
     }
 }
@@ -241,7 +241,7 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
         }
     }
     for (size_t i = 0; i < round->machine_count; i++) {
-        const struct rollout_machine *machine = &round->machines[i];
+        const struct rollout_node_capacity *machine = &round->machines[i];
         round->nodes[i] = (struct place_node){
             .name = machine->name,
             .offer = &machine->offer,
@@ -262,9 +262,8 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
     place_evaluate_labels(round->nodes, round->machine_count, release->manifest);
 }
 
-void rollout_discount_instance(struct rollout_evaluation *eval,
-                               const struct rollout_release *release,
-                               const struct rollout_instance *instance)
+void rollout_subtract_usage(struct rollout_evaluation *eval, const struct rollout_release *release,
+                            const struct rollout_instance *instance)
 {
     struct place_usage use = place_instance_usage(instance->release->manifest);
     use.same = instance->release == release;
@@ -309,7 +308,7 @@ static void evict_warm_standbys(struct rollout_planning_round *round, struct pla
 static struct place_node *find_node_with_capacity(struct rollout_planning_round *round,
                                                   const struct manifest *manifest,
                                                   enum place_usage_scope scope,
-                                                  const struct rollout_machine *only)
+                                                  const struct rollout_node_capacity *only)
 {
     if (only == NULL) {
         return place_choose_node(round->nodes, round->machine_count, manifest, scope);
@@ -321,7 +320,7 @@ static struct place_node *find_node_with_capacity(struct rollout_planning_round 
 enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *eval,
                                                      struct rollout_release *release,
                                                      const struct fleet_instance *prototype,
-                                                     const struct rollout_machine *only)
+                                                     const struct rollout_node_capacity *only)
 {
     struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = release->manifest;
@@ -329,7 +328,7 @@ enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *
     struct place_node *node = find_node_with_capacity(round, manifest, PLACE_NOW, only);
     bool fits_now = node != NULL;
     if (fits_now) {
-        struct rollout_machine *machine = &round->machines[node - round->nodes];
+        struct rollout_node_capacity *machine = &round->machines[node - round->nodes];
         rollout_add_instance(eval, release, machine, prototype);
         if (rollout_has_volumes(eval->instances)) {
             rollout_pin_volumes(eval, eval->instances);

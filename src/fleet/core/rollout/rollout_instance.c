@@ -48,7 +48,7 @@ bool rollout_is_serving(const struct rollout_instance *instance)
            (instance->report.routed || instance->release->manifest->listen == MANIFEST_LISTEN_NONE);
 }
 
-bool rollout_has_passed(const struct rollout_instance *instance)
+bool rollout_exited_successfully(const struct rollout_instance *instance)
 {
     /* An instance that was told to stop may also exit with code 0, which is not a pass. */
     return instance->row.desired != FLEET_GONE && instance->report.state == FLEET_ENDED &&
@@ -66,7 +66,7 @@ bool rollout_cannot_start(const struct rollout_instance *instance)
     return instance->report.state == FLEET_GIVEN_UP && !rollout_is_at_fault(instance);
 }
 
-static bool holds_lease(const struct rollout_instance *instance)
+static bool holds_exclusive_lease(const struct rollout_instance *instance)
 {
     return instance->release->manifest->exclusive && instance->row.role == FLEET_SERVER;
 }
@@ -81,7 +81,7 @@ bool rollout_may_be_running(struct rollout_evaluation *eval,
     if (rollout_has_volumes(instance) && instance->machine != NULL) {
         return true;
     }
-    if (!holds_lease(instance)) {
+    if (!holds_exclusive_lease(instance)) {
         return !rollout_is_lost(instance);
     }
     /* The instance's last lease began before revoked_ms. If revoked_ms came from an earlier
@@ -109,13 +109,13 @@ bool rollout_awaits_predecessor(struct rollout_evaluation *eval,
 {
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        const bool is_exclusive = release->manifest->exclusive || holds_lease(instance);
+        const bool is_exclusive = release->manifest->exclusive || holds_exclusive_lease(instance);
         const bool is_writer = release->manifest->volumes.count > 0 ||
                                (rollout_has_volumes(instance) && !rollout_is_lost(instance));
         if (instance->row.role == FLEET_SERVER && (is_exclusive || is_writer) &&
             rollout_may_be_running(eval, instance)) {
             struct bytes who = format_instance_and_node(eval, instance);
-            const bool expires = holds_lease(instance) && !rollout_has_volumes(instance);
+            const bool expires = holds_exclusive_lease(instance) && !rollout_has_volumes(instance);
             rollout_explain_lost_volumes(eval, instance);
             rollout_set_wait_reason(
                 eval, ROLLOUT_FORMAT(eval, "%s: waiting for %.*s to exit%s",
@@ -162,8 +162,8 @@ static struct bytes describe_condition(struct rollout_evaluation *eval,
     return ROLLOUT_FORMAT(eval, "is %s", FLEET_STATE_NAMES[instance->report.state]);
 }
 
-struct bytes rollout_describe(struct rollout_evaluation *eval,
-                              const struct rollout_instance *instance)
+struct bytes rollout_describe_instance(struct rollout_evaluation *eval,
+                                       const struct rollout_instance *instance)
 {
     struct bytes who = format_instance_and_node(eval, instance);
     struct bytes condition = describe_condition(eval, instance);
@@ -191,7 +191,8 @@ void rollout_set_desired(struct rollout_evaluation *eval, struct rollout_instanc
 }
 
 void rollout_add_instance(struct rollout_evaluation *eval, struct rollout_release *release,
-                          struct rollout_machine *machine, const struct fleet_instance *prototype)
+                          struct rollout_node_capacity *machine,
+                          const struct fleet_instance *prototype)
 {
     struct rollout_instance *instance =
         rollout_alloc(&eval->round->service_arena, sizeof(*instance));
@@ -278,7 +279,7 @@ void rollout_clean_up_rows(struct rollout_evaluation *eval)
          instance = instance->next) {
         /* FLEET_GONE is known to be committed only when an evaluation finds it in the stored
          * row. */
-        if (instance->old_desired == FLEET_GONE && holds_lease(instance) &&
+        if (instance->old_desired == FLEET_GONE && holds_exclusive_lease(instance) &&
             instance->row.revoked_ms == 0 && !rollout_has_ended(instance)) {
             instance->row.revoked_ms = eval->now_ms;
             instance->is_changed = true;

@@ -105,7 +105,7 @@ void rollout_schedule_job_run(struct rollout_evaluation *eval)
 /* For a job with `each_node`: true if the machine should get a task, now or once it has capacity.
  * Call rollout_prepare_placement first. */
 static bool is_eligible_for_tasks(const struct rollout_planning_round *round,
-                                  const struct rollout_machine *machine)
+                                  const struct rollout_node_capacity *machine)
 {
     return machine != NULL && machine->has_offer && !machine->is_lost && !machine->is_draining &&
            machine->offer.refusal.len == 0 &&
@@ -142,8 +142,8 @@ static void collect_task_attempts(struct job_run_progress *r)
 /* For a job with `each_node`: returns the machine of the task's last attempt or, for a first
  * attempt, a machine that has no task yet. Returns NULL if no eligible machine is left for the
  * task. */
-static const struct rollout_machine *machine_for_task(struct job_run_progress *r,
-                                                      const struct job_task *task)
+static const struct rollout_node_capacity *machine_for_task(struct job_run_progress *r,
+                                                            const struct job_task *task)
 {
     const struct rollout_planning_round *round = r->eval->round;
     if (task->last != NULL) {
@@ -182,7 +182,7 @@ static bool start_task_attempt(struct job_run_progress *r, uint32_t number)
         rollout_prepare_placement(r->eval, r->release, FLEET_TASK);
         r->is_prepared = true;
     }
-    const struct rollout_machine *only = job->each_node ? machine_for_task(r, task) : NULL;
+    const struct rollout_node_capacity *only = job->each_node ? machine_for_task(r, task) : NULL;
     if (job->each_node && only == NULL) {
         return false;
     }
@@ -203,7 +203,7 @@ static void fail_run(struct job_run_progress *r, const struct job_task *task, ui
 {
     struct rollout_evaluation *eval = r->eval;
     struct bytes what = task->last == NULL ? BYTES_LITERAL("the task's node was removed")
-                                           : rollout_describe(eval, task->last);
+                                           : rollout_describe_instance(eval, task->last);
     set_run_state(eval, r->run, FLEET_RUN_FAILED,
                   ROLLOUT_FORMAT(eval, "%u of %u tasks failed; task %u, attempt %u: %.*s", failed,
                                  r->run->row.tasks, (uint32_t)(task - r->tasks), task->tries,
@@ -221,7 +221,7 @@ static void fail_run_if_overdue(struct job_run_progress *r, const struct job_tas
                                : (clk_ms)(open->last != NULL) * RETRY_LONGEST_MS;
     if (rollout_is_due(eval,
                        r->progress_ms + waits_ms + rollout_to_ms(manifest->rollout.deadline))) {
-        struct bytes what = is_alive ? rollout_describe(eval, open->last) : eval->waiting;
+        struct bytes what = is_alive ? rollout_describe_instance(eval, open->last) : eval->waiting;
         set_run_state(eval, r->run, FLEET_RUN_FAILED,
                       ROLLOUT_FORMAT(eval, "no progress for %s (rollout.deadline): %.*s",
                                      rollout_duration_text(eval, manifest->rollout.deadline),
@@ -240,7 +240,7 @@ static void advance_tasks(struct job_run_progress *r)
         const struct job_task *task = &r->tasks[i];
         if (task->last != NULL && rollout_is_alive(task->last)) {
             open = task;
-        } else if (task->last != NULL && rollout_has_passed(task->last)) {
+        } else if (task->last != NULL && rollout_exited_successfully(task->last)) {
             continue;
         } else if (start_task_attempt(r, i)) {
             open = open == NULL ? task : open;

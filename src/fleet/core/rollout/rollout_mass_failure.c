@@ -10,17 +10,17 @@ enum {
     SUSPECT_NODES_MIN = 3
 };
 
-clk_ms rollout_member_silence_ms(const struct rollout_member *member)
+clk_ms rollout_member_silence_ms(const struct rollout_member_status *member)
 {
     return member->silent_ms > member->excused_ms ? member->silent_ms - member->excused_ms : 0;
 }
 
-bool rollout_member_is_lost(const struct rollout_member *member, clk_ms lost_ms)
+bool rollout_member_is_lost(const struct rollout_member_status *member, clk_ms lost_ms)
 {
     return rollout_member_silence_ms(member) >= lost_ms + member->postponed_ms;
 }
 
-void rollout_postpone_losses(struct rollout_member *members, size_t count,
+void rollout_postpone_losses(struct rollout_member_status *members, size_t count,
                              struct rollout_outage_history *histories, clk_ms lost_ms)
 {
     uint64_t suspects = 0;

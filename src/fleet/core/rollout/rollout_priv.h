@@ -22,7 +22,7 @@
 #include "fleet/fleet_volume.h"
 #include "place/place.h"
 
-struct rollout_machine {
+struct rollout_node_capacity {
     uint32_t id;
     struct bytes name;
     bool has_offer;
@@ -47,16 +47,16 @@ struct rollout_machine {
 struct rollout_warm_standby {
     struct rollout_warm_standby *next;
     struct fleet_row row;
-    const struct rollout_machine *machine;
+    const struct rollout_node_capacity *machine;
     struct place_usage use;
     bool is_evicted;
 };
 
 /* The state of one call of rollout_build_plan. */
 struct rollout_planning_round {
-    const struct rollout_input *input;
+    const struct rollout_planner_input *input;
     enum err err; /* the first error; if set, no plan is written */
-    struct rollout_machine *machines;
+    struct rollout_node_capacity *machines;
     /* result of the last rollout_prepare_placement; one element per machine */
     struct place_node *nodes;
     size_t machine_count;
@@ -95,11 +95,12 @@ struct rollout_instance {
     struct fleet_instance row;
     struct fleet_instance_report report; /* all zero if the instance has no report yet */
     struct rollout_release *release;
-    struct rollout_machine *machine; /* NULL if the instance's node is no longer a cluster member */
+    /* NULL if the instance's node is no longer a cluster member */
+    struct rollout_node_capacity *machine;
     /* row.desired before this evaluation; FLEET_DESIRED_STATES for a new instance */
     uint32_t old_desired;
     uint32_t scopes; /* how many leading elements of machine->used include this instance */
-    uint8_t kind;    /* enum instance_class; used only by rollout_servers.c */
+    uint8_t kind;    /* enum instance_reconcile_class; used only by rollout_servers.c */
     bool is_changed;
     bool is_dropped;
 };
@@ -195,7 +196,7 @@ bool rollout_is_ready(const struct rollout_instance *instance);
 /* True if the instance is ready and receives requests. */
 bool rollout_is_serving(const struct rollout_instance *instance);
 /* True if a test or task has exited with code 0 and was not told to stop. */
-bool rollout_has_passed(const struct rollout_instance *instance);
+bool rollout_exited_successfully(const struct rollout_instance *instance);
 /* True if the instance's last termination was the release's fault, rather than a lost node or an
  * expired lease. */
 bool rollout_is_at_fault(const struct rollout_instance *instance);
@@ -211,14 +212,15 @@ bool rollout_awaits_predecessor(struct rollout_evaluation *eval,
                                 const struct rollout_release *release);
 /* Describes an instance's condition, e.g. "shop-3 on n2 ended with exit code 1: ", followed by the
  * tail of its report's text. */
-struct bytes rollout_describe(struct rollout_evaluation *eval,
-                              const struct rollout_instance *instance);
+struct bytes rollout_describe_instance(struct rollout_evaluation *eval,
+                                       const struct rollout_instance *instance);
 void rollout_set_desired(struct rollout_evaluation *eval, struct rollout_instance *instance,
                          enum fleet_desired_state desired);
 /* Adds a new instance of `release` on `machine` to the plan. Its `role`, `run`, `task` and
  * `desired` are copied from `prototype`. */
 void rollout_add_instance(struct rollout_evaluation *eval, struct rollout_release *release,
-                          struct rollout_machine *machine, const struct fleet_instance *prototype);
+                          struct rollout_node_capacity *machine,
+                          const struct fleet_instance *prototype);
 /* Stops tests whose results are no longer needed, records when leases were revoked, and deletes
  * obsolete rows. */
 void rollout_clean_up_rows(struct rollout_evaluation *eval);
@@ -227,11 +229,11 @@ void rollout_clean_up_rows(struct rollout_evaluation *eval);
 
 void rollout_load_machines(struct rollout_planning_round *round);
 /* Returns the machine with this node ID, or NULL if that node is not a cluster member. */
-struct rollout_machine *rollout_find_machine(const struct rollout_planning_round *round,
-                                             uint32_t id);
+struct rollout_node_capacity *rollout_find_machine(const struct rollout_planning_round *round,
+                                                   uint32_t id);
 /* Returns a human-readable reason why the machine accepts no instances, or an empty string if it
  * accepts them. */
-struct bytes rollout_ineligibility_reason(const struct rollout_machine *machine);
+struct bytes rollout_ineligibility_reason(const struct rollout_node_capacity *machine);
 /* Returns how many of the usage totals in enum place_usage_scope include this instance, counting
  * from PLACE_NOW. */
 uint32_t rollout_usage_scope_count(const struct fleet_instance *instance, uint32_t state,
@@ -247,15 +249,14 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
                                enum fleet_instance_role role);
 /* Updates round->nodes as if `instance` were stopping, so that its resources count as soon to be
  * free. */
-void rollout_discount_instance(struct rollout_evaluation *eval,
-                               const struct rollout_release *release,
-                               const struct rollout_instance *instance);
+void rollout_subtract_usage(struct rollout_evaluation *eval, const struct rollout_release *release,
+                            const struct rollout_instance *instance);
 /* Starts one instance on the best machine according to the last rollout_prepare_placement, or on
  * `only` if that is not NULL. If the instance does not fit now, records the reason for waiting. */
 enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *eval,
                                                      struct rollout_release *release,
                                                      const struct fleet_instance *prototype,
-                                                     const struct rollout_machine *only);
+                                                     const struct rollout_node_capacity *only);
 /* Records, as the reason for waiting, why each node in the last rollout_prepare_placement that
  * cannot take an instance rejects it. */
 void rollout_explain_rejections(struct rollout_evaluation *eval,

@@ -91,7 +91,7 @@ static bool is_staying_in_place(const struct rollout_evaluation *eval,
            instance->row.created_index >= eval->service.restarted;
 }
 
-static bool is_wanted_server(const struct rollout_instance *instance)
+static bool is_desired_server_instance(const struct rollout_instance *instance)
 {
     return instance->row.role == FLEET_SERVER && instance->row.desired != FLEET_GONE;
 }
@@ -139,7 +139,7 @@ static void advance_replacement(struct rollout_evaluation *eval,
     bool are_up = true;
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        if (is_wanted_server(instance)) {
+        if (is_desired_server_instance(instance)) {
             old = instance->number == replacement->row.task ? instance : old;
             others += instance != replacement;
             are_in_place = are_in_place && is_staying_in_place(eval, instance);
@@ -174,7 +174,7 @@ void rollout_advance_move(struct rollout_evaluation *eval,
 /* Returns the failed replacement from the last move to this machine, or NULL if that move did not
  * fail. */
 static const struct rollout_instance *find_failed_move(const struct rollout_evaluation *eval,
-                                                       const struct rollout_machine *machine)
+                                                       const struct rollout_node_capacity *machine)
 {
     const struct rollout_instance *instance = eval->instances;
     while (instance != NULL &&
@@ -186,7 +186,7 @@ static const struct rollout_instance *find_failed_move(const struct rollout_eval
 
 /* Returns the earliest time at which an instance of this service may be moved to the machine. */
 static clk_ms earliest_move_ms(const struct rollout_evaluation *eval,
-                               const struct rollout_machine *machine)
+                               const struct rollout_node_capacity *machine)
 {
     const struct rollout_instance *failed = find_failed_move(eval, machine);
     if (failed == NULL) {
@@ -203,7 +203,7 @@ static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manif
     struct rollout_planning_round *round = eval->round;
     struct place_move move;
     for (size_t i = 0; i < round->machine_count; i++) {
-        const struct rollout_machine *machine = &round->machines[i];
+        const struct rollout_node_capacity *machine = &round->machines[i];
         round->nodes[i] = (struct place_node){.offer = &machine->offer,
                                               .closed = rollout_ineligibility_reason(machine)};
         /* poll, because no event signals that the node is reachable again */
@@ -213,7 +213,7 @@ static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manif
     }
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        if (is_wanted_server(instance)) {
+        if (is_desired_server_instance(instance)) {
             round->nodes[instance->machine - round->machines].peers++;
         }
     }
@@ -233,8 +233,8 @@ static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manif
 static void start_replacement(struct rollout_evaluation *eval, const struct place_move *move)
 {
     struct rollout_planning_round *round = eval->round;
-    const struct rollout_machine *from = &round->machines[move->from - round->nodes];
-    struct rollout_machine *to = &round->machines[move->to - round->nodes];
+    const struct rollout_node_capacity *from = &round->machines[move->from - round->nodes];
+    struct rollout_node_capacity *to = &round->machines[move->to - round->nodes];
     const struct rollout_instance *failed = find_failed_move(eval, to);
     struct fleet_instance prototype = {.role = FLEET_SERVER,
                                        .run = failed == NULL ? 1 : failed->row.run + 1,
@@ -242,8 +242,9 @@ static void start_replacement(struct rollout_evaluation *eval, const struct plac
     for (const struct rollout_instance *instance = eval->instances; prototype.task == 0;
          instance = instance->next) {
         CHECK(instance != NULL);
-        prototype.task =
-            is_wanted_server(instance) && instance->machine == from ? instance->number : 0;
+        prototype.task = is_desired_server_instance(instance) && instance->machine == from
+                             ? instance->number
+                             : 0;
     }
     to->arrivals++;
     rollout_place_instance(eval, eval->stable, &prototype, to);
@@ -263,11 +264,11 @@ static bool is_service_steady(struct rollout_evaluation *eval,
     uint32_t count = 0;
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        if (is_wanted_server(instance) &&
+        if (is_desired_server_instance(instance) &&
             !(is_staying_in_place(eval, instance) && is_healthy(eval, instance))) {
             return false;
         }
-        count += is_wanted_server(instance);
+        count += is_desired_server_instance(instance);
     }
     return count == group->count;
 }

@@ -228,7 +228,7 @@ static struct bytes list_releases_like_stable(struct rollout_evaluation *eval)
 
 static void request_analysis(struct rollout_evaluation *eval)
 {
-    const struct rollout_input *input = eval->round->input;
+    const struct rollout_planner_input *input = eval->round->input;
     struct fleet_deployment *deployment = &eval->deployment;
     struct rollout_analysis_input subject = {
         .name = eval->name,
@@ -305,8 +305,8 @@ static struct bytes find_test_failure(struct rollout_evaluation *eval)
         unstarted += rollout_cannot_start(instance);
         if (unstarted == UNSTARTED_TRIES || rollout_command_is_lost(instance) ||
             (instance->row.desired != FLEET_GONE && rollout_has_ended(instance) &&
-             rollout_is_at_fault(instance) && !rollout_has_passed(instance))) {
-            struct bytes what = rollout_describe(eval, instance);
+             rollout_is_at_fault(instance) && !rollout_exited_successfully(instance))) {
+            struct bytes what = rollout_describe_instance(eval, instance);
             const char *which = instance->row.role == FLEET_GATE ? "test.gate" : "test.smoke";
             return ROLLOUT_FORMAT(eval, "%s failed: %.*s",
                                   rollout_is_release_command(instance) ? "the release command"
@@ -330,7 +330,7 @@ static struct bytes find_instance_failure(struct rollout_evaluation *eval)
             continue;
         }
         if (rollout_has_ended(instance) && rollout_is_at_fault(instance)) {
-            return rollout_describe(eval, instance);
+            return rollout_describe_instance(eval, instance);
         }
         uint64_t own = max_u64(instance->report.restarts, rollout_is_at_fault(instance));
         crashes += own;
@@ -342,11 +342,11 @@ static struct bytes find_instance_failure(struct rollout_evaluation *eval)
      * restart counts. */
     if (crashed != NULL && crashes > eval->candidate->manifest->rollout.fail.restarts &&
         !has_run_before(eval, eval->candidate)) {
-        return rollout_describe(eval, crashed);
+        return rollout_describe_instance(eval, crashed);
     }
     if (unstarted != NULL && !is_any_ready && eval->deployment.reschedules + 1 >= UNSTARTED_TRIES &&
         eval->candidate->row.phase == FLEET_PLACING) {
-        return rollout_describe(eval, unstarted);
+        return rollout_describe_instance(eval, unstarted);
     }
     return BYTES_LITERAL("");
 }
@@ -433,8 +433,8 @@ static struct bytes describe_stall(struct rollout_evaluation *eval)
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->release == eval->candidate && instance->row.desired != FLEET_GONE &&
-            !rollout_is_ready(instance) && !rollout_has_passed(instance)) {
-            return rollout_describe(eval, instance);
+            !rollout_is_ready(instance) && !rollout_exited_successfully(instance)) {
+            return rollout_describe_instance(eval, instance);
         }
     }
     if (is_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS) {
@@ -487,7 +487,7 @@ static void discard_lost_tests(struct rollout_evaluation *eval)
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->release != eval->candidate || instance->row.role == FLEET_SERVER ||
-            rollout_has_passed(instance) || rollout_command_is_lost(instance)) {
+            rollout_exited_successfully(instance) || rollout_command_is_lost(instance)) {
             continue;
         }
         bool is_void = rollout_has_ended(instance) ? !rollout_is_at_fault(instance)
@@ -516,7 +516,8 @@ static void advance_gate_test(struct rollout_evaluation *eval)
 {
     const struct rollout_instance *gate = find_test_instance(eval, FLEET_GATE);
     const struct manifest *manifest = eval->candidate->manifest;
-    const bool has_passed = gate != NULL ? rollout_has_passed(gate) : manifest->test.gate.len == 0;
+    const bool has_passed =
+        gate != NULL ? rollout_exited_successfully(gate) : manifest->test.gate.len == 0;
     if (has_passed && manifest->release.len == 0) {
         finish_testing(eval, BYTES_LITERAL("test.gate passed"));
     } else if (has_passed && !bytes_eq(eval->candidate->row.reason, RUNNING_COMMAND)) {
@@ -553,7 +554,7 @@ static bool advance_smoke_test(struct rollout_evaluation *eval)
             .role = FLEET_SMOKE, .task = ready->number, .desired = FLEET_HIDDEN};
         rollout_add_instance(eval, eval->candidate, ready->machine, &prototype);
     }
-    return smoke != NULL && rollout_has_passed(smoke);
+    return smoke != NULL && rollout_exited_successfully(smoke);
 }
 
 /* ---- advancing to the next phase ------------------------------------------------------------- */

@@ -40,7 +40,7 @@ bool rollout_run_release_command(struct rollout_evaluation *eval)
             continue;
         }
         if (instance->release == eval->candidate && instance->row.desired != FLEET_GONE) {
-            return rollout_has_passed(instance);
+            return rollout_exited_successfully(instance);
         }
         if (rollout_may_be_running(eval, instance)) {
             rollout_set_wait_reason(

@@ -22,7 +22,7 @@ enum {
     RESCHEDULE_MAX_MS = 10 * 60000
 };
 
-enum instance_class {
+enum instance_reconcile_class {
     SERVER_OTHER, /* stopped, or not part of this group of instances */
     SERVER_FRESH,
     SERVER_STALE,
@@ -32,7 +32,7 @@ enum instance_class {
 };
 
 /* The state of one call of rollout_reconcile_group. */
-struct reconciliation {
+struct group_reconciliation {
     struct rollout_evaluation *eval;
     struct rollout_instance_group *group;
     uint32_t counts[SERVER_KINDS];
@@ -42,20 +42,20 @@ struct reconciliation {
     bool is_exclusive; /* true if the release, or a release that it replaces, is single */
 };
 
-static uint32_t shortfall(uint32_t count, uint32_t there)
+static uint32_t missing_instance_count(uint32_t count, uint32_t there)
 {
     return count > there ? count - there : 0;
 }
 
-static void set_instance_class(struct reconciliation *k, struct rollout_instance *instance,
-                               enum instance_class kind)
+static void set_instance_class(struct group_reconciliation *k, struct rollout_instance *instance,
+                               enum instance_reconcile_class kind)
 {
     k->counts[instance->kind]--;
     k->counts[kind]++;
     instance->kind = (uint8_t)kind;
 }
 
-static void stop_instance(struct reconciliation *k, struct rollout_instance *instance)
+static void stop_instance(struct group_reconciliation *k, struct rollout_instance *instance)
 {
     rollout_set_desired(k->eval, instance, FLEET_GONE);
     set_instance_class(k, instance, SERVER_OTHER);
@@ -68,7 +68,7 @@ static bool predates_restart(const struct rollout_evaluation *eval,
            instance->row.created_index < eval->service.restarted;
 }
 
-static bool can_be_warm_standby(const struct reconciliation *k,
+static bool can_be_warm_standby(const struct group_reconciliation *k,
                                 const struct rollout_instance *instance)
 {
     return instance->release == k->eval->stable && k->counts[SERVER_WARM] < k->warm_max &&
@@ -89,8 +89,8 @@ static bool belongs_to_group(const struct rollout_instance_group *group,
 
 /* Classifies an instance of the group. Returns SERVER_OTHER if the instance is of no further
  * use. */
-static enum instance_class classify_instance(const struct reconciliation *k,
-                                             const struct rollout_instance *instance)
+static enum instance_reconcile_class classify_instance(const struct group_reconciliation *k,
+                                                       const struct rollout_instance *instance)
 {
     bool is_current =
         instance->release == k->group->release && !predates_restart(k->eval, instance);
@@ -118,7 +118,7 @@ static enum instance_class classify_instance(const struct reconciliation *k,
 
 /* Reassigns an instance to the group's release if both have the same hash, since the process would
  * be identical. A canary adopts no instances, so that it is evaluated only on its own instances. */
-static void adopt_identical_instance(const struct reconciliation *k,
+static void adopt_identical_instance(const struct group_reconciliation *k,
                                      struct rollout_instance *instance)
 {
     struct rollout_release *release = k->group->release;
@@ -131,7 +131,7 @@ static void adopt_identical_instance(const struct reconciliation *k,
     }
 }
 
-static void classify_instances(struct reconciliation *k)
+static void classify_instances(struct group_reconciliation *k)
 {
     struct rollout_instance_group *group = k->group;
     for (struct rollout_instance *instance = k->eval->instances; instance != NULL;
@@ -166,7 +166,7 @@ static void classify_instances(struct reconciliation *k)
     k->batch = (uint32_t)max_u64(k->is_urgent ? group->count : k->batch, 1);
 }
 
-static uint32_t count_settled_instances(const struct reconciliation *k)
+static uint32_t count_settled_instances(const struct group_reconciliation *k)
 {
     const struct rollout_instance_group *group = k->group;
     clk_ms settle_ms = k->is_urgent ? 0 : rollout_to_ms(group->release->manifest->rollout.healthy);
@@ -197,7 +197,7 @@ static bool needs_rescheduling(const struct rollout_instance *instance)
 /* Stops a failed instance once its backoff has elapsed, so that it is rescheduled; returns true if
  * it did. `is_trial` means that this instance is retried alone, ahead of the other failed
  * instances. */
-static bool reschedule_when_due(struct reconciliation *k, struct rollout_instance *instance,
+static bool reschedule_when_due(struct group_reconciliation *k, struct rollout_instance *instance,
                                 bool is_trial)
 {
     struct fleet_deployment *deployment = &k->eval->deployment;
@@ -218,7 +218,7 @@ static bool reschedule_when_due(struct reconciliation *k, struct rollout_instanc
         if (k->eval->waiting.len == 0) {
             char when[25];
             text_utc(when_ms + (clk_ms)k->eval->round->input->date_offset_ms, when);
-            struct bytes what = rollout_describe(k->eval, instance);
+            struct bytes what = rollout_describe_instance(k->eval, instance);
             k->eval->waiting =
                 ROLLOUT_FORMAT(k->eval, "rescheduling at %s: %.*s", when, BYTES_PRINT(what));
         }
@@ -235,7 +235,7 @@ static bool reschedule_when_due(struct reconciliation *k, struct rollout_instanc
 /* Reschedules failed instances. If most instances have given up, a shared dependency is probably
  * down. In that case one instance is retried at a time, and the others follow once an instance has
  * become ready. */
-static void reschedule_failed_instances(struct reconciliation *k)
+static void reschedule_failed_instances(struct group_reconciliation *k)
 {
     uint32_t spent = 0;
     clk_ms ready_ms = 0;
@@ -265,7 +265,7 @@ static void reschedule_failed_instances(struct reconciliation *k)
 
 /* ---- removing instances ---------------------------------------------------------------------- */
 
-static void retire_instance(struct reconciliation *k, struct rollout_instance *instance)
+static void retire_instance(struct group_reconciliation *k, struct rollout_instance *instance)
 {
     k->group->replaced += instance->kind == SERVER_STALE;
     if (instance->kind == SERVER_STALE && rollout_is_ready(instance) &&
@@ -279,8 +279,8 @@ static void retire_instance(struct reconciliation *k, struct rollout_instance *i
 
 /* Removes instances of `kind` from the most crowded nodes until `left` remain, so that the
  * remaining instances are spread as evenly as possible. */
-static void remove_from_crowded_nodes(struct reconciliation *k, enum instance_class kind,
-                                      uint32_t left)
+static void remove_from_crowded_nodes(struct group_reconciliation *k,
+                                      enum instance_reconcile_class kind, uint32_t left)
 {
     struct rollout_planning_round *round = k->eval->round;
     for (size_t i = 0; i < round->machine_count; i++) {
@@ -296,7 +296,7 @@ static void remove_from_crowded_nodes(struct reconciliation *k, enum instance_cl
     place_evaluate_labels(round->nodes, round->machine_count, k->group->release->manifest);
     while (k->counts[kind] > left) {
         struct place_node *node = place_most_crowded_node(round->nodes, round->machine_count);
-        struct rollout_machine *machine = &round->machines[node - round->nodes];
+        struct rollout_node_capacity *machine = &round->machines[node - round->nodes];
         while (machine->cursor->kind != kind || machine->cursor->machine != machine) {
             machine->cursor = machine->cursor->next;
         }
@@ -306,8 +306,8 @@ static void remove_from_crowded_nodes(struct reconciliation *k, enum instance_cl
 }
 
 /* Removes instances of `kind` until `left` remain. Instances that are up are removed last. */
-static void remove_excess_instances(struct reconciliation *k, enum instance_class kind,
-                                    uint32_t left)
+static void remove_excess_instances(struct group_reconciliation *k,
+                                    enum instance_reconcile_class kind, uint32_t left)
 {
     for (int pass = 0; pass < 2; pass++) {
         for (struct rollout_instance *instance = k->eval->instances;
@@ -326,7 +326,7 @@ static void remove_excess_instances(struct reconciliation *k, enum instance_clas
 
 /* Stops the outdated instances of an exclusive service before the successor starts, but only if
  * some node will then have capacity for the successor. */
-static void stop_exclusive_predecessors(struct reconciliation *k)
+static void stop_exclusive_predecessors(struct group_reconciliation *k)
 {
     struct rollout_planning_round *round = k->eval->round;
     const struct rollout_release *release = k->group->release;
@@ -334,7 +334,7 @@ static void stop_exclusive_predecessors(struct reconciliation *k)
     for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->kind == SERVER_STALE) {
-            rollout_discount_instance(k->eval, release, instance);
+            rollout_subtract_usage(k->eval, release, instance);
         }
     }
     if (place_choose_node(round->nodes, round->machine_count, release->manifest,
@@ -347,11 +347,12 @@ static void stop_exclusive_predecessors(struct reconciliation *k)
 
 /* ---- adding instances ------------------------------------------------------------------------ */
 
-static bool would_free_capacity(struct reconciliation *k, const struct rollout_instance *instance)
+static bool would_free_capacity(struct group_reconciliation *k,
+                                const struct rollout_instance *instance)
 {
     struct place_node *node = &k->eval->round->nodes[instance->machine - k->eval->round->machines];
     struct place_node before = *node;
-    rollout_discount_instance(k->eval, k->group->release, instance);
+    rollout_subtract_usage(k->eval, k->group->release, instance);
     bool fits = place_fits_on_node(node, k->group->release->manifest, PLACE_WITHOUT_STANDBYS);
     *node = before;
     return fits;
@@ -360,7 +361,7 @@ static bool would_free_capacity(struct reconciliation *k, const struct rollout_i
 /* Stops one serving instance to free capacity when no node can take an extra instance. Another
  * service may take the freed capacity. So a service that is already below its count stops no
  * further instance that is up, unless that instance's release has been abandoned. */
-static void stop_one_to_free_capacity(struct reconciliation *k)
+static void stop_one_to_free_capacity(struct group_reconciliation *k)
 {
     bool is_first_canary = k->group->is_canary && k->counts[SERVER_FRESH] == 0;
     struct rollout_instance *chosen = NULL;
@@ -382,7 +383,7 @@ static void stop_one_to_free_capacity(struct reconciliation *k)
     }
 }
 
-static void add_instances(struct reconciliation *k, uint32_t missing)
+static void add_instances(struct group_reconciliation *k, uint32_t missing)
 {
     struct rollout_evaluation *eval = k->eval;
     struct rollout_instance_group *group = k->group;
@@ -433,12 +434,12 @@ static uint32_t min_canary_count(const struct rollout_evaluation *eval,
          instance = instance->next) {
         others += instance->release != group->release && rollout_is_serving(instance);
     }
-    return (uint32_t)max_u64(group->count, shortfall(group->service_count, others));
+    return (uint32_t)max_u64(group->count, missing_instance_count(group->service_count, others));
 }
 
 void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_instance_group *group)
 {
-    struct reconciliation k = {
+    struct group_reconciliation k = {
         .eval = eval,
         .group = group,
         .warm_max = desired_standby_count(eval, group),
@@ -455,16 +456,19 @@ void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_ins
         group->settled = count_settled_instances(&k);
     }
     bool replaces = group->desired == FLEET_SERVING;
-    remove_excess_instances(&k, SERVER_STALE, shortfall(min, replaces ? group->settled : 0));
+    remove_excess_instances(&k, SERVER_STALE,
+                            missing_instance_count(min, replaces ? group->settled : 0));
     if (k.is_exclusive && k.counts[SERVER_STALE] > 0) {
         stop_exclusive_predecessors(&k);
     }
-    uint32_t wanted = shortfall(group->count, shortfall(k.counts[SERVER_STALE], k.batch));
+    uint32_t wanted = missing_instance_count(
+        group->count, missing_instance_count(k.counts[SERVER_STALE], k.batch));
     if (wanted > k.counts[SERVER_FRESH]) {
         add_instances(&k, wanted - k.counts[SERVER_FRESH]);
     }
     remove_excess_instances(
-        &k, SERVER_LOST, shortfall(group->count, k.counts[SERVER_FRESH] + k.counts[SERVER_STALE]));
+        &k, SERVER_LOST,
+        missing_instance_count(group->count, k.counts[SERVER_FRESH] + k.counts[SERVER_STALE]));
     group->fresh = k.counts[SERVER_FRESH];
     group->stale = k.counts[SERVER_STALE];
     rollout_start_move(eval, group);

@@ -29,7 +29,7 @@ static uint32_t node_of_volume(struct rollout_planning_round *round, struct byte
 }
 
 static void explain_volume_node_wait(struct rollout_evaluation *eval, struct bytes volume,
-                                     const struct rollout_machine *machine)
+                                     const struct rollout_node_capacity *machine)
 {
     if (machine == NULL) {
         rollout_set_wait_reason(
@@ -74,7 +74,7 @@ void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
     }
     explain_volume_node_wait(eval, first, rollout_find_machine(round, home));
     for (size_t i = 0; i < round->machine_count; i++) {
-        struct rollout_machine machine = round->machines[i];
+        struct rollout_node_capacity machine = round->machines[i];
         /* A draining node stays open, because the service can run nowhere else. */
         machine.is_draining = false;
         round->nodes[i].closed = machine.id == home && !is_split

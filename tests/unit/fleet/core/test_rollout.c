@@ -25,7 +25,7 @@ enum {
 /* An instance does what its command says: "crash", "deny" (it cannot start), "fail", "hang". */
 static struct test_cluster {
     struct world *w;
-    struct rollout_member members[NODES];
+    struct rollout_member_status members[NODES];
     size_t member_count;
     clk_ms cut_ms[NODES]; /* since when it is silent; 0: it is not */
     struct rollout_outage_history presences[NODES];
@@ -61,7 +61,7 @@ static int set_up(void **state)
     buf_init(&s.reports, MIB);
     manifest_arena_init(&s.arena);
     for (uint32_t i = 0; i < NODES; i++) {
-        s.members[i] = (struct rollout_member){.id = i + 1, .name = bytes_of_str(names[i])};
+        s.members[i] = (struct rollout_member_status){.id = i + 1, .name = bytes_of_str(names[i])};
         offer_node(i + 1, 1024, i == 0 ? "zone=a,disk=ssd" : "zone=b");
     }
     return 0;
@@ -233,15 +233,15 @@ static bool apply_one_plan(void)
         s.members[i].steady_ms =
             rollout_track_outages(&s.presences[i], s.members[i].silent_ms, now_ms);
     }
-    const struct rollout_input input = {&s.w->txn,
-                                        now_ms,
-                                        s.led_ms,
-                                        LOST_MS,
-                                        s.members,
-                                        s.member_count,
-                                        .analyze = fake_analysis,
-                                        .due = record_due_time,
-                                        .rebalances = s.rebalances};
+    const struct rollout_planner_input input = {&s.w->txn,
+                                                now_ms,
+                                                s.led_ms,
+                                                LOST_MS,
+                                                s.members,
+                                                s.member_count,
+                                                .analyze = fake_analysis,
+                                                .due = record_due_time,
+                                                .rebalances = s.rebalances};
     s.due_ms = UINT64_MAX;
     OK(rollout_build_plan(&input, &s.w->body));
     if (s.w->body.len == 0) {

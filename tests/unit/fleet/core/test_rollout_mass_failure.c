@@ -8,7 +8,7 @@ enum {
 };
 
 struct outage {
-    struct rollout_member members[NODES];
+    struct rollout_member_status members[NODES];
     struct rollout_outage_history histories[NODES + 1];
 };
 
