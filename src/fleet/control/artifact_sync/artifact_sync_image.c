@@ -40,7 +40,7 @@ int artifact_sync_connect_spawner(const struct artifact_sync *artifacts)
 }
 
 /* Opens the descriptors that the spawner needs. Returns false and sets errno on failure. */
-static bool open_layer_fds(const struct artifact_store_op *task, struct wire_fds *fds)
+static bool open_layer_fds(const struct artifact_store_op *task, struct wire_passed_fds *fds)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/shims", task->store->root);
@@ -57,7 +57,7 @@ enum err artifact_sync_request_layer(int *spawner, enum layers_action action,
                                      struct artifact_store_op *task)
 {
     const bool unpacks = action == LAYERS_UNPACK || action == LAYERS_REPAIR;
-    struct wire_fds fds = {{-1, -1, -1}, unpacks ? LAYERS_FDS : LAYERS_FD_ARCHIVE};
+    struct wire_passed_fds fds = {{-1, -1, -1}, unpacks ? LAYERS_FDS : LAYERS_FD_ARCHIVE};
     int pair[2] = {-1, -1};
     enum err err = ERR_OK;
     if (*spawner < 0) {

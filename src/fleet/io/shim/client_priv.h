@@ -37,7 +37,7 @@ struct shim_manager {
 };
 
 struct pending_probe {
-    struct wire_probe probe;
+    struct wire_probe_message probe;
     char *command; /* the probe's command; NULL once the result has arrived */
     bool is_sent;  /* true if the probe was sent over the current connection */
 };
@@ -66,8 +66,8 @@ struct shim {
     /* locked descriptor of the instance's $STATE_DIRECTORY if that is in /var/tmp; otherwise -1 */
     int state_lock;
     /* descriptors of a START or CLEANUP request that has not been sent to the spawner yet */
-    struct wire_fds request;
-    struct wire_control control;
+    struct wire_passed_fds request;
+    struct wire_control_request control;
     bool is_control_dirty; /* true if `control` has changes that have not been sent to the shim */
     /* true if the status has a change that on_change has not reported yet */
     bool has_status_change;

@@ -215,7 +215,7 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
         run.argv[0] != NULL && container_start(&context->container, &run, &init, &note) == ERR_OK;
     const struct wire_message message = {.kind = WIRE_PROBED,
                                          .probe = {.passed = ok, .text = bytes_of_str(note.text)}};
-    const struct wire_fds fds = {{ok ? pidfd_open(init, 0) : -1}, 1};
+    const struct wire_passed_fds fds = {{ok ? pidfd_open(init, 0) : -1}, 1};
     if (wire_send(report, &message, ok ? &fds : NULL) != ERR_OK || !ok) {
         _exit(1);
     }
@@ -228,7 +228,7 @@ static enum err receive_monitor_report(struct instance_context *context, int rep
 {
     uint8_t packet[WIRE_PACKET_MAX];
     struct wire_message message;
-    struct wire_fds fds;
+    struct wire_passed_fds fds;
     while (poll(&(struct pollfd){report, POLLIN, 0}, 1, -1) < 0 && errno == EINTR) {
     }
     if (wire_receive(report, packet, &message, &fds) != ERR_OK) {

@@ -59,7 +59,7 @@ long exec_frame_read(struct buf *to, enum exec_frame_type type, int fd)
     return got;
 }
 
-bool exec_start_decode(struct bytes body, struct exec_start *ret_start)
+bool exec_start_decode(struct bytes body, struct exec_start_request *ret_start)
 {
     struct reader r = reader_of(body);
     ret_start->rows = read_u16(&r);
@@ -208,7 +208,7 @@ static void close_inherited_fds(const struct exec_session *s)
 static void start_command(struct exec_session *s, const struct instance_runner *runner)
 {
     struct exec_frame frame;
-    struct exec_start start;
+    struct exec_start_request start;
     struct err_note note;
     int child_fds[SESSION_STDERR + 1];
     if (!exec_receive(s->fds[SESSION_CALLER], &s->in) ||

@@ -20,7 +20,7 @@ enum {
 };
 
 enum exec_frame_type {
-    EXEC_START,  /* the first frame to the shim; see struct exec_start */
+    EXEC_START,  /* the first frame to the shim; see struct exec_start_request */
     EXEC_INPUT,  /* an empty body is the end of the input */
     EXEC_RESIZE, /* rows u16 | columns u16 */
     EXEC_STDOUT,
@@ -34,7 +34,7 @@ struct exec_frame {
 };
 
 /* Encoded as: rows u16 | columns u16 | terminal blob | arguments. */
-struct exec_start {
+struct exec_start_request {
     uint16_t rows;
     uint16_t columns;
     struct bytes terminal;  /* value of $TERM; empty if the command gets no terminal */
@@ -49,7 +49,7 @@ void exec_frame_add(struct buf *to, enum exec_frame_type type, struct bytes body
  * appends nothing unless that result is positive. */
 long exec_frame_read(struct buf *to, enum exec_frame_type type, int fd);
 /* Returns false if `body` is malformed or names no program. */
-bool exec_start_decode(struct bytes body, struct exec_start *ret_start);
+bool exec_start_decode(struct bytes body, struct exec_start_request *ret_start);
 
 /* Transfer what the socket has or accepts now, without blocking. `from` loses the bytes that were
  * sent. `to` must have free space. Both return false if the other side has closed the socket. */

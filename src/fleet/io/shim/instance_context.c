@@ -27,7 +27,7 @@ enum {
     CGROUP_TRIES = 8
 };
 
-static enum err read_spec(struct instance_context *context, const struct wire_fds *fds,
+static enum err read_spec(struct instance_context *context, const struct wire_passed_fds *fds,
                           struct err_note *note)
 {
     struct buf bytes; /* never freed, because the decoded spec points into this buffer */
@@ -251,7 +251,7 @@ static enum err check_open_files_limit(uint32_t wanted, struct err_note *note)
 
 enum err instance_context_init(struct instance_context *context,
                                const struct spawner_privileges *privileges,
-                               const struct wire_fds *fds, struct err_note *note)
+                               const struct wire_passed_fds *fds, struct err_note *note)
 {
     context->dir = fds->fds[WIRE_FD_DIR];
     context->init = -1;

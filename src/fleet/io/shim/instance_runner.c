@@ -117,7 +117,7 @@ static void end_probe(struct running_probe *probe, bool passed, const char *why)
     probe->is_unreported = true;
 }
 
-void runner_start_probe(struct instance_runner *runner, const struct wire_probe *wanted)
+void runner_start_probe(struct instance_runner *runner, const struct wire_probe_message *wanted)
 {
     if (wanted->probe >= SHIM_PROBES || runner->status.state != SHIM_RUNNING ||
         wanted->run != runner->status.starts) {
@@ -269,9 +269,10 @@ static void measure_usage(struct instance_runner *runner)
     runner->is_unreported = true;
 }
 
-void runner_apply_control(struct instance_runner *runner, const struct wire_control *control)
+void runner_apply_control(struct instance_runner *runner,
+                          const struct wire_control_request *control)
 {
-    struct wire_control *own = &runner->control;
+    struct wire_control_request *own = &runner->control;
     own->stop = own->stop || control->stop;
     own->fail = control->fail;
     own->cause = control->cause;
@@ -610,7 +611,7 @@ clk_ns runner_step(struct instance_runner *runner)
 }
 
 void runner_init(struct instance_runner *runner, const struct spawner_privileges *privileges,
-                 const char *tag, const struct wire_fds *fds)
+                 const char *tag, const struct wire_passed_fds *fds)
 {
     const struct shim_spec *spec = &runner->context.spec;
     struct err_note note = {{0}};

@@ -52,14 +52,14 @@ enum {
 
 /* ---- in the child ---------------------------------------------------------------------------- */
 
-struct launch_child {
+struct child_process_setup {
     const struct instance_context *context;
     const struct launch_options *launch;
     const struct launched_process *launched;
     int errors;
 };
 
-static void exit_child_unless(const struct launch_child *child, bool ok, const char *what)
+static void exit_child_unless(const struct child_process_setup *child, bool ok, const char *what)
 {
     if (!ok) {
         (void)dprintf(child->errors, "cannot %s: %s", what, strerrordesc_np(errno));
@@ -159,7 +159,7 @@ void launch_reset_process(const struct instance_context *context)
     reset_signals();
 }
 
-static bool arrange_descriptors(struct launch_child *child)
+static bool arrange_descriptors(struct child_process_setup *child)
 {
     const struct shim_spec *spec = &child->context->spec;
     int count = child->launch->is_main ? (int)spec->socket_count : 0;
@@ -264,7 +264,7 @@ static void exec_shell(const char *script, struct bytes parameters)
     (void)execv("/bin/sh", argv);
 }
 
-static _Noreturn void exec_program(const struct launch_child *child)
+static _Noreturn void exec_program(const struct child_process_setup *child)
 {
     const struct launch_options *launch = child->launch;
     if (launch->terminal == NULL || set_term_variable(launch)) {
@@ -274,7 +274,7 @@ static _Noreturn void exec_program(const struct launch_child *child)
     _exit(127);
 }
 
-static _Noreturn void set_up_and_exec_child(struct launch_child *child)
+static _Noreturn void set_up_and_exec_child(struct child_process_setup *child)
 {
     const struct instance_context *context = child->context;
     const struct launch_options *launch = child->launch;
@@ -427,7 +427,7 @@ enum err launch_process(const struct instance_context *context, const struct lau
         pipe2(errors, O_CLOEXEC) == 0;
     launched.pid = ok ? fork() : -1;
     if (launched.pid == 0) {
-        struct launch_child child = {context, launch, &launched, errors[1]};
+        struct child_process_setup child = {context, launch, &launched, errors[1]};
         set_up_and_exec_child(&child);
     }
     *note = (struct err_note){{0}};

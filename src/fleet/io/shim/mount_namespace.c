@@ -149,7 +149,7 @@ static size_t clone_writable_mounts(const struct instance_context *context,
 /* Creates the instance's mount namespace. Runs in a child that exits afterwards, so descriptors
  * need not be closed. */
 static bool build_mount_namespace(const struct instance_context *context,
-                                  struct wire_fds *ret_mount_fds)
+                                  struct wire_passed_fds *ret_mount_fds)
 {
     bool has_dir = context->spec.dir.len > 0;
     dev_t own = 0;
@@ -166,7 +166,7 @@ static bool build_mount_namespace(const struct instance_context *context,
     }
     int root = open("/", STEP_FLAGS);
     int space = open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC);
-    *ret_mount_fds = (struct wire_fds){{space, root, has_dir ? tree : root}, MOUNT_FDS};
+    *ret_mount_fds = (struct wire_passed_fds){{space, root, has_dir ? tree : root}, MOUNT_FDS};
     if (context->spec.private_tmp && mount_tmpfs_over(open("/tmp", STEP_FLAGS), "1777", &own) < 0) {
         return false;
     }
@@ -190,7 +190,7 @@ bool mount_namespace_create(struct instance_context *context)
     struct wire_message message = {.kind = WIRE_UNKNOWN};
     pid_t child = fork();
     if (child == 0) {
-        struct wire_fds mount_fds;
+        struct wire_passed_fds mount_fds;
         _exit(build_mount_namespace(context, &mount_fds) &&
                       wire_send(pair[1], &message, &mount_fds) == ERR_OK
                   ? 0

@@ -80,7 +80,7 @@ struct instance_context {
     char *state; /* path of $STATE_DIRECTORY; NULL if there is none */
     /* descriptors for entering the instance's mount namespace; empty if it shares the server's
      * mounts */
-    struct wire_fds mount_fds;
+    struct wire_passed_fds mount_fds;
     /* holds the instance's writable directories; valid only during mount_namespace_prepare */
     int private_dir;
     char notify[16]; /* value of $NOTIFY_SOCKET; "" if there is no such socket */
@@ -137,7 +137,7 @@ struct instance_runner {
     /* current status, except for `text` and the fields that come from the spool */
     struct shim_status status;
     bool is_unreported;
-    struct wire_control control;
+    struct wire_control_request control;
     struct spool spool;
     struct secret_redactor redactor;
     struct output_stream streams[RUNNER_STREAMS];
@@ -171,19 +171,20 @@ struct instance_runner {
 /* Runs the shim and never returns. Called in a child of the spawner, with all signals blocked;
  * `fds` holds the descriptors of the START request. */
 _Noreturn void shim_main(const struct spawner_privileges *privileges, const char *tag,
-                         struct wire_fds *fds);
+                         struct wire_passed_fds *fds);
 
 /* ---- instance_runner.c ----------------------------------------------------------------------- */
 
 /* Sets up the instance from the descriptors of the START request. Any failure puts it into the
  * state SHIM_GIVEN_UP. */
 void runner_init(struct instance_runner *runner, const struct spawner_privileges *privileges,
-                 const char *tag, const struct wire_fds *fds);
+                 const char *tag, const struct wire_passed_fds *fds);
 /* Advances the instance's state machine according to the server's requests and the current time.
  * Returns the time at which to call this function again. */
 clk_ns runner_step(struct instance_runner *runner);
-void runner_apply_control(struct instance_runner *runner, const struct wire_control *control);
-void runner_start_probe(struct instance_runner *runner, const struct wire_probe *probe);
+void runner_apply_control(struct instance_runner *runner,
+                          const struct wire_control_request *control);
+void runner_start_probe(struct instance_runner *runner, const struct wire_probe_message *probe);
 /* Starts an exec session (exec.h) that talks over the socket `caller`. The socket is borrowed. */
 void runner_start_exec_session(struct instance_runner *runner, int caller);
 /* Event handlers of the main loop. Call runner_reap_children after SIGCHLD, and each life_read
@@ -202,7 +203,8 @@ void runner_set_timer(int timer, clk_ns at);
  * caller must set `context->tag` first. */
 ERR_CHECKED enum err instance_context_init(struct instance_context *context,
                                            const struct spawner_privileges *privileges,
-                                           const struct wire_fds *fds, struct err_note *note);
+                                           const struct wire_passed_fds *fds,
+                                           struct err_note *note);
 /* Creates the instance's cgroup if it does not exist, and applies the resource limits to it. */
 ERR_CHECKED enum err instance_context_apply_limits(struct instance_context *context,
                                                    struct err_note *note);
@@ -257,7 +259,7 @@ void state_remove_temporary_files(const struct instance_user *user);
 
 /* Serves a VOLUME request in a child of the spawner. `owner` is the server's user. */
 _Noreturn void volumes_serve_job(uid_t owner, const struct shim_volume_job *job,
-                                 const struct wire_fds *fds);
+                                 const struct wire_passed_fds *fds);
 /* Opens and locks the spec's volumes. Call this once the user and $STATE_DIRECTORY are known. */
 ERR_CHECKED enum err volumes_attach(struct instance_context *context, uid_t owner,
                                     struct err_note *note);

@@ -241,8 +241,8 @@ static bool add_to_request(struct shim *shim, int fd)
     return fd >= 0;
 }
 
-/* Opens the descriptors of the START request, in the order of enum wire_start_fd, and connects to
- * the new shim's socket. Returns false and sets errno on failure. */
+/* Opens the descriptors of the START request, in the order of enum wire_start_fd_index, and
+ * connects to the new shim's socket. Returns false and sets errno on failure. */
 static bool prepare_start_request(struct shim *shim, const struct shim_spec *spec,
                                   struct bytes encoded, const char *dir)
 {
@@ -437,7 +437,7 @@ void *shim_owner(const struct shim *shim)
     return shim->owner;
 }
 
-static struct wire_control *edit_control(struct shim *shim)
+static struct wire_control_request *edit_control_request(struct shim *shim)
 {
     shim->is_control_dirty = true;
     link_schedule_io(shim);
@@ -446,30 +446,30 @@ static struct wire_control *edit_control(struct shim *shim)
 
 void shim_stop(struct shim *shim)
 {
-    edit_control(shim)->stop = true;
+    edit_control_request(shim)->stop = true;
 }
 
 void shim_fail_run(struct shim *shim, enum shim_exit_cause cause)
 {
-    edit_control(shim)->fail = shim->status.starts;
+    edit_control_request(shim)->fail = shim->status.starts;
     shim->control.cause = cause;
 }
 
 void shim_renew_lease(struct shim *shim, clk_ns from)
 {
     if (from > shim->control.lease_from) {
-        edit_control(shim)->lease_from = from;
+        edit_control_request(shim)->lease_from = from;
     }
 }
 
 void shim_request_status(struct shim *shim)
 {
-    edit_control(shim)->status_request = shim_boot_clock();
+    edit_control_request(shim)->status_request = shim_boot_clock();
 }
 
 void shim_measure_usage(struct shim *shim)
 {
-    edit_control(shim)->measure = shim_boot_clock();
+    edit_control_request(shim)->measure = shim_boot_clock();
 }
 
 void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)
@@ -479,11 +479,11 @@ void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk
     mem_free(pending->command);
     pending->command = mem_dup_bytes(command);
     pending->is_sent = false;
-    pending->probe = (struct wire_probe){.probe = probe,
-                                         .serial = pending->probe.serial + 1,
-                                         .run = shim->status.starts,
-                                         .timeout = timeout,
-                                         .text = bytes_of(pending->command, command.len)};
+    pending->probe = (struct wire_probe_message){.probe = probe,
+                                                 .serial = pending->probe.serial + 1,
+                                                 .run = shim->status.starts,
+                                                 .timeout = timeout,
+                                                 .text = bytes_of(pending->command, command.len)};
     link_schedule_io(shim);
 }
 
@@ -492,7 +492,7 @@ void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk
 static uint64_t report_read_offset(struct shim *shim, uint64_t offset)
 {
     if (offset >= shim->status.spooled && offset > shim->control.read) {
-        edit_control(shim)->read = offset;
+        edit_control_request(shim)->read = offset;
     }
     return offset;
 }
@@ -528,7 +528,7 @@ void shim_acknowledge_output(struct shim *shim, uint64_t offset)
         return;
     }
     shim->status.acknowledged = offset;
-    edit_control(shim)->acknowledged = offset;
+    edit_control_request(shim)->acknowledged = offset;
     struct spool spool;
     int fd = shim->is_cleaned_up ? client_open_file(shim, CLIENT_SPOOL, O_RDWR) : -1;
     if (fd >= 0 && spool_load(&spool, fd)) {

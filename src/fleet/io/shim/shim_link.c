@@ -141,7 +141,7 @@ static int start_router(struct shim_manager *shims, const struct sockaddr_un *ad
     int fd = listens ? connect_to_router(addr) : -1;
     if (fd >= 0 && (link_connect_spawner(shims, NULL) != ERR_OK ||
                     wire_send(shims->cfg.spawner->fd, &(struct wire_message){.kind = WIRE_ROUTER},
-                              &(struct wire_fds){{listener, shims->dir}, 2}) != ERR_OK)) {
+                              &(struct wire_passed_fds){{listener, shims->dir}, 2}) != ERR_OK)) {
         wire_close_fd(&fd);
     }
     wire_close_fd(&listener);
@@ -209,7 +209,7 @@ static enum err begin_dead_shim_cleanup(struct shim *shim)
         return ERR_FULL;
     }
     shim->cleanups++;
-    shim->request = (struct wire_fds){{pair[1], spool, home}, 3};
+    shim->request = (struct wire_passed_fds){{pair[1], spool, home}, 3};
     shim->link = link_new(shim->shims, shim, pair[0]);
     return ERR_OK;
 }
@@ -257,7 +257,7 @@ enum err shim_exec(struct shim *shim, int socket)
     return shim->link == NULL || shim->cleanups > 0
                ? ERR_CLOSED
                : wire_send(shim->link->fd, &(struct wire_message){.kind = WIRE_EXEC},
-                           &(struct wire_fds){{socket}, 1});
+                           &(struct wire_passed_fds){{socket}, 1});
 }
 
 static void on_shim_io_timer(struct loop_timer *timer)
@@ -318,7 +318,7 @@ static void lock_temporary_state(struct shim *shim)
     wire_close_fd(&spool);
 }
 
-static void handle_shim_status(struct shim *shim, const struct wire_status *received)
+static void handle_shim_status(struct shim *shim, const struct wire_status_message *received)
 {
     struct shim_manager *shims = shim->shims;
     struct shim_status *status = &shim->status;
@@ -345,7 +345,7 @@ static void handle_shim_status(struct shim *shim, const struct wire_status *rece
     shims->cfg.on_change(shims->cfg.self, shim);
 }
 
-static void handle_probe_result(struct shim *shim, const struct wire_probe *received)
+static void handle_probe_result(struct shim *shim, const struct wire_probe_message *received)
 {
     struct pending_probe *pending =
         received->probe < SHIM_PROBES ? &shim->probes[received->probe] : NULL;

@@ -139,7 +139,7 @@ static void receive_server_messages(struct shim_process *self)
     struct wire_message message;
     enum err err = ERR_OK;
     for (int i = 0; i < MESSAGES_AT_ONCE && err == ERR_OK; i++) {
-        struct wire_fds fds = {.count = 0};
+        struct wire_passed_fds fds = {.count = 0};
         err = wire_receive(self->server, packet, &message, &fds);
         if (err == ERR_OK && message.kind == WIRE_CONTROL) {
             runner_apply_control(&self->runner, &message.control);
@@ -276,7 +276,8 @@ static void reopen_in_own_namespace(int fd)
     wire_close_fd(&own);
 }
 
-void shim_main(const struct spawner_privileges *privileges, const char *tag, struct wire_fds *fds)
+void shim_main(const struct spawner_privileges *privileges, const char *tag,
+               struct wire_passed_fds *fds)
 {
     static struct shim_process self;
     struct rlimit core = {0, 0};

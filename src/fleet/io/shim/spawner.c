@@ -90,7 +90,7 @@ static enum wire_isolation_support query_isolation_support(struct spawner *spawn
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
         return WIRE_ISOLATION_UNKNOWN;
     }
-    enum err err = wire_send(spawner->fd, &message, &(struct wire_fds){{pair[1]}, 1});
+    enum err err = wire_send(spawner->fd, &message, &(struct wire_passed_fds){{pair[1]}, 1});
     wire_close_fd(&pair[1]);
     bool has_reply =
         err == ERR_OK && poll(&(struct pollfd){pair[0], POLLIN, 0}, 1, REPLY_WAIT_MS) == 1 &&

@@ -45,7 +45,7 @@ static void set_process_title(const char *name, struct bytes detail)
 /* Serves a START, CLEANUP, VOLUME or LAYER request in a forked child. The tag that names the shim's
  * resources includes the inode of the spool file. No other shim can have that inode while this shim
  * lives or its file exists, and the server can only pass files that it owns. */
-static _Noreturn void serve_request(const struct wire_message *message, struct wire_fds *fds)
+static _Noreturn void serve_request(const struct wire_message *message, struct wire_passed_fds *fds)
 {
     char tag[RUNNER_TAG_MAX];
     struct stat spool;
@@ -102,7 +102,7 @@ static bool receive_request(void)
 {
     uint8_t packet[WIRE_PACKET_MAX];
     struct wire_message message;
-    struct wire_fds fds;
+    struct wire_passed_fds fds;
     enum err err = wire_receive(SPAWNER_FD, packet, &message, &fds);
     if (err != ERR_OK) {
         return err == ERR_INCOMPLETE;

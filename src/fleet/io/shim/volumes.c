@@ -35,8 +35,8 @@ enum err shims_start_volume_job(struct shim_manager *shims, const struct shim_vo
     enum err err = ERR_FULL;
     if (data_dir >= 0 &&
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) == 0) {
-        const struct wire_fds fds = {{pair[1], data_dir, archive},
-                                     archive >= 0 ? JOB_FD_ARCHIVE + 1 : JOB_FD_ARCHIVE};
+        const struct wire_passed_fds fds = {{pair[1], data_dir, archive},
+                                            archive >= 0 ? JOB_FD_ARCHIVE + 1 : JOB_FD_ARCHIVE};
         err = wire_send(shims->cfg.spawner->fd,
                         &(struct wire_message){.kind = WIRE_VOLUME, .volume = *job}, &fds);
     }
@@ -71,7 +71,7 @@ enum err shim_volume_result(int fd, struct err_note *note)
 /* ---- in a child of the spawner --------------------------------------------------------------- */
 
 static enum err run_volume_job(uid_t owner, const struct shim_volume_job *job,
-                               const struct wire_fds *fds, struct err_note *note)
+                               const struct wire_passed_fds *fds, struct err_note *note)
 {
     char path[PATH_MAX];
     const int archive = fds->count > JOB_FD_ARCHIVE ? fds->fds[JOB_FD_ARCHIVE] : -1;
@@ -94,7 +94,8 @@ static enum err run_volume_job(uid_t owner, const struct shim_volume_job *job,
                                                                                 note);
 }
 
-void volumes_serve_job(uid_t owner, const struct shim_volume_job *job, const struct wire_fds *fds)
+void volumes_serve_job(uid_t owner, const struct shim_volume_job *job,
+                       const struct wire_passed_fds *fds)
 {
     struct err_note note = {{0}};
     char packet[1 + ERR_NOTE_MAX];

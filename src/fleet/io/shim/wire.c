@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 /* Describes one field of a message: an integer of `size` bytes, or a text if `size` is 0. */
-struct wire_field {
+struct wire_message_field {
     enum wire_message_kind kind;
     size_t offset;
     size_t size;
@@ -27,7 +27,7 @@ struct wire_field {
 #define SPEC(name)               NUMBER(WIRE_SPEC, struct shim_spec, name)
 #define SPEC_TEXT(name)          {WIRE_SPEC, offsetof(struct shim_spec, name), 0}
 
-static const struct wire_field FIELDS[] = {
+static const struct wire_message_field FIELDS[] = {
     MESSAGE_TEXT(WIRE_START, name),
     MESSAGE_TEXT(WIRE_CLEANUP, name),
     MESSAGE_NUMBER(WIRE_ISOLATION, isolation), MESSAGE_NUMBER(WIRE_ISOLATION, spec_version),
@@ -110,13 +110,13 @@ static uint8_t required_spec_version(const struct shim_spec *spec)
 static void write_wire_head(struct writer *w, enum wire_message_kind kind, const void *from)
 {
     uint64_t count = 0;
-    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+    for (const struct wire_message_field *field = FIELDS; field < FIELDS_END; field++) {
         count += field->kind == kind && field->size > 0 ? 1 : 0;
     }
     write_u8(w, kind == WIRE_SPEC ? required_spec_version(from) : WIRE_VERSION);
     write_u8(w, (uint8_t)kind);
     write_varint(w, count);
-    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+    for (const struct wire_message_field *field = FIELDS; field < FIELDS_END; field++) {
         uint64_t number = 0;
         if (field->kind == kind && field->size > 0) {
             memcpy(&number, (const char *)from + field->offset, field->size);
@@ -127,7 +127,7 @@ static void write_wire_head(struct writer *w, enum wire_message_kind kind, const
 
 static void write_wire_texts(struct writer *w, enum wire_message_kind kind, const void *from)
 {
-    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+    for (const struct wire_message_field *field = FIELDS; field < FIELDS_END; field++) {
         struct bytes text;
         if (field->kind == kind && field->size == 0) {
             memcpy(&text, (const char *)from + field->offset, sizeof(text));
@@ -139,7 +139,8 @@ static void write_wire_texts(struct writer *w, enum wire_message_kind kind, cons
 static void read_wire_numbers(struct reader *r, enum wire_message_kind kind, void *to)
 {
     uint64_t count = read_varint(r);
-    for (const struct wire_field *field = FIELDS; field < FIELDS_END && count > 0; field++) {
+    for (const struct wire_message_field *field = FIELDS; field < FIELDS_END && count > 0;
+         field++) {
         if (field->kind == kind && field->size > 0) {
             uint64_t number = read_varint(r);
             number = field->size == sizeof(bool) ? number != 0 : number;
@@ -154,7 +155,7 @@ static void read_wire_numbers(struct reader *r, enum wire_message_kind kind, voi
 
 static void read_wire_texts(struct reader *r, enum wire_message_kind kind, void *to)
 {
-    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+    for (const struct wire_message_field *field = FIELDS; field < FIELDS_END; field++) {
         if (field->kind == kind && field->size == 0 && reader_left(r) > 0) {
             struct bytes text = read_blob(r, kind == WIRE_SPEC ? WIRE_SPEC_MAX : SHIM_PROBE_MAX);
             memcpy((char *)to + field->offset, &text, sizeof(text));
@@ -240,7 +241,7 @@ union fd_control_buffer {
     char bytes[CMSG_SPACE(WIRE_FDS_MAX * sizeof(int))];
 };
 
-enum err wire_send(int fd, const struct wire_message *message, const struct wire_fds *fds)
+enum err wire_send(int fd, const struct wire_message *message, const struct wire_passed_fds *fds)
 {
     struct buf packet;
     buf_init(&packet, WIRE_PACKET_MAX);
@@ -282,7 +283,7 @@ static struct wire_message decode_message(struct bytes packet)
 }
 
 enum err wire_receive(int fd, uint8_t packet[WIRE_PACKET_MAX], struct wire_message *ret_message,
-                      struct wire_fds *ret_fds)
+                      struct wire_passed_fds *ret_fds)
 {
     union fd_control_buffer control = {0};
     struct iovec iov = {packet, WIRE_PACKET_MAX};
@@ -321,7 +322,7 @@ void wire_close_fd(int *fd)
     }
 }
 
-void wire_fds_close(struct wire_fds *fds)
+void wire_fds_close(struct wire_passed_fds *fds)
 {
     while (fds->count > 0) {
         wire_close_fd(&fds->fds[--fds->count]);

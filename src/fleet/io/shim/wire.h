@@ -65,7 +65,7 @@ enum wire_message_kind {
 /* Indexes of the descriptors that accompany a START request. A CLEANUP request (cleanup after a
  * dead shim) has three descriptors: a socket on which CLEANUP is sent back when the cleanup is
  * complete, the spool, and the shims' directory. Older servers omit the third. */
-enum wire_start_fd {
+enum wire_start_fd_index {
     WIRE_FD_LISTENER,
     WIRE_FD_SPOOL,
     WIRE_FD_SPEC, /* in-memory file with the encoded spec */
@@ -79,14 +79,14 @@ enum {
     WIRE_FD_CLEANUP_HOME = WIRE_FD_SPOOL + 1
 };
 
-struct wire_fds {
+struct wire_passed_fds {
     int fds[WIRE_FDS_MAX];
     size_t count;
 };
 
 /* The server's requests to a shim. All values only ever increase, so the newest message supersedes
  * all earlier messages, and a new server may start with zeros. */
-struct wire_control {
+struct wire_control_request {
     bool stop;
     uint32_t fail; /* number of the run to end as a failure */
     enum shim_exit_cause cause;
@@ -99,7 +99,7 @@ struct wire_control {
 };
 
 /* Payload of the PROBE request and of its response, PROBED. */
-struct wire_probe {
+struct wire_probe_message {
     uint32_t probe;
     uint64_t serial;
     uint32_t run;
@@ -126,7 +126,7 @@ enum wire_isolation_support {
     WIRE_ISOLATION_NO_IDS
 };
 
-struct wire_status {
+struct wire_status_message {
     struct shim_status status;
     uint32_t missing_features;
 };
@@ -137,9 +137,9 @@ struct wire_message {
 
     union {
         struct bytes name;
-        struct wire_control control;
-        struct wire_probe probe;
-        struct wire_status status;
+        struct wire_control_request control;
+        struct wire_probe_message probe;
+        struct wire_status_message status;
 
         struct {
             enum wire_isolation_support isolation;
@@ -153,12 +153,13 @@ struct wire_message {
 /* Sends a message, without blocking. `fds` may be NULL; the caller keeps ownership of the
  * descriptors. Errors: ERR_FULL (retry later), ERR_CLOSED. */
 ERR_CHECKED enum err wire_send(int fd, const struct wire_message *message,
-                               const struct wire_fds *fds);
+                               const struct wire_passed_fds *fds);
 /* Receives a message, without blocking. `ret_fds` may be NULL. A message that cannot be decoded
  * gets the kind WIRE_UNKNOWN. Errors: ERR_INCOMPLETE if no message is waiting, ERR_CLOSED. */
 ERR_CHECKED enum err wire_receive(int fd, uint8_t packet[WIRE_PACKET_MAX],
-                                  struct wire_message *ret_message, struct wire_fds *ret_fds);
-void wire_fds_close(struct wire_fds *fds);
+                                  struct wire_message *ret_message,
+                                  struct wire_passed_fds *ret_fds);
+void wire_fds_close(struct wire_passed_fds *fds);
 /* Closes `*fd` if it is open, and sets it to -1. */
 void wire_close_fd(int *fd);
 /* True if the peer of the Unix socket `fd` runs as `user` or as root. */
