@@ -44,8 +44,8 @@ struct orphan_monitor {
     struct peers_look cluster_info;
 };
 
-static enum monitor_verdict evaluate_membership(const struct identity *own,
-                                                const struct peers_look *cluster)
+static enum membership_check_result evaluate_membership(const struct identity *own,
+                                                        const struct peers_look *cluster)
 {
     const struct peers_seen *row = NULL;
     for (uint32_t i = 0; i < cluster->count; i++) {
@@ -83,9 +83,9 @@ static bool read_node_files(struct orphan_monitor *m)
 
 /* Asks the peers whether this node is still a member. A lagging node may have an outdated member
  * table, so a single MONITOR_MEMBER overrides all other responses. */
-static enum monitor_verdict query_peers_for_membership(struct orphan_monitor *m)
+static enum membership_check_result query_peers_for_membership(struct orphan_monitor *m)
 {
-    enum monitor_verdict verdict = MONITOR_UNKNOWN;
+    enum membership_check_result verdict = MONITOR_UNKNOWN;
     const uint32_t count = read_node_files(m) ? m->peers.count : 0;
     for (uint32_t i = 0; i < count && verdict != MONITOR_MEMBER; i++) {
         const struct node_peer_cfg *peer = &m->peers.list[i];
@@ -95,7 +95,8 @@ static enum monitor_verdict query_peers_for_membership(struct orphan_monitor *m)
             net_addr_parse(bytes_of_str(peer->peer_addr), &addr) == ERR_OK &&
             peers_look(m->secret_file[0] != '\0' ? &m->ring : NULL, &addr, m->identity.storage_id,
                        &m->cluster_info, &note) == ERR_OK) {
-            const enum monitor_verdict own = evaluate_membership(&m->identity, &m->cluster_info);
+            const enum membership_check_result own =
+                evaluate_membership(&m->identity, &m->cluster_info);
             verdict = own != MONITOR_UNKNOWN ? own : verdict;
         }
     }
@@ -105,9 +106,9 @@ static enum monitor_verdict query_peers_for_membership(struct orphan_monitor *m)
 
 /* Returns the cluster's verdict on this node's membership. A removal is confirmed by a second
  * query, because nodes that replay their logs briefly show old member tables. */
-static enum monitor_verdict confirm_membership(struct orphan_monitor *m)
+static enum membership_check_result confirm_membership(struct orphan_monitor *m)
 {
-    const enum monitor_verdict verdict = query_peers_for_membership(m);
+    const enum membership_check_result verdict = query_peers_for_membership(m);
     if (verdict != MONITOR_REMOVED) {
         return verdict;
     }

@@ -20,20 +20,21 @@ enum {
 
 /* ---- keys that have changed ------------------------------------------------------------------ */
 
-void changed_keys_init(struct changed_keys *keys)
+void changed_keys_init(struct changed_instance_keys *keys)
 {
-    buf_init(&keys->list, CHANGED_KEYS_MAX * sizeof(struct supervised_key));
+    buf_init(&keys->list, CHANGED_KEYS_MAX * sizeof(struct supervised_instance_key));
 }
 
-void changed_keys_add(struct supervisor *s, struct changed_keys *keys,
-                      const struct supervised_key *key, void (*on_due)(struct loop_timer *timer))
+void changed_keys_add(struct supervisor *s, struct changed_instance_keys *keys,
+                      const struct supervised_instance_key *key,
+                      void (*on_due)(struct loop_timer *timer))
 {
     keys->all =
         keys->all || key == NULL || buf_append(&keys->list, bytes_of(key, sizeof(*key))) != ERR_OK;
     loop_timer_set(s->controller.loop, &keys->timer, 0, on_due);
 }
 
-void changed_keys_clear(struct supervisor *s, struct changed_keys *keys)
+void changed_keys_clear(struct supervisor *s, struct changed_instance_keys *keys)
 {
     loop_timer_cancel(s->controller.loop, &keys->timer);
     buf_done(&keys->list);
@@ -50,7 +51,8 @@ struct instance_rows {
 };
 
 static enum err read_instance_rows(const struct supervisor *s, struct table_txn *txn,
-                                   const struct supervised_key *key, struct instance_rows *ret_rows)
+                                   const struct supervised_instance_key *key,
+                                   struct instance_rows *ret_rows)
 {
     struct fleet_row row;
     *ret_rows = (struct instance_rows){.is_here = false};
@@ -144,14 +146,14 @@ static void apply_instance_rows(struct supervised_instance *it, struct table_txn
     }
 }
 
-struct rows_scan {
+struct desired_state_scan {
     struct supervisor *supervisor;
     struct table_txn *txn;
     uint64_t index;
 };
 
-static enum err sync_instance_with_rows(const struct rows_scan *scan,
-                                        const struct supervised_key *key)
+static enum err sync_instance_with_rows(const struct desired_state_scan *scan,
+                                        const struct supervised_instance_key *key)
 {
     struct supervisor *s = scan->supervisor;
     struct supervised_instance *it = supervised_find(s, key);
@@ -170,7 +172,7 @@ static enum err sync_instance_with_rows(const struct rows_scan *scan,
 
 /* ---- following the table --------------------------------------------------------------------- */
 
-static bool key_of_fleet_row(const struct fleet_row *row, struct supervised_key *ret_key)
+static bool key_of_fleet_row(const struct fleet_row *row, struct supervised_instance_key *ret_key)
 {
     ret_key->number = row->number;
     return bytes_to_cstr(row->name, ret_key->name, sizeof(ret_key->name)) == ERR_OK;
@@ -178,8 +180,8 @@ static bool key_of_fleet_row(const struct fleet_row *row, struct supervised_key 
 
 static enum err add_instance_if_new(void *context, const struct fleet_row *row)
 {
-    const struct rows_scan *scan = context;
-    struct supervised_key key;
+    const struct desired_state_scan *scan = context;
+    struct supervised_instance_key key;
     const bool is_new = row->instance.node == node_config(scan->supervisor->controller.node)->id &&
                         key_of_fleet_row(row, &key) &&
                         supervised_find(scan->supervisor, &key) == NULL;
@@ -191,7 +193,7 @@ static enum err add_instance_if_new(void *context, const struct fleet_row *row)
 static enum err sync_changed_instances(void *context, struct table_txn *txn)
 {
     struct supervisor *s = context;
-    struct rows_scan scan = {s, txn, 0};
+    struct desired_state_scan scan = {s, txn, 0};
     TRY(table_applied(txn, &scan.index));
     if (scan.index < s->rows.index) {
         return ERR_INCOMPLETE;
@@ -204,7 +206,7 @@ static enum err sync_changed_instances(void *context, struct table_txn *txn)
         }
         return fleet_each_row(txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_instance_if_new, &scan);
     }
-    struct supervised_key key;
+    struct supervised_instance_key key;
     for (size_t at = 0; at < s->rows.list.len; at += sizeof(key)) {
         memcpy(&key, s->rows.list.data + at, sizeof(key));
         TRY(sync_instance_with_rows(&scan, &key));
@@ -224,7 +226,7 @@ static void on_rows_read_due(struct loop_timer *timer)
     }
 }
 
-void supervisor_reread_rows(struct supervisor *s, const struct supervised_key *key)
+void supervisor_reread_rows(struct supervisor *s, const struct supervised_instance_key *key)
 {
     if (key == NULL) {
         supervisor_schedule_offer(s);
@@ -239,7 +241,7 @@ void supervisor_reread_rows(struct supervisor *s, const struct supervised_key *k
 void supervisor_on_fleet_change(struct controller *controller, const struct apply_change *change)
 {
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
-    struct supervised_key key;
+    struct supervised_instance_key key;
     struct fleet_row row;
     s->rows.index = change->index;
     if (change->below) {

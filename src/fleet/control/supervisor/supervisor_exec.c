@@ -37,7 +37,7 @@ enum err supervisor_exec_open(struct tunnel_handler *handler, const struct tunne
     struct reader r = reader_of(request->argument);
     const struct bytes id = read_blob(&r, FLEET_ID_MAX);
     const struct bytes body = read_raw(&r, reader_left(&r));
-    struct supervised_key key;
+    struct supervised_instance_key key;
     struct exec_start_request start;
     if (!supervised_key_parse(id, &key) || body.len > EXEC_BODY_MAX ||
         !exec_start_decode(body, &start)) {

@@ -14,7 +14,7 @@ enum {
 
 /* ---- the set of instances -------------------------------------------------------------------- */
 
-bool supervised_key_parse(struct bytes id, struct supervised_key *ret_key)
+bool supervised_key_parse(struct bytes id, struct supervised_instance_key *ret_key)
 {
     size_t digits = id.len;
     uint64_t number = 0;
@@ -30,28 +30,30 @@ bool supervised_key_parse(struct bytes id, struct supervised_key *ret_key)
            ERR_OK;
 }
 
-static uint64_t hash_instance_key(const struct supervisor *s, const struct supervised_key *key)
+static uint64_t hash_instance_key(const struct supervisor *s,
+                                  const struct supervised_instance_key *key)
 {
     return hash_bytes(s->seed, bytes_of_str(key->name)) ^ hash_u64(key->number);
 }
 
 static bool supervised_has_key(const struct map_node *node, const void *key)
 {
-    const struct supervised_key *own =
+    const struct supervised_instance_key *own =
         &CONTAINER_OF_CONST(node, struct supervised_instance, by_key)->key;
-    const struct supervised_key *wanted = key;
+    const struct supervised_instance_key *wanted = key;
     return own->number == wanted->number && strcmp(own->name, wanted->name) == 0;
 }
 
 struct supervised_instance *supervised_find(const struct supervisor *s,
-                                            const struct supervised_key *key)
+                                            const struct supervised_instance_key *key)
 {
     struct map_node *node =
         map_find(&s->instances, hash_instance_key(s, key), supervised_has_key, key);
     return node != NULL ? CONTAINER_OF(node, struct supervised_instance, by_key) : NULL;
 }
 
-struct supervised_instance *supervised_add(struct supervisor *s, const struct supervised_key *key)
+struct supervised_instance *supervised_add(struct supervisor *s,
+                                           const struct supervised_instance_key *key)
 {
     /* one allocation per table row, shim or registry entry */
     struct supervised_instance *it = mem_alloc(sizeof(*it));

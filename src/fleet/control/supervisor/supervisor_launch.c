@@ -211,25 +211,25 @@ static void add_identity_variables(struct launch_context *launch)
                            it->memo.mapped_count > 0 ? "0.0.0.0" : net_ip_format(&s->host, host));
 }
 
-struct dependency_frontend {
+struct dependency_listener {
     const char *flag;
     const struct net_addr *addr;
 };
 
-static struct dependency_frontend frontend_for_dependency(const struct supervisor_deps *deps,
+static struct dependency_listener frontend_for_dependency(const struct supervisor_deps *deps,
                                                           struct bytes need)
 {
     if (bytes_has_prefix(need, MANIFEST_QUEUE)) {
-        return (struct dependency_frontend){"nats", &deps->nats};
+        return (struct dependency_listener){"nats", &deps->nats};
     }
     if (!bytes_has_prefix(need, MANIFEST_REGISTRY)) {
-        return (struct dependency_frontend){"gateway", &deps->gateway};
+        return (struct dependency_listener){"gateway", &deps->gateway};
     }
     const struct bytes protocol = bytes_from(need, MANIFEST_REGISTRY.len);
-    return bytes_eq_str(protocol, "consul") ? (struct dependency_frontend){"http", &deps->http}
+    return bytes_eq_str(protocol, "consul") ? (struct dependency_listener){"http", &deps->http}
            : bytes_eq_str(protocol, "eureka")
-               ? (struct dependency_frontend){"eureka", &deps->eureka}
-               : (struct dependency_frontend){"zookeeper", &deps->zookeeper};
+               ? (struct dependency_listener){"eureka", &deps->eureka}
+               : (struct dependency_listener){"zookeeper", &deps->zookeeper};
 }
 
 const struct net_addr *supervisor_dependency_listener(const struct supervisor *s, struct bytes need)
@@ -262,7 +262,7 @@ static void add_dependency_urls(struct launch_context *launch, uint32_t level)
     char addr[NET_ADDR_TEXT_MAX];
     for (uint32_t i = 0; i < needs.count; i++) {
         const struct bytes need = needs.at[i].name;
-        const struct dependency_frontend frontend = frontend_for_dependency(deps, need);
+        const struct dependency_listener frontend = frontend_for_dependency(deps, need);
         const struct net_addr seen = supervised_listener_address(launch->it, frontend.addr);
         if (frontend.addr->len == 0) {
             launch->err = err_note_set(launch->note, ERR_UNSUPPORTED,

@@ -41,7 +41,7 @@ struct supervised_output {
     struct supervisor *supervisor;
     struct supervised_instance *instance; /* the instance; NULL if the shim has been retired */
     struct shim *shim;
-    struct supervised_key key;
+    struct supervised_instance_key key;
     /* from the instance's memo, as it was when the shim started: */
     uint32_t release;
     uint32_t role;
@@ -118,7 +118,7 @@ static void on_batch_stored(struct ingest_push *push, enum err err)
 }
 
 /* Describes the lines that will form the next batch. */
-struct batch_extent {
+struct pending_output_batch {
     uint64_t slot;
     size_t bytes;
     size_t lines;
@@ -129,7 +129,7 @@ struct batch_extent {
 
 static bool extend_batch_by_line(void *context, const struct shim_line *line)
 {
-    struct batch_extent *extent = context;
+    struct pending_output_batch *extent = context;
     extent->slot = extent->lines == 0 ? line->unix_ns / SLOT : extent->slot;
     extent->is_closed = line->unix_ns / SLOT != extent->slot || extent->bytes >= OUTPUT_BATCH_BYTES;
     if (!extent->is_closed) {
@@ -214,8 +214,8 @@ static int64_t clock_skew_of_slot(struct supervised_output *output, uint64_t slo
 
 /* Sends the batch described by `extent` to the log store. Returns false if the caller must retry
  * later. */
-static bool push_output_batch(struct supervised_output *output, const struct batch_extent *extent,
-                              uint64_t end)
+static bool push_output_batch(struct supervised_output *output,
+                              const struct pending_output_batch *extent, uint64_t end)
 {
     const struct supervisor *s = output->supervisor;
     char name[sizeof("service:") + MANIFEST_NAME_MAX];
@@ -291,7 +291,7 @@ static void forward_output(struct loop_timer *timer)
     struct shim *shim = output->shim;
     const bool is_over = shim_status(shim)->state >= SHIM_ENDED;
     const clk_ns now = loop_now(output->supervisor->controller.loop);
-    struct batch_extent extent = {0};
+    struct pending_output_batch extent = {0};
     if (output->batch_count == BATCHES_AT_ONCE) {
         return;
     }
@@ -331,7 +331,7 @@ void supervised_output_changed(struct supervised_output *output)
 }
 
 struct supervised_output *supervised_output_new(struct supervisor *s, struct shim *shim,
-                                                const struct supervised_key *key,
+                                                const struct supervised_instance_key *key,
                                                 const struct instance_saved_state *memo)
 {
     struct supervised_output *output = mem_alloc(sizeof(*output));

@@ -14,7 +14,7 @@ enum {
     PORT_TRIES = 256 /* maximum number of ports tried per call, since each try costs system calls */
 };
 
-struct cooling_port {
+struct port_in_cooldown {
     struct list link;
     int claim;
     clk_ns until;
@@ -110,7 +110,7 @@ static void on_cooldown_expired(struct loop_timer *timer)
 static void free_cooled_ports(struct port_allocator *ports, clk_ns now)
 {
     LIST_FOREACH_SAFE (link, after, &ports->cooling) {
-        struct cooling_port *cooling = CONTAINER_OF(link, struct cooling_port, link);
+        struct port_in_cooldown *cooling = CONTAINER_OF(link, struct port_in_cooldown, link);
         if (cooling->until > now) {
             loop_timer_set(ports->loop, &ports->timer, cooling->until, on_cooldown_expired);
             return;
@@ -124,7 +124,7 @@ static void free_cooled_ports(struct port_allocator *ports, clk_ns now)
 void ports_release(struct port_allocator *ports, struct allocated_port *port)
 {
     if (port->number != 0 && port->claim >= 0) {
-        struct cooling_port *cooling = mem_alloc(sizeof(*cooling));
+        struct port_in_cooldown *cooling = mem_alloc(sizeof(*cooling));
         cooling->claim = port->claim;
         cooling->until = loop_now(ports->loop) + PORTS_COOLING;
         list_push_back(&ports->cooling, &cooling->link);

@@ -54,7 +54,7 @@ enum {
 };
 
 /* Identifies an instance by its service name and number. */
-struct supervised_key {
+struct supervised_instance_key {
     uint32_t number;
     char name[MANIFEST_NAME_MAX + 1];
 };
@@ -124,7 +124,7 @@ struct supervised_instance {
     struct map_node by_key;
     struct list due;
     struct supervisor *supervisor;
-    struct supervised_key key;
+    struct supervised_instance_key key;
     struct bytes id; /* the instance's ID; points into `id_text` */
     char id_text[FLEET_ID_MAX];
     struct instance_lifecycle lifecycle;
@@ -194,8 +194,8 @@ struct supervised_instance {
 };
 
 /* The keys of the instances whose rows have changed and must be read again. */
-struct changed_keys {
-    struct buf list; /* array of struct supervised_key */
+struct changed_instance_keys {
+    struct buf list; /* array of struct supervised_instance_key */
     bool all;
     uint64_t index; /* Raft index of the last change */
     struct loop_timer timer;
@@ -216,7 +216,7 @@ struct supervisor_removal_check {
 
 /* The last eviction of one service's instances on this node. */
 struct recent_eviction {
-    struct supervised_key key;
+    struct supervised_instance_key key;
     struct err_note reason;
     clk_ns until; /* when it is no longer listed as a problem */
 };
@@ -248,7 +248,7 @@ struct supervisor {
     struct list metered;
     uint64_t meter_rounds;
 
-    struct changed_keys rows;
+    struct changed_instance_keys rows;
     enum lifecycle_row_freshness trust;
     clk_ns opened_at;
     struct node_reading reading;
@@ -269,7 +269,7 @@ struct supervisor {
     uint32_t probe_requests;
     uint32_t starting;
 
-    struct changed_keys catalog;
+    struct changed_instance_keys catalog;
     struct list registered;
     struct loop_timer heartbeat_timer;
 
@@ -297,11 +297,12 @@ void supervisor_component_closed(struct supervisor *s);
 
 /* supervisor_instance.c */
 /* Parses an instance ID such as "shop-12". Returns false if `id` is not a valid instance ID. */
-bool supervised_key_parse(struct bytes id, struct supervised_key *ret_key);
+bool supervised_key_parse(struct bytes id, struct supervised_instance_key *ret_key);
 /* Returns the instance with this key, or NULL if there is none. */
 struct supervised_instance *supervised_find(const struct supervisor *s,
-                                            const struct supervised_key *key);
-struct supervised_instance *supervised_add(struct supervisor *s, const struct supervised_key *key);
+                                            const struct supervised_instance_key *key);
+struct supervised_instance *supervised_add(struct supervisor *s,
+                                           const struct supervised_instance_key *key);
 void supervised_free(struct supervised_instance *it);
 void supervised_schedule(struct supervised_instance *it);
 /* Schedules the instance to be evaluated again no later than `at`. Call this only while one of its
@@ -319,14 +320,15 @@ static inline clk_ns supervised_loop_time(const struct supervised_instance *it)
 }
 
 /* supervisor_desired_state.c */
-void changed_keys_init(struct changed_keys *keys);
+void changed_keys_init(struct changed_instance_keys *keys);
 /* Marks `key` as changed, or all keys if `key` is NULL, and schedules a call of `on_due`. */
-void changed_keys_add(struct supervisor *s, struct changed_keys *keys,
-                      const struct supervised_key *key, void (*on_due)(struct loop_timer *timer));
-void changed_keys_clear(struct supervisor *s, struct changed_keys *keys);
+void changed_keys_add(struct supervisor *s, struct changed_instance_keys *keys,
+                      const struct supervised_instance_key *key,
+                      void (*on_due)(struct loop_timer *timer));
+void changed_keys_clear(struct supervisor *s, struct changed_instance_keys *keys);
 /* Schedules a new read of the fleet table rows of the instance `key`, or of all instances if `key`
  * is NULL. */
-void supervisor_reread_rows(struct supervisor *s, const struct supervised_key *key);
+void supervisor_reread_rows(struct supervisor *s, const struct supervised_instance_key *key);
 void supervisor_on_fleet_change(struct controller *controller, const struct apply_change *change);
 /* Schedules a consistent read, in which a quorum confirms that this node's fleet table is up to
  * date. */
@@ -435,7 +437,7 @@ void supervisor_reports_close(struct supervisor *s);
 /* Creates the object that forwards a shim's output to the log store, and makes that object the
  * shim's owner. */
 struct supervised_output *supervised_output_new(struct supervisor *s, struct shim *shim,
-                                                const struct supervised_key *key,
+                                                const struct supervised_instance_key *key,
                                                 const struct instance_saved_state *memo);
 /* Returns the instance that the output's shim belongs to, or NULL if the shim has been retired. */
 struct supervised_instance *supervised_output_instance(const struct supervised_output *output);

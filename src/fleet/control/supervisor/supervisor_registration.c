@@ -124,7 +124,7 @@ static enum err adopt_stray_registration(void *context, const struct registry_in
 {
     (void)status;
     const struct registry_scan *scan = context;
-    struct supervised_key key;
+    struct supervised_instance_key key;
     if (instance->origin != REGISTRY_ORIGIN_FLEET || !supervised_key_parse(instance->id, &key) ||
         supervised_find(scan->supervisor, &key) != NULL) {
         return ERR_OK;
@@ -134,7 +134,7 @@ static enum err adopt_stray_registration(void *context, const struct registry_in
 }
 
 static enum err read_changed_registration(struct registry_scan *scan,
-                                          const struct supervised_key *key)
+                                          const struct supervised_instance_key *key)
 {
     char text[FLEET_ID_MAX];
     struct registry_instance instance;
@@ -163,7 +163,7 @@ static enum err read_changed_registrations(void *context, struct table_txn *txn)
         return registry_node_instances(txn, node_config(s->controller.node)->id,
                                        adopt_stray_registration, &scan);
     }
-    struct supervised_key key;
+    struct supervised_instance_key key;
     for (size_t at = 0; at < s->catalog.list.len; at += sizeof(key)) {
         memcpy(&key, s->catalog.list.data + at, sizeof(key));
         TRY(read_changed_registration(&scan, &key));
@@ -191,7 +191,7 @@ void supervisor_reread_registry(struct supervisor *s)
 void supervisor_on_registry_change(struct controller *controller, const struct apply_change *change)
 {
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
-    struct supervised_key key;
+    struct supervised_instance_key key;
     struct bytes id;
     uint32_t node = 0;
     if (s->shims != NULL && registry_check_key_parse(change->key, &node, &id) &&

@@ -90,7 +90,8 @@ static void start_monitor(struct supervisor *s)
     removal->start_error = cause;
 }
 
-static enum monitor_verdict receive_monitor_verdict(struct supervisor_removal_check *removal)
+static enum membership_check_result
+receive_monitor_verdict(struct supervisor_removal_check *removal)
 {
     uint8_t verdict = MONITOR_UNKNOWN;
     const ssize_t got =
@@ -105,7 +106,7 @@ static enum monitor_verdict receive_monitor_verdict(struct supervisor_removal_ch
         (void)waitpid(removal->monitor, NULL, 0);
         removal->monitor = 0;
     }
-    return (enum monitor_verdict)verdict;
+    return (enum membership_check_result)verdict;
 }
 
 static enum err check_own_membership(void *context, struct table_txn *txn)
@@ -146,7 +147,7 @@ static void check_node_removal(struct loop_timer *timer)
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, removal.timer);
     struct supervisor_removal_check *removal = &s->removal;
     const clk_ns now = loop_now(s->controller.loop);
-    const enum monitor_verdict verdict = receive_monitor_verdict(removal);
+    const enum membership_check_result verdict = receive_monitor_verdict(removal);
     if (removal->needs_monitor && removal->monitor == 0) {
         start_monitor(s);
     }

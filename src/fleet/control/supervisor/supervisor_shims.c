@@ -330,7 +330,7 @@ static void adopt_shim(struct supervisor *s, struct shim *shim)
 {
     const struct instance_saved_state memo = decode_shim_memo(shim_get_metadata(shim));
     const struct bytes name = shim_name(shim);
-    struct supervised_key key = {.name = "unknown"};
+    struct supervised_instance_key key = {.name = "unknown"};
     const bool is_named = supervised_key_parse(bytes_of(name.data, bytes_find(name, '.')), &key);
     struct supervised_output *output = supervised_output_new(s, shim, &key, &memo);
     struct supervised_instance *it = is_named ? supervised_find(s, &key) : NULL;
