@@ -70,7 +70,7 @@ static void start_first_scan(struct loop_timer *timer)
     }
 }
 
-static enum err scan_state(void *context, struct table_txn *txn)
+static enum err scan_for_changes(void *context, struct table_txn *txn)
 {
     return changes_scan(context, txn);
 }
@@ -83,7 +83,7 @@ static void on_scan_timer(struct loop_timer *timer)
     changes_collect_key_writes(c);
     c->reports_services =
         c->reports_services || (c->has_services && node_is_cut_off(c->controller.node));
-    enum err err = node_peek(c->controller.edge, 0, scan_state, c);
+    enum err err = node_peek(c->controller.edge, 0, scan_for_changes, c);
     c->all_changed = c->all_changed || err != ERR_OK; /* the next change triggers a retry */
     c->next_scan_at = loop_now(c->controller.loop) + c->visited_count * PAUSE_PER_INSTANCE;
     notify_feed_topics(c);

@@ -34,8 +34,8 @@ static uint16_t hash_entry_owner(const char *text, bool is_key)
                       (is_key ? CHANGES_OWNERS : 0));
 }
 
-static void fill_slot(struct changes_store *store, struct changes_entry *entry, uint64_t number,
-                      struct bytes text)
+static void store_change_in_slot(struct changes_store *store, struct changes_entry *entry,
+                                 uint64_t number, struct bytes text)
 {
     if (entry->text != NULL) {
         store->owned[entry->owner]--;
@@ -50,8 +50,9 @@ static void fill_slot(struct changes_store *store, struct changes_entry *entry, 
 
 /* Returns a free one of `count` slots, or else the slot of the entry to evict (see invariant 1 in
  * changes.h). The newest `spared` entries are not evicted. */
-static size_t choose_slot(const struct changes_store *store, const struct changes_entry *slots,
-                          size_t count, uint64_t spared)
+static size_t find_free_or_evictable_slot(const struct changes_store *store,
+                                          const struct changes_entry *slots, size_t count,
+                                          uint64_t spared)
 {
     size_t best = 0;
     uint16_t most = 0;
@@ -94,7 +95,8 @@ static void assume_earlier_evictions(struct changes_store *store, const struct c
 
 size_t changes_store_key_slot(struct changes_store *store)
 {
-    const size_t slot = choose_slot(store, &store->at[CHANGES_ENTRIES], CHANGES_KEY_ENTRIES, 0);
+    const size_t slot =
+        find_free_or_evictable_slot(store, &store->at[CHANGES_ENTRIES], CHANGES_KEY_ENTRIES, 0);
     note_eviction_time(store, &store->at[CHANGES_ENTRIES + slot]);
     return slot;
 }
@@ -124,7 +126,7 @@ static void load_slot(struct changes_store *store, size_t at,
     while (text.data[text.len - 1] == ' ') {
         text.len--;
     }
-    fill_slot(store, &store->at[at], number, text);
+    store_change_in_slot(store, &store->at[at], number, text);
     store->at[at].serial = number;
 }
 
@@ -292,7 +294,7 @@ static void store_entry(struct changes_store *store, struct changes_entry *entry
     store->unsaved += entry->unsaved ? 0 : 1;
     entry->unsaved = true;
     mutex_lock(&store->lock);
-    fill_slot(store, entry, store->next, buf_bytes(&text));
+    store_change_in_slot(store, entry, store->next, buf_bytes(&text));
     mutex_unlock(&store->lock);
     buf_done(&text);
     save_unsaved_entries(store);
@@ -300,8 +302,8 @@ static void store_entry(struct changes_store *store, struct changes_entry *entry
 
 void changes_store_add(struct changes_store *store, const struct changes_event *event)
 {
-    struct changes_entry *entry =
-        &store->at[choose_slot(store, store->at, CHANGES_ENTRIES, CHANGES_ENTRIES / 2)];
+    struct changes_entry *entry = &store->at[find_free_or_evictable_slot(
+        store, store->at, CHANGES_ENTRIES, CHANGES_ENTRIES / 2)];
     note_eviction_time(store, entry);
     entry->serial = store->next_serial++;
     store_entry(store, entry, event);
