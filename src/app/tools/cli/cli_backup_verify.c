@@ -31,7 +31,7 @@ enum {
     WALK_FDS = 4
 };
 
-struct verification {
+struct backup_verification {
     const struct client *client; /* only for messages */
     const char *given_path;      /* the backup file, which has the archives beside it */
     const char *path;            /* the same in Flotilla's format; see cli_with_bare_file */
@@ -48,7 +48,7 @@ struct verification {
     struct err_note note;
 };
 
-static enum err describe_errno(struct verification *self, const char *path)
+static enum err describe_errno(struct backup_verification *self, const char *path)
 {
     const int cause = errno;
     return err_note_set(&self->note, err_from_errno(cause), "%s: %s", path, strerrordesc_np(cause));
@@ -56,7 +56,7 @@ static enum err describe_errno(struct verification *self, const char *path)
 
 /* ---- the temporary store --------------------------------------------------------------------- */
 
-static enum err open_scratch(struct verification *self)
+static enum err open_scratch(struct backup_verification *self)
 {
     char path[SCRATCH_PATH_MAX + 8];
     struct store_cfg cfg;
@@ -84,7 +84,7 @@ static int remove_entry(const char *path, const struct stat *file, int kind, str
     return 0;
 }
 
-static void close_scratch(struct verification *self)
+static void close_scratch(struct backup_verification *self)
 {
     struct err_note ignored = {{0}};
     (void)!store_close(self->store, false, &ignored);
@@ -94,7 +94,7 @@ static void close_scratch(struct verification *self)
     }
 }
 
-static enum err copy_part(struct verification *self, const struct snapshot_part *part,
+static enum err copy_part(struct backup_verification *self, const struct snapshot_part *part,
                           const char *to_path)
 {
     const int from = open(self->path, O_RDONLY | O_CLOEXEC);
@@ -116,7 +116,7 @@ static enum err copy_part(struct verification *self, const struct snapshot_part 
     return err;
 }
 
-static enum err load_part(struct verification *self, const struct snapshot_part *part,
+static enum err load_part(struct backup_verification *self, const struct snapshot_part *part,
                           const struct snapshot_info *info)
 {
     char name[SNAPSHOT_NAME_MAX];
@@ -135,14 +135,14 @@ static enum err load_part(struct verification *self, const struct snapshot_part 
 static enum err decode_row(void *context, enum table_id stored, struct bytes key,
                            struct bytes value)
 {
-    struct verification *self = context;
+    struct backup_verification *self = context;
     cli_progress_add(key.len + value.len);
     restore_rows_clear(&self->rows);
     return restore_rows_add(&self->rows, stored, key, value);
 }
 
-static enum err verify_part(struct verification *self, const struct payloads_backup_part *from,
-                            uint32_t number)
+static enum err verify_part(struct backup_verification *self,
+                            const struct payloads_backup_part *from, uint32_t number)
 {
     const struct snapshot_rows rows = {.row = decode_row, .context = self};
     struct snapshot_info info;
@@ -164,7 +164,7 @@ static enum err verify_part(struct verification *self, const struct payloads_bac
 
 static enum err check_data_group(void *context, const struct group *group)
 {
-    struct verification *self = context;
+    struct backup_verification *self = context;
     uint32_t streams = 0;
     TRY(stream_directory_count(self->txn, group->id, &streams));
     self->streams += streams;
@@ -184,12 +184,12 @@ static enum err check_data_group(void *context, const struct group *group)
 
 static enum err check_data_groups(void *context, struct table_txn *txn)
 {
-    struct verification *self = context;
+    struct backup_verification *self = context;
     self->txn = txn;
     return group_each(txn, check_data_group, self);
 }
 
-static enum err verify_state(struct verification *self)
+static enum err verify_state(struct backup_verification *self)
 {
     char directory[PATH_MAX];
     const char *slash = strrchr(self->path, '/');
@@ -216,7 +216,7 @@ static enum err verify_state(struct verification *self)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static int report_result(const struct verification *self, const struct archive_list *list,
+static int report_result(const struct backup_verification *self, const struct archive_list *list,
                          const struct archive_totals *archives)
 {
     (void)printf("%s\n  state     intact and loadable: %llu rows, %u data groups\n"
@@ -240,7 +240,7 @@ static int report_result(const struct verification *self, const struct archive_l
 
 static int verify_backup(void *context, const char *path)
 {
-    struct verification *self = context;
+    struct backup_verification *self = context;
     struct archive_list list = {0};
     struct archive_totals archives = {0};
     self->path = path;
@@ -288,7 +288,7 @@ int cli_snapshot_verify(const struct cli_call *call)
         }
         path = newest;
     }
-    struct verification self = {.client = &(struct client){.command = call->title},
-                                .given_path = path};
+    struct backup_verification self = {.client = &(struct client){.command = call->title},
+                                       .given_path = path};
     return cli_with_bare_file(call, path, verify_backup, &self);
 }

@@ -19,7 +19,7 @@ enum {
     CANDIDATES_BYTES_MAX = 16 * 1024 * 1024
 };
 
-struct completion {
+struct shell_completion {
     const struct cli_call *call;
     const struct cli_command *command;
     struct bytes head;  /* the "--flag=" prefix of the last word, or empty */
@@ -74,14 +74,14 @@ static bool is_plain_text(struct bytes text)
     return text.len == 0;
 }
 
-static void add_candidate(struct completion *c, struct bytes word, const char *about)
+static void add_candidate(struct shell_completion *c, struct bytes word, const char *about)
 {
     if (word.len > 0 && bytes_has_prefix(word, c->typed) && is_plain_text(word)) {
         CLI_WRITE(&c->candidates, "%.*s%.*s\t%s\n", BYTES_PRINT(c->head), BYTES_PRINT(word), about);
     }
 }
 
-static void complete_subcommands(struct completion *c, const char *family)
+static void complete_subcommands(struct shell_completion *c, const char *family)
 {
     struct bytes word;
     for (size_t next = 0; (word = cli_next_word(family, &next)).len > 0;) {
@@ -93,7 +93,7 @@ static void complete_subcommands(struct completion *c, const char *family)
     }
 }
 
-static void complete_help_topics(struct completion *c, int argc, char **argv)
+static void complete_help_topics(struct shell_completion *c, int argc, char **argv)
 {
     char family[CLI_NAME_MAX];
     const struct cli_topic *topic = NULL;
@@ -114,7 +114,7 @@ static void complete_help_topics(struct completion *c, int argc, char **argv)
     }
 }
 
-static void complete_object_names(struct completion *c, const struct cli_names *names)
+static void complete_object_names(struct shell_completion *c, const struct cli_names *names)
 {
     struct cli_work work = {.call = c->call, .options = c->options};
     const char *token_file = c->options.token_file;
@@ -134,7 +134,7 @@ static void complete_object_names(struct completion *c, const struct cli_names *
 
 /* Offers the completions for an argument. `form` is its syntax as shown in the help, such as FILE,
  * N|auto or on|off. */
-static void complete_placeholder(struct completion *c, struct bytes form)
+static void complete_placeholder(struct shell_completion *c, struct bytes form)
 {
     static const char *const PATHS[][2] = {{"FILE", "files"},
                                            {"FILE_OR_DIR", "files"},
@@ -182,7 +182,7 @@ static struct bytes placeholder_at(const char *args, size_t place)
 
 /* Returns the command's flag that `word` names, ignoring any "=VALUE" suffix, or NULL if there is
  * none. */
-static const struct flag *find_flag_for_arg(const struct completion *c, const char *word)
+static const struct flag *find_flag_for_arg(const struct shell_completion *c, const char *word)
 {
     char name[FLAGS_SHOWN_MAX];
     word += strspn(word, "-");
@@ -190,7 +190,7 @@ static const struct flag *find_flag_for_arg(const struct completion *c, const ch
     return flags_find(*c->command->flags, name, NULL);
 }
 
-static void complete_flag_value(struct completion *c, const struct flag *flag)
+static void complete_flag_value(struct shell_completion *c, const struct flag *flag)
 {
     if (strcmp(flag->name, "service") == 0) {
         complete_placeholder(c, BYTES_LITERAL("SERVICE"));
@@ -201,7 +201,7 @@ static void complete_flag_value(struct completion *c, const struct flag *flag)
     }
 }
 
-static void complete_flags(struct completion *c, const char *last)
+static void complete_flags(struct shell_completion *c, const char *last)
 {
     const struct flag_table flags = flags_built(*c->command->flags);
     const char *equals = strchr(last, '=');
@@ -221,7 +221,7 @@ static void complete_flags(struct completion *c, const char *last)
     add_candidate(c, BYTES_LITERAL("--help"), "Show flags and examples");
 }
 
-static void remember_connection_flag(struct completion *c, const struct flag *flag,
+static void remember_connection_flag(struct shell_completion *c, const struct flag *flag,
                                      const char *value)
 {
     const char *server_flag = cli_table_of(c->command)->server_flag;
@@ -236,7 +236,7 @@ static void remember_connection_flag(struct completion *c, const struct flag *fl
 
 /* Offers the completions for a command's flags and arguments. `argv` holds the words between the
  * command name and the word being completed, `last`. */
-static void complete_arguments(struct completion *c, int argc, char **argv, const char *last)
+static void complete_arguments(struct shell_completion *c, int argc, char **argv, const char *last)
 {
     size_t place = 0;
     bool only_positional = false;
@@ -266,7 +266,8 @@ static void complete_arguments(struct completion *c, int argc, char **argv, cons
 
 /* Offers all completions for the word `last`. `argv` holds the words between the program name and
  * `last`. */
-static void complete_command_line(struct completion *c, int argc, char **argv, const char *last)
+static void complete_command_line(struct shell_completion *c, int argc, char **argv,
+                                  const char *last)
 {
     char family[CLI_NAME_MAX];
     int name_argc = 0;
@@ -291,10 +292,10 @@ int cli_completion_next(const struct cli_call *call)
         return code;
     }
     const char *last = "";
-    struct completion c = {.call = call,
-                           .paths = "none",
-                           .options.timeout_s = COMPLETE_TIMEOUT_S,
-                           .candidates = writer_of(&candidates)};
+    struct shell_completion c = {.call = call,
+                                 .paths = "none",
+                                 .options.timeout_s = COMPLETE_TIMEOUT_S,
+                                 .candidates = writer_of(&candidates)};
     buf_init(&candidates, CANDIDATES_BYTES_MAX);
     if (cli_split_line(bytes_of_str(args.at[0]), &line) && line.argc > 1 &&
         is_plain_text(bytes_of_str(line.argv[line.argc - 1]))) {
