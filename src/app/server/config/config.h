@@ -33,9 +33,10 @@ struct config {
 };
 
 /* Callbacks that notify the command that runs the server. They are called on the main thread. */
-struct server_owner {
-    void (*serves)(struct server_owner *owner);  /* called once all listeners are open */
-    void (*hang_up)(struct server_owner *owner); /* called after SIGHUP or SIGUSR1 */
+struct server_command_callbacks {
+    /* called once all listeners are open */
+    void (*serves)(struct server_command_callbacks *owner);
+    void (*hang_up)(struct server_command_callbacks *owner); /* called after SIGHUP or SIGUSR1 */
 };
 
 /* The validated settings from which a server starts. config_plan derives them from struct
@@ -49,7 +50,8 @@ struct server_plan {
     struct logs_plan logs;
     struct fleet_plan fleet;
 
-    struct server_owner *owner; /* callbacks of the running command, or NULL; borrowed */
+    /* callbacks of the running command, or NULL; borrowed */
+    struct server_command_callbacks *owner;
 
     /* The command line that starts the same server again for an upgrade. Set by the command that
      * runs the server; the strings are borrowed. */

@@ -22,7 +22,7 @@ struct nats_server_command {
      * data directory. That account may not be allowed to read the file. */
     struct nats_users *early;
     bool has_early;
-    struct server_owner owner;
+    struct server_command_callbacks owner;
     struct server_plan plan;
     char scratch[PATH_MAX];    /* temporary data directory; "" if the data is persistent */
     char ports_file[PATH_MAX]; /* "" if no ports file was written */
@@ -106,7 +106,7 @@ static enum err open_log_file(const char *path, struct err_note *note)
                : err_note_set(note, err_from_errno(cause), "%s: %s", path, strerrordesc_np(cause));
 }
 
-static void reopen_log_file(struct server_owner *owner)
+static void reopen_log_file(struct server_command_callbacks *owner)
 {
     struct err_note note = {{0}};
     if (open_log_file(CONTAINER_OF(owner, struct nats_server_command, owner)->conf.log_file,
@@ -164,7 +164,7 @@ static void write_ports_file(struct nats_server_command *command)
 }
 
 /* Prints the startup messages of nats-server. Scripts wait for this exact wording. */
-static void announce_server_ready(struct server_owner *owner)
+static void announce_server_ready(struct server_command_callbacks *owner)
 {
     struct nats_server_command *command = CONTAINER_OF(owner, struct nats_server_command, owner);
     char addr[NET_ADDR_TEXT_MAX];
@@ -226,8 +226,8 @@ static int run_server(struct nats_server_command *command)
     }
     command->has_early = true;
     command->users.read = read_configured_users;
-    command->owner =
-        (struct server_owner){.serves = announce_server_ready, .hang_up = reopen_log_file};
+    command->owner = (struct server_command_callbacks){.serves = announce_server_ready,
+                                                       .hang_up = reopen_log_file};
     plan->queue.nats.users = &command->users;
     plan->owner = &command->owner;
     plan->again.command = "nats-server";
