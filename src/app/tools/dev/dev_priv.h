@@ -164,14 +164,14 @@ void dev_sweep(struct dev *dev);
 
 /* ---- blocking requests from the guide thread to the loop's thread ---------------------------- */
 
-enum dev_order_kind {
+enum dev_control_command {
     DEV_ORDER_SIGNAL, /* signal a node, and do not restart it until DEV_ORDER_START */
     DEV_ORDER_START,
     DEV_ORDER_STOP, /* shut down the whole dev cluster */
 };
 
 struct dev_order {
-    enum dev_order_kind kind;
+    enum dev_control_command kind;
     uint32_t child;
     int signal;
     int exit_code;
