@@ -70,7 +70,7 @@ int cli_doctor(const struct cli_call *call)
     if (!cli_read(call, &options, 0, 0, &args, &code)) {
         return code;
     }
-    struct doctor_facts *facts = mem_alloc(sizeof(*facts));
+    struct doctor_measurements *facts = mem_alloc(sizeof(*facts));
     struct doctor_report *report = mem_alloc(sizeof(*report));
     size_t counts[DOCTOR_VERDICT_COUNT] = {0};
     doctor_measure(options.config, options.backups, facts);

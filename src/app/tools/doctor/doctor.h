@@ -142,7 +142,7 @@ struct doctor_problems {
     char unchecked[DOCTOR_TEXT_MAX]; /* the first thing that the server could not check, or "" */
 };
 
-struct doctor_facts {
+struct doctor_measurements {
     char settings[256];    /* path of the settings file */
     enum err settings_err; /* if not ERR_OK, only the node's status can be known */
     struct err_note settings_why;
@@ -172,7 +172,7 @@ struct doctor_facts {
 
 /* Collects the facts about this machine and its node into `facts`, which must be zeroed. Blocks for
  * a few seconds. A process running as root acts as the data directory's owner afterwards. */
-void doctor_measure(const char *settings, const char *backups, struct doctor_facts *facts);
+void doctor_measure(const char *settings, const char *backups, struct doctor_measurements *facts);
 
 enum doctor_verdict {
     DOCTOR_OK,
@@ -199,7 +199,7 @@ struct json_t;
  * feature version 3, which have no list of problems. */
 void doctor_find_status_problems(const struct json_t *status, struct doctor_problems *problems);
 
-void doctor_evaluate(const struct doctor_facts *facts, struct doctor_report *ret_report);
+void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_report *ret_report);
 /* Makes it a failure that a voter is down, or that the voters could not be checked. */
 void doctor_make_strict(struct doctor_report *report);
 

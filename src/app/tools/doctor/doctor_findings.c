@@ -29,13 +29,13 @@ enum {
     BACKUP_WARN_S = 2 * DAY_S
 };
 
-struct evaluation {
-    const struct doctor_facts *facts;
+struct findings_builder {
+    const struct doctor_measurements *facts;
     struct doctor_report *report;
     const char *topic;
 };
 
-__attribute__((format(printf, 4, 5))) static void add_finding(struct evaluation *j,
+__attribute__((format(printf, 4, 5))) static void add_finding(struct findings_builder *j,
                                                               enum doctor_verdict verdict,
                                                               const char *reason,
                                                               const char *format, ...)
@@ -50,7 +50,7 @@ __attribute__((format(printf, 4, 5))) static void add_finding(struct evaluation 
 }
 
 /* Sets the advice text of the most recent finding. */
-__attribute__((format(printf, 2, 3))) static void set_advice(struct evaluation *j,
+__attribute__((format(printf, 2, 3))) static void set_advice(struct findings_builder *j,
                                                              const char *format, ...)
 {
     struct doctor_finding *finding = &j->report->at[j->report->count - 1];
@@ -61,7 +61,7 @@ __attribute__((format(printf, 2, 3))) static void set_advice(struct evaluation *
 }
 
 /* Returns the advice for a check that was skipped because the server could not be examined. */
-static const char *advice_for_skipped_check(const struct doctor_facts *facts)
+static const char *advice_for_skipped_check(const struct doctor_measurements *facts)
 {
     if (facts->settings_err != ERR_OK) {
         return facts->settings_err == ERR_DENIED ? AS_ROOT : WITH_CONFIG;
@@ -69,9 +69,9 @@ static const char *advice_for_skipped_check(const struct doctor_facts *facts)
     return facts->answers ? AS_ROOT : WITH_SERVER;
 }
 
-static void check_server(struct evaluation *j)
+static void check_server(struct findings_builder *j)
 {
-    const struct doctor_facts *f = j->facts;
+    const struct doctor_measurements *f = j->facts;
     if (f->settings_err == ERR_DENIED) {
         add_finding(j, DOCTOR_SKIPPED, "settings_unseen", "%s", f->settings_why.text);
         set_advice(j, AS_ROOT);
@@ -106,7 +106,7 @@ static void check_server(struct evaluation *j)
     }
 }
 
-static void check_clock_skew(struct evaluation *j)
+static void check_clock_skew(struct findings_builder *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
     size_t others = 0;
@@ -135,7 +135,7 @@ static void check_clock_skew(struct evaluation *j)
     }
 }
 
-static void check_clock(struct evaluation *j)
+static void check_clock(struct findings_builder *j)
 {
     if (j->facts->clock_is_synced == DOCTOR_YES) {
         add_finding(j, DOCTOR_OK, "clock_synced", "synchronized");
@@ -150,7 +150,7 @@ static void check_clock(struct evaluation *j)
     check_clock_skew(j);
 }
 
-static void check_disk_sync(struct evaluation *j, const struct doctor_disk *disk)
+static void check_disk_sync(struct findings_builder *j, const struct doctor_disk *disk)
 {
     if (disk->in_memory) {
         add_finding(j, DOCTOR_FAIL, "disk_in_memory",
@@ -183,7 +183,7 @@ static void check_disk_sync(struct evaluation *j, const struct doctor_disk *disk
     }
 }
 
-static void check_disk(struct evaluation *j)
+static void check_disk(struct findings_builder *j)
 {
     const struct doctor_disk *disk = &j->facts->disk;
     if (disk->exists == DOCTOR_NO) {
@@ -217,7 +217,7 @@ static void check_disk(struct evaluation *j)
 }
 
 /* Adds a finding if the port has a problem, and returns whether it did. */
-static bool check_port(struct evaluation *j, const struct doctor_port *port)
+static bool check_port(struct findings_builder *j, const struct doctor_port *port)
 {
     if (port->err == ERR_IN_USE) {
         add_finding(
@@ -245,7 +245,7 @@ static bool check_port(struct evaluation *j, const struct doctor_port *port)
     return port->err != ERR_OK;
 }
 
-static void check_ports(struct evaluation *j)
+static void check_ports(struct findings_builder *j)
 {
     bool any = false;
     for (size_t i = 0; i < j->facts->port_count; i++) {
@@ -257,7 +257,7 @@ static void check_ports(struct evaluation *j)
     }
 }
 
-static void check_io_uring(struct evaluation *j, const struct doctor_limits *limits)
+static void check_io_uring(struct findings_builder *j, const struct doctor_limits *limits)
 {
     if (limits->uring == DOCTOR_YES || limits->wants_epoll) {
         add_finding(j, DOCTOR_OK, "loop_fine", "%s",
@@ -273,7 +273,7 @@ static void check_io_uring(struct evaluation *j, const struct doctor_limits *lim
                                     : "upgrade the kernel, allow io_uring in the container");
 }
 
-static void check_isolation(struct evaluation *j, const struct doctor_limits *limits)
+static void check_isolation(struct findings_builder *j, const struct doctor_limits *limits)
 {
     if (limits->isolates == DOCTOR_YES) {
         add_finding(j, DOCTOR_OK, "services_isolated",
@@ -291,7 +291,7 @@ static void check_isolation(struct evaluation *j, const struct doctor_limits *li
     }
 }
 
-static void check_limits(struct evaluation *j)
+static void check_limits(struct findings_builder *j)
 {
     const struct doctor_limits *limits = &j->facts->limits;
     const char *to_see = advice_for_skipped_check(j->facts);
@@ -348,7 +348,7 @@ static void check_limits(struct evaluation *j)
     }
 }
 
-static void check_peers(struct evaluation *j)
+static void check_peers(struct findings_builder *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
     size_t others = 0;
@@ -384,7 +384,7 @@ static void check_peers(struct evaluation *j)
     }
 }
 
-static void check_versions(struct evaluation *j)
+static void check_versions(struct findings_builder *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
     size_t same = 0;
@@ -413,7 +413,7 @@ static void check_versions(struct evaluation *j)
     }
 }
 
-static void check_members(struct evaluation *j)
+static void check_members(struct findings_builder *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
     uint32_t voters = 0;
@@ -450,7 +450,7 @@ static void check_members(struct evaluation *j)
     check_versions(j);
 }
 
-static void check_secret(struct evaluation *j)
+static void check_secret(struct findings_builder *j)
 {
     const struct doctor_secret *secret = &j->facts->secret;
     if (secret->path[0] == '\0') {
@@ -482,7 +482,7 @@ static void check_secret(struct evaluation *j)
     }
 }
 
-static void check_certificates(struct evaluation *j)
+static void check_certificates(struct findings_builder *j)
 {
     const char *renew = "install a new certificate at that path; the server reloads it on SIGHUP";
     for (size_t i = 0; i < j->facts->certificate_count; i++) {
@@ -514,9 +514,9 @@ static void check_certificates(struct evaluation *j)
     }
 }
 
-static void check_tokens(struct evaluation *j)
+static void check_tokens(struct findings_builder *j)
 {
-    const struct doctor_facts *f = j->facts;
+    const struct doctor_measurements *f = j->facts;
     const struct doctor_port *exposed = NULL;
     const struct doctor_port *clear = NULL;
     for (size_t i = f->port_count; i > 0; i--) {
@@ -548,7 +548,7 @@ static void check_tokens(struct evaluation *j)
     }
 }
 
-static void check_backups(struct evaluation *j)
+static void check_backups(struct findings_builder *j)
 {
     const struct doctor_backups *backups = &j->facts->backups;
     const char *make = "systemctl start flotilla-backup takes a backup now, and its timer takes "
@@ -577,7 +577,7 @@ static void check_backups(struct evaluation *j)
     }
 }
 
-static void add_problem(struct evaluation *j, const struct doctor_problem *problem)
+static void add_problem(struct findings_builder *j, const struct doctor_problem *problem)
 {
     /* A cluster that has a quorum tolerates a lost node, and only --strict fails for it. */
     const bool fails = problem->is_critical && strcmp(problem->code, "node_unreachable") != 0;
@@ -586,7 +586,7 @@ static void add_problem(struct evaluation *j, const struct doctor_problem *probl
     set_advice(j, "%s", problem->advice);
 }
 
-static void check_problems(struct evaluation *j)
+static void check_problems(struct findings_builder *j)
 {
     const struct doctor_problems *problems = &j->facts->problems;
     for (size_t i = 0; i < problems->count; i++) {
@@ -615,11 +615,11 @@ static void check_problems(struct evaluation *j)
     }
 }
 
-void doctor_evaluate(const struct doctor_facts *facts, struct doctor_report *ret_report)
+void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_report *ret_report)
 {
     static const struct {
         const char *topic;
-        void (*check)(struct evaluation *j);
+        void (*check)(struct findings_builder *j);
         bool of_node;
     } TOPICS[] = {{"server", check_server, false},   {"members", check_members, false},
                   {"peers", check_peers, true},      {"clock", check_clock, false},
@@ -630,7 +630,7 @@ void doctor_evaluate(const struct doctor_facts *facts, struct doctor_report *ret
 
     ret_report->count = 0;
     for (size_t i = 0; i < COUNT_OF(TOPICS); i++) {
-        struct evaluation j = {facts, ret_report, TOPICS[i].topic};
+        struct findings_builder j = {facts, ret_report, TOPICS[i].topic};
         if (!TOPICS[i].of_node || facts->settings_err == ERR_OK) {
             TOPICS[i].check(&j);
         }

@@ -29,7 +29,7 @@ enum {
 };
 
 struct measurement_context {
-    struct doctor_facts *facts;
+    struct doctor_measurements *facts;
     struct local_node *node;
     json_t *status; /* the server's status; NULL if the server does not respond */
     struct identity identity;
@@ -237,7 +237,7 @@ static void measure_secret_file(struct measurement_context *e)
 
 static void measure_certificates(struct measurement_context *e)
 {
-    struct doctor_facts *facts = e->facts;
+    struct doctor_measurements *facts = e->facts;
     const char *list = e->node->config.cluster.tls_certificate;
     struct bytes rest = bytes_of_str(list != NULL ? list : "");
     char path[PATH_MAX];
@@ -339,7 +339,7 @@ static void measure_problems(const struct measurement_context *e, const struct n
 
 static void measure_node(struct measurement_context *e)
 {
-    struct doctor_facts *facts = e->facts;
+    struct doctor_measurements *facts = e->facts;
     const struct local_node *node = e->node;
     struct err_note note = {{0}};
     facts->answers = e->status != NULL;
@@ -391,7 +391,7 @@ static void measure_without_settings(struct measurement_context *e)
     http_reply_done(&reply);
 }
 
-void doctor_measure(const char *settings, const char *backups, struct doctor_facts *facts)
+void doctor_measure(const char *settings, const char *backups, struct doctor_measurements *facts)
 {
     struct measurement_context *e = mem_alloc(sizeof(*e));
     e->facts = facts;

@@ -190,12 +190,12 @@ static void only_voters_add_failure_tolerance(void **state)
 
 /* ---- the doctor ------------------------------------------------------------------------------ */
 
-static struct doctor_facts facts;
+static struct doctor_measurements facts;
 static struct doctor_report report;
 
 static void set_healthy_facts(void)
 {
-    static const struct doctor_facts HEALTHY = {
+    static const struct doctor_measurements HEALTHY = {
         .version = "1",
         .answers = true,
         .clock_is_synced = DOCTOR_YES,
@@ -337,7 +337,7 @@ static void doctor_reports_secret_tls_and_token_problems(void **state)
 static void skipped_checks_are_not_reported_as_healthy(void **state)
 {
     (void)state;
-    static const struct doctor_facts DENIED = {
+    static const struct doctor_measurements DENIED = {
         .disk.sync_err = ERR_DENIED,
         .port_count = 1,
         .ports = {{.err = ERR_DENIED, .is_exposed = true}},
