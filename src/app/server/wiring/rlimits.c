@@ -44,7 +44,7 @@ static const struct {
     /* clang-format on */
 };
 
-static enum err check_minimum_limits(enum rlimits_role role, struct err_note *note)
+static enum err check_minimum_limits(enum rlimits_process_kind role, struct err_note *note)
 {
     for (size_t i = 0; i < COUNT_OF(MINIMUMS); i++) {
         struct rlimit limit;
@@ -114,7 +114,8 @@ static size_t probe_thread_limit(size_t count, int *ret_errno)
 
 /* Tests that `bytes` of memory can be reserved. A server can use only half of a limited address
  * space, because the store's memory map takes up to the other half. */
-static enum err probe_memory_limit(enum rlimits_role role, size_t bytes, struct err_note *note)
+static enum err probe_memory_limit(enum rlimits_process_kind role, size_t bytes,
+                                   struct err_note *note)
 {
     struct rlimit space = {.rlim_cur = RLIM_INFINITY};
     (void)getrlimit(RLIMIT_AS, &space);
@@ -137,7 +138,7 @@ static enum err probe_memory_limit(enum rlimits_role role, size_t bytes, struct 
     return ERR_OK;
 }
 
-static size_t threads_needed(enum rlimits_role role)
+static size_t threads_needed(enum rlimits_process_kind role)
 {
     long cores = sysconf(_SC_NPROCESSORS_ONLN);
     if (role == RLIMITS_AGENT) {
@@ -146,7 +147,7 @@ static size_t threads_needed(enum rlimits_role role)
     return SERVER_THREADS + (cores > 0 && cores < NODE_EDGES_MAX ? (size_t)cores : NODE_EDGES_MAX);
 }
 
-enum err rlimits_prepare(enum rlimits_role role, struct err_note *note)
+enum err rlimits_prepare(enum rlimits_process_kind role, struct err_note *note)
 {
     size_t threads = threads_needed(role);
     size_t heap = role == RLIMITS_SERVER ? SERVER_HEAP_BYTES : AGENT_HEAP_BYTES;

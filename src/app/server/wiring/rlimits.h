@@ -8,7 +8,7 @@
 
 #include "err/err.h"
 
-enum rlimits_role {
+enum rlimits_process_kind {
     RLIMITS_SERVER,
     RLIMITS_AGENT
 };
@@ -20,6 +20,6 @@ void rlimits_require_stack(void);
 /* Raises the limit on open files to the hard limit, makes thread stack sizes independent of ulimit
  * -s, and tests that the threads and memory that `role` needs are available. Call it before
  * creating any thread. Fails with ERR_FULL and a note that names the limit and what to do. */
-ERR_CHECKED enum err rlimits_prepare(enum rlimits_role role, struct err_note *note);
+ERR_CHECKED enum err rlimits_prepare(enum rlimits_process_kind role, struct err_note *note);
 
 #endif
