@@ -17,7 +17,7 @@ typedef uint64_t clk_ms;
 #define CLK_S(s)   ((clk_ns)(s)*1000000000u)
 
 /* Returns `time` plus `span`, or CLK_NEVER if the sum overflows. */
-static inline clk_ns clk_after(clk_ns time, clk_ns span)
+static inline clk_ns clk_add_saturating(clk_ns time, clk_ns span)
 {
     return span < CLK_NEVER - time ? time + span : CLK_NEVER;
 }

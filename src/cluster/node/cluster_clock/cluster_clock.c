@@ -167,11 +167,11 @@ static void load_clock_file(struct cluster_clock *self, struct clocks_reading no
 static void publish_clocks(struct cluster_clock *self)
 {
     const struct clocks *clocks = &self->clocks;
-    clk_publish_agreed(
-        &(struct clk_cluster_bases){.wall_base = clocks->wall_base,
-                                    .cluster_base = clocks->cluster_base,
-                                    .offset_ms = clocks->offset_ms,
-                                    .meta_lead_ms = clocks_group_lead_ms(clocks, META_GROUP)});
+    clk_publish_cluster_offsets(
+        &(struct clk_cluster_offsets){.wall_base = clocks->wall_base,
+                                      .cluster_base = clocks->cluster_base,
+                                      .offset_ms = clocks->offset_ms,
+                                      .meta_lead_ms = clocks_group_lead_ms(clocks, META_GROUP)});
     atomic_store(&self->has_leads, clocks->lead_count > 0);
     atomic_store(&self->is_usable, clocks_are_usable(clocks));
 }

@@ -26,10 +26,10 @@ static struct lifecycle_step next_stop_step(const struct instance_lifecycle *lif
 {
     const clk_ns drain =
         lifecycle->manifest != NULL ? lifecycle->manifest->stop.drain : DRAIN_UNKNOWN;
-    const clk_ns until =
-        clk_after(lifecycle->gone_at, lifecycle->is_registered && drain < LIFECYCLE_DEREGISTER_WAIT
-                                          ? LIFECYCLE_DEREGISTER_WAIT
-                                          : drain);
+    const clk_ns until = clk_add_saturating(
+        lifecycle->gone_at, lifecycle->is_registered && drain < LIFECYCLE_DEREGISTER_WAIT
+                                ? LIFECYCLE_DEREGISTER_WAIT
+                                : drain);
     const bool may_serve =
         lifecycle->process == LIFECYCLE_RUNNING || lifecycle->process == LIFECYCLE_FOUND;
     struct lifecycle_step step =
@@ -78,7 +78,7 @@ static struct lifecycle_step next_running_step(const struct instance_lifecycle *
                                                            : lifecycle->was_ready ? FLEET_UNREADY
                                                                                   : FLEET_STARTING);
     if (manifest != NULL && !lifecycle->was_ready) {
-        step.due = clk_after(lifecycle->process_at, manifest->health.start);
+        step.due = clk_add_saturating(lifecycle->process_at, manifest->health.start);
         step.cause = now >= step.due ? FLEET_TIMED_OUT : FLEET_NOT_ENDED;
     } else if (manifest != NULL && lifecycle->live_fails > 0 &&
                lifecycle->live_fails >= manifest->health.live.fails) {

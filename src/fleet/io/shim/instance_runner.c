@@ -128,7 +128,7 @@ void runner_start_probe(struct instance_runner *runner, const struct wire_probe_
     cancel_probe(probe);
     buf_clear(&probe->text);
     probe->serial = wanted->serial;
-    probe->until = clk_after(shim_boot_clock(), wanted->timeout);
+    probe->until = clk_add_saturating(shim_boot_clock(), wanted->timeout);
     bool has_pipe = open_output_pipe(runner, probe->pipe);
     const struct launch_options launch = {.command = wanted->text,
                                           .output = {probe->pipe[1], probe->pipe[1]},
@@ -173,7 +173,8 @@ static void feed_watchdog(struct instance_runner *runner)
 {
     const struct shim_spec *spec = &runner->context.spec;
     bool watches = spec->watchdog > 0 && (!spec->notify || runner->status.ready);
-    runner->watchdog_at = watches ? clk_after(shim_boot_clock(), spec->watchdog) : CLK_NEVER;
+    runner->watchdog_at =
+        watches ? clk_add_saturating(shim_boot_clock(), spec->watchdog) : CLK_NEVER;
 }
 
 static void handle_sd_notify(struct instance_runner *runner, char *notice)
@@ -226,7 +227,7 @@ static clk_ns lease_end(const struct instance_runner *runner)
 {
     clk_ns lease = runner->context.spec.lease;
     clk_ns from = runner->control.lease_from;
-    return lease == 0 ? CLK_NEVER : from == 0 ? 0 : clk_after(from, lease);
+    return lease == 0 ? CLK_NEVER : from == 0 ? 0 : clk_add_saturating(from, lease);
 }
 
 /* Returns the time at which the instance gets its stop signal because its lease is about to
@@ -413,7 +414,7 @@ static void stop_run(struct instance_runner *runner, enum shim_exit_cause cause,
     int signal = runner->context.spec.stop_signal;
     enter_stopping_state(runner);
     runner->cause = cause;
-    runner->until = clk_after(now, runner->context.spec.grace);
+    runner->until = clk_add_saturating(now, runner->context.spec.grace);
     runner->main.is_direct = launch_has_replaced_shell(&runner->main);
     if (runner->main.is_direct || getpgid(runner->main.pid) != runner->main.group) {
         (void)kill(runner->main.pid, signal);
@@ -549,7 +550,7 @@ static clk_ns step_guards(struct instance_runner *runner, clk_ns now)
 static clk_ns step_running(struct instance_runner *runner, clk_ns now)
 {
     clk_ns timeout = runner->context.spec.timeout;
-    clk_ns due = timeout > 0 ? clk_after(runner->status.started, timeout) : CLK_NEVER;
+    clk_ns due = timeout > 0 ? clk_add_saturating(runner->status.started, timeout) : CLK_NEVER;
     due = min_u64(due, runner->watchdog_at);
     if (runner->control.stop) {
         stop_run(runner, SHIM_NOT_ENDED, now);

@@ -32,7 +32,7 @@ static uint64_t longer_lifetime_ns(const struct stream_config *config)
 
 static bool is_expired(const struct stream_handle *handle, uint64_t time_ns, uint64_t lifetime_ns)
 {
-    return handle->ctx->now_ns >= clk_after(time_ns, lifetime_ns);
+    return handle->ctx->now_ns >= clk_add_saturating(time_ns, lifetime_ns);
 }
 
 uint64_t stream_marker_due_ns(const struct stream_handle *handle)
@@ -41,9 +41,10 @@ uint64_t stream_marker_due_ns(const struct stream_handle *handle)
     if (row->stream.messages == 0) {
         return UINT64_MAX;
     }
-    uint64_t due_ns = clk_after(row->stream.first_ns, longer_lifetime_ns(&handle->config));
+    uint64_t due_ns = clk_add_saturating(row->stream.first_ns, longer_lifetime_ns(&handle->config));
     return row->aged < row->stream.last
-               ? min_u64(due_ns, clk_after(row->aged_ns, shorter_lifetime_ns(&handle->config)))
+               ? min_u64(due_ns,
+                         clk_add_saturating(row->aged_ns, shorter_lifetime_ns(&handle->config)))
                : due_ns;
 }
 

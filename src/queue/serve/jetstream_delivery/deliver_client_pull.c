@@ -285,7 +285,7 @@ static void client_pull_set_expiry(struct client_pull *pull)
 {
     struct loop *loop = pull->deliver->edge->loop;
     if (pull->expires_at != CLK_NEVER) {
-        loop_timer_set(loop, &pull->timer, clk_after(pull->expires_at, EXPIRY_GRACE),
+        loop_timer_set(loop, &pull->timer, clk_add_saturating(pull->expires_at, EXPIRY_GRACE),
                        client_pull_on_timeout);
     } else {
         loop_timer_cancel(loop, &pull->timer);
@@ -509,15 +509,16 @@ static struct client_pull *client_pull_new(struct thread_delivery_state *deliver
     uint8_t *texts = (uint8_t *)(pull + 1);
     memcpy(texts, consumer.data, consumer.len);
     memcpy(texts + consumer.len, reply.data, reply.len);
-    *pull = (struct client_pull){
-        .deliver = deliver,
-        .remaining = *remaining,
-        .expires_at = remaining->expires_ns != 0 ? clk_after(loop_now(loop), remaining->expires_ns)
-                                                 : CLK_NEVER,
-        .no_home_since = loop_now(loop),
-        .watch.changed = client_pull_on_interest,
-        .consumer = bytes_of(texts, consumer.len),
-        .reply = bytes_of(texts + consumer.len, reply.len)};
+    *pull = (struct client_pull){.deliver = deliver,
+                                 .remaining = *remaining,
+                                 .expires_at =
+                                     remaining->expires_ns != 0
+                                         ? clk_add_saturating(loop_now(loop), remaining->expires_ns)
+                                         : CLK_NEVER,
+                                 .no_home_since = loop_now(loop),
+                                 .watch.changed = client_pull_on_interest,
+                                 .consumer = bytes_of(texts, consumer.len),
+                                 .reply = bytes_of(texts + consumer.len, reply.len)};
     deliver->client_pull_bytes += client_pull_memory(pull);
     js_update_memory_gauge(deliver->edge, 0, client_pull_memory(pull));
     list_push_back(&deliver->unsent, &pull->link);

@@ -205,7 +205,7 @@ static void delete_inactive_consumer(struct consumer_dispatcher *dispatcher, clk
 static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, clk_ns now)
 {
     struct linearizable_read_fence *meta_fence = &dispatcher->watcher->home->meta_fence;
-    clk_ns ends_at = clk_after(dispatcher->active_at, dispatcher->settings.inactive_ns);
+    clk_ns ends_at = clk_add_saturating(dispatcher->active_at, dispatcher->settings.inactive_ns);
     if (dispatcher->settings.inactive_ns == 0 || dispatcher_has_recipients(dispatcher) ||
         now < ends_at) {
         dispatcher->idle_fence = 0;
@@ -267,9 +267,9 @@ static enum err dispatcher_read_ack_state(struct consumer_dispatcher *dispatcher
         consumer_get_status(snapshot->txn, &snapshot->consumer, snapshot->now_ms, status);
     if (err == ERR_OK && status->due_ms != CLK_NEVER) {
         clk_ms in_ms = status->due_ms > snapshot->now_ms ? status->due_ms - snapshot->now_ms : 1;
-        dispatcher_wake_at(
-            dispatcher,
-            clk_after(snapshot->now, in_ms < INT32_MAX ? CLK_MS(in_ms) : CLK_MS(INT32_MAX)));
+        dispatcher_wake_at(dispatcher, clk_add_saturating(snapshot->now, in_ms < INT32_MAX
+                                                                             ? CLK_MS(in_ms)
+                                                                             : CLK_MS(INT32_MAX)));
     }
     return err;
 }

@@ -64,8 +64,8 @@ static void pull_finish(struct waiting_pull *pull, enum pull_end_reason why, uin
     if (dispatcher != NULL && pull->is_waiting) {
         dispatcher->active_at = loop_now(deliver->edge->loop);
         if (--dispatcher->pull_count == 0 && dispatcher->settings.inactive_ns != 0) {
-            dispatcher_wake_at(dispatcher,
-                               clk_after(dispatcher->active_at, dispatcher->settings.inactive_ns));
+            dispatcher_wake_at(dispatcher, clk_add_saturating(dispatcher->active_at,
+                                                              dispatcher->settings.inactive_ns));
         }
     }
     pull->dispatcher = NULL;
@@ -114,7 +114,7 @@ static void pull_reset_heartbeat(struct waiting_pull *pull)
 {
     if (pull->remaining.heartbeat_ns != 0) {
         pull->heartbeat_at =
-            clk_after(loop_now(pull->deliver->edge->loop), pull->remaining.heartbeat_ns);
+            clk_add_saturating(loop_now(pull->deliver->edge->loop), pull->remaining.heartbeat_ns);
     }
 }
 
@@ -184,7 +184,7 @@ void pulls_end_no_wait(struct consumer_dispatcher *dispatcher,
             if (!waits && (flags & PULL_SERVED) == 0 && snapshot->pending < wanted) {
                 pull_finish(pull, PULL_REQUESTS_PENDING, 0);
             } else {
-                wanted = clk_after(wanted, pull->remaining.count);
+                wanted = clk_add_saturating(wanted, pull->remaining.count);
             }
         } else if ((flags & PULL_SERVED) != 0) {
             pull_finish(pull, PULL_TIMEOUT, 0);
@@ -255,13 +255,14 @@ static void pull_on_request_frame(struct thread_delivery_state *deliver, struct 
     }
     struct waiting_pull *pull = mem_alloc(sizeof(*pull));
     clk_ns now = loop_now(deliver->edge->loop);
-    *pull = (struct waiting_pull){
-        .deliver = deliver,
-        .from = from,
-        .id = id,
-        .remaining = remaining,
-        .expires_at = remaining.expires_ns != 0 ? clk_after(now, remaining.expires_ns) : CLK_NEVER,
-        .heartbeat_at = CLK_NEVER};
+    *pull = (struct waiting_pull){.deliver = deliver,
+                                  .from = from,
+                                  .id = id,
+                                  .remaining = remaining,
+                                  .expires_at = remaining.expires_ns != 0
+                                                    ? clk_add_saturating(now, remaining.expires_ns)
+                                                    : CLK_NEVER,
+                                  .heartbeat_at = CLK_NEVER};
     list_init(&pull->link);
     map_insert(&deliver->pulls, &pull->by_id, hash_u64(id));
     struct js_group_owner_state *home = js_local_home(deliver->edge, group);

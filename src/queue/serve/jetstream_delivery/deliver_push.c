@@ -40,7 +40,7 @@ static void push_on_heartbeat_timer(struct loop_timer *timer)
     struct consumer_dispatcher *dispatcher = push->dispatcher;
     struct thread_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
     struct loop *loop = deliver->edge->loop;
-    if (loop_now(loop) >= clk_after(push->sent_at, dispatcher->settings.heartbeat_ns)) {
+    if (loop_now(loop) >= clk_add_saturating(push->sent_at, dispatcher->settings.heartbeat_ns)) {
         char subject[ACK_SUBJECT_MAX];
         struct writer w = heartbeat_headers_begin(deliver, dispatcher->sent_position);
         if (push->flow_request_bytes != 0) {
@@ -51,7 +51,8 @@ static void push_on_heartbeat_timer(struct loop_timer *timer)
         push_send_status(push, buf_bytes(w.to), (struct bytes){0});
         push->sent_at = loop_now(loop);
     }
-    loop_timer_set(loop, timer, clk_after(push->sent_at, dispatcher->settings.heartbeat_ns),
+    loop_timer_set(loop, timer,
+                   clk_add_saturating(push->sent_at, dispatcher->settings.heartbeat_ns),
                    push_on_heartbeat_timer);
 }
 

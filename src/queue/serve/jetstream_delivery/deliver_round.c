@@ -457,7 +457,7 @@ static enum err limit_to_replay_rate(struct consumer_dispatcher *dispatcher,
         err = stream_msg_meta_get(snapshot->txn, &snapshot->stream, next[due].seq, &item);
         uint64_t gap =
             item.time_ns > dispatcher->replayed_ns ? item.time_ns - dispatcher->replayed_ns : 0;
-        clk_ns at = clk_after(dispatcher->replayed_at, gap);
+        clk_ns at = clk_add_saturating(dispatcher->replayed_at, gap);
         if (at > snapshot->now && next[due].seq <= dispatcher->replay_upto) {
             dispatcher_wake_at(dispatcher, at);
             *most = min_u64(*most, due);
