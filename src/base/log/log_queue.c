@@ -91,7 +91,7 @@ static void wait_until_written(void)
 }
 
 /* Returns false if there is no writer thread, and none can be started. */
-static bool enqueue(int fd, struct bytes line)
+static bool enqueue_log_line(int fd, struct bytes line)
 {
     pthread_t writer;
     mutex_lock(&queue.lock);
@@ -121,7 +121,7 @@ void log_queue_use(void)
 
 void log_queue_write(int fd, struct bytes line)
 {
-    if (!uses_queue || !enqueue(fd, line)) {
+    if (!uses_queue || !enqueue_log_line(fd, line)) {
         write_line(fd, line);
     }
 }

@@ -6,7 +6,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-struct tapped_line {
+struct captured_log_line {
     enum log_level level;
     size_t len;
     char text[LOG_LINE_MAX];
@@ -19,7 +19,7 @@ static struct {
     uint32_t open;
     uint32_t by_level[LOG_LEVEL_COUNT];
     uint64_t given;
-    struct tapped_line *lines; /* ring buffer; allocated while any tap is open */
+    struct captured_log_line *lines; /* ring buffer; allocated while any tap is open */
     void (*follower)(void *self, struct bytes line);
     void *follower_self;
 } taps = {.lock = PTHREAD_MUTEX_INITIALIZER};
@@ -72,7 +72,7 @@ struct bytes log_tap_read_line(struct log_tap *tap, char dest[LOG_LINE_MAX])
         tap->next = taps.given - LOG_TAP_LINES;
     }
     while (len == 0 && tap->next < taps.given) {
-        const struct tapped_line *line = &taps.lines[tap->next++ % LOG_TAP_LINES];
+        const struct captured_log_line *line = &taps.lines[tap->next++ % LOG_TAP_LINES];
         len = line->level >= tap->least ? line->len : 0;
         memcpy(dest, line->text, len);
     }
@@ -90,7 +90,7 @@ void log_tap_give(enum log_level level, struct bytes line)
     CHECK(line.len <= LOG_LINE_MAX);
     (void)pthread_mutex_lock(&taps.lock);
     if (taps.lines != NULL) {
-        struct tapped_line *kept = &taps.lines[taps.given++ % LOG_TAP_LINES];
+        struct captured_log_line *kept = &taps.lines[taps.given++ % LOG_TAP_LINES];
         kept->level = level;
         kept->len = line.len;
         memcpy(kept->text, line.data, line.len);
