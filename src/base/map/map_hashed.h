@@ -13,7 +13,7 @@ static inline bool map_match_any_key(const struct map_node *node, const void *ke
 }
 
 /* Returns the node with this hash, or NULL. */
-static inline struct map_node *map_find_hashed(const struct map *map, uint64_t hash)
+static inline struct map_node *map_find_by_hash_only(const struct map *map, uint64_t hash)
 {
     return map_find(map, hash, map_match_any_key, NULL);
 }

@@ -107,7 +107,7 @@ static uint64_t hash_author_key(const struct changes *c, enum table_id table, st
 static struct bytes find_change_author(const struct changes *c, enum table_id table,
                                        struct bytes id)
 {
-    struct map_node *node = map_find_hashed(&c->authors, hash_author_key(c, table, id));
+    struct map_node *node = map_find_by_hash_only(&c->authors, hash_author_key(c, table, id));
     return node != NULL ? CONTAINER_OF(node, struct instance_author, by_id)->who.name
                         : bytes_of(NULL, 0);
 }
@@ -115,7 +115,7 @@ static struct bytes find_change_author(const struct changes *c, enum table_id ta
 static void add_author(struct changes *c, const struct changes_dirty_row *one)
 {
     uint64_t hash = hash_author_key(c, one->table, one->key);
-    struct map_node *node = map_find_hashed(&c->authors, hash);
+    struct map_node *node = map_find_by_hash_only(&c->authors, hash);
     struct instance_author *author = node != NULL
                                          ? CONTAINER_OF(node, struct instance_author, by_id)
                                          : mem_alloc(sizeof(*author));

@@ -40,7 +40,7 @@ static uint64_t hash_ip_endpoint(const struct discovery_ejections *all, struct b
 
 static struct ejection_votes *find_ejection(const struct discovery_ejections *all, uint64_t hash)
 {
-    struct map_node *node = map_find_hashed(&all->by_address, hash);
+    struct map_node *node = map_find_by_hash_only(&all->by_address, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct ejection_votes, by_address);
 }
 

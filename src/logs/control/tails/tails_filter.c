@@ -165,7 +165,7 @@ static bool is_duplicate_batch(struct tails_filter_job *filter,
 {
     uint64_t batch = get_u64(message->bytes + 1);
     uint64_t serial = get_u64(message->bytes + 1 + BATCH_ID_BYTES);
-    const struct map_node *found = map_find_hashed(&filter->recent_by_batch, batch);
+    const struct map_node *found = map_find_by_hash_only(&filter->recent_by_batch, batch);
     if (found != NULL) {
         const struct tails_recent_batch *first =
             CONTAINER_OF_CONST(found, struct tails_recent_batch, by_batch);

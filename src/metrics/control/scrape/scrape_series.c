@@ -63,7 +63,7 @@ static struct tracked_target *find_or_add_target(struct scrape_series_tracker *t
         return NULL;
     }
     const uint64_t hash = hash_bytes(tracker->seed, buf_bytes(&labels));
-    struct map_node *node = map_find_hashed(&tracker->targets, hash);
+    struct map_node *node = map_find_by_hash_only(&tracker->targets, hash);
     if (node != NULL) {
         return CONTAINER_OF(node, struct tracked_target, node);
     }
@@ -83,7 +83,7 @@ static struct tracked_series *find_or_add_series(struct scrape_series_tracker *t
                                                  struct tracked_target *target, struct bytes labels)
 {
     const uint64_t hash = hash_bytes(tracker->seed, labels);
-    struct map_node *node = map_find_hashed(&tracker->series, hash);
+    struct map_node *node = map_find_by_hash_only(&tracker->series, hash);
     if (node != NULL) {
         return CONTAINER_OF(node, struct tracked_series, node);
     }

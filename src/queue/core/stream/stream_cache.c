@@ -265,7 +265,7 @@ enum err stream_load_subject(struct stream_handle *handle, struct bytes name,
 static enum err find_subject_by_number(struct stream_handle *handle, uint32_t number,
                                        struct stream_cached_subject **ret_cached)
 {
-    struct map_node *node = map_find_hashed(&handle->by_number, hash_u64(number));
+    struct map_node *node = map_find_by_hash_only(&handle->by_number, hash_u64(number));
     if (node != NULL) {
         *ret_cached = CONTAINER_OF(node, struct stream_cached_subject, by_number);
         return ERR_OK;
@@ -447,7 +447,7 @@ enum err stream_handle_get(struct stream_apply_ctx *ctx, uint64_t id,
 {
     struct stream_handle *handle = ctx->recent;
     if (handle == NULL || handle->row.stream.id != id) {
-        struct map_node *node = map_find_hashed(&ctx->by_id, hash_u64(id));
+        struct map_node *node = map_find_by_hash_only(&ctx->by_id, hash_u64(id));
         handle = node != NULL ? CONTAINER_OF(node, struct stream_handle, by_id) : NULL;
     }
     if (handle == NULL) {

@@ -128,7 +128,7 @@ static uint64_t relay_hash(const struct js_thread_state *edge, const struct rela
 
 static struct mirror_relay *find_relay(struct js_group_owner_state *home, uint64_t hash)
 {
-    struct map_node *node = map_find_hashed(&home->relays.by_key, hash);
+    struct map_node *node = map_find_by_hash_only(&home->relays.by_key, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct mirror_relay, by_key);
 }
 

@@ -100,7 +100,7 @@ static enum nats_subject_access access_by_token_rules(const struct access_holder
 
 static struct reply_grant *find_reply_grant(const struct nats_conn *conn, uint64_t hash)
 {
-    struct map_node *node = map_find_hashed(&conn->identity.reply_grants, hash);
+    struct map_node *node = map_find_by_hash_only(&conn->identity.reply_grants, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct reply_grant, by_subject);
 }
 

@@ -41,7 +41,7 @@ uint64_t request_table_add(struct request_table *table, struct pending_request *
 struct pending_request *request_table_find(const struct request_table *table, uint32_t from,
                                            uint64_t id)
 {
-    struct map_node *node = map_find_hashed(&table->by_id, id);
+    struct map_node *node = map_find_by_hash_only(&table->by_id, id);
     if (node == NULL) {
         return NULL;
     }
@@ -66,7 +66,7 @@ struct pending_request *request_table_take(struct request_table *table, uint32_t
 
 void request_table_remove(struct request_table *table, struct pending_request *entry)
 {
-    if (map_find_hashed(&table->by_id, entry->id) == &entry->by_id) {
+    if (map_find_by_hash_only(&table->by_id, entry->id) == &entry->by_id) {
         unlink_request(table, entry);
     }
 }

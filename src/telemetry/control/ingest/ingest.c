@@ -90,7 +90,7 @@ struct ingest {
 static struct sender_inflight_bytes *find_sender_inflight(const struct ingest *ingest,
                                                           uint64_t sender)
 {
-    struct map_node *node = map_find_hashed(&ingest->shares, sender);
+    struct map_node *node = map_find_by_hash_only(&ingest->shares, sender);
     return node != NULL ? CONTAINER_OF(node, struct sender_inflight_bytes, by_name) : NULL;
 }
 

@@ -200,7 +200,7 @@ static struct ranked_line *line_heap_pop(struct lines_scan *self)
  * two positions. */
 static bool merge_with_equal_line(struct lines_scan *self, const struct ranked_line *line)
 {
-    struct map_node *node = map_find_hashed(&self->entries, line->by_entry.hash);
+    struct map_node *node = map_find_by_hash_only(&self->entries, line->by_entry.hash);
     if (node == NULL) {
         return false;
     }
@@ -364,12 +364,13 @@ static bool is_duplicate_line(struct same_timestamp_lines *tied, const struct to
             map_insert(&tied->entries, &last->by_entry, last->by_entry.hash);
         }
         const uint64_t hash = hash_line_batch(tied, last);
-        if (map_find_hashed(&tied->batches, hash) == NULL) {
+        if (map_find_by_hash_only(&tied->batches, hash) == NULL) {
             map_insert(&tied->batches, &last->by_batch, hash);
         }
     }
-    const struct map_node *copy = map_find_hashed(&tied->batches, hash_line_batch(tied, next));
-    return (next->merges && map_find_hashed(&tied->entries, next->by_entry.hash) != NULL) ||
+    const struct map_node *copy =
+        map_find_by_hash_only(&tied->batches, hash_line_batch(tied, next));
+    return (next->merges && map_find_by_hash_only(&tied->entries, next->by_entry.hash) != NULL) ||
            (copy != NULL &&
             memcmp(&CONTAINER_OF_CONST(copy, struct ranked_line, by_batch)->line.batch,
                    &next->line.batch, BATCH_ID_BYTES) != 0);
