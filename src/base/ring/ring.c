@@ -11,19 +11,19 @@ enum {
 
 static const uint32_t WRAP_MARKER = UINT32_MAX;
 
-void ring_init(struct ring *ring, size_t capacity)
+void ring_init(struct spsc_byte_ring *ring, size_t capacity)
 {
     CHECK(capacity >= 64 && capacity <= UINT32_MAX && (capacity & (capacity - 1)) == 0);
-    *ring = (struct ring){.data = mem_alloc_aligned(64, capacity), .mask = capacity - 1};
+    *ring = (struct spsc_byte_ring){.data = mem_alloc_aligned(64, capacity), .mask = capacity - 1};
 }
 
-void ring_done(struct ring *ring)
+void ring_done(struct spsc_byte_ring *ring)
 {
     mem_free(ring->data);
     ring->data = NULL;
 }
 
-size_t ring_record_max(const struct ring *ring)
+size_t ring_record_max(const struct spsc_byte_ring *ring)
 {
     return (ring->mask + 1) / 2 - RECORD_HEAD;
 }
@@ -33,17 +33,17 @@ static size_t padded_record_size(size_t len)
     return RECORD_HEAD + (len + 7) / 8 * 8;
 }
 
-static bool has_free_bytes(const struct ring *ring, size_t need)
+static bool has_free_bytes(const struct spsc_byte_ring *ring, size_t need)
 {
     return ring->write + need - ring->head_copy <= ring->mask + 1;
 }
 
-void ring_mark_blocked(struct ring *ring)
+void ring_mark_blocked(struct spsc_byte_ring *ring)
 {
     atomic_store(&ring->producer_blocked, true);
 }
 
-bool ring_is_blocked(const struct ring *ring)
+bool ring_is_blocked(const struct spsc_byte_ring *ring)
 {
     return atomic_load(&ring->producer_blocked);
 }
@@ -51,7 +51,7 @@ bool ring_is_blocked(const struct ring *ring)
 /* Returns whether `need` bytes are free, and sets the `producer_blocked` flag if not. The final
  * check and the consumer's ring_release use sequentially consistent atomics, so either the producer
  * sees the freed space or the consumer sees the flag. */
-static bool check_free_space(struct ring *ring, size_t need)
+static bool check_free_space(struct spsc_byte_ring *ring, size_t need)
 {
     if (has_free_bytes(ring, need)) {
         return true;
@@ -65,7 +65,7 @@ static bool check_free_space(struct ring *ring, size_t need)
     return has_free_bytes(ring, need);
 }
 
-uint8_t *ring_reserve(struct ring *ring, size_t len)
+uint8_t *ring_reserve(struct spsc_byte_ring *ring, size_t len)
 {
     CHECK(len <= ring_record_max(ring));
     size_t need = padded_record_size(len);
@@ -84,7 +84,7 @@ uint8_t *ring_reserve(struct ring *ring, size_t len)
     return ring->data + at + RECORD_HEAD;
 }
 
-bool ring_publish(struct ring *ring)
+bool ring_publish(struct spsc_byte_ring *ring)
 {
     if (atomic_load_explicit(&ring->tail, memory_order_relaxed) == ring->write) {
         return false;
@@ -93,7 +93,7 @@ bool ring_publish(struct ring *ring)
     return true;
 }
 
-bool ring_next(struct ring *ring, struct bytes *ret_record)
+bool ring_next(struct spsc_byte_ring *ring, struct bytes *ret_record)
 {
     if (ring->read == ring->tail_copy) {
         ring->tail_copy = atomic_load_explicit(&ring->tail, memory_order_acquire);
@@ -113,7 +113,7 @@ bool ring_next(struct ring *ring, struct bytes *ret_record)
     return true;
 }
 
-bool ring_release(struct ring *ring)
+bool ring_release(struct spsc_byte_ring *ring)
 {
     if (atomic_load_explicit(&ring->head, memory_order_relaxed) == ring->read) {
         return false;

@@ -18,7 +18,7 @@
 #include <stdatomic.h>
 
 /* The fields of the producer and of the consumer are on separate cache lines. */
-struct ring {
+struct spsc_byte_ring {
     uint8_t *data;
     size_t mask;
     /* end of the published records, which the consumer may read */
@@ -34,31 +34,31 @@ struct ring {
 /* Initializes a ring of `capacity` bytes, which must be a power of two and at least 64. A
  * heap-allocated struct ring, or any object that embeds one, must come from mem_alloc_aligned(64,
  * ...). */
-void ring_init(struct ring *ring, size_t capacity);
+void ring_init(struct spsc_byte_ring *ring, size_t capacity);
 /* Frees the ring's buffer. Both threads must have stopped using the ring. */
-void ring_done(struct ring *ring);
+void ring_done(struct spsc_byte_ring *ring);
 /* Returns the maximum length of a record, in bytes. */
-size_t ring_record_max(const struct ring *ring);
+size_t ring_record_max(const struct spsc_byte_ring *ring);
 
 /* Reserves space for a record of `len` bytes, aligned to 8, which the producer must fill before
  * ring_publish. Returns NULL if the ring is full; the next ring_release that frees space then
  * returns true. Producer only. */
-uint8_t *ring_reserve(struct ring *ring, size_t len);
+uint8_t *ring_reserve(struct spsc_byte_ring *ring, size_t len);
 /* Marks the producer as waiting for space, as if ring_reserve had failed. Use it when some other
  * limit has been reached, and check that limit again afterwards. Producer only. */
-void ring_mark_blocked(struct ring *ring);
+void ring_mark_blocked(struct spsc_byte_ring *ring);
 /* True if the producer has been marked as waiting for space (by ring_reserve or ring_mark_blocked)
  * and the consumer has released nothing since. Producer only. */
-bool ring_is_blocked(const struct ring *ring);
+bool ring_is_blocked(const struct spsc_byte_ring *ring);
 /* Makes the records added by ring_reserve visible to the consumer. Returns false if there were no
  * new records. Producer only. */
-bool ring_publish(struct ring *ring);
+bool ring_publish(struct spsc_byte_ring *ring);
 
 /* Gets the next record, which stays valid until ring_release. Returns false if there is none.
  * Consumer only. */
-bool ring_next(struct ring *ring, struct bytes *ret_record);
+bool ring_next(struct spsc_byte_ring *ring, struct bytes *ret_record);
 /* Releases all records that ring_next has returned. Returns true if the producer was waiting for
  * space; the caller must then notify it. Consumer only. */
-bool ring_release(struct ring *ring);
+bool ring_release(struct spsc_byte_ring *ring);
 
 #endif

@@ -16,7 +16,7 @@ static size_t length_of(uint32_t number)
     return number * 7 % 41;
 }
 
-static bool put_record(struct ring *ring, uint32_t number)
+static bool put_record(struct spsc_byte_ring *ring, uint32_t number)
 {
     uint8_t *at = ring_reserve(ring, length_of(number));
     if (at != NULL) {
@@ -37,7 +37,7 @@ static void check_record(struct bytes record, uint32_t number)
 static void records_come_out_whole_and_in_order(void **state)
 {
     (void)state;
-    struct ring ring;
+    struct spsc_byte_ring ring;
     struct bytes record;
     ring_init(&ring, 256);
     uint32_t put_count = 0;
@@ -58,7 +58,7 @@ static void records_come_out_whole_and_in_order(void **state)
 static void unpublished_records_are_invisible(void **state)
 {
     (void)state;
-    struct ring ring;
+    struct spsc_byte_ring ring;
     struct bytes record;
     ring_init(&ring, 64);
     assert_false(ring_publish(&ring));
@@ -75,7 +75,7 @@ static void unpublished_records_are_invisible(void **state)
 static void the_longest_record_fits_wherever_the_end_is(void **state)
 {
     (void)state;
-    struct ring ring;
+    struct spsc_byte_ring ring;
     struct bytes record;
     ring_init(&ring, 128);
     for (int round = 0; round < 100; round++) {
@@ -92,7 +92,7 @@ static void the_longest_record_fits_wherever_the_end_is(void **state)
 static void space_is_reused_only_after_release(void **state)
 {
     (void)state;
-    struct ring ring;
+    struct spsc_byte_ring ring;
     struct bytes record;
     ring_init(&ring, 64);
     assert_non_null(ring_reserve(&ring, 24));
@@ -110,7 +110,7 @@ static void space_is_reused_only_after_release(void **state)
 
 static void *produce(void *argument)
 {
-    struct ring *ring = argument;
+    struct spsc_byte_ring *ring = argument;
     for (uint32_t i = 0; i < RECORDS; i++) {
         while (!put_record(ring, i)) {
             (void)ring_publish(ring);
@@ -127,7 +127,7 @@ static void *produce(void *argument)
 static void two_threads_hand_over_every_record_once_and_in_order(void **state)
 {
     (void)state;
-    static struct ring ring;
+    static struct spsc_byte_ring ring;
     ring_init(&ring, 1024);
     pthread_t producer;
     assert_int_equal(pthread_create(&producer, NULL, produce, &ring), 0);
@@ -145,7 +145,7 @@ static void two_threads_hand_over_every_record_once_and_in_order(void **state)
 
 /* Sleeps when it was refused, until the other one says that there is room. */
 struct sleeper {
-    struct ring ring;
+    struct spsc_byte_ring ring;
     _Atomic bool notified;
 };
 

@@ -21,7 +21,7 @@ enum {
 
 /* The ring from one edge thread to another, allocated when the first message is sent. */
 struct lanes_ring {
-    struct ring ring;
+    struct spsc_byte_ring ring;
     _Atomic size_t heap_bytes;
 };
 
