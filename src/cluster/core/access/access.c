@@ -84,7 +84,7 @@ bool access_applies_in_datacenter(struct bytes grants, const char *datacenter)
 
 /* ---- objects --------------------------------------------------------------------------------- */
 
-struct bytes access_key(enum access_kind kind, const struct access_id *id,
+struct bytes access_key(enum access_object_kind kind, const struct access_id *id,
                         uint8_t dest[ACCESS_KEY_BYTES])
 {
     dest[0] = (uint8_t)kind;
@@ -248,7 +248,7 @@ enum err access_row_decode(struct bytes key, struct bytes row, struct access_obj
     if (key.len != ACCESS_KEY_BYTES || read_u8(&r) != ROW_VERSION) {
         return ERR_CORRUPT;
     }
-    object.kind = (enum access_kind)key.data[0];
+    object.kind = (enum access_object_kind)key.data[0];
     memcpy(object.id.bytes, key.data + 1, sizeof(object.id.bytes));
     object.create_index = read_u64(&r);
     object.modify_index = read_u64(&r);
@@ -267,7 +267,7 @@ enum err access_reply_decode(struct bytes reply, struct access_object *ret_objec
                                    bytes_from(reply, ACCESS_KEY_BYTES), ret_object);
 }
 
-enum err access_get(struct table_txn *txn, enum access_kind kind, const struct access_id *id,
+enum err access_get(struct table_txn *txn, enum access_object_kind kind, const struct access_id *id,
                     struct access_object *ret_object)
 {
     uint8_t bytes[ACCESS_KEY_BYTES];
@@ -290,7 +290,7 @@ static enum err visit_object_row(void *context, struct bytes key, struct bytes r
     return walk->visit(walk->context, &object);
 }
 
-enum err access_each(struct table_txn *txn, enum access_kind kind, access_visit_fn *visit,
+enum err access_each(struct table_txn *txn, enum access_object_kind kind, access_visit_fn *visit,
                      void *context)
 {
     uint8_t prefix = (uint8_t)kind;
@@ -313,7 +313,7 @@ static enum err match_object_name(void *context, const struct access_object *obj
     return ERR_EXISTS;
 }
 
-enum err access_find(struct table_txn *txn, enum access_kind kind, struct bytes name,
+enum err access_find(struct table_txn *txn, enum access_object_kind kind, struct bytes name,
                      struct access_object *ret_object)
 {
     struct name_search search = {.name = name};

@@ -69,7 +69,7 @@ enum {
 
 #define ACCESS_LOGINS_FULL "there are too many tokens for a login: log out, or set a MaxTokenTTL"
 
-enum access_kind {
+enum access_object_kind {
     ACCESS_TOKEN = 't',
     ACCESS_POLICY = 'p',
     ACCESS_ROLE = 'r',
@@ -126,7 +126,7 @@ bool access_applies_in_datacenter(struct bytes grants, const char *datacenter);
 
 /* A token, policy, role, auth method or binding rule. Slices are borrowed. */
 struct access_object {
-    enum access_kind kind;
+    enum access_object_kind kind;
     struct access_id id;
     /* for a binding rule, or a token created by a login: the auth method's name */
     struct bytes name;
@@ -150,7 +150,7 @@ const char *access_validate(const struct access_object *object);
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-enum access_mode {
+enum access_put_mode {
     ACCESS_CREATE = 1, /* rejected if the object exists */
     /* rejected if the object does not exist; a token keeps its secret, times and auth method */
     ACCESS_UPDATE = 2,
@@ -161,14 +161,14 @@ enum access_mode {
  * with ERR_BAD_INPUT, ERR_EXISTS, ERR_NOT_FOUND (also if a referenced policy, role or auth method
  * is missing), ERR_FULL (too many objects) or ERR_DENIED (ACCESS_MANAGEMENT cannot be changed).
  * PUT, LOGIN and BEGIN reply with the stored row; see access_reply_decode. */
-ERR_CHECKED enum err access_put_encode(enum access_mode mode, const struct access_object *object,
-                                       struct buf *to);
+ERR_CHECKED enum err access_put_encode(enum access_put_mode mode,
+                                       const struct access_object *object, struct buf *to);
 /* Adapts an encoded PUT or LOGIN to the cluster's feature level. From LEVEL_FOURTH on, the command
  * gets the current limits. Below it, returns ERR_TOO_LARGE with a note if the object needs them. */
 ERR_CHECKED enum err access_command_at_level(struct buf *body, uint32_t level,
                                              struct err_note *note);
 /* Returns how many objects of this kind a cluster at this feature level can have. */
-uint32_t access_count_max(enum access_kind kind, uint32_t level);
+uint32_t access_count_max(enum access_object_kind kind, uint32_t level);
 /* Encodes a login, which creates a token as ACCESS_CREATE does. The command succeeds only if the
  * auth method still has the modify index `method_index` (else ERR_CONFLICT) and there are fewer
  * than ACCESS_LOGINS_UP_TO tokens. `token` must be valid according to access_validate. */
@@ -177,7 +177,7 @@ ERR_CHECKED enum err access_login_encode(const struct access_object *token, uint
 /* Encodes a command that removes an object. Removing an auth method also removes its binding rules
  * and tokens; one change is reported for each kind. The command can be rejected with ERR_NOT_FOUND,
  * or with ERR_DENIED for ACCESS_MANAGEMENT and ACCESS_ANONYMOUS. */
-ERR_CHECKED enum err access_remove_encode(enum access_kind kind, const struct access_id *id,
+ERR_CHECKED enum err access_remove_encode(enum access_object_kind kind, const struct access_id *id,
                                           struct buf *to);
 
 /* The cluster-wide state of access control. `on` is true if callers must authenticate. */
@@ -226,15 +226,15 @@ ERR_CHECKED enum err access_row_decode(struct bytes key, struct bytes row,
 /* Decodes the reply of a BEGIN or PUT command, which is the key followed by the row. */
 ERR_CHECKED enum err access_reply_decode(struct bytes reply, struct access_object *ret_object);
 /* Reads an object by id, or returns ERR_NOT_FOUND. Slices are borrowed from the transaction. */
-ERR_CHECKED enum err access_get(struct table_txn *txn, enum access_kind kind,
+ERR_CHECKED enum err access_get(struct table_txn *txn, enum access_object_kind kind,
                                 const struct access_id *id, struct access_object *ret_object);
 /* Finds a policy, role or auth method by name, ignoring case. */
-ERR_CHECKED enum err access_find(struct table_txn *txn, enum access_kind kind, struct bytes name,
-                                 struct access_object *ret_object);
+ERR_CHECKED enum err access_find(struct table_txn *txn, enum access_object_kind kind,
+                                 struct bytes name, struct access_object *ret_object);
 typedef enum err access_visit_fn(void *context, const struct access_object *object);
 /* Calls `visit` for each object of this kind, in order of id. The scan is incremental if the
  * transaction has a table_mark for TABLE_ACCESS. */
-ERR_CHECKED enum err access_each(struct table_txn *txn, enum access_kind kind,
+ERR_CHECKED enum err access_each(struct table_txn *txn, enum access_object_kind kind,
                                  access_visit_fn *visit, void *context);
 
 #endif

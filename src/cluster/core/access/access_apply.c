@@ -56,7 +56,7 @@ enum err access_command_at_level(struct buf *body, uint32_t level, struct err_no
     return ERR_OK;
 }
 
-enum err access_put_encode(enum access_mode mode, const struct access_object *object,
+enum err access_put_encode(enum access_put_mode mode, const struct access_object *object,
                            struct buf *to)
 {
     struct writer w = writer_of(to);
@@ -83,7 +83,8 @@ enum err access_login_encode(const struct access_object *token, uint64_t method_
     return w.err;
 }
 
-enum err access_remove_encode(enum access_kind kind, const struct access_id *id, struct buf *to)
+enum err access_remove_encode(enum access_object_kind kind, const struct access_id *id,
+                              struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u8(&w, (uint8_t)kind);
@@ -140,7 +141,7 @@ enum err access_restore_row_encode(struct bytes key, struct bytes row, uint32_t 
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-static enum err state_put(struct apply *a, const struct access_state *state)
+static enum err store_acl_state(struct apply *a, const struct access_state *state)
 {
     struct writer w = writer_from_start(a->record);
     write_u8(&w, ROW_VERSION);
@@ -152,7 +153,7 @@ static enum err state_put(struct apply *a, const struct access_state *state)
     return apply_put(a, TABLE_ACCESS, ACCESS_STATE_KEY, buf_bytes(a->record));
 }
 
-uint32_t access_count_max(enum access_kind kind, uint32_t level)
+uint32_t access_count_max(enum access_object_kind kind, uint32_t level)
 {
     switch (kind) {
     case ACCESS_TOKEN:
@@ -171,7 +172,7 @@ uint32_t access_count_max(enum access_kind kind, uint32_t level)
 
 /* Returns the counter in `state` for objects of this kind, or NULL if the state does not count
  * them. */
-static uint32_t *object_counter(struct access_state *state, enum access_kind kind)
+static uint32_t *counter_for_object_kind(struct access_state *state, enum access_object_kind kind)
 {
     return kind == ACCESS_TOKEN    ? &state->tokens
            : kind == ACCESS_POLICY ? &state->policies
@@ -238,10 +239,10 @@ static enum err write_object_reply(struct apply *a, const struct access_object *
 
 /* ---- put ------------------------------------------------------------------------------------- */
 
-struct put_command {
+struct acl_put_command {
     struct apply *a;
     uint8_t version; /* of the command */
-    enum access_mode mode;
+    enum access_put_mode mode;
     struct access_object *object;
     struct access_object old; /* the stored object, borrowed from the transaction */
     bool exists;
@@ -250,7 +251,7 @@ struct put_command {
 
 /* Copies the object's grants to `to`, replacing policy and role names with ids. If a name is
  * unknown, rejects the command and sets *ret_ok to false. */
-static enum err resolve_grant_names(struct put_command *put, struct buf *to, bool *ret_ok)
+static enum err resolve_grant_names(struct acl_put_command *put, struct buf *to, bool *ret_ok)
 {
     struct bytes left = put->object->grants;
     struct access_grant grant;
@@ -278,7 +279,7 @@ static enum err resolve_grant_names(struct put_command *put, struct buf *to, boo
 
 /* Checks whether another object has the same name or secret. Sets *ret_fault to the reason for
  * rejection, or to NULL. */
-static enum err check_duplicate(const struct put_command *put, const char **ret_fault)
+static enum err check_duplicate(const struct acl_put_command *put, const char **ret_fault)
 {
     const struct access_object *object = put->object;
     struct access_object duplicate;
@@ -303,7 +304,7 @@ static enum err check_duplicate(const struct put_command *put, const char **ret_
 
 /* Returns the reason to reject the put, with its error code in *ret_why, or NULL if the put is
  * allowed. */
-static const char *put_rejection_reason(const struct put_command *put, enum err *ret_why)
+static const char *put_rejection_reason(const struct acl_put_command *put, enum err *ret_why)
 {
     const struct access_object *object = put->object;
     bool builtin = object->kind == ACCESS_POLICY && access_id_eq(&object->id, &ACCESS_MANAGEMENT);
@@ -321,7 +322,7 @@ static const char *put_rejection_reason(const struct put_command *put, enum err 
 
 /* Sets the object's indices and creation time, and copies from the stored object the fields that an
  * update cannot change. */
-static void keep_immutable_fields(struct put_command *put)
+static void keep_immutable_fields(struct acl_put_command *put)
 {
     put->object->create_index = put->a->index;
     put->object->modify_index = put->a->index;
@@ -341,10 +342,10 @@ static void keep_immutable_fields(struct put_command *put)
     }
 }
 
-static enum err store_object(struct put_command *put)
+static enum err store_object(struct acl_put_command *put)
 {
     struct apply *a = put->a;
-    uint32_t *count = object_counter(&put->state, put->object->kind);
+    uint32_t *count = counter_for_object_kind(&put->state, put->object->kind);
     uint32_t counted = 0;
     if (count == NULL) {
         count = &counted;
@@ -360,12 +361,12 @@ static enum err store_object(struct put_command *put)
     }
     if (!put->exists) {
         (*count)++;
-        TRY(state_put(a, &put->state));
+        TRY(store_acl_state(a, &put->state));
     }
     return ERR_OK;
 }
 
-static enum err check_and_store_object(struct put_command *put)
+static enum err check_and_store_object(struct acl_put_command *put)
 {
     const char *fault = NULL;
     enum err why = ERR_EXISTS;
@@ -393,10 +394,10 @@ static enum err check_and_store_object(struct put_command *put)
     return store_object(put);
 }
 
-static enum err put_object(struct apply *a, uint8_t version, enum access_mode mode,
+static enum err put_object(struct apply *a, uint8_t version, enum access_put_mode mode,
                            struct access_object *object)
 {
-    struct put_command put = {.a = a, .version = version, .mode = mode, .object = object};
+    struct acl_put_command put = {.a = a, .version = version, .mode = mode, .object = object};
     struct buf grants;
     bool ok = false;
     buf_init(&grants, ACCESS_GRANTS_BYTES_MAX);
@@ -432,7 +433,7 @@ static enum err apply_login(struct apply *a, struct access_object *token, uint64
 
 /* State of the scan that removes an auth method's binding rules and tokens. They are removed in the
  * same command, since no token may outlive its method. */
-struct method_cascade {
+struct auth_method_removal {
     struct table_txn *txn;
     uint8_t name[ACCESS_NAME_MAX];
     size_t name_len;
@@ -441,7 +442,7 @@ struct method_cascade {
 
 static enum err remove_if_of_method(void *context, const struct access_object *object)
 {
-    struct method_cascade *cascade = context;
+    struct auth_method_removal *cascade = context;
     uint8_t key[ACCESS_KEY_BYTES];
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
     if (!bytes_eq_nocase(object->name, bytes_of(cascade->name, cascade->name_len))) {
@@ -458,7 +459,7 @@ static enum err remove_method_dependents(struct apply *a, struct bytes method,
                                          struct access_state *state)
 {
     static const uint8_t kinds[] = {ACCESS_BINDING, ACCESS_TOKEN};
-    struct method_cascade cascade = {.txn = a->txn, .name_len = method.len};
+    struct auth_method_removal cascade = {.txn = a->txn, .name_len = method.len};
     memcpy(cascade.name, method.data, method.len);
     enum err err = access_each(a->txn, ACCESS_BINDING, remove_if_of_method, &cascade);
     if (err == ERR_OK) {
@@ -472,7 +473,8 @@ static enum err remove_method_dependents(struct apply *a, struct bytes method,
     return err;
 }
 
-static enum err remove_object(struct apply *a, enum access_kind kind, const struct access_id *id)
+static enum err remove_object(struct apply *a, enum access_object_kind kind,
+                              const struct access_id *id)
 {
     uint8_t key[ACCESS_KEY_BYTES];
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
@@ -497,11 +499,11 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
     TRY(apply_delete(a, TABLE_ACCESS, access_key(kind, id, key)));
     TRY(apply_area_bump(a, APPLY_AREA_ACCESS));
     a->result->value = 1;
-    uint32_t *count = object_counter(&state, kind);
+    uint32_t *count = counter_for_object_kind(&state, kind);
     if (count != NULL && *count > 0) {
         (*count)--;
     }
-    return state_put(a, &state);
+    return store_acl_state(a, &state);
 }
 
 /* Stores the built-in management policy and, if it is missing, the anonymous token. */
@@ -570,7 +572,7 @@ static enum err apply_bootstrap(struct apply *a, struct access_object *token, bo
     state.allow = allow || state.allow;
     state.since = a->index;
     state.proof = proof > state.proof ? proof : state.proof;
-    TRY(state_put(a, &state));
+    TRY(store_acl_state(a, &state));
     return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token);
 }
 
@@ -583,7 +585,7 @@ static enum err apply_set_state(struct apply *a, const struct access_state *want
     state.since = wanted->since;
     state.proof = wanted->proof;
     a->result->value = 1;
-    return state_put(a, &state);
+    return store_acl_state(a, &state);
 }
 
 enum err access_outlives_restore(struct table_txn *txn, bool *ret_stays)
@@ -609,10 +611,10 @@ static enum err apply_object_command(struct apply *a, uint16_t kind, uint8_t ver
                                      struct reader *r)
 {
     struct access_object object = {.kind = ACCESS_TOKEN};
-    enum access_mode mode = ACCESS_CREATE;
+    enum access_put_mode mode = ACCESS_CREATE;
     if (kind == ACCESS_CMD_PUT) {
-        mode = (enum access_mode)read_u8(r);
-        object.kind = (enum access_kind)read_u8(r);
+        mode = (enum access_put_mode)read_u8(r);
+        object.kind = (enum access_object_kind)read_u8(r);
     }
     uint64_t method_index = kind == ACCESS_CMD_LOGIN ? read_u64(r) : 0;
     object.id = read_id(r);
@@ -652,7 +654,7 @@ enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
         return access_read_state(&r, &state) && apply_body_whole(&r) ? apply_set_state(a, &state)
                                                                      : refuse_malformed(a);
     case ACCESS_CMD_REMOVE: {
-        enum access_kind what = (enum access_kind)read_u8(&r);
+        enum access_object_kind what = (enum access_object_kind)read_u8(&r);
         struct access_id id = read_id(&r);
         return apply_body_whole(&r) && access_is_kind(what) ? remove_object(a, what, &id)
                                                             : refuse_malformed(a);

@@ -12,14 +12,14 @@ enum {
 
 #define ACCESS_STATE_KEY BYTES_LITERAL("s")
 
-static inline bool access_is_kind(enum access_kind kind)
+static inline bool access_is_kind(enum access_object_kind kind)
 {
     return kind == ACCESS_TOKEN || kind == ACCESS_POLICY || kind == ACCESS_ROLE ||
            kind == ACCESS_METHOD || kind == ACCESS_BINDING;
 }
 
 /* Builds the key of an object's row in `dest` and returns it. */
-struct bytes access_key(enum access_kind kind, const struct access_id *id,
+struct bytes access_key(enum access_object_kind kind, const struct access_id *id,
                         uint8_t dest[ACCESS_KEY_BYTES]);
 /* Writes all fields of the object except its kind, id and indices. */
 void access_write_fields(struct writer *w, const struct access_object *object);

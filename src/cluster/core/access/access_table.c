@@ -655,8 +655,8 @@ static bool allows_all_under_prefix(const struct access_holder *who,
     return true;
 }
 
-bool access_may_all(const struct access_holder *who, enum access_resource resource,
-                    enum access_level need, struct bytes prefix)
+bool access_allows_whole_prefix(const struct access_holder *who, enum access_resource resource,
+                                enum access_level need, struct bytes prefix)
 {
     const struct access_rule about = {.resource = resource, .is_prefix = true, .name = prefix};
     struct best_rule_match best = {0, ACCESS_NONE};
@@ -669,7 +669,7 @@ bool access_may_all(const struct access_holder *who, enum access_resource resour
     return level_suffices(who, resource, need, best.level);
 }
 
-bool access_may_some(const struct access_holder *who, enum access_resource resource)
+bool access_allows_any_name(const struct access_holder *who, enum access_resource resource)
 {
     for (uint32_t i = 0; i < who->policy_count; i++) {
         const struct access_policy *policy = who->policies[i];

@@ -67,12 +67,12 @@ bool access_may(const struct access_holder *who, enum access_resource resource,
 bool access_denies(const struct access_holder *who, enum access_resource resource,
                    struct bytes name);
 /* True if the caller has the access `need` to every name that starts with `prefix`. */
-bool access_may_all(const struct access_holder *who, enum access_resource resource,
-                    enum access_level need, struct bytes prefix);
+bool access_allows_whole_prefix(const struct access_holder *who, enum access_resource resource,
+                                enum access_level need, struct bytes prefix);
 
 /* Returns false if neither a rule nor the default policy gives the caller any access to any name of
  * this resource. */
-bool access_may_some(const struct access_holder *who, enum access_resource resource);
+bool access_allows_any_name(const struct access_holder *who, enum access_resource resource);
 
 /* Locks the table down: enables access control and denies everything that no rule allows. Only the
  * table's owner may call this, before the table is used for checks. If `table` is NULL, creates a

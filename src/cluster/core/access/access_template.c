@@ -3,7 +3,7 @@
 
 #include "check/check.h"
 
-enum rule_scope {
+enum template_rule_scope {
     OF_NAME = 1, /* the rule applies to the name given to the template */
     OF_ALL
 };
@@ -12,7 +12,7 @@ enum rule_scope {
 static const struct {
     struct access_template_info info;
     struct {
-        enum rule_scope scope;
+        enum template_rule_scope scope;
         enum access_resource resource;
         enum access_level level;
     } rules[ACCESS_TEMPLATE_RULES_MAX];

@@ -195,7 +195,7 @@ bool web_may_all(const struct web_ask *request, enum access_resource resource,
         return true;
     }
     const struct access_holder *who = web_caller(request->http);
-    return (who != NULL && access_may_all(who, resource, need, prefix)) ||
+    return (who != NULL && access_allows_whole_prefix(who, resource, need, prefix)) ||
            web_has_node_key_as_token(request->http);
 }
 
@@ -389,7 +389,7 @@ bool web_refuse_anew(const struct web_ask *request)
 static bool has_any_permission(const struct access_holder *who)
 {
     for (int resource = 0; resource < ACCESS_RESOURCES; resource++) {
-        if (access_may_some(who, (enum access_resource)resource)) {
+        if (access_allows_any_name(who, (enum access_resource)resource)) {
             return true;
         }
     }

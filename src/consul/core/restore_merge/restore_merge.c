@@ -272,7 +272,7 @@ static enum err merge_remove_nodes(struct merge_state *self)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err merge_remove_acl_objects(struct merge_state *self, enum access_kind kind)
+static enum err merge_remove_acl_objects(struct merge_state *self, enum access_object_kind kind)
 {
     struct access_id id;
     enum err err = ERR_OK;
@@ -312,7 +312,7 @@ static enum err clear_acl_data(struct merge_state *self)
     err = access_get(self->a.txn, ACCESS_TOKEN, &self->caller, &token);
     if (err == ERR_OK) {
         /* A token from a login is kept even if the snapshot does not restore its auth method. */
-        enum access_mode mode = token.name.len > 0 ? ACCESS_AGAIN : ACCESS_CREATE;
+        enum access_put_mode mode = token.name.len > 0 ? ACCESS_AGAIN : ACCESS_CREATE;
         err = access_put_encode(mode, &token, &self->callers_token);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
@@ -378,7 +378,7 @@ static enum err clear_anonymous_grants(struct merge_state *self, struct access_o
                                       access_apply, ACCESS_CMD_PUT);
 }
 
-static enum err revoke_role_or_token(struct merge_state *self, enum access_kind kind,
+static enum err revoke_role_or_token(struct merge_state *self, enum access_object_kind kind,
                                      const struct access_id *id)
 {
     char text[ACCESS_ID_TEXT];
@@ -397,7 +397,7 @@ static enum err revoke_role_or_token(struct merge_state *self, enum access_kind 
                                : ERR_OK;
 }
 
-static enum err revoke_dependents(struct merge_state *self, enum access_kind kind)
+static enum err revoke_dependents(struct merge_state *self, enum access_object_kind kind)
 {
     struct buf ids;
     buf_init(&ids, (size_t)ACCESS_TOKENS_MAX * ACCESS_ID_BYTES);

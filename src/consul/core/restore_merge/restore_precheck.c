@@ -6,7 +6,7 @@
 #include "restore_merge/restore_priv.h"
 
 enum err restore_note_if_missing(struct restore_missing_acls *missing, struct table_txn *txn,
-                                 enum access_kind kind, const struct access_id *id)
+                                 enum access_object_kind kind, const struct access_id *id)
 {
     struct access_object object;
     enum err err = access_get(txn, kind, id, &object);
@@ -54,7 +54,7 @@ static enum err collect_if_dependent(void *context, const struct access_object *
 }
 
 enum err restore_find_dependents(const struct restore_missing_acls *missing, struct table_txn *txn,
-                                 enum access_kind kind, struct buf *ids)
+                                 enum access_object_kind kind, struct buf *ids)
 {
     struct dependent_search search = {missing, txn, ids};
     return missing->count > 0 ? access_each(txn, kind, collect_if_dependent, &search) : ERR_OK;

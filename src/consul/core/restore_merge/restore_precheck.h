@@ -19,12 +19,12 @@ struct restore_missing_acls {
 
 /* Adds `id` to `missing` if no such policy or role exists in the state. */
 ERR_CHECKED enum err restore_note_if_missing(struct restore_missing_acls *missing,
-                                             struct table_txn *txn, enum access_kind kind,
+                                             struct table_txn *txn, enum access_object_kind kind,
                                              const struct access_id *id);
 /* Appends to `ids` the ids of the roles or tokens (selected by `kind`) that link to an object in
  * `missing`. */
 ERR_CHECKED enum err restore_find_dependents(const struct restore_missing_acls *missing,
-                                             struct table_txn *txn, enum access_kind kind,
+                                             struct table_txn *txn, enum access_object_kind kind,
                                              struct buf *ids);
 
 /* Counts the external nodes, services and checks that a merge would remove. Stops and returns

@@ -9,7 +9,7 @@
 #include "map/map.h"
 #include "text/text.h"
 
-const char *consul_acl_kind_name(enum access_kind kind)
+const char *consul_acl_kind_name(enum access_object_kind kind)
 {
     return kind == ACCESS_TOKEN    ? "token"
            : kind == ACCESS_POLICY ? "policy"
@@ -39,7 +39,7 @@ static void write_id(struct json_out *out, const char *key, const struct access_
 
 /* Writes an array of {ID, Name} for the linked policies or roles that still exist. */
 static void write_policy_or_role_links(struct json_out *out, struct table_txn *txn,
-                                       struct bytes grants, enum access_kind kind)
+                                       struct bytes grants, enum access_object_kind kind)
 {
     struct access_grant grant;
     struct access_object linked;

@@ -21,9 +21,9 @@ void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
                            const struct access_object *object, struct bytes secret,
                            enum consul_acl_detail detail);
 /* Returns the name of an object kind as a static string, such as "token" or "auth_method". */
-const char *consul_acl_kind_name(enum access_kind kind);
+const char *consul_acl_kind_name(enum access_object_kind kind);
 /* Responds with the ACL object that the request path names. */
-void consul_acl_get(const struct web_ask *request, enum access_kind kind);
+void consul_acl_get(const struct web_ask *request, enum access_object_kind kind);
 
 void consul_acl_bootstrap(const struct web_ask *request);
 void consul_acl_self(const struct web_ask *request);
@@ -58,12 +58,12 @@ void consul_binding_write_json(struct json_out *out, const struct access_object 
 
 /* Handles PUT and DELETE of tokens, policies and roles, and DELETE of binding rules. Defined in
  * consul_acl_change.c. */
-void consul_acl_change(const struct web_ask *request, enum access_kind kind);
+void consul_acl_change(const struct web_ask *request, enum access_object_kind kind);
 /* Each of these functions proposes the change and completes the request.
  * consul_acl_create_login_token generates the token's ID and secret. */
-void consul_acl_put(const struct web_ask *request, enum access_mode mode,
+void consul_acl_put(const struct web_ask *request, enum access_put_mode mode,
                     const struct access_object *object);
-void consul_acl_remove(const struct web_ask *request, enum access_kind kind,
+void consul_acl_remove(const struct web_ask *request, enum access_object_kind kind,
                        const struct access_id *id);
 void consul_acl_create_login_token(const struct web_ask *request, struct access_object *token,
                                    uint64_t method_index);
@@ -94,7 +94,7 @@ void consul_acl_translate(const struct web_ask *request);
 void consul_acl_translate_token(const struct web_ask *request);
 
 /* Each appends the command that restores this object of a Consul snapshot, or sets `note`. */
-ERR_CHECKED enum err consul_acl_encode_restore(const json_t *root, enum access_kind kind,
+ERR_CHECKED enum err consul_acl_encode_restore(const json_t *root, enum access_object_kind kind,
                                                struct arena *arena, struct buf *to,
                                                struct err_note *note);
 ERR_CHECKED enum err consul_method_encode_restore(const json_t *root, struct buf *to,
@@ -119,6 +119,6 @@ void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t 
 /* Rejects a token whose CertificateName is too long. Returns true if the request was rejected. */
 bool consul_acl_refuse_certificate(const struct web_ask *request, struct bytes name);
 /* Rejects a write because the cluster has as many objects of this kind as it can have. */
-void consul_acl_refuse_count(struct web_write *write, enum access_kind kind);
+void consul_acl_refuse_count(struct web_write *write, enum access_object_kind kind);
 
 #endif

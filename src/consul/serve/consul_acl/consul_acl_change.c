@@ -298,7 +298,7 @@ static void keep_accessor_id_case(struct access_object *token, struct bytes give
 /* Decodes the fields of a token, policy or role. */
 static enum err decode_body(struct acl_request_body *body, struct arena *arena)
 {
-    enum access_kind kind = body->object.kind;
+    enum access_object_kind kind = body->object.kind;
     const struct web_field fields[] = {
         {kind == ACCESS_TOKEN ? "accessorid" : "id", WEB_STRING, &body->id},
         {"secretid", WEB_STRING, &body->secret},
@@ -330,7 +330,7 @@ static enum err decode_body(struct acl_request_body *body, struct arena *arena)
 
 /* Parses the request body into `*body`. Returns false if the request was rejected; `*body` is then
  * already freed. */
-static bool read_body(const struct web_ask *request, enum access_kind kind,
+static bool read_body(const struct web_ask *request, enum access_object_kind kind,
                       struct acl_request_body *body)
 {
     *body = (struct acl_request_body){.object = {.kind = kind}};
@@ -356,8 +356,8 @@ static enum err read_expiry(struct bytes date, clk_ms *ret_ms)
     return ERR_OK;
 }
 
-enum err consul_acl_encode_restore(const json_t *root, enum access_kind kind, struct arena *arena,
-                                   struct buf *to, struct err_note *note)
+enum err consul_acl_encode_restore(const json_t *root, enum access_object_kind kind,
+                                   struct arena *arena, struct buf *to, struct err_note *note)
 {
     struct acl_request_body body = {.root = json_deep_copy(root), .object = {.kind = kind}};
     struct access_object *object = &body.object;
@@ -400,7 +400,7 @@ static void refuse_put(struct web_write *write, const struct node_result *result
     }
 }
 
-static void propose_acl_put(struct acl_write *write, enum access_mode mode,
+static void propose_acl_put(struct acl_write *write, enum access_put_mode mode,
                             const struct access_object *object)
 {
     struct buf command;
@@ -450,7 +450,7 @@ static bool set_token_expiry(const struct web_ask *request, struct acl_request_b
     return fault == NULL;
 }
 
-static void create_acl_object(const struct web_ask *request, enum access_kind kind)
+static void create_acl_object(const struct web_ask *request, enum access_object_kind kind)
 {
     struct acl_request_body body;
     struct access_id secret;
@@ -486,7 +486,7 @@ static void create_acl_object(const struct web_ask *request, enum access_kind ki
     body_done(&body);
 }
 
-void consul_acl_put(const struct web_ask *request, enum access_mode mode,
+void consul_acl_put(const struct web_ask *request, enum access_put_mode mode,
                     const struct access_object *object)
 {
     struct acl_write *write =
@@ -497,7 +497,7 @@ void consul_acl_put(const struct web_ask *request, enum access_mode mode,
     }
 }
 
-static void update_acl_object(const struct web_ask *request, enum access_kind kind,
+static void update_acl_object(const struct web_ask *request, enum access_object_kind kind,
                               const struct access_id *id)
 {
     struct acl_request_body body;
@@ -521,7 +521,7 @@ static void on_removal_rejected(struct web_write *write, const struct node_resul
     }
 }
 
-void consul_acl_remove(const struct web_ask *request, enum access_kind kind,
+void consul_acl_remove(const struct web_ask *request, enum access_object_kind kind,
                        const struct access_id *id)
 {
     struct acl_write *write =
@@ -614,7 +614,7 @@ static void clone_token(const struct web_ask *request, const struct access_id *i
 
 /* ---- dispatch by path ------------------------------------------------------------------------ */
 
-void consul_acl_change(const struct web_ask *request, enum access_kind kind)
+void consul_acl_change(const struct web_ask *request, enum access_object_kind kind)
 {
     struct bytes rest = request->rest;
     struct bytes clone = BYTES_LITERAL("/clone");

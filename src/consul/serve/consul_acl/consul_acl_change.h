@@ -10,9 +10,9 @@ enum {
 
 /* An ACL change in progress. Allocated by web_op_new. */
 struct acl_write {
-    struct web_write write; /* must be the first member */
-    char what[32];          /* name of the change for the log, such as "token_created" */
-    enum access_kind kind;  /* of the object that a PUT stores */
+    struct web_write write;       /* must be the first member */
+    char what[32];                /* name of the change for the log, such as "token_created" */
+    enum access_object_kind kind; /* of the object that a PUT stores */
     char id[ACCESS_ID_TEXT];
     char secret[CONSUL_FIRST_TOKEN_MAX + 1]; /* the secret of a newly created token, otherwise "" */
 };

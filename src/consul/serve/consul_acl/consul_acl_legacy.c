@@ -304,7 +304,7 @@ static void respond_destroyed(struct web_write *write, const struct node_result 
     web_answer_text(&request_of_write(write)->request, 200, "application/json", "true");
 }
 
-static void remove_legacy(struct legacy_request *call, enum access_kind kind,
+static void remove_legacy(struct legacy_request *call, enum access_object_kind kind,
                           void (*next)(struct web_write *write, const struct node_result *result))
 {
     struct buf body;

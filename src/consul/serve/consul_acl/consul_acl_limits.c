@@ -15,7 +15,7 @@ void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t 
     }
 }
 
-void consul_acl_refuse_count(struct web_write *write, enum access_kind kind)
+void consul_acl_refuse_count(struct web_write *write, enum access_object_kind kind)
 {
     const uint32_t limit = access_count_max(kind, node_level(write->op.frontend->web->node));
     web_refuse(

@@ -50,7 +50,7 @@ void consul_acl_read_start(struct consul_read *read, bool by_id)
     consul_read_start(read);
 }
 
-static void start_acl_read(const struct web_ask *request, enum access_kind kind,
+static void start_acl_read(const struct web_ask *request, enum access_object_kind kind,
                            enum err (*render)(struct consul_read *read, struct consul_view *view),
                            bool is_name)
 {
@@ -72,12 +72,12 @@ static void start_acl_read(const struct web_ask *request, enum access_kind kind,
     }
 }
 
-void consul_acl_get(const struct web_ask *request, enum access_kind kind)
+void consul_acl_get(const struct web_ask *request, enum access_object_kind kind)
 {
     start_acl_read(request, kind, render_acl_object, kind == ACCESS_METHOD);
 }
 
-static void get_or_change(const struct web_ask *request, enum access_kind kind)
+static void get_or_change(const struct web_ask *request, enum access_object_kind kind)
 {
     bool reads =
         request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD;

@@ -103,7 +103,7 @@ struct consul_read {
     uint32_t node;        /* the requested node, or the node of the requested service */
     struct bytes separator; /* KV: the separator for ?keys */
     struct bytes secret;    /* ACL: the token's secret, if the caller presented it */
-    enum access_kind acl_kind;
+    enum access_object_kind acl_kind;
     /* KV: the key with redundant slashes removed ("a/b" for "/a//b"), used if no key has the exact
      * name. Its data is NULL if the path has no redundant slashes. */
     struct bytes tidy;

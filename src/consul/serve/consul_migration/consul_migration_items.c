@@ -87,9 +87,9 @@ static enum err encode_acl_item(struct migration_items *self, const struct migra
                                 struct restore_item *item, struct err_note *why)
 {
     bool is_token = record->kind == MIGRATION_TOKEN;
-    enum access_kind kind = is_token                           ? ACCESS_TOKEN
-                            : record->kind == MIGRATION_POLICY ? ACCESS_POLICY
-                                                               : ACCESS_ROLE;
+    enum access_object_kind kind = is_token                           ? ACCESS_TOKEN
+                                   : record->kind == MIGRATION_POLICY ? ACCESS_POLICY
+                                                                      : ACCESS_ROLE;
     const char *obstacle = NULL;
     json_t *picked = migration_copy_fields(record->kind, record->object);
     json_t *body = migration_convert_acl_object(record->kind, picked, self->datacenter, &obstacle);

@@ -104,7 +104,7 @@ enum err instance_access_check_below(struct table_txn *txn, const struct access_
     enum err err = read_instance_root_paths(txn, &roots[0], &roots[1]);
     for (size_t i = 0; i < 2 && err == ERR_OK; i++) {
         if ((is_path_below_root(prefix, roots[i]) || bytes_has_prefix(roots[i], prefix)) &&
-            !access_may_all(who, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0))) {
+            !access_allows_whole_prefix(who, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0))) {
             err = err_note_set(note, ERR_DENIED,
                                "Permission denied: znodes below %.*s are instances of services, so "
                                "the token needs 'service:write' on all services",

@@ -354,8 +354,9 @@ static enum err open_answer_builder(struct answer_builder *answer, enum dns_name
     if (err == ERR_OK && kind == DNS_QUERY) {
         err = apply_prepared_query_options(answer);
     }
-    answer->hides_nodes = answer->who != NULL &&
-                          !access_may_all(answer->who, ACCESS_NODE, ACCESS_READ, bytes_of(NULL, 0));
+    answer->hides_nodes =
+        answer->who != NULL &&
+        !access_allows_whole_prefix(answer->who, ACCESS_NODE, ACCESS_READ, bytes_of(NULL, 0));
     answer->left = request->conn == NULL && !request->query.has_edns
                        ? answer->reply->cfg->udp_answers
                        : UINT32_MAX;

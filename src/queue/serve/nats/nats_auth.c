@@ -115,7 +115,7 @@ static const struct access_holder *find_token_holder(const struct nats_conn *con
         return holder;
     }
     holder = access_anonymous(table);
-    return access_may_some(holder, ACCESS_SUBJECT) ? holder : NULL;
+    return access_allows_any_name(holder, ACCESS_SUBJECT) ? holder : NULL;
 }
 
 /* Authenticates the client by token, or anonymously if no credentials are required. Returns false

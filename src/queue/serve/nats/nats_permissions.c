@@ -91,7 +91,8 @@ static enum nats_subject_access access_by_token_rules(const struct access_holder
     if (holder == NULL || !access_may(holder, ACCESS_SUBJECT, ACCESS_READ, filter)) {
         return NATS_ACCESS_NONE;
     }
-    return fixed.len == filter.len || access_may_all(holder, ACCESS_SUBJECT, ACCESS_READ, fixed)
+    return fixed.len == filter.len ||
+                   access_allows_whole_prefix(holder, ACCESS_SUBJECT, ACCESS_READ, fixed)
                ? NATS_ACCESS_ALL
                : NATS_ACCESS_SOME;
 }
@@ -179,7 +180,7 @@ bool nats_may_publish_anywhere(const struct nats_conn *conn)
     }
     return !conn->identity.has_token ||
            (holder != NULL &&
-            access_may_all(holder, ACCESS_SUBJECT, ACCESS_WRITE, BYTES_LITERAL("")));
+            access_allows_whole_prefix(holder, ACCESS_SUBJECT, ACCESS_WRITE, BYTES_LITERAL("")));
 }
 
 bool nats_may_publish(struct nats_conn *conn, struct bytes subject)

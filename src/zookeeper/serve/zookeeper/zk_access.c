@@ -123,7 +123,7 @@ bool zk_may(const struct zk_conn *conn, const struct jute_request *request)
         return true;
     }
     if (request->op == JUTE_ADD_WATCH && request->number == JUTE_WATCH_RECURSIVE) {
-        return access_may_all(who, ACCESS_ZNODE, ACCESS_READ, request->path);
+        return access_allows_whole_prefix(who, ACCESS_ZNODE, ACCESS_READ, request->path);
     }
     if (zk_is_write(request->op)) {
         return may_write(conn, who, request);

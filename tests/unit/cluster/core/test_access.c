@@ -30,7 +30,7 @@ static enum err bootstrap_acls(struct world *w, uint8_t n, uint64_t proof)
     return world_run(w, ACCESS_CMD_BEGIN);
 }
 
-static enum err put_object(struct world *w, enum access_mode mode,
+static enum err put_object(struct world *w, enum access_put_mode mode,
                            const struct access_object *object)
 {
     assert_int_equal(access_put_encode(mode, object, &w->body), ERR_OK);
@@ -241,12 +241,12 @@ static void prefix_access_requires_every_rule_under_it(void **state)
     assert_int_equal(put_with_grants(w, &token, &grant, 1), ERR_OK);
     struct access_table *table = build_table(w);
     const struct access_holder *who = find_holder(table, 9);
-    assert_true(access_may_all(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/x")));
-    assert_true(access_may_all(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/w")));
-    assert_true(access_may_all(who, ACCESS_KEY, ACCESS_READ, BYTES_LITERAL("a/")));
-    assert_false(access_may_all(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/")));
-    assert_false(access_may_all(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/b/c")));
-    assert_false(access_may_all(who, ACCESS_KEY, ACCESS_READ, BYTES_LITERAL("")));
+    assert_true(access_allows_whole_prefix(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/x")));
+    assert_true(access_allows_whole_prefix(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/w")));
+    assert_true(access_allows_whole_prefix(who, ACCESS_KEY, ACCESS_READ, BYTES_LITERAL("a/")));
+    assert_false(access_allows_whole_prefix(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/")));
+    assert_false(access_allows_whole_prefix(who, ACCESS_KEY, ACCESS_WRITE, BYTES_LITERAL("a/b/c")));
+    assert_false(access_allows_whole_prefix(who, ACCESS_KEY, ACCESS_READ, BYTES_LITERAL("")));
     access_table_free(table);
 }
 
@@ -481,7 +481,8 @@ static void logins_are_limited_and_removed_with_their_method(void **state)
 /* ---- limits ---------------------------------------------------------------------------------- */
 
 /* Creates the object number `n` of this kind, as a cluster at the feature level does. */
-static enum err create_numbered(struct world *w, enum access_kind kind, uint32_t n, uint32_t level)
+static enum err create_numbered(struct world *w, enum access_object_kind kind, uint32_t n,
+                                uint32_t level)
 {
     char name[16];
     struct err_note note = {{0}};
