@@ -16,7 +16,8 @@ enum err admit_encode(enum admit_who who, struct buf *to)
     return who == ADMIT_TOKEN ? ERR_OK : buf_append(to, bytes_of(head, sizeof(head)));
 }
 
-enum err admit_has_fleet(const struct machine_table *machine, struct table_txn *txn, bool *ret_has)
+enum err admit_has_ever_deployed(const struct machine_table *machine, struct table_txn *txn,
+                                 bool *ret_has)
 {
     MACHINE_HOOKS_FOREACH (hooks, machine, has_deployed) {
         return hooks->has_deployed(txn, ret_has);
@@ -40,7 +41,7 @@ static enum err recheck_admission(struct apply *a, uint16_t kind, uint8_t who, s
     bool has_fleet = false;
     TRY(access_state_get(a->txn, &access));
     TRY(restore_get(a->txn, &restore));
-    TRY(admit_has_fleet(a->machine, a->txn, &has_fleet));
+    TRY(admit_has_ever_deployed(a->machine, a->txn, &has_fleet));
     /* A second token bootstrap and a repeated restore commit are passed through, since their own
      * modules produce the right response. */
     if ((kind == ACCESS_CMD_BEGIN && access.on) ||

@@ -37,7 +37,7 @@ ERR_CHECKED enum err admit_apply(struct apply *a, uint16_t kind, struct bytes bo
                                  machine_apply_fn *apply);
 
 /* Reports whether a service has ever been deployed. Errors: ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err admit_has_fleet(const struct machine_table *machine, struct table_txn *txn,
-                                     bool *ret_has);
+ERR_CHECKED enum err admit_has_ever_deployed(const struct machine_table *machine,
+                                             struct table_txn *txn, bool *ret_has);
 
 #endif

@@ -17,7 +17,7 @@ static void on_deployment_check(struct node_reading *reading, enum err err,
     struct deployment_check *use = CONTAINER_OF(reading, struct deployment_check, reading);
     bool has_fleet = false;
     if (err == ERR_OK) {
-        err = admit_has_fleet(use->machine, snapshot->txn, &has_fleet);
+        err = admit_has_ever_deployed(use->machine, snapshot->txn, &has_fleet);
     }
     use->err = has_fleet ? ERR_EXISTS : err;
 }
