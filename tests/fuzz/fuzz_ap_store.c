@@ -55,12 +55,12 @@ static uint64_t grace_period_by_key(void *self, const struct soft_record *record
     return record->key.len % 3 == 0 ? SOFT_FOR_EVER : record->lapsed ? 0 : record->key.len % 3 - 1;
 }
 
-static void open_member(struct member *member, uint32_t id, struct ap_time now)
+static void open_member(struct member *member, uint32_t id, struct ap_clock_readings now)
 {
     static const uint32_t all[] = {1, 2, 3};
     const struct ap_cfg cfg = {.node = id, .records_max = 6, .bytes_max = 400};
-    const struct ap_env env = {member, keep_message, count_visible_records, grace_period_by_key,
-                               NULL};
+    const struct ap_host_callbacks env = {member, keep_message, count_visible_records,
+                                          grace_period_by_key, NULL};
     *member = (struct member){.id = id, .store = ap_store_new(&cfg, &env, now)};
     buf_init(&member->sent, SIZE_MAX);
     ap_store_set_members(member->store, now, all, 3);
@@ -70,7 +70,7 @@ static void open_member(struct member *member, uint32_t id, struct ap_time now)
 /* Returns its digest. */
 static uint64_t close_member(struct member *member)
 {
-    struct ap_counts counts;
+    struct ap_store_stats counts;
     ap_store_get_counts(member->store, &counts);
     CHECK(counts.records == member->shown && counts.records <= 12 && counts.removals <= 6);
     ap_store_free(member->store);
@@ -78,7 +78,7 @@ static uint64_t close_member(struct member *member)
     return counts.digest;
 }
 
-static void take_turn(struct member *from, struct member *to, struct ap_time now)
+static void take_turn(struct member *from, struct member *to, struct ap_clock_readings now)
 {
     CHECK(ap_store_run_due_work(from->store, now) <= now.ns + AP_ROUND);
     for (struct reader r = reader_of(buf_bytes(&from->sent)); reader_left(&r) > 0;) {
@@ -88,10 +88,11 @@ static void take_turn(struct member *from, struct member *to, struct ap_time now
     buf_clear(&from->sent);
 }
 
-static enum err do_step(struct ap_store *store, struct ap_time now, uint8_t step, struct bytes blob)
+static enum err do_step(struct ap_store *store, struct ap_clock_readings now, uint8_t step,
+                        struct bytes blob)
 {
-    const struct ap_write write = {bytes_of(blob.data, blob.len < 2 ? blob.len : 2), blob,
-                                   step / STEPS == 31 ? UINT64_MAX : step / STEPS * 100u};
+    const struct ap_write_request write = {bytes_of(blob.data, blob.len < 2 ? blob.len : 2), blob,
+                                           step / STEPS == 31 ? UINT64_MAX : step / STEPS * 100u};
     switch (step % STEPS) {
     case STEP_RECEIVE:
         return ap_store_receive(store, now, 2, blob);
@@ -100,7 +101,7 @@ static enum err do_step(struct ap_store *store, struct ap_time now, uint8_t step
     case STEP_REMOVE:
         return ap_store_remove(store, now, write.key);
     case STEP_AMEND:
-        return ap_store_amend(store, now, &write);
+        return ap_store_put_keeping_stamp(store, now, &write);
     case STEP_RETIRE:
         ap_store_retire(store, now, write.key);
         return ERR_OK;
@@ -111,7 +112,7 @@ static enum err do_step(struct ap_store *store, struct ap_time now, uint8_t step
     }
 }
 
-static void load_own_file(struct member *member, struct ap_time now)
+static void load_own_file(struct member *member, struct ap_clock_readings now)
 {
     struct member again;
     struct buf piece;
@@ -129,7 +130,7 @@ static void load_own_file(struct member *member, struct ap_time now)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct ap_time now = {CLK_S(1), 1000, 0};
+    struct ap_clock_readings now = {CLK_S(1), 1000, 0};
     struct reader r = reader_of(bytes_of(data, size));
     struct member fuzzed;
     struct member honest;

@@ -13,7 +13,7 @@ static bool is_within_lease(const struct world *world, clk_ns since, uint64_t le
 static void check_not_resurrected(const struct host *host, const struct soft_record *is)
 {
     const struct world *world = host->world;
-    const struct ap_dot removal = world->versions[value_version(is->value)].removed_by;
+    const struct ap_write_id removal = world->versions[value_version(is->value)].removed_by;
     if (removal.counter != 0 && !host->is_loading && ap_store_has_write(host->store, removal)) {
         world_fail(world, "version %u comes back on n%u, which has heard of its removal",
                    value_version(is->value), host->id);
@@ -24,7 +24,7 @@ static void check_not_resurrected(const struct host *host, const struct soft_rec
 void forget_lost_removals(struct world *world)
 {
     for (uint32_t version = 1; version <= world->version_count; version++) {
-        struct ap_dot *removal = &world->versions[version].removed_by;
+        struct ap_write_id *removal = &world->versions[version].removed_by;
         bool is_known = removal->counter == 0;
         for (uint32_t id = 1; id <= HOSTS && !is_known; id++) {
             const struct ap_store *store = world->hosts[id].store;
@@ -90,7 +90,7 @@ uint64_t check_lease_expiry(void *self, const struct soft_record *record)
 
 void record_takeovers(struct host *host)
 {
-    const struct ap_dot last = ap_store_last_write(host->store);
+    const struct ap_write_id last = ap_store_last_write(host->store);
     if (last.counter == host->counter && last.incarnation == host->incarnation) {
         return;
     }

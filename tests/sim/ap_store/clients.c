@@ -50,11 +50,11 @@ static bool write_version(struct host *host, struct client_key *key)
     CHECK(version < VERSIONS_MAX && world->value_bytes_max + sizeof(version) <= sizeof(value));
     put_u32(value, version);
     size_t len = sizeof(version) + rnd_range(&world->rnd, 0, world->value_bytes_max);
-    const struct ap_write write = {key_bytes(key), bytes_of(value, len), key->lease_ms};
+    const struct ap_write_request write = {key_bytes(key), bytes_of(value, len), key->lease_ms};
     world_trace(world, "client at n%u: key %u is version %u", host->id, key->number, version);
     enum err err = key->number < INSTANCES + PLAIN_KEYS
                        ? ap_store_put(host->store, host_now(host), &write)
-                       : ap_store_amend(host->store, host_now(host), &write);
+                       : ap_store_put_keeping_stamp(host->store, host_now(host), &write);
     if (err != ERR_OK && (err != ERR_FULL || world->records_max == 0)) {
         world_fail(world, "n%u refuses a write: %s", host->id, err_name(err));
     }

@@ -209,11 +209,11 @@ static void load_file(struct host *host)
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
-struct ap_time host_now(const struct host *host)
+struct ap_clock_readings host_now(const struct host *host)
 {
     const clk_ns now = host->world->now;
-    return (struct ap_time){now + CLK_S(host->id), /* each has its own beginning */
-                            WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms, 0};
+    return (struct ap_clock_readings){now + CLK_S(host->id), /* each has its own beginning */
+                                      WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms, 0};
 }
 
 bool host_runs(const struct host *host)
@@ -223,7 +223,7 @@ bool host_runs(const struct host *host)
 
 void host_turn(struct host *host)
 {
-    const struct ap_time now = host_now(host);
+    const struct ap_clock_readings now = host_now(host);
     if (host->world->now - host->turned > CLK_S(2)) {
         host->resumed = host->world->now;
     }
@@ -268,7 +268,8 @@ void host_start(struct host *host)
     const struct ap_cfg cfg = {.node = host->id,
                                .seed = {rnd_u64(&world->rnd), rnd_u64(&world->rnd)},
                                .records_max = world->records_max};
-    const struct ap_env env = {host, send_message, check_change, check_lease_expiry, NULL};
+    const struct ap_host_callbacks env = {host, send_message, check_change, check_lease_expiry,
+                                          NULL};
     world_trace(world, "n%u starts", host->id);
     host->store = ap_store_new(&cfg, &env, host_now(host));
     /* else it beats like a released version */
@@ -286,7 +287,7 @@ void host_crash(struct host *host)
 {
     struct world *world = host->world;
     struct sim_coverage *c = world->coverage;
-    struct ap_counts counts;
+    struct ap_store_stats counts;
     if (host->store == NULL) {
         return;
     }

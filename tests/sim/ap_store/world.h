@@ -145,7 +145,7 @@ struct client_key {
 
 /* A value, each written once. */
 struct value_history {
-    struct ap_dot removed_by; /* counter 0: no client has removed it */
+    struct ap_write_id removed_by; /* counter 0: no client has removed it */
 };
 
 struct world {
@@ -185,7 +185,7 @@ void world_trace(const struct world *world, const char *format, ...)
 void world_schedule(struct world *world, struct event *event, clk_ns after);
 clk_ns world_random_delay(struct world *world, uint64_t low_ms, uint64_t high_ms);
 void world_run_for(struct world *world, clk_ns time);
-struct ap_time host_now(const struct host *host);
+struct ap_clock_readings host_now(const struct host *host);
 bool host_runs(const struct host *host);
 /* After calls of its map. */
 void host_turn(struct host *host);

@@ -22,10 +22,10 @@ struct ap_store *gossip_ap_store(struct gossip *gossip)
     return gossip->store;
 }
 
-struct ap_time gossip_now(const struct gossip *gossip)
+struct ap_clock_readings gossip_now(const struct gossip *gossip)
 {
     const struct loop *loop = gossip->controller.loop;
-    return (struct ap_time){loop_now(loop), clk_cluster_ms(), loop_suspicion_lag(loop)};
+    return (struct ap_clock_readings){loop_now(loop), clk_cluster_ms(), loop_suspicion_lag(loop)};
 }
 
 void gossip_keep(struct gossip *gossip, struct gossip_keeper *hooks)
@@ -119,7 +119,7 @@ static void on_gossip_turn(struct loop_hook *hook)
     }
 }
 
-static void update_gossip_metrics(struct gossip *gossip, const struct ap_counts *counts)
+static void update_gossip_metrics(struct gossip *gossip, const struct ap_store_stats *counts)
 {
     uint64_t reachable = 0;
     uint64_t unequal = 0;
@@ -172,7 +172,7 @@ static void update_gossip_metrics(struct gossip *gossip, const struct ap_counts 
 static void on_gossip_round(struct loop_timer *timer)
 {
     struct gossip *gossip = CONTAINER_OF(timer, struct gossip, round);
-    struct ap_counts counts;
+    struct ap_store_stats counts;
     ap_store_get_counts(gossip->store, &counts);
     gossip_members_round(gossip, &counts);
     gossip_waits_turn(gossip, true);
@@ -252,8 +252,8 @@ static void open_gossip(struct controller *controller)
     struct rnd *rnd = loop_rnd(gossip->controller.loop);
     const struct ap_cfg cfg = {.node = node_config(gossip->controller.node)->id,
                                .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
-    const struct ap_env env = {gossip, send_by_lane, on_record_changed, on_lease_expired,
-                               may_postpone_expiry};
+    const struct ap_host_callbacks env = {gossip, send_by_lane, on_record_changed, on_lease_expired,
+                                          may_postpone_expiry};
     gossip->store = ap_store_new(&cfg, &env, gossip_now(gossip));
     gossip->listener.event = on_catalog_event;
     node_listen(gossip->controller.edge, &gossip->listener);

@@ -233,7 +233,7 @@ static void on_pieces_written(struct job *job)
 static bool needs_file_rewrite(const struct gossip *gossip, bool has_lost_records)
 {
     const struct gossip_file *file = &gossip->file;
-    struct ap_counts counts;
+    struct ap_store_stats counts;
     ap_store_get_counts(gossip->store, &counts);
     uint64_t map_bytes =
         counts.bytes + counts.removal_bytes + (counts.records + counts.removals) * RECORD_OVERHEAD;

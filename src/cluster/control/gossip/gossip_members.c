@@ -140,7 +140,7 @@ static void publish_reachability(struct gossip *gossip)
     publish_reachable_count(gossip);
 }
 
-static void publish_ap_status(struct gossip *gossip, const struct ap_counts *counts)
+static void publish_ap_status(struct gossip *gossip, const struct ap_store_stats *counts)
 {
     struct node_soft_status status = {.records = counts->records,
                                       .bytes = counts->bytes,
@@ -165,7 +165,7 @@ static void publish_ap_status(struct gossip *gossip, const struct ap_counts *cou
     node_note_soft(gossip->controller.edge, &status);
 }
 
-void gossip_members_round(struct gossip *gossip, const struct ap_counts *counts)
+void gossip_members_round(struct gossip *gossip, const struct ap_store_stats *counts)
 {
     if (node_level(gossip->controller.node) == LEVEL_FIRST) {
         gossip->level_1_until = loop_now(gossip->controller.loop) + AP_SILENCE + AP_ROUND;

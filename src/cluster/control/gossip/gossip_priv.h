@@ -45,11 +45,11 @@ struct gossip_peer {
     clk_ns behind_since;
 
     /* The peer's writes that this node has to acknowledge. */
-    struct ap_dot wanted; /* a write that has not arrived here yet; counter 0 if none */
+    struct ap_write_id wanted; /* a write that has not arrived here yet; counter 0 if none */
     uint32_t pending_ack_count;
 
     struct gossip_pending_ack {
-        struct ap_dot dot;
+        struct ap_write_id dot;
         /* the write is in the catalog once ap_queue_visible_count reaches this count */
         uint64_t queued;
     } pending_acks[GOSSIP_PENDING_ACKS_MAX];
@@ -106,7 +106,7 @@ struct gossip {
     struct gossip_file file;
     uint64_t cluster_id;
 
-    struct ap_counts last_counts; /* the store's counters at the last round */
+    struct ap_store_stats last_counts; /* the store's counters at the last round */
     clk_ns next_warning_at;
     uint64_t late_waits;
     uint64_t unsent;
@@ -124,7 +124,7 @@ void gossip_finish_stop(struct gossip *gossip);
 
 /* Defined in gossip_members.c. */
 void gossip_members_start(struct gossip *gossip);
-void gossip_members_round(struct gossip *gossip, const struct ap_counts *counts);
+void gossip_members_round(struct gossip *gossip, const struct ap_store_stats *counts);
 /* Reports changes in the members' reachability to the catalog. Called after each
  * ap_store_run_due_work. */
 void gossip_members_refresh(struct gossip *gossip);

@@ -24,7 +24,8 @@ static struct gossip_peer *get_or_create_peer(struct gossip *gossip, uint32_t no
     return gossip->peers[node];
 }
 
-static bool send_wait_message(struct gossip *gossip, uint32_t to, uint8_t type, struct ap_dot dot)
+static bool send_wait_message(struct gossip *gossip, uint32_t to, uint8_t type,
+                              struct ap_write_id dot)
 {
     uint8_t message[WAIT_MESSAGE_BYTES] = {type};
     put_u64(message + 1, dot.incarnation);
@@ -89,7 +90,7 @@ static void on_wait_message(struct lanes_handler *handler, struct lanes_address 
         return;
     }
     struct gossip_peer *peer = get_or_create_peer(gossip, from.node);
-    const struct ap_dot dot = {from.node, get_u64(body.data + 1), get_u64(body.data + 9)};
+    const struct ap_write_id dot = {from.node, get_u64(body.data + 1), get_u64(body.data + 9)};
     if (body.data[0] == WAIT_ACK_REQUEST) {
         /* the previously requested write may have arrived by now */
         acknowledge_peer_writes(gossip, from.node, peer);
@@ -112,7 +113,7 @@ static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
  * then rewritten all its records, and its write counter has restarted. */
 static void reset_on_new_incarnation(struct gossip *gossip)
 {
-    const struct ap_dot last = ap_store_last_write(gossip->store);
+    const struct ap_write_id last = ap_store_last_write(gossip->store);
     if (last.incarnation == gossip->incarnation) {
         return;
     }
@@ -131,7 +132,7 @@ static void reset_on_new_incarnation(struct gossip *gossip)
 static void request_peer_ack(struct gossip *gossip, uint32_t node, struct gossip_peer *peer,
                              bool again)
 {
-    struct ap_dot dot = {0, gossip->incarnation, peer->requested};
+    struct ap_write_id dot = {0, gossip->incarnation, peer->requested};
     if (!list_empty(&gossip->waits)) {
         dot.counter = CONTAINER_OF(gossip->waits.prev, struct gossip_wait, link)->number;
     }

@@ -16,13 +16,13 @@ enum {
 static void send_audit(struct ap_store *store, struct ap_peer *peer)
 {
     struct writer w = ap_message_begin(store, &store->message, AP_MSG_AUDIT);
-    const struct ap_entry *entry;
+    const struct ap_stored_record *entry;
     for (uint32_t examined = 0; examined < AP_PAGE_SCAN_MAX && w.to->len < AP_PAGE_BYTES &&
                                 (entry = ap_index_next(store, &peer->audit_cursor)) != NULL;
          examined++) {
         const struct soft_record *record = &entry->record;
         if (!record->gone && ap_node_set_has(&peer->audited, record->dot.owner)) {
-            ap_dot_write(&w, record->dot);
+            ap_write_id_encode(&w, record->dot);
             write_blob(&w, record->key);
         }
     }
@@ -41,10 +41,10 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
     struct ap_node_set mismatched = {{0}};
     bool again = false;
     for (uint32_t i = 0; i < store->vector.count; i++) {
-        const struct ap_vector_line *line = &store->vector.lines[i];
+        const struct ap_owner_versions *line = &store->vector.lines[i];
         if (!ap_node_set_has(differing, line->owner)) {
             ap_node_set_add(&peer->agreed, line->owner);
-        } else if (ap_line_covers(ap_vector_line(&peer->vector, line->owner), line)) {
+        } else if (ap_owner_covers(ap_vector_get_owner(&peer->vector, line->owner), line)) {
             ap_node_set_add(&mismatched, line->owner);
             again |= ap_node_set_has(&peer->mismatched, line->owner);
         }
@@ -65,13 +65,13 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
 
 /* Reads the next (dot, key) pair of an audit message. Returns false at the end of the list, or if
  * the reader has failed. */
-static bool read_audit_item(struct reader *r, struct ap_dot *ret_dot, struct bytes *ret_key)
+static bool read_audit_item(struct reader *r, struct ap_write_id *ret_dot, struct bytes *ret_key)
 {
     if (reader_left(r) == 0 || *r->at == 0) {
         (void)read_u8(r);
         return false;
     }
-    if (!ap_dot_read(r, ret_dot)) {
+    if (!ap_write_id_decode(r, ret_dot)) {
         (void)reader_take(r, SIZE_MAX);
     }
     *ret_key = read_blob(r, AP_KEY_MAX);
@@ -80,19 +80,19 @@ static bool read_audit_item(struct reader *r, struct ap_dot *ret_dot, struct byt
 
 bool ap_receive_audit(struct ap_store *store, struct ap_peer *peer, struct reader *r)
 {
-    struct ap_dot dot;
+    struct ap_write_id dot;
     struct bytes key;
     if (reader_left(r) > (size_t)2 * AP_PAGE_BYTES) {
         return false;
     }
     struct writer w = ap_message_begin(store, &store->message, AP_MSG_AUDIT_REPLY);
     while (read_audit_item(r, &dot, &key)) {
-        const struct ap_entry *entry = ap_index_find(store, key);
+        const struct ap_stored_record *entry = ap_index_find(store, key);
         if (ap_vector_has(&store->vector, dot) &&
-            (entry == NULL || !ap_dot_eq(entry->record.dot, dot))) {
-            ap_dot_write(&w, dot);
+            (entry == NULL || !ap_write_id_eq(entry->record.dot, dot))) {
+            ap_write_id_encode(&w, dot);
             write_blob(&w, key);
-            ap_dot_write(&w, entry != NULL ? entry->record.dot : dot);
+            ap_write_id_encode(&w, entry != NULL ? entry->record.dot : dot);
         }
     }
     write_u8(&w, 0);
@@ -106,17 +106,17 @@ bool ap_receive_audit(struct ap_store *store, struct ap_peer *peer, struct reade
 
 bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct reader *r)
 {
-    struct ap_dot dot;
-    struct ap_dot instead;
+    struct ap_write_id dot;
+    struct ap_write_id instead;
     struct bytes key;
     while (read_audit_item(r, &dot, &key)) {
-        if (!ap_dot_read(r, &instead)) {
+        if (!ap_write_id_decode(r, &instead)) {
             return false;
         }
-        struct ap_entry *entry = ap_index_find(store, key);
+        struct ap_stored_record *entry = ap_index_find(store, key);
         /* If this node has not seen the write that the peer holds instead, the record is kept: a
          * pull will deliver that write. */
-        if (entry != NULL && ap_dot_eq(entry->record.dot, dot) &&
+        if (entry != NULL && ap_write_id_eq(entry->record.dot, dot) &&
             ap_vector_has(&store->vector, instead)) {
             store->counts.dropped++;
             ap_index_drop(store, entry);

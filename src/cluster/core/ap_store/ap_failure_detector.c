@@ -13,8 +13,8 @@ void ap_peer_free(struct ap_peer *peer)
     mem_free(peer);
 }
 
-void ap_store_set_members(struct ap_store *store, struct ap_time now, const uint32_t *nodes,
-                          size_t count)
+void ap_store_set_members(struct ap_store *store, struct ap_clock_readings now,
+                          const uint32_t *nodes, size_t count)
 {
     struct ap_node_set wanted = {{0}};
     ap_advance_clocks(store, now);
@@ -70,7 +70,7 @@ static bool is_recent_contact(const struct ap_store *store, clk_ns when)
     return store->now - when < AP_SILENCE;
 }
 
-bool ap_can_reach_owner(const struct ap_store *store, struct ap_dot dot)
+bool ap_can_reach_owner(const struct ap_store *store, struct ap_write_id dot)
 {
     const struct ap_peer *peer = store->peers[dot.owner];
     return peer != NULL && peer->incarnation == dot.incarnation &&
@@ -201,8 +201,8 @@ static uint64_t heartbeat_summary(const struct ap_store *store)
         }
     }
     for (uint32_t i = 0; i < store->vector.count; i++) {
-        const struct ap_vector_line *line = &store->vector.lines[i];
-        sum += hash_u64(ap_line_hash(line) ^ store->index.digests[line->owner]);
+        const struct ap_owner_versions *line = &store->vector.lines[i];
+        sum += hash_u64(ap_owner_hash(line) ^ store->index.digests[line->owner]);
     }
     return sum;
 }
@@ -231,7 +231,8 @@ static void send_heartbeats(struct ap_store *store)
     store->beat_at = store->now + (store->has_short_beats
                                        ? clk_until_next_period(ap_stamp_clock(store), AP_ROUND)
                                        : AP_ROUND);
-    store->liveness[store->cfg.node] = (struct ap_liveness){ap_stamp_clock(store), store->now};
+    store->liveness[store->cfg.node] =
+        (struct ap_node_last_seen){ap_stamp_clock(store), store->now};
     const uint64_t summary = store->has_short_beats ? heartbeat_summary(store) : 0;
     struct writer w = ap_message_begin(store, &store->message,
                                        store->has_short_beats ? AP_MSG_SUMMARY : AP_MSG_HEARTBEAT);
@@ -258,7 +259,7 @@ static void send_heartbeats(struct ap_store *store)
 static void record_liveness(struct ap_store *store, uint32_t node, clk_ms clock)
 {
     if (clock > store->liveness[node].clock) {
-        store->liveness[node] = (struct ap_liveness){clock, store->now};
+        store->liveness[node] = (struct ap_node_last_seen){clock, store->now};
     }
 }
 
@@ -335,7 +336,7 @@ static void apply_heartbeat(struct ap_store *store, struct ap_peer *peer,
     peer->has_heartbeat = true;
     peer->digest = beat->digest;
     ap_reincarnate_above_vector(store, &peer->vector);
-    store->vector_unsaved |= ap_vector_merge_past_gap(&store->vector, &peer->vector);
+    store->vector_unsaved |= ap_vector_merge_out_of_order(&store->vector, &peer->vector);
     ap_pull_if_behind(store, peer, &before);
     ap_audit_if_digests_differ(store, peer, &beat->differing);
 }

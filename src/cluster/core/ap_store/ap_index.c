@@ -5,15 +5,15 @@
 
 static bool entry_has_key(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct ap_entry, by_key)->record.key,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct ap_stored_record, by_key)->record.key,
                     *(const struct bytes *)key);
 }
 
-struct ap_entry *ap_index_find(const struct ap_store *store, struct bytes key)
+struct ap_stored_record *ap_index_find(const struct ap_store *store, struct bytes key)
 {
     struct map_node *node =
         map_find(&store->index.by_key, hash_bytes(store->cfg.seed, key), entry_has_key, &key);
-    return node != NULL ? CONTAINER_OF(node, struct ap_entry, by_key) : NULL;
+    return node != NULL ? CONTAINER_OF(node, struct ap_stored_record, by_key) : NULL;
 }
 
 /* ---- index by arrival number ----------------------------------------------------------------- */
@@ -33,7 +33,7 @@ static size_t first_slot_after(const struct ap_index *records, uint64_t arrival)
     return low;
 }
 
-struct ap_entry *ap_index_next(const struct ap_store *store, uint64_t *cursor)
+struct ap_stored_record *ap_index_next(const struct ap_store *store, uint64_t *cursor)
 {
     const struct ap_index *records = &store->index;
     if (*cursor >= records->arrival) {
@@ -51,7 +51,7 @@ struct ap_entry *ap_index_next(const struct ap_store *store, uint64_t *cursor)
 
 /* Gives the entry the next arrival number and appends it to the slot array. A full array is first
  * compacted and resized so that half of it is free. */
-static void assign_arrival_slot(struct ap_index *records, struct ap_entry *entry)
+static void assign_arrival_slot(struct ap_index *records, struct ap_stored_record *entry)
 {
     if (records->slot_count == records->slot_capacity) {
         size_t kept = 0;
@@ -66,7 +66,7 @@ static void assign_arrival_slot(struct ap_index *records, struct ap_entry *entry
             mem_resize(records->slots, records->slot_capacity * sizeof(*records->slots));
     }
     entry->arrival = ++records->arrival;
-    records->slots[records->slot_count++] = (struct ap_arrival_slot){entry->arrival, entry};
+    records->slots[records->slot_count++] = (struct ap_arrival_order_entry){entry->arrival, entry};
 }
 
 /* ---- inserting and dropping records ---------------------------------------------------------- */
@@ -81,13 +81,13 @@ static uint64_t record_bytes(const struct soft_record *record)
 static void adjust_record_counts(struct ap_store *store, const struct soft_record *record,
                                  uint64_t sign)
 {
-    struct ap_counts *counts = &store->counts;
+    struct ap_store_stats *counts = &store->counts;
     if (record->gone) {
         counts->removals += sign;
         counts->removal_bytes += sign * record_bytes(record);
         return;
     }
-    const struct ap_dot *dot = &record->dot;
+    const struct ap_write_id *dot = &record->dot;
     uint64_t hash = hash_u64(hash_u64(hash_u64(dot->owner) + dot->incarnation) + dot->counter);
     counts->records += sign;
     counts->bytes += sign * record_bytes(record);
@@ -95,10 +95,11 @@ static void adjust_record_counts(struct ap_store *store, const struct soft_recor
     store->index.digests[dot->owner] += sign * hash;
 }
 
-static void unlink_entry(struct ap_store *store, struct ap_entry *entry)
+static void unlink_entry(struct ap_store *store, struct ap_stored_record *entry)
 {
     struct ap_index *records = &store->index;
-    struct ap_arrival_slot *slot = &records->slots[first_slot_after(records, entry->arrival - 1)];
+    struct ap_arrival_order_entry *slot =
+        &records->slots[first_slot_after(records, entry->arrival - 1)];
     CHECK(slot->entry == entry);
     slot->entry = NULL;
     map_remove(&records->by_key, &entry->by_key);
@@ -108,7 +109,7 @@ static void unlink_entry(struct ap_store *store, struct ap_entry *entry)
 }
 
 static void notify_if_changed(struct ap_store *store, const struct soft_record *is,
-                              const struct ap_entry *old)
+                              const struct ap_stored_record *old)
 {
     const struct soft_record *was = old != NULL && !old->record.gone ? &old->record : NULL;
     bool is_same = was == NULL
@@ -119,7 +120,7 @@ static void notify_if_changed(struct ap_store *store, const struct soft_record *
     }
 }
 
-void ap_index_drop(struct ap_store *store, struct ap_entry *entry)
+void ap_index_drop(struct ap_store *store, struct ap_stored_record *entry)
 {
     struct soft_record is = entry->record;
     is.value = bytes_of(entry->bytes, 0);
@@ -136,7 +137,7 @@ void ap_index_drop(struct ap_store *store, struct ap_entry *entry)
     mem_free(entry);
 }
 
-bool ap_index_has_capacity(const struct ap_store *store, const struct ap_entry *old,
+bool ap_index_has_capacity(const struct ap_store *store, const struct ap_stored_record *old,
                            const struct soft_record *record, uint32_t times)
 {
     bool replaces = old != NULL && !old->record.gone;
@@ -148,9 +149,9 @@ bool ap_index_has_capacity(const struct ap_store *store, const struct ap_entry *
            store->counts.bytes - freed + record_bytes(record) <= times * store->cfg.bytes_max;
 }
 
-static struct ap_entry *entry_new(const struct soft_record *record)
+static struct ap_stored_record *entry_new(const struct soft_record *record)
 {
-    struct ap_entry *entry = mem_alloc(sizeof(*entry) + record_bytes(record));
+    struct ap_stored_record *entry = mem_alloc(sizeof(*entry) + record_bytes(record));
     entry->record = *record;
     entry->record.key.data = entry->bytes;
     entry->record.value.data = entry->bytes + record->key.len;
@@ -160,11 +161,11 @@ static struct ap_entry *entry_new(const struct soft_record *record)
     return entry;
 }
 
-void ap_index_install(struct ap_store *store, struct ap_entry *old,
+void ap_index_install(struct ap_store *store, struct ap_stored_record *old,
                       const struct soft_record *record, clk_ns until)
 {
     struct ap_index *records = &store->index;
-    struct ap_entry *entry = entry_new(record);
+    struct ap_stored_record *entry = entry_new(record);
     uint64_t hash = old != NULL ? old->by_key.hash : hash_bytes(store->cfg.seed, record->key);
     if (old != NULL) {
         entry->renewed = record->gone ? 0 : old->renewed;
@@ -172,7 +173,7 @@ void ap_index_install(struct ap_store *store, struct ap_entry *old,
     }
     map_insert(&records->by_key, &entry->by_key, hash);
     assign_arrival_slot(records, entry);
-    (void)ap_vector_note_past_gap(&store->vector, record->origin);
+    (void)ap_vector_add_out_of_order(&store->vector, record->origin);
     adjust_record_counts(store, record, 1);
     entry->until = until;
     if (record->gone) {
@@ -185,7 +186,8 @@ void ap_index_install(struct ap_store *store, struct ap_entry *old,
     while (store->counts.removals > store->cfg.records_max ||
            store->counts.removal_bytes > store->cfg.bytes_max / 2) {
         store->counts.forgotten_early++;
-        ap_index_drop(store, CONTAINER_OF(records->removals.next, struct ap_entry, removal));
+        ap_index_drop(store,
+                      CONTAINER_OF(records->removals.next, struct ap_stored_record, removal));
     }
 }
 

@@ -26,14 +26,14 @@ static bool step_has_budget(struct maintenance_step *step)
     return step->work++ < STEP_WORK;
 }
 
-static void step_charge_write(struct maintenance_step *step, const struct ap_entry *entry)
+static void step_charge_write(struct maintenance_step *step, const struct ap_stored_record *entry)
 {
     step->work += WRITE_WORK + entry->record.value.len / BYTES_PER_WORK;
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
 
-static void expire_lease(struct ap_store *store, struct ap_entry *entry)
+static void expire_lease(struct ap_store *store, struct ap_stored_record *entry)
 {
     struct soft_record record = entry->record;
     uint64_t grant_ms = store->env.due(store->env.self, &entry->record);
@@ -60,7 +60,7 @@ static clk_ns expire_due_leases(struct maintenance_step *step)
     }
     while ((timer = heap_min(&store->index.timers)) != NULL && timer->key <= store->lease_now &&
            step_has_budget(step)) {
-        struct ap_entry *entry = CONTAINER_OF(timer, struct ap_entry, timer);
+        struct ap_stored_record *entry = CONTAINER_OF(timer, struct ap_stored_record, timer);
         const clk_ns end = ap_lease_end(store, entry);
         if (end > store->lease_now) {
             heap_set(&store->index.timers, timer, end);
@@ -80,10 +80,10 @@ static void reconfirm_own_records(struct maintenance_step *step)
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
     while (maintenance->confirmed < maintenance->confirm_end && step_has_budget(step)) {
-        struct ap_entry *entry = ap_index_next(store, &maintenance->confirmed);
+        struct ap_stored_record *entry = ap_index_next(store, &maintenance->confirmed);
         if (entry != NULL && entry->arrival <= maintenance->confirm_end &&
             entry->record.term == 0 && ap_owns_record(store, &entry->record) &&
-            ap_alive_until(store, entry, entry->record.lease_ms) != 0) {
+            ap_lease_expiry_time(store, entry, entry->record.lease_ms) != 0) {
             step_charge_write(step, entry);
             ap_write_confirmed(store, entry, entry->record, entry->until);
         }
@@ -111,7 +111,7 @@ static bool has_caught_up(const struct ap_store *store)
     return ap_node_set_is_empty(&store->unsure);
 }
 
-static void take_record_over(struct maintenance_step *step, struct ap_entry *entry)
+static void take_record_over(struct maintenance_step *step, struct ap_stored_record *entry)
 {
     struct ap_store *store = step->store;
     step_charge_write(step, entry);
@@ -125,13 +125,13 @@ static void take_record_over(struct maintenance_step *step, struct ap_entry *ent
  * from the vector, at which point every node would rewrite it. */
 static bool is_orphan(const struct ap_store *store, const struct soft_record *record)
 {
-    const struct ap_dot *dot = &record->dot;
+    const struct ap_write_id *dot = &record->dot;
     if (record->gone || ap_owns_record(store, record) ||
         (dot->owner != store->cfg.node &&
          !ap_node_set_has(&store->maintenance.dead_owners, dot->owner))) {
         return false;
     }
-    const struct ap_vector_line *line = ap_vector_line(&store->vector, dot->owner);
+    const struct ap_owner_versions *line = ap_vector_get_owner(&store->vector, dot->owner);
     return record->lease_ms != 0 || dot->incarnation <= line->floor ||
            (line->count > AP_INCARNATIONS / 2 &&
             dot->incarnation < line->spans[line->count - AP_INCARNATIONS / 2].incarnation);
@@ -140,7 +140,7 @@ static bool is_orphan(const struct ap_store *store, const struct soft_record *re
 static void take_orphans_over(struct maintenance_step *step)
 {
     struct ap_store *store = step->store;
-    struct ap_entry *entry;
+    struct ap_stored_record *entry;
     while (step_has_budget(step) &&
            (entry = ap_index_next(store, &store->maintenance.orphans)) != NULL) {
         if (is_orphan(store, &entry->record)) {
@@ -149,7 +149,7 @@ static void take_orphans_over(struct maintenance_step *step)
     }
 }
 
-static bool can_be_pulled(const struct ap_store *store, struct ap_dot dot)
+static bool can_be_pulled(const struct ap_store *store, struct ap_write_id dot)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
         const struct ap_peer *peer = store->peers[store->members[i]];
@@ -170,7 +170,7 @@ static void adopt_uncovered_records(struct maintenance_step *step)
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
     uint64_t cursor = maintenance->strays;
-    struct ap_entry *entry;
+    struct ap_stored_record *entry;
     while (step_has_budget(step) && (entry = ap_index_next(store, &cursor)) != NULL) {
         if (!ap_vector_has(&store->vector, entry->record.dot)) {
             if (cursor > maintenance->stray_end) {
@@ -190,7 +190,7 @@ static void adopt_uncovered_records(struct maintenance_step *step)
 
 /* ---- forgetting removals --------------------------------------------------------------------- */
 
-static bool all_have_removals(const struct ap_store *store)
+static bool all_members_have_removals(const struct ap_store *store)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
         const struct ap_peer *peer = store->peers[store->members[i]];
@@ -205,15 +205,16 @@ static bool all_have_removals(const struct ap_store *store)
 
 /* True if this node has every write that any member has from the owner's incarnations before
  * `incarnation`. */
-static bool has_all_before(const struct ap_store *store, uint32_t owner, uint64_t incarnation)
+static bool has_all_earlier_writes(const struct ap_store *store, uint32_t owner,
+                                   uint64_t incarnation)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
-        struct ap_vector_line line =
-            *ap_vector_line(&store->peers[store->members[i]]->vector, owner);
+        struct ap_owner_versions line =
+            *ap_vector_get_owner(&store->peers[store->members[i]]->vector, owner);
         while (line.count > 0 && line.spans[line.count - 1].incarnation >= incarnation) {
             line.count--;
         }
-        if (!ap_line_covers(ap_vector_line(&store->vector, owner), &line)) {
+        if (!ap_owner_covers(ap_vector_get_owner(&store->vector, owner), &line)) {
             return false;
         }
     }
@@ -230,7 +231,7 @@ static void seal_old_incarnations(struct ap_store *store)
         const struct ap_peer *peer = i > 0 ? store->peers[store->members[i - 1]] : NULL;
         const uint32_t owner = peer != NULL ? peer->node : store->last.owner;
         const uint64_t incarnation = peer != NULL ? peer->incarnation : store->last.incarnation;
-        if (has_all_before(store, owner, incarnation)) {
+        if (has_all_earlier_writes(store, owner, incarnation)) {
             store->vector_unsaved |= ap_vector_seal(&store->vector, owner, incarnation);
         }
     }
@@ -243,9 +244,9 @@ static void seal_former_members(struct ap_store *store)
 {
     const struct ap_version_vector *known = &store->maintenance.forget_vector;
     for (uint32_t i = 0; i < known->count; i++) {
-        const struct ap_dot last = ap_line_newest(&known->lines[i]);
+        const struct ap_write_id last = ap_owner_newest_write(&known->lines[i]);
         if (last.incarnation == 0 || ap_store_is_member(store, last.owner) ||
-            !has_all_before(store, last.owner, last.incarnation + 1)) {
+            !has_all_earlier_writes(store, last.owner, last.incarnation + 1)) {
             continue;
         }
         store->vector_unsaved |= ap_vector_seal(&store->vector, last.owner, last.incarnation) ||
@@ -260,7 +261,8 @@ static void forget_removals(struct maintenance_step *step)
     struct ap_maintenance *maintenance = &store->maintenance;
     struct list *removals = &store->index.removals;
     while (!list_empty(removals) && step_has_budget(step)) {
-        struct ap_entry *oldest = CONTAINER_OF(removals->next, struct ap_entry, removal);
+        struct ap_stored_record *oldest =
+            CONTAINER_OF(removals->next, struct ap_stored_record, removal);
         if (oldest->arrival > maintenance->forget_end) {
             maintenance->forget_at = 0;
             if (oldest->arrival > maintenance->strays) {
@@ -271,14 +273,14 @@ static void forget_removals(struct maintenance_step *step)
             ap_vector_clear(&maintenance->forget_vector);
             (void)ap_vector_merge(&maintenance->forget_vector, &store->vector);
         }
-        if (!all_have_removals(store)) {
+        if (!all_members_have_removals(store)) {
             maintenance->forget_at = 0;
             return;
         }
         if (maintenance->forget_at == 0) {
             maintenance->forget_at = store->now + REMEMBERED_FOR;
             maintenance->is_sealed = false;
-            (void)ap_vector_merge_past_gap(&maintenance->forget_vector, &store->vector);
+            (void)ap_vector_merge_out_of_order(&maintenance->forget_vector, &store->vector);
         }
         /* Seal halfway through the wait, so that every member covers the origins before any member
          * forgets the removals. */

@@ -15,7 +15,7 @@ enum {
     SAMPLE_MAX = 4096 /* leases that one count examines */
 };
 
-static size_t lease_class(const struct ap_entry *entry)
+static size_t lease_duration_bucket(const struct ap_stored_record *entry)
 {
     return hash_u64(entry->record.lease_ms) % AP_LEASE_CLASSES;
 }
@@ -41,27 +41,28 @@ static void count_leases(struct ap_store *store)
     const uint32_t stride = (uint32_t)(timers->count / SAMPLE_MAX) + 1;
     *counts = (struct ap_lease_counts){.valid_until = store->now + AP_ROUND};
     for (size_t i = 0; i < timers->count; i += stride) {
-        const struct ap_entry *entry = CONTAINER_OF(timers->nodes[i], struct ap_entry, timer);
+        const struct ap_stored_record *entry =
+            CONTAINER_OF(timers->nodes[i], struct ap_stored_record, timer);
         if (!entry->record.lapsed) {
             const clk_ns quarter = ap_lease_ns(entry->record.lease_ms) / 4;
-            counts->leases[lease_class(entry)] += stride;
-            counts->suspects[lease_class(entry)] +=
+            counts->leases[lease_duration_bucket(entry)] += stride;
+            counts->suspects[lease_duration_bucket(entry)] +=
                 entry->until <= store->lease_now + quarter ? stride : 0;
         }
     }
 }
 
-static bool have_leases_failed(struct ap_store *store, const struct ap_entry *entry)
+static bool have_leases_failed(struct ap_store *store, const struct ap_stored_record *entry)
 {
     const struct ap_lease_counts *counts = &store->maintenance.lease_counts;
     if (store->now >= counts->valid_until) {
         count_leases(store);
     }
-    return suspicion_is_mass_failure(counts->suspects[lease_class(entry)],
-                                     counts->leases[lease_class(entry)], SUSPECTS_MIN);
+    return suspicion_is_mass_failure(counts->suspects[lease_duration_bucket(entry)],
+                                     counts->leases[lease_duration_bucket(entry)], SUSPECTS_MIN);
 }
 
-clk_ns ap_lease_end(struct ap_store *store, struct ap_entry *entry)
+clk_ns ap_lease_end(struct ap_store *store, struct ap_stored_record *entry)
 {
     if (entry->until <= store->lease_now && entry->grace_end <= entry->until &&
         !entry->record.lapsed && store->env.may_postpone != NULL &&

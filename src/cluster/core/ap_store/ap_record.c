@@ -10,7 +10,7 @@ enum {
     RECORD_CHOICES = RECORD_LAPSED | RECORD_GONE | RECORD_HAS_ORIGIN
 };
 
-bool ap_dot_eq(struct ap_dot a, struct ap_dot b)
+bool ap_write_id_eq(struct ap_write_id a, struct ap_write_id b)
 {
     return a.owner == b.owner && a.incarnation == b.incarnation && a.counter == b.counter;
 }
@@ -31,14 +31,14 @@ bool ap_record_supersedes(const struct soft_record *a, const struct soft_record 
     return false;
 }
 
-void ap_dot_write(struct writer *w, struct ap_dot dot)
+void ap_write_id_encode(struct writer *w, struct ap_write_id dot)
 {
     write_u8(w, (uint8_t)dot.owner);
     write_u64(w, dot.incarnation);
     write_varint(w, dot.counter);
 }
 
-bool ap_dot_read(struct reader *r, struct ap_dot *ret_dot)
+bool ap_write_id_decode(struct reader *r, struct ap_write_id *ret_dot)
 {
     ret_dot->owner = read_u8(r);
     ret_dot->incarnation = read_u64(r);
@@ -49,12 +49,12 @@ bool ap_dot_read(struct reader *r, struct ap_dot *ret_dot)
 
 void ap_record_write(struct writer *w, const struct soft_record *record)
 {
-    const bool has_origin = !ap_dot_eq(record->origin, record->dot);
+    const bool has_origin = !ap_write_id_eq(record->origin, record->dot);
     write_u8(w, (uint8_t)(RECORD_IS_ONE | (has_origin ? RECORD_HAS_ORIGIN : 0) |
                           (record->lapsed ? RECORD_LAPSED : 0) | (record->gone ? RECORD_GONE : 0)));
-    ap_dot_write(w, record->dot);
+    ap_write_id_encode(w, record->dot);
     if (has_origin) {
-        ap_dot_write(w, record->origin);
+        ap_write_id_encode(w, record->origin);
     }
     write_varint(w, record->stamp);
     write_varint(w, record->seen);
@@ -69,9 +69,10 @@ bool ap_record_read(struct reader *r, struct soft_record *ret_record)
     uint8_t flags = read_u8(r);
     struct soft_record record = {.lapsed = (flags & RECORD_LAPSED) != 0,
                                  .gone = (flags & RECORD_GONE) != 0};
-    bool has_dot = ap_dot_read(r, &record.dot);
+    bool has_dot = ap_write_id_decode(r, &record.dot);
     record.origin = record.dot;
-    has_dot = has_dot && ((flags & RECORD_HAS_ORIGIN) == 0 || ap_dot_read(r, &record.origin));
+    has_dot =
+        has_dot && ((flags & RECORD_HAS_ORIGIN) == 0 || ap_write_id_decode(r, &record.origin));
     record.stamp = read_varint(r);
     record.seen = read_varint(r);
     uint64_t term = read_varint(r);

@@ -34,7 +34,7 @@ static void send_outbox(struct ap_store *store)
     buf_clear(&store->outbox);
 }
 
-static void send_touches(struct ap_store *store, struct ap_peer *peer)
+static void send_lease_renewals(struct ap_store *store, struct ap_peer *peer)
 {
     const struct writer w = writer_of(&peer->touches);
     if (peer->touches.len > 0) {
@@ -62,8 +62,8 @@ void ap_buffer_push(struct ap_store *store, const struct soft_record *record)
     }
 }
 
-void ap_buffer_lease_touch(struct ap_store *store, struct ap_peer *peer, struct bytes key,
-                           uint64_t age_ms)
+void ap_buffer_lease_renewal(struct ap_store *store, struct ap_peer *peer, struct bytes key,
+                             uint64_t age_ms)
 {
     struct writer w = begin_or_continue_message(store, &peer->touches, AP_MSG_TOUCH);
     write_blob(&w, key);
@@ -71,7 +71,7 @@ void ap_buffer_lease_touch(struct ap_store *store, struct ap_peer *peer, struct 
     CHECK(w.err == ERR_OK);
     store->has_touches = true;
     if (peer->touches.len >= AP_PAGE_BYTES) {
-        send_touches(store, peer);
+        send_lease_renewals(store, peer);
     }
 }
 
@@ -79,7 +79,7 @@ void ap_flush_messages(struct ap_store *store)
 {
     send_outbox(store);
     for (uint32_t i = 0; i < store->member_count && store->has_touches; i++) {
-        send_touches(store, store->peers[store->members[i]]);
+        send_lease_renewals(store, store->peers[store->members[i]]);
     }
     store->has_touches = false;
 }
@@ -87,12 +87,13 @@ void ap_flush_messages(struct ap_store *store)
 /* ---- merging records from other nodes -------------------------------------------------------- */
 
 /* True if `record` must replace `old` although it compares lower. A node's own write
- * (ap_store_amend) of a key that it does not know has stamp 0 and loses every comparison. But if
- * the sender has seen `old` and holds `record` instead, then the sender has forgotten a removal,
- * and `record` was written after that removal. The exception is a value that this node has already
- * seen, which must come from an old file. */
+ * (ap_store_put_keeping_stamp) of a key that it does not know has stamp 0 and loses every
+ * comparison. But if the sender has seen `old` and holds `record` instead, then the sender has
+ * forgotten a removal, and `record` was written after that removal. The exception is a value that
+ * this node has already seen, which must come from an old file. */
 static bool follows_forgotten_removal(const struct ap_store *store, const struct ap_peer *peer,
-                                      const struct soft_record *record, const struct ap_entry *old)
+                                      const struct soft_record *record,
+                                      const struct ap_stored_record *old)
 {
     if (record->stamp < old->record.stamp) {
         return ap_vector_has(&peer->vector, old->record.origin) &&
@@ -105,7 +106,7 @@ static bool follows_forgotten_removal(const struct ap_store *store, const struct
  * the value, but holds no record that is as new. The record's owner has missed the removal or has
  * started from an older file; an audit will correct the owner. */
 static bool is_forgotten_removal(const struct ap_store *store, const struct soft_record *record,
-                                 const struct ap_entry *old)
+                                 const struct ap_stored_record *old)
 {
     return (old == NULL || old->record.stamp < record->stamp) &&
            ap_vector_has(&store->vector, record->origin);
@@ -114,7 +115,7 @@ static bool is_forgotten_removal(const struct ap_store *store, const struct soft
 /* True if `record` is retired on this node but only lapsed on the sender, and the `due` callback
  * says to retire it again (rule 5 in ap_store.h). */
 static bool should_retire_again(const struct ap_store *store, const struct soft_record *record,
-                                const struct ap_entry *old)
+                                const struct ap_stored_record *old)
 {
     return old != NULL && old->record.gone && old->record.stamp == record->stamp &&
            record->lapsed && !record->gone && store->env.due(store->env.self, record) == 0;
@@ -125,20 +126,20 @@ static bool should_retire_again(const struct ap_store *store, const struct soft_
 static bool merge_record(struct ap_store *store, const struct ap_peer *peer,
                          const struct soft_record *record)
 {
-    ap_reincarnate_above_dot(store, record->dot);
+    ap_reincarnate_above_write(store, record->dot);
     if (ap_vector_has(&store->vector, record->dot)) {
         return true;
     }
-    struct ap_entry *old = ap_index_find(store, record->key);
+    struct ap_stored_record *old = ap_index_find(store, record->key);
     if (is_forgotten_removal(store, record, old)) {
         return true;
     }
     if (old != NULL && !ap_record_supersedes(record, &old->record) &&
-        (ap_dot_eq(record->dot, old->record.dot) ||
+        (ap_write_id_eq(record->dot, old->record.dot) ||
          !follows_forgotten_removal(store, peer, record, old))) {
         return true;
     }
-    clk_ns alive = old != NULL ? ap_alive_until(store, old, record->lease_ms) : 0;
+    clk_ns alive = old != NULL ? ap_lease_expiry_time(store, old, record->lease_ms) : 0;
     struct soft_record stays = *record;
     if (should_retire_again(store, record, old)) {
         stays.gone = true;
@@ -159,17 +160,18 @@ static bool merge_record(struct ap_store *store, const struct ap_peer *peer,
     if (alive != 0 && !record->gone && owner != NULL && ap_owns_record(store, &old->record)) {
         /* The new owner's lease may have started before the last renewal on this node, so send it
          * that renewal's age. */
-        ap_buffer_lease_touch(store, owner, record->key, (store->real - old->renewed) / CLK_MS(1));
+        ap_buffer_lease_renewal(store, owner, record->key,
+                                (store->real - old->renewed) / CLK_MS(1));
     }
     ap_index_install(store, old, record, CLK_NEVER);
     return true;
 }
 
-static void inherit_lease(struct ap_store *store, struct ap_entry *entry, uint64_t age_ms)
+static void inherit_lease(struct ap_store *store, struct ap_stored_record *entry, uint64_t age_ms)
 {
     clk_ns renewed = store->real - ap_lease_ns(age_ms);
     entry->renewed = renewed > entry->renewed ? renewed : entry->renewed;
-    clk_ns alive = ap_alive_until(store, entry, entry->record.lease_ms);
+    clk_ns alive = ap_lease_expiry_time(store, entry, entry->record.lease_ms);
     if (alive != 0 && entry->record.lapsed) {
         ap_write_confirmed(store, entry, entry->record, alive);
     } else if (alive > entry->until) {
@@ -177,12 +179,12 @@ static void inherit_lease(struct ap_store *store, struct ap_entry *entry, uint64
     }
 }
 
-static bool receive_lease_touches(struct ap_store *store, struct reader *r)
+static bool receive_lease_renewals(struct ap_store *store, struct reader *r)
 {
     while (reader_left(r) > 0) {
         struct bytes key = read_blob(r, AP_KEY_MAX);
         uint64_t age = read_varint(r);
-        struct ap_entry *entry = reader_ok(r) ? ap_index_find(store, key) : NULL;
+        struct ap_stored_record *entry = reader_ok(r) ? ap_index_find(store, key) : NULL;
         if (entry == NULL || entry->record.gone) {
             continue;
         }
@@ -201,7 +203,7 @@ bool ap_page_write(struct ap_store *store, struct writer *w, const struct ap_ver
                    uint64_t *cursor)
 {
     const size_t full = w->to->len + AP_PAGE_BYTES;
-    const struct ap_entry *entry;
+    const struct ap_stored_record *entry;
     for (uint32_t examined = 0; examined < AP_PAGE_SCAN_MAX && w->to->len < full &&
                                 (entry = ap_index_next(store, cursor)) != NULL;
          examined++) {
@@ -280,15 +282,15 @@ void ap_pull_if_behind(struct ap_store *store, struct ap_peer *peer,
         return;
     }
     for (uint32_t i = 0; i < peer->vector.count; i++) {
-        struct ap_vector_line line = peer->vector.lines[i];
+        struct ap_owner_versions line = peer->vector.lines[i];
         /* A recent push from a reachable third node may still be in flight, so wait until the next
          * heartbeat before pulling it. */
         if (line.owner != peer->node && line.count > 0 &&
-            ap_can_reach_owner(
-                store, (struct ap_dot){line.owner, line.spans[line.count - 1].incarnation, 0})) {
+            ap_can_reach_owner(store, (struct ap_write_id){
+                                          line.owner, line.spans[line.count - 1].incarnation, 0})) {
             line.count--;
         }
-        if (!ap_line_covers(ap_vector_line(&store->vector, line.owner), &line)) {
+        if (!ap_owner_covers(ap_vector_get_owner(&store->vector, line.owner), &line)) {
             begin_pull(store, peer);
             return;
         }
@@ -364,10 +366,10 @@ static bool receive_page(struct ap_store *store, struct ap_peer *peer, struct re
 /* True if `dot` directly follows the writes that the vector covers. Returns false for a new
  * incarnation that would evict another from the vector: it must wait for a pull, which delivers the
  * remaining writes of the evicted incarnation. */
-static bool is_next_dot(const struct ap_store *store, struct ap_dot dot)
+static bool is_next_write_id(const struct ap_store *store, struct ap_write_id dot)
 {
-    const struct ap_vector_line *line = ap_vector_line(&store->vector, dot.owner);
-    return ap_line_counter(line, dot.incarnation) == dot.counter - 1 &&
+    const struct ap_owner_versions *line = ap_vector_get_owner(&store->vector, dot.owner);
+    return ap_owner_counter(line, dot.incarnation) == dot.counter - 1 &&
            (dot.counter > 1 || line->count < AP_INCARNATIONS);
 }
 
@@ -379,7 +381,7 @@ static bool receive_push(struct ap_store *store, struct ap_peer *peer, struct re
         if (!ap_record_read(r, &record) || record.dot.owner != peer->node) {
             return false;
         }
-        if (merge_record(store, peer, &record) && is_next_dot(store, record.dot)) {
+        if (merge_record(store, peer, &record) && is_next_write_id(store, record.dot)) {
             store->vector_unsaved = true;
             if (ap_vector_extend(&store->vector, record.dot)) {
                 ap_restart_takeover_scans(store);
@@ -406,7 +408,7 @@ static bool dispatch_message(struct ap_store *store, struct ap_peer *peer, uint8
     case AP_MSG_PAGE:
         return store->is_busy || receive_page(store, peer, r);
     case AP_MSG_TOUCH:
-        return receive_lease_touches(store, r);
+        return receive_lease_renewals(store, r);
     case AP_MSG_AUDIT:
         return ap_receive_audit(store, peer, r);
     case AP_MSG_AUDIT_REPLY:
@@ -421,7 +423,7 @@ void ap_store_set_busy(struct ap_store *store, bool is_busy)
     store->is_busy = is_busy;
 }
 
-enum err ap_store_receive(struct ap_store *store, struct ap_time now, uint32_t from,
+enum err ap_store_receive(struct ap_store *store, struct ap_clock_readings now, uint32_t from,
                           struct bytes message)
 {
     struct reader r = reader_of(message);

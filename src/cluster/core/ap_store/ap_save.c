@@ -28,8 +28,8 @@ bool ap_store_save_piece(struct ap_store *store, struct buf *to)
     return is_last;
 }
 
-enum err ap_store_load_piece(struct ap_store *store, struct ap_time now, struct bytes piece,
-                             bool after_gap)
+enum err ap_store_load_piece(struct ap_store *store, struct ap_clock_readings now,
+                             struct bytes piece, bool after_gap)
 {
     struct reader r = reader_of(piece);
     struct soft_record record;
@@ -39,10 +39,10 @@ enum err ap_store_load_piece(struct ap_store *store, struct ap_time now, struct 
     store->load_refused |= after_gap;
     ap_stamp_clock_raise(store, read_varint(&r));
     while (ap_page_read_record(&r, &record)) {
-        ap_reincarnate_above_dot(store, record.dot);
+        ap_reincarnate_above_write(store, record.dot);
         /* The record that is later in the file wins, even if it compares lower, because a removal
          * between the two may have been forgotten. */
-        struct ap_entry *old = ap_index_find(store, record.key);
+        struct ap_stored_record *old = ap_index_find(store, record.key);
         if (ap_index_has_capacity(store, old, &record, 2)) {
             ap_index_install(store, old, &record, CLK_NEVER);
         } else {

@@ -39,7 +39,7 @@ static void advance_lease_clock(struct ap_store *store, clk_ns passed, clk_ns la
     store->lease_now += passed < PAUSE_FROM ? passed - lost : min_u64(passed - lost, AP_ROUND);
 }
 
-void ap_advance_clocks(struct ap_store *store, struct ap_time now)
+void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now)
 {
     if (now.ns + AP_EPOCH <= store->real) {
         return;
@@ -60,7 +60,8 @@ clk_ns ap_lease_ns(uint64_t ms)
     return CLK_MS(min_u64(ms, LEASE_MAX));
 }
 
-clk_ns ap_alive_until(const struct ap_store *store, const struct ap_entry *old, uint64_t lease_ms)
+clk_ns ap_lease_expiry_time(const struct ap_store *store, const struct ap_stored_record *old,
+                            uint64_t lease_ms)
 {
     clk_ns end = old->renewed + ap_lease_ns(lease_ms);
     return lease_ms != 0 && end > store->real ? store->lease_now + (end - store->real) : 0;
@@ -68,7 +69,7 @@ clk_ns ap_alive_until(const struct ap_store *store, const struct ap_entry *old, 
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static bool is_of_incarnation(struct ap_dot dot, struct ap_dot of)
+static bool is_of_incarnation(struct ap_write_id dot, struct ap_write_id of)
 {
     return dot.owner == of.owner && dot.incarnation == of.incarnation;
 }
@@ -78,8 +79,8 @@ bool ap_owns_record(const struct ap_store *store, const struct soft_record *reco
     return is_of_incarnation(record->dot, store->last);
 }
 
-static void write_with_next_dot(struct ap_store *store, struct ap_entry *old,
-                                struct soft_record record, clk_ns until)
+static void write_with_next_id(struct ap_store *store, struct ap_stored_record *old,
+                               struct soft_record record, clk_ns until)
 {
     store->last.counter++;
     store->counts.writes++;
@@ -98,29 +99,29 @@ static uint64_t next_stamp(const struct ap_store *store, const struct soft_recor
     return min_u64(max_u64(ap_stamp_clock(store), had + 1), NUMBER_MAX);
 }
 
-void ap_write_maintenance(struct ap_store *store, struct ap_entry *old, struct soft_record record,
-                          clk_ns until)
+void ap_write_maintenance(struct ap_store *store, struct ap_stored_record *old,
+                          struct soft_record record, clk_ns until)
 {
     if (record.term == UINT32_MAX) {
         record.seen = min_u64(record.seen + 1, NUMBER_MAX);
         record.term = 0;
     }
     record.term++;
-    write_with_next_dot(store, old, record, until);
+    write_with_next_id(store, old, record, until);
 }
 
-void ap_write_confirmed(struct ap_store *store, struct ap_entry *old, struct soft_record record,
-                        clk_ns until)
+void ap_write_confirmed(struct ap_store *store, struct ap_stored_record *old,
+                        struct soft_record record, clk_ns until)
 {
     record.seen = next_stamp(store, &record);
     record.term = 0;
     record.lapsed = false;
     record.gone = false;
-    write_with_next_dot(store, old, record, until);
+    write_with_next_id(store, old, record, until);
 }
 
-static enum err prepare_write(const struct ap_store *store, const struct ap_write *write,
-                              struct ap_entry **ret_old, struct soft_record *ret_record)
+static enum err prepare_write(const struct ap_store *store, const struct ap_write_request *write,
+                              struct ap_stored_record **ret_old, struct soft_record *ret_record)
 {
     if (write->key.len > AP_KEY_MAX || write->value.len > AP_VALUE_MAX) {
         return ERR_TOO_LARGE;
@@ -131,34 +132,36 @@ static enum err prepare_write(const struct ap_store *store, const struct ap_writ
     return ap_index_has_capacity(store, *ret_old, ret_record, 1) ? ERR_OK : ERR_FULL;
 }
 
-enum err ap_store_put(struct ap_store *store, struct ap_time now, const struct ap_write *write)
+enum err ap_store_put(struct ap_store *store, struct ap_clock_readings now,
+                      const struct ap_write_request *write)
 {
-    struct ap_entry *old;
+    struct ap_stored_record *old;
     struct soft_record record;
     ap_advance_clocks(store, now);
     TRY(prepare_write(store, write, &old, &record));
     record.stamp = next_stamp(store, old != NULL ? &old->record : NULL);
-    write_with_next_dot(store, old, record, store->lease_now + ap_lease_ns(record.lease_ms));
+    write_with_next_id(store, old, record, store->lease_now + ap_lease_ns(record.lease_ms));
     store->index.slots[store->index.slot_count - 1].entry->renewed = store->real;
     return ERR_OK;
 }
 
-enum err ap_store_remove(struct ap_store *store, struct ap_time now, struct bytes key)
+enum err ap_store_remove(struct ap_store *store, struct ap_clock_readings now, struct bytes key)
 {
     if (key.len > AP_KEY_MAX) {
         return ERR_TOO_LARGE;
     }
     ap_advance_clocks(store, now);
-    struct ap_entry *old = ap_index_find(store, key);
+    struct ap_stored_record *old = ap_index_find(store, key);
     const struct soft_record record = {
         .key = key, .stamp = next_stamp(store, old != NULL ? &old->record : NULL), .gone = true};
-    write_with_next_dot(store, old, record, CLK_NEVER);
+    write_with_next_id(store, old, record, CLK_NEVER);
     return ERR_OK;
 }
 
-enum err ap_store_amend(struct ap_store *store, struct ap_time now, const struct ap_write *write)
+enum err ap_store_put_keeping_stamp(struct ap_store *store, struct ap_clock_readings now,
+                                    const struct ap_write_request *write)
 {
-    struct ap_entry *old;
+    struct ap_stored_record *old;
     struct soft_record record;
     ap_advance_clocks(store, now);
     TRY(prepare_write(store, write, &old, &record));
@@ -171,10 +174,10 @@ enum err ap_store_amend(struct ap_store *store, struct ap_time now, const struct
     return ERR_OK;
 }
 
-void ap_store_retire(struct ap_store *store, struct ap_time now, struct bytes key)
+void ap_store_retire(struct ap_store *store, struct ap_clock_readings now, struct bytes key)
 {
     ap_advance_clocks(store, now);
-    struct ap_entry *old = ap_index_find(store, key);
+    struct ap_stored_record *old = ap_index_find(store, key);
     if (old == NULL || old->record.gone) {
         return;
     }
@@ -191,7 +194,7 @@ static bool is_confirmed(const struct soft_record *record)
     return record->term == 0 && !record->lapsed;
 }
 
-void ap_renew_locally(struct ap_store *store, struct ap_entry *entry)
+void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry)
 {
     const struct soft_record *record = &entry->record;
     clk_ns until = store->lease_now + ap_lease_ns(record->lease_ms);
@@ -203,10 +206,11 @@ void ap_renew_locally(struct ap_store *store, struct ap_entry *entry)
     }
 }
 
-enum err ap_store_renew_lease(struct ap_store *store, struct ap_time now, struct bytes key)
+enum err ap_store_renew_lease(struct ap_store *store, struct ap_clock_readings now,
+                              struct bytes key)
 {
     ap_advance_clocks(store, now);
-    struct ap_entry *entry = ap_index_find(store, key);
+    struct ap_stored_record *entry = ap_index_find(store, key);
     if (entry == NULL || entry->record.gone) {
         return ERR_NOT_FOUND;
     }
@@ -216,7 +220,7 @@ enum err ap_store_renew_lease(struct ap_store *store, struct ap_time now, struct
         ap_renew_locally(store, entry);
     } else if (record->lease_ms != 0) {
         entry->renewed = store->real;
-        ap_buffer_lease_touch(store, store->peers[record->dot.owner], key, UINT64_MAX);
+        ap_buffer_lease_renewal(store, store->peers[record->dot.owner], key, UINT64_MAX);
     }
     return ERR_OK;
 }
@@ -234,27 +238,27 @@ static uint64_t incarnation_above(struct ap_store *store, uint64_t known)
  * seen, so it writes those records again. */
 static void begin_incarnation(struct ap_store *store, uint64_t known)
 {
-    const struct ap_dot was = store->last;
+    const struct ap_write_id was = store->last;
     const uint64_t end = was.counter > 0 ? store->index.arrival : 0;
     ap_flush_messages(store);
-    store->last = (struct ap_dot){was.owner, incarnation_above(store, known), 0};
+    store->last = (struct ap_write_id){was.owner, incarnation_above(store, known), 0};
     store->beat_at = 0;
     uint64_t cursor = 0;
-    struct ap_entry *entry;
+    struct ap_stored_record *entry;
     while ((entry = ap_index_next(store, &cursor)) != NULL && cursor <= end) {
         struct soft_record record = entry->record;
         if (is_of_incarnation(record.origin, was)) {
             record.origin.counter = 0;
         }
         if (is_of_incarnation(record.dot, was)) {
-            write_with_next_dot(store, entry, record, entry->until);
+            write_with_next_id(store, entry, record, entry->until);
         }
     }
 }
 
-void ap_reincarnate_above_dot(struct ap_store *store, struct ap_dot dot)
+void ap_reincarnate_above_write(struct ap_store *store, struct ap_write_id dot)
 {
-    const struct ap_dot *last = &store->last;
+    const struct ap_write_id *last = &store->last;
     if (dot.owner == last->owner && last->incarnation < NUMBER_MAX &&
         (dot.incarnation > last->incarnation ||
          (dot.incarnation == last->incarnation && dot.counter > last->counter))) {
@@ -264,13 +268,14 @@ void ap_reincarnate_above_dot(struct ap_store *store, struct ap_dot dot)
 
 void ap_reincarnate_above_vector(struct ap_store *store, const struct ap_version_vector *vector)
 {
-    ap_reincarnate_above_dot(store, ap_line_newest(ap_vector_line(vector, store->cfg.node)));
+    ap_reincarnate_above_write(store,
+                               ap_owner_newest_write(ap_vector_get_owner(vector, store->cfg.node)));
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-struct ap_store *ap_store_new(const struct ap_cfg *cfg, const struct ap_env *env,
-                              struct ap_time now)
+struct ap_store *ap_store_new(const struct ap_cfg *cfg, const struct ap_host_callbacks *env,
+                              struct ap_clock_readings now)
 {
     CHECK(cfg->node >= 1 && cfg->node <= AP_NODE_MAX);
     struct ap_store *store = mem_alloc(sizeof(*store));
@@ -310,7 +315,7 @@ void ap_store_free(struct ap_store *store)
     mem_free(store);
 }
 
-clk_ns ap_store_run_due_work(struct ap_store *store, struct ap_time now)
+clk_ns ap_store_run_due_work(struct ap_store *store, struct ap_clock_readings now)
 {
     ap_advance_clocks(store, now);
     ap_run_failure_detector(store);
@@ -324,13 +329,13 @@ clk_ns ap_store_run_due_work(struct ap_store *store, struct ap_time now)
 
 const struct soft_record *ap_store_get(const struct ap_store *store, struct bytes key)
 {
-    const struct ap_entry *entry = ap_index_find(store, key);
+    const struct ap_stored_record *entry = ap_index_find(store, key);
     return entry != NULL && !entry->record.gone ? &entry->record : NULL;
 }
 
 const struct soft_record *ap_store_next_record(struct ap_store *store, uint64_t *cursor)
 {
-    const struct ap_entry *entry;
+    const struct ap_stored_record *entry;
     do {
         entry = ap_index_next(store, cursor);
     } while (entry != NULL && entry->record.gone);
@@ -342,17 +347,17 @@ uint64_t ap_store_end_cursor(const struct ap_store *store)
     return store->index.arrival;
 }
 
-struct ap_dot ap_store_last_write(const struct ap_store *store)
+struct ap_write_id ap_store_last_write(const struct ap_store *store)
 {
     return store->last;
 }
 
-bool ap_store_has_write(const struct ap_store *store, struct ap_dot dot)
+bool ap_store_has_write(const struct ap_store *store, struct ap_write_id dot)
 {
     return dot.owner <= AP_NODE_MAX && ap_vector_has(&store->vector, dot);
 }
 
-void ap_store_get_counts(const struct ap_store *store, struct ap_counts *ret_counts)
+void ap_store_get_counts(const struct ap_store *store, struct ap_store_stats *ret_counts)
 {
     *ret_counts = store->counts;
     ret_counts->leases = store->index.timers.count;

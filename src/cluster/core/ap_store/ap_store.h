@@ -1,8 +1,9 @@
 /* The AP store: records that every node may write, with or without a quorum, and that
  * converge on all nodes soon after a partition heals.
  *
- * The code is pure: each call passes the time, and struct ap_env sends messages and reports
- * changes. The gossip controller runs it on a node, and tests/sim/ap_store on a virtual network.
+ * The code is pure: each call passes the time, and struct ap_host_callbacks sends messages and
+ * reports changes. The gossip controller runs it on a node, and tests/sim/ap_store on a virtual
+ * network.
  *
  * It is a delta-state CRDT (Almeida, Shoker, Baquero: "Delta State Replicated Data Types", 2018).
  * Each write has a unique id, its dot {owner, incarnation, counter}. A node's version vector says
@@ -75,13 +76,13 @@ enum {
 
 struct ap_store;
 
-struct ap_time {
+struct ap_clock_readings {
     clk_ns ns;
     clk_ms wall;
     clk_ns lag; /* how far the suspicion clock is behind `ns` */
 };
 
-struct ap_dot {
+struct ap_write_id {
     uint32_t owner;
     uint64_t incarnation;
     uint64_t counter;
@@ -91,8 +92,8 @@ struct ap_dot {
 struct soft_record {
     struct bytes key;
     struct bytes value; /* empty for a removed record, unless the record has lapsed */
-    struct ap_dot dot;
-    struct ap_dot origin; /* id of the write that set the value (rule 7 in ap_store.h) */
+    struct ap_write_id dot;
+    struct ap_write_id origin; /* id of the write that set the value (rule 7 in ap_store.h) */
     uint64_t stamp;
     uint64_t seen;
     uint32_t term;
@@ -103,14 +104,14 @@ struct soft_record {
 };
 
 /* The key, value and lease of a write. */
-struct ap_write {
+struct ap_write_request {
     struct bytes key;
     struct bytes value;
     uint64_t lease_ms;
 };
 
 /* Callbacks from the AP store to its host. They must not change the store. */
-struct ap_env {
+struct ap_host_callbacks {
     void *self;
     /* Sends a message to node `to`. Messages to one node arrive in order, but some may be lost.
      * Returns false if the message cannot be accepted now. */
@@ -139,8 +140,8 @@ struct ap_cfg {
  * any incarnation of this node that the store later loads or receives. The store accepts local
  * writes up to the configured limits, and records from other nodes up to twice the limits. Removals
  * have a separate limit. */
-struct ap_store *ap_store_new(const struct ap_cfg *cfg, const struct ap_env *env,
-                              struct ap_time now);
+struct ap_store *ap_store_new(const struct ap_cfg *cfg, const struct ap_host_callbacks *env,
+                              struct ap_clock_readings now);
 /* Accepts NULL. */
 void ap_store_free(struct ap_store *store);
 
@@ -155,21 +156,23 @@ const struct soft_record *ap_store_next_record(struct ap_store *store, uint64_t 
 uint64_t ap_store_end_cursor(const struct ap_store *store);
 
 /* Writes a record on behalf of a client. Errors: ERR_TOO_LARGE, ERR_FULL. */
-ERR_CHECKED enum err ap_store_put(struct ap_store *store, struct ap_time now,
-                                  const struct ap_write *write);
+ERR_CHECKED enum err ap_store_put(struct ap_store *store, struct ap_clock_readings now,
+                                  const struct ap_write_request *write);
 /* Removes a key on behalf of a client, even if this node does not know the key. Error:
  * ERR_TOO_LARGE. */
-ERR_CHECKED enum err ap_store_remove(struct ap_store *store, struct ap_time now, struct bytes key);
+ERR_CHECKED enum err ap_store_remove(struct ap_store *store, struct ap_clock_readings now,
+                                     struct bytes key);
 /* Writes a record on the node's own initiative, so that any newer client write overrides it. The
  * record is no longer lapsed and starts a full lease. An unknown key gets stamp 0. Errors:
  * ERR_TOO_LARGE, ERR_FULL. */
-ERR_CHECKED enum err ap_store_amend(struct ap_store *store, struct ap_time now,
-                                    const struct ap_write *write);
+ERR_CHECKED enum err ap_store_put_keeping_stamp(struct ap_store *store,
+                                                struct ap_clock_readings now,
+                                                const struct ap_write_request *write);
 /* Removes a record on the node's own initiative; does nothing if the key does not exist. A recent
  * renewal on another node can undo the removal (rule 5) only if the record had lapsed. */
-void ap_store_retire(struct ap_store *store, struct ap_time now, struct bytes key);
+void ap_store_retire(struct ap_store *store, struct ap_clock_readings now, struct bytes key);
 /* Renews a record: restarts its lease, if it has one, and clears `lapsed`. Error: ERR_NOT_FOUND. */
-ERR_CHECKED enum err ap_store_renew_lease(struct ap_store *store, struct ap_time now,
+ERR_CHECKED enum err ap_store_renew_lease(struct ap_store *store, struct ap_clock_readings now,
                                           struct bytes key);
 
 /* ---- members --------------------------------------------------------------------------------- */
@@ -182,8 +185,8 @@ enum ap_reachability {
 };
 
 /* Sets the list of cluster members. This node is always a member, even if it is not listed. */
-void ap_store_set_members(struct ap_store *store, struct ap_time now, const uint32_t *nodes,
-                          size_t count);
+void ap_store_set_members(struct ap_store *store, struct ap_clock_readings now,
+                          const uint32_t *nodes, size_t count);
 /* Lets this node send short heartbeats to the members that are in the same state. Call it only when
  * all members understand them (feature level 3). Every node accepts them without this call. */
 void ap_store_allow_short_heartbeats(struct ap_store *store);
@@ -200,11 +203,11 @@ uint32_t ap_store_member_behind_mark(const struct ap_store *store, uint64_t mark
 void ap_store_set_busy(struct ap_store *store, bool is_busy);
 /* Processes a message from node `from`. Messages from non-members are ignored. Returns
  * ERR_BAD_INPUT if the message is malformed. */
-ERR_CHECKED enum err ap_store_receive(struct ap_store *store, struct ap_time now, uint32_t from,
-                                      struct bytes message);
+ERR_CHECKED enum err ap_store_receive(struct ap_store *store, struct ap_clock_readings now,
+                                      uint32_t from, struct bytes message);
 /* Sends buffered messages and runs the work that is due. Call it after each batch of other calls to
  * the store. Returns the time at which it must be called next. */
-clk_ns ap_store_run_due_work(struct ap_store *store, struct ap_time now);
+clk_ns ap_store_run_due_work(struct ap_store *store, struct ap_clock_readings now);
 
 /* ---- saving and loading ---------------------------------------------------------------------- */
 
@@ -220,18 +223,18 @@ void ap_store_restart_save(struct ap_store *store);
 bool ap_store_save_piece(struct ap_store *store, struct buf *to);
 /* Loads one saved piece. Load the pieces in order, before anything is written or received.
  * `after_gap` means that an earlier piece is missing. Error: ERR_BAD_INPUT. */
-ERR_CHECKED enum err ap_store_load_piece(struct ap_store *store, struct ap_time now,
+ERR_CHECKED enum err ap_store_load_piece(struct ap_store *store, struct ap_clock_readings now,
                                          struct bytes piece, bool after_gap);
 
 /* ---- inspection ------------------------------------------------------------------------------ */
 
 /* Returns the id (dot) of this node's last write. Its counter is 0 before the first write. */
-struct ap_dot ap_store_last_write(const struct ap_store *store);
+struct ap_write_id ap_store_last_write(const struct ap_store *store);
 /* True if this node has received the write `dot` and all earlier writes of the same owner and
  * incarnation. */
-bool ap_store_has_write(const struct ap_store *store, struct ap_dot dot);
+bool ap_store_has_write(const struct ap_store *store, struct ap_write_id dot);
 
-struct ap_counts {
+struct ap_store_stats {
     uint64_t records; /* records that are not removed */
     uint64_t bytes;
     uint64_t removals; /* removals that are still remembered */
@@ -251,7 +254,7 @@ struct ap_counts {
     uint64_t pauses;
 };
 
-void ap_store_get_counts(const struct ap_store *store, struct ap_counts *ret_counts);
+void ap_store_get_counts(const struct ap_store *store, struct ap_store_stats *ret_counts);
 bool ap_store_is_member(const struct ap_store *store, uint32_t node);
 /* Return what `node` (which may be this node) reported in its last heartbeat: whether it can reach
  * `other`, and the digest of its records. They return false and 0 if no heartbeat has arrived. */

@@ -42,7 +42,7 @@ enum ap_message_type {
 };
 
 /* A stored record, with its index links and its lease timer. `bytes` holds the key and value. */
-struct ap_entry {
+struct ap_stored_record {
     struct map_node by_key;
     struct soft_record record;
     uint64_t arrival;
@@ -60,10 +60,10 @@ struct ap_entry {
 struct ap_index {
     struct map by_key;
 
-    struct ap_arrival_slot {
+    struct ap_arrival_order_entry {
         uint64_t arrival;
-        struct ap_entry *entry; /* NULL if the entry was replaced or dropped */
-    } * slots;                  /* sorted by arrival number */
+        struct ap_stored_record *entry; /* NULL if the entry was replaced or dropped */
+    } * slots;                          /* sorted by arrival number */
 
     size_t slot_count;
     size_t slot_capacity;
@@ -147,13 +147,13 @@ struct ap_maintenance {
 /* One node's replica of the AP store. It has no lock: its host calls it from one thread. */
 struct ap_store {
     struct ap_cfg cfg;
-    struct ap_env env;
+    struct ap_host_callbacks env;
     struct rnd rnd;
-    struct ap_dot last;
+    struct ap_write_id last;
     struct ap_index index;
     struct ap_version_vector vector;
     struct ap_version_vector received_vector; /* the vector in the message that is being read */
-    struct ap_counts counts;
+    struct ap_store_stats counts;
     struct ap_maintenance maintenance;
 
     clk_ns real;
@@ -175,7 +175,7 @@ struct ap_store {
 
     /* Signs of life, relayed over any number of nodes: each node's latest known clock value, and
      * when that value last rose. */
-    struct ap_liveness {
+    struct ap_node_last_seen {
         clk_ms clock;
         clk_ns rose;
     } liveness[AP_NODE_MAX + 1];
@@ -198,12 +198,12 @@ struct ap_store {
 
 /* ---- ap_store.c ------------------------------------------------------------------------------ */
 
-void ap_advance_clocks(struct ap_store *store, struct ap_time now);
+void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now);
 clk_ms ap_stamp_clock(const struct ap_store *store);
 void ap_stamp_clock_raise(struct ap_store *store, clk_ms clock);
 /* Call before accepting a dot or vector from a peer or from the file. If it shows a write by this
  * node that is newer than this node's last write, the node starts a new incarnation above it. */
-void ap_reincarnate_above_dot(struct ap_store *store, struct ap_dot dot);
+void ap_reincarnate_above_write(struct ap_store *store, struct ap_write_id dot);
 void ap_reincarnate_above_vector(struct ap_store *store, const struct ap_version_vector *vector);
 bool ap_owns_record(const struct ap_store *store, const struct soft_record *record);
 clk_ns ap_lease_ns(uint64_t ms);
@@ -212,52 +212,53 @@ clk_ns ap_lease_ns(uint64_t ms);
  * NULL. */
 /* Writes the record as a maintenance change (take-over, amendment or retirement), which increments
  * its term. */
-void ap_write_maintenance(struct ap_store *store, struct ap_entry *old, struct soft_record record,
-                          clk_ns until);
+void ap_write_maintenance(struct ap_store *store, struct ap_stored_record *old,
+                          struct soft_record record, clk_ns until);
 /* Writes the record as confirmed alive, with a lease that ends at `until`. */
-void ap_write_confirmed(struct ap_store *store, struct ap_entry *old, struct soft_record record,
-                        clk_ns until);
+void ap_write_confirmed(struct ap_store *store, struct ap_stored_record *old,
+                        struct soft_record record, clk_ns until);
 /* Returns when the lease that started at old->renewed ends, on the `lease_now` clock. Returns 0 if
  * the lease has already ended. */
-clk_ns ap_alive_until(const struct ap_store *store, const struct ap_entry *old, uint64_t lease_ms);
+clk_ns ap_lease_expiry_time(const struct ap_store *store, const struct ap_stored_record *old,
+                            uint64_t lease_ms);
 /* Renews the entry on this node, without forwarding the renewal to its owner. */
-void ap_renew_locally(struct ap_store *store, struct ap_entry *entry);
+void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry);
 
 /* ---- ap_record.c --------------------------------------------------------------------------- */
 
-bool ap_dot_eq(struct ap_dot a, struct ap_dot b);
+bool ap_write_id_eq(struct ap_write_id a, struct ap_write_id b);
 bool ap_record_supersedes(const struct soft_record *a, const struct soft_record *b);
-void ap_dot_write(struct writer *w, struct ap_dot dot);
+void ap_write_id_encode(struct writer *w, struct ap_write_id dot);
 /* Reads a dot. Like ap_record_read, returns false if the input is malformed. */
-bool ap_dot_read(struct reader *r, struct ap_dot *ret_dot);
+bool ap_write_id_decode(struct reader *r, struct ap_write_id *ret_dot);
 void ap_record_write(struct writer *w, const struct soft_record *record);
 bool ap_record_read(struct reader *r, struct soft_record *ret_record);
 
 /* ---- ap_index.c ---------------------------------------------------------------------------- */
 
 /* Returns the entry for `key`, even if its record is marked as removed; NULL if there is none. */
-struct ap_entry *ap_index_find(const struct ap_store *store, struct bytes key);
+struct ap_stored_record *ap_index_find(const struct ap_store *store, struct bytes key);
 /* Returns the first entry that arrived after *cursor and advances the cursor to it. Returns NULL at
  * the end. */
-struct ap_entry *ap_index_next(const struct ap_store *store, uint64_t *cursor);
+struct ap_stored_record *ap_index_next(const struct ap_store *store, uint64_t *cursor);
 /* True if replacing `old` with `record` keeps the store within `times` times its configured
  * limits. */
-bool ap_index_has_capacity(const struct ap_store *store, const struct ap_entry *old,
+bool ap_index_has_capacity(const struct ap_store *store, const struct ap_stored_record *old,
                            const struct soft_record *record, uint32_t times);
 /* Stores a copy of `record` in place of `old` (which may be NULL), keeping the old entry's
  * `renewed` time. `until` is the end of the lease, or CLK_NEVER if this node monitors no lease for
  * the record. May free other entries that are marked as removed. */
-void ap_index_install(struct ap_store *store, struct ap_entry *old,
+void ap_index_install(struct ap_store *store, struct ap_stored_record *old,
                       const struct soft_record *record, clk_ns until);
 /* Deletes and frees the entry without leaving a removal marker. */
-void ap_index_drop(struct ap_store *store, struct ap_entry *entry);
+void ap_index_drop(struct ap_store *store, struct ap_stored_record *entry);
 void ap_index_done(struct ap_index *records);
 
 /* ---- ap_failure_detector.c ------------------------------------------------------------------- */
 
 void ap_peer_free(struct ap_peer *peer);
 void ap_peer_record_contact(struct ap_store *store, struct ap_peer *peer, uint64_t incarnation);
-bool ap_can_reach_owner(const struct ap_store *store, struct ap_dot dot);
+bool ap_can_reach_owner(const struct ap_store *store, struct ap_write_id dot);
 bool ap_receive_heartbeat(struct ap_store *store, struct ap_peer *peer, struct reader *r);
 /* Like ap_receive_heartbeat, for AP_MSG_SUMMARY. `clock` is from the message's header. */
 bool ap_receive_summary(struct ap_store *store, struct ap_peer *peer, clk_ms clock,
@@ -273,8 +274,8 @@ void ap_message_send(struct ap_store *store, const struct ap_peer *peer, const s
 void ap_buffer_push(struct ap_store *store, const struct soft_record *record);
 /* Queues a lease message for `peer`. If `age_ms` is UINT64_MAX, it is a renewal. Otherwise the peer
  * takes over a lease that started `age_ms` ago. */
-void ap_buffer_lease_touch(struct ap_store *store, struct ap_peer *peer, struct bytes key,
-                           uint64_t age_ms);
+void ap_buffer_lease_renewal(struct ap_store *store, struct ap_peer *peer, struct bytes key,
+                             uint64_t age_ms);
 /* Sends the buffered pushes and lease messages (touches). */
 void ap_flush_messages(struct ap_store *store);
 /* Starts a pull if the peer has writes that this node lacks. Call after the peer's heartbeat;
@@ -308,7 +309,7 @@ bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct
 /* ---- ap_mass_failure.c --- */
 
 /* Returns when the entry's lease ends. Extends a lease that is due during a mass failure. */
-clk_ns ap_lease_end(struct ap_store *store, struct ap_entry *entry);
+clk_ns ap_lease_end(struct ap_store *store, struct ap_stored_record *entry);
 
 /* ---- ap_maintenance.c ---------------------------------------------------------------------- */
 

@@ -46,24 +46,25 @@ void ap_vector_copy(struct ap_version_vector *vector, const struct ap_version_ve
     }
 }
 
-const struct ap_vector_line *ap_vector_line(const struct ap_version_vector *vector, uint32_t owner)
+const struct ap_owner_versions *ap_vector_get_owner(const struct ap_version_vector *vector,
+                                                    uint32_t owner)
 {
-    static const struct ap_vector_line empty;
+    static const struct ap_owner_versions empty;
     return vector->place[owner] != 0 ? &vector->lines[vector->place[owner] - 1] : &empty;
 }
 
-static struct ap_vector_line *get_or_add_line(struct ap_version_vector *vector, uint32_t owner)
+static struct ap_owner_versions *get_or_add_owner(struct ap_version_vector *vector, uint32_t owner)
 {
     CHECK(owner >= 1 && owner <= AP_NODE_MAX);
     if (vector->place[owner] == 0) {
         vector->lines = mem_resize(vector->lines, (vector->count + 1) * sizeof(*vector->lines));
-        vector->lines[vector->count++] = (struct ap_vector_line){.owner = owner};
+        vector->lines[vector->count++] = (struct ap_owner_versions){.owner = owner};
         vector->place[owner] = (uint8_t)vector->count;
     }
     return &vector->lines[vector->place[owner] - 1];
 }
 
-uint64_t ap_line_counter(const struct ap_vector_line *line, uint64_t incarnation)
+uint64_t ap_owner_counter(const struct ap_owner_versions *line, uint64_t incarnation)
 {
     for (uint32_t i = line->count; i > 0; i--) {
         if (line->spans[i - 1].incarnation == incarnation) {
@@ -76,44 +77,45 @@ uint64_t ap_line_counter(const struct ap_vector_line *line, uint64_t incarnation
 /* Returns the index of the span to evict from a full line. The incarnation just above the floor is
  * kept: it was running when removals were last forgotten, and nothing else shows that its writes
  * were seen. */
-static uint32_t span_to_drop(const struct ap_vector_line *line)
+static uint32_t choose_span_to_evict(const struct ap_owner_versions *line)
 {
     return line->spans[0].incarnation == line->floor + 1 ? 1 : 0;
 }
 
-static bool is_too_old_for_line(const struct ap_vector_line *line, uint64_t incarnation)
+static bool is_incarnation_too_old(const struct ap_owner_versions *line, uint64_t incarnation)
 {
     return line->count == AP_INCARNATIONS && incarnation != line->floor + 1 &&
-           incarnation < line->spans[span_to_drop(line)].incarnation;
+           incarnation < line->spans[choose_span_to_evict(line)].incarnation;
 }
 
-bool ap_line_covers(const struct ap_vector_line *line, const struct ap_vector_line *other)
+bool ap_owner_covers(const struct ap_owner_versions *line, const struct ap_owner_versions *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (ap_line_counter(line, other->spans[i].incarnation) < other->spans[i].counter &&
-            !is_too_old_for_line(line, other->spans[i].incarnation)) {
+        if (ap_owner_counter(line, other->spans[i].incarnation) < other->spans[i].counter &&
+            !is_incarnation_too_old(line, other->spans[i].incarnation)) {
             return false;
         }
     }
     return line->floor >= other->floor;
 }
 
-bool ap_vector_has(const struct ap_version_vector *vector, struct ap_dot dot)
+bool ap_vector_has(const struct ap_version_vector *vector, struct ap_write_id dot)
 {
-    return ap_line_counter(ap_vector_line(vector, dot.owner), dot.incarnation) >= dot.counter;
+    return ap_owner_counter(ap_vector_get_owner(vector, dot.owner), dot.incarnation) >= dot.counter;
 }
 
 bool ap_vector_covers(const struct ap_version_vector *vector, const struct ap_version_vector *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (!ap_line_covers(ap_vector_line(vector, other->lines[i].owner), &other->lines[i])) {
+        if (!ap_owner_covers(ap_vector_get_owner(vector, other->lines[i].owner),
+                             &other->lines[i])) {
             return false;
         }
     }
     return true;
 }
 
-static void raise_line_floor(struct ap_vector_line *line, uint64_t floor)
+static void raise_incarnation_floor(struct ap_owner_versions *line, uint64_t floor)
 {
     if (floor <= line->floor) {
         return;
@@ -129,19 +131,19 @@ static void raise_line_floor(struct ap_vector_line *line, uint64_t floor)
 
 bool ap_vector_seal(struct ap_version_vector *vector, uint32_t owner, uint64_t incarnation)
 {
-    struct ap_vector_line *line = get_or_add_line(vector, owner);
+    struct ap_owner_versions *line = get_or_add_owner(vector, owner);
     const bool grows = line->floor < incarnation - 1;
-    raise_line_floor(line, incarnation - 1);
+    raise_incarnation_floor(line, incarnation - 1);
     return grows;
 }
 
-bool ap_vector_extend(struct ap_version_vector *vector, struct ap_dot dot)
+bool ap_vector_extend(struct ap_version_vector *vector, struct ap_write_id dot)
 {
     if (ap_vector_has(vector, dot) ||
-        is_too_old_for_line(ap_vector_line(vector, dot.owner), dot.incarnation)) {
+        is_incarnation_too_old(ap_vector_get_owner(vector, dot.owner), dot.incarnation)) {
         return false;
     }
-    struct ap_vector_line *line = get_or_add_line(vector, dot.owner);
+    struct ap_owner_versions *line = get_or_add_owner(vector, dot.owner);
     uint32_t at = line->count;
     while (at > 0 && line->spans[at - 1].incarnation > dot.incarnation) {
         at--;
@@ -151,7 +153,7 @@ bool ap_vector_extend(struct ap_version_vector *vector, struct ap_dot dot)
         return false;
     }
     if (line->count == AP_INCARNATIONS) {
-        const uint32_t drop = span_to_drop(line);
+        const uint32_t drop = choose_span_to_evict(line);
         line->count--;
         memmove(line->spans + drop, line->spans + drop + 1,
                 (line->count - drop) * sizeof(line->spans[0]));
@@ -163,9 +165,10 @@ bool ap_vector_extend(struct ap_version_vector *vector, struct ap_dot dot)
     return true;
 }
 
-static struct ap_dot dot_of_span(const struct ap_vector_line *line, struct ap_incarnation_span span)
+static struct ap_write_id last_write_id_of_span(const struct ap_owner_versions *line,
+                                                struct ap_incarnation_span span)
 {
-    return (struct ap_dot){line->owner, span.incarnation, span.counter};
+    return (struct ap_write_id){line->owner, span.incarnation, span.counter};
 }
 
 static bool is_later_span(struct ap_incarnation_span a, struct ap_incarnation_span b)
@@ -173,9 +176,9 @@ static bool is_later_span(struct ap_incarnation_span a, struct ap_incarnation_sp
     return a.incarnation != b.incarnation ? a.incarnation > b.incarnation : a.counter > b.counter;
 }
 
-static bool line_has_write_past_gap(const struct ap_vector_line *line)
+static bool owner_has_write_past_gap(const struct ap_owner_versions *line)
 {
-    return ap_line_counter(line, line->past_gap.incarnation) < line->past_gap.counter;
+    return ap_owner_counter(line, line->past_gap.incarnation) < line->past_gap.counter;
 }
 
 static uint64_t hash_span(uint64_t hash, struct ap_incarnation_span span)
@@ -183,56 +186,57 @@ static uint64_t hash_span(uint64_t hash, struct ap_incarnation_span span)
     return hash_u64(hash_u64(hash ^ span.incarnation) ^ span.counter);
 }
 
-uint64_t ap_line_hash(const struct ap_vector_line *line)
+uint64_t ap_owner_hash(const struct ap_owner_versions *line)
 {
     uint64_t hash = hash_u64(hash_u64(line->owner | line->count << 8) ^ line->floor);
     for (uint32_t i = 0; i < line->count; i++) {
         hash = hash_span(hash, line->spans[i]);
     }
-    return line_has_write_past_gap(line) ? hash_span(hash, line->past_gap) : hash;
+    return owner_has_write_past_gap(line) ? hash_span(hash, line->past_gap) : hash;
 }
 
-bool ap_vector_note_past_gap(struct ap_version_vector *vector, struct ap_dot dot)
+bool ap_vector_add_out_of_order(struct ap_version_vector *vector, struct ap_write_id dot)
 {
     const struct ap_incarnation_span span = {dot.incarnation, dot.counter};
     if (ap_vector_has(vector, dot) ||
-        !is_later_span(span, ap_vector_line(vector, dot.owner)->past_gap)) {
+        !is_later_span(span, ap_vector_get_owner(vector, dot.owner)->past_gap)) {
         return false;
     }
-    get_or_add_line(vector, dot.owner)->past_gap = span;
+    get_or_add_owner(vector, dot.owner)->past_gap = span;
     return true;
 }
 
-bool ap_vector_merge_past_gap(struct ap_version_vector *vector,
-                              const struct ap_version_vector *other)
+bool ap_vector_merge_out_of_order(struct ap_version_vector *vector,
+                                  const struct ap_version_vector *other)
 {
     bool grew = false;
     for (uint32_t i = 0; i < other->count; i++) {
-        grew |= ap_vector_note_past_gap(vector,
-                                        dot_of_span(&other->lines[i], other->lines[i].past_gap));
+        grew |= ap_vector_add_out_of_order(
+            vector, last_write_id_of_span(&other->lines[i], other->lines[i].past_gap));
     }
     return grew;
 }
 
-struct ap_dot ap_line_newest(const struct ap_vector_line *line)
+struct ap_write_id ap_owner_newest_write(const struct ap_owner_versions *line)
 {
     const struct ap_incarnation_span covered =
         line->count > 0 ? line->spans[line->count - 1]
                         : (struct ap_incarnation_span){line->floor, UINT64_MAX};
-    return dot_of_span(line, is_later_span(line->past_gap, covered) ? line->past_gap : covered);
+    return last_write_id_of_span(line,
+                                 is_later_span(line->past_gap, covered) ? line->past_gap : covered);
 }
 
 bool ap_vector_merge(struct ap_version_vector *vector, const struct ap_version_vector *other)
 {
     bool grew = false;
     for (uint32_t i = 0; i < other->count; i++) {
-        const struct ap_vector_line *line = &other->lines[i];
-        raise_line_floor(get_or_add_line(vector, line->owner), line->floor);
+        const struct ap_owner_versions *line = &other->lines[i];
+        raise_incarnation_floor(get_or_add_owner(vector, line->owner), line->floor);
         for (uint32_t j = 0; j < line->count; j++) {
-            grew |= ap_vector_extend(vector, dot_of_span(line, line->spans[j]));
+            grew |= ap_vector_extend(vector, last_write_id_of_span(line, line->spans[j]));
         }
     }
-    (void)ap_vector_merge_past_gap(vector, other);
+    (void)ap_vector_merge_out_of_order(vector, other);
     return grew;
 }
 
@@ -246,15 +250,15 @@ void ap_vector_write(struct writer *w, const struct ap_version_vector *vector)
 {
     write_u8(w, (uint8_t)vector->count);
     for (uint32_t i = 0; i < vector->count; i++) {
-        const struct ap_vector_line *line = &vector->lines[i];
+        const struct ap_owner_versions *line = &vector->lines[i];
         write_u8(w, (uint8_t)line->owner);
         write_varint(w, line->floor);
         write_u8(w,
-                 (uint8_t)(line->count | (line_has_write_past_gap(line) ? LINE_HAS_PAST_GAP : 0)));
+                 (uint8_t)(line->count | (owner_has_write_past_gap(line) ? LINE_HAS_PAST_GAP : 0)));
         for (uint32_t j = 0; j < line->count; j++) {
             write_vector_span(w, line->spans[j]);
         }
-        if (line_has_write_past_gap(line)) {
+        if (owner_has_write_past_gap(line)) {
             write_vector_span(w, line->past_gap);
         }
     }
@@ -268,7 +272,7 @@ static bool read_vector_span(struct reader *r, uint64_t above, struct ap_incarna
            (span->incarnation | span->counter) < AP_NUMBER_LIMIT;
 }
 
-static bool read_vector_line(struct reader *r, struct ap_vector_line *line)
+static bool read_owner_versions(struct reader *r, struct ap_owner_versions *line)
 {
     uint64_t before = line->floor = read_varint(r);
     const uint32_t byte = read_u8(r);
@@ -293,7 +297,7 @@ bool ap_vector_read(struct reader *r, struct ap_version_vector *vector)
     for (uint32_t left = read_u8(r); left > 0; left--) {
         uint32_t owner = read_u8(r);
         if (owner == 0 || vector->place[owner] != 0 ||
-            !read_vector_line(r, get_or_add_line(vector, owner))) {
+            !read_owner_versions(r, get_or_add_owner(vector, owner))) {
             return false;
         }
     }

@@ -32,7 +32,7 @@ bool ap_node_set_is_empty(const struct ap_node_set *set);
 void ap_node_set_write(struct writer *w, const struct ap_node_set *set);
 void ap_node_set_read(struct reader *r, struct ap_node_set *ret_set);
 
-struct ap_vector_line {
+struct ap_owner_versions {
     uint32_t owner;
     uint32_t count;
     uint64_t floor; /* this incarnation and all earlier incarnations are fully covered */
@@ -48,7 +48,7 @@ struct ap_vector_line {
 
 /* A version vector: the writes that a node has seen, by owner. A zeroed vector covers nothing. */
 struct ap_version_vector {
-    struct ap_vector_line *lines;
+    struct ap_owner_versions *lines;
     uint32_t count;
     /* 1-based index into `lines` for each owner; 0 if the owner has no line */
     uint8_t place[AP_NODE_MAX + 1];
@@ -59,34 +59,35 @@ void ap_vector_clear(struct ap_version_vector *vector);
 /* Replaces the contents of `vector` with those of `other`. */
 void ap_vector_copy(struct ap_version_vector *vector, const struct ap_version_vector *other);
 /* Returns a hash of everything that ap_vector_write would write of the line. */
-uint64_t ap_line_hash(const struct ap_vector_line *line);
+uint64_t ap_owner_hash(const struct ap_owner_versions *line);
 /* Returns the vector's line for `owner`, or an empty line if there is none. Never returns NULL. */
-const struct ap_vector_line *ap_vector_line(const struct ap_version_vector *vector, uint32_t owner);
+const struct ap_owner_versions *ap_vector_get_owner(const struct ap_version_vector *vector,
+                                                    uint32_t owner);
 /* Returns the counter up to which the line covers `incarnation`, or UINT64_MAX if it covers the
  * whole incarnation. */
-uint64_t ap_line_counter(const struct ap_vector_line *line, uint64_t incarnation);
+uint64_t ap_owner_counter(const struct ap_owner_versions *line, uint64_t incarnation);
 /* True if `line` covers every write that `other` covers, ignoring incarnations that do not fit in
  * `line`. */
-bool ap_line_covers(const struct ap_vector_line *line, const struct ap_vector_line *other);
-bool ap_vector_has(const struct ap_version_vector *vector, struct ap_dot dot);
+bool ap_owner_covers(const struct ap_owner_versions *line, const struct ap_owner_versions *other);
+bool ap_vector_has(const struct ap_version_vector *vector, struct ap_write_id dot);
 bool ap_vector_covers(const struct ap_version_vector *vector,
                       const struct ap_version_vector *other);
 /* Extends the vector to cover `dot` and all earlier writes of the same incarnation. Returns true if
  * that incarnation is new to the vector, in which case it may have evicted another. */
-bool ap_vector_extend(struct ap_version_vector *vector, struct ap_dot dot);
+bool ap_vector_extend(struct ap_version_vector *vector, struct ap_write_id dot);
 /* Extends the vector to cover all incarnations of `owner` before `incarnation`. Returns true if the
  * vector changed. */
 bool ap_vector_seal(struct ap_version_vector *vector, uint32_t owner, uint64_t incarnation);
 /* Records that the write `dot` exists, without covering it. Returns true if it became the owner's
  * newest known write beyond a gap (`named`). */
-bool ap_vector_note_past_gap(struct ap_version_vector *vector, struct ap_dot dot);
-/* Calls ap_vector_note_past_gap for the `named` write of each line of `other`. Returns true if the
- * vector changed. */
-bool ap_vector_merge_past_gap(struct ap_version_vector *vector,
-                              const struct ap_version_vector *other);
+bool ap_vector_add_out_of_order(struct ap_version_vector *vector, struct ap_write_id dot);
+/* Calls ap_vector_add_out_of_order for the `named` write of each line of `other`. Returns true if
+ * the vector changed. */
+bool ap_vector_merge_out_of_order(struct ap_version_vector *vector,
+                                  const struct ap_version_vector *other);
 /* Returns the newest write that the line covers or holds in `named`. If that is the incarnation
  * `floor`, the counter is UINT64_MAX. */
-struct ap_dot ap_line_newest(const struct ap_vector_line *line);
+struct ap_write_id ap_owner_newest_write(const struct ap_owner_versions *line);
 /* Merges `other` into `vector`, including the `named` writes. Returns true if the vector gained an
  * incarnation. */
 bool ap_vector_merge(struct ap_version_vector *vector, const struct ap_version_vector *other);

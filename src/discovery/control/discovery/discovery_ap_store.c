@@ -118,7 +118,7 @@ static enum err save_instance_to_ap_store(struct temporary_registry *s, uint32_t
 {
     uint8_t buffer[CATALOG_KEY_MAX];
     struct gossip *gossip = s->discovery->gossip;
-    struct ap_write write = {.key = instance_key(node, s->command, buffer)};
+    struct ap_write_request write = {.key = instance_key(node, s->command, buffer)};
     struct catalog_instance_record held = {.who = s->command->who};
     struct registry_instance_entry entry;
     enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
@@ -242,9 +242,9 @@ enum err discovery_add_system_check(struct node *node,
         return ERR_STOPPING;
     }
     const struct catalog_check_result verdict = {system_check->status, system_check->output};
-    const struct ap_write write = {system_check_key(system_check, key),
-                                   catalog_check_result_encode(&verdict, value),
-                                   system_check->lease_ms};
+    const struct ap_write_request write = {system_check_key(system_check, key),
+                                           catalog_check_result_encode(&verdict, value),
+                                           system_check->lease_ms};
     return discovery_put_or_renew_record(d, &write);
 }
 

@@ -7,14 +7,14 @@
 struct health_record {
     uint8_t key[CATALOG_KEY_MAX];
     uint8_t value[CATALOG_CHECK_RESULT_MAX];
-    struct ap_write write;
+    struct ap_write_request write;
 };
 
 static void make_health_record(const struct registry_check *check, struct health_record *record)
 {
     const struct catalog_about record_key = catalog_health_record_id(check);
     const struct catalog_check_result verdict = {check->status, check->output};
-    record->write = (struct ap_write){
+    record->write = (struct ap_write_request){
         .key = catalog_record_key(&record_key, record->key),
         .value = catalog_check_result_encode(&verdict, record->value),
         .lease_ms = check->type == REGISTRY_CHECK_TTL ? check->def.ttl_ms : 0,
@@ -31,14 +31,15 @@ static struct bytes instance_key_of_check(const struct registry_check *check,
     return catalog_record_key(&record_key, dest);
 }
 
-static bool record_matches_write(const struct soft_record *record, const struct ap_write *write)
+static bool record_matches_write(const struct soft_record *record,
+                                 const struct ap_write_request *write)
 {
     return record != NULL && record->lease_ms == write->lease_ms &&
            bytes_eq(record->value, write->value);
 }
 
 /* True if the write changes nothing, and therefore gives the catalog no work. */
-static bool is_renewal(const struct ap_store *store, const struct ap_write *write)
+static bool is_renewal(const struct ap_store *store, const struct ap_write_request *write)
 {
     const struct soft_record *record = ap_store_get(store, write->key);
     return record_matches_write(record, write) && !record->lapsed;
@@ -52,7 +53,7 @@ bool discovery_is_renewal(struct node *node, const struct registry_check *check)
     return d != NULL && is_renewal(gossip_ap_store(d->gossip), &record.write);
 }
 
-enum err discovery_put_or_renew_record(struct discovery *d, const struct ap_write *write)
+enum err discovery_put_or_renew_record(struct discovery *d, const struct ap_write_request *write)
 {
     struct ap_store *map = gossip_ap_store(d->gossip);
     return record_matches_write(ap_store_get(map, write->key), write)
@@ -88,7 +89,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
      * reachable again. */
     return record_matches_write(ap_store_get(map, record.write.key), &record.write)
                ? ERR_OK
-               : ap_store_amend(map, gossip_now(d->gossip), &record.write);
+               : ap_store_put_keeping_stamp(map, gossip_now(d->gossip), &record.write);
 }
 
 enum err discovery_begin_ttl(struct node *node, const struct registry_check *check)
@@ -107,7 +108,8 @@ enum err discovery_begin_ttl(struct node *node, const struct registry_check *che
         memcpy(record.value, old->value.data, old->value.len);
         record.write.value.len = old->value.len;
     }
-    return ap_store_amend(gossip_ap_store(d->gossip), gossip_now(d->gossip), &record.write);
+    return ap_store_put_keeping_stamp(gossip_ap_store(d->gossip), gossip_now(d->gossip),
+                                      &record.write);
 }
 
 void discovery_withdraw_result(struct node *node, const struct registry_check *check)

@@ -222,8 +222,8 @@ static void remove_expired_instances(struct loop_call *call)
     struct discovery *d = CONTAINER_OF(call, struct discovery, remove_expired);
     struct ap_store *map = gossip_ap_store(d->gossip);
     for (struct reader r = reader_of(buf_bytes(&d->expired_keys)); reader_left(&r) > 0;) {
-        const struct ap_write ended = {read_blob(&r, CATALOG_KEY_MAX), BYTES_LITERAL("ended"),
-                                       REMOVE_AGAIN_MS};
+        const struct ap_write_request ended = {read_blob(&r, CATALOG_KEY_MAX),
+                                               BYTES_LITERAL("ended"), REMOVE_AGAIN_MS};
         const struct soft_record *record = ap_store_get(map, ended.key);
         struct expired_instance_removal removal = {.discovery = d};
         if (record == NULL || !record->lapsed || !catalog_key_parse(ended.key, &removal.about)) {
@@ -232,7 +232,7 @@ static void remove_expired_instances(struct loop_call *call)
         if (removal.about.kind == CATALOG_RECORD_INSTANCE ||
             node_peek(d->edge, CATALOG_GROUP, propose_expired_removal, &removal) == ERR_NOT_FOUND) {
             ap_store_retire(map, gossip_now(d->gossip), ended.key);
-        } else if (ap_store_amend(map, gossip_now(d->gossip), &ended) != ERR_OK) {
+        } else if (ap_store_put_keeping_stamp(map, gossip_now(d->gossip), &ended) != ERR_OK) {
             break; /* The AP store is full; the remaining leases become due again. */
         }
     }
@@ -337,7 +337,7 @@ static void on_heartbeat(struct lanes_handler *handler, struct lanes_address fro
     struct reader r = reader_of(body);
     struct catalog_about record_key = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
     record_key.generation = read_u64(&r);
-    struct ap_write lease = {.lease_ms = read_u64(&r)};
+    struct ap_write_request lease = {.lease_ms = read_u64(&r)};
     record_key.service = read_blob(&r, REGISTRY_NAME_MAX);
     record_key.id = read_raw(&r, reader_left(&r));
     if (from.node != node_config(d->node)->id ||

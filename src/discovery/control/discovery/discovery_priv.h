@@ -150,7 +150,7 @@ struct discovery_step *discovery_step_new(const struct discovery_command *comman
 /* Writes a record to the AP store, or only renews it if the stored record is the same. Defined in
  * discovery_health.c. */
 ERR_CHECKED enum err discovery_put_or_renew_record(struct discovery *d,
-                                                   const struct ap_write *write);
+                                                   const struct ap_write_request *write);
 
 /* Defined in discovery_lease.c. */
 void discovery_leases_open(struct discovery *d);

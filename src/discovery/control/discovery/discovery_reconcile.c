@@ -175,8 +175,8 @@ static enum err copy_instance_to_ap_store(void *context, struct table_txn *repli
     TRY(registry_entry_get(replicated, t->instance->node, t->instance->id, &t->entry));
     const struct catalog_instance_record held = {MOVER, buf_bytes(&t->entry)};
     TRY(catalog_instance_record_encode(&held, &t->value));
-    const struct ap_write write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
-    return ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &write);
+    const struct ap_write_request write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
+    return ap_store_put_keeping_stamp(gossip_ap_store(gossip), gossip_now(gossip), &write);
 }
 
 static enum err remove_from_cp_store(struct reconcile_context *t)
@@ -198,10 +198,10 @@ static enum err ensure_lease_record(struct reconcile_context *t)
     struct gossip *gossip = t->discovery->gossip;
     const struct catalog_about record_key =
         catalog_instance_record_id(CATALOG_RECORD_LEASE, t->instance);
-    const struct ap_write lease = {.key = catalog_record_key(&record_key, key),
-                                   .lease_ms = t->instance->lease_ms};
+    const struct ap_write_request lease = {.key = catalog_record_key(&record_key, key),
+                                           .lease_ms = t->instance->lease_ms};
     return ap_store_get(gossip_ap_store(gossip), lease.key) == NULL
-               ? ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &lease)
+               ? ap_store_put_keeping_stamp(gossip_ap_store(gossip), gossip_now(gossip), &lease)
                : ERR_OK;
 }
 

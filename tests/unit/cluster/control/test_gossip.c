@@ -27,7 +27,7 @@ struct controller_call {
     uint32_t first; /* keys */
     uint32_t count;
     struct gossip_wait wait;
-    struct ap_counts counts;
+    struct ap_store_stats counts;
     uint32_t reachable;
     sem_t *release;
     sem_t done;
@@ -63,7 +63,8 @@ static void do_write(struct controller_call *call)
     for (uint32_t key = call->first; key < call->first + call->count; key++) {
         char name[32];
         (void)snprintf(name, sizeof(name), "~%u", key);
-        const struct ap_write write = {bytes_of_str(name), bytes_of(value, sizeof(value)), 0};
+        const struct ap_write_request write = {bytes_of_str(name), bytes_of(value, sizeof(value)),
+                                               0};
         enum err err =
             ap_store_put(gossip_ap_store(call->gossip), gossip_now(call->gossip), &write);
         CHECK(err == ERR_OK);

@@ -50,11 +50,11 @@ static struct ap_store *store_at(uint32_t id)
     return net.hosts[id].store;
 }
 
-static struct ap_time now_at(uint32_t id)
+static struct ap_clock_readings now_at(uint32_t id)
 {
-    return (struct ap_time){net.now,
-                            WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms,
-                            net.hosts[id].lag};
+    return (struct ap_clock_readings){
+        net.now, WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms,
+        net.hosts[id].lag};
 }
 
 static bool on_send(void *self, uint32_t to, struct bytes message)
@@ -107,7 +107,7 @@ static void start_node(uint32_t id)
 {
     struct host *host = &net.hosts[id];
     const struct ap_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
-    const struct ap_env env = {host, on_send, on_changed, on_due, may_postpone};
+    const struct ap_host_callbacks env = {host, on_send, on_changed, on_due, may_postpone};
     host->store = ap_store_new(&cfg, &env, now_at(id));
     struct reader r = reader_of(buf_bytes(&host->file));
     while (reader_left(&r) > 0) {
@@ -219,7 +219,7 @@ static void set_left(uint32_t left)
 
 static enum err try_put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
 {
-    const struct ap_write write = {bytes_of_str(key), bytes_of_str(value), lease_ms};
+    const struct ap_write_request write = {bytes_of_str(key), bytes_of_str(value), lease_ms};
     return ap_store_put(store_at(id), now_at(id), &write);
 }
 
@@ -230,8 +230,8 @@ static void put(uint32_t id, const char *key, const char *value, uint64_t lease_
 
 static void amend(uint32_t id, const char *key, const char *value)
 {
-    const struct ap_write write = {bytes_of_str(key), bytes_of_str(value), 0};
-    assert_int_equal(ap_store_amend(store_at(id), now_at(id), &write), ERR_OK);
+    const struct ap_write_request write = {bytes_of_str(key), bytes_of_str(value), 0};
+    assert_int_equal(ap_store_put_keeping_stamp(store_at(id), now_at(id), &write), ERR_OK);
 }
 
 static void remove_key(uint32_t id, const char *key)
@@ -249,9 +249,9 @@ static const struct soft_record *get(uint32_t id, const char *key)
     return ap_store_get(store_at(id), bytes_of_str(key));
 }
 
-static struct ap_counts counts_at(uint32_t id)
+static struct ap_store_stats counts_at(uint32_t id)
 {
-    struct ap_counts counts;
+    struct ap_store_stats counts;
     ap_store_get_counts(store_at(id), &counts);
     return counts;
 }
