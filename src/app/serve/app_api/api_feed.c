@@ -37,7 +37,7 @@ static const struct {
     [TOPIC_RULES] = {"rules", ACCESS_LOGS},
 };
 
-static const struct topic_source FEED_SOURCES[] = {
+static const struct change_topic_rows FEED_SOURCES[] = {
     {.topic = TOPIC_CLUSTER, .table = TABLE_MEMBERS},
     /* member reachability, which changes even without a leader */
     {.topic = TOPIC_CLUSTER, .table = TABLE_MEMBERS, .group = CATALOG_GROUP},
@@ -85,8 +85,8 @@ static uint64_t digest_breakers(struct node_edge *edge)
     return digest;
 }
 
-const struct change_notify_table API_FEED_TABLE = {FEED_SOURCES, COUNT_OF(FEED_SOURCES),
-                                                   TOPIC_BREAKERS, digest_breakers};
+const struct change_notify_sources API_FEED_TABLE = {FEED_SOURCES, COUNT_OF(FEED_SOURCES),
+                                                     TOPIC_BREAKERS, digest_breakers};
 
 /* State of one long-polling request. Allocated by web_op_new. */
 struct feed_poll {

@@ -23,7 +23,7 @@ struct app_api {
 void app_api_mount(struct web *web, struct app_api *app);
 
 /* The sources of the feed's topics, for change_notify_open. */
-extern const struct change_notify_table API_FEED_TABLE;
+extern const struct change_notify_sources API_FEED_TABLE;
 
 /* The handlers of the routes. */
 void api_status(const struct web_ask *ask);

@@ -21,7 +21,7 @@ struct topic_watch {
 /* One edge thread's change notification: the watched topics, and the requests that wait. */
 struct topics {
     struct node_edge *edge;
-    const struct change_notify_table *table;
+    const struct change_notify_sources *table;
     struct loop *loop;
     topic_set watched;
     topic_set changed_now; /* topics that changed in this event loop iteration */
@@ -139,7 +139,7 @@ static void on_broadcast_changed(struct news_listener *listener)
 
 struct topic_notification {
     struct node_edge *edge;
-    enum topic topic;
+    enum change_topic topic;
 };
 
 static void on_topic_notification(void *self)
@@ -152,7 +152,7 @@ static void on_topic_notification(void *self)
     mem_free(notification);
 }
 
-void change_notify_publish(struct node *node, enum topic topic)
+void change_notify_publish(struct node *node, enum change_topic topic)
 {
     if (atomic_load(&topic_watchers[topic]) == 0) {
         return;
@@ -166,7 +166,7 @@ void change_notify_publish(struct node *node, enum topic topic)
 
 /* ---- watching topics ------------------------------------------------------------------------- */
 
-static void unwatch_topic(struct topics *t, enum topic topic)
+static void unwatch_topic(struct topics *t, enum change_topic topic)
 {
     for (size_t i = 0; i < t->table->source_count; i++) {
         if (t->table->sources[i].topic == topic) {
@@ -177,13 +177,13 @@ static void unwatch_topic(struct topics *t, enum topic topic)
     (void)atomic_fetch_sub(&topic_watchers[topic], 1);
 }
 
-static enum err watch_topic(struct topics *t, enum topic topic)
+static enum err watch_topic(struct topics *t, enum change_topic topic)
 {
     enum err err = ERR_OK;
     t->watched |= TOPIC_BIT(topic);
     (void)atomic_fetch_add(&topic_watchers[topic], 1);
     for (size_t i = 0; i < t->table->source_count && err == ERR_OK; i++) {
-        const struct topic_source *source = &t->table->sources[i];
+        const struct change_topic_rows *source = &t->table->sources[i];
         if (source->topic == topic) {
             t->watches[i] = (struct topic_watch){
                 {.changed = on_topic_row_changed, .group = source->group}, t, TOPIC_BIT(topic)};
@@ -207,7 +207,7 @@ static void unwatch_idle_topics(struct loop_timer *timer)
     for (int i = 0; i < TOPIC_COUNT; i++) {
         if ((t->watched & TOPIC_BIT(i)) != 0 && t->of[i].waits == 0 &&
             now - t->of[i].requested_at >= WATCH_IDLE_TIME) {
-            unwatch_topic(t, (enum topic)i);
+            unwatch_topic(t, (enum change_topic)i);
         }
     }
     if (t->watched != 0) {
@@ -222,7 +222,7 @@ enum err change_notify_poll(struct node_edge *edge, topic_set wanted,
     loop_timer_ensure(t->loop, &t->idle_timer, WATCH_IDLE_TIME, unwatch_idle_topics);
     for (int i = 0; i < TOPIC_COUNT; i++) {
         if ((wanted & ~t->watched & TOPIC_BIT(i)) != 0) {
-            TRY(watch_topic(t, (enum topic)i));
+            TRY(watch_topic(t, (enum change_topic)i));
         }
         t->of[i].requested_at =
             (wanted & TOPIC_BIT(i)) != 0 ? loop_now(t->loop) : t->of[i].requested_at;
@@ -243,7 +243,7 @@ enum err change_notify_poll(struct node_edge *edge, topic_set wanted,
 
 /* ---- open and close -------------------------------------------------------------------------- */
 
-void change_notify_open(struct node_edge *edge, const struct change_notify_table *table)
+void change_notify_open(struct node_edge *edge, const struct change_notify_sources *table)
 {
     struct topics *t = mem_alloc(sizeof(*t) + table->source_count * sizeof(t->watches[0]));
     t->table = table;
@@ -263,7 +263,7 @@ void change_notify_close(struct node_edge *edge)
     CHECK(t->wait_count == 0);
     for (int i = 0; i < TOPIC_COUNT; i++) {
         if ((t->watched & TOPIC_BIT(i)) != 0) {
-            unwatch_topic(t, (enum topic)i);
+            unwatch_topic(t, (enum change_topic)i);
         }
     }
     node_topics_set(edge, NULL);

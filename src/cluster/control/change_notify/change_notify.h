@@ -22,7 +22,7 @@
 
 #include "node/node.h"
 
-enum topic {
+enum change_topic {
     TOPIC_CLUSTER,
     TOPIC_SERVICES,
     TOPIC_ROUTES,
@@ -50,25 +50,25 @@ struct change_notify_cursor {
 };
 
 /* Rows whose changes count as a change of `topic`. */
-struct topic_source {
-    enum topic topic;
+struct change_topic_rows {
+    enum change_topic topic;
     enum table_id table;
     raft_group_id group; /* 0 for the replicated state, or CATALOG_GROUP */
     const char *prefix;  /* only keys with this prefix; NULL for all */
 };
 
 /* Describes where the topics' changes come from. */
-struct change_notify_table {
-    const struct topic_source *sources;
+struct change_notify_sources {
+    const struct change_topic_rows *sources;
     size_t source_count;
     /* After each broadcast, `digest_topic` has changed if `digest` returns a new value. */
-    enum topic digest_topic;
+    enum change_topic digest_topic;
     uint64_t (*digest)(struct node_edge *edge);
 };
 
 /* Set up and tear down change notification on an edge. Open it after news_open. Close it before
  * news_close, when no wait is left. `table` is borrowed until then. */
-void change_notify_open(struct node_edge *edge, const struct change_notify_table *table);
+void change_notify_open(struct node_edge *edge, const struct change_notify_sources *table);
 void change_notify_close(struct node_edge *edge);
 
 /* Starts watching the topics in `wanted`, and returns in `*ret_changed` the topics that have
@@ -94,6 +94,6 @@ void change_notify_cancel(struct node_edge *edge, struct change_notify_wait *wai
 
 /* Reports a change of a topic whose data a controller keeps in memory. The change must already be
  * visible to readers. May be called from any thread. */
-void change_notify_publish(struct node *node, enum topic topic);
+void change_notify_publish(struct node *node, enum change_topic topic);
 
 #endif
