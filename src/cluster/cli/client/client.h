@@ -12,7 +12,7 @@
 #include <jansson.h>
 
 /* Exit codes of all commands; documented in --help and README. */
-enum client_exit {
+enum client_exit_code {
     CLIENT_OK = 0,
     CLIENT_FAILED = 1, /* the server rejected the request or failed, or the object does not exist */
     CLIENT_USAGE = 2,  /* the command line is wrong */
