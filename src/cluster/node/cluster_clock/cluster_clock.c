@@ -36,7 +36,7 @@ enum {
     SAVE_STEP_US = 500000
 };
 
-struct watched_skew {
+struct clock_skew_alarm {
     clk_ns large_since; /* when the skew became large; 0 while it is small */
     clk_ms since_ms;
     bool is_reported;
@@ -49,7 +49,7 @@ struct cluster_clock {
     struct cluster_clock_env env; /* zero until the clock is started */
     pthread_mutex_t lock;
     struct clocks clocks;
-    struct watched_skew skews[CLOCKS_NODES];
+    struct clock_skew_alarm skews[CLOCKS_NODES];
     bool is_connected[CLOCKS_NODES]; /* the peer is connected and exchanges clock readings */
     atomic_bool is_usable;
     atomic_bool has_leads;
@@ -187,7 +187,7 @@ static void set_group_time_lead(struct cluster_clock *self, raft_group_id group,
 
 static void watch_skew(struct cluster_clock *self, raft_node_id id, clk_ns turn)
 {
-    struct watched_skew watched = self->skews[id];
+    struct clock_skew_alarm watched = self->skews[id];
     int64_t skew_ms = 0;
     if (!clocks_skew_ms(&self->clocks, id, &skew_ms)) {
         return;
@@ -196,9 +196,9 @@ static void watch_skew(struct cluster_clock *self, raft_node_id id, clk_ns turn)
         if (watched.is_reported) {
             log_event(LOG_CLOCK_AGREES, "node=%u", id);
         }
-        watched = (struct watched_skew){0};
+        watched = (struct clock_skew_alarm){0};
     } else if (watched.large_since == 0) {
-        watched = (struct watched_skew){.large_since = turn, .since_ms = clk_wall_ms()};
+        watched = (struct clock_skew_alarm){.large_since = turn, .since_ms = clk_wall_ms()};
     } else if (!watched.is_reported && turn - watched.large_since >= REPORT_AFTER) {
         watched.is_reported = true;
         log_event(LOG_CLOCK_SKEWED, "node=%u skew_ms=%lld", id, (long long)skew_ms);
