@@ -25,7 +25,7 @@ struct cluster_server {
      * `on_secret` has started. Those components receive the secrets again after each reload. */
     struct secret_ring ring;
 
-    struct cluster_secret_user {
+    struct cluster_secret_subscriber {
         void (*take)(void *self, const struct secret_ring *ring);
         void *self;
     } on_secret[3];

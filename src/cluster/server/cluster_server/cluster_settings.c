@@ -105,7 +105,7 @@ enum err config_plan_address(const char *flag, const char *text, struct net_addr
 }
 
 enum err planner_listen(struct planner *p, const char *flag, const char *text,
-                        enum planner_guard guard, struct net_addr *ret_addr)
+                        enum listener_auth_method guard, struct net_addr *ret_addr)
 {
     TRY(config_plan_listener(&p->given, flag, text, ret_addr, p->note));
     if (guard == PLANNER_CERTIFICATES || guard == PLANNER_PUBLIC ||

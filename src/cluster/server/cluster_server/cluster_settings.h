@@ -116,7 +116,7 @@ struct planner {
 
 /* How the clients of a listener authenticate, which decides whether it may leave loopback. The
  * setting insecure-clients lifts the restriction. */
-enum planner_guard {
+enum listener_auth_method {
     PLANNER_UNGUARDED, /* no credentials: loopback only */
     /* Tokens: any address if there is a cluster secret. Until tokens exist, remote clients must
      * prove that they have the secret. */
@@ -130,7 +130,7 @@ enum planner_guard {
 
 /* Parses the address of a listener. */
 ERR_CHECKED enum err planner_listen(struct planner *p, const char *flag, const char *text,
-                                    enum planner_guard guard, struct net_addr *ret_addr);
+                                    enum listener_auth_method guard, struct net_addr *ret_addr);
 /* Parses the address of a TLS listener; `text` is NULL if the listener is disabled. The address
  * must be on loopback unless the file `credentials` (client CAs or the cluster secret) is set. */
 ERR_CHECKED enum err planner_listen_tls(struct planner *p, const char *flag, const char *text,

@@ -200,7 +200,7 @@ static bool find_peer_entry(const struct cluster_settings *config, uint64_t want
 
 /* Returns whether the --peers entry `text` refers to the --peer-listen address or, without that
  * flag, is a host name of this machine. */
-static bool names_this_node(const struct cluster_settings *config, const char *text)
+static bool is_own_peer_entry(const struct cluster_settings *config, const char *text)
 {
     struct err_note unused = {{0}};
     struct net_addr listen;
@@ -231,7 +231,7 @@ static uint64_t find_own_id(const struct cluster_settings *config)
         return own;
     }
     for (uint64_t id = 0; next_peer_entry(&rest, &id, text);) {
-        if (id != 0 && names_this_node(config, text)) {
+        if (id != 0 && is_own_peer_entry(config, text)) {
             own = id;
             matches++;
         }
@@ -296,7 +296,7 @@ static enum err resolve_own_name(const struct cluster_settings *config, const ch
     return err;
 }
 
-static bool is_on_lost_host(const struct cluster_settings *config, const struct net_addr *addr)
+static bool is_on_lost_address(const struct cluster_settings *config, const struct net_addr *addr)
 {
     const struct net_addr lost = net_addr_with_port(&config->lost_addr, net_addr_port(addr));
     return config->lost_addr.len > 0 && net_addr_eq(&lost, addr);
@@ -309,7 +309,7 @@ enum err config_plan_listener(const struct cluster_settings *config, const char 
 {
     struct net_addr peer;
     enum err err = config_plan_address(flag, text, ret_addr, note);
-    if (err == ERR_OK && is_on_lost_host(config, ret_addr) &&
+    if (err == ERR_OK && is_on_lost_address(config, ret_addr) &&
         net_addr_parse(bytes_of_str(config->peer_listen), &peer) == ERR_OK) {
         *ret_addr = net_addr_with_port(&peer, net_addr_port(ret_addr));
     }
@@ -322,7 +322,7 @@ static void note_lost_address(struct cluster_settings *config, const struct net_
     config->lost_addr = *lost;
     if (config->advertise != NULL &&
         net_addr_make(bytes_of_str(config->advertise), 1, &advertised) == ERR_OK &&
-        is_on_lost_host(config, &advertised)) {
+        is_on_lost_address(config, &advertised)) {
         config->advertise = NULL;
     }
 }

@@ -26,7 +26,7 @@ struct frontends {
     struct err_note note;
 };
 
-static void open_frontends_below(struct edge_frontends *edge, uint32_t rank)
+static void open_frontends_below_rank(struct edge_frontends *edge, uint32_t rank)
 {
     const struct subsystem_merge *rows = &edge->server->frontends->rows;
     for (; edge->opened < rows->count; edge->opened++) {
@@ -45,7 +45,7 @@ static void open_frontends_below(struct edge_frontends *edge, uint32_t rank)
 static void on_edge_open(void *self)
 {
     struct edge_frontends *edge = self;
-    open_frontends_below(edge, FRONTEND_RANK_LATE);
+    open_frontends_below_rank(edge, FRONTEND_RANK_LATE);
     cluster_server_signal_done(edge->server);
 }
 
@@ -81,7 +81,7 @@ static enum err open_http_listeners(struct edge_frontends *edge, struct err_note
 static void on_edge_listen(void *self)
 {
     struct edge_frontends *edge = self;
-    open_frontends_below(edge, UINT32_MAX);
+    open_frontends_below_rank(edge, UINT32_MAX);
     edge->server->frontends->err = open_http_listeners(edge, &edge->server->frontends->note);
     cluster_server_signal_done(edge->server);
 }

@@ -178,7 +178,7 @@ static enum err start_secret_manager(void *state, struct err_note *note)
     self->gateway->cfg.secrets =
         (struct secret_source){self->secret_manager, decrypt_secret_for_gateway};
     cluster->on_secret[cluster->on_secret_count++] =
-        (struct cluster_secret_user){on_cluster_secret_changed, self};
+        (struct cluster_secret_subscriber){on_cluster_secret_changed, self};
     return err;
 }
 

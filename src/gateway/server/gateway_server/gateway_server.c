@@ -79,9 +79,9 @@ static enum err check_tls_settings(const void *settings, void *plan, struct plan
     if (p->given.tls_certificate != NULL || p->given.tls_key != NULL) {
         TRY(planner_need_certificate(p, "gateway-tls"));
     }
-    enum planner_guard guard = given->is_public             ? PLANNER_PUBLIC
-                               : given->tls_clients != NULL ? PLANNER_CERTIFICATES
-                                                            : PLANNER_UNGUARDED;
+    enum listener_auth_method guard = given->is_public             ? PLANNER_PUBLIC
+                                      : given->tls_clients != NULL ? PLANNER_CERTIFICATES
+                                                                   : PLANNER_UNGUARDED;
     return planner_listen(p, "gateway-tls", addr, guard,
                           &((struct gateway_plan *)plan)->cfg.secure);
 }
@@ -125,7 +125,7 @@ static enum err start_certificate_keys(void *state, struct err_note *note)
     (void)note;
     TRY(certificate_keys_start(cluster->node, &cluster->ring, &self->certificate_keys));
     cluster->on_secret[cluster->on_secret_count++] =
-        (struct cluster_secret_user){on_secret_rotated, self};
+        (struct cluster_secret_subscriber){on_secret_rotated, self};
     return ERR_OK;
 }
 

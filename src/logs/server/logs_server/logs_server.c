@@ -145,7 +145,7 @@ static enum err start_alert_rules(void *state, struct err_note *note)
                           &self->alert_rules));
     secret_forget(&cluster->ring); /* no later component needs the secrets */
     cluster->on_secret[cluster->on_secret_count++] =
-        (struct cluster_secret_user){on_cluster_secrets_changed, self};
+        (struct cluster_secret_subscriber){on_cluster_secrets_changed, self};
     return ERR_OK;
 }
 

@@ -24,7 +24,7 @@ static void set_defaults(void *settings)
         (struct queue_settings){.tls = "off", .limits = NATS_LIMITS_DEFAULT};
 }
 
-static enum planner_guard listener_auth_kind(const struct nats_cfg *cfg)
+static enum listener_auth_method listener_auth_kind(const struct nats_cfg *cfg)
 {
     return cfg->verifies ? PLANNER_CERTIFICATES : PLANNER_TOKENS;
 }
