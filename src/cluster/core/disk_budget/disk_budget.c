@@ -11,19 +11,19 @@ enum {
 static const uint8_t MORE_QUARTERS[BUDGET_USES] = {
     [BUDGET_LOGS] = 4, [BUDGET_RELEASES] = 2, [BUDGET_STREAMS] = 1, [BUDGET_STATE] = 0};
 
-static uint64_t min_free_bytes(enum budget_use use, uint64_t reserve_bytes)
+static uint64_t min_free_bytes(enum disk_budget_category use, uint64_t reserve_bytes)
 {
     return reserve_bytes + (reserve_bytes / 4 * MORE_QUARTERS[use]);
 }
 
-uint64_t budget_resume_floor(enum budget_use use, uint64_t reserve_bytes)
+uint64_t budget_resume_floor(enum disk_budget_category use, uint64_t reserve_bytes)
 {
     return min_free_bytes(use, reserve_bytes) + (reserve_bytes / ENOUGH_PART);
 }
 
-void budget_see(struct budget *budget, uint64_t free_bytes, uint64_t reserve_bytes)
+void budget_see(struct disk_budget *budget, uint64_t free_bytes, uint64_t reserve_bytes)
 {
-    for (enum budget_use use = 0; use < BUDGET_USES; use++) {
+    for (enum disk_budget_category use = 0; use < BUDGET_USES; use++) {
         uint64_t floor = budget->owes[use] > 0 ? budget_resume_floor(use, reserve_bytes)
                                                : min_free_bytes(use, reserve_bytes);
         budget->owes[use] = free_bytes < floor ? floor - free_bytes : 0;

@@ -19,7 +19,7 @@
 #include <stdint.h>
 
 /* The uses of the disk, in the order in which they must free space. */
-enum budget_use {
+enum disk_budget_category {
     BUDGET_LOGS,     /* log entries of services */
     BUDGET_RELEASES, /* service releases that no instance runs */
     BUDGET_STREAMS,  /* stream messages */
@@ -28,16 +28,16 @@ enum budget_use {
 };
 
 /* How much space each use of the disk must free. Initialize with zeroes. */
-struct budget {
+struct disk_budget {
     /* Bytes that each use must free; 0 if the use may grow. Once a use must free space, it
      * continues until slightly more than the required minimum is free. */
     uint64_t owes[BUDGET_USES];
 };
 
 /* Updates the budget from the disk's current free space and reserve. */
-void budget_see(struct budget *budget, uint64_t free_bytes, uint64_t reserve_bytes);
+void budget_see(struct disk_budget *budget, uint64_t free_bytes, uint64_t reserve_bytes);
 /* Returns how many bytes must be free before a use that had to free space may grow again. */
-uint64_t budget_resume_floor(enum budget_use use, uint64_t reserve_bytes);
+uint64_t budget_resume_floor(enum disk_budget_category use, uint64_t reserve_bytes);
 /* Returns how many bytes must stay free when a needed release is written. The release may use the
  * largest of:
  *   - all the space that the streams do not need in order to accept publishes;

@@ -8,7 +8,7 @@ enum {
 };
 
 /* The uses that owe something. */
-static unsigned uses_that_must_free_space(struct budget *budget, uint64_t free_bytes)
+static unsigned uses_that_must_free_space(struct disk_budget *budget, uint64_t free_bytes)
 {
     unsigned uses = 0;
     budget_see(budget, free_bytes, RESERVE);
@@ -21,7 +21,7 @@ static unsigned uses_that_must_free_space(struct budget *budget, uint64_t free_b
 static void each_use_frees_space_before_the_next(void **state)
 {
     (void)state;
-    struct budget budget = {{0}};
+    struct disk_budget budget = {{0}};
     const unsigned logs = 1u << BUDGET_LOGS;
     const unsigned releases = logs | 1u << BUDGET_RELEASES;
     const unsigned streams = releases | 1u << BUDGET_STREAMS;
@@ -36,7 +36,7 @@ static void each_use_frees_space_before_the_next(void **state)
 static void a_use_frees_slightly_more_than_required(void **state)
 {
     (void)state;
-    struct budget budget = {{0}};
+    struct disk_budget budget = {{0}};
     budget_see(&budget, RESERVE - 1, RESERVE);
     assert_int_equal(budget.owes[BUDGET_STATE], 1);
     budget_see(&budget, RESERVE, RESERVE);
