@@ -106,7 +106,7 @@ static void on_gossip_turn(struct loop_hook *hook)
     struct gossip *gossip = CONTAINER_OF(hook, struct gossip, hook);
     uint64_t given = ap_queue_added_count(gossip->queue);
     /* runs first, because a completed wait's callback may write again */
-    gossip_waits_turn(gossip, false);
+    gossip_process_ack_waits(gossip, false);
     clk_ns at = ap_store_run_due_work(gossip->store, gossip_now(gossip));
     gossip_members_refresh(gossip);
     if (ap_queue_added_count(gossip->queue) != given) {
@@ -175,7 +175,7 @@ static void on_gossip_round(struct loop_timer *timer)
     struct ap_store_stats counts;
     ap_store_get_counts(gossip->store, &counts);
     gossip_members_round(gossip, &counts);
-    gossip_waits_turn(gossip, true);
+    gossip_process_ack_waits(gossip, true);
     gossip_file_save(gossip);
     update_gossip_metrics(gossip, &counts);
     if ((counts.refused > gossip->last_counts.refused ||

@@ -75,7 +75,7 @@ void gossip_members_start(struct gossip *gossip)
 /* Returns a node's reachability at feature level 1, where nodes of the released version send
  * nothing over the lanes. While there can be a leader, returns AP_UNKNOWN so that the leader's
  * verdict applies. Otherwise goes by the Raft peer connections. */
-static enum ap_reachability reachability_at_level_1(const struct gossip *gossip, uint32_t node)
+static enum ap_reachability legacy_node_reachability(const struct gossip *gossip, uint32_t node)
 {
     if (!node_is_cut_off(gossip->controller.node)) {
         return AP_UNKNOWN;
@@ -89,7 +89,7 @@ static enum ap_reachability reachability_at_level_1(const struct gossip *gossip,
 static enum ap_reachability reported_reachability(const struct gossip *gossip, uint32_t node)
 {
     if (node_level(gossip->controller.node) == LEVEL_FIRST) {
-        return reachability_at_level_1(gossip, node);
+        return legacy_node_reachability(gossip, node);
     }
     enum ap_reachability reachability = ap_store_reachability(gossip->store, node);
     /* Just after feature level 1, a missing member is not yet reported as unreachable: the last

@@ -133,7 +133,7 @@ void gossip_members_refresh(struct gossip *gossip);
 void gossip_waits_start(struct gossip *gossip);
 /* Exchanges acknowledgements with the peers and completes the waits that are satisfied. If `again`
  * is true, also resends requests that have no response yet. */
-void gossip_waits_turn(struct gossip *gossip, bool again);
+void gossip_process_ack_waits(struct gossip *gossip, bool again);
 void gossip_waits_stop(struct gossip *gossip);
 
 /* Opens the AP store's file for loading (gossip_file.c). */

@@ -163,7 +163,7 @@ static bool peers_have_acknowledged(struct gossip *gossip, const struct gossip_w
 
 static void on_wait_timer(struct loop_timer *timer)
 {
-    (void)timer; /* the timer only wakes the loop, which then calls gossip_waits_turn */
+    (void)timer; /* the timer only wakes the loop, which then calls gossip_process_ack_waits */
 }
 
 static void arm_wait_timer(struct gossip *gossip, clk_ns at)
@@ -173,7 +173,7 @@ static void arm_wait_timer(struct gossip *gossip, clk_ns at)
     }
 }
 
-void gossip_waits_turn(struct gossip *gossip, bool again)
+void gossip_process_ack_waits(struct gossip *gossip, bool again)
 {
     reset_on_new_incarnation(gossip);
     for (uint32_t i = 0; i < gossip->member_count; i++) {
@@ -208,7 +208,7 @@ void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
     wait->queued = ap_queue_added_count(gossip->queue);
     wait->deadline = loop_now(gossip->controller.loop) + WAIT_FOR_PEERS;
     list_push_back(&gossip->waits, &wait->link);
-    /* gossip_waits_turn may already have run in this loop iteration */
+    /* gossip_process_ack_waits may already have run in this loop iteration */
     arm_wait_timer(gossip, loop_now(gossip->controller.loop));
 }
 
