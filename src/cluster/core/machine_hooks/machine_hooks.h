@@ -20,7 +20,7 @@ enum {
 };
 
 /* A source of garbage (gc.h). */
-struct machine_gc {
+struct machine_gc_hooks {
     /* Reports whether there is garbage to collect. */
     enum err (*is_wanted)(struct table_txn *txn, bool *ret_wanted);
     /* Collects garbage until none is left or the allowance is used up. */
@@ -32,7 +32,7 @@ struct restore_rows;
 struct machine_hooks {
     /* Indexed by rank. A garbage collection step runs the sources of all subsystems in order of
      * rank, so the rank of a released source must not change. */
-    struct machine_gc gc[MACHINE_GC_RANKS];
+    struct machine_gc_hooks gc[MACHINE_GC_RANKS];
 
     /* ---- prefetching (store_write_prefetch) ---- */
 
