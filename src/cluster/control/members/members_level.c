@@ -9,7 +9,7 @@
 
 #define STARTUP_WAIT_MAX CLK_S(2)
 
-struct level_scan {
+struct feature_level_scan {
     struct node_reading reading;
     struct members *members;
     struct level_raise_inputs view;
@@ -43,7 +43,7 @@ static void propose_level_raise(struct members *members, uint32_t level)
 
 /* ---- collecting the feature levels that members support -------------------------------------- */
 
-static void add_node_to_scan(struct level_scan *scan, raft_node_id id, struct bytes name)
+static void add_node_to_scan(struct feature_level_scan *scan, raft_node_id id, struct bytes name)
 {
     const struct node_status *status = &scan->members->status;
     const struct node_peer_status *peer = node_status_peer(status, id);
@@ -71,7 +71,7 @@ static enum err add_member_to_scan(void *context, const struct member *member)
 static void on_level_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct level_scan *scan = CONTAINER_OF(reading, struct level_scan, reading);
+    struct feature_level_scan *scan = CONTAINER_OF(reading, struct feature_level_scan, reading);
     const struct raft_view *meta = &scan->members->status.meta;
     if (err == ERR_OK) {
         err = level_raise_inputs_read(snapshot->txn, &scan->view);
@@ -93,7 +93,8 @@ static void on_level_snapshot(struct node_reading *reading, enum err err,
 
 /* ---- reporting and raising the feature level ------------------------------------------------- */
 
-static void publish_level_wait(struct members *members, const struct level_scan *scan, clk_ns now)
+static void publish_level_wait(struct members *members, const struct feature_level_scan *scan,
+                               clk_ns now)
 {
     struct node_rise rise = {.known = scan->view.known};
     const struct level_raise_inputs *view = &scan->view;
@@ -134,7 +135,7 @@ static void end_startup_wait_if_due(struct members *members, clk_ns now)
 void members_level_tick(struct members *members)
 {
     clk_ns now = loop_now(members->loop);
-    struct level_scan scan = {.reading = {.done = on_level_snapshot}, .members = members};
+    struct feature_level_scan scan = {.reading = {.done = on_level_snapshot}, .members = members};
     if (node_level(members->node) == LEVEL_NEWEST) {
         return;
     }
