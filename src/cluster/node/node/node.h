@@ -71,7 +71,7 @@ enum {
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-struct node_frontend {
+struct node_listener_address {
     const char *name;         /* the listener's name, for example "gateway" */
     char addr[NODE_ADDR_MAX]; /* HOST:PORT */
 };
@@ -118,7 +118,7 @@ struct node_cfg {
     /* address announced to NATS clients; empty to announce none */
     char nats_advertised[NODE_HOST_PORT_MAX];
     /* Listeners that are disabled because another process uses their ports. Shown in the status. */
-    struct node_frontend left_out[NODE_FRONTENDS_MAX];
+    struct node_listener_address left_out[NODE_FRONTENDS_MAX];
     uint32_t left_out_count;
     /* Name or address at which other machines reach this machine. If empty, the node's own address
      * is used. */
@@ -285,8 +285,8 @@ struct node_call {
     /* The Raft group whose tables are accessed; 0 means group 1, the replicated state. A consistent
      * read of CATALOG_GROUP is as up to date as a consistent read of group 1. */
     raft_group_id group;
-    /* For a write: the node to forward it to, as returned by node_group_via; 0 to propose on this
-     * node. */
+    /* For a write: the node to forward it to, as returned by node_group_forward_target; 0 to
+     * propose on this node. */
     raft_node_id via;
     uint8_t trace_id[16]; /* W3C trace id; all zero if there is none */
     /* If true, the write may use only the first half of the capacity for pending proposals. Set by
@@ -340,10 +340,11 @@ void node_propose_cancel(struct node_edge *edge, struct node_proposal *proposal)
  * The edge keeps using the same node as long as possible, because there every read, even a stale
  * read, sees the earlier writes. *ret_other is set if the node has changed; the first read there
  * must then be a consistent read. */
-raft_node_id node_group_via(struct node_edge *edge, const struct group *group, bool *ret_other);
+raft_node_id node_group_forward_target(struct node_edge *edge, const struct group *group,
+                                       bool *ret_other);
 /* Reports that a consistent read of `group` through the node `via` has completed, so that
- * node_group_via stops setting *ret_other. */
-void node_group_via_confirmed(struct node_edge *edge, raft_group_id group, raft_node_id via);
+ * node_group_forward_target stops setting *ret_other. */
+void node_confirm_forward_target(struct node_edge *edge, raft_group_id group, raft_node_id via);
 
 /* ---- read ------------------------------------------------------------------------------------ */
 

@@ -26,7 +26,7 @@ enum {
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
 
-struct group_via {
+struct group_forward_target {
     struct map_node by_id;
     raft_group_id group;
     raft_node_id via;
@@ -34,15 +34,18 @@ struct group_via {
     bool other;
 };
 
-static bool via_has_group(const struct map_node *node, const void *key)
+static bool forward_target_has_group(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct group_via, by_id)->group == *(const raft_group_id *)key;
+    return CONTAINER_OF_CONST(node, struct group_forward_target, by_id)->group ==
+           *(const raft_group_id *)key;
 }
 
-static struct group_via *find_via(const struct node_edge *edge, raft_group_id group)
+static struct group_forward_target *find_forward_target(const struct node_edge *edge,
+                                                        raft_group_id group)
 {
-    struct map_node *node = map_find(&edge->group_vias, hash_u64(group), via_has_group, &group);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct group_via, by_id);
+    struct map_node *node =
+        map_find(&edge->group_vias, hash_u64(group), forward_target_has_group, &group);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct group_forward_target, by_id);
 }
 
 static bool is_reachable_voter(const struct node_edge *edge, const struct group *group,
@@ -65,9 +68,10 @@ static raft_node_id choose_replica_node(const struct node_edge *edge, const stru
     return best;
 }
 
-raft_node_id node_group_via(struct node_edge *edge, const struct group *group, bool *ret_other)
+raft_node_id node_group_forward_target(struct node_edge *edge, const struct group *group,
+                                       bool *ret_other)
 {
-    struct group_via *via = find_via(edge, group->id);
+    struct group_forward_target *via = find_forward_target(edge, group->id);
     if (via == NULL || !is_reachable_voter(edge, group, via->via)) {
         raft_node_id best = choose_replica_node(edge, group);
         if (best == 0) {
@@ -85,9 +89,9 @@ raft_node_id node_group_via(struct node_edge *edge, const struct group *group, b
     return via->via;
 }
 
-void node_group_via_confirmed(struct node_edge *edge, raft_group_id group, raft_node_id via)
+void node_confirm_forward_target(struct node_edge *edge, raft_group_id group, raft_node_id via)
 {
-    struct group_via *found = find_via(edge, group);
+    struct group_forward_target *found = find_forward_target(edge, group);
     if (found != NULL && found->via == via) {
         found->other = false;
     }
@@ -113,7 +117,7 @@ static void on_group_row_read(struct node_reading *reading, enum err err,
     lookup->err = err;
     if (lookup->err == ERR_OK &&
         group_role_seen(&group, lookup->edge->node->cfg.id) != RAFT_VOTER) {
-        lookup->via = node_group_via(lookup->edge, &group, &other);
+        lookup->via = node_group_forward_target(lookup->edge, &group, &other);
         lookup->err = lookup->via == 0 ? ERR_NO_LEADER : ERR_OK;
     }
 }
@@ -295,7 +299,7 @@ void node_pass_done(struct node_edge *edge)
     struct map_node *node = NULL;
     while ((node = map_next(&edge->group_vias, NULL)) != NULL) {
         map_remove(&edge->group_vias, node);
-        mem_free(CONTAINER_OF(node, struct group_via, by_id));
+        mem_free(CONTAINER_OF(node, struct group_forward_target, by_id));
     }
     map_done(&edge->group_vias);
 }

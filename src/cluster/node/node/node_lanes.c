@@ -144,7 +144,8 @@ void node_frame_told(struct node *node, raft_node_id from, uint8_t kind, struct 
 static void on_lane_frame(struct lanes_handler *handler, struct lanes_address from,
                           struct bytes body)
 {
-    struct node_frame_lane *lane = CONTAINER_OF(handler, struct node_frame_lane, handler);
+    struct node_frame_lane_handler *lane =
+        CONTAINER_OF(handler, struct node_frame_lane_handler, handler);
     if (lane->frame != PEERS_FRAME_ANSWER) {
         node_frame_told(lane->edge->node, from.node, lane->frame, body);
     } else if (body.len >= sizeof(uint64_t)) {
@@ -155,16 +156,16 @@ static void on_lane_frame(struct lanes_handler *handler, struct lanes_address fr
 
 static void on_lane_lost(struct lanes_handler *handler, raft_node_id peer)
 {
-    node_ask_lost(CONTAINER_OF(handler, struct node_frame_lane, handler)->edge, peer);
+    node_ask_lost(CONTAINER_OF(handler, struct node_frame_lane_handler, handler)->edge, peer);
 }
 
 void node_frames_init(struct node_edge *edge)
 {
     bool controller_thread = edge == node_duties(edge->node);
     for (uint32_t i = LANES_INTERNAL + 1; i < LANES_KINDS; i++) {
-        struct node_frame_lane *lane = &edge->frame_lanes[i];
+        struct node_frame_lane_handler *lane = &edge->frame_lanes[i];
         bool answers = FRAMES[i] == PEERS_FRAME_ANSWER;
-        *lane = (struct node_frame_lane){
+        *lane = (struct node_frame_lane_handler){
             .handler = {.message = on_lane_frame, .lost = answers ? on_lane_lost : NULL},
             .edge = edge,
             .frame = FRAMES[i]};

@@ -158,7 +158,7 @@ struct edge_msg {
     _Alignas(8) uint8_t body[];
 };
 
-enum apply_kind {
+enum apply_job_kind {
     APPLY_ENTRIES,
     APPLY_INSTALL, /* load the snapshot file for `index` instead of applying entries */
     APPLY_DROP,    /* the replica was closed: delete its rows */
@@ -166,7 +166,7 @@ enum apply_kind {
 
 struct apply_work {
     struct list link; /* queues the work while the apply thread's inbox is full */
-    enum apply_kind kind;
+    enum apply_job_kind kind;
     raft_group_id group;
     raft_index index;
     uint32_t count;
@@ -266,7 +266,7 @@ struct node_edge {
     struct request_table transfers; /* of struct node_transfer */
     struct request_table asks;      /* of struct node_ask */
 
-    struct node_frame_lane {
+    struct node_frame_lane_handler {
         struct lanes_handler handler;
         struct node_edge *edge;
         uint8_t frame; /* enum peers_frame_kind */
@@ -274,7 +274,7 @@ struct node_edge {
 
     struct list passes; /* list of struct pass: pending writes forwarded to other nodes */
     struct list guests; /* list of struct guest: pending writes forwarded by other nodes */
-    /* struct group_via: the node used for each group without a replica here */
+    /* struct group_forward_target: the node used for each group without a replica here */
     struct map group_vias;
     clk_ns down_at[NODE_ID_MAX + 1]; /* when the connection to each peer last closed */
     struct request_table group_asks; /* of struct node_groups_ask */
@@ -395,7 +395,7 @@ void node_proposal_end(struct node_edge *edge, uint64_t tag, enum err err,
                        const struct node_result *result);
 
 /* node_aside.c */
-struct node_aside {
+struct node_old_state_cleanup {
     struct loop_timer timer;
     struct job job;
     bool wanted;  /* a log is being repaired, so the state that was set aside is still needed */
@@ -460,7 +460,7 @@ struct node {
     struct list snapshot_wants;
     struct list snapshot_asks;  /* list of struct snapshot_ask: peers that need a snapshot file */
     struct list snapshot_drops; /* list of struct drop_job: snapshot files that are being removed */
-    struct node_aside aside;
+    struct node_old_state_cleanup aside;
     struct node_scrub *scrub;           /* NULL if scrubbing is disabled */
     _Atomic uint64_t scrub_added_bytes; /* these three are the sums of node_add_scrub_stats */
     _Atomic uint64_t scrub_added_found;

@@ -77,7 +77,7 @@ static void on_group_lookup(struct node_reading *reading, enum err err,
     if (lookup->err == ERR_OK && !lookup->here && node_level(web->node) < LEVEL_OF_FORWARDING) {
         find_redirect_address(lookup, snapshot->txn, &group);
     } else if (lookup->err == ERR_OK && !lookup->here) {
-        lookup->place.via = node_group_via(web->edge, &group, &lookup->place.other);
+        lookup->place.via = node_group_forward_target(web->edge, &group, &lookup->place.other);
     }
 }
 

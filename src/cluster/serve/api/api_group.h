@@ -8,7 +8,8 @@
 struct api_group_place {
     raft_group_id group;
     raft_node_id via; /* the node to forward to; 0 for this node */
-    bool other; /* `via` has changed, so the first read must be consistent; see node_group_via */
+    /* `via` has changed, so the first read must be consistent; see node_group_forward_target */
+    bool other;
 };
 
 /* Finds a node that can serve the data group. Returns false after sending an error response. */

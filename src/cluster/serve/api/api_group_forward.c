@@ -74,7 +74,7 @@ static void on_remote_response(struct node_ask *remote, enum err err, uint16_t s
     web_op_end(&read->op);
     if (err == ERR_OK && status > 0) {
         if (!read->is_verbatim && !read->stale && (status == 200 || status == 404)) {
-            node_group_via_confirmed(frontend->web->edge, read->place.group, read->place.via);
+            node_confirm_forward_target(frontend->web->edge, read->place.group, read->place.via);
         }
         if (should_keep_waiting(read, remote, status)) {
             send_forwarded_read(read);

@@ -64,7 +64,7 @@ static enum err probe_listener(const struct planned_listener *it, struct node_cf
     }
     log_event(LOG_DOOR_LEFT_OUT, "door=%s addr=%s detail=%s", row->name, addr, note->text);
     CHECK(node->left_out_count < NODE_FRONTENDS_MAX);
-    struct node_frontend *out = &node->left_out[node->left_out_count++];
+    struct node_listener_address *out = &node->left_out[node->left_out_count++];
     out->name = row->name;
     (void)snprintf(out->addr, sizeof(out->addr), "%s", addr);
     it->addr->len = 0;

@@ -180,7 +180,7 @@ static enum err find_backlog_stream(void *context, struct table_txn *txn)
     query->stream = entry.id;
     TRY(group_get(txn, entry.group, &group));
     if (group_role_seen(&group, query->via) != RAFT_VOTER) {
-        query->via = node_group_via(query->backlogs->edge, &group, &is_another);
+        query->via = node_group_forward_target(query->backlogs->edge, &group, &is_another);
     }
     return query->via == 0 ? ERR_NO_LEADER : ERR_OK;
 }

@@ -228,7 +228,7 @@ static bool choose_forwarding_node(struct js_group *group, raft_node_id *ret_via
     if (!js_group_is_available(edge, &group->row)) {
         return false;
     }
-    *ret_via = is_here ? 0 : node_group_via(edge->node_edge, &group->row, &other);
+    *ret_via = is_here ? 0 : node_group_forward_target(edge->node_edge, &group->row, &other);
     return is_here || *ret_via != 0;
 }
 

@@ -40,7 +40,8 @@ void node_propose_cancel(struct node_edge *edge, struct node_proposal *proposal)
     (void)proposal;
 }
 
-raft_node_id node_group_via(struct node_edge *edge, const struct group *group, bool *ret_other)
+raft_node_id node_group_forward_target(struct node_edge *edge, const struct group *group,
+                                       bool *ret_other)
 {
     (void)edge;
     (void)group;
