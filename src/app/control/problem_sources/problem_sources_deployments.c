@@ -199,7 +199,7 @@ static enum err examine_instance(void *context, const struct fleet_row *row)
     }
     if (member.state != MEMBER_ALIVE) {
         if (instance->node <= NODE_ID_MAX) {
-            problem_involve(&of->base, instance->node);
+            problem_add_involved_node(&of->base, instance->node);
         }
     } else if (instance->desired == FLEET_SERVING && report->state == FLEET_READY &&
                (report->routed || report->address.len == 0)) {

@@ -79,8 +79,8 @@ static void add_link_problem(const struct member_scan *members, const struct mem
     const struct member *second = first == other ? &members->self : other;
     problem->subject = first->name;
     problem->part = second->name;
-    problem_involve(problem, first->node);
-    problem_involve(problem, second->node);
+    problem_add_involved_node(problem, first->node);
+    problem_add_involved_node(problem, second->node);
     problem_add(members->scan->found, problem);
 }
 
@@ -107,7 +107,7 @@ static void add_unreachable_node(const struct problem_scan *scan, const struct m
         .since_ms = member->state == MEMBER_UNSEEN ? clk_meta_date(member->since_ms) : 0,
         .params = {PROBLEM_BYTES("address", member->peer_address),
                    PROBLEM_STRING("detail", is_rejected ? peer->refused : "no heartbeat")}};
-    problem_involve(&problem, member->node);
+    problem_add_involved_node(&problem, member->node);
     problem_add(scan->found, &problem);
 }
 
@@ -115,7 +115,7 @@ static void add_node_problem(const struct problem_scan *scan, const struct membe
                              struct problem *problem)
 {
     problem->subject = member->name;
-    problem_involve(problem, member->node);
+    problem_add_involved_node(problem, member->node);
     problem_add(scan->found, problem);
 }
 
@@ -158,7 +158,7 @@ static enum err examine_member(void *context, const struct member *member)
         return ERR_OK;
     }
     if (member->state != MEMBER_ALIVE) {
-        problem_involve(&members->away, member->node);
+        problem_add_involved_node(&members->away, member->node);
     }
     if (is_reachable_only_by_others(sources, member->node)) {
         add_link_problem(members, member, &(struct problem){.code = PROBLEM_LINK_DOWN});

@@ -25,7 +25,7 @@ static enum err involve_failing_instance(void *context, const struct registry_in
                                          enum registry_status status)
 {
     if (status != REGISTRY_PASSING && instance->node <= NODE_ID_MAX) {
-        problem_involve(context, instance->node);
+        problem_add_involved_node(context, instance->node);
     }
     return ERR_OK;
 }
@@ -131,7 +131,7 @@ static enum err name_ejected_instance(void *context, const struct registry_insta
     }
     ejected->problem.params[0].text = instance->id;
     if (instance->node <= NODE_ID_MAX) {
-        problem_involve(&ejected->problem, instance->node);
+        problem_add_involved_node(&ejected->problem, instance->node);
     }
     return ERR_EXISTS;
 }

@@ -90,7 +90,7 @@ static void add_from_source(const struct problem_monitor *monitor,
         }
         if ((kind->traits & IS_LOCAL) != 0 &&
             memcmp(problem.nodes, NO_NODES, sizeof(NO_NODES)) == 0) {
-            problem_involve(&problem, cfg->id);
+            problem_add_involved_node(&problem, cfg->id);
         }
         problem_add(found, &problem);
     }

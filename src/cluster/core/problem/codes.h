@@ -2,8 +2,8 @@
  *
  * `name` is public and never changes. `subject` is an enum problem_subject and `severity` an enum
  * problem_severity, without their prefixes. `delay` is the number of seconds for which the state
- * must last before it is listed. `traits` is a set of enum problem_trait. The three texts are
- * templates for problem_text.
+ * must last before it is listed. `traits` is a set of enum problem_grouping_flag. The three texts
+ * are templates for problem_text.
  *
  * A problem is grouped only under a problem of an earlier row, so causes come first. */
 #ifndef PROBLEM_CODES_H

@@ -41,14 +41,14 @@ uint64_t problem_id(const struct problem *problem)
     return hash_bytes(seed, problem->part);
 }
 
-struct unit {
+struct display_unit {
     uint64_t size;
     const char *name;
 };
 
 /* Writes the value in the largest unit of which it has nearly two or more. `units` ends with size
  * 1. */
-static enum err append_scaled(uint64_t value, const struct unit *units, struct buf *to)
+static enum err append_scaled(uint64_t value, const struct display_unit *units, struct buf *to)
 {
     while (units->size > 1 && value < 2 * units->size - units->size / 100) {
         units++;
@@ -91,11 +91,11 @@ static enum err append_argument(struct bytes text, struct buf *to)
 static enum err append_value(const struct problem *problem, struct bytes name, bool is_in_command,
                              struct buf *to)
 {
-    static const struct unit SIZES[] = {
+    static const struct display_unit SIZES[] = {
         {1 << 30, " GiB"}, {1 << 20, " MiB"}, {1 << 10, " KiB"}, {1, " B"}};
-    static const struct unit DURATIONS[] = {
+    static const struct display_unit DURATIONS[] = {
         {86400000, " days"}, {3600000, " h"}, {60000, " min"}, {1000, " s"}, {1, " ms"}};
-    static const struct unit PLAIN[] = {{1, ""}};
+    static const struct display_unit PLAIN[] = {{1, ""}};
     if (bytes_eq_str(name, "subject")) {
         return is_in_command ? append_argument(problem->subject, to)
                              : buf_append(to, problem->subject);

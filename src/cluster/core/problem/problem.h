@@ -32,7 +32,7 @@ enum problem_subject {
 };
 
 /* A problem with the trait AFTER_X is grouped under a problem with the trait IS_X. */
-enum problem_trait {
+enum problem_grouping_flag {
     IS_QUORUM = 1 << 0,
     IS_GROUP = 1 << 1,
     IS_NODE = 1 << 2,    /* explains only problems that involve one of its nodes */
@@ -97,8 +97,8 @@ struct problem {
     enum problem_severity severity; /* 0 selects the code's severity */
     clk_ms since_ms;                /* wall clock time of the start; 0 selects the first sighting */
     struct problem_param params[PROBLEM_PARAMS_MAX];
-    /* The nodes that the problem involves; see problem_involve. A local problem that names no node
-     * involves the node that finds it. */
+    /* The nodes that the problem involves; see problem_add_involved_node. A local problem that
+     * names no node involves the node that finds it. */
     uint64_t nodes[PROBLEM_NODE_SET_LEN];
 
     /* The list sets the remaining fields. */
@@ -110,7 +110,7 @@ struct problem {
 };
 
 /* Records that the problem involves the node with this ID, which is at most 255. */
-static inline void problem_involve(struct problem *problem, uint32_t node)
+static inline void problem_add_involved_node(struct problem *problem, uint32_t node)
 {
     CHECK(node < 64 * PROBLEM_NODE_SET_LEN);
     problem->nodes[node / 64] |= UINT64_C(1) << (node % 64);

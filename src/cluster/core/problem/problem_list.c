@@ -38,7 +38,7 @@ static int compare_keys(const struct problem *a, const struct problem *b)
 }
 
 /* Returns the position of the first problem that is not less than `key`. */
-static size_t position_of(const struct problem_list *list, const struct problem *key)
+static size_t find_problem_position(const struct problem_list *list, const struct problem *key)
 {
     size_t low = 0;
     size_t high = list->count;
@@ -55,7 +55,7 @@ static size_t position_of(const struct problem_list *list, const struct problem 
 
 const struct problem *problem_list_find(const struct problem_list *list, const struct problem *key)
 {
-    const size_t at = position_of(list, key);
+    const size_t at = find_problem_position(list, key);
     return at < list->count && compare_keys(&list->at[at], key) == 0 ? &list->at[at] : NULL;
 }
 
@@ -86,7 +86,7 @@ void problem_add(struct problem_list *list, const struct problem *problem)
     struct problem copy = *problem;
     copy.root = NULL;
     copy.severity = copy.severity != 0 ? copy.severity : problem_kind_of(&copy)->severity;
-    const size_t at = position_of(list, &copy);
+    const size_t at = find_problem_position(list, &copy);
     if (at < list->count && compare_keys(&list->at[at], &copy) == 0) {
         merge_problem(&list->at[at], &copy);
         return;
@@ -141,7 +141,7 @@ static bool shares_node(const struct problem *a, const struct problem *b)
     return shared != 0;
 }
 
-static bool explains(const struct problem *cause, const struct problem *problem)
+static bool is_cause_of_problem(const struct problem *cause, const struct problem *problem)
 {
     const unsigned links = problem_kind_of(cause)->traits &
                            (problem_kind_of(problem)->traits >> AFTER_SHIFT) & UINT8_MAX;
@@ -157,7 +157,7 @@ void problem_list_group(struct problem_list *list)
         problem->group_severity = problem->severity;
         for (size_t k = 0; list->at[k].code < problem->code && problem->root == NULL; k++) {
             const struct problem *cause = &list->at[k];
-            if (explains(cause, problem)) {
+            if (is_cause_of_problem(cause, problem)) {
                 problem->root = cause->root != NULL ? cause->root : cause;
             }
         }

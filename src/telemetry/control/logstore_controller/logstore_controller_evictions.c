@@ -76,7 +76,7 @@ static void add_eviction_problem(void *context, const struct reported_eviction *
                                   sender.name.value.len > 0 ? sender.name.value : BATCH_NO_SERVICE,
                               .part = bytes_of_str(sender.signal),
                               .params = {PROBLEM_NUMBER("kept_ms", kept_ms)}};
-    problem_involve(&problem, eviction->node);
+    problem_add_involved_node(&problem, eviction->node);
     problem_add(context, &problem);
 }
 

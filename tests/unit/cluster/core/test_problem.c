@@ -32,7 +32,7 @@ static void add(struct problem_list *to, enum problem_code code, const char *sub
 {
     struct problem problem = {.code = code, .subject = bytes_of_str(subject)};
     if (node != 0) {
-        problem_involve(&problem, node);
+        problem_add_involved_node(&problem, node);
     }
     problem_add(to, &problem);
 }
