@@ -17,7 +17,7 @@ enum {
     FAILED_NAMES_MAX = 1024
 };
 
-struct peer_report {
+struct peer_problem_report {
     clk_ns received_at;
     size_t len;
     uint8_t bytes[];
@@ -31,7 +31,7 @@ struct problem_monitor {
     struct problem_list found; /* by this node in the last round, including problems not yet due */
     struct buf report;
     uint32_t empty_reports_left;
-    struct peer_report *reports[NODE_ID_MAX + 1];
+    struct peer_problem_report *reports[NODE_ID_MAX + 1];
     struct node_status status;
 
     pthread_mutex_t lock; /* held to change the following fields, and by other threads to read */
@@ -145,7 +145,7 @@ static void on_report(struct node_frame_handler *handler, raft_node_id from, str
         return;
     }
     mem_free(monitor->reports[from]);
-    struct peer_report *report = mem_alloc(sizeof(*report) + body.len);
+    struct peer_problem_report *report = mem_alloc(sizeof(*report) + body.len);
     report->received_at = loop_now(monitor->controller.loop);
     report->len = body.len;
     bytes_copy(report->bytes, body);
@@ -173,7 +173,7 @@ static void build_list(struct problem_monitor *monitor, clk_ns now, struct probl
 {
     const raft_node_id self = node_config(monitor->controller.node)->id;
     for (raft_node_id id = 1; id <= NODE_ID_MAX; id++) {
-        struct peer_report *report = monitor->reports[id];
+        struct peer_problem_report *report = monitor->reports[id];
         if (id == self) {
             add_due_problems(&monitor->found, now, listed);
         } else if (report != NULL && now - report->received_at < REPORT_LIFETIME) {
