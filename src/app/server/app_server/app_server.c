@@ -85,31 +85,31 @@ COMPONENT_START_STOP(app_server, backup_scheduler,
                                                     self->cluster->plan->http},
                      &self->backup_scheduler)
 
-static void open_change_notify(const struct frontend_edge *at)
+static void open_change_notify(const struct frontend_instance *at)
 {
     change_notify_open(at->edge, &API_FEED_TABLE);
 }
 
-static void close_change_notify(const struct frontend_edge *at)
+static void close_change_notify(const struct frontend_instance *at)
 {
     change_notify_close(at->edge);
 }
 
-static void watch_keys(const struct frontend_edge *at)
+static void watch_keys(const struct frontend_instance *at)
 {
     if (node_edge_number(at->edge) == 0) {
         changes_watch_keys(((struct app_server *)at->self)->changes, at->edge);
     }
 }
 
-static void unwatch_keys(const struct frontend_edge *at)
+static void unwatch_keys(const struct frontend_instance *at)
 {
     if (node_edge_number(at->edge) == 0) {
         changes_unwatch_keys(((struct app_server *)at->self)->changes, at->edge);
     }
 }
 
-static void mount_api(const struct frontend_edge *at)
+static void mount_api(const struct frontend_instance *at)
 {
     struct fleet_server *fleet = ((struct app_server *)at->self)->fleet;
     struct app_api *api = at->state;
@@ -123,19 +123,19 @@ static void mount_api(const struct frontend_edge *at)
     app_api_mount(at->web, api);
 }
 
-static void mount_console(const struct frontend_edge *at)
+static void mount_console(const struct frontend_instance *at)
 {
     console_mount(at->state, at->web);
 }
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {300, "changes", COMPONENT_FRONTEND, start_feeds, .stop = stop_feeds},
     {303, "problem sources", COMPONENT_FRONTEND, start_problem_sources,
      .stop = stop_problem_sources, .reload = read_tls_expiry},
     {597, "backups", COMPONENT_CONTROLLER, start_backup_scheduler, .stop = stop_backup_scheduler},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {20, open_change_notify, .close = close_change_notify},
     {23, watch_keys, .close = unwatch_keys},
     {140, mount_api, .state_size = sizeof(struct app_api)},

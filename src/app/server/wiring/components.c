@@ -14,7 +14,7 @@ struct components {
     bool let_go;
 };
 
-static const struct component *component_at(const struct components *all, size_t i)
+static const struct server_component *component_at(const struct components *all, size_t i)
 {
     return all->rows.at[i].row;
 }
@@ -64,7 +64,7 @@ enum err components_start(const struct components_cfg *cfg, struct components **
     connect_subsystems(&all->state, &all->plan, cfg);
     subsystem_rank(CONFIG_SUBSYSTEMS, SUBSYSTEM_COMPONENTS, &all->rows);
     for (; all->started < all->rows.count; all->started++) {
-        const struct component *component = component_at(all, all->started);
+        const struct server_component *component = component_at(all, all->started);
         enum err err = component->start(component_state_at(all, all->started), note);
         if (err != ERR_OK) {
             if (note->text[0] == '\0') {
@@ -107,7 +107,7 @@ static void stop_components_by_stage(struct components *all, bool let_go)
 {
     for (enum component_stage stage = COMPONENT_FRONTEND; stage <= COMPONENT_BASE; stage++) {
         for (size_t i = all->started; i-- > 0;) {
-            const struct component *it = component_at(all, i);
+            const struct server_component *it = component_at(all, i);
             void (*end)(void *) = let_go && it->let_go != NULL ? it->let_go : it->stop;
             bool has_stopped = all->let_go && it->let_go == NULL;
             if (it->stage == stage && end != NULL && !has_stopped) {

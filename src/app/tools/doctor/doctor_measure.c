@@ -97,7 +97,7 @@ static void measure_ports(struct measurement_context *e)
 {
     struct server_plan *plan = &e->node->plan;
     struct subsystem_merge rows;
-    struct subsystem_row peers = {0};
+    struct subsystem_spec_ref peers = {0};
     subsystem_collect(CONFIG_SUBSYSTEMS, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
         const struct planned_listener listener = listeners_get(rows.at[i], plan);

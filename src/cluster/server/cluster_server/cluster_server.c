@@ -163,25 +163,25 @@ static void release_certificates(void *state)
 
 /* ---- edge threads ---------------------------------------------------------------------------- */
 
-static void open_broadcast(const struct frontend_edge *at)
+static void open_broadcast(const struct frontend_instance *at)
 {
     news_open(at->edge);
 }
 
-static void close_broadcast(const struct frontend_edge *at)
+static void close_broadcast(const struct frontend_instance *at)
 {
     news_close(at->edge);
 }
 
 FRONTEND_OPEN_CLOSE(token_cache)
 
-static void open_web(const struct frontend_edge *at)
+static void open_web(const struct frontend_instance *at)
 {
     web_open(at->web, at->edge, &WEB_CONFIG_DEFAULT);
 }
 
 /* Completes the HTTP server once the early frontends are mounted. */
-static void finish_web_setup(const struct frontend_edge *at)
+static void finish_web_setup(const struct frontend_instance *at)
 {
     const struct cluster_server *self = at->self;
     web_metrics(at->web, node_metrics(self->node));
@@ -190,7 +190,7 @@ static void finish_web_setup(const struct frontend_edge *at)
     }
 }
 
-static void close_extension(const struct frontend_edge *at)
+static void close_extension(const struct frontend_instance *at)
 {
     struct server_extension *guest = ((const struct cluster_server *)at->self)->plan->guest;
     if (guest != NULL) {
@@ -198,7 +198,7 @@ static void close_extension(const struct frontend_edge *at)
     }
 }
 
-static void mount_api(const struct frontend_edge *at)
+static void mount_api(const struct frontend_instance *at)
 {
     api_mount(at->state, at->web);
     cluster_api_mount(at->web);
@@ -222,7 +222,7 @@ static const struct listener LISTENERS[] = {
     {50, "peer-listen", PLAN(peer), LISTENER_UNPROBED, .published = offsetof(struct node_cfg, peer_addr)},
 };
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {100, "node", COMPONENT_BASE, start_node, .stop = stop_node, .reload = reload_secret,
      .prepare_stop = transfer_leadership, .let_go = release_data_directory},
     {105, "problems", COMPONENT_BASE, start_problem_monitor, .stop = stop_problem_monitor},
@@ -237,7 +237,7 @@ static const struct component COMPONENTS[] = {
     {570, "expiry", COMPONENT_CONTROLLER, start_expiry, .stop = stop_expiry},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {10, open_broadcast, .close = close_broadcast},
     {30, open_token_cache, .close = close_token_cache},
     {100, .open = open_web}, /* frontends that mount paths have higher ranks */

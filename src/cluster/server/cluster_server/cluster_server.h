@@ -88,11 +88,11 @@ void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge 
 /* Defines the struct frontend callbacks open_NAME and close_NAME, which call NAME_open and
  * NAME_close with the edge. */
 #define FRONTEND_OPEN_CLOSE(NAME)                                                                  \
-    static void open_##NAME(const struct frontend_edge *at)                                        \
+    static void open_##NAME(const struct frontend_instance *at)                                    \
     {                                                                                              \
         NAME##_open(at->edge);                                                                     \
     }                                                                                              \
-    static void close_##NAME(const struct frontend_edge *at)                                       \
+    static void close_##NAME(const struct frontend_instance *at)                                   \
     {                                                                                              \
         NAME##_close(at->edge);                                                                    \
     }

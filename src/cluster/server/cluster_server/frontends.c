@@ -16,7 +16,7 @@ struct edge_frontends {
     struct cluster_server *server;
     struct node_edge *edge;
     size_t opened; /* number of open frontends, in rank order */
-    struct frontend_edge at[SUBSYSTEM_ROWS_MAX];
+    struct frontend_instance at[SUBSYSTEM_ROWS_MAX];
 };
 
 struct frontends {
@@ -30,11 +30,11 @@ static void open_frontends_below_rank(struct edge_frontends *edge, uint32_t rank
 {
     const struct subsystem_merge *rows = &edge->server->frontends->rows;
     for (; edge->opened < rows->count; edge->opened++) {
-        const struct frontend *frontend = rows->at[edge->opened].row;
+        const struct frontend_spec *frontend = rows->at[edge->opened].row;
         if (frontend->rank >= rank) {
             return;
         }
-        edge->at[edge->opened] = (struct frontend_edge){
+        edge->at[edge->opened] = (struct frontend_instance){
             subsystem_member(edge->server->servers, rows->at[edge->opened].of->self),
             frontend->state_size > 0 ? mem_alloc_aligned(CACHE_LINE, frontend->state_size) : NULL,
             edge->edge, &edge->web};
@@ -116,7 +116,7 @@ static void on_edge_close(void *self)
 {
     struct edge_frontends *edge = self;
     for (size_t i = edge->opened; i-- > 0;) {
-        const struct frontend *frontend = edge->server->frontends->rows.at[i].row;
+        const struct frontend_spec *frontend = edge->server->frontends->rows.at[i].row;
         if (frontend->close != NULL) {
             frontend->close(&edge->at[i]);
         }

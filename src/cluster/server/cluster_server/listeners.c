@@ -12,7 +12,7 @@ static bool is_plan_flag_set(void *plan, size_t offset)
     return offset != 0 && *(const bool *)subsystem_member(plan, offset);
 }
 
-struct planned_listener listeners_get(struct subsystem_row row, void *plans)
+struct planned_listener listeners_get(struct subsystem_spec_ref row, void *plans)
 {
     const struct listener *it = row.row;
     void *plan = subsystem_member(plans, row.of->plan);

@@ -19,7 +19,7 @@ struct planned_listener {
 };
 
 /* Looks up a row of SUBSYSTEM_LISTENERS in `plans`, the application's struct of all plans. */
-struct planned_listener listeners_get(struct subsystem_row row, void *plans);
+struct planned_listener listeners_get(struct subsystem_spec_ref row, void *plans);
 /* Disables the listeners that yield their default port to another listener, and publishes the
  * addresses of the rest. Fails with ERR_BAD_INPUT if two listeners have the same address. */
 ERR_CHECKED enum err listeners_resolve_conflicts(struct planner *p);

@@ -27,7 +27,7 @@ struct settings_section {
     struct flag_table flags; /* offsets are relative to the subsystem's settings */
 };
 
-enum listener_trait {
+enum listener_flag {
     LISTENER_TLS = 1 << 0,      /* clients always use TLS */
     LISTENER_UDP = 1 << 1,      /* listens on UDP as well as on TCP */
     LISTENER_API = 1 << 2,      /* serves cluster data, so `flotilla doctor` reports its exposure */
@@ -42,7 +42,7 @@ struct listener {
     uint32_t rank;
     const char *name; /* also the name of its flag */
     size_t addr;      /* offset in the plan of a struct net_addr, whose len is 0 if disabled */
-    unsigned traits;  /* enum listener_trait */
+    unsigned traits;  /* enum listener_flag */
     size_t unnamed;   /* offset in the plan of a bool: the user did not ask for this listener */
     size_t published; /* offset in struct node_cfg of the address text that other nodes see */
     size_t has_tls;   /* offset in the plan of a bool that stands in for LISTENER_TLS */
@@ -58,7 +58,7 @@ enum component_stage {
 
 /* A part of the running server. Components start by rank. They stop by stage, and within a stage in
  * reverse order. The callbacks block on the main thread; all but `start` may be NULL. */
-struct component {
+struct server_component {
     uint32_t rank;
     const char *name; /* shown if `start` fails without a note */
     enum component_stage stage;
@@ -75,7 +75,7 @@ struct component {
 };
 
 /* One frontend on one edge thread. */
-struct frontend_edge {
+struct frontend_instance {
     void *self;
     void *state; /* `state_size` zeroed bytes */
     struct node_edge *edge;
@@ -90,14 +90,14 @@ enum {
 
 /* Something that runs on every edge thread, usually to serve paths of the HTTP port. Frontends open
  * by rank, and close in reverse order once the port has been drained. */
-struct frontend {
+struct frontend_spec {
     uint32_t rank;
-    void (*open)(const struct frontend_edge *at);
-    void (*close)(const struct frontend_edge *at); /* may be NULL */
+    void (*open)(const struct frontend_instance *at);
+    void (*close)(const struct frontend_instance *at); /* may be NULL */
     size_t state_size;
 };
 
-enum subsystem_table {
+enum subsystem_table_kind {
     SUBSYSTEM_SECTIONS,
     SUBSYSTEM_LISTENERS,
     SUBSYSTEM_COMPONENTS,
@@ -108,7 +108,7 @@ enum subsystem_table {
 struct subsystem {
     void (*set_defaults)(void *settings); /* may be NULL */
 
-    struct subsystem_rows {
+    struct subsystem_spec_array {
         const void *first;
         size_t count;
         size_t size;
@@ -135,17 +135,17 @@ enum {
 struct subsystem_merge {
     size_t count;
 
-    struct subsystem_row {
+    struct subsystem_spec_ref {
         const void *row;
         const struct subsystem_entry *of;
     } at[SUBSYSTEM_ROWS_MAX];
 };
 
 /* Collects the rows of one table from all subsystems, in the order of `list`. */
-void subsystem_collect(const struct subsystem_entry *list, enum subsystem_table table,
+void subsystem_collect(const struct subsystem_entry *list, enum subsystem_table_kind table,
                        struct subsystem_merge *ret_rows);
 /* Like subsystem_collect, but sorts the rows by rank. */
-void subsystem_rank(const struct subsystem_entry *list, enum subsystem_table table,
+void subsystem_rank(const struct subsystem_entry *list, enum subsystem_table_kind table,
                     struct subsystem_merge *ret_rows);
 
 /* Returns the address of the member at `offset` in `object`. */

@@ -6,7 +6,7 @@
 
 COMPONENT_START_STOP(consul_server, lock_expiry, &self->lock_expiry)
 
-static void open_consul(const struct frontend_edge *at)
+static void open_consul(const struct frontend_instance *at)
 {
     const struct server_extension *guest = ((struct consul_server *)at->self)->cluster->plan->guest;
     struct consul *consul = at->state;
@@ -18,16 +18,16 @@ static void open_consul(const struct frontend_edge *at)
     }
 }
 
-static void close_consul(const struct frontend_edge *at)
+static void close_consul(const struct frontend_instance *at)
 {
     consul_former_ids_close(&((struct consul *)at->state)->former_ids);
 }
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {560, "locks", COMPONENT_CONTROLLER, start_lock_expiry, .stop = stop_lock_expiry},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {150, open_consul, close_consul, sizeof(struct consul)},
 };
 

@@ -145,12 +145,12 @@ static enum err start_dns(void *state, struct err_note *note)
     return ERR_OK;
 }
 
-static void mount_eureka(const struct frontend_edge *at)
+static void mount_eureka(const struct frontend_instance *at)
 {
     eureka_mount(((struct discovery_server *)at->self)->eureka, at->web);
 }
 
-static void mount_api(const struct frontend_edge *at)
+static void mount_api(const struct frontend_instance *at)
 {
     discovery_api_mount(at->web);
 }
@@ -193,7 +193,7 @@ static const struct listener LISTENERS[] = {
     {130, "dns", PLAN(dns.addr), LISTENER_UDP | LISTENER_YIELDS, .unnamed = PLAN(dns_unnamed)},
 };
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {140, "discovery", COMPONENT_BASE, start_discovery, .stop = stop_discovery},
     {160, "coordinates", COMPONENT_BASE, start_coordinate_controller, .stop = stop_coordinate_controller},
     {360, "eureka", COMPONENT_FRONTEND, start_eureka, stop_eureka, .release = release_eureka},
@@ -203,7 +203,7 @@ static const struct component COMPONENTS[] = {
     {550, "releases", COMPONENT_CONTROLLER, start_config_release, .stop = stop_config_release},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {120, .open = mount_api},
     {220, .open = mount_eureka},
 };

@@ -199,7 +199,7 @@ static enum err start_supervisor(void *state, struct err_note *note)
     return supervisor_start(self->cluster->node, &self->plan->cfg, deps, &self->supervisor);
 }
 
-static void mount_api(const struct frontend_edge *at)
+static void mount_api(const struct frontend_instance *at)
 {
     const struct fleet_server *self = at->self;
     struct fleet_api *api = at->state;
@@ -231,7 +231,7 @@ static const struct settings_section SECTIONS[] = {
     {930, .flags = FLAG_TABLE(USER_FLAGS)},
 };
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {150, "gauges", COMPONENT_BASE, start_load_report, .stop = stop_load_report},
     {180, "artifacts", COMPONENT_BASE, start_artifact_sync, .stop = stop_artifact_sync},
     {190, "secrets", COMPONENT_BASE, start_secret_manager, .stop = stop_secret_manager},
@@ -240,7 +240,7 @@ static const struct component COMPONENTS[] = {
     {590, "supervisor", COMPONENT_CONTROLLER, start_supervisor, .stop = stop_supervisor},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {135, mount_api, .state_size = sizeof(struct fleet_api)},
 };
 /* clang-format on */

@@ -183,12 +183,12 @@ static void stop_gateway(void *state)
 
 COMPONENT_RELEASE(gateway_server, gateway)
 
-static void mount_gateway(const struct frontend_edge *at)
+static void mount_gateway(const struct frontend_instance *at)
 {
     gateway_mount_web(((struct gateway_server *)at->self)->gateway, at->web);
 }
 
-static void mount_api(const struct frontend_edge *at)
+static void mount_api(const struct frontend_instance *at)
 {
     gateway_api_mount(at->web, ((struct gateway_server *)at->self)->certificate_keys);
 }
@@ -231,14 +231,14 @@ static const struct listener LISTENERS[] = {
     {45, "public", PLAN(cfg.public_addr), .traits = LISTENER_PER_EDGE},
 };
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {185, "certificate keys", COMPONENT_BASE, start_certificate_keys, .stop = stop_certificate_keys},
     {340, "gateway", COMPONENT_FRONTEND, start_gateway, stop_gateway, release_gateway,
      .prepare_stop = await_held_requests, .let_go = detach_gateway},
     {575, "certificate orders", COMPONENT_CONTROLLER, start_certificate_orders, .stop = stop_certificate_orders},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {125, .open = mount_api},
     {210, .open = mount_gateway},
 };

@@ -6,16 +6,16 @@
 
 COMPONENT_START_STOP(kv_server, sessions, &self->sessions)
 
-static void mount_api(const struct frontend_edge *at)
+static void mount_api(const struct frontend_instance *at)
 {
     kv_api_mount(at->web);
 }
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {120, "sessions", COMPONENT_BASE, start_sessions, .stop = stop_sessions},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {115, .open = mount_api},
 };
 

@@ -203,12 +203,12 @@ static enum err start_syslog(void *state, struct err_note *note)
     return ERR_OK;
 }
 
-static void mount_loki(const struct frontend_edge *at)
+static void mount_loki(const struct frontend_instance *at)
 {
     loki_mount(((struct logs_server *)at->self)->loki, at->web);
 }
 
-static void mount_alerts_api(const struct frontend_edge *at)
+static void mount_alerts_api(const struct frontend_instance *at)
 {
     logs_api_mount(at->web, ((struct logs_server *)at->self)->alert_rules);
 }
@@ -245,7 +245,7 @@ static const struct listener LISTENERS[] = {
     {192, "zipkin", PLAN(receivers[LOKI_ZIPKIN]), LISTENER_YIELDS, .unnamed = PLAN(receivers_unnamed[LOKI_ZIPKIN])},
 };
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {170, "logs", COMPONENT_BASE, start_logstore_controller, .stop = stop_logstore_controller},
     {200, "intake", COMPONENT_BASE, start_ingest, .stop = stop_ingest},
     {210, "searches", COMPONENT_BASE, start_searches, .stop = stop_searches},
@@ -258,7 +258,7 @@ static const struct component COMPONENTS[] = {
     {900, "scrape", COMPONENT_FRONTEND, start_scrape, .stop = stop_scrape},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {130, .open = mount_alerts_api},
     {230, .open = mount_loki},
 };

@@ -283,7 +283,7 @@ static bool has_nats_users(const void *nats, uint32_t edge)
     return nats != NULL && nats_has_users(nats, edge);
 }
 
-static void mount_queue_http_api(const struct frontend_edge *at)
+static void mount_queue_http_api(const struct frontend_instance *at)
 {
     const struct queue_server *self = at->self;
     const struct jetstream_port_settings port = {.payload_max = self->cfg->limits.payload_max,
@@ -333,13 +333,13 @@ static const struct listener LISTENERS[] = {
     {160, "nats-monitor", PLAN(nats.monitor), LISTENER_YIELDS, PLAN(monitor_unnamed), .has_tls = PLAN(nats.monitor_tls)},
 };
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {320, "jetstream", COMPONENT_FRONTEND, start_jetstream, stop_jetstream, .release = release_jetstream},
     {390, "nats", COMPONENT_FRONTEND, start_nats, stop_nats, release_nats, .reload = reload_nats},
     {910, "nats ports", COMPONENT_FRONTEND, .start = open_late_ports},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {40, open_broker, .close = close_broker},
     {240, .open = mount_queue_http_api},
 };

@@ -90,7 +90,7 @@ static enum err start_zookeeper(void *state, struct err_note *note)
 COMPONENT_STOP(zookeeper_server, zookeeper)
 COMPONENT_RELEASE(zookeeper_server, zookeeper)
 
-static void mount_zookeeper(const struct frontend_edge *at)
+static void mount_zookeeper(const struct frontend_instance *at)
 {
     const struct zookeeper_server *self = at->self;
     zookeeper_mount_tree(at->state, at->web, self->plan->cfg.super_digest);
@@ -126,11 +126,11 @@ static const struct listener LISTENERS[] = {
     {80, "zookeeper-commands", PLAN(cfg.commands), .traits = LISTENER_UNPROBED},
 };
 
-static const struct component COMPONENTS[] = {
+static const struct server_component COMPONENTS[] = {
     {350, "zookeeper", COMPONENT_FRONTEND, start_zookeeper, stop_zookeeper, .release = release_zookeeper},
 };
 
-static const struct frontend FRONTENDS[] = {
+static const struct frontend_spec FRONTENDS[] = {
     {250, mount_zookeeper, .state_size = sizeof(struct zookeeper_tree)},
 };
 /* clang-format on */

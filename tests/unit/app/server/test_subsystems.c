@@ -6,8 +6,8 @@
 static void rows_are_collected_by_subsystem_and_ranked_across_subsystems(void **state)
 {
     (void)state;
-    static const struct frontend odd[] = {{.rank = 30}, {.rank = 10}};
-    static const struct frontend even[] = {{.rank = 20}};
+    static const struct frontend_spec odd[] = {{.rank = 30}, {.rank = 10}};
+    static const struct frontend_spec even[] = {{.rank = 20}};
     const struct subsystem first = {.tables[SUBSYSTEM_FRONTENDS] = {odd, 2, sizeof(odd[0])}};
     const struct subsystem second = {.tables[SUBSYSTEM_FRONTENDS] = {even, 1, sizeof(even[0])}};
     const struct subsystem empty = {0};
@@ -37,7 +37,7 @@ static void components_keep_their_start_order(void **state)
     size_t found = 0;
     subsystem_rank(CONFIG_SUBSYSTEMS, SUBSYSTEM_COMPONENTS, &rows);
     for (size_t i = 0; i < rows.count && found < COUNT_OF(names); i++) {
-        found += strcmp(((const struct component *)rows.at[i].row)->name, names[found]) == 0;
+        found += strcmp(((const struct server_component *)rows.at[i].row)->name, names[found]) == 0;
     }
     assert_int_equal(found, COUNT_OF(names));
 }
