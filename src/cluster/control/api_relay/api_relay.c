@@ -171,7 +171,7 @@ static void on_relay_request(struct node_frame_handler *handler, raft_node_id fr
     struct bytes who = bytes_from(target, bytes_find(target, ' '));
     target.len -= who.len;
     if (who.len > 0) {
-        token_cache_vouch(relay->controller.node, bytes_from(who, 1), relayed->vouched);
+        token_cache_make_node_token(relay->controller.node, bytes_from(who, 1), relayed->vouched);
         relayed->field =
             (struct http_field){BYTES_LITERAL(TOKEN_CACHE_VOUCHED), bytes_of_str(relayed->vouched)};
     }

@@ -310,7 +310,7 @@ const struct access_table *token_cache_table_nowait(struct node_edge *edge)
     return table == NULL && c->was_alone && !c->demand.has_first ? c->table : table;
 }
 
-void token_cache_require(struct node_edge *edge, const struct token_cache_demand *demand)
+void token_cache_set_requirements(struct node_edge *edge, const struct token_cache_demand *demand)
 {
     struct token_cache *c = node_callers(edge);
     c->demand = *demand;

@@ -59,7 +59,7 @@ struct token_cache_demand {
 
 /* Sets the ACL requirements of this node's configuration; `demand` is copied. Call after
  * token_cache_open, before the frontends start listening. */
-void token_cache_require(struct node_edge *edge, const struct token_cache_demand *demand);
+void token_cache_set_requirements(struct node_edge *edge, const struct token_cache_demand *demand);
 /* Returns the configured ACL requirements while the replicated state has no tokens yet, and
  * otherwise NULL. */
 const struct token_cache_demand *token_cache_unmet(struct node_edge *edge);
@@ -98,8 +98,8 @@ enum {
 
 /* Writes the value of the TOKEN_CACHE_VOUCHED header. This process uses the header to call its own
  * API on behalf of token `id`, which another node has already authenticated. */
-void token_cache_vouch(const struct node *node, struct bytes id,
-                       char dest[TOKEN_CACHE_VOUCHED_MAX]);
+void token_cache_make_node_token(const struct node *node, struct bytes id,
+                                 char dest[TOKEN_CACHE_VOUCHED_MAX]);
 /* Verifies a TOKEN_CACHE_VOUCHED header value and extracts the token ID. Returns false if this
  * process did not create the value. */
 bool token_cache_vouched(const struct node *node, struct bytes field, struct access_id *ret_id);

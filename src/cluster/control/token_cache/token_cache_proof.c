@@ -58,7 +58,8 @@ static bool equals_constant_time(struct bytes field, const char *text)
 
 /* ---- callers authenticated by another node --------------------------------------------------- */
 
-void token_cache_vouch(const struct node *node, struct bytes id, char dest[TOKEN_CACHE_VOUCHED_MAX])
+void token_cache_make_node_token(const struct node *node, struct bytes id,
+                                 char dest[TOKEN_CACHE_VOUCHED_MAX])
 {
     char key[2 * NODE_KEY_BYTES + 1];
     write_hex(node_key(node), NODE_KEY_BYTES, key);

@@ -436,7 +436,7 @@ static void configure_acl_defaults(struct server_extension *guest, struct web *w
         token_cache_hash(bytes_of_str(conf->first_token), demand.first);
     }
     if (conf->acl == AGENT_CONF_YES) {
-        token_cache_require(web->edge, &demand);
+        token_cache_set_requirements(web->edge, &demand);
     }
 }
 
@@ -468,7 +468,7 @@ static enum err open_agent_listeners(struct server_extension *guest, struct web 
         char anonymous[ACCESS_ID_TEXT];
         char vouched[TOKEN_CACHE_VOUCHED_MAX];
         access_id_text(&ACCESS_ANONYMOUS, anonymous);
-        token_cache_vouch(web->node, bytes_of_str(anonymous), vouched);
+        token_cache_make_node_token(web->node, bytes_of_str(anonymous), vouched);
         agent_sync_start_registering(self->syncer, vouched);
     }
     return err;

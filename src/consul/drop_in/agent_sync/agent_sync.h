@@ -37,7 +37,8 @@ void agent_sync_stop(struct agent_sync *syncer);
 void agent_sync_wake(struct agent_sync *syncer);
 /* Tells the syncer that the cluster accepts requests. The syncer then registers all services and
  * checks from the files, including those it has registered before. `vouched` is the value by which
- * a server recognizes requests from its own syncer (see token_cache_vouch); it is copied. */
+ * a server recognizes requests from its own syncer (see token_cache_make_node_token); it is
+ * copied. */
 void agent_sync_start_registering(struct agent_sync *syncer, const char *vouched);
 /* Stops the syncer from registering or deregistering anything more. Does not wait. */
 void agent_sync_stop_registering(struct agent_sync *syncer);
