@@ -21,12 +21,12 @@ enum {
 
 struct token_removal {
     struct node_proposal proposal;
-    struct expiry *expiry; /* NULL if this removal is not in progress */
+    struct token_expiry_controller *expiry; /* NULL if this removal is not in progress */
     struct access_id id;
 };
 
 /* The expiry controller. It does not scan again while removals are in progress. */
-struct expiry {
+struct token_expiry_controller {
     struct controller controller;
     struct node_reading reading;
     struct loop_timer timer;
@@ -47,7 +47,7 @@ static const struct node_call who = {
 
 static void scan_expired_tokens(struct loop_timer *timer);
 
-static void schedule_scan(struct expiry *expiry, uint64_t ms)
+static void schedule_scan(struct token_expiry_controller *expiry, uint64_t ms)
 {
     ms = ms < SOON_MS ? SOON_MS : ms < LATEST_MS ? ms : LATEST_MS;
     expiry->is_soon = ms == SOON_MS;
@@ -56,7 +56,7 @@ static void schedule_scan(struct expiry *expiry, uint64_t ms)
 
 /* ---- removing tokens ------------------------------------------------------------------------- */
 
-static void free_removals_if_idle(struct expiry *expiry)
+static void free_removals_if_idle(struct token_expiry_controller *expiry)
 {
     if (expiry->in_flight == 0) {
         mem_free(expiry->removals);
@@ -68,7 +68,7 @@ static void on_token_removed(struct node_proposal *proposal, enum err err,
                              const struct node_result *result)
 {
     struct token_removal *removal = CONTAINER_OF(proposal, struct token_removal, proposal);
-    struct expiry *expiry = removal->expiry;
+    struct token_expiry_controller *expiry = removal->expiry;
     if (err == ERR_OK && !result->duplicate && result->verdict.err == ERR_OK) {
         char id[ACCESS_ID_TEXT];
         access_id_text(&removal->id, id);
@@ -79,7 +79,7 @@ static void on_token_removed(struct node_proposal *proposal, enum err err,
     free_removals_if_idle(expiry);
 }
 
-static void propose_removals(struct expiry *expiry)
+static void propose_removals(struct token_expiry_controller *expiry)
 {
     struct buf command;
     buf_init(&command, COMMAND_MAX);
@@ -102,7 +102,7 @@ static void propose_removals(struct expiry *expiry)
 
 static enum err collect_expired_token(void *context, const struct access_object *token)
 {
-    struct expiry *expiry = context;
+    struct token_expiry_controller *expiry = context;
     if (token->expires_ms == 0) {
         return ERR_OK;
     }
@@ -121,7 +121,8 @@ static enum err collect_expired_token(void *context, const struct access_object 
 static void on_tokens_read(struct node_reading *reading, enum err err,
                            const struct node_snapshot *snapshot)
 {
-    struct expiry *expiry = CONTAINER_OF(reading, struct expiry, reading);
+    struct token_expiry_controller *expiry =
+        CONTAINER_OF(reading, struct token_expiry_controller, reading);
     /* A change notification can arrive just before a snapshot shows the change. In that case, or on
      * an error, scan again soon. */
     if (err != ERR_OK || snapshot->index < expiry->notified_index ||
@@ -132,7 +133,8 @@ static void on_tokens_read(struct node_reading *reading, enum err err,
 
 static void scan_expired_tokens(struct loop_timer *timer)
 {
-    struct expiry *expiry = CONTAINER_OF(timer, struct expiry, timer);
+    struct token_expiry_controller *expiry =
+        CONTAINER_OF(timer, struct token_expiry_controller, timer);
     expiry->is_soon = false;
     if (expiry->in_flight > 0) {
         schedule_scan(expiry, SOON_MS);
@@ -158,7 +160,7 @@ static void scan_expired_tokens(struct loop_timer *timer)
 
 /* Schedules a scan in SOON_MS. A scan that is already scheduled that soon is not postponed, so
  * continuous changes cannot delay it forever. */
-static void schedule_scan_soon(struct expiry *expiry)
+static void schedule_scan_soon(struct token_expiry_controller *expiry)
 {
     if (!expiry->is_soon) {
         schedule_scan(expiry, SOON_MS);
@@ -167,7 +169,8 @@ static void schedule_scan_soon(struct expiry *expiry)
 
 static void on_token_change(struct controller *controller, const struct apply_change *change)
 {
-    struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
+    struct token_expiry_controller *expiry =
+        CONTAINER_OF(controller, struct token_expiry_controller, controller);
     expiry->notified_index = change->index;
     schedule_scan_soon(expiry);
 }
@@ -175,7 +178,7 @@ static void on_token_change(struct controller *controller, const struct apply_ch
 static void on_expiry_resync(struct controller *controller, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        schedule_scan_soon(CONTAINER_OF(controller, struct expiry, controller));
+        schedule_scan_soon(CONTAINER_OF(controller, struct token_expiry_controller, controller));
     }
 }
 
@@ -183,7 +186,8 @@ static void on_expiry_resync(struct controller *controller, enum node_event even
 
 static void open_expiry(struct controller *controller)
 {
-    struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
+    struct token_expiry_controller *expiry =
+        CONTAINER_OF(controller, struct token_expiry_controller, controller);
     expiry->reading.done = on_tokens_read;
     controller_watch(controller, 0, TABLE_ACCESS, (struct bytes){NULL, 0}, on_token_change);
     schedule_scan_soon(expiry);
@@ -191,7 +195,8 @@ static void open_expiry(struct controller *controller)
 
 static void close_expiry(struct controller *controller)
 {
-    struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
+    struct token_expiry_controller *expiry =
+        CONTAINER_OF(controller, struct token_expiry_controller, controller);
     loop_timer_cancel(controller->loop, &expiry->timer);
     for (uint32_t i = 0; expiry->removals != NULL && i < expiry->found; i++) {
         if (expiry->removals[i].expiry != NULL) {
@@ -202,16 +207,16 @@ static void close_expiry(struct controller *controller)
     controller_end(controller);
 }
 
-enum err expiry_start(struct node *node, struct expiry **ret_expiry)
+enum err expiry_start(struct node *node, struct token_expiry_controller **ret_expiry)
 {
     static const struct controller_kind kind = {open_expiry, on_expiry_resync, close_expiry};
-    struct expiry *expiry = mem_alloc(sizeof(*expiry));
+    struct token_expiry_controller *expiry = mem_alloc(sizeof(*expiry));
     enum err err = controller_start(&expiry->controller, node, &kind);
     *ret_expiry = err == ERR_OK ? expiry : NULL;
     return err;
 }
 
-void expiry_stop(struct expiry *expiry, void (*on_stopped)(void *self), void *self)
+void expiry_stop(struct token_expiry_controller *expiry, void (*on_stopped)(void *self), void *self)
 {
     controller_stop(&expiry->controller, on_stopped, self);
 }

@@ -12,12 +12,13 @@
 
 #include "err/err.h"
 
-struct expiry;
+struct token_expiry_controller;
 struct node;
 
 /* Starts the expiry controller on the controller thread. */
-ERR_CHECKED enum err expiry_start(struct node *node, struct expiry **ret_expiry);
+ERR_CHECKED enum err expiry_start(struct node *node, struct token_expiry_controller **ret_expiry);
 /* Stops and frees the controller, then calls `on_stopped` on the controller thread. */
-void expiry_stop(struct expiry *expiry, void (*on_stopped)(void *self), void *self);
+void expiry_stop(struct token_expiry_controller *expiry, void (*on_stopped)(void *self),
+                 void *self);
 
 #endif

@@ -40,7 +40,7 @@ struct cluster_server {
     struct members *members;
     struct api_relay *api_relay;
     struct groups *groups;
-    struct expiry *expiry;
+    struct token_expiry_controller *expiry;
 };
 
 extern const struct subsystem CLUSTER_SUBSYSTEM;
