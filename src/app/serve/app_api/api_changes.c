@@ -21,7 +21,7 @@ enum {
 static bool caller_may_read(const void *request, enum access_resource resource, struct bytes name,
                             bool is_prefix)
 {
-    return is_prefix ? web_may_all(request, resource, ACCESS_READ, name)
+    return is_prefix ? web_allows_whole_prefix(request, resource, ACCESS_READ, name)
                      : web_may(request, resource, ACCESS_READ, name);
 }
 

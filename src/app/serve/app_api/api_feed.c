@@ -172,8 +172,9 @@ static topic_set allowed_topics(const struct feed_poll *poll)
     for (int i = 0; i < TOPIC_COUNT; i++) {
         const enum access_resource resource = FEED_TOPICS[i].resource;
         if ((poll->requested & TOPIC_BIT(i)) != 0 &&
-            (access_has_names(resource) ? web_may_all(&poll->request, resource, ACCESS_READ, all)
-                                        : web_may(&poll->request, resource, ACCESS_READ, all))) {
+            (access_has_names(resource)
+                 ? web_allows_whole_prefix(&poll->request, resource, ACCESS_READ, all)
+                 : web_may(&poll->request, resource, ACCESS_READ, all))) {
             allowed |= TOPIC_BIT(i);
         }
     }

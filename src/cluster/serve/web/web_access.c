@@ -188,8 +188,8 @@ bool web_may(const struct web_ask *request, enum access_resource resource, enum 
            web_has_node_key_as_token(request->http);
 }
 
-bool web_may_all(const struct web_ask *request, enum access_resource resource,
-                 enum access_level need, struct bytes prefix)
+bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource resource,
+                             enum access_level need, struct bytes prefix)
 {
     if (!requires_tokens(request->frontend->web)) {
         return true;
@@ -249,7 +249,7 @@ bool web_refuse_access(const struct web_ask *request, enum access_resource resou
 bool web_refuse_access_below(const struct web_ask *request, enum access_resource resource,
                              enum access_level need, struct bytes prefix)
 {
-    if (web_may_all(request, resource, need, prefix)) {
+    if (web_allows_whole_prefix(request, resource, need, prefix)) {
         return false;
     }
     deny_permission(request, resource, need, prefix);

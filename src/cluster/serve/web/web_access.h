@@ -47,8 +47,8 @@ static inline bool web_may_deploy(const struct web_ask *request)
 }
 
 /* Like web_may, but requires the permission for every name that begins with `prefix`. */
-bool web_may_all(const struct web_ask *request, enum access_resource resource,
-                 enum access_level need, struct bytes prefix);
+bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource resource,
+                             enum access_level need, struct bytes prefix);
 /* Responds with a 401 challenge and returns true if the port accepts passwords and the caller
  * presented no credentials. Some clients send their password only after a challenge. */
 bool web_challenge_password(const struct web_ask *request);

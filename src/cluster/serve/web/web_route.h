@@ -34,7 +34,7 @@ struct web_ask {
 };
 
 /* What a route does to its resource. A caller without the matching permission is rejected. */
-enum web_verb {
+enum web_route_access {
     WEB_OPEN = 1, /* needs no permission */
     WEB_READS,
     WEB_WRITES,
@@ -50,7 +50,7 @@ struct web_route {
      * covers every name that begins with the route's argument. For agents and nodes, it covers this
      * node. */
     enum access_resource resource;
-    enum web_verb verb;
+    enum web_route_access verb;
     void (*handle)(const struct web_ask *request);
 };
 

@@ -22,7 +22,7 @@ enum {
     GZIP_MEMORY = 8
 };
 
-struct ranked_item {
+struct sortable_body_item {
     double rank;
     size_t from;
     size_t len;
@@ -36,7 +36,7 @@ struct body_builder {
     struct list waiters;       /* struct web_shared */
     struct json_out out;
     struct table_mark mark;
-    struct buf ranks; /* struct ranked_item */
+    struct buf ranks; /* struct sortable_body_item */
     struct buf plain; /* the uncompressed body, during compression */
     z_stream zip;
     bool takes_gzip;
@@ -205,11 +205,11 @@ static void send_body(struct web_shared *shared, struct web_cached_body *body)
 
 /* ---- building a body ------------------------------------------------------------------------- */
 
-enum err web_shared_rank(struct web_shared *shared, size_t from, double rank)
+enum err web_shared_set_sort_key(struct web_shared *shared, size_t from, double rank)
 {
     const struct buf *text = &shared->body->text;
     from += text->data[from] == ',' ? 1 : 0;
-    const struct ranked_item item = {rank, from, text->len - from};
+    const struct sortable_body_item item = {rank, from, text->len - from};
     enum err err = buf_append(&shared->body->builder->ranks, bytes_of(&item, sizeof(item)));
     return err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
@@ -221,8 +221,8 @@ void web_shared_remark(struct web_shared *shared, struct http_field field)
 
 static int compare_ranks(const void *one, const void *other)
 {
-    const struct ranked_item *a = one;
-    const struct ranked_item *b = other;
+    const struct sortable_body_item *a = one;
+    const struct sortable_body_item *b = other;
     if (a->rank < b->rank || a->rank > b->rank) {
         return a->rank < b->rank ? -1 : 1;
     }
@@ -234,7 +234,7 @@ static int compare_ranks(const void *one, const void *other)
 static void sort_items_by_rank(struct body_builder *builder)
 {
     struct buf *text = &builder->body->text;
-    struct ranked_item *items = (void *)builder->ranks.data;
+    struct sortable_body_item *items = (void *)builder->ranks.data;
     size_t count = builder->ranks.len / sizeof(*items);
     if (count < 2) {
         return;

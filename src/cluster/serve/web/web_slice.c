@@ -52,7 +52,7 @@ static void finish_slice(struct web_slice *slice, enum err err)
 
 /* Ends a slice that has held its snapshot for too long. This also applies while it is paused for a
  * slow client. */
-static void on_hold_timeout(struct loop_timer *timer)
+static void on_snapshot_hold_timeout(struct loop_timer *timer)
 {
     finish_slice(CONTAINER_OF(timer, struct web_slice, limit), ERR_TIMEOUT);
 }
@@ -94,7 +94,7 @@ enum err web_slice_start(struct web *web, struct web_slice *slice,
     }
     if (err == ERR_INCOMPLETE) {
         web->long_count++;
-        loop_timer_after(web->loop, &slice->limit, web->config.held_max, on_hold_timeout);
+        loop_timer_after(web->loop, &slice->limit, web->config.held_max, on_snapshot_hold_timeout);
         schedule_slices(web);
     } else {
         list_remove(&slice->link);

@@ -219,7 +219,7 @@ static bool is_op_permitted(const struct consul_ops *ops, struct table_txn *cata
     const bool tree = op->verb == TXN_DELETE_TREE;
     const struct web_change change = {
         .kind = tree ? WEB_CHANGE_KEYS_BELOW : WEB_CHANGE_KEY, .name = op->key, .value = op->value};
-    return (tree ? web_may_all(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)
+    return (tree ? web_allows_whole_prefix(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)
                  : web_may(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)) &&
            web_check_instances(ops->ask, &change, NULL) == ERR_OK;
 }

@@ -70,7 +70,7 @@ static const char *parse_summary_query(const struct web_ask *request,
     wanted->limit = (size_t)limit;
     wanted->states = parse_state_filter(request);
     (void)web_param(request, "search", &wanted->search);
-    if (!web_may_all(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0))) {
+    if (!web_allows_whole_prefix(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0))) {
         wanted->may_include = may_see_service;
         wanted->context = web_caller(request->http);
     }

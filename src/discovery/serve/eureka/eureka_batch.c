@@ -213,7 +213,7 @@ void eureka_handle_batch(const struct web_ask *request)
     struct err_note note = {{0}};
     struct bytes body;
     json_t *tree = NULL;
-    if ((!web_may_all(request, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0)) &&
+    if ((!web_allows_whole_prefix(request, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0)) &&
          web_challenge_password(request)) ||
         !eureka_request_body(request, &body)) {
         return;

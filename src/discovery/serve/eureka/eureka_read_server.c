@@ -600,7 +600,7 @@ void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind rea
                         struct bytes app, struct bytes name)
 {
     struct eureka_read_server *lists = eureka_frontend_of(request)->lists;
-    bool may_all = web_may_all(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0));
+    bool may_all = web_allows_whole_prefix(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0));
     /* Request a password rather than send a filtered list: a client that authenticates only after a
      * challenge would take the partial list for the complete list. */
     if (app.len > 0 ? web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, app)
