@@ -6,7 +6,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct addr_entry machine[] = {
+    struct addr_interface_address machine[] = {
         {.ip = {127, 0, 0, 1}, .len = 4, .bits = 8, .flags = IFF_UP | IFF_LOOPBACK, .name = "lo"},
         {.ip = {10, 0, 0, 7}, .len = 4, .bits = 24, .flags = IFF_UP, .name = "eth0"},
         {.ip = {0xfd, [15] = 7}, .len = 16, .bits = 64, .is_default = true, .name = "eth1"},

@@ -25,7 +25,7 @@ struct template_variable {
 };
 
 struct template_interpreter {
-    struct addr_env env;
+    struct addr_eval_context env;
     struct bytes rest; /* the unread part of the template */
     struct buf *out;
     bool active;

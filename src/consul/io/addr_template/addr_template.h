@@ -17,7 +17,7 @@ enum {
 };
 
 /* An address of a network interface. */
-struct addr_entry {
+struct addr_interface_address {
     uint8_t ip[ADDR_IPV6_BYTES]; /* in network byte order */
     uint8_t len;                 /* ADDR_IPV4_BYTES or ADDR_IPV6_BYTES */
     uint8_t bits;                /* length of the network prefix */
@@ -27,7 +27,7 @@ struct addr_entry {
 };
 
 struct addr_list {
-    struct addr_entry *at;
+    struct addr_interface_address *at;
     size_t count;
 };
 

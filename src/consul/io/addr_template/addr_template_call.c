@@ -9,7 +9,7 @@ enum {
 };
 
 struct function_call {
-    struct addr_env *env;
+    struct addr_eval_context *env;
     struct bytes name;
     const struct addr_value *args;
     size_t count;
@@ -24,7 +24,7 @@ bool addr_is_true(const struct addr_value *value)
                                         : value->text.len > 0;
 }
 
-static enum err join_attribute_values(struct addr_env *env, struct addr_list list,
+static enum err join_attribute_values(struct addr_eval_context *env, struct addr_list list,
                                       struct bytes attribute, struct bytes separator,
                                       struct buf *to)
 {
@@ -37,7 +37,7 @@ static enum err join_attribute_values(struct addr_env *env, struct addr_list lis
     return ERR_OK;
 }
 
-enum err addr_print(struct addr_env *env, const struct addr_value *value, struct buf *to)
+enum err addr_print(struct addr_eval_context *env, const struct addr_value *value, struct buf *to)
 {
     return value->kind == ADDR_LIST
                ? join_attribute_values(env, value->list, BYTES_LITERAL("address"),
@@ -223,7 +223,7 @@ static enum err call_unique(struct function_call *call)
 }
 
 /* Adds `number` to an address, wrapping around at the ends of the address space. */
-static void add_to_address(struct addr_entry *entry, int64_t number)
+static void add_to_address(struct addr_interface_address *entry, int64_t number)
 {
     unsigned carry = 0;
     for (size_t i = 0; i < entry->len; i++) {
@@ -237,11 +237,11 @@ static void add_to_address(struct addr_entry *entry, int64_t number)
 }
 
 /* Replaces the host part of an address with `number`, which counts from the end if negative. */
-static void set_host_part(struct addr_entry *entry, int64_t number)
+static void set_host_part(struct addr_interface_address *entry, int64_t number)
 {
-    struct addr_entry host = {.len = entry->len};
+    struct addr_interface_address host = {.len = entry->len};
     add_to_address(&host, number);
-    struct addr_entry overflow = host;
+    struct addr_interface_address overflow = host;
     addr_mask(&overflow, entry->bits);
     addr_mask(entry, entry->bits);
     for (size_t i = 0; i < entry->len; i++) {
@@ -256,7 +256,7 @@ static enum err call_math(struct function_call *call)
     TRY(parse_integer_argument(call, 1, &number));
     TRY(addr_copy_list(call->env, &call->list));
     for (size_t i = 0; i < call->list.count; i++) {
-        struct addr_entry *entry = &call->list.at[i];
+        struct addr_interface_address *entry = &call->list.at[i];
         if (bytes_eq_nocase(operation, BYTES_LITERAL("address"))) {
             add_to_address(entry, number);
         } else if (bytes_eq_nocase(operation, BYTES_LITERAL("network"))) {
@@ -350,7 +350,7 @@ struct template_function {
     /* A letter for each argument: t for a text or number, l for a list, a for any value. A final *
      * allows more arguments. */
     const char *arguments;
-    enum addr_kind result;
+    enum addr_value_kind result;
     enum err (*run)(struct function_call *call);
 };
 
@@ -425,8 +425,9 @@ static enum err run_function(struct function_call *call, const struct template_f
     return ERR_OK;
 }
 
-enum err addr_call_function(struct addr_env *env, struct bytes name, const struct addr_value *args,
-                            size_t count, struct addr_value *ret_value)
+enum err addr_call_function(struct addr_eval_context *env, struct bytes name,
+                            const struct addr_value *args, size_t count,
+                            struct addr_value *ret_value)
 {
     bool is_or = bytes_eq_str(name, "or");
     if ((is_or || bytes_eq_str(name, "and")) && count > 0) {

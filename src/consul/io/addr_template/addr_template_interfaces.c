@@ -20,7 +20,7 @@ enum {
 };
 
 struct interface_address {
-    struct addr_entry entry;
+    struct addr_interface_address entry;
     unsigned interface; /* the interface's index */
     size_t position;    /* in the result of getifaddrs */
 };
@@ -56,13 +56,14 @@ static struct bytes default_interface(struct bytes routes)
     return direct;
 }
 
-static struct addr_entry entry_from_ifaddr(const struct ifaddrs *one, struct bytes default_name)
+static struct addr_interface_address entry_from_ifaddr(const struct ifaddrs *one,
+                                                       struct bytes default_name)
 {
     bool is_v4 = one->ifa_addr->sa_family == AF_INET;
     size_t offset =
         is_v4 ? offsetof(struct sockaddr_in, sin_addr) : offsetof(struct sockaddr_in6, sin6_addr);
-    struct addr_entry entry = {.len = is_v4 ? ADDR_IPV4_BYTES : ADDR_IPV6_BYTES,
-                               .flags = one->ifa_flags};
+    struct addr_interface_address entry = {.len = is_v4 ? ADDR_IPV4_BYTES : ADDR_IPV6_BYTES,
+                                           .flags = one->ifa_flags};
     memcpy(entry.ip, (const uint8_t *)one->ifa_addr + offset, entry.len);
     for (size_t i = 0; i < entry.len && one->ifa_netmask != NULL; i++) {
         int ones = __builtin_popcount(((const uint8_t *)one->ifa_netmask)[offset + i]);

@@ -67,7 +67,7 @@ static const struct addr_class CLASSES[] = {
 
 /* clang-format on */
 
-enum err addr_charge_budget(struct addr_env *env, uint64_t count)
+enum err addr_charge_budget(struct addr_eval_context *env, uint64_t count)
 {
     if (env->budget < count * OPERATION_STEPS) {
         return ERR_FULL;
@@ -76,10 +76,10 @@ enum err addr_charge_budget(struct addr_env *env, uint64_t count)
     return ERR_OK;
 }
 
-enum err addr_copy_list(struct addr_env *env, struct addr_list *list)
+enum err addr_copy_list(struct addr_eval_context *env, struct addr_list *list)
 {
     size_t size = list->count * sizeof(*list->at);
-    struct addr_entry *copy = arena_alloc(&env->arena, size + 1);
+    struct addr_interface_address *copy = arena_alloc(&env->arena, size + 1);
     if (copy == NULL) {
         return ERR_FULL;
     }
@@ -95,18 +95,18 @@ static bool equals_ignoring_case(struct bytes text, const char *word)
 
 /* ---- attributes ------------------------------------------------------------------------------ */
 
-void addr_mask(struct addr_entry *entry, unsigned bits)
+void addr_mask(struct addr_interface_address *entry, unsigned bits)
 {
     for (unsigned i = bits / 8; i < entry->len; i++) {
         entry->ip[i] &= (uint8_t)(i == bits / 8 ? 0xff00u >> bits % 8 : 0);
     }
 }
 
-enum err addr_attribute(struct addr_env *env, const struct addr_entry *entry, struct bytes name,
-                        char dest[ADDR_TEXT_MAX])
+enum err addr_attribute(struct addr_eval_context *env, const struct addr_interface_address *entry,
+                        struct bytes name, char dest[ADDR_TEXT_MAX])
 {
     char ip[INET6_ADDRSTRLEN];
-    struct addr_entry shown = *entry;
+    struct addr_interface_address shown = *entry;
     bool is_v4 = entry->len == ADDR_IPV4_BYTES;
     addr_mask(&shown, equals_ignoring_case(name, "network") ? entry->bits : entry->len * 8u);
     (void)inet_ntop(is_v4 ? AF_INET : AF_INET6, shown.ip, ip, sizeof(ip));
@@ -133,12 +133,12 @@ enum err addr_attribute(struct addr_env *env, const struct addr_entry *entry, st
 /* ---- include and exclude --------------------------------------------------------------------- */
 
 /* Parses "10.0.0.0/8" or a single address. Bits may be set after the prefix. */
-static bool parse_network(struct bytes text, struct addr_entry *ret_network)
+static bool parse_network(struct bytes text, struct addr_interface_address *ret_network)
 {
     char ip[INET6_ADDRSTRLEN];
     size_t slash = bytes_find(text, '/');
     bool is_v4 = bytes_find(text, ':') == text.len;
-    struct addr_entry network = {.len = is_v4 ? ADDR_IPV4_BYTES : ADDR_IPV6_BYTES};
+    struct addr_interface_address network = {.len = is_v4 ? ADDR_IPV4_BYTES : ADDR_IPV6_BYTES};
     uint64_t most = network.len * UINT64_C(8);
     uint64_t bits = most;
     if (bytes_to_cstr(bytes_of(text.data, slash), ip, sizeof(ip)) != ERR_OK ||
@@ -153,11 +153,11 @@ static bool parse_network(struct bytes text, struct addr_entry *ret_network)
     return true;
 }
 
-static bool is_in_networks(const struct addr_entry *entry, struct bytes networks)
+static bool is_in_networks(const struct addr_interface_address *entry, struct bytes networks)
 {
-    struct addr_entry network;
+    struct addr_interface_address network;
     for (struct bytes one; text_next_item(&networks, &one) && parse_network(one, &network);) {
-        struct addr_entry masked = *entry;
+        struct addr_interface_address masked = *entry;
         addr_mask(&masked, network.bits);
         if (masked.len == network.len && memcmp(masked.ip, network.ip, masked.len) == 0) {
             return true;
@@ -223,8 +223,8 @@ static const char *find_selector(struct bytes name)
 }
 
 /* Prepares the test for the next alternative of `*wanted`, and removes that alternative. */
-static enum err parse_next_matcher(struct addr_env *env, const char *selector, struct bytes *wanted,
-                                   struct address_matcher *test)
+static enum err parse_next_matcher(struct addr_eval_context *env, const char *selector,
+                                   struct bytes *wanted, struct address_matcher *test)
 {
     if (strcmp(selector, "name") == 0 || strcmp(selector, "address") == 0) {
         struct bytes pattern = *wanted;
@@ -235,7 +235,7 @@ static enum err parse_next_matcher(struct addr_env *env, const char *selector, s
     }
     struct bytes item = next_alternative(wanted);
     const struct addr_class *named = find_class(selector, item);
-    struct addr_entry network;
+    struct addr_interface_address network;
     if (named != NULL) {
         test->networks = bytes_of_str(named->networks != NULL ? named->networks : "");
         test->is_outside = named->is_outside;
@@ -252,8 +252,8 @@ static enum err parse_next_matcher(struct addr_env *env, const char *selector, s
     return ERR_OK;
 }
 
-static enum err match_address(struct addr_env *env, const struct address_matcher *test,
-                              const struct addr_entry *entry, bool *ret_matches)
+static enum err match_address(struct addr_eval_context *env, const struct address_matcher *test,
+                              const struct addr_interface_address *entry, bool *ret_matches)
 {
     char text[ADDR_TEXT_MAX];
     if (test->regex != NULL) {
@@ -270,8 +270,8 @@ static enum err match_address(struct addr_env *env, const struct address_matcher
 
 /* As in go-sockaddr, networks and RFCs order the result: the matches of the first alternative come
  * first. */
-enum err addr_select(struct addr_env *env, struct bytes selector, struct bytes wanted, bool include,
-                     struct addr_list *list)
+enum err addr_select(struct addr_eval_context *env, struct bytes selector, struct bytes wanted,
+                     bool include, struct addr_list *list)
 {
     const char *known = find_selector(selector);
     if (known == NULL) {
@@ -316,8 +316,8 @@ enum err addr_select(struct addr_env *env, struct bytes selector, struct bytes w
 
 /* Compares two addresses by one key. As in go-sockaddr, the keys "address" and "size" do not order
  * an IPv4 against an IPv6 address. Returns false if the key is unknown. */
-static bool compare_by_sort_key(struct bytes key, const struct addr_entry *a,
-                                const struct addr_entry *b, int *ret_order)
+static bool compare_by_sort_key(struct bytes key, const struct addr_interface_address *a,
+                                const struct addr_interface_address *b, int *ret_order)
 {
     if (equals_ignoring_case(key, "address")) {
         *ret_order = a->len == b->len ? memcmp(a->ip, b->ip, a->len) : 0;
@@ -339,8 +339,9 @@ static bool compare_by_sort_key(struct bytes key, const struct addr_entry *a,
     return true;
 }
 
-static enum err sorts_before(struct addr_env *env, struct bytes keys, const struct addr_entry *a,
-                             const struct addr_entry *b, bool *ret_before)
+static enum err sorts_before(struct addr_eval_context *env, struct bytes keys,
+                             const struct addr_interface_address *a,
+                             const struct addr_interface_address *b, bool *ret_before)
 {
     int decided = 0;
     TRY(addr_charge_budget(env, 1 + keys.len / 8));
@@ -362,15 +363,15 @@ static enum err sorts_before(struct addr_env *env, struct bytes keys, const stru
 }
 
 /* Uses insertion, because the keys do not define the total order that qsort requires. */
-enum err addr_sort(struct addr_env *env, struct bytes keys, struct addr_list *list)
+enum err addr_sort(struct addr_eval_context *env, struct bytes keys, struct addr_list *list)
 {
-    const struct addr_entry any = {.len = ADDR_IPV4_BYTES};
+    const struct addr_interface_address any = {.len = ADDR_IPV4_BYTES};
     bool before = false;
     /* validates the keys, also for a short list */
     TRY(sorts_before(env, keys, &any, &any, &before));
     TRY(addr_copy_list(env, list));
     for (size_t i = 1; i < list->count; i++) {
-        struct addr_entry entry = list->at[i];
+        struct addr_interface_address entry = list->at[i];
         size_t at = i;
         for (; at > 0; at--) {
             TRY(sorts_before(env, keys, &entry, &list->at[at - 1], &before));

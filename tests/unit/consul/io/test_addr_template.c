@@ -4,7 +4,7 @@
 #include "test.h"
 
 /* clang-format off */
-static struct addr_entry machine[] = {
+static struct addr_interface_address machine[] = {
     {{127, 0, 0, 1},   4,  8,   false, IFF_UP | IFF_LOOPBACK, "lo"},
     {{[15] = 1},       16, 128, false, IFF_UP | IFF_LOOPBACK, "lo"},
     {{172, 17, 0, 1},  4,  16,  false, IFF_UP, "veth0a"},
