@@ -151,7 +151,7 @@ static void start_or_reuse_check(struct agent *agent, struct list *before,
     list_push_back(&agent->checks, &check->link);
 }
 
-static void checks_move_all(struct agent *agent, struct list *to)
+static void move_checks_to_list(struct agent *agent, struct list *to)
 {
     list_init(to);
     while (!list_empty(&agent->checks)) {
@@ -163,7 +163,7 @@ void agent_checks_run_stored(struct agent *agent)
 {
     struct list before;
     struct arena arena;
-    checks_move_all(agent, &before);
+    move_checks_to_list(agent, &before);
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         struct registry_check row;
@@ -193,7 +193,7 @@ static enum err apply_check_listing(struct agent *agent, struct bytes answer)
         }
     }
     agent->all_of_files = all_of_files && !agent->listing_due;
-    checks_move_all(agent, &before);
+    move_checks_to_list(agent, &before);
     while (reader_left(&r) > 0 &&
            registry_entry_read_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
         start_or_reuse_check(agent, &before, &row);

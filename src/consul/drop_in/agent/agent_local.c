@@ -11,7 +11,7 @@
 #define SERVICE_PATH "/v1/agent/service/"
 
 /* The change that a request describes. */
-struct local_change {
+struct registration_change {
     json_t *entries;         /* entries to store */
     char key[AGENT_KEY_MAX]; /* entry to remove, or an empty string */
     bool may_be_absent;      /* removing an absent entry succeeds */
@@ -124,7 +124,7 @@ static enum err authorize_id(const struct agent *agent, struct http_request *req
 }
 
 static enum err authorize_change(const struct agent *agent, struct http_request *request,
-                                 const struct local_change *change, struct err_note *note)
+                                 const struct registration_change *change, struct err_note *note)
 {
     if (change->service.len > 0) {
         TRY(authorize_id(agent, request, false, change->service, note));
@@ -179,8 +179,8 @@ static bool local_is_write(struct http_request *request)
              registry_id_ok(id, REGISTRY_CHECK_ID_MAX)));
 }
 
-static enum err local_parse_registration(struct http_request *request, struct local_change *change,
-                                         struct err_note *note)
+static enum err local_parse_registration(struct http_request *request,
+                                         struct registration_change *change, struct err_note *note)
 {
     bool is_check = bytes_has_prefix(request->path, BYTES_LITERAL(CHECK_PATH));
     json_t *body = NULL;
@@ -201,7 +201,7 @@ static enum err local_parse_registration(struct http_request *request, struct lo
 }
 
 static enum err local_parse_maintenance(const struct agent *agent, struct http_request *request,
-                                        struct local_change *change, struct err_note *note)
+                                        struct registration_change *change, struct err_note *note)
 {
     struct bytes enable = query_param(request, "enable");
     struct bytes reason = query_param(request, "reason");
@@ -232,7 +232,7 @@ static enum err local_parse_maintenance(const struct agent *agent, struct http_r
 }
 
 static enum err parse_local_change(const struct agent *agent, struct http_request *request,
-                                   struct local_change *change, struct err_note *note)
+                                   struct registration_change *change, struct err_note *note)
 {
     struct bytes id = {NULL, 0};
     bool is_check = agent_match_path_prefix(request, CHECK_PATH "deregister/", &id);
@@ -245,7 +245,7 @@ static enum err parse_local_change(const struct agent *agent, struct http_reques
 }
 
 static void apply_local_change(struct agent *agent, struct http_request *request,
-                               const struct local_change *change, bool in_catalog)
+                               const struct registration_change *change, bool in_catalog)
 {
     /* Until adoption has ended, a "gone" entry also keeps the old registration from returning. */
     bool from_catalog = !in_catalog || !agent->store.is_complete;
@@ -270,7 +270,7 @@ static void apply_local_change(struct agent *agent, struct http_request *request
  * server has executed the write. Returns false if only the servers can decide. */
 static bool commit_local_write(struct agent *agent, struct http_request *request, bool in_catalog)
 {
-    struct local_change change = {.entries = json_object()};
+    struct registration_change change = {.entries = json_object()};
     struct err_note note = {{0}};
     enum err err = in_catalog || may_serve_client_locally(agent, request)
                        ? parse_local_change(agent, request, &change, &note)

@@ -9,7 +9,7 @@ enum {
     FILTER_STEPS_MAX = 200 * 1000 * 1000 /* for the whole response; a step is about 1 ns */
 };
 
-struct local_read {
+struct local_read_request {
     struct agent *agent;
     struct http_request *request;
     struct json_out out;
@@ -20,7 +20,7 @@ struct local_read {
     const char *word;           /* the name of `worst`, or "maintenance" */
 };
 
-static bool may_read_entry(struct local_read *read, const json_t *entry)
+static bool may_read_entry(struct local_read_request *read, const json_t *entry)
 {
     bool may = json_object_get(entry, "body") != NULL &&
                agent_request_may_use_entry(read->agent, read->request, entry);
@@ -28,7 +28,7 @@ static bool may_read_entry(struct local_read *read, const json_t *entry)
     return may;
 }
 
-static void write_check_json(struct local_read *read, struct registry_check *check)
+static void write_check_json(struct local_read_request *read, struct registry_check *check)
 {
     struct registry_instance instance = {.node = 0};
     bool has_service = agent_entry_decode_service(
@@ -40,7 +40,7 @@ static void write_check_json(struct local_read *read, struct registry_check *che
 
 /* ---- lists ----------------------------------------------------------------------------------- */
 
-static bool write_entry_json(struct local_read *read, const char *key, const json_t *entry)
+static bool write_entry_json(struct local_read_request *read, const char *key, const json_t *entry)
 {
     struct registry_instance instance;
     struct registry_check check;
@@ -57,7 +57,7 @@ static bool write_entry_json(struct local_read *read, const char *key, const jso
 }
 
 /* Returns the status of the response, or 0 if the filter is invalid or too expensive. */
-static uint16_t render_entry_list(struct local_read *read, bool of_checks)
+static uint16_t render_entry_list(struct local_read_request *read, bool of_checks)
 {
     static const struct filter_regex_ops PATTERNS = {regex_compile, regex_search};
     struct http_request *request = read->request;
@@ -96,7 +96,7 @@ static uint16_t render_entry_list(struct local_read *read, bool of_checks)
     return 200;
 }
 
-static uint16_t render_service(struct local_read *read, struct bytes id)
+static uint16_t render_service(struct local_read_request *read, struct bytes id)
 {
     const json_t *entry = agent_store_find(read->agent, false, id);
     struct registry_instance instance;
@@ -114,7 +114,8 @@ static uint16_t render_service(struct local_read *read, struct bytes id)
 
 /* ---- health ---------------------------------------------------------------------------------- */
 
-static void write_service_health(struct local_read *read, const struct registry_instance *instance)
+static void write_service_health(struct local_read_request *read,
+                                 const struct registry_instance *instance)
 {
     enum registry_status status = REGISTRY_PASSING;
     bool in_maintenance = false;
@@ -143,7 +144,7 @@ static void write_service_health(struct local_read *read, const struct registry_
     }
 }
 
-static uint16_t render_health(struct local_read *read, struct bytes wanted, bool by_id)
+static uint16_t render_health(struct local_read_request *read, struct bytes wanted, bool by_id)
 {
     static const uint16_t STATUSES[] = {
         [0] = 404, [REGISTRY_PASSING] = 200, [REGISTRY_WARNING] = 429, [REGISTRY_CRITICAL] = 503};
@@ -169,7 +170,7 @@ static uint16_t render_health(struct local_read *read, struct bytes wanted, bool
 /* ---- the response ---------------------------------------------------------------------------- */
 
 /* Writes the response and returns its status. Returns 0 if the store cannot answer the request. */
-static uint16_t render_local_response(struct local_read *read)
+static uint16_t render_local_response(struct local_read_request *read)
 {
     struct http_request *request = read->request;
     struct bytes rest = {NULL, 0};
@@ -186,7 +187,7 @@ static uint16_t render_local_response(struct local_read *read)
                : 0;
 }
 
-static void send_local_response(const struct local_read *read, uint16_t status)
+static void send_local_response(const struct local_read_request *read, uint16_t status)
 {
     struct http_request *request = read->request;
     struct bytes format = http_request_header(request, BYTES_LITERAL("Accept"));
@@ -216,7 +217,7 @@ static void send_local_response(const struct local_read *read, uint16_t status)
 
 bool agent_local_read(struct agent *agent, struct http_request *request)
 {
-    struct local_read read = {.agent = agent, .request = request};
+    struct local_read_request read = {.agent = agent, .request = request};
     if (request->method != HTTP1_METHOD_GET && request->method != HTTP1_METHOD_HEAD) {
         return false;
     }

@@ -68,19 +68,20 @@ static inline bool agent_rpc_in_flight(const struct agent_rpc *rpc)
 
 /* A request that the agent sends on its own behalf, with its own token. `text` holds the target and
  * the body. */
-struct agent_own_rpc {
+struct agent_internal_rpc {
     struct agent_rpc rpc;
     struct buf text;
 };
 
 /* Starts one of the agent's own requests. The first `target_len` bytes of `call->text` are the
  * request target, and the rest is the body. */
-void agent_own_rpc_start(struct agent *agent, struct agent_own_rpc *call, enum http1_method method,
-                         size_t target_len, void (*on_done)(struct agent_rpc *rpc, enum err err));
+void agent_own_rpc_start(struct agent *agent, struct agent_internal_rpc *call,
+                         enum http1_method method, size_t target_len,
+                         void (*on_done)(struct agent_rpc *rpc, enum err err));
 /* Sends the status and output of the check `id` to a server. Also used for the agent's
  * heartbeat. */
-void agent_report_check_status(struct agent *agent, struct agent_own_rpc *call, struct bytes id,
-                               enum registry_status status, struct bytes output,
+void agent_report_check_status(struct agent *agent, struct agent_internal_rpc *call,
+                               struct bytes id, enum registry_status status, struct bytes output,
                                void (*on_done)(struct agent_rpc *rpc, enum err err));
 
 /* The steps of joining, in order. Each successful request advances one step. The agent returns to
@@ -115,7 +116,7 @@ struct agent_store {
     enum err save_err;
     struct err_note save_note;
 
-    struct agent_own_rpc update; /* the catalog update in progress */
+    struct agent_internal_rpc update; /* the catalog update in progress */
     struct http_field fields[3];
     char sent_key[AGENT_KEY_MAX];
     json_t *sent;      /* array of the entries in the update; the first has `sent_key` */
@@ -159,7 +160,7 @@ struct agent {
 
     /* Registration and heartbeat of the agent's Consul node. */
     enum agent_join_step step;
-    struct agent_own_rpc heartbeat;
+    struct agent_internal_rpc heartbeat;
     struct loop_timer heartbeat_timer;
     bool reached_server;        /* true once any server has responded */
     bool is_known;              /* true while the servers are believed to know this agent's node */
@@ -188,8 +189,8 @@ struct agent {
     struct tls_context *trust;
     struct prober *prober;
     struct list checks;
-    struct agent_own_rpc listing;
-    struct agent_own_rpc report;
+    struct agent_internal_rpc listing;
+    struct agent_internal_rpc report;
     char listing_etag[CONSUL_AGENT_HASH_MAX];
     bool listing_due;
     /* True if all of the node's services and checks come from configuration files, so removing the

@@ -14,7 +14,7 @@ enum {
 
 /* Returns the factor for the timeouts of the agent's own requests. One timeout suggests a failed
  * server. More suggest overload, which each new connection and each repeated request adds to. */
-static uint32_t timeout_factor(const struct agent *agent)
+static uint32_t overload_timeout_factor(const struct agent *agent)
 {
     return agent->slow_heartbeats > 1 ? agent->slow_heartbeats : 1;
 }
@@ -194,7 +194,7 @@ void agent_rpc_start(struct agent *agent, struct agent_rpc *rpc)
     rpc->fetch.tls = agent->keys;
     rpc->fetch.keyed = agent->keys != NULL;
     rpc->fetch.once = !rpc->idempotent;
-    rpc->fetch.connect_timeout = CONNECT_TIMEOUT * timeout_factor(agent);
+    rpc->fetch.connect_timeout = CONNECT_TIMEOUT * overload_timeout_factor(agent);
     rpc->fetch.on_done = on_attempt_done;
     list_push_back(&agent->rpcs, &rpc->link);
     loop_timer_set(agent->loop, &rpc->pause, 0, attempt_rpc);
@@ -213,10 +213,11 @@ void agent_rpc_cancel(struct agent_rpc *rpc)
     }
 }
 
-void agent_own_rpc_start(struct agent *agent, struct agent_own_rpc *call, enum http1_method method,
-                         size_t target_len, void (*on_done)(struct agent_rpc *rpc, enum err err))
+void agent_own_rpc_start(struct agent *agent, struct agent_internal_rpc *call,
+                         enum http1_method method, size_t target_len,
+                         void (*on_done)(struct agent_rpc *rpc, enum err err))
 {
-    const clk_ns timeout = CALL_TIMEOUT * timeout_factor(agent);
+    const clk_ns timeout = CALL_TIMEOUT * overload_timeout_factor(agent);
     call->rpc =
         (struct agent_rpc){.fetch = {.method = method,
                                      .target = bytes_of(call->text.data, target_len),
@@ -231,8 +232,8 @@ void agent_own_rpc_start(struct agent *agent, struct agent_own_rpc *call, enum h
     agent_rpc_start(agent, &call->rpc);
 }
 
-void agent_report_check_status(struct agent *agent, struct agent_own_rpc *call, struct bytes id,
-                               enum registry_status status, struct bytes output,
+void agent_report_check_status(struct agent *agent, struct agent_internal_rpc *call,
+                               struct bytes id, enum registry_status status, struct bytes output,
                                void (*on_done)(struct agent_rpc *rpc, enum err err))
 {
     struct buf *text = &call->text;
