@@ -94,7 +94,7 @@ static enum err read_config_path(struct argument_parser *args, const char *path)
     return err;
 }
 
-static enum argument_pass pass_of_flag(const char *name)
+static enum argument_pass argument_pass_for_flag(const char *name)
 {
     return strcmp(name, "config-format") == 0                                    ? PASS_FORMAT
            : strcmp(name, "config-file") == 0 || strcmp(name, "config-dir") == 0 ? PASS_FILES
@@ -104,7 +104,7 @@ static enum argument_pass pass_of_flag(const char *name)
 
 static enum err apply_flag(struct argument_parser *args, const char *name, const char *value)
 {
-    enum argument_pass pass = pass_of_flag(name);
+    enum argument_pass pass = argument_pass_for_flag(name);
     if (pass == PASS_FORMAT) {
         args->any_name = true;
         return strcmp(value, "hcl") == 0 || strcmp(value, "json") == 0
@@ -145,7 +145,7 @@ static enum err run_argument_pass(struct argument_parser *args, enum argument_pa
                                 (strcmp(flag.value, "false") != 0 && strcmp(flag.value, "0") != 0);
             continue;
         }
-        if (pass_of_flag(name) == PASS_FLAGS &&
+        if (argument_pass_for_flag(name) == PASS_FLAGS &&
             agent_conf_flag_find(name, &has_value, args->note) != ERR_OK) {
             return ERR_BAD_INPUT;
         }
@@ -153,7 +153,7 @@ static enum err run_argument_pass(struct argument_parser *args, enum argument_pa
             has_value ||
             (next < argc && (strcmp(argv[next], "true") == 0 || strcmp(argv[next], "false") == 0));
         err = flags_go_value(&flag, !follows, argc, argv, &next, args->note);
-        if (err == ERR_OK && pass_of_flag(name) == pass) {
+        if (err == ERR_OK && argument_pass_for_flag(name) == pass) {
             err = apply_flag(args, name, flag.value);
         }
     }

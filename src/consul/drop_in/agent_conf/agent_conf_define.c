@@ -13,7 +13,7 @@ enum {
     DURATION_MAX_H = 366 * 24
 };
 
-enum field_kind {
+enum definition_field_type {
     FIELD_TEXT,
     FIELD_DURATION,
     FIELD_NOTES,
@@ -29,13 +29,13 @@ enum field_kind {
     FIELD_IGNORED
 };
 
-struct field_spec {
+struct definition_field {
     const char *name; /* NULL marks the end of a table */
-    enum field_kind kind;
+    enum definition_field_type kind;
 };
 
 /* clang-format off */
-static const struct field_spec SERVICE_FIELDS[] = {
+static const struct definition_field SERVICE_FIELDS[] = {
     {"id", FIELD_TEXT}, {"name", FIELD_TEXT}, {"address", FIELD_TEXT}, {"port", FIELD_NUMBER},
     {"kind", FIELD_TEXT}, {"token", FIELD_TEXT}, {"tags", FIELD_TEXTS}, {"meta", FIELD_PAIRS},
     {"enable_tag_override", FIELD_SWITCH}, {"weights", FIELD_WEIGHTS},
@@ -43,7 +43,7 @@ static const struct field_spec SERVICE_FIELDS[] = {
     {"connect", FIELD_IGNORED}, {"proxy", FIELD_IGNORED}, {"namespace", FIELD_IGNORED},
     {"partition", FIELD_IGNORED}, {"locality", FIELD_IGNORED}, {"socket_path", FIELD_IGNORED},
     {NULL, FIELD_TEXT}};
-static const struct field_spec CHECK_FIELDS[] = {
+static const struct definition_field CHECK_FIELDS[] = {
     {"id", FIELD_TEXT}, {"check_id", FIELD_TEXT}, {"name", FIELD_TEXT}, {"notes", FIELD_NOTES},
     {"service_id", FIELD_TEXT}, {"token", FIELD_TEXT}, {"status", FIELD_TEXT}, {"ttl", FIELD_DURATION},
     {"interval", FIELD_DURATION}, {"timeout", FIELD_DURATION}, {"http", FIELD_TEXT},
@@ -60,18 +60,18 @@ static const struct field_spec CHECK_FIELDS[] = {
     {"deregister_critical_service_after", FIELD_DURATION},
     {"namespace", FIELD_IGNORED}, {"partition", FIELD_IGNORED},
     {NULL, FIELD_TEXT}};
-static const struct field_spec WEIGHT_FIELDS[] = {
+static const struct definition_field WEIGHT_FIELDS[] = {
     {"passing", FIELD_NUMBER}, {"warning", FIELD_NUMBER}, {NULL, FIELD_TEXT}};
-static const struct field_spec ADDRESS_FIELDS[] = {
+static const struct definition_field ADDRESS_FIELDS[] = {
     {"address", FIELD_TEXT}, {"port", FIELD_NUMBER}, {NULL, FIELD_TEXT}};
-static const struct field_spec WATCH_FIELDS[] = {
+static const struct definition_field WATCH_FIELDS[] = {
     {"type", FIELD_TEXT}, {"datacenter", FIELD_TEXT}, {"token", FIELD_TEXT}, {"key", FIELD_TEXT},
     {"prefix", FIELD_TEXT}, {"service", FIELD_TEXT}, {"tag", FIELD_TEXTS}, {"state", FIELD_TEXT},
     {"passingonly", FIELD_SWITCH}, {"stale", FIELD_SWITCH}, {"filter", FIELD_TEXT},
     {"name", FIELD_TEXT}, {"service_id", FIELD_TEXT}, {"handler_type", FIELD_TEXT},
     {"handler", FIELD_TEXT}, {"args", FIELD_TEXTS}, {"http_handler_config", FIELD_HANDLER},
     {NULL, FIELD_TEXT}};
-static const struct field_spec HANDLER_FIELDS[] = {
+static const struct definition_field HANDLER_FIELDS[] = {
     {"path", FIELD_TEXT}, {"method", FIELD_TEXT}, {"header", FIELD_HEADERS}, {"timeout", FIELD_TEXT},
     {"tls_skip_verify", FIELD_SWITCH}, {NULL, FIELD_TEXT}};
 
@@ -143,8 +143,8 @@ enum err agent_conf_read_string_map(const struct doc *value, json_t *to, struct 
     return ERR_OK;
 }
 
-static enum err convert_scalar(const struct field_spec *field, const struct doc *value, json_t *to,
-                               struct err_note *note)
+static enum err convert_scalar(const struct definition_field *field, const struct doc *value,
+                               json_t *to, struct err_note *note)
 {
     uint64_t number = 0;
     bool on = false;
@@ -165,7 +165,7 @@ static enum err convert_scalar(const struct field_spec *field, const struct doc 
 }
 
 /* Caps a duration or the notes of a check, which convert_scalar has stored in `to`. */
-static void clamp_check_field(struct agent_conf *conf, const struct field_spec *field,
+static void clamp_check_field(struct agent_conf *conf, const struct definition_field *field,
                               const struct doc *value, json_t *to)
 {
     uint64_t ms = 0;
@@ -184,12 +184,13 @@ static void clamp_check_field(struct agent_conf *conf, const struct field_spec *
 }
 
 static enum err convert_block(struct definition_parser *self, const struct doc *block,
-                              const struct field_spec *fields, json_t *to);
+                              const struct definition_field *fields, json_t *to);
 
 /* Converts one nested block of a definition (a check, a handler, weights, headers or tagged
  * addresses) into `to`. */
-static enum err convert_nested_block(struct definition_parser *self, const struct field_spec *field,
-                                     const struct doc *block, json_t *to)
+static enum err convert_nested_block(struct definition_parser *self,
+                                     const struct definition_field *field, const struct doc *block,
+                                     json_t *to)
 {
     if (field->kind == FIELD_CHECKS) {
         json_t *check = json_object();
@@ -220,7 +221,7 @@ static enum err convert_nested_block(struct definition_parser *self, const struc
     return ERR_OK;
 }
 
-static enum err convert_field(struct definition_parser *self, const struct field_spec *field,
+static enum err convert_field(struct definition_parser *self, const struct definition_field *field,
                               const struct doc *value, json_t *to)
 {
     struct bytes name = bytes_of_str(field->name);
@@ -241,7 +242,7 @@ static enum err convert_field(struct definition_parser *self, const struct field
     return ERR_OK;
 }
 
-static enum err reject_unknown_key(const struct doc *name, const struct field_spec *fields,
+static enum err reject_unknown_key(const struct doc *name, const struct definition_field *fields,
                                    struct err_note *note)
 {
     while (fields->name != NULL && !text_resembles(name->text, bytes_of_str(fields->name))) {
@@ -257,14 +258,14 @@ static enum err reject_unknown_key(const struct doc *name, const struct field_sp
 /* Converts a block into the JSON object `to`, using the field table `fields`. The tables bound the
  * recursion: service, check, header. */
 static enum err convert_block(struct definition_parser *self, const struct doc *block,
-                              const struct field_spec *fields, json_t *to)
+                              const struct definition_field *fields, json_t *to)
 {
     block = block->kind == DOC_LIST && block->count == 1 ? block->first : block;
     if (block->kind != DOC_MAP) {
         return fail_expected_type(block, "a block { ... }", self->note);
     }
     for (const struct doc *value = block->first; value != NULL; value = value->next) {
-        const struct field_spec *field = fields;
+        const struct definition_field *field = fields;
         while (field->name != NULL && !agent_conf_same_name(value->name->text, field->name)) {
             field++;
         }
