@@ -33,10 +33,10 @@
 #define JOIN_PATH "/v1/agent/join/"
 
 /* The routes and TLS keys of the agent port on one edge thread. */
-struct agent_server_edge {
+struct agent_port_thread_state {
     struct web_frontend frontend;
     struct agent_server *server;
-    struct listener_keys keys;
+    struct listener_tls_keys keys;
 };
 
 /* A server in agent mode, from its start until the process exits:
@@ -62,7 +62,7 @@ struct agent_server {
     /* contents of the file `doors` (known servers); owned by the syncer thread */
     struct buf saved_servers;
     struct net_addr dns;
-    struct agent_server_edge edges[NODE_EDGES_MAX];
+    struct agent_port_thread_state edges[NODE_EDGES_MAX];
 
     /* State used only while the server waits for its cluster. */
     struct loop *loop;
@@ -187,7 +187,7 @@ static void on_signals_stopped(struct process_signals *signals)
 static enum err wait_for_cluster(struct agent_server *self, struct err_note *note)
 {
     const struct agent_conf_plan *plan = self->plan;
-    struct listener_keys keys;
+    struct listener_tls_keys keys;
     http_server_init(&self->startup_http, self->loop, &HTTP_LIMITS_DEFAULT, on_startup_request);
     listener_keys_open(&keys, self->keyring, &self->startup_http, self->conf->encrypt != NULL);
     enum err err = process_signals_start(&self->signals, self->loop, on_startup_signal);
@@ -286,10 +286,10 @@ static enum err read_bootstrap_file(struct agent_server *self, bool *ret_moved,
 
 static struct agent_server *server_of_request(const struct web_ask *request)
 {
-    return CONTAINER_OF(request->frontend, struct agent_server_edge, frontend)->server;
+    return CONTAINER_OF(request->frontend, struct agent_port_thread_state, frontend)->server;
 }
 
-struct founder_filter {
+struct initial_member_filter {
     const char *founders;
     struct raft_config *members;
 };
@@ -298,7 +298,7 @@ struct founder_filter {
  * removed, so that a new server at a founder's former address cannot take its identity. */
 static enum err drop_moved_founders(void *context, struct table_txn *txn)
 {
-    const struct founder_filter *view = context;
+    const struct initial_member_filter *view = context;
     struct raft_config *members = view->members;
     for (uint32_t i = 0; i < members->count; i++) {
         struct member row;
@@ -317,8 +317,8 @@ static void on_discovery_request(const struct web_ask *request)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(request->frontend->web->edge, status);
-    struct founder_filter view = {server_of_request(request)->cluster.founders,
-                                  &status->meta.config};
+    struct initial_member_filter view = {server_of_request(request)->cluster.founders,
+                                         &status->meta.config};
     bool is_known = status->meta.commit > 0 && node_peek(request->frontend->web->edge, 0,
                                                          drop_moved_founders, &view) == ERR_OK;
     serve_discovery_request(server_of_request(request), request->http,
@@ -445,9 +445,9 @@ static enum err open_agent_listeners(struct server_extension *guest, struct web 
 {
     struct agent_server *self = CONTAINER_OF(guest, struct agent_server, guest);
     const struct agent_conf_plan *plan = self->plan;
-    struct agent_server_edge *edge = &self->edges[node_edge_number(web->edge)];
+    struct agent_port_thread_state *edge = &self->edges[node_edge_number(web->edge)];
     bool rotates = self->conf->encrypt != NULL;
-    *edge = (struct agent_server_edge){
+    *edge = (struct agent_port_thread_state){
         .frontend = {.errors = WEB_ERRORS_PLAIN,
                      .routes = SERVER_ROUTES,
                      .route_count = COUNT_OF(SERVER_ROUTES) - (rotates ? 0 : 1)},
@@ -476,7 +476,7 @@ static enum err open_agent_listeners(struct server_extension *guest, struct web 
 
 static void close_listener_keys(struct server_extension *guest, struct web *web)
 {
-    struct agent_server_edge *edge =
+    struct agent_port_thread_state *edge =
         &CONTAINER_OF(guest, struct agent_server, guest)->edges[node_edge_number(web->edge)];
     listener_keys_close(&edge->keys);
 }

@@ -18,7 +18,7 @@
 
 static void poll_keyring(struct loop_timer *timer)
 {
-    struct listener_keys *keys = CONTAINER_OF(timer, struct listener_keys, poll_timer);
+    struct listener_tls_keys *keys = CONTAINER_OF(timer, struct listener_tls_keys, poll_timer);
     const struct tls_keys ring = keyring_keys(keys->keyring);
     clk_ns now = loop_now(keys->server->loop);
     if (memcmp(&ring, &keys->keys, sizeof(ring)) != 0) {
@@ -33,18 +33,18 @@ static void poll_keyring(struct loop_timer *timer)
     loop_timer_set(keys->server->loop, timer, now + KEYS_POLL_INTERVAL, poll_keyring);
 }
 
-void listener_keys_open(struct listener_keys *keys, struct keyring *keyring,
+void listener_keys_open(struct listener_tls_keys *keys, struct keyring *keyring,
                         struct http_server *server, bool rotates)
 {
-    *keys =
-        (struct listener_keys){.keyring = keyring, .server = server, .keys = keyring_keys(keyring)};
+    *keys = (struct listener_tls_keys){
+        .keyring = keyring, .server = server, .keys = keyring_keys(keyring)};
     keys->tls = keys->keys.count > 0 ? tls_context_new(&keys->keys, 0) : NULL;
     if (rotates) {
         poll_keyring(&keys->poll_timer);
     }
 }
 
-void listener_keys_close(struct listener_keys *keys)
+void listener_keys_close(struct listener_tls_keys *keys)
 {
     if (loop_timer_is_set(&keys->poll_timer)) {
         loop_timer_cancel(keys->server->loop, &keys->poll_timer);

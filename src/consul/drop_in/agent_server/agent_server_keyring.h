@@ -9,7 +9,7 @@
 #include "web/web_route.h"
 
 /* The TLS keys of one listener, kept in sync with the keyring. */
-struct listener_keys {
+struct listener_tls_keys {
     struct tls_context *tls; /* NULL if the listener is unencrypted */
     /* The remaining members are private. */
     struct keyring *keyring;
@@ -21,11 +21,11 @@ struct listener_keys {
 
 /* Initializes `keys` from the keyring. If `rotates` is set, the keyring may change and is polled
  * for updates. */
-void listener_keys_open(struct listener_keys *keys, struct keyring *keyring,
+void listener_keys_open(struct listener_tls_keys *keys, struct keyring *keyring,
                         struct http_server *server, bool rotates);
 /* Stops polling the keyring and frees the TLS context. Does nothing if `keys` is zeroed or already
  * closed. */
-void listener_keys_close(struct listener_keys *keys);
+void listener_keys_close(struct listener_tls_keys *keys);
 
 /* Handles /v1/operator/keyring. `known_from` is the time by which all live servers and agents will
  * have contacted this server; key changes wait until then. */
