@@ -139,7 +139,7 @@ static void deregister_unknown_entries(struct agent *agent, json_t *listed)
     json_object_foreach(listed, key, value)
     {
         if (json_is_true(value) && json_object_get(agent->store.entries, key) == NULL &&
-            !agent_sync_defines(agent->syncer, bytes_of_str(key))) {
+            !agent_sync_has_definition(agent->syncer, bytes_of_str(key))) {
             agent_store_remove(agent, key, true);
         }
     }

@@ -184,7 +184,7 @@ static enum err apply_check_listing(struct agent *agent, struct bytes answer)
     struct list before;
     bool all_of_files = true;
     for (struct bytes name; (name = read_blob(&r, reader_left(&r))).len > 0;) {
-        all_of_files = all_of_files && agent_sync_defines(agent->syncer, name);
+        all_of_files = all_of_files && agent_sync_has_definition(agent->syncer, name);
     }
     for (struct reader walk = r; reader_left(&walk) > 0 || !reader_ok(&walk);) {
         if (registry_entry_read_check(&walk, REGISTRY_OUTSIDE_FIRST, &row) != ERR_OK ||

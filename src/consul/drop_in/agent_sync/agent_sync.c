@@ -104,7 +104,7 @@ static void handle_discovery_result(struct agent_sync *syncer, const struct net_
     }
 }
 
-struct http_caller *agent_sync_caller(struct agent_sync *syncer, const struct tls_keys *keys)
+struct http_caller *agent_sync_http_caller(struct agent_sync *syncer, const struct tls_keys *keys)
 {
     if (syncer->caller == NULL || memcmp(keys, &syncer->caller_keys, sizeof(*keys)) != 0) {
         http_caller_free(syncer->caller);
@@ -169,7 +169,7 @@ static bool discover_servers(struct agent_sync *syncer, struct err_note *note)
                                .timeout = GREETING_TIMEOUT << syncer->greeting_doublings,
                                .body_max = SERVER_LIST_MESSAGE_MAX};
     }
-    http_caller_run(agent_sync_caller(syncer, &keys), calls, called, results);
+    http_caller_run(agent_sync_http_caller(syncer, &keys), calls, called, results);
     adapt_greeting_timeout(syncer, results, called);
     for (size_t i = 0; i < called; i++) {
         handle_discovery_result(syncer, &calls[i].addr, &results[i], note);

@@ -59,7 +59,7 @@ void agent_sync_reload(struct agent_sync *syncer);
 void agent_sync_handle_reload(struct agent_sync *syncer, struct http_request *request);
 
 /* Returns whether the configuration files define `name`, which is "service/ID" or "check/ID". */
-bool agent_sync_defines(struct agent_sync *syncer, struct bytes name);
+bool agent_sync_has_definition(struct agent_sync *syncer, struct bytes name);
 /* Returns whether the files defined `name` when this process started, or in its previous run. */
 bool agent_sync_defined_at_start(const struct agent_sync *syncer, const char *name);
 /* Returns a copy of the files' definitions (agent_conf.defined, with all tokens filled in), which

@@ -114,7 +114,7 @@ json_t *agent_sync_copy_definitions(struct agent_sync *syncer, uint64_t *version
     return copy;
 }
 
-bool agent_sync_defines(struct agent_sync *syncer, struct bytes name)
+bool agent_sync_has_definition(struct agent_sync *syncer, struct bytes name)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     bool defines = json_object_getn(syncer->wanted, (const char *)name.data, name.len) != NULL;
@@ -190,7 +190,7 @@ static enum err call_server(struct agent_sync *syncer, const struct tls_keys *ke
                             const struct http_call *call, struct http_reply *ret_reply)
 {
     struct http_result result;
-    http_caller_run(agent_sync_caller(syncer, keys), call, 1, &result);
+    http_caller_run(agent_sync_http_caller(syncer, keys), call, 1, &result);
     *ret_reply = result.reply;
     return result.err;
 }

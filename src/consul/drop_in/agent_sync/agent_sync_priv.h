@@ -50,7 +50,7 @@ struct agent_sync {
 
 /* Returns the caller whose connections use `keys`. Connections are kept between requests, because a
  * TLS handshake costs a server far more than a greeting or a registration. */
-struct http_caller *agent_sync_caller(struct agent_sync *syncer, const struct tls_keys *keys);
+struct http_caller *agent_sync_http_caller(struct agent_sync *syncer, const struct tls_keys *keys);
 
 /* Loads the list of services and checks that a previous run of the process registered. Defined in
  * agent_sync_define.c. */
