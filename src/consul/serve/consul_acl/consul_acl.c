@@ -166,7 +166,7 @@ static void write_acl_hash(struct json_out *out, const struct access_object *obj
 
 void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
                            const struct access_object *object, struct bytes secret,
-                           enum consul_acl_detail detail)
+                           enum consul_acl_detail_level detail)
 {
     bool is_token = object->kind == ACCESS_TOKEN;
     struct access_id spelled;

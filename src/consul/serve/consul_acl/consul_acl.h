@@ -9,7 +9,7 @@
 bool consul_acl_is_off(const struct web_ask *request);
 
 /* How much of an ACL object a response shows. */
-enum consul_acl_detail {
+enum consul_acl_detail_level {
     CONSUL_ACL_BRIEF,  /* for lists: omits a policy's rules and an auth method's Config */
     CONSUL_ACL_WHOLE,  /* everything except the secrets in an auth method's Config */
     CONSUL_ACL_SECRETS /* includes those secrets; for callers with write permission */
@@ -19,7 +19,7 @@ enum consul_acl_detail {
  * holder; pass an empty slice to hide it. */
 void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
                            const struct access_object *object, struct bytes secret,
-                           enum consul_acl_detail detail);
+                           enum consul_acl_detail_level detail);
 /* Returns the name of an object kind as a static string, such as "token" or "auth_method". */
 const char *consul_acl_kind_name(enum access_object_kind kind);
 /* Responds with the ACL object that the request path names. */
@@ -53,7 +53,7 @@ void consul_acl_logout(const struct web_ask *request);
 /* Write the fields specific to an auth method or a binding rule. The caller opens and closes the
  * JSON object. */
 void consul_method_write_json(struct json_out *out, const struct access_object *object,
-                              enum consul_acl_detail detail);
+                              enum consul_acl_detail_level detail);
 void consul_binding_write_json(struct json_out *out, const struct access_object *object);
 
 /* Handles PUT and DELETE of tokens, policies and roles, and DELETE of binding rules. Defined in

@@ -189,7 +189,7 @@ void consul_acl_legacy_read(const struct web_ask *request)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-static struct legacy_request *request_of_write(struct web_write *write)
+static struct legacy_request *legacy_request_from_write(struct web_write *write)
 {
     return CONTAINER_OF(write, struct legacy_request, write);
 }
@@ -218,7 +218,7 @@ static void log_legacy_change(const struct legacy_request *call, const char *wha
 
 static void respond_with_secret(struct web_write *write, const struct node_result *result)
 {
-    struct legacy_request *call = request_of_write(write);
+    struct legacy_request *call = legacy_request_from_write(write);
     struct json_out out;
     (void)result;
     log_legacy_change(call, call->exists ? "token_updated" : "token_created");
@@ -229,7 +229,7 @@ static void respond_with_secret(struct web_write *write, const struct node_resul
 
 static void put_legacy_token(struct web_write *write, const struct node_result *result)
 {
-    struct legacy_request *call = request_of_write(write);
+    struct legacy_request *call = legacy_request_from_write(write);
     const struct legacy_token *wanted = &call->wanted;
     struct access_object token = {
         .kind = ACCESS_TOKEN, .id = wanted->token.id, .description = wanted->name};
@@ -301,7 +301,7 @@ static void put_legacy_policy(struct legacy_request *call)
 static void respond_destroyed(struct web_write *write, const struct node_result *result)
 {
     (void)result;
-    web_answer_text(&request_of_write(write)->request, 200, "application/json", "true");
+    web_answer_text(&legacy_request_from_write(write)->request, 200, "application/json", "true");
 }
 
 static void remove_legacy(struct legacy_request *call, enum access_object_kind kind,
@@ -315,7 +315,7 @@ static void remove_legacy(struct legacy_request *call, enum access_object_kind k
 
 static void remove_legacy_policy(struct web_write *write, const struct node_result *result)
 {
-    struct legacy_request *call = request_of_write(write);
+    struct legacy_request *call = legacy_request_from_write(write);
     log_legacy_change(call, "token_removed");
     if (call->wanted.has_policy) {
         remove_legacy(call, ACCESS_POLICY, respond_destroyed);

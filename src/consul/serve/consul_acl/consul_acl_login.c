@@ -42,7 +42,7 @@ enum {
 };
 
 /* A login in progress. Allocated by web_op_new. */
-struct login {
+struct login_request {
     struct web_read read; /* must be the first member */
     struct web_fetch visit;
     struct web_ask request;
@@ -56,7 +56,7 @@ struct login {
     struct bytes identity;
     /* Handles the response of the external server. It either completes the request or starts the
      * next step. */
-    void (*next)(struct login *login, const struct consul_auth_method *method,
+    void (*next)(struct login_request *login, const struct consul_auth_method *method,
                  const json_t *answer);
 };
 
@@ -116,7 +116,7 @@ static bool reject_if_rate_limited(const struct web_ask *request)
 
 /* ---- completing a login ---------------------------------------------------------------------- */
 
-static void refuse_login(const struct login *login, const char *step, const char *why)
+static void refuse_login(const struct login_request *login, const char *step, const char *why)
 {
     web_refuse_status(login->request.frontend, login->request.http, 500, "login_refused", "%s: %s",
                       step, why);
@@ -124,7 +124,8 @@ static void refuse_login(const struct login *login, const char *step, const char
 
 /* Copies `text` into the request's arena. If memory runs out, rejects the request and returns
  * false. */
-static bool copy_into_request(const struct login *login, struct bytes text, struct bytes *ret_kept)
+static bool copy_into_request(const struct login_request *login, struct bytes text,
+                              struct bytes *ret_kept)
 {
     *ret_kept = bytes_of(arena_dup(login->request.http->arena, text), text.len);
     if (ret_kept->data == NULL) {
@@ -134,8 +135,8 @@ static bool copy_into_request(const struct login *login, struct bytes text, stru
     return ret_kept->data != NULL;
 }
 
-static void make_login_token(const struct login *login, const struct consul_auth_method *method,
-                             struct table_txn *txn)
+static void make_login_token(const struct login_request *login,
+                             const struct consul_auth_method *method, struct table_txn *txn)
 {
     const struct web_ask *request = &login->request;
     struct access_state state = {.on = false};
@@ -178,7 +179,8 @@ static void make_login_token(const struct login *login, const struct consul_auth
 
 /* Decodes the login's auth method. Returns false if the request was rejected. The caller must call
  * json_decref(method->root) in either case. */
-static bool decode_login_method(const struct login *login, struct consul_auth_method *method)
+static bool decode_login_method(const struct login_request *login,
+                                struct consul_auth_method *method)
 {
     struct err_note note = {{0}};
     charge_login_cost(&login->request, login->method_text.len * COST_OF_BYTE);
@@ -192,7 +194,7 @@ static bool decode_login_method(const struct login *login, struct consul_auth_me
 static void on_binding_rules_read(struct web_read *read, const struct node_snapshot *snapshot,
                                   uint64_t index)
 {
-    const struct login *login = CONTAINER_OF(read, struct login, read);
+    const struct login_request *login = CONTAINER_OF(read, struct login_request, read);
     struct consul_auth_method method;
     (void)index;
     if (decode_login_method(login, &method)) {
@@ -202,7 +204,7 @@ static void on_binding_rules_read(struct web_read *read, const struct node_snaps
 }
 
 /* Takes the identity JSON from `out` and continues the login with the binding rules. */
-static void continue_with_identity(struct login *login, const struct json_out *out)
+static void continue_with_identity(struct login_request *login, const struct json_out *out)
 {
     if (out->err != ERR_OK) {
         struct err_note note = {{0}};
@@ -220,11 +222,12 @@ static void continue_with_identity(struct login *login, const struct json_out *o
 
 /* ---- requests to external servers ------------------------------------------------------------ */
 
-static void find_signing_keys(struct login *login, const struct consul_auth_method *method);
+static void find_signing_keys(struct login_request *login, const struct consul_auth_method *method);
 
 /* Restarts the key lookup with fresh data if the login used a cached response and has not retried
  * yet. Otherwise returns false, and the caller must reject the login. */
-static bool retry_without_cache(struct login *login, const struct consul_auth_method *method)
+static bool retry_without_cache(struct login_request *login,
+                                const struct consul_auth_method *method)
 {
     if (!login->used_cache || login->is_retry) {
         return false;
@@ -234,7 +237,7 @@ static bool retry_without_cache(struct login *login, const struct consul_auth_me
     return true;
 }
 
-static clk_ns max_cache_age(const struct login *login)
+static clk_ns max_cache_age(const struct login_request *login)
 {
     return login->is_retry ? KEYS_AGE_MIN : KEYS_AGE_MAX;
 }
@@ -242,7 +245,7 @@ static clk_ns max_cache_age(const struct login *login)
 static void on_auth_server_response(struct web_fetch *visit, enum err err, struct bytes answer,
                                     struct err_note *note)
 {
-    struct login *login = CONTAINER_OF(visit, struct login, visit);
+    struct login_request *login = CONTAINER_OF(visit, struct login_request, visit);
     struct consul_auth_method method = {.root = NULL};
     json_t *root = NULL;
     charge_login_cost(&login->request, answer.len * COST_OF_BYTE);
@@ -262,7 +265,8 @@ static void on_auth_server_response(struct web_fetch *visit, enum err err, struc
     json_decref(root);
 }
 
-static void fetch_from_auth_server(struct login *login, const struct web_fetch_request *request)
+static void fetch_from_auth_server(struct login_request *login,
+                                   const struct web_fetch_request *request)
 {
     /* Charge the cost first, because the request may already be finished when web_fetch_start
      * returns. */
@@ -276,8 +280,9 @@ static void fetch_from_auth_server(struct login *login, const struct web_fetch_r
 }
 
 /* Sends a request to `path` below the auth method's URL. */
-static void fetch_auth_server_path(struct login *login, const struct consul_auth_method *method,
-                                   struct bytes path, struct bytes body)
+static void fetch_auth_server_path(struct login_request *login,
+                                   const struct consul_auth_method *method, struct bytes path,
+                                   struct bytes body)
 {
     struct buf url;
     buf_init(&url, URL_FETCH_URL_MAX);
@@ -304,7 +309,7 @@ static struct bytes json_string_field(const json_t *object, const char *name)
 
 /* ---- kubernetes ------------------------------------------------------------------------------ */
 
-static void on_service_account(struct login *login, const struct consul_auth_method *method,
+static void on_service_account(struct login_request *login, const struct consul_auth_method *method,
                                const json_t *answer)
 {
     const json_t *about = json_object_get(answer, "metadata");
@@ -344,7 +349,7 @@ static bool is_account_name(struct bytes name)
     return name.len > 0 && name.len <= ACCESS_NAME_MAX;
 }
 
-static void on_token_review(struct login *login, const struct consul_auth_method *method,
+static void on_token_review(struct login_request *login, const struct consul_auth_method *method,
                             const json_t *answer)
 {
     const json_t *status = json_object_get(answer, "status");
@@ -367,7 +372,8 @@ static void on_token_review(struct login *login, const struct consul_auth_method
     }
 }
 
-static void request_token_review(struct login *login, const struct consul_auth_method *method)
+static void request_token_review(struct login_request *login,
+                                 const struct consul_auth_method *method)
 {
     struct buf body;
     buf_init(&body, 2 * (size_t)JWT_TEXT_MAX);
@@ -436,8 +442,8 @@ static bool write_mapped_claims(struct json_out *out, const struct jwt *jwt, con
     return ok;
 }
 
-static void validate_and_map_claims(struct login *login, const struct consul_auth_method *method,
-                                    const struct jwt *jwt)
+static void validate_and_map_claims(struct login_request *login,
+                                    const struct consul_auth_method *method, const struct jwt *jwt)
 {
     struct err_note note = {{0}};
     struct json_out out;
@@ -464,8 +470,8 @@ static void validate_and_map_claims(struct login *login, const struct consul_aut
     buf_done(&identity);
 }
 
-static void verify_jwt_signature(struct login *login, const struct consul_auth_method *method,
-                                 const json_t *keys)
+static void verify_jwt_signature(struct login_request *login,
+                                 const struct consul_auth_method *method, const json_t *keys)
 {
     struct err_note unused;
     struct jwt jwt;
@@ -482,13 +488,13 @@ static void verify_jwt_signature(struct login *login, const struct consul_auth_m
     jwt_done(&jwt);
 }
 
-static void on_jwks_response(struct login *login, const struct consul_auth_method *method,
+static void on_jwks_response(struct login_request *login, const struct consul_auth_method *method,
                              const json_t *answer)
 {
     verify_jwt_signature(login, method, json_object_get(answer, "keys"));
 }
 
-static void fetch_jwks(struct login *login, const struct consul_auth_method *method,
+static void fetch_jwks(struct login_request *login, const struct consul_auth_method *method,
                        struct bytes url)
 {
     login->next = on_jwks_response;
@@ -497,8 +503,8 @@ static void fetch_jwks(struct login *login, const struct consul_auth_method *met
                                                               .age_max = max_cache_age(login)});
 }
 
-static void on_discovery_document(struct login *login, const struct consul_auth_method *method,
-                                  const json_t *answer)
+static void on_discovery_document(struct login_request *login,
+                                  const struct consul_auth_method *method, const json_t *answer)
 {
     const struct bytes secure = BYTES_LITERAL("https://");
     struct bytes url = json_string_field(answer, "jwks_uri");
@@ -515,7 +521,7 @@ static void on_discovery_document(struct login *login, const struct consul_auth_
     }
 }
 
-static void find_signing_keys(struct login *login, const struct consul_auth_method *method)
+static void find_signing_keys(struct login_request *login, const struct consul_auth_method *method)
 {
     if (method->discovers) {
         login->next = on_discovery_document;
@@ -530,7 +536,8 @@ static void find_signing_keys(struct login *login, const struct consul_auth_meth
 
 /* ---- starting a login ------------------------------------------------------------------------ */
 
-static void verify_bearer_token(struct login *login, const struct consul_auth_method *method)
+static void verify_bearer_token(struct login_request *login,
+                                const struct consul_auth_method *method)
 {
     struct err_note note = {{0}};
     struct jwt jwt;
@@ -548,7 +555,7 @@ static void verify_bearer_token(struct login *login, const struct consul_auth_me
 static void on_auth_method_read(struct web_read *read, const struct node_snapshot *snapshot,
                                 uint64_t index)
 {
-    struct login *login = CONTAINER_OF(read, struct login, read);
+    struct login_request *login = CONTAINER_OF(read, struct login_request, read);
     struct consul_auth_method method = {.root = NULL};
     struct access_object stored;
     (void)index;
@@ -591,7 +598,7 @@ static size_t describe_login(const json_t *meta, char dest[ACCESS_TEXT_MAX])
 }
 
 /* Decodes the body of a login request. Returns false if the request was rejected. */
-static bool parse_login_request(struct login *login)
+static bool parse_login_request(struct login_request *login)
 {
     const struct web_ask *request = &login->request;
     char description[ACCESS_TEXT_MAX];
@@ -632,7 +639,7 @@ void consul_acl_login(const struct web_ask *request)
         return;
     }
     charge_login_cost(request, COST_OF_CALL);
-    struct login *login = web_op_new(request->frontend, request->http, sizeof(*login));
+    struct login_request *login = web_op_new(request->frontend, request->http, sizeof(*login));
     if (login == NULL) {
         return;
     }

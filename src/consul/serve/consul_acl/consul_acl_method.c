@@ -337,8 +337,9 @@ static enum err validate_auth_method(struct consul_auth_method *method, struct e
 
 /* Fills in `*ret_object` and returns the JSON document to store with it. `old` is the existing auth
  * method, or NULL for a new method. */
-static json_t *object_of_method(const struct consul_auth_method *method,
-                                const struct access_object *old, struct access_object *ret_object)
+static json_t *auth_method_to_acl_object(const struct consul_auth_method *method,
+                                         const struct access_object *old,
+                                         struct access_object *ret_object)
 {
     char ttl[TEXT_DURATION_MAX];
     *ret_object = (struct access_object){.kind = ACCESS_METHOD,
@@ -361,7 +362,8 @@ enum err consul_method_encode_restore(const json_t *root, struct buf *to, struct
         err = validate_auth_method(&method, note);
     }
     if (err == ERR_OK) {
-        err = consul_auth_encode_restore(&object, object_of_method(&method, NULL, &object), to);
+        err = consul_auth_encode_restore(&object, auth_method_to_acl_object(&method, NULL, &object),
+                                         to);
     }
     json_decref(method.root);
     return err;
@@ -400,7 +402,8 @@ static void put_method(const struct web_ask *request, struct table_txn *txn)
         consul_auth_refuse(request, &note);
     } else {
         struct access_object object;
-        json_t *document = object_of_method(&method, found == ERR_OK ? &old : NULL, &object);
+        json_t *document =
+            auth_method_to_acl_object(&method, found == ERR_OK ? &old : NULL, &object);
         consul_auth_put(request, found == ERR_OK, &object, document);
     }
     json_decref(method.root);
@@ -436,7 +439,7 @@ void consul_acl_method(const struct web_ask *request)
 /* ---- writing an auth method as JSON ---------------------------------------------------------- */
 
 static void write_config(struct json_out *out, const struct consul_auth_method *method,
-                         enum consul_acl_detail detail)
+                         enum consul_acl_detail_level detail)
 {
     json_out_key(out, "Config");
     if (!method->is_jwt) {
@@ -459,7 +462,7 @@ static void write_config(struct json_out *out, const struct consul_auth_method *
 }
 
 void consul_method_write_json(struct json_out *out, const struct access_object *object,
-                              enum consul_acl_detail detail)
+                              enum consul_acl_detail_level detail)
 {
     char ttl[TEXT_DURATION_MAX];
     struct consul_auth_method method;

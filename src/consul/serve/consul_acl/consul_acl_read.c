@@ -77,7 +77,7 @@ void consul_acl_get(const struct web_ask *request, enum access_object_kind kind)
     start_acl_read(request, kind, render_acl_object, kind == ACCESS_METHOD);
 }
 
-static void get_or_change(const struct web_ask *request, enum access_object_kind kind)
+static void get_or_change_acl_object(const struct web_ask *request, enum access_object_kind kind)
 {
     bool reads =
         request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD;
@@ -94,17 +94,17 @@ static void get_or_change(const struct web_ask *request, enum access_object_kind
 
 void consul_acl_token(const struct web_ask *request)
 {
-    get_or_change(request, ACCESS_TOKEN);
+    get_or_change_acl_object(request, ACCESS_TOKEN);
 }
 
 void consul_acl_policy(const struct web_ask *request)
 {
-    get_or_change(request, ACCESS_POLICY);
+    get_or_change_acl_object(request, ACCESS_POLICY);
 }
 
 void consul_acl_role(const struct web_ask *request)
 {
-    get_or_change(request, ACCESS_ROLE);
+    get_or_change_acl_object(request, ACCESS_ROLE);
 }
 
 void consul_acl_policy_called(const struct web_ask *request)
