@@ -30,7 +30,7 @@ static void remember_removed_id(struct consul_former_ids *ids, uint64_t id_hash,
                                       .until = loop_now(node_edge_loop(ids->edge)) + REMEMBER_FOR};
 }
 
-static uint32_t own_node(const struct consul_former_ids *ids)
+static uint32_t local_node_id(const struct consul_former_ids *ids)
 {
     return node_config(node_edge_node(ids->edge))->id;
 }
@@ -44,7 +44,7 @@ static void on_instance_change(struct node_watch *watch, const struct apply_chan
         return;
     }
     registry_change_nodes(change, &was, &is);
-    if (was == own_node(ids) && is != was) {
+    if (was == local_node_id(ids) && is != was) {
         remember_removed_id(ids, hash_id(ids, registry_instance_key_id(change->key), false),
                             registry_change_address_hash(change));
     }
@@ -56,7 +56,7 @@ static void on_check_change(struct node_watch *watch, const struct apply_change 
     uint32_t node = 0;
     struct bytes id;
     if (change->deleted && registry_check_key_parse(change->key, &node, &id) &&
-        node == own_node(ids)) {
+        node == local_node_id(ids)) {
         remember_removed_id(ids, hash_id(ids, id, true), 0);
     }
 }

@@ -48,8 +48,8 @@ bool consul_id_is_portable(const struct web_ask *request, struct bytes id, bool 
 
 /* True if `instance` is an instance that this node had recently and that was registered again
  * through another node. */
-static bool has_moved_from_here(const struct web_ask *request,
-                                const struct registry_instance *instance)
+static bool has_moved_to_other_node(const struct web_ask *request,
+                                    const struct registry_instance *instance)
 {
     const struct consul_former_id *former =
         consul_former_id_find(&frontend_of_request(request)->former_ids, instance->id, false);
@@ -103,7 +103,7 @@ static enum err match_candidate_node(void *context, const struct member *member)
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     if ((search->caller.len > 0 && bytes_eq_nocase(address, search->caller)) ||
-        (search->is_former && has_moved_from_here(search->request, &found))) {
+        (search->is_former && has_moved_to_other_node(search->request, &found))) {
         search->node = member->node;
         search->count++;
     }
