@@ -26,8 +26,8 @@ struct consul_import {
     struct client source_client; /* client for the source Consul, if the source is a URL */
     struct http_field token;
     struct migration_source live;
-    struct migration copied;
-    struct migration reported;
+    struct migration_object_set copied;
+    struct migration_object_set reported;
     size_t area_counts[MIGRATION_AREAS];
     bool checked_scopes; /* the one-time check for sessions and namespaces is done */
     char fingerprints[MIGRATION_AREAS][MIGRATION_FINGERPRINT_MAX];
@@ -52,7 +52,7 @@ static void report_skipped_sessions(struct consul_import *self, size_t count)
         "keep sessions and locks");
 }
 
-static void report_incomplete_area(struct consul_import *self, enum migration_area area,
+static void report_incomplete_area(struct consul_import *self, enum migration_data_category area,
                                    const struct err_note *gap)
 {
     static const char *const PARTS[MIGRATION_AREAS] = {"part of the keys", "part of the catalog",
@@ -82,8 +82,8 @@ static void restart_import(struct consul_import *self)
 
 /* Copies one area of data (keys, catalog, ACLs or queries) to the cluster. If `gap` is not empty,
  * it says why `wanted` may be incomplete. */
-static enum err import_area(struct consul_import *self, enum migration_area area,
-                            const struct migration *wanted, const struct err_note *gap,
+static enum err import_area(struct consul_import *self, enum migration_data_category area,
+                            const struct migration_object_set *wanted, const struct err_note *gap,
                             struct err_note *note)
 {
     const struct client *client = &self->import.work.client;
@@ -122,7 +122,8 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
     self->report = (struct migration_report){.left_out = on_object_skipped};
     char marks[MIGRATION_AREAS][MIGRATION_FINGERPRINT_MAX];
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
-        err = migration_fingerprint_area(&self->live, (enum migration_area)area, marks[area], note);
+        err = migration_fingerprint_area(&self->live, (enum migration_data_category)area,
+                                         marks[area], note);
     }
     if (err == ERR_OK && !self->checked_scopes) {
         err = migration_count_sessions(&self->live.api, &sessions, note);
@@ -137,22 +138,23 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
                              err == ERR_DENIED ? " (set its token in CONSUL_HTTP_TOKEN)" : "");
     }
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
-        struct migration wanted;
+        struct migration_object_set wanted;
         if (strcmp(marks[area], self->fingerprints[area]) == 0) {
             continue;
         }
         migration_init(&wanted);
         self->fingerprints[area][0] = '\0';
-        err = migration_read(&self->live, (enum migration_area)area, &wanted, note);
+        err = migration_read(&self->live, (enum migration_data_category)area, &wanted, note);
         if (self->live.was_rolled_back) {
             restart_import(self);
         }
         if (err == ERR_OK) {
-            err = migration_confirm_deletions(&self->live, (enum migration_area)area, &wanted,
-                                              &self->copied, note);
+            err = migration_confirm_deletions(&self->live, (enum migration_data_category)area,
+                                              &wanted, &self->copied, note);
         }
         if (err == ERR_OK) {
-            err = import_area(self, (enum migration_area)area, &wanted, &self->live.gap, note);
+            err = import_area(self, (enum migration_data_category)area, &wanted, &self->live.gap,
+                              note);
         } else {
             err = err_note_wrap(note, err, "%s", self->source);
         }
@@ -165,16 +167,16 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
 }
 
 struct snapshot_import {
-    struct migration_sink sink;
+    struct migration_record_sink sink;
     struct migration_reader *reader;
-    struct migration wanted;
+    struct migration_object_set wanted;
     struct err_note *note;
     size_t sessions;
     size_t values;
     bool has_begun;
 };
 
-static enum err add_snapshot_record(struct migration_sink *sink,
+static enum err add_snapshot_record(struct migration_record_sink *sink,
                                     const struct migration_record *record, struct err_note *note)
 {
     struct snapshot_import *saved = CONTAINER_OF(sink, struct snapshot_import, sink);
@@ -221,8 +223,8 @@ static enum err import_snapshot_file(struct cli_import *import, struct err_note 
     report_skipped_sessions(self, err == ERR_OK ? saved.sessions : 0);
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
         struct err_note gap = {{0}};
-        migration_note_duplicates(&saved.wanted, (enum migration_area)area, &gap);
-        err = import_area(self, (enum migration_area)area, &saved.wanted, &gap, note);
+        migration_note_duplicates(&saved.wanted, (enum migration_data_category)area, &gap);
+        err = import_area(self, (enum migration_data_category)area, &saved.wanted, &gap, note);
     }
     migration_done(&saved.wanted);
     return err;

@@ -35,7 +35,7 @@ static const char *const MIGRATION_FIELDS[MIGRATION_KINDS] = {
 
 /* clang-format on */
 
-void migration_init(struct migration *migration)
+void migration_init(struct migration_object_set *migration)
 {
     for (size_t i = 0; i < MIGRATION_KINDS; i++) {
         migration->of[i] = json_object();
@@ -43,14 +43,15 @@ void migration_init(struct migration *migration)
     }
 }
 
-void migration_done(struct migration *migration)
+void migration_done(struct migration_object_set *migration)
 {
     for (size_t i = 0; i < MIGRATION_KINDS; i++) {
         json_decref(migration->of[i]);
     }
 }
 
-size_t migration_count(const struct migration *migration, enum migration_area area)
+size_t migration_count(const struct migration_object_set *migration,
+                       enum migration_data_category area)
 {
     size_t count = 0;
     for (size_t i = MIGRATION_FIRST[area]; i < MIGRATION_FIRST[area + 1]; i++) {
@@ -77,8 +78,8 @@ void migration_note_incomplete(struct err_note *gap, const char *format, ...)
     }
 }
 
-void migration_note_duplicates(const struct migration *migration, enum migration_area area,
-                               struct err_note *gap)
+void migration_note_duplicates(const struct migration_object_set *migration,
+                               enum migration_data_category area, struct err_note *gap)
 {
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1]; kind++) {
         size_t distinct = json_object_size(migration->of[kind]);
@@ -132,8 +133,8 @@ bool migration_is_builtin(enum migration_kind kind, const json_t *object)
             strcmp(migration_string_field(object, "ID"), MIGRATION_MANAGEMENT_ID) == 0);
 }
 
-void migration_add(struct migration *migration, enum migration_kind kind, const json_t *object,
-                   const json_t *node)
+void migration_add(struct migration_object_set *migration, enum migration_kind kind,
+                   const json_t *object, const json_t *node)
 {
     static const char *const NAMED_BY[MIGRATION_KINDS] = {
         "Key", "Node", "ID", "CheckID", "Name", "Name", "Name", "ID", "AccessorID", "ID"};
@@ -162,7 +163,8 @@ void migration_add(struct migration *migration, enum migration_kind kind, const 
     json_decref(name);
 }
 
-void migration_add_record(struct migration *migration, const struct migration_record *record)
+void migration_add_record(struct migration_object_set *migration,
+                          const struct migration_record *record)
 {
     struct buf value;
     if (record->kind != MIGRATION_KEY) {
@@ -199,7 +201,7 @@ json_t *migration_convert_acl_name(const char *name)
 
 /* This check prevents an object that was restricted to other data centers from applying
  * everywhere. */
-bool migration_applies_in(const json_t *object, const char *datacenter)
+bool migration_applies_in_dc(const json_t *object, const char *datacenter)
 {
     const json_t *list = json_object_get(object, "Datacenters");
     const char *one = migration_string_field(object, "Datacenter");
@@ -212,7 +214,7 @@ bool migration_applies_in(const json_t *object, const char *datacenter)
 
 void migration_mark_inactive_policy(json_t *policy, const char *datacenter)
 {
-    bool idle = datacenter[0] != '\0' && !migration_applies_in(policy, datacenter);
+    bool idle = datacenter[0] != '\0' && !migration_applies_in_dc(policy, datacenter);
     (void)json_object_set_new(policy, "Idle", json_boolean(idle));
 }
 
@@ -250,7 +252,7 @@ json_t *migration_convert_acl_object(enum migration_kind kind, const json_t *bod
     /* Do not migrate a policy that applied in the source data center but would not apply here: it
      * would no longer restrict its tokens. */
     bool is_idle = json_is_true(json_object_get(body, "Idle"));
-    *ret_why = !is_idle && !migration_applies_in(body, datacenter)
+    *ret_why = !is_idle && !migration_applies_in_dc(body, datacenter)
                    ? "it applies only to other datacenters"
                : kind == MIGRATION_TOKEN && json_object_get(body, "Rules") != NULL
                    ? "it is a legacy token with embedded rules: attach policies to it instead"

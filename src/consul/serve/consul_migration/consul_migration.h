@@ -30,7 +30,7 @@ enum migration_kind {
 };
 
 /* Groups of object kinds that are read and imported together. */
-enum migration_area {
+enum migration_data_category {
     MIGRATION_KEYS,
     MIGRATION_CATALOG,
     MIGRATION_ACCESS,
@@ -45,7 +45,7 @@ enum {
 
 /* A set of objects to migrate. For each kind, a jansson object maps the object's name (a key,
  * "NODE/ID", an accessor ID) to the request body that creates the object. */
-struct migration {
+struct migration_object_set {
     json_t *of[MIGRATION_KINDS];
     /* number of entries added under a name that was already in use */
     size_t merged[MIGRATION_KINDS];
@@ -60,13 +60,14 @@ struct migration_report {
     size_t removed;
 };
 
-void migration_init(struct migration *migration);
-void migration_done(struct migration *migration);
-size_t migration_count(const struct migration *migration, enum migration_area area);
+void migration_init(struct migration_object_set *migration);
+void migration_done(struct migration_object_set *migration);
+size_t migration_count(const struct migration_object_set *migration,
+                       enum migration_data_category area);
 /* Describes the problem in `*gap` if entries of the area were merged because they had the same
  * name. Keeps an existing message. */
-void migration_note_duplicates(const struct migration *migration, enum migration_area area,
-                               struct err_note *gap);
+void migration_note_duplicates(const struct migration_object_set *migration,
+                               enum migration_data_category area, struct err_note *gap);
 /* Reports `count` skipped objects of one kind in a single entry, "WHAT (COUNT of them)". Does
  * nothing if `count` is 0. */
 void migration_report_skipped(struct migration_report *report, const char *what, size_t count,
@@ -84,15 +85,15 @@ struct migration_record {
     size_t values; /* number of MessagePack values in the record */
 };
 
-struct migration_sink {
+struct migration_record_sink {
     /* Receives one record. To stop the reader, return an error with a message in `note`. */
-    enum err (*take)(struct migration_sink *sink, const struct migration_record *record,
+    enum err (*take)(struct migration_record_sink *sink, const struct migration_record *record,
                      struct err_note *note);
 };
 
 /* Creates a parser for state.bin that buffers one record of at most 16 MiB at a time. The caller
  * owns the parser; `sink` is borrowed. */
-struct migration_reader *migration_reader_new(struct migration_sink *sink);
+struct migration_reader *migration_reader_new(struct migration_record_sink *sink);
 /* Parse the next piece of state.bin, and finish parsing. Both return ERR_CORRUPT or ERR_TOO_LARGE
  * with a message in `note`; after an error the reader may only be freed. */
 ERR_CHECKED enum err migration_reader_feed(struct migration_reader *reader, struct bytes piece,
@@ -102,7 +103,8 @@ ERR_CHECKED enum err migration_reader_end(struct migration_reader *reader,
 /* Frees the reader. Accepts NULL. */
 void migration_reader_free(struct migration_reader *reader);
 /* Adds a snapshot record to the migration. The record's kind must be below MIGRATION_KINDS. */
-void migration_add_record(struct migration *migration, const struct migration_record *record);
+void migration_add_record(struct migration_object_set *migration,
+                          const struct migration_record *record);
 
 /* ---- calling an API (`api` holds its address and the token to use) --------------------------- */
 
@@ -132,20 +134,21 @@ void migration_source_done(struct migration_source *source);
 /* Writes a fingerprint to `dest` that changes whenever the area's data changes. Returns the same
  * errors as migration_read. */
 ERR_CHECKED enum err migration_fingerprint_area(struct migration_source *source,
-                                                enum migration_area area,
+                                                enum migration_data_category area,
                                                 char dest[MIGRATION_FINGERPRINT_MAX],
                                                 struct err_note *note);
 /* Reads one area from the source's API into an empty migration, and sets `source->gap`. Returns
  * ERR_DENIED if the API rejects a request, ERR_BAD_INPUT if it is not a Consul-compatible API, or
  * an error of http_call. Every error sets `note`. */
-ERR_CHECKED enum err migration_read(struct migration_source *source, enum migration_area area,
-                                    struct migration *migration, struct err_note *note);
+ERR_CHECKED enum err migration_read(struct migration_source *source,
+                                    enum migration_data_category area,
+                                    struct migration_object_set *migration, struct err_note *note);
 /* Call after migration_read. Sets source->gap if the source still returns an ACL object or a query
  * that is in `copied` but was not `listed`. Errors as migration_read. */
 ERR_CHECKED enum err migration_confirm_deletions(struct migration_source *source,
-                                                 enum migration_area area,
-                                                 const struct migration *listed,
-                                                 const struct migration *copied,
+                                                 enum migration_data_category area,
+                                                 const struct migration_object_set *listed,
+                                                 const struct migration_object_set *copied,
                                                  struct err_note *note);
 /* Reports the namespaces and partitions of Consul Enterprise that the token does not belong to.
  * Errors as migration_read. */
@@ -154,21 +157,22 @@ ERR_CHECKED enum err migration_report_scopes(const struct http_call *api,
                                              struct err_note *note);
 /* Reports each key, node, service and check of the area that is in `copied` but is not listed by
  * the cluster at `api`. Returns the same errors as migration_read. */
-ERR_CHECKED enum err migration_verify(const struct http_call *api, enum migration_area area,
-                                      const struct migration *copied,
+ERR_CHECKED enum err migration_verify(const struct http_call *api,
+                                      enum migration_data_category area,
+                                      const struct migration_object_set *copied,
                                       struct migration_report *report, struct err_note *note);
 
 struct migration_import {
-    const struct migration *wanted;
+    const struct migration_object_set *wanted;
     bool is_partial; /* the source may have more than `wanted`, so nothing is removed */
     /* `wanted` is from one point in time, so a dangling link refers to a deleted object */
     bool is_point_in_time;
     /* The objects copied to this cluster so far, as they were when copied; updated after each
      * response. Objects of `wanted` that differ from it are written, and objects that are only in
      * `copied` are removed. */
-    struct migration *copied;
+    struct migration_object_set *copied;
     /* objects reported as skipped; they are retried, but reported again only if they change */
-    struct migration *reported;
+    struct migration_object_set *reported;
     struct migration_report *report;
 };
 
@@ -176,7 +180,8 @@ struct migration_import {
  * rejected because of its content. Does not touch registrations on the cluster's own nodes and
  * agents, and never removes the caller's own token. Returns the same errors as migration_read;
  * after an error the work is partly done, and repeating the call completes it. */
-ERR_CHECKED enum err migration_import_area(const struct http_call *api, enum migration_area area,
+ERR_CHECKED enum err migration_import_area(const struct http_call *api,
+                                           enum migration_data_category area,
                                            const struct migration_import *import,
                                            struct err_note *note);
 

@@ -18,7 +18,7 @@ enum {
 };
 
 struct migration_items {
-    struct migration_sink sink;
+    struct migration_record_sink sink;
     struct migration_reader *reader;
     struct migration_report *report;
     uint32_t level; /* the cluster's feature level */
@@ -176,7 +176,7 @@ static enum err add_required_acl_item(struct migration_items *self,
     return restore_item_add(&item, self->list);
 }
 
-static enum err on_snapshot_record(struct migration_sink *sink,
+static enum err on_snapshot_record(struct migration_record_sink *sink,
                                    const struct migration_record *record, struct err_note *note)
 {
     struct migration_items *self = CONTAINER_OF(sink, struct migration_items, sink);

@@ -39,7 +39,7 @@ static json_t *key_with_candidate_byte(struct bytes key, size_t offset, size_t c
     return made;
 }
 
-static bool list_has(const json_t *list, const json_t *key)
+static bool json_array_contains(const json_t *list, const json_t *key)
 {
     bool has = false;
     for (size_t i = 0; i < json_array_size(list) && !has; i++) {
@@ -66,7 +66,7 @@ static enum err probe_key_byte(struct migration_source *source, const json_t *sh
     source->probes += CANDIDATES;
     enum err err = migration_get_batch_end(batch, &lists);
     for (size_t i = 0; i < json_array_size(lists); i++) {
-        if (list_has(json_array_get(lists, i), shown)) {
+        if (json_array_contains(json_array_get(lists, i), shown)) {
             (void)json_array_append(guesses, json_array_get(tried, i));
         }
     }
@@ -124,7 +124,7 @@ static enum err fetch_exact_keys(struct migration_source *source, const json_t *
 /* Adds a group of listed entries whose keys look the same in JSON, under their exact keys. Tries
  * the exact keys from the previous read first; on the first read, tries the key as displayed. */
 static enum err add_ambiguous_keys(struct migration_source *source, const json_t *group,
-                                   struct migration *migration, struct err_note *note)
+                                   struct migration_object_set *migration, struct err_note *note)
 {
     json_t *shown = json_object_get(json_array_get(group, 0), "Key");
     const char *name = json_string_value(shown);
@@ -158,7 +158,7 @@ static enum err add_ambiguous_keys(struct migration_source *source, const json_t
 }
 
 enum err migration_add_keys(struct migration_source *source, const json_t *entries,
-                            struct migration *migration, struct err_note *note)
+                            struct migration_object_set *migration, struct err_note *note)
 {
     json_t *groups = json_object();
     for (size_t i = 0; i < json_array_size(entries); i++) {

@@ -19,8 +19,8 @@ static const uint8_t MIGRATION_FIRST[MIGRATION_AREAS + 1] = {
 const char *migration_kind_name(enum migration_kind kind);
 /* Adds an object in the JSON form of Consul's API. `node` is the node of a service or check. For a
  * key, Flags is a string and Value is base64. */
-void migration_add(struct migration *migration, enum migration_kind kind, const json_t *object,
-                   const json_t *node);
+void migration_add(struct migration_object_set *migration, enum migration_kind kind,
+                   const json_t *object, const json_t *node);
 /* Returns a string field of `object` (borrowed), or "" if the field is missing or not a string. */
 const char *migration_string_field(const json_t *object, const char *field);
 /* True for the built-in objects that every cluster has: the service "consul" and the management
@@ -30,7 +30,7 @@ bool migration_is_builtin(enum migration_kind kind, const json_t *object);
  * values. The caller owns the result. */
 json_t *migration_copy_fields(enum migration_kind kind, const json_t *object);
 /* Returns whether a policy or identity applies in `datacenter`. */
-bool migration_applies_in(const json_t *object, const char *datacenter);
+bool migration_applies_in_dc(const json_t *object, const char *datacenter);
 /* Sets the policy's "Idle" field to whether the policy did not apply in its source data center.
  * Pass "" if that data center is unknown. */
 void migration_mark_inactive_policy(json_t *policy, const char *datacenter);
@@ -107,11 +107,13 @@ void migration_note_incomplete(struct err_note *gap, const char *format, ...)
 /* Adds the entries of /v1/kv/?recurse, each under the exact bytes of its key. Errors as
  * migration_read. */
 ERR_CHECKED enum err migration_add_keys(struct migration_source *source, const json_t *entries,
-                                        struct migration *migration, struct err_note *note);
+                                        struct migration_object_set *migration,
+                                        struct err_note *note);
 /* Sets `source->gap` if the token's ACL rules may hide part of the area. Returns the same errors as
  * migration_read. */
 ERR_CHECKED enum err migration_check_token(struct migration_source *source,
-                                           enum migration_area area, struct err_note *note);
+                                           enum migration_data_category area,
+                                           struct err_note *note);
 /* Calls migration_mark_inactive_policy for each policy in the array, with the data center of `api`.
  * Returns the same errors as migration_read. */
 ERR_CHECKED enum err migration_mark_inactive_all(const struct http_call *api, json_t *policies,

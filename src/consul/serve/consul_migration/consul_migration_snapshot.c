@@ -44,7 +44,7 @@ static const struct {
 #define RECORD_TYPES (COUNT_OF(RECORDS))
 
 struct migration_reader {
-    struct migration_sink *sink;
+    struct migration_record_sink *sink;
     struct buf pending; /* unparsed input, starting at a record boundary */
     uint64_t passed;    /* bytes consumed before `pending` */
     bool has_header;
@@ -279,7 +279,7 @@ static enum err migration_read_records(struct migration_reader *reader, struct b
     return err;
 }
 
-struct migration_reader *migration_reader_new(struct migration_sink *sink)
+struct migration_reader *migration_reader_new(struct migration_record_sink *sink)
 {
     struct migration_reader *reader = mem_alloc(sizeof(*reader));
     reader->sink = sink;

@@ -59,7 +59,8 @@ static enum err fetch_source_list(struct migration_source *source, const char *t
     return ERR_OK;
 }
 
-enum err migration_fingerprint_area(struct migration_source *source, enum migration_area area,
+enum err migration_fingerprint_area(struct migration_source *source,
+                                    enum migration_data_category area,
                                     char dest[MIGRATION_FINGERPRINT_MAX], struct err_note *note)
 {
     static const char *const LISTS[MIGRATION_AREAS] = {
@@ -176,7 +177,7 @@ static enum err source_read_items(struct migration_source *source,
 }
 
 static void add_listed_objects(const json_t *objects, enum migration_kind kind,
-                               struct migration *migration)
+                               struct migration_object_set *migration)
 {
     JSON_IN_FOREACH (object, objects) {
         json_t *services = json_object_get(object, "Services");
@@ -192,7 +193,7 @@ static void add_listed_objects(const json_t *objects, enum migration_kind kind,
 }
 
 static enum err source_read_kind(struct migration_source *source, enum migration_kind kind,
-                                 struct migration *migration, struct err_note *note)
+                                 struct migration_object_set *migration, struct err_note *note)
 {
     const struct list_endpoints *reading = &LIST_ENDPOINTS[kind];
     json_t *objects = NULL;
@@ -212,8 +213,8 @@ static enum err source_read_kind(struct migration_source *source, enum migration
     return err;
 }
 
-static enum err source_read_area(struct migration_source *source, enum migration_area area,
-                                 struct migration *migration, struct err_note *note)
+static enum err source_read_area(struct migration_source *source, enum migration_data_category area,
+                                 struct migration_object_set *migration, struct err_note *note)
 {
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1]; kind++) {
         TRY(source_read_kind(source, (enum migration_kind)kind, migration, note));
@@ -277,8 +278,9 @@ static const struct {
 } COUNTS[MIGRATION_AREAS] = {[MIGRATION_KEYS] = {"/v1/kv/?keys", "keys"},
                              [MIGRATION_CATALOG] = {"/v1/catalog/services", "services"}};
 
-static enum err fetch_independent_count(struct migration_source *source, enum migration_area area,
-                                        size_t *ret_count, struct err_note *note)
+static enum err fetch_independent_count(struct migration_source *source,
+                                        enum migration_data_category area, size_t *ret_count,
+                                        struct err_note *note)
 {
     json_t *names = NULL;
     enum err err = COUNTS[area].target != NULL
@@ -291,7 +293,7 @@ static enum err fetch_independent_count(struct migration_source *source, enum mi
 }
 
 /* Returns a JSON object whose keys are the migration's service names. The caller owns it. */
-static json_t *service_names(const struct migration *migration)
+static json_t *service_names(const struct migration_object_set *migration)
 {
     json_t *instances = migration->of[MIGRATION_SERVICE];
     json_t *names = json_object();
@@ -304,7 +306,8 @@ static json_t *service_names(const struct migration *migration)
 }
 
 /* Counts the keys or service names that were read, for comparison with fetch_independent_count. */
-static size_t count_entries_read(const struct migration *migration, enum migration_area area)
+static size_t count_entries_read(const struct migration_object_set *migration,
+                                 enum migration_data_category area)
 {
     json_t *names = service_names(migration);
     size_t count =
@@ -315,8 +318,9 @@ static size_t count_entries_read(const struct migration *migration, enum migrati
 
 /* Reads an area and compares the result with an independent count. The count is taken before and
  * after the lists, because entries may be added or deleted concurrently. */
-static enum err read_and_verify_count(struct migration_source *source, enum migration_area area,
-                                      struct migration *migration, struct err_note *note)
+static enum err read_and_verify_count(struct migration_source *source,
+                                      enum migration_data_category area,
+                                      struct migration_object_set *migration, struct err_note *note)
 {
     size_t count = 0;
     size_t found = 0;
@@ -347,8 +351,8 @@ static enum err read_and_verify_count(struct migration_source *source, enum migr
 /* Queries each service of `listed` individually, and adds the returned instances and checks to
  * `shown`. */
 static enum err source_read_by_service(struct migration_source *source,
-                                       const struct migration *listed, struct migration *shown,
-                                       struct err_note *note)
+                                       const struct migration_object_set *listed,
+                                       struct migration_object_set *shown, struct err_note *note)
 {
     struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
     json_t *names = service_names(listed);
@@ -375,8 +379,10 @@ static enum err source_read_by_service(struct migration_source *source,
 
 /* Removes from `shown` every object that is in `listed`. Sets `source->gap` if a remaining object
  * is also in `before`. */
-static void find_unlisted_objects(struct migration_source *source, struct migration *shown,
-                                  const struct migration *listed, const struct migration *before)
+static void find_unlisted_objects(struct migration_source *source,
+                                  struct migration_object_set *shown,
+                                  const struct migration_object_set *listed,
+                                  const struct migration_object_set *before)
 {
     for (size_t kind = 0; kind < MIGRATION_KINDS; kind++) {
         json_t *objects = shown->of[kind];
@@ -401,14 +407,15 @@ static void find_unlisted_objects(struct migration_source *source, struct migrat
 /* Reads an area and cross-checks it with per-service queries, because the count of services cannot
  * reveal a missing instance or check. An unlisted entry may just be new, so it counts as missing
  * only if the source returns it both before and after a list. */
-static enum err read_and_cross_check(struct migration_source *source, enum migration_area area,
-                                     struct migration *migration, struct err_note *note)
+static enum err read_and_cross_check(struct migration_source *source,
+                                     enum migration_data_category area,
+                                     struct migration_object_set *migration, struct err_note *note)
 {
-    struct migration unlisted;
+    struct migration_object_set unlisted;
     enum err err = ERR_OK;
     migration_init(&unlisted);
     for (int attempt = 0; attempt < READ_ATTEMPTS; attempt++) {
-        struct migration shown;
+        struct migration_object_set shown;
         migration_init(&shown);
         err = read_and_verify_count(source, area, migration, note);
         if (err == ERR_OK) {
@@ -427,8 +434,8 @@ static enum err read_and_cross_check(struct migration_source *source, enum migra
 
 /* The token's rules may change while the lists are read, so they are checked both before and
  * after. */
-enum err migration_read(struct migration_source *source, enum migration_area area,
-                        struct migration *migration, struct err_note *note)
+enum err migration_read(struct migration_source *source, enum migration_data_category area,
+                        struct migration_object_set *migration, struct err_note *note)
 {
     source->gap.text[0] = '\0';
     TRY(migration_check_token(source, area, note));
@@ -454,7 +461,7 @@ static const struct {
  * Consul responds with 403 for a deleted policy or token, and only "explain" finds a query by its
  * name. */
 static enum err fetch_surviving_objects(struct migration_source *source, enum migration_kind kind,
-                                        json_t *copies, struct migration *shown,
+                                        json_t *copies, struct migration_object_set *shown,
                                         struct err_note *note)
 {
     struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
@@ -478,14 +485,16 @@ static enum err fetch_surviving_objects(struct migration_source *source, enum mi
     return err;
 }
 
-enum err migration_confirm_deletions(struct migration_source *source, enum migration_area area,
-                                     const struct migration *listed, const struct migration *copied,
+enum err migration_confirm_deletions(struct migration_source *source,
+                                     enum migration_data_category area,
+                                     const struct migration_object_set *listed,
+                                     const struct migration_object_set *copied,
                                      struct err_note *note)
 {
     if (area < MIGRATION_ACCESS) {
         return ERR_OK;
     }
-    struct migration shown;
+    struct migration_object_set shown;
     enum err err = ERR_OK;
     migration_init(&shown);
     for (size_t kind = MIGRATION_FIRST[area];
@@ -505,7 +514,8 @@ enum err migration_confirm_deletions(struct migration_source *source, enum migra
 
 /* ---- verifying the result -------------------------------------------------------------------- */
 
-static void report_unlisted_copies(const struct migration *copied, const struct migration *listed,
+static void report_unlisted_copies(const struct migration_object_set *copied,
+                                   const struct migration_object_set *listed,
                                    enum migration_kind kind, struct migration_report *report)
 {
     json_t *objects = copied->of[kind];
@@ -524,15 +534,15 @@ static void report_unlisted_copies(const struct migration *copied, const struct 
     }
 }
 
-enum err migration_verify(const struct http_call *api, enum migration_area area,
-                          const struct migration *copied, struct migration_report *report,
-                          struct err_note *note)
+enum err migration_verify(const struct http_call *api, enum migration_data_category area,
+                          const struct migration_object_set *copied,
+                          struct migration_report *report, struct err_note *note)
 {
     if (area > MIGRATION_CATALOG || migration_count(copied, area) == 0) {
         return ERR_OK;
     }
     struct migration_source here;
-    struct migration listed;
+    struct migration_object_set listed;
     json_t *keys = NULL;
     migration_source_init(&here, api);
     migration_init(&listed);

@@ -169,7 +169,7 @@ static enum err token_read_self(const struct http_call *api, json_t **ret_token,
                : err;
 }
 
-enum err migration_check_token(struct migration_source *source, enum migration_area area,
+enum err migration_check_token(struct migration_source *source, enum migration_data_category area,
                                struct err_note *note)
 {
     struct token_permissions permissions = {.writes_acl = false};

@@ -27,15 +27,15 @@ struct area_importer {
     json_t *caller; /* ACL area: the caller's token */
 };
 
-static void remove_recorded_object(const struct area_importer *self, struct migration *from,
-                                   struct bytes name)
+static void remove_recorded_object(const struct area_importer *self,
+                                   struct migration_object_set *from, struct bytes name)
 {
     (void)json_object_deln(from->of[self->kind], (const char *)name.data, name.len);
 }
 
 /* Copies the wanted object `name` into `to`. Returns whether `to` already had an identical
  * object. */
-static bool record_wanted_object(const struct area_importer *self, struct migration *to,
+static bool record_wanted_object(const struct area_importer *self, struct migration_object_set *to,
                                  struct bytes name)
 {
     const char *key = (const char *)name.data;
@@ -322,7 +322,7 @@ static enum err fetch_field_map(struct area_importer *self, const char *list, co
  * ERR_NOT_FOUND if ACLs are disabled, so that no ACL object can be imported. */
 static enum err fetch_target_acl_state(struct area_importer *self)
 {
-    const struct migration *wanted = self->move->wanted;
+    const struct migration_object_set *wanted = self->move->wanted;
     struct migration_report *report = self->move->report;
     TRY(fetch_field_map(self, "/v1/acl/tokens", "AccessorID", "AccessorID",
                         &self->ids[MIGRATION_TOKEN]));
@@ -404,7 +404,7 @@ static void prune_reported_objects(const struct migration_import *import, enum m
     }
 }
 
-enum err migration_import_area(const struct http_call *api, enum migration_area area,
+enum err migration_import_area(const struct http_call *api, enum migration_data_category area,
                                const struct migration_import *import, struct err_note *note)
 {
     struct area_importer *self = mem_alloc(sizeof(*self));
