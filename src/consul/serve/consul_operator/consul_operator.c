@@ -30,7 +30,7 @@ struct raft_servers {
     struct consul_autopilot_summary autopilot;
     uint32_t count;
 
-    struct server_row {
+    struct raft_server_health {
         /* borrowed from the snapshot; only `node` is set if the member has no row yet */
         struct member member;
         char id[CONSUL_NODE_ID_TEXT];
@@ -57,7 +57,7 @@ static enum err collect_server_health(struct raft_servers *servers, struct node_
     enum err err = ERR_OK;
     for (uint32_t i = 0; i < servers->count; i++) {
         const struct raft_member *instance_key = &meta->config.members[i];
-        struct server_row *row = &servers->rows[i];
+        struct raft_server_health *row = &servers->rows[i];
         row->member = (struct member){.node = instance_key->node, .state = MEMBER_UNSEEN};
         err = member_get(txn, instance_key->node, &row->member);
         TRY(err_ignore(err, ERR_NOT_FOUND));
@@ -130,7 +130,7 @@ static void respond_raft_configuration(const struct web_ask *request,
     struct json_out out;
     web_object_begin(request, &out);
     json_out_field_array(&out, "Servers");
-    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+    for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
         uint64_t last = servers->status.meta.last;
         json_out_object(&out);
@@ -155,11 +155,11 @@ void consul_raft_configuration(const struct web_ask *request)
 
 /* Finds a server by ID or address. If there is no such server, rejects the request as Consul does
  * and returns NULL. */
-static const struct server_row *find_server_or_reject(const struct web_ask *request,
-                                                      const struct raft_servers *servers,
-                                                      bool by_id, struct bytes text)
+static const struct raft_server_health *find_server_or_reject(const struct web_ask *request,
+                                                              const struct raft_servers *servers,
+                                                              bool by_id, struct bytes text)
 {
-    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+    for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
         if (bytes_eq(text, by_id ? bytes_of_str(row->id) : row->member.peer_address)) {
             return row;
@@ -202,7 +202,7 @@ static void remove_peer(const struct web_ask *request, const struct raft_servers
                    "to remove");
         return;
     }
-    const struct server_row *row =
+    const struct raft_server_health *row =
         find_server_or_reject(request, servers, id.len > 0, id.len > 0 ? id : address);
     if (row != NULL) {
         remove_server(request, row->member.node);
@@ -217,7 +217,7 @@ void consul_raft_peer(const struct web_ask *request)
 /* Redirects the client to the leader, which may not accept a forwarded transfer below feature level
  * 4. Rejects the request if the client cannot reach the leader. */
 static void redirect_to_leader(const struct web_ask *request, const struct member *leader,
-                               const struct server_row *to)
+                               const struct raft_server_health *to)
 {
     char location[MEMBER_ADDRESS_MAX + 128];
     struct bytes at = leader->http_address;
@@ -240,12 +240,12 @@ static void transfer_leadership(const struct web_ask *request, const struct raft
 {
     struct bytes id = {NULL, 0};
     (void)web_param(request, "id", &id);
-    const struct server_row *to =
+    const struct raft_server_health *to =
         id.len > 0 ? find_server_or_reject(request, servers, true, id) : NULL;
     if (id.len > 0 && to == NULL) {
         return;
     }
-    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+    for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
         if (row->leads && (row->member.node == consul_cfg(request)->id ||
                            node_level(request->frontend->web->node) >= LEVEL_FOURTH)) {
@@ -364,7 +364,7 @@ void consul_autopilot_configuration(const struct web_ask *request)
 /* Writes a server's health fields and leaves the JSON object open. LastContact is the time since
  * this node's last contact with that server. */
 static void write_server_health(struct json_out *out, const struct node_status *status,
-                                const struct server_row *row, const char *state_key)
+                                const struct raft_server_health *row, const char *state_key)
 {
     const struct member *member = &row->member;
     const struct node_peer_status *peer = node_status_peer(status, member->node);
@@ -404,7 +404,7 @@ static void respond_autopilot_health(const struct web_ask *request,
     struct json_out out;
     begin_autopilot_response(request, servers, &out);
     json_out_array(&out);
-    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+    for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
         write_server_health(&out, &servers->status, row, "SerfStatus");
         json_out_field_bool(&out, "Leader", row->leads);
@@ -427,12 +427,12 @@ void consul_autopilot_health(const struct web_ask *request)
 static void respond_autopilot_state(const struct web_ask *request,
                                     const struct raft_servers *servers)
 {
-    const struct server_row *end = servers->rows + servers->count;
+    const struct raft_server_health *end = servers->rows + servers->count;
     const char *leader = "";
     struct json_out out;
     begin_autopilot_response(request, servers, &out);
     json_out_object(&out);
-    for (const struct server_row *row = servers->rows; row < end; row++) {
+    for (const struct raft_server_health *row = servers->rows; row < end; row++) {
         leader = row->leads ? row->id : leader;
         json_out_key(&out, row->id);
         write_server_health(&out, &servers->status, row, "NodeStatus");
@@ -449,7 +449,7 @@ static void respond_autopilot_state(const struct web_ask *request,
     json_out_object_end(&out);
     json_out_field_str(&out, "Leader", leader);
     json_out_field_array(&out, "Voters");
-    for (const struct server_row *row = servers->rows; row < end; row++) {
+    for (const struct raft_server_health *row = servers->rows; row < end; row++) {
         if (row->votes) {
             json_out_str(&out, row->id);
         }
@@ -543,7 +543,7 @@ static void respond_to_join(const struct web_ask *request, const struct raft_ser
 {
     struct bytes host = text_host_of(request->rest);
     uint16_t port = consul_port_of(request->rest);
-    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+    for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
         const struct member *member = &row->member;
         bool is_its_host = bytes_eq_nocase(host, member_host(member)) ||
@@ -639,7 +639,7 @@ static enum err force_agent_to_leave(void *context, struct table_txn *txn)
  * refutes the gossip that it has left. */
 static void force_leave(const struct web_ask *request, const struct raft_servers *servers)
 {
-    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+    for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
         if (!bytes_eq_nocase(row->member.name, request->rest)) {
             continue;
