@@ -224,7 +224,7 @@ static void respond_to_explain(struct web_read *web_read, const struct node_snap
 
 /* ---- executing ------------------------------------------------------------------------------- */
 
-struct result_row {
+struct query_result_instance {
     uint64_t rank; /* sort key: distance first, then a random number */
     uint32_t node;
     bool watched;
@@ -242,7 +242,7 @@ struct query_execution {
     /* the token in effect for the current step; NULL if ACLs are disabled */
     const struct access_holder *who;
     struct coordinate_controller_origin origin;
-    struct result_row *rows;
+    struct query_result_instance *rows;
     size_t capacity;
     size_t limit; /* 0 for no limit */
     size_t count;
@@ -252,7 +252,7 @@ struct query_execution {
 };
 
 /* Replaces the top of the heap with `row` and sifts the row down. */
-static void heap_sift_down(struct query_execution *run, struct result_row row)
+static void heap_sift_down(struct query_execution *run, struct query_result_instance row)
 {
     size_t at = 0;
     for (size_t below = 1; below < run->heaped; below = 2 * at + 1) {
@@ -268,7 +268,7 @@ static void heap_sift_down(struct query_execution *run, struct result_row row)
     run->rows[at] = row;
 }
 
-static enum err heap_add_row(struct query_execution *run, struct result_row row)
+static enum err heap_add_row(struct query_execution *run, struct query_result_instance row)
 {
     if (run->count == run->capacity) {
         if (run->count == run->limit && row.rank < run->rows[0].rank) {
@@ -296,10 +296,10 @@ static enum err add_result_row(void *context, const struct catalog_healthy_insta
     }
     uint64_t near = coordinate_controller_rtt_rank(&run->origin, instance->node);
     uint64_t chance = rnd_u64(loop_rnd(run->request->frontend->web->loop));
-    return heap_add_row(run, (struct result_row){.rank = near << 32 | chance >> 32,
-                                                 .node = instance->node,
-                                                 .watched = healthy->watched,
-                                                 .id = instance->id});
+    return heap_add_row(run, (struct query_result_instance){.rank = near << 32 | chance >> 32,
+                                                            .node = instance->node,
+                                                            .watched = healthy->watched,
+                                                            .id = instance->id});
 }
 
 /* Selects the token for the execution: the query's own token if it has any, otherwise the caller's.
@@ -325,7 +325,7 @@ static enum err select_and_sort_rows(struct query_execution *run, struct table_t
         run->is_chosen = true;
     }
     for (size_t i = 0; i < ORDERED_PER_PART && run->heaped > 1; i++) {
-        const struct result_row last = run->rows[--run->heaped];
+        const struct query_result_instance last = run->rows[--run->heaped];
         run->rows[run->heaped] = run->rows[0];
         heap_sift_down(run, last);
     }
@@ -363,7 +363,7 @@ static enum err begin_execution(struct query_execution *run, struct table_txn *c
 }
 
 static enum err write_result_row(struct consul_view *view, const struct query_execution *run,
-                                 const struct result_row *row)
+                                 const struct query_result_instance *row)
 {
     struct member member;
     struct registry_instance instance;
