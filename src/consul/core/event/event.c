@@ -11,7 +11,7 @@ enum {
 
 #define LAST_NUMBER BYTES_LITERAL("n")
 
-bool event_targets_node(const struct event *event, uint32_t node)
+bool event_targets_node(const struct user_event *event, uint32_t node)
 {
     for (size_t at = 0; at < event->audience.len; at += sizeof(node)) {
         if (get_u32(event->audience.data + at) == node) {
@@ -21,7 +21,7 @@ bool event_targets_node(const struct event *event, uint32_t node)
     return event_targets_all_nodes(event);
 }
 
-void event_id_text(const struct event *event, char dest[EVENT_ID_TEXT])
+void event_id_text(const struct user_event *event, char dest[EVENT_ID_TEXT])
 {
     char digits[2 * 16 + 1];
     text_hex64(event->nonce, digits);
@@ -34,7 +34,7 @@ void event_id_text(const struct event *event, char dest[EVENT_ID_TEXT])
     }
 }
 
-static enum err validate_event(const struct event *event)
+static enum err validate_event(const struct user_event *event)
 {
     if (event->name.len > EVENT_NAME_MAX || event->payload.len > EVENT_PAYLOAD_MAX ||
         event->node_filter.len > EVENT_FILTER_MAX || event->service_filter.len > EVENT_FILTER_MAX ||
@@ -46,7 +46,7 @@ static enum err validate_event(const struct event *event)
                                                                               : ERR_BAD_INPUT;
 }
 
-static void encode_event(struct writer *w, const struct event *event)
+static void encode_event(struct writer *w, const struct user_event *event)
 {
     write_u64(w, event->nonce);
     write_blob(w, event->name);
@@ -59,7 +59,7 @@ static void encode_event(struct writer *w, const struct event *event)
 
 /* Decodes an event, which must extend to the end of the reader. Returns false if the event is
  * invalid. */
-static bool decode_event(struct reader *r, struct event *event)
+static bool decode_event(struct reader *r, struct user_event *event)
 {
     event->nonce = read_u64(r);
     event->name = read_blob(r, EVENT_COMMAND_MAX);
@@ -71,7 +71,7 @@ static bool decode_event(struct reader *r, struct event *event)
     return apply_body_whole(r) && validate_event(event) == ERR_OK;
 }
 
-enum err event_fire_encode(const struct event *event, struct buf *to)
+enum err event_fire_encode(const struct user_event *event, struct buf *to)
 {
     TRY(validate_event(event));
     struct writer w = writer_of(to);
@@ -102,7 +102,7 @@ static enum err next_event_number(struct table_txn *txn, uint64_t *ret_number)
 enum err event_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r;
-    struct event event;
+    struct user_event event;
     uint8_t version = 0;
     uint8_t key[EVENT_KEY_BYTES];
     enum err err = apply_body_open_up_to(EVENT_BODY_VERSION, body, &r, &version);
@@ -138,7 +138,7 @@ static enum err visit_event_row(void *context, struct bytes key, struct bytes ro
     const struct event_visitor *walk = context;
     struct reader r = reader_of(row);
     uint8_t version = read_u8(&r);
-    struct event event = {.index = read_u64(&r)};
+    struct user_event event = {.index = read_u64(&r)};
     if (version != EVENT_ROW_VERSION || key.len != EVENT_KEY_BYTES || !decode_event(&r, &event)) {
         return ERR_CORRUPT;
     }

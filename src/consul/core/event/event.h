@@ -31,7 +31,7 @@ enum {
 
 /* A user event. The slices are borrowed; in an event read from the table they point into the
  * transaction. */
-struct event {
+struct user_event {
     uint64_t nonce; /* random */
     struct bytes name;
     struct bytes payload;
@@ -44,26 +44,26 @@ struct event {
     uint64_t index;
 };
 
-static inline bool event_targets_all_nodes(const struct event *event)
+static inline bool event_targets_all_nodes(const struct user_event *event)
 {
     return event->node_filter.len == 0 && event->service_filter.len == 0;
 }
 
-bool event_targets_node(const struct event *event, uint32_t node);
+bool event_targets_node(const struct user_event *event, uint32_t node);
 /* Formats the event's ID as a UUID whose two halves, combined by XOR, give the event's index.
  * Consul clients use this property to find the last event that they saw. */
-void event_id_text(const struct event *event, char dest[EVENT_ID_TEXT]);
+void event_id_text(const struct user_event *event, char dest[EVENT_ID_TEXT]);
 
 /* Encodes the command that fires `event`. Errors: ERR_BAD_INPUT (no name), ERR_TOO_LARGE, ERR_FULL
  * (buffer). */
-ERR_CHECKED enum err event_fire_encode(const struct event *event, struct buf *to);
+ERR_CHECKED enum err event_fire_encode(const struct user_event *event, struct buf *to);
 /* Applies a fire command. The result value is the event's number. Rejects an invalid command with
  * ERR_BAD_INPUT. The only change reported to watchers is the new row of TABLE_EVENTS. */
 ERR_CHECKED enum err event_apply(struct apply *a, uint16_t kind, struct bytes body);
 
 /* event_each calls a visitor for every stored event, oldest first. If the visitor returns an error,
  * event_each stops and returns that error. It can also return ERR_CORRUPT. */
-typedef enum err event_visit_fn(void *context, const struct event *event);
+typedef enum err event_visit_fn(void *context, const struct user_event *event);
 ERR_CHECKED enum err event_each(struct table_txn *txn, event_visit_fn *visit, void *context);
 
 #endif

@@ -14,7 +14,7 @@ enum {
     FILTER_STEPS = 50 * 1000 * 1000
 };
 
-static void write_event(struct json_out *out, const struct event *event)
+static void write_event(struct json_out *out, const struct user_event *event)
 {
     char id[EVENT_ID_TEXT];
     event_id_text(event, id);
@@ -41,7 +41,7 @@ static void write_event(struct json_out *out, const struct event *event)
 struct event_fire_request {
     struct web_read read; /* must be the first member */
     struct web_ask request;
-    struct event event;
+    struct user_event event;
     struct regex *node; /* for each of the three filters, NULL matches everything */
     struct regex *service;
     struct regex *tag;
@@ -125,12 +125,12 @@ static enum err select_target_nodes(struct web_slice *slice, const struct node_s
 /* A proposed event that is waiting for its result. Allocated by web_op_new. */
 struct event_proposal {
     struct web_write write; /* must be the first member */
-    struct event event;
+    struct user_event event;
 };
 
 static void respond_with_event(struct web_write *write, const struct node_result *result)
 {
-    struct event *event = &CONTAINER_OF(write, struct event_proposal, write)->event;
+    struct user_event *event = &CONTAINER_OF(write, struct event_proposal, write)->event;
     const struct web_ask request = {.frontend = write->op.frontend, .http = write->op.request};
     struct json_out out;
     event->index = result->index;
@@ -140,7 +140,7 @@ static void respond_with_event(struct web_write *write, const struct node_result
     web_answer_json(&request, &out, NULL, 0);
 }
 
-static void propose_event(const struct web_ask *request, const struct event *event)
+static void propose_event(const struct web_ask *request, const struct user_event *event)
 {
     struct event_proposal *fired = web_op_new(request->frontend, request->http, sizeof(*fired));
     if (fired == NULL) {
@@ -252,7 +252,7 @@ void consul_event_fire(const struct web_ask *request)
     if (firing == NULL) {
         return;
     }
-    struct event *event = &firing->event;
+    struct user_event *event = &firing->event;
     firing->request = *request;
     event->name = request->rest;
     event->payload = request->http->body;
@@ -284,7 +284,7 @@ struct event_list {
     uint64_t forgotten;   /* upper bound for the indexes of discarded events; 0 if not known yet */
 };
 
-static enum err list_event(void *context, const struct event *event)
+static enum err list_event(void *context, const struct user_event *event)
 {
     struct event_list *list = context;
     const struct consul_read *read = list->read;
