@@ -21,7 +21,7 @@ struct filter_parser {
 };
 
 /* A selector or a literal value. A selector may also be used as a value. */
-struct operand {
+struct filter_operand {
     struct bytes text; /* for a selector: its names joined with dots */
     size_t count;      /* number of names in `path`; 0 if this is not a selector */
     struct bytes path[FILTER_PATH_MAX];
@@ -150,7 +150,7 @@ static enum err parse_selector_step(struct filter_parser *p, struct bytes *ret_n
     return err;
 }
 
-static enum err parse_selector(struct filter_parser *p, struct operand *operand)
+static enum err parse_selector(struct filter_parser *p, struct filter_operand *operand)
 {
     operand->path[operand->count++] = consume_while(p, is_name_char);
     size_t size = operand->path[0].len;
@@ -176,7 +176,7 @@ static enum err parse_selector(struct filter_parser *p, struct operand *operand)
     return ERR_OK;
 }
 
-static enum err parse_operand(struct filter_parser *p, struct operand *operand)
+static enum err parse_operand(struct filter_parser *p, struct filter_operand *operand)
 {
     skip_whitespace(p);
     uint8_t c = peek_byte(p);
@@ -203,7 +203,8 @@ const struct filter_type *filter_field_type(const struct filter_type *record, st
     return NULL;
 }
 
-static enum err resolve_selector_type(const struct filter_parser *p, const struct operand *selector,
+static enum err resolve_selector_type(const struct filter_parser *p,
+                                      const struct filter_operand *selector,
                                       const struct filter_type **ret_type)
 {
     const struct filter_type *type = p->cfg->row;
@@ -257,7 +258,7 @@ static enum err compile_pattern(struct filter_parser *p, struct filter_match *ma
                                SHOWN(match->value));
 }
 
-static enum err type_check_match(struct filter_parser *p, const struct operand *selector,
+static enum err type_check_match(struct filter_parser *p, const struct filter_operand *selector,
                                  struct filter_match *match)
 {
     static const char *const names[][2] = {[FILTER_OP_EQUAL] = {"Equal", "Not Equal"},
@@ -326,8 +327,8 @@ static enum err parse_operator(struct filter_parser *p, struct filter_match *mat
 
 static enum err parse_match(struct filter_parser *p, struct filter_term *term)
 {
-    struct operand left = {.count = 0};
-    struct operand right = {.count = 0};
+    struct filter_operand left = {.count = 0};
+    struct filter_operand right = {.count = 0};
     bool turned = false;
     struct filter_match *match = arena_alloc(p->cfg->arena, sizeof(*match));
     if (match == NULL) {
@@ -340,7 +341,7 @@ static enum err parse_match(struct filter_parser *p, struct filter_term *term)
     if (match->op != FILTER_OP_EMPTY) {
         TRY(parse_operand(p, &right));
     }
-    const struct operand *selector = turned ? &right : &left;
+    const struct filter_operand *selector = turned ? &right : &left;
     match->value = turned ? left.text : right.text;
     return selector->count > 0 ? type_check_match(p, selector, match)
                                : syntax_error(p, "rule \"match\": Invalid selector");
