@@ -78,7 +78,7 @@ bool restore_told_next(struct reader *skipped, struct restore_item *ret_item)
 /* ---- running nested commands ----------------------------------------------------------------- */
 
 /* The state of a merge, which lasts for the application of one log entry. */
-struct merge_state {
+struct restore_merge_state {
     struct apply a; /* apply context for the nested commands */
     struct apply_result verdict;
     struct buf reply;
@@ -94,7 +94,7 @@ struct merge_state {
 
 /* Applies the nested command whose body is in self->body, and leaves its result in self->verdict.
  * If `err` says that encoding the body failed, the command is rejected with that error. */
-static enum err apply_nested_command(struct merge_state *self, enum err err,
+static enum err apply_nested_command(struct restore_merge_state *self, enum err err,
                                      machine_apply_fn *apply, uint16_t kind)
 {
     self->verdict = (struct apply_result){.err = ERR_OK};
@@ -108,8 +108,8 @@ static enum err apply_nested_command(struct merge_state *self, enum err err,
     return err;
 }
 
-static enum err report_skipped_item(struct merge_state *self, const struct restore_item *item,
-                                    struct bytes why)
+static enum err report_skipped_item(struct restore_merge_state *self,
+                                    const struct restore_item *item, struct bytes why)
 {
     if (self->skipped_count++ < RESTORE_REPORTED_MAX) {
         write_u8(&self->report, (uint8_t)item->thing);
@@ -124,8 +124,9 @@ static enum err report_skipped_item(struct merge_state *self, const struct resto
 
 /* Runs the command for `item` like apply_nested_command. If the command is rejected, records the
  * item as skipped. */
-static enum err apply_item_command(struct merge_state *self, const struct restore_item *item,
-                                   enum err err, machine_apply_fn *apply, uint16_t kind)
+static enum err apply_item_command(struct restore_merge_state *self,
+                                   const struct restore_item *item, enum err err,
+                                   machine_apply_fn *apply, uint16_t kind)
 {
     err = apply_nested_command(self, err, apply, kind);
     struct reader reply = reader_of(buf_bytes(&self->reply));
@@ -142,7 +143,7 @@ static enum err apply_item_command(struct merge_state *self, const struct restor
 
 /* Deletes all keys one at a time. This is the fallback for keys shared with ZooKeeper, since the
  * znode tree may reject the deletion of some of them. */
-static enum err merge_delete_each_key(struct merge_state *self)
+static enum err merge_delete_each_key(struct restore_merge_state *self)
 {
     uint8_t key[KV_KEY_MAX];
     struct table_scan scan;
@@ -165,7 +166,7 @@ static enum err merge_delete_each_key(struct merge_state *self)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err merge_remove_keys(struct merge_state *self)
+static enum err merge_remove_keys(struct restore_merge_state *self)
 {
     do {
         TRY(apply_nested_command(self,
@@ -199,7 +200,7 @@ static enum err find_first_acl_object(void *id, const struct access_object *obje
 
 /* Ends all Consul sessions completely. No session is left half ended, because the snapshot may
  * contain a session with the same id. */
-static enum err merge_end_sessions(struct merge_state *self)
+static enum err merge_end_sessions(struct restore_merge_state *self)
 {
     struct table_allowance all = {UINT32_MAX, UINT64_MAX};
     struct access_id id;
@@ -218,7 +219,7 @@ static enum err merge_end_sessions(struct merge_state *self)
     return err;
 }
 
-static enum err merge_remove_queries(struct merge_state *self)
+static enum err merge_remove_queries(struct restore_merge_state *self)
 {
     struct access_id id;
     enum err err = ERR_OK;
@@ -236,7 +237,7 @@ static enum err merge_remove_queries(struct merge_state *self)
     return err;
 }
 
-static enum err merge_remove_node(struct merge_state *self, uint32_t number)
+static enum err merge_remove_node(struct restore_merge_state *self, uint32_t number)
 {
     struct external_node_node node;
     enum err err = ERR_OK;
@@ -256,7 +257,7 @@ static enum err merge_remove_node(struct merge_state *self, uint32_t number)
     return err;
 }
 
-static enum err merge_remove_nodes(struct merge_state *self)
+static enum err merge_remove_nodes(struct restore_merge_state *self)
 {
     enum err err = ERR_OK;
     for (uint32_t node = 0; err == ERR_OK;) {
@@ -272,7 +273,8 @@ static enum err merge_remove_nodes(struct merge_state *self)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err merge_remove_acl_objects(struct merge_state *self, enum access_object_kind kind)
+static enum err merge_remove_acl_objects(struct restore_merge_state *self,
+                                         enum access_object_kind kind)
 {
     struct access_id id;
     enum err err = ERR_OK;
@@ -294,7 +296,7 @@ static enum err merge_remove_acl_objects(struct merge_state *self, enum access_o
 
 /* Removes the existing access control data before the first access item. The caller's token is also
  * removed, and is recreated last, because the snapshot may contain its id or its secret. */
-static enum err clear_acl_data(struct merge_state *self)
+static enum err clear_acl_data(struct restore_merge_state *self)
 {
     const struct restore_item all = {.thing = RESTORE_ACCESS,
                                      .name = BYTES_LITERAL("(policies, roles, tokens)")};
@@ -325,7 +327,8 @@ static enum err clear_acl_data(struct merge_state *self)
 
 /* Reserves the last token slot for the caller's token. If `item` has just filled that slot, removes
  * the item's token again and reports it as skipped. */
-static enum err reserve_caller_token_slot(struct merge_state *self, const struct restore_item *item)
+static enum err reserve_caller_token_slot(struct restore_merge_state *self,
+                                          const struct restore_item *item)
 {
     struct access_state state;
     struct access_id id;
@@ -339,7 +342,7 @@ static enum err reserve_caller_token_slot(struct merge_state *self, const struct
                                BYTES_LITERAL("the cluster has reached its limit of ACL tokens"));
 }
 
-static enum err merge_acl_item(struct merge_state *self, const struct restore_item *item)
+static enum err merge_acl_item(struct restore_merge_state *self, const struct restore_item *item)
 {
     enum err err = self->has_access ? ERR_OK : clear_acl_data(self);
     if (err != ERR_OK || !self->acls_enabled) {
@@ -353,7 +356,8 @@ static enum err merge_acl_item(struct merge_state *self, const struct restore_it
     return err;
 }
 
-static enum err check_required_acl_item(struct merge_state *self, const struct restore_item *item)
+static enum err check_required_acl_item(struct restore_merge_state *self,
+                                        const struct restore_item *item)
 {
     struct access_id id;
     if (item->body.len != 1 + sizeof(id.bytes)) {
@@ -367,7 +371,7 @@ static enum err check_required_acl_item(struct merge_state *self, const struct r
 
 /* Removes the grants of the anonymous token, which cannot itself be deleted. If the default policy
  * is allow, the grants are kept, because they can then only restrict the token. */
-static enum err clear_anonymous_grants(struct merge_state *self, struct access_object token)
+static enum err clear_anonymous_grants(struct restore_merge_state *self, struct access_object token)
 {
     struct access_state state;
     TRY(access_state_get(self->a.txn, &state));
@@ -378,7 +382,7 @@ static enum err clear_anonymous_grants(struct merge_state *self, struct access_o
                                       access_apply, ACCESS_CMD_PUT);
 }
 
-static enum err revoke_role_or_token(struct merge_state *self, enum access_object_kind kind,
+static enum err revoke_role_or_token(struct restore_merge_state *self, enum access_object_kind kind,
                                      const struct access_id *id)
 {
     char text[ACCESS_ID_TEXT];
@@ -397,7 +401,7 @@ static enum err revoke_role_or_token(struct merge_state *self, enum access_objec
                                : ERR_OK;
 }
 
-static enum err revoke_dependents(struct merge_state *self, enum access_object_kind kind)
+static enum err revoke_dependents(struct restore_merge_state *self, enum access_object_kind kind)
 {
     struct buf ids;
     buf_init(&ids, (size_t)ACCESS_TOKENS_MAX * ACCESS_ID_BYTES);
@@ -413,7 +417,8 @@ static enum err revoke_dependents(struct merge_state *self, enum access_object_k
     return err;
 }
 
-static enum err merge_catalog_item(struct merge_state *self, const struct restore_item *item)
+static enum err merge_catalog_item(struct restore_merge_state *self,
+                                   const struct restore_item *item)
 {
     struct member node;
     struct registry_instance instance;
@@ -438,7 +443,7 @@ static enum err merge_catalog_item(struct merge_state *self, const struct restor
                : err;
 }
 
-static enum err merge_session(struct merge_state *self, const struct restore_item *item)
+static enum err merge_session(struct restore_merge_state *self, const struct restore_item *item)
 {
     struct member node;
     enum err err = external_node_any_find(self->a.txn, item->node, &node);
@@ -455,7 +460,7 @@ static enum err merge_session(struct merge_state *self, const struct restore_ite
 
 /* Restores one key. If the session that locks the key was not restored, the lock is dropped, since
  * nothing would ever release it. */
-static enum err merge_key(struct merge_state *self, const struct restore_item *item)
+static enum err merge_key(struct restore_merge_state *self, const struct restore_item *item)
 {
     struct kv_record record;
     struct access_id id;
@@ -472,7 +477,7 @@ static enum err merge_key(struct merge_state *self, const struct restore_item *i
                               shared_config_kv_apply, KV_CMD_HOLD);
 }
 
-static enum err merge_item(struct merge_state *self, struct bytes text)
+static enum err merge_item(struct restore_merge_state *self, struct bytes text)
 {
     struct reader r = reader_of(text);
     struct restore_item item = {.thing = (enum restore_item_kind)read_u8(&r)};
@@ -507,7 +512,8 @@ static enum err merge_item(struct merge_state *self, struct bytes text)
 
 /* Appends piece `number` to `list`, then applies and removes all complete items. ERR_NOT_FOUND and
  * ERR_FULL mean that the piece is missing or invalid, which ends the list. */
-static enum err merge_item_list_piece(struct merge_state *self, uint64_t number, struct buf *list)
+static enum err merge_item_list_piece(struct restore_merge_state *self, uint64_t number,
+                                      struct buf *list)
 {
     uint8_t key[sizeof(number)];
     struct kv_record piece;
@@ -529,7 +535,7 @@ static enum err merge_item_list_piece(struct merge_state *self, uint64_t number,
     return err;
 }
 
-static enum err replace_state_with_items(struct merge_state *self, uint64_t pieces)
+static enum err replace_state_with_items(struct restore_merge_state *self, uint64_t pieces)
 {
     struct buf list;
     enum err err = merge_remove_keys(self);
@@ -565,7 +571,7 @@ enum err restore_merge(struct apply *a, uint64_t pieces, uint64_t *ret_left_out)
     if (err != ERR_OK) {
         return err != ERR_TOO_LARGE ? err : apply_refuse(a, err, RESTORE_REPLACED_TOO_MANY);
     }
-    struct merge_state self = {.a = *a, .report = writer_of(a->reply)};
+    struct restore_merge_state self = {.a = *a, .report = writer_of(a->reply)};
     self.a.changes = NULL;
     self.a.result = &self.verdict;
     self.a.reply = &self.reply;

@@ -16,7 +16,7 @@ enum err restore_note_if_missing(struct restore_missing_acls *missing, struct ta
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct dependent_search {
+struct dependent_acl_search {
     const struct restore_missing_acls *missing;
     struct table_txn *txn;
     struct buf *ids;
@@ -33,7 +33,7 @@ static bool is_id_missing(const struct restore_missing_acls *missing, const stru
 
 static enum err collect_if_dependent(void *context, const struct access_object *holder)
 {
-    const struct dependent_search *search = context;
+    const struct dependent_acl_search *search = context;
     struct access_grant grant;
     bool links_missing = false;
     for (struct bytes left = holder->grants; access_grant_next(&left, &grant);) {
@@ -56,7 +56,7 @@ static enum err collect_if_dependent(void *context, const struct access_object *
 enum err restore_find_dependents(const struct restore_missing_acls *missing, struct table_txn *txn,
                                  enum access_object_kind kind, struct buf *ids)
 {
-    struct dependent_search search = {missing, txn, ids};
+    struct dependent_acl_search search = {missing, txn, ids};
     return missing->count > 0 ? access_each(txn, kind, collect_if_dependent, &search) : ERR_OK;
 }
 
