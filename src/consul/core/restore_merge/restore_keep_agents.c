@@ -61,8 +61,8 @@ static enum err collect_command(struct registration_copy *self, enum err err, ui
 /* Collects a transaction that sets `key` to self->value, unless `err` says that encoding the value
  * failed. For a check, the transaction first deletes the backup's check, because registering over
  * it would keep its old status. */
-static enum err collect_set_txn(struct registration_copy *self, enum err err, enum txn_target what,
-                                struct bytes key)
+static enum err collect_set_txn(struct registration_copy *self, enum err err,
+                                enum txn_object_kind what, struct bytes key)
 {
     struct txn_op op = {.what = what, .verb = TXN_DELETE, .node = self->node.name, .key = key};
     if (err == ERR_OK) {

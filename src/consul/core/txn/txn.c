@@ -80,7 +80,7 @@ bool txn_op_next(struct reader *r, struct txn_op *ret_op)
     if (reader_left(r) == 0) {
         return false;
     }
-    struct txn_op op = {.what = (enum txn_target)read_u8(r)};
+    struct txn_op op = {.what = (enum txn_object_kind)read_u8(r)};
     op.verb = (enum txn_verb)read_u8(r);
     op.node = read_blob(r, EXTERNAL_NODE_NAME_MAX);
     op.key = read_blob(r, op.what == TXN_KEY || op.what == TXN_NODE ? KV_KEY_MAX : reader_left(r));

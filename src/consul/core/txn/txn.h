@@ -42,7 +42,7 @@ enum {
     TXN_SCAN_PARTS_MAX = 2000
 };
 
-enum txn_target {
+enum txn_object_kind {
     TXN_KEY = 1,
     TXN_NODE,
     TXN_SERVICE,
@@ -73,7 +73,7 @@ enum txn_verb {
 
 /* One operation of a transaction. The slices are borrowed. */
 struct txn_op {
-    enum txn_target what;
+    enum txn_object_kind what;
     enum txn_verb verb;
     struct bytes node; /* the node's name */
     struct bytes key;  /* the KV key, or the ID of the service, check or node */
@@ -128,9 +128,9 @@ ERR_CHECKED enum err txn_read(struct table_txn *txn, struct bytes body, struct b
 /* One item of a transaction's reply. The slices point into the reply. Only the fields for the
  * item's kind are set. */
 struct txn_item {
-    enum txn_target what; /* 0 if the item is an error */
-    uint32_t op;          /* zero-based index of the operation */
-    struct bytes text;    /* the error message, the key, or the name of a check's node */
+    enum txn_object_kind what; /* 0 if the item is an error */
+    uint32_t op;               /* zero-based index of the operation */
+    struct bytes text;         /* the error message, the key, or the name of a check's node */
     struct kv_record record;
     struct external_node_node node;    /* for a cluster member, only the node number is set */
     struct registry_instance instance; /* for a check, only the tags are set */

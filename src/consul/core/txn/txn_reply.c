@@ -37,7 +37,7 @@ enum err txn_fail(struct txn_execution *run, enum err err)
 
 /* Adds an item to the reply, with the row that is in `run->scratch`. `err` is the result of
  * encoding that row. */
-static enum err add_result_item(struct txn_execution *run, enum err err, enum txn_target what,
+static enum err add_result_item(struct txn_execution *run, enum err err, enum txn_object_kind what,
                                 struct bytes text)
 {
     if (err != ERR_OK || run->failed) {
@@ -89,7 +89,7 @@ static bool read_check_item(struct bytes row, struct txn_item *item)
 bool txn_item_next(struct reader *reply, struct txn_item *ret_item)
 {
     struct registry_instance_entry entry = {.instance = {.node = 0}};
-    *ret_item = (struct txn_item){.what = (enum txn_target)read_u8(reply)};
+    *ret_item = (struct txn_item){.what = (enum txn_object_kind)read_u8(reply)};
     ret_item->op = read_u8(reply);
     ret_item->text = read_blob(reply, reader_left(reply));
     struct bytes row = read_blob(reply, reader_left(reply));

@@ -17,7 +17,7 @@ static const char *const verb_names[] = {
     "lock",         "unlock",   "delete-tree"};
 _Static_assert(COUNT_OF(verb_names) == TXN_DELETE_TREE, "every verb of clients has a name");
 
-/* Indexed by enum txn_target. */
+/* Indexed by enum txn_object_kind. */
 static const char *const what_names[] = {"", "KV", "Node", "Service", "Check"};
 
 /* ---- numbers --------------------------------------------------------------------------------- */
@@ -283,7 +283,7 @@ static enum err add_listed_op(struct consul_txn *txn, struct table_txn *catalog,
     if (err != ERR_OK || what > TXN_CHECK) {
         return err;
     }
-    err = add_op(txn, objects[what], &(struct txn_op){.what = (enum txn_target)what});
+    err = add_op(txn, objects[what], &(struct txn_op){.what = (enum txn_object_kind)what});
     if (err == ERR_OK) {
         err = authorize_op(&txn->ops, catalog, offset);
     }

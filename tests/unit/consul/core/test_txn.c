@@ -34,7 +34,7 @@ static void add_key(struct world *w, enum txn_verb verb, const char *key, uint64
 }
 
 /* Takes the value. */
-static void add_set(struct world *w, enum txn_target what, const char *node, const char *id,
+static void add_set(struct world *w, enum txn_object_kind what, const char *node, const char *id,
                     struct buf *value)
 {
     add_op(w, (struct txn_op){what, TXN_SET, str(node), str(id), .value = buf_bytes(value)});
@@ -380,7 +380,7 @@ static void add_random(struct world *w, struct rnd *rnd)
         add_check(w, node, name, REGISTRY_PASSING);
         break;
     case 3:
-        add_op(w, (struct txn_op){(enum txn_target)(TXN_NODE + rnd_below(rnd, 3)), TXN_DELETE,
+        add_op(w, (struct txn_op){(enum txn_object_kind)(TXN_NODE + rnd_below(rnd, 3)), TXN_DELETE,
                                   str(node), .key = str(name)});
         break;
     default:
