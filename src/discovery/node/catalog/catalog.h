@@ -96,7 +96,7 @@ ERR_CHECKED enum err catalog_doubles(struct table_txn *txn,
 
 /* Where the registration of a catalog instance is stored: in the replicated state, the AP store, or
  * a znode. */
-enum catalog_source {
+enum catalog_backing_store {
     CATALOG_STRONG = 1,
     CATALOG_SOFT,
     CATALOG_ZNODE
@@ -111,7 +111,7 @@ enum catalog_lease_state {
 };
 
 struct catalog_where {
-    enum catalog_source source;
+    enum catalog_backing_store source;
     /* The instance is in both the replicated state and the AP store, because its mode is
      * changing. */
     bool in_both;

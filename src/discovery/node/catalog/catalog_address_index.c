@@ -36,7 +36,7 @@ struct instance_location_row {
 static enum err parse_location_row(struct bytes value, struct instance_location_row *ret_row)
 {
     struct reader r = reader_of(value);
-    ret_row->where.source = (enum catalog_source)read_u8(&r);
+    ret_row->where.source = (enum catalog_backing_store)read_u8(&r);
     ret_row->where.in_both = read_u8(&r) != 0;
     ret_row->where.lease = (enum catalog_lease_state)read_u8(&r);
     ret_row->service = read_blob(&r, REGISTRY_NAME_MAX);
@@ -92,7 +92,7 @@ enum err catalog_count_instances(struct table_txn *txn, struct bytes service,
 }
 
 static enum err adjust_instance_count(struct table_txn *txn, struct bytes service,
-                                      enum catalog_source source, bool more)
+                                      enum catalog_backing_store source, bool more)
 {
     uint8_t buffer[1 + REGISTRY_NAME_MAX];
     uint8_t value[2 * sizeof(uint64_t)];
