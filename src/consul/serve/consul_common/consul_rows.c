@@ -18,7 +18,7 @@ struct consul_row_selection {
     uint64_t steps;        /* remaining evaluation budget of the filter */
     struct bytes near;     /* name of the node to sort by distance from; empty for any order */
     /* position of the `near` node; its `edge` is NULL until the first row */
-    struct coordinate_controller_origin origin;
+    struct rtt_origin_node origin;
     size_t meta_count;
     struct registry_pair metas[];
 };

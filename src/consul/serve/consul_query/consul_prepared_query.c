@@ -241,7 +241,7 @@ struct query_execution {
     const struct web_ask *request;
     /* the token in effect for the current step; NULL if ACLs are disabled */
     const struct access_holder *who;
-    struct coordinate_controller_origin origin;
+    struct rtt_origin_node origin;
     struct query_result_instance *rows;
     size_t capacity;
     size_t limit; /* 0 for no limit */

@@ -183,12 +183,11 @@ static enum err match_member_ip(void *context, const struct member *member)
     return wanted->node == 0 ? ERR_OK : ERR_EXISTS;
 }
 
-struct coordinate_controller_origin coordinate_controller_find_origin(struct node_edge *edge,
-                                                                      struct table_txn *catalog,
-                                                                      struct bytes name,
-                                                                      struct bytes ip)
+struct rtt_origin_node coordinate_controller_find_origin(struct node_edge *edge,
+                                                         struct table_txn *catalog,
+                                                         struct bytes name, struct bytes ip)
 {
-    struct coordinate_controller_origin origin = {.edge = edge};
+    struct rtt_origin_node origin = {.edge = edge};
     struct member_ip_search wanted = {.ip = ip};
     struct member member;
     if (bytes_eq_str(name, "_agent")) {
@@ -205,8 +204,7 @@ struct coordinate_controller_origin coordinate_controller_find_origin(struct nod
     return origin;
 }
 
-uint32_t coordinate_controller_rtt_rank(const struct coordinate_controller_origin *origin,
-                                        uint32_t node)
+uint32_t coordinate_controller_rtt_rank(const struct rtt_origin_node *origin, uint32_t node)
 {
     struct coordinate there;
     if (node == origin->node) {

@@ -22,7 +22,7 @@ struct answer_builder {
     const struct dns_record_owner *owner;
     struct bytes domain;
     const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
-    struct coordinate_controller_origin origin; /* targets nearest to this origin come first */
+    struct rtt_origin_node origin;   /* targets nearest to this origin come first */
     bool has_tag;
     bool hides_nodes; /* true if the token may not read all nodes */
     uint64_t tag;
