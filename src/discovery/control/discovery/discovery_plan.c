@@ -19,9 +19,9 @@ enum {
 };
 
 enum err discovery_get_placement(struct table_txn *txn, const struct registry_instance *instance,
-                                 struct discovery_placement *ret_placement)
+                                 struct discovery_store_location *ret_placement)
 {
-    struct discovery_placement placement = {.mode = REGISTRY_CP};
+    struct discovery_store_location placement = {.mode = REGISTRY_CP};
     enum err err =
         registry_is_outside(instance->node)
             ? ERR_OK
@@ -47,7 +47,7 @@ static struct bytes copy_and_advance(uint8_t **at, struct bytes slice)
 }
 
 struct discovery_step *discovery_step_new(const struct discovery_command *command,
-                                          enum discovery_step_role role, enum registry_mode map)
+                                          enum discovery_step_target role, enum registry_mode map)
 {
     struct discovery_step *step = mem_alloc(sizeof(*step) + command->body.len + command->who.len +
                                             command->id.len + command->service.len);
@@ -84,7 +84,7 @@ struct write_plan_builder {
 };
 
 static enum err add_plan_step(struct write_plan_builder *p, const struct discovery_command *command,
-                              enum discovery_step_role role, enum registry_mode map)
+                              enum discovery_step_target role, enum registry_mode map)
 {
     if (p->count++ == STEPS_MAX) {
         return ERR_TOO_LARGE;
@@ -119,7 +119,7 @@ static enum err add_migration_steps(struct write_plan_builder *p,
  * unknown. */
 static enum err add_steps_for_instance(struct write_plan_builder *p,
                                        const struct discovery_command *command,
-                                       const struct discovery_placement *placement)
+                                       const struct discovery_store_location *placement)
 {
     bool overrides_znode =
         placement->storage.source == CATALOG_ZNODE && command->kind == REGISTRY_CMD_MAINTENANCE;
@@ -128,7 +128,7 @@ static enum err add_steps_for_instance(struct write_plan_builder *p,
                                                    overrides_znode ? REGISTRY_AP : placement->mode);
 }
 
-static bool stays_in_cp_store(const struct discovery_placement *placement)
+static bool stays_in_cp_store(const struct discovery_store_location *placement)
 {
     return !placement->is_migrating && placement->mode == REGISTRY_CP;
 }
@@ -137,7 +137,7 @@ static bool stays_in_cp_store(const struct discovery_placement *placement)
 
 /* Adds the steps that remove `instance` or, if `check_id` is not empty, only that check. */
 static enum err add_removal_steps(struct write_plan_builder *p,
-                                  const struct discovery_placement *placement,
+                                  const struct discovery_store_location *placement,
                                   const struct registry_instance *instance, struct bytes check_id)
 {
     struct buf body;
@@ -165,7 +165,8 @@ static enum err remove_conflicting_check(void *context, struct bytes check_id)
     struct write_plan_builder *p = context;
     struct registry_check check;
     struct registry_instance holder = {.node = 0};
-    struct discovery_placement placement = {.mode = REGISTRY_CP}; /* node checks are always CP */
+    /* node checks are always CP */
+    struct discovery_store_location placement = {.mode = REGISTRY_CP};
     enum err err = registry_check_get(p->txn, p->command.node, check_id, &check);
     if (err != ERR_OK || bytes_eq(check.instance_id, p->command.id)) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -183,7 +184,7 @@ static enum err remove_conflicting_check(void *context, struct bytes check_id)
 /* ---- the command itself ---------------------------------------------------------------------- */
 
 static enum err add_client_command_steps(struct write_plan_builder *p,
-                                         const struct discovery_placement *placement)
+                                         const struct discovery_store_location *placement)
 {
     p->is_cp_only = stays_in_cp_store(placement);
     TRY(registry_each_command_check_id(p->command.kind, p->command.body, remove_conflicting_check,
@@ -206,8 +207,8 @@ static void set_plan_service(struct write_plan_builder *p, struct bytes service,
 static enum err plan_registration(struct write_plan_builder *p)
 {
     const struct registry_subject *subject = &p->subject;
-    struct discovery_placement fresh = {.mode = REGISTRY_CP};
-    struct discovery_placement placement = fresh;
+    struct discovery_store_location fresh = {.mode = REGISTRY_CP};
+    struct discovery_store_location placement = fresh;
     struct registry_instance old;
     enum err err = catalog_effective_mode(p->txn, subject->service, subject->origin, &fresh.mode);
     set_plan_service(p, subject->service, subject->origin, fresh.mode);
@@ -235,7 +236,7 @@ static enum err add_override_for_duplicate(void *context, const struct registry_
     struct write_plan_builder *p = context;
     struct registry_maintenance maintenance = p->subject.maintenance;
     struct discovery_command command = p->command;
-    struct discovery_placement placement;
+    struct discovery_store_location placement;
     struct buf body;
     if (instance->origin == p->plan->origin) {
         /* Clients treat several registrations through the same protocol as separate instances. */
@@ -280,7 +281,7 @@ static enum err build_write_plan(void *context, struct table_txn *txn)
 {
     struct write_plan_builder *p = context;
     struct registry_instance instance;
-    struct discovery_placement placement = {.mode = REGISTRY_CP};
+    struct discovery_store_location placement = {.mode = REGISTRY_CP};
     p->txn = txn;
     if (p->command.kind == REGISTRY_CMD_SERVICE_REGISTER) {
         return plan_registration(p);

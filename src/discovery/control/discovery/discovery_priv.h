@@ -96,7 +96,7 @@ ERR_CHECKED enum err discovery_apply_to_ap_store(struct discovery *d,
 
 /* Defined in discovery_plan.c. */
 /* Where a catalog instance is stored now (`where`), and where it belongs (`mode`). */
-struct discovery_placement {
+struct discovery_store_location {
     struct catalog_where storage;
     enum registry_mode mode;
     bool is_migrating; /* true unless the instance is stored only where its mode requires */
@@ -104,9 +104,9 @@ struct discovery_placement {
 
 ERR_CHECKED enum err discovery_get_placement(struct table_txn *txn,
                                              const struct registry_instance *instance,
-                                             struct discovery_placement *ret_placement);
+                                             struct discovery_store_location *ret_placement);
 
-enum discovery_step_role {
+enum discovery_step_target {
     DISCOVERY_ONLY_STORE, /* sent only to the store that has the instance or is to have it */
     /* sent to the store that the instance is leaving, if that store still has it */
     DISCOVERY_OLD_STORE,
@@ -118,7 +118,7 @@ enum discovery_step_role {
 
 struct discovery_step {
     struct discovery_step *next;
-    enum discovery_step_role role;
+    enum discovery_step_target role;
     enum registry_mode store;
     bool is_client_command; /* true if this is the client's own command, whose result is returned */
     struct discovery_command command; /* slices point into `bytes` */
@@ -145,7 +145,7 @@ ERR_CHECKED enum err discovery_plan_write(struct node_edge *edge,
 void discovery_plan_done(struct discovery_write_plan *plan);
 /* Allocates a plan step with a copy of the command. The plan to which the step is added owns it. */
 struct discovery_step *discovery_step_new(const struct discovery_command *command,
-                                          enum discovery_step_role role, enum registry_mode map);
+                                          enum discovery_step_target role, enum registry_mode map);
 
 /* Writes a record to the AP store, or only renews it if the stored record is the same. Defined in
  * discovery_health.c. */

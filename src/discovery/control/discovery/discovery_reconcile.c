@@ -226,7 +226,7 @@ static enum err reconcile_instance(void *context, const struct registry_instance
     struct reconcile_context *t = context;
     const struct catalog_about record_key =
         catalog_instance_record_id(CATALOG_RECORD_INSTANCE, instance);
-    struct discovery_placement placement;
+    struct discovery_store_location placement;
     TRY(discovery_get_placement(t->txn, instance, &placement));
     t->instance = instance;
     t->key = catalog_record_key(&record_key, key);
