@@ -36,7 +36,7 @@ struct dns_metric {
     char labels[LABELS_MAX];
 };
 
-struct dns {
+struct dns_server {
     struct dns_cfg cfg;
     struct ip_set clients;
     uint8_t token[ACCESS_HASH_BYTES];
@@ -57,7 +57,7 @@ struct dns {
 
 void dns_edge_release(struct dns_thread_state *edge)
 {
-    struct dns *dns = edge->dns;
+    struct dns_server *dns = edge->dns;
     if (--edge->open > 0) {
         return;
     }
@@ -98,7 +98,7 @@ static void stop_dns_edge(void *self)
     dns_edge_release(edge);
 }
 
-void dns_stop(struct dns *dns, void (*on_stopped)(void *self), void *self)
+void dns_stop(struct dns_server *dns, void (*on_stopped)(void *self), void *self)
 {
     CHECK(on_stopped != NULL && dns->on_stopped == NULL);
     dns->on_stopped = on_stopped;
@@ -108,7 +108,7 @@ void dns_stop(struct dns *dns, void (*on_stopped)(void *self), void *self)
     }
 }
 
-void dns_free(struct dns *dns)
+void dns_free(struct dns_server *dns)
 {
     if (dns != NULL) {
         (void)sem_destroy(&dns->done);
@@ -123,7 +123,7 @@ void dns_free(struct dns *dns)
 
 static void post_done_semaphore(void *self)
 {
-    (void)sem_post(&((struct dns *)self)->done);
+    (void)sem_post(&((struct dns_server *)self)->done);
 }
 
 /* Starts receiving queries once the ACL tokens are loaded. Until then queries stay queued in the
@@ -168,7 +168,7 @@ static struct limit_table rate_limit_table_new(size_t count)
 static void start_dns_edge(void *self)
 {
     struct dns_thread_state *edge = self;
-    struct dns *dns = edge->dns;
+    struct dns_server *dns = edge->dns;
     edge->loop = node_edge_loop(edge->node);
     edge->open = 1; /* this reference is released on stop */
     edge->tokens.done = on_tokens_loaded;
@@ -191,7 +191,7 @@ static void start_dns_edge(void *self)
     post_done_semaphore(dns);
 }
 
-static void add_dns_metrics(struct dns *dns, struct metrics_set *set)
+static void add_dns_metrics(struct dns_server *dns, struct metrics_set *set)
 {
     dns->metrics = mem_alloc_array((size_t)dns->count * METRICS_EACH, sizeof(*dns->metrics));
     for (uint32_t i = 0; i < dns->count * METRICS_EACH; i++) {
@@ -234,11 +234,11 @@ static enum err read_dns_token(const char *path, uint8_t ret_hash[ACCESS_HASH_BY
     return ERR_OK;
 }
 
-enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **ret_dns,
+enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns_server **ret_dns,
                    struct err_note *note)
 {
     CHECK(cfg->addr.len > 0 && cfg->domain_count > 0 && cfg->udp_answers > 0);
-    struct dns *dns = mem_alloc(sizeof(*dns));
+    struct dns_server *dns = mem_alloc(sizeof(*dns));
     CHECK(sem_init(&dns->done, 0, 0) == 0);
     enum err err =
         cfg->token_file == NULL ? ERR_OK : read_dns_token(cfg->token_file, dns->token, note);

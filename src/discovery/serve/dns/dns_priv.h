@@ -59,7 +59,7 @@ struct dns_stats {
 
 /* The sockets, zone, cache and recursor lookups of one edge thread. */
 struct dns_thread_state {
-    _Alignas(64) struct dns *dns;
+    _Alignas(64) struct dns_server *dns;
     const struct dns_cfg *cfg;
     const struct ip_set *clients; /* `cfg->clients`, parsed */
     const uint8_t *token; /* hash of the DNS ACL token's secret; NULL if no token is configured */

@@ -50,7 +50,7 @@ struct discovery_server {
     struct curator_mirror *curator_mirror;
     struct config_release *config_release;
     struct eureka *eureka;
-    struct dns *dns; /* NULL if disabled */
+    struct dns_server *dns; /* NULL if disabled */
 };
 
 extern const struct subsystem DISCOVERY_SUBSYSTEM;
