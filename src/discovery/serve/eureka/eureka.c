@@ -29,7 +29,7 @@ enum {
     COUNTED_COUNT = COUNT_OF(COUNTED)
 };
 
-struct eureka {
+struct eureka_server {
     struct eureka_cfg cfg;
     struct node_edge *edge; /* NULL if no Eureka port is configured */
     struct web web;
@@ -45,7 +45,7 @@ struct eureka {
     void *stopped_self;
 };
 
-static enum err open_peers(struct eureka *eureka)
+static enum err open_peers(struct eureka_server *eureka)
 {
     struct eureka_server_url *servers = NULL;
     size_t count = 0;
@@ -66,7 +66,7 @@ static enum err open_peers(struct eureka *eureka)
 
 static void open_listeners(void *self)
 {
-    struct eureka *eureka = self;
+    struct eureka_server *eureka = self;
     const struct eureka_cfg *cfg = &eureka->cfg;
     struct http_server *server = &eureka->web.server;
     struct web_config config = WEB_CONFIG_DEFAULT;
@@ -91,13 +91,13 @@ static void open_listeners(void *self)
 
 static void post_done_semaphore(void *self)
 {
-    (void)sem_post(&((struct eureka *)self)->answered);
+    (void)sem_post(&((struct eureka_server *)self)->answered);
 }
 
-enum err eureka_start(struct node *node, const struct eureka_cfg *cfg, struct eureka **ret_eureka,
-                      struct err_note *note)
+enum err eureka_start(struct node *node, const struct eureka_cfg *cfg,
+                      struct eureka_server **ret_eureka, struct err_note *note)
 {
-    struct eureka *eureka = mem_alloc_aligned(64, sizeof(*eureka));
+    struct eureka_server *eureka = mem_alloc_aligned(64, sizeof(*eureka));
     CHECK(sem_init(&eureka->answered, 0, 0) == 0);
     eureka->cfg = *cfg;
     if (cfg->addr.len > 0 || cfg->secure.len > 0) {
@@ -123,7 +123,7 @@ enum err eureka_start(struct node *node, const struct eureka_cfg *cfg, struct eu
     return ERR_OK;
 }
 
-void eureka_mount(struct eureka *eureka, struct web *web)
+void eureka_mount(struct eureka_server *eureka, struct web *web)
 {
     static const struct web_route routes[] = {
         {EUREKA_IMPORT_PATH, WEB_POST, ACCESS_SERVICE, WEB_WRITES, eureka_handle_batch},
@@ -136,7 +136,7 @@ void eureka_mount(struct eureka *eureka, struct web *web)
 
 static void on_listeners_closed(struct web *web)
 {
-    struct eureka *eureka = CONTAINER_OF(web, struct eureka, web);
+    struct eureka_server *eureka = CONTAINER_OF(web, struct eureka_server, web);
     eureka_read_server_free(eureka->frontend.lists);
     if (eureka->frontend.peers != NULL) {
         eureka_peers_close(eureka->frontend.peers, eureka->on_stopped, eureka->stopped_self);
@@ -147,10 +147,10 @@ static void on_listeners_closed(struct web *web)
 
 static void close_listeners(void *self)
 {
-    web_drain(&((struct eureka *)self)->web, on_listeners_closed);
+    web_drain(&((struct eureka_server *)self)->web, on_listeners_closed);
 }
 
-void eureka_stop(struct eureka *eureka, void (*on_stopped)(void *self), void *self)
+void eureka_stop(struct eureka_server *eureka, void (*on_stopped)(void *self), void *self)
 {
     if (eureka->edge == NULL) {
         on_stopped(self);
@@ -161,7 +161,7 @@ void eureka_stop(struct eureka *eureka, void (*on_stopped)(void *self), void *se
     NODE_EDGE_MUST_POST(eureka->edge, close_listeners, eureka);
 }
 
-void eureka_free(struct eureka *eureka)
+void eureka_free(struct eureka_server *eureka)
 {
     if (eureka != NULL) {
         (void)sem_destroy(&eureka->answered);

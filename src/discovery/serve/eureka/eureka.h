@@ -16,7 +16,7 @@
 
 #include "net/net.h"
 
-struct eureka;
+struct eureka_server;
 struct node;
 struct tls_context;
 struct web;
@@ -72,15 +72,15 @@ struct eureka_cfg {
  * It blocks, so do not call it on an edge thread. On failure everything is released and `note`
  * gives the address and the cause. */
 ERR_CHECKED enum err eureka_start(struct node *node, const struct eureka_cfg *cfg,
-                                  struct eureka **ret_eureka, struct err_note *note);
+                                  struct eureka_server **ret_eureka, struct err_note *note);
 /* Adds the route EUREKA_IMPORT_PATH to `web`. Call it on the edge thread of `web`, before `web`
  * listens. `web` must be closed before eureka_free. */
-void eureka_mount(struct eureka *eureka, struct web *web);
+void eureka_mount(struct eureka_server *eureka, struct web *web);
 /* Gives requests in progress a short time to finish, then closes the frontend. Call it once, from
  * any thread. `on_stopped` may be called on any thread, even before this function returns. */
-void eureka_stop(struct eureka *eureka, void (*on_stopped)(void *self), void *self);
+void eureka_stop(struct eureka_server *eureka, void (*on_stopped)(void *self), void *self);
 /* Frees the Eureka frontend. Call it after `on_stopped` has run and the node's metrics have been
  * printed for the last time. Accepts NULL. */
-void eureka_free(struct eureka *eureka);
+void eureka_free(struct eureka_server *eureka);
 
 #endif

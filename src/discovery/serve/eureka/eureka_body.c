@@ -13,7 +13,7 @@ enum {
 /* One segment of a response body: a pre-rendered piece or, if `piece` is NULL, a range of the
  * body's `texts`. */
 struct body_segment {
-    struct eureka_rendered_piece *piece;
+    struct eureka_rendered_fragment *piece;
     size_t at;
     size_t len;
 };
@@ -82,7 +82,7 @@ struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip)
     return body;
 }
 
-void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_piece *piece)
+void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_fragment *piece)
 {
     end_text_segment(body);
     if (body->gzip) {

@@ -36,7 +36,7 @@ struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip);
 void eureka_body_free(struct eureka_body *body);
 /* Appends a piece to the body, which takes over the caller's reference to the piece. A failure is
  * recorded in `body->text`. */
-void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_piece *piece);
+void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_fragment *piece);
 /* Completes the body and fills in `body->loan`. `front`, which must be shorter than 64 KiB, is
  * placed before all other content. Returns ERR_FULL if the body is too large. */
 ERR_CHECKED enum err eureka_body_finish(struct eureka_body *body, struct bytes front);

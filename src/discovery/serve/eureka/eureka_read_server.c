@@ -366,7 +366,7 @@ static enum err add_page_to_response(struct eureka_read_server *lists, struct re
 {
     const struct eureka_render_selection *choice = &reader->choice;
     uint64_t chosen = choice->vip.len > 0 ? eureka_page_select_entries(page, choice) : 0;
-    struct eureka_rendered_piece *piece = NULL;
+    struct eureka_rendered_fragment *piece = NULL;
     if (choice->vip.len > 0 ? chosen == 0 : page->in_part[choice->part] == 0) {
         return ERR_OK;
     }

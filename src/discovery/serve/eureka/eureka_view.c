@@ -21,7 +21,7 @@ enum {
 
 /* ---- rendered pieces ------------------------------------------------------------------------- */
 
-void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_piece *piece)
+void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_fragment *piece)
 {
     if (--piece->refs == 0) {
         view->orphan_bytes -= piece->len;
@@ -29,7 +29,7 @@ void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_piece *
     }
 }
 
-static void drop_cached_piece(struct eureka_view *view, struct eureka_rendered_piece **slot)
+static void drop_cached_piece(struct eureka_view *view, struct eureka_rendered_fragment **slot)
 {
     if (*slot != NULL) {
         view->orphan_bytes += (*slot)->len;
@@ -112,7 +112,7 @@ static enum err deflate_rendered_text(struct eureka_view *view)
 
 static enum err render_page(struct eureka_view *view, const struct eureka_view_page *page,
                             const struct eureka_render_selection *choice,
-                            struct eureka_rendered_piece **ret_piece)
+                            struct eureka_rendered_fragment **ret_piece)
 {
     struct writer w = writer_of(&view->plain);
     for (uint64_t left = eureka_page_select_entries(page, choice); left != 0; left &= left - 1) {
@@ -129,8 +129,8 @@ static enum err render_page(struct eureka_view *view, const struct eureka_view_p
     }
     if (err == ERR_OK) {
         struct bytes made = buf_bytes(choice->deflated ? &view->packed : &view->plain);
-        struct eureka_rendered_piece *piece = mem_resize(NULL, sizeof(*piece) + made.len);
-        *piece = (struct eureka_rendered_piece){
+        struct eureka_rendered_fragment *piece = mem_resize(NULL, sizeof(*piece) + made.len);
+        *piece = (struct eureka_rendered_fragment){
             .refs = 1, .plain_len = view->plain.len, .len = made.len};
         if (choice->deflated) {
             piece->crc = (uint32_t)crc32_z(0, view->plain.data, view->plain.len);
@@ -147,7 +147,7 @@ static enum err render_page(struct eureka_view *view, const struct eureka_view_p
 
 enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page *page,
                                const struct eureka_render_selection *choice,
-                               struct eureka_rendered_piece **ret_piece)
+                               struct eureka_rendered_fragment **ret_piece)
 {
     enum eureka_entry_subset part = choice->part;
     if (part == EUREKA_CHANGED && page->in_part[part] == page->in_part[EUREKA_ALL]) {
@@ -159,7 +159,7 @@ enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page
         view->orphan_bytes += err == ERR_OK ? (*ret_piece)->len : 0;
         return err;
     }
-    struct eureka_rendered_piece **slot = &page->pieces[part][choice->form][choice->deflated];
+    struct eureka_rendered_fragment **slot = &page->pieces[part][choice->form][choice->deflated];
     if (*slot == NULL) {
         TRY(render_page(view, page, choice, slot));
     }

@@ -44,7 +44,7 @@ enum eureka_entry_subset {
     EUREKA_PARTS
 };
 
-struct eureka_rendered_piece {
+struct eureka_rendered_fragment {
     uint32_t refs;   /* reference count: the piece's page, and responses */
     uint32_t crc;    /* CRC-32 of the uncompressed data of a deflated piece */
     uint64_t crc_op; /* zlib's crc32_combine_op operator for the uncompressed length */
@@ -81,7 +81,7 @@ struct eureka_view_page {
     size_t bytes; /* total size of the entries' documents */
     struct eureka_view_entry **entries;
     /* last index: 0 for plain, 1 for deflated */
-    struct eureka_rendered_piece *pieces[EUREKA_PARTS][EUREKA_FORMS][2];
+    struct eureka_rendered_fragment *pieces[EUREKA_PARTS][EUREKA_FORMS][2];
 };
 
 struct eureka_app {
@@ -182,8 +182,8 @@ uint64_t eureka_page_select_entries(const struct eureka_view_page *page,
  * too large. */
 ERR_CHECKED enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page *page,
                                            const struct eureka_render_selection *choice,
-                                           struct eureka_rendered_piece **ret_piece);
-void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_piece *piece);
+                                           struct eureka_rendered_fragment **ret_piece);
+void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_fragment *piece);
 void eureka_counts_add(struct eureka_status_counts *counts,
                        const struct eureka_instance_status *now, int step);
 

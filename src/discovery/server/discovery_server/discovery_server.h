@@ -49,7 +49,7 @@ struct discovery_server {
     struct health *health;
     struct curator_mirror *curator_mirror;
     struct config_release *config_release;
-    struct eureka *eureka;
+    struct eureka_server *eureka;
     struct dns_server *dns; /* NULL if disabled */
 };
 

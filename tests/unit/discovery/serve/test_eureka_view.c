@@ -81,7 +81,7 @@ static struct eureka_body *body_of(const struct eureka_render_selection *choice)
     struct eureka_body *body = eureka_body_new(&view, choice->deflated);
     LIST_FOREACH (link, &view.apps[0]->pages) {
         struct eureka_view_page *page = CONTAINER_OF(link, struct eureka_view_page, link);
-        struct eureka_rendered_piece *piece = NULL;
+        struct eureka_rendered_fragment *piece = NULL;
         if (eureka_page_select_entries(page, choice) != 0) {
             assert_int_equal(eureka_page_get_piece(&view, page, choice, &piece), ERR_OK);
             eureka_body_append_piece(body, piece);
