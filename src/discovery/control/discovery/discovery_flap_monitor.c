@@ -69,7 +69,7 @@ struct discovery_flap_monitor {
     struct map unstable;
     struct discovery_ejections ejections;
     /* The fields below are refreshed every second. */
-    struct flap_cfg cfg;
+    struct flap_damping_cfg cfg;
     bool reports_ejections;
     uint32_t alive[MEMBER_COUNT_MAX];
     size_t alive_count;
@@ -470,7 +470,7 @@ static enum err read_flap_settings(void *context, struct table_txn *replicated)
     TRY(setting_u64(replicated, SETTING_SHOW_EJECTED, &show_ejected));
     /* Binaries of feature level 1 would not show the system checks. */
     if (node_level(w->discovery->node) > LEVEL_FIRST) {
-        w->cfg = (struct flap_cfg){(uint32_t)falls, CLK_MS(window_ms), CLK_MS(hold_ms)};
+        w->cfg = (struct flap_damping_cfg){(uint32_t)falls, CLK_MS(window_ms), CLK_MS(hold_ms)};
         w->reports_ejections = show_ejected != 0;
     }
     return ERR_OK;

@@ -10,12 +10,12 @@ static clk_ns nth_last_failure_time(const struct flap_history *flap, uint32_t ba
     return flap->falls[(flap->count - back) % FLAP_FALLS_MAX];
 }
 
-bool flap_is_held(const struct flap_history *flap, const struct flap_cfg *cfg, clk_ns now)
+bool flap_is_held(const struct flap_history *flap, const struct flap_damping_cfg *cfg, clk_ns now)
 {
     return cfg->falls > 0 && now < flap->until;
 }
 
-bool flap_history_is_expired(const struct flap_history *flap, const struct flap_cfg *cfg,
+bool flap_history_is_expired(const struct flap_history *flap, const struct flap_damping_cfg *cfg,
                              clk_ns now)
 {
     if (cfg->falls == 0 || flap->count == 0) {
@@ -25,7 +25,7 @@ bool flap_history_is_expired(const struct flap_history *flap, const struct flap_
     return now > (last > flap->until ? last : flap->until) + cfg->window;
 }
 
-bool flap_record_health(struct flap_history *flap, const struct flap_cfg *cfg, bool failing,
+bool flap_record_health(struct flap_history *flap, const struct flap_damping_cfg *cfg, bool failing,
                         clk_ns now)
 {
     CHECK(cfg->falls <= FLAP_FALLS_MAX);

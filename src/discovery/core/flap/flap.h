@@ -26,7 +26,7 @@ enum {
 
 #define FLAP_SPACING CLK_S(1)
 
-struct flap_cfg {
+struct flap_damping_cfg {
     uint32_t falls; /* failures that trigger a hold, at most FLAP_FALLS_MAX; 0 disables damping */
     clk_ns window;
     clk_ns hold; /* duration of the first hold */
@@ -45,11 +45,11 @@ struct flap_history {
 
 /* Records the instance's current health. Returns true if this starts a hold (a period out of
  * rotation). */
-bool flap_record_health(struct flap_history *flap, const struct flap_cfg *cfg, bool failing,
+bool flap_record_health(struct flap_history *flap, const struct flap_damping_cfg *cfg, bool failing,
                         clk_ns now);
-bool flap_is_held(const struct flap_history *flap, const struct flap_cfg *cfg, clk_ns now);
+bool flap_is_held(const struct flap_history *flap, const struct flap_damping_cfg *cfg, clk_ns now);
 /* True if no past failure or hold matters any more, so that the history can be discarded. */
-bool flap_history_is_expired(const struct flap_history *flap, const struct flap_cfg *cfg,
+bool flap_history_is_expired(const struct flap_history *flap, const struct flap_damping_cfg *cfg,
                              clk_ns now);
 /* True if one more instance may be held out of rotation, given that `held` instances already are
  * and `serving` others take their requests. The last instances are never held, and at most half

@@ -41,7 +41,7 @@ enum setting_id {
     SETTING_MIRROR_SPRING,
     SETTING_MIRROR_DUBBO,
     SETTING_MIRROR_PLAIN,
-    SETTING_FLAP_FAILURES, /* this setting and the next two fill struct flap_cfg */
+    SETTING_FLAP_FAILURES, /* this setting and the next two fill struct flap_damping_cfg */
     SETTING_FLAP_WINDOW_MS,
     SETTING_FLAP_HOLD_MS,
     /* If 1, instances that the gateways have ejected are shown as such to clients of every

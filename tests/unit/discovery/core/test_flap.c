@@ -2,10 +2,11 @@
 #include "flap/flap.h"
 #include "test.h"
 
-static const struct flap_cfg CFG = {.falls = 3, .window = CLK_S(60), .hold = CLK_S(10)};
+static const struct flap_damping_cfg CFG = {.falls = 3, .window = CLK_S(60), .hold = CLK_S(10)};
 
 /* It fails at this second, and is well again at once. */
-static bool fail_and_recover(struct flap_history *flap, const struct flap_cfg *cfg, uint64_t second)
+static bool fail_and_recover(struct flap_history *flap, const struct flap_damping_cfg *cfg,
+                             uint64_t second)
 {
     bool begins = flap_record_health(flap, cfg, true, CLK_S(second));
     assert_false(flap_record_health(flap, cfg, false, CLK_S(second)));
@@ -88,7 +89,7 @@ static void a_quiet_window_after_a_hold_clears_the_history(void **state)
 static void the_largest_threshold_works_and_disabling_ends_a_hold(void **state)
 {
     (void)state;
-    struct flap_cfg cfg = {.falls = FLAP_FALLS_MAX, .window = CLK_S(60), .hold = CLK_S(10)};
+    struct flap_damping_cfg cfg = {.falls = FLAP_FALLS_MAX, .window = CLK_S(60), .hold = CLK_S(10)};
     struct flap_history flap = {0};
     for (uint64_t second = 1; second <= FLAP_FALLS_MAX; second++) {
         assert_int_equal(fail_and_recover(&flap, &cfg, second), second == FLAP_FALLS_MAX);
