@@ -144,7 +144,8 @@ static enum err lock_or_unlock_key(struct txn_execution *run, const struct txn_o
     }
     run->verdict.value = LOCK_NO_SESSION;
     if (access_id_parse(op->session, &claim.session)) {
-        TRY(lock_apply_claim(&run->a, locks ? LOCK_CMD_ACQUIRE : LOCK_CMD_RELEASE, &claim));
+        TRY(lock_acquire_or_release_key(&run->a, locks ? LOCK_CMD_ACQUIRE : LOCK_CMD_RELEASE,
+                                        &claim));
     }
     if (run->verdict.err != ERR_OK) {
         return TXN_FAIL(run, "%s", run->verdict.reason);

@@ -120,7 +120,7 @@ enum err lock_restore_encode(struct bytes key, struct bytes row, struct buf *to)
 
 /* ---- storing --------------------------------------------------------------------------------- */
 
-enum err lock_u64_put(struct apply *a, struct bytes key, uint64_t value)
+enum err lock_put_u64_row(struct apply *a, struct bytes key, uint64_t value)
 {
     uint8_t row[sizeof(value)];
     put_u64(row, value);
@@ -207,7 +207,7 @@ static enum err add_session(struct apply *a, struct reader *r, uint8_t version, 
     session.create_index = a->index;
     session.ended_ms = session.ended_ms > a->time_ms ? a->time_ms : session.ended_ms;
     TRY(err);
-    TRY(lock_u64_put(a, LOCK_ROW_COUNT, count + 1));
+    TRY(lock_put_u64_row(a, LOCK_ROW_COUNT, count + 1));
     return lock_session_store(a, &session);
 }
 
@@ -254,7 +254,7 @@ static enum err apply_acquire_or_release(struct apply *a, uint16_t kind, struct 
         return reject_malformed_command(a);
     }
     memcpy(claim.session.bytes, id.data, id.len);
-    return lock_apply_claim(a, kind, &claim);
+    return lock_acquire_or_release_key(a, kind, &claim);
 }
 
 /* Restores a session or a lock delay from a backup. Times are capped, because the clock of the

@@ -149,8 +149,8 @@ ERR_CHECKED enum err lock_restore_encode(struct bytes key, struct bytes row, str
 ERR_CHECKED enum err lock_apply(struct apply *a, uint16_t kind, struct bytes body);
 /* Applies LOCK_CMD_ACQUIRE or LOCK_CMD_RELEASE as a step of another command. `claim` must not point
  * into the transaction. */
-ERR_CHECKED enum err lock_apply_claim(struct apply *a, uint16_t kind,
-                                      const struct lock_claim *claim);
+ERR_CHECKED enum err lock_acquire_or_release_key(struct apply *a, uint16_t kind,
+                                                 const struct lock_claim *claim);
 
 /* Ends the sessions on an external node whose node or checks have failed, until the work allowance
  * `left` is used up. Must not be called while an undo log is active (a->undo). */
@@ -210,7 +210,7 @@ ERR_CHECKED enum err lock_lease_holder_get(struct table_txn *txn,
                                            struct lock_lease_holder *ret_holder);
 
 /* Reasons why a session is invalid, in order of increasing severity. */
-enum lock_session_fault {
+enum lock_invalid_session_cause {
     LOCK_SESSION_VALID,
     /* The session is bound to LOCK_NODE_CHECK, and its node is unreachable. */
     LOCK_NODE_UNREACHABLE,
@@ -220,7 +220,7 @@ enum lock_session_fault {
 };
 
 struct lock_session_validity {
-    enum lock_session_fault fault;
+    enum lock_invalid_session_cause fault;
     struct bytes check_id; /* the check that has the flaw; borrowed from the session */
 };
 

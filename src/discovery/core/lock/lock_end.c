@@ -45,7 +45,7 @@ static enum err delete_session_rows(struct apply *a, uint64_t number)
     struct lock_row_key key;
     uint64_t count = 0;
     TRY(lock_session_count(a->txn, &count));
-    TRY(lock_u64_put(a, LOCK_ROW_COUNT, count - 1));
+    TRY(lock_put_u64_row(a, LOCK_ROW_COUNT, count - 1));
     lock_numbered_row_key(&key, LOCK_ROW_ENDING, number);
     TRY(table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key)));
     lock_session_row_key(&key, number);

@@ -31,7 +31,7 @@ enum err lock_delay_clear(struct apply *a, struct bytes key)
 {
     struct delay_key buffer;
     clk_ms until_ms = 0;
-    enum err err = lock_u64_get(a->txn, build_delay_key(&buffer, key), &until_ms);
+    enum err err = lock_get_u64_row(a->txn, build_delay_key(&buffer, key), &until_ms);
     if (err != ERR_OK || until_ms == 0) {
         return err;
     }
@@ -46,7 +46,7 @@ enum err lock_delay_set(struct apply *a, struct bytes key, clk_ms until_ms)
         return ERR_OK;
     }
     TRY(lock_delay_clear(a, key));
-    TRY(lock_u64_put(a, build_delay_key(&buffer, key), until_ms));
+    TRY(lock_put_u64_row(a, build_delay_key(&buffer, key), until_ms));
     return table_put(a->txn, TABLE_LOCKS, build_delay_expiry_key(&buffer, key, until_ms),
                      bytes_of(NULL, 0));
 }
@@ -98,8 +98,9 @@ static enum err decide_lock_outcome(struct apply *a, uint16_t kind, const struct
     struct access_id held_by;
     clk_ms until_ms = 0;
     bool acquires = kind == LOCK_CMD_ACQUIRE;
-    enum err err =
-        acquires ? lock_u64_get(a->txn, build_delay_key(&buffer, claim->key), &until_ms) : ERR_OK;
+    enum err err = acquires
+                       ? lock_get_u64_row(a->txn, build_delay_key(&buffer, claim->key), &until_ms)
+                       : ERR_OK;
     if (err == ERR_OK) {
         err = lock_session_get(a->txn, &claim->session, &session);
     }
@@ -114,7 +115,7 @@ static enum err decide_lock_outcome(struct apply *a, uint16_t kind, const struct
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-enum err lock_apply_claim(struct apply *a, uint16_t kind, const struct lock_claim *claim)
+enum err lock_acquire_or_release_key(struct apply *a, uint16_t kind, const struct lock_claim *claim)
 {
     char id[ACCESS_ID_TEXT];
     struct kv_record old = {.lock_index = 0};

@@ -32,10 +32,10 @@ ERR_CHECKED enum err lock_session_get_by_number(struct table_txn *txn, uint64_t 
                                                 struct lock_session *ret_session,
                                                 struct bytes *ret_row);
 /* Reads a row that holds a single u64. The value is 0 if the row does not exist. */
-ERR_CHECKED enum err lock_u64_get(struct table_txn *txn, struct bytes key, uint64_t *ret_value);
+ERR_CHECKED enum err lock_get_u64_row(struct table_txn *txn, struct bytes key, uint64_t *ret_value);
 
 /* Defined in lock.c. */
-ERR_CHECKED enum err lock_u64_put(struct apply *a, struct bytes key, uint64_t value);
+ERR_CHECKED enum err lock_put_u64_row(struct apply *a, struct bytes key, uint64_t value);
 /* Writes the session's row, and updates the index rows according to whether the session is alive or
  * ending. `session` must not point into the transaction. */
 ERR_CHECKED enum err lock_session_store(struct apply *a, const struct lock_session *session);

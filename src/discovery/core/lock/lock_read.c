@@ -115,7 +115,7 @@ enum err lock_session_get_by_number(struct table_txn *txn, uint64_t number,
     return decode_session_row(txn, row, ret_session);
 }
 
-enum err lock_u64_get(struct table_txn *txn, struct bytes key, uint64_t *ret_value)
+enum err lock_get_u64_row(struct table_txn *txn, struct bytes key, uint64_t *ret_value)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_LOCKS, key, &row);
@@ -167,7 +167,7 @@ enum err lock_each_session(struct table_txn *txn, struct bytes selection, lock_s
 
 enum err lock_session_count(struct table_txn *txn, uint64_t *ret_count)
 {
-    return lock_u64_get(txn, LOCK_ROW_COUNT, ret_count);
+    return lock_get_u64_row(txn, LOCK_ROW_COUNT, ret_count);
 }
 
 enum err lock_sessions_modify_index(struct table_txn *txn, uint64_t *ret_index)
@@ -191,7 +191,7 @@ enum err lock_lease_holder_get(struct table_txn *txn, struct lock_lease_holder *
 /* ---- validating a session -------------------------------------------------------------------- */
 
 static enum err get_check_fault(struct table_txn *registry, const struct member *member,
-                                struct bytes check_id, enum lock_session_fault *ret_flaw)
+                                struct bytes check_id, enum lock_invalid_session_cause *ret_flaw)
 {
     struct registry_check check;
     if (!registry_is_outside(member->node) && bytes_eq(check_id, LOCK_NODE_CHECK)) {
