@@ -67,19 +67,20 @@ health_state_from_counts(const struct service_summary_counts *counts)
                                                               : SERVICE_SUMMARY_PASSING;
 }
 
-static struct bytes row_key(const struct service_summary_row *row)
+static struct bytes service_row_key(const struct service_summary_row *row)
 {
     return bytes_of(row->key, row->key_len);
 }
 
 /* Returns the index of the first row whose key is not less than `key`. */
-static size_t lower_bound_row(const struct service_summary *service_summary, struct bytes key)
+static size_t find_service_row_position(const struct service_summary *service_summary,
+                                        struct bytes key)
 {
     size_t from = 0;
     size_t to = service_summary->count;
     while (from < to) {
         size_t middle = from + (to - from) / 2;
-        if (bytes_cmp(row_key(service_summary->rows[middle]), key) < 0) {
+        if (bytes_cmp(service_row_key(service_summary->rows[middle]), key) < 0) {
             from = middle + 1;
         } else {
             to = middle;
@@ -88,7 +89,7 @@ static size_t lower_bound_row(const struct service_summary *service_summary, str
     return from;
 }
 
-static void insert_row(struct service_summary *service_summary, size_t at, struct bytes key)
+static void insert_service_row(struct service_summary *service_summary, size_t at, struct bytes key)
 {
     const size_t each = sizeof(struct service_summary_row *);
     if (service_summary->count == service_summary->capacity) {
@@ -105,7 +106,7 @@ static void insert_row(struct service_summary *service_summary, size_t at, struc
     service_summary->rows[at] = row;
 }
 
-static void remove_row(struct service_summary *service_summary, size_t at)
+static void remove_service_row(struct service_summary *service_summary, size_t at)
 {
     mem_free(service_summary->rows[at]);
     memmove(&service_summary->rows[at], &service_summary->rows[at + 1],
@@ -117,17 +118,17 @@ bool service_summary_put(struct service_summary *service_summary, struct bytes k
 {
     CHECK(key.len <= REGISTRY_NAME_MAX);
     mutex_lock(&service_summary->lock);
-    const size_t at = lower_bound_row(service_summary, key);
+    const size_t at = find_service_row_position(service_summary, key);
     const bool is_there =
-        at < service_summary->count && bytes_eq(row_key(service_summary->rows[at]), key);
+        at < service_summary->count && bytes_eq(service_row_key(service_summary->rows[at]), key);
     const bool differs =
         is_there ? memcmp(&service_summary->rows[at]->counts, counts, sizeof(*counts)) != 0
                  : counts->all > 0;
     if (differs && counts->all == 0) {
-        remove_row(service_summary, at);
+        remove_service_row(service_summary, at);
     } else if (differs) {
         if (!is_there) {
-            insert_row(service_summary, at, key);
+            insert_service_row(service_summary, at, key);
         }
         struct service_summary_row *row = service_summary->rows[at];
         const enum service_summary_state state = health_state_from_counts(counts);
@@ -155,10 +156,10 @@ static void filter_and_total_rows(const struct service_summary *service_summary,
     }
     for (size_t i = 0; i < service_summary->count; i++) {
         const struct service_summary_row *row = service_summary->rows[i];
-        const bool fits =
-            (len == 0 ||
-             (len <= row->key_len && memmem(row->key, row->key_len, lower, len) != NULL)) &&
-            (query->may_include == NULL || query->may_include(query->context, row_key(row)));
+        const bool fits = (len == 0 || (len <= row->key_len &&
+                                        memmem(row->key, row->key_len, lower, len) != NULL)) &&
+                          (query->may_include == NULL ||
+                           query->may_include(query->context, service_row_key(row)));
         states[i] = (uint8_t)(fits ? row->state : SERVICE_SUMMARY_STATES);
         page->services[row->state] += fits ? 1 : 0;
         for (size_t s = REGISTRY_PASSING; fits && s <= REGISTRY_CRITICAL; s++) {
