@@ -40,7 +40,7 @@ struct web_renew {
     struct node_reading reading;
     struct loop_timer timer;
 
-    enum web_renew_step {
+    enum web_renew_state {
         WEB_RENEW_SENT,
         WEB_RENEW_READING,
         WEB_RENEW_PAUSED
