@@ -22,14 +22,14 @@ enum {
     DOC_EXPANSION_PER_VALUE = 64
 };
 
-enum doc_kind {
+enum doc_node_kind {
     DOC_TEXT,
     DOC_LIST,
     DOC_MAP
 };
 
 struct doc {
-    uint8_t kind; /* enum doc_kind */
+    uint8_t kind; /* enum doc_node_kind */
     uint32_t line;
     uint32_t column;   /* line and column start at 1 */
     struct bytes text; /* value of a DOC_TEXT node */

@@ -50,7 +50,7 @@ static enum err next_token(struct hcl_parser *parser)
 }
 
 /* Allocates a tree node for the current token. Returns NULL if the arena is full. */
-static struct doc *new_token_node(struct hcl_parser *parser, enum doc_kind kind)
+static struct doc *new_token_node(struct hcl_parser *parser, enum doc_node_kind kind)
 {
     struct doc *node = arena_alloc(parser->arena, sizeof(*node));
     struct bytes text = kind == DOC_TEXT ? parser->hcl.token_text : BYTES_LITERAL("");
@@ -67,7 +67,8 @@ static struct doc *new_token_node(struct hcl_parser *parser, enum doc_kind kind)
 
 /* Appends a node to the innermost open list or mapping. If the new node is a list or mapping, it
  * becomes the innermost open one. */
-static enum err append_node(struct hcl_parser *parser, const struct doc *name, enum doc_kind kind)
+static enum err append_node(struct hcl_parser *parser, const struct doc *name,
+                            enum doc_node_kind kind)
 {
     struct doc *node = new_token_node(parser, kind);
     if (node == NULL) {

@@ -54,7 +54,7 @@ static enum err report_error_at(struct yaml_tree_builder *builder, const yaml_ma
 }
 
 static struct doc *node_new(struct yaml_tree_builder *builder, const yaml_event_t *event,
-                            enum doc_kind kind)
+                            enum doc_node_kind kind)
 {
     struct doc *node = arena_alloc(builder->arena, sizeof(*node));
     if (node != NULL) {
@@ -221,7 +221,7 @@ static enum err apply_merge_key(struct yaml_tree_builder *builder, struct doc *m
 /* ---- events ---------------------------------------------------------------------------------- */
 
 static enum err open_container(struct yaml_tree_builder *builder, const yaml_event_t *event,
-                               enum doc_kind kind, const yaml_char_t *anchor)
+                               enum doc_node_kind kind, const yaml_char_t *anchor)
 {
     struct doc *node = node_new(builder, event, kind);
     if (node == NULL) {

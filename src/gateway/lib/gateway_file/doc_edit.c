@@ -26,7 +26,7 @@ void doc_edit_set_text(struct doc_editor *w, struct doc *node, struct bytes text
     }
 }
 
-void doc_edit_make_empty(struct doc *node, enum doc_kind kind)
+void doc_edit_make_empty(struct doc *node, enum doc_node_kind kind)
 {
     node->kind = (uint8_t)kind;
     node->first = NULL;

@@ -24,7 +24,7 @@ struct doc *doc_edit_new_text(struct doc_editor *w, const struct doc *like, stru
 /* Replaces the text of `node` with a copy of `text`. */
 void doc_edit_set_text(struct doc_editor *w, struct doc *node, struct bytes text);
 /* Turns `node` into an empty list or mapping. */
-void doc_edit_make_empty(struct doc *node, enum doc_kind kind);
+void doc_edit_make_empty(struct doc *node, enum doc_node_kind kind);
 /* Appends a text node to a list or mapping. `name` is its key in a mapping, and NULL in a list. */
 void doc_edit_add_text(struct doc_editor *w, struct doc *list, const struct bytes *name,
                        struct bytes text);
