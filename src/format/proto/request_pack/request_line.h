@@ -34,7 +34,7 @@ enum request_number_field {
     REQUEST_NUMBERS
 };
 
-enum request_flag {
+enum request_log_flag {
     REQUEST_HAS_TRACE = 1,  /* `trace_id` and `span_id` are set */
     REQUEST_HAS_PARENT = 2, /* `parent_id` is set */
     REQUEST_IS_SAMPLED = 4,
@@ -58,7 +58,7 @@ struct request_entry {
     uint8_t trace_id[REQUEST_TRACE_ID_BYTES];
     uint8_t span_id[REQUEST_SPAN_ID_BYTES];
     uint8_t parent_id[REQUEST_SPAN_ID_BYTES];
-    unsigned flags; /* enum request_flag */
+    unsigned flags; /* enum request_log_flag */
 };
 
 /* These two convert between an ID of `size` bytes, a multiple of 4, and its 2 * `size` lower-case
