@@ -42,7 +42,7 @@ enum {
     SHAPE_LARGE_LEVEL = 4
 };
 
-enum shape_kind {
+enum shape_field_type {
     SHAPE_TEXT,   /* a string, held as struct bytes */
     SHAPE_FLAG,   /* bool; written in files as true/false, yes/no or on/off */
     SHAPE_COUNT,  /* a whole number, held as uint32_t */
@@ -60,7 +60,7 @@ enum shape_kind {
 };
 
 /* How the case of a string is normalized when it is parsed. */
-enum shape_case {
+enum shape_letter_case {
     SHAPE_AS_IS,
     SHAPE_LOWER,      /* convert ASCII letters to lower case */
     SHAPE_LOWER_HOST, /* convert to lower case up to the first "/" */
@@ -88,9 +88,9 @@ struct shape_field {
      * `name`, and output keeps `name`, because older versions know no other. */
     const char *renamed;
     uint8_t number; /* field number in stored rows; ascending in the table and never reused */
-    uint8_t kind;   /* enum shape_kind */
+    uint8_t kind;   /* enum shape_field_type */
     uint8_t of;     /* for a MAP, the kind of its values: TEXT, COUNT, SHARE or PART */
-    uint8_t form;   /* enum shape_case, applied to strings or to the keys of a MAP */
+    uint8_t form;   /* enum shape_letter_case, applied to strings or to the keys of a MAP */
     /* minimum cluster feature level at which a row may have this field; 0 for any level */
     uint8_t level;
     uint32_t at; /* offset of the field in the struct */

@@ -5,7 +5,7 @@
 
 #define REQUIRES "requires feature version %u, but the cluster is at %u: see \"flotilla status\""
 
-enum unsupported_cause {
+enum unsupported_field_cause {
     CAUSE_FIELD, /* the field itself is newer */
     CAUSE_VALUE, /* `was_fault` rejects a value */
     CAUSE_ITEMS,
@@ -17,7 +17,7 @@ enum unsupported_cause {
 
 struct unsupported_field {
     const struct shape_field *field; /* NULL if the row is supported */
-    enum unsupported_cause cause;
+    enum unsupported_field_cause cause;
 };
 
 static struct unsupported_field find_unsupported_in_row(const struct shape *shape, struct bytes row,
