@@ -248,7 +248,8 @@ static struct gw_identity *authenticate(struct gw_auth_request *request,
     return NULL;
 }
 
-bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+bool gw_auth_verify_request(struct gw_exchange *ex, const struct http1_head *head,
+                            const uint8_t *data)
 {
     const struct traffic_rule *rule = ex->guard;
     struct gw_auth_request request = {.ex = ex, .policy = rule->auth, .head = head, .data = data};

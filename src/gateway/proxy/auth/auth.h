@@ -22,7 +22,8 @@ bool gw_auth_admits_connection(struct gw_exchange *ex);
 bool gw_auth_admits_address(struct gw_exchange *ex);
 /* Applies the route's policy, and sets `ex->identity`. Returns false if the request was rejected or
  * is waiting. */
-bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data);
+bool gw_auth_verify_request(struct gw_exchange *ex, const struct http1_head *head,
+                            const uint8_t *data);
 /* Releases the identity of an exchange that ends, and cancels its wait. */
 void gw_auth_leave(struct gw_exchange *ex);
 

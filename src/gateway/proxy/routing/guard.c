@@ -81,5 +81,5 @@ bool gw_guard_verifies(struct gw_exchange *ex, const struct gw_asked *request)
         !gw_guard_rate_allows(ex, request->head, request->data)) {
         return false;
     }
-    return gw_auth_verifies(ex, request->head, request->data);
+    return gw_auth_verify_request(ex, request->head, request->data);
 }
