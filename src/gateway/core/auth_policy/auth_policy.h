@@ -50,7 +50,7 @@ enum auth_kind {
     AUTH_CERTIFICATE
 };
 
-enum auth_satisfy {
+enum auth_satisfy_mode {
     AUTH_SATISFY_ALL, /* a client needs both an allowed address and credentials */
     AUTH_SATISFY_ANY
 };
@@ -115,7 +115,7 @@ struct auth_policy {
     struct shape_list deny;
     struct ip_set allowed; /* `allow`, compiled */
     struct ip_set denied;  /* `deny`, compiled */
-    uint8_t satisfy;       /* enum auth_satisfy */
+    uint8_t satisfy;       /* enum auth_satisfy_mode */
     /* The members below are set by auth_set.h. */
     struct bytes hmac_key; /* the value of `jwt.secret`; empty if it cannot be read */
     uint64_t digest;       /* changes with the settings and with the values of the secrets */
