@@ -60,7 +60,7 @@ static void propose_command(struct certificate_orders *orders, uint16_t kind, st
 }
 
 /* Encodes the command that stores a new account key. The CA registers it with the first order. */
-static enum err encode_new_account(const struct orders_scan *scan, struct buf *command)
+static enum err encode_new_account(const struct due_certificate_scan *scan, struct buf *command)
 {
     struct acme_key *key = NULL;
     struct buf sealed;
@@ -98,7 +98,7 @@ static void begin_follower_orders(struct certificate_orders *orders)
 
 static void begin_leader_orders(struct certificate_orders *orders)
 {
-    const struct orders_scan *scan = &orders->scan;
+    const struct due_certificate_scan *scan = &orders->scan;
     struct buf command;
     buf_init(&command, CERTIFICATE_COMMAND_MAX);
     /* If no account key can be made, the attempts begin anyway and record the cause. */
@@ -132,7 +132,7 @@ static void on_scanned(struct node_look *read_job, enum err err)
 {
     struct certificate_orders *orders =
         CONTAINER_OF(read_job, struct certificate_orders, scan.read_job);
-    const struct orders_scan *scan = &orders->scan;
+    const struct due_certificate_scan *scan = &orders->scan;
     orders->is_scanning = false;
     if (orders->is_outdated) {
         orders_scan_soon(orders);
@@ -156,7 +156,7 @@ static void on_scanned(struct node_look *read_job, enum err err)
 }
 
 /* True from the election on. node_is_leader follows a moment later, without a further event. */
-static bool is_elected(const struct controller *controller)
+static bool has_won_election(const struct controller *controller)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(controller->edge, status);
@@ -170,7 +170,7 @@ static void begin_scan(struct loop_timer *timer)
     struct certificate_orders *orders = CONTAINER_OF(timer, struct certificate_orders, timer);
     orders->is_soon = false;
     orders->is_outdated = orders->is_scanning;
-    const bool elected = is_elected(&orders->controller);
+    const bool elected = has_won_election(&orders->controller);
     if (orders->is_scanning || !(elected || orders->scan.rules.has_dns_command)) {
         return;
     }

@@ -281,7 +281,7 @@ static void send_acme_request(struct orders_attempt *attempt)
 static void advance_order(struct loop_timer *timer)
 {
     struct orders_attempt *attempt = CONTAINER_OF(timer, struct orders_attempt, timer);
-    struct orders_dns *dns = &attempt->orders->dns;
+    struct dns_challenge_state *dns = &attempt->orders->dns;
     const enum acme_step step = attempt->order.step;
     if (attempt->by_dns && step == ACME_CHALLENGE && !attempt->has_presented) {
         attempt->has_presented = true;

@@ -15,7 +15,7 @@ enum {
     TEXT_MAX = CERTIFICATE_NAME_MAX + 32
 };
 
-static const char *dns_command_action(const struct orders_dns *dns)
+static const char *dns_command_action(const struct dns_challenge_state *dns)
 {
     return dns->has_record ? "present" : "cleanup";
 }
@@ -36,7 +36,7 @@ static void append_command_output(const struct captured_process *capture, struct
 }
 
 /* Reports the end of a run. `cause` is NULL after a success. `capture` is NULL if nothing ran. */
-static void finish_dns_command(struct orders_dns *dns, const char *cause,
+static void finish_dns_command(struct dns_challenge_state *dns, const char *cause,
                                const struct captured_process *capture)
 {
     struct buf error;
@@ -67,7 +67,7 @@ static void finish_dns_command(struct orders_dns *dns, const char *cause,
 
 static void on_command_ended(void *self)
 {
-    struct orders_dns *dns = self;
+    struct dns_challenge_state *dns = self;
     const struct captured_process *capture = &dns->capture;
     char cause[TEXT_MAX];
     dns->is_running = false;
@@ -85,7 +85,7 @@ static void on_command_ended(void *self)
 }
 
 /* A wildcard is validated at the record of its base domain (RFC 8555 sections 7.1.4 and 8.4). */
-static void run_dns_command(struct orders_dns *dns)
+static void run_dns_command(struct dns_challenge_state *dns)
 {
     const char *domain = dns->host + (dns->host[0] == '*' ? 2 : 0);
     char record[TEXT_MAX];
@@ -107,7 +107,7 @@ static void run_dns_command(struct orders_dns *dns)
     }
 }
 
-void orders_dns_present(struct orders_dns *dns, const char *host, const char *value,
+void orders_dns_present(struct dns_challenge_state *dns, const char *host, const char *value,
                         void (*done)(void *self, struct bytes error), void *self)
 {
     CHECK(!dns->has_record && !dns->is_running);
@@ -119,8 +119,8 @@ void orders_dns_present(struct orders_dns *dns, const char *host, const char *va
     run_dns_command(dns);
 }
 
-void orders_dns_clean_up(struct orders_dns *dns, void (*done)(void *self, struct bytes error),
-                         void *self)
+void orders_dns_clean_up(struct dns_challenge_state *dns,
+                         void (*done)(void *self, struct bytes error), void *self)
 {
     dns->done = done;
     dns->self = self;
@@ -128,7 +128,7 @@ void orders_dns_clean_up(struct orders_dns *dns, void (*done)(void *self, struct
     run_dns_command(dns);
 }
 
-void orders_dns_close(struct orders_dns *dns, void (*done)(void *self, struct bytes error),
+void orders_dns_close(struct dns_challenge_state *dns, void (*done)(void *self, struct bytes error),
                       void *self)
 {
     dns->is_closing = true;

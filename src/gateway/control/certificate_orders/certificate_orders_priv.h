@@ -28,7 +28,7 @@ struct orders_settings {
 };
 
 /* One scan of the routes and certificates. It belongs to a worker thread while the scan runs. */
-struct orders_scan {
+struct due_certificate_scan {
     struct node_look read_job;
     struct certificate_keys *keys;
     const struct secret_source *secrets;
@@ -56,7 +56,7 @@ struct orders_scan {
 };
 
 /* The TXT record of this node's DNS-01 order, and the command that publishes and removes it. */
-struct orders_dns {
+struct dns_challenge_state {
     const struct certificate_dns_cfg *cfg;
     struct controller *controller;
     /* the command may have published the record, and has not been run to remove it */
@@ -80,7 +80,7 @@ struct certificate_orders {
     struct acme_account_urls session;
     struct orders_attempt *attempts[ORDERS_AT_ONCE]; /* NULL for a free slot */
     struct list unfinished; /* the resumable orders of failed attempts, at most one per host */
-    struct orders_dns dns;
+    struct dns_challenge_state dns;
     struct loop_timer timer;
     bool is_soon; /* the timer is set for a scan after a change */
     bool is_scanning;
@@ -88,7 +88,7 @@ struct certificate_orders {
     bool is_full;      /* the last scan found a host in `excess` */
     bool has_deferred; /* the last scan found a host in `deferred` */
     bool has_followed; /* this node has been a follower since the last scan began */
-    struct orders_scan scan;
+    struct due_certificate_scan scan;
 };
 
 /* certificate_orders.c */
@@ -98,18 +98,18 @@ void orders_scan_soon(struct certificate_orders *orders);
 void orders_scan_later(struct certificate_orders *orders);
 
 /* certificate_orders_scan.c */
-/* Implements node_look.look for a struct orders_scan. */
+/* Implements node_look.look for a struct due_certificate_scan. */
 void orders_scan_run(struct node_look *read_job, struct table_txn *txn);
 
 /* certificate_orders_dns.c; `done` may be called before these functions return. */
 /* Runs the command to publish `value` for `host`. No other record may exist. */
-void orders_dns_present(struct orders_dns *dns, const char *host, const char *value,
+void orders_dns_present(struct dns_challenge_state *dns, const char *host, const char *value,
                         void (*done)(void *self, struct bytes error), void *self);
 /* Runs the command to remove the record. A failure is logged. */
-void orders_dns_clean_up(struct orders_dns *dns, void (*done)(void *self, struct bytes error),
-                         void *self);
+void orders_dns_clean_up(struct dns_challenge_state *dns,
+                         void (*done)(void *self, struct bytes error), void *self);
 /* Cancels the pending callback, and gives the command a few seconds to remove the record. */
-void orders_dns_close(struct orders_dns *dns, void (*done)(void *self, struct bytes error),
+void orders_dns_close(struct dns_challenge_state *dns, void (*done)(void *self, struct bytes error),
                       void *self);
 
 /* certificate_orders_attempt.c */

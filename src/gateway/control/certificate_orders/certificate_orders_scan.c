@@ -22,8 +22,8 @@ struct routed_host {
 };
 
 /* The state of one pass over the tables. */
-struct scan_pass {
-    struct orders_scan *scan;
+struct host_scan_state {
+    struct due_certificate_scan *scan;
     struct table_txn *txn;
     struct routed_host *hosts; /* sorted by name */
     size_t count;
@@ -32,7 +32,7 @@ struct scan_pass {
 };
 
 /* Copies the text into the scan's arena, and adds a zero byte. */
-static struct bytes copy_to_arena(struct orders_scan *scan, struct bytes text)
+static struct bytes copy_to_arena(struct due_certificate_scan *scan, struct bytes text)
 {
     uint8_t *copy = arena_alloc(&scan->arena, text.len + 1);
     CHECK(copy != NULL); /* the arena has room for all texts of a scan at their maximum sizes */
@@ -42,7 +42,7 @@ static struct bytes copy_to_arena(struct orders_scan *scan, struct bytes text)
 }
 
 /* Decrypts a row's key. If `ret_key` is NULL, only checks that this is possible. */
-static enum err decrypt_row_key(struct orders_scan *scan, const struct certificate *row,
+static enum err decrypt_row_key(struct due_certificate_scan *scan, const struct certificate *row,
                                 struct acme_key **ret_key)
 {
     struct buf pem;
@@ -59,7 +59,7 @@ static enum err decrypt_row_key(struct orders_scan *scan, const struct certifica
 
 /* CAs show the key in base64url. Padding, the standard alphabet and white space around it are
  * accepted too. */
-static void read_eab_mac_key(struct orders_scan *scan, struct table_txn *txn,
+static void read_eab_mac_key(struct due_certificate_scan *scan, struct table_txn *txn,
                              struct bytes reference)
 {
     const struct secret_source *secrets = scan->secrets;
@@ -88,7 +88,7 @@ static void read_eab_mac_key(struct orders_scan *scan, struct table_txn *txn,
     secret_box_wipe(&text);
 }
 
-static enum err read_acme_section(struct orders_scan *scan, struct table_txn *txn)
+static enum err read_acme_section(struct due_certificate_scan *scan, struct table_txn *txn)
 {
     struct traffic_row row;
     struct arena arena;
@@ -114,7 +114,7 @@ static enum err read_acme_section(struct orders_scan *scan, struct table_txn *tx
     return err;
 }
 
-static enum err read_settings(struct orders_scan *scan, struct table_txn *txn)
+static enum err read_settings(struct due_certificate_scan *scan, struct table_txn *txn)
 {
     struct orders_settings *settings = &scan->settings;
     struct certificate account;
@@ -152,14 +152,14 @@ static int compare_hosts(const void *a, const void *b)
     return bytes_cmp(((const struct routed_host *)a)->name, ((const struct routed_host *)b)->name);
 }
 
-static const struct routed_host *find_host(const struct scan_pass *pass, struct bytes name)
+static const struct routed_host *find_host(const struct host_scan_state *pass, struct bytes name)
 {
     const struct routed_host key = {.name = name};
     return pass->count > 0 ? bsearch(&key, pass->hosts, pass->count, sizeof(key), compare_hosts)
                            : NULL;
 }
 
-static void collect_hosts(struct scan_pass *pass, const struct traffic_table *table)
+static void collect_hosts(struct host_scan_state *pass, const struct traffic_table *table)
 {
     const bool is_public_ca = renewal_is_public_ca(pass->scan->settings.directory);
     size_t count = 0;
@@ -186,7 +186,7 @@ static void collect_hosts(struct scan_pass *pass, const struct traffic_table *ta
     pass->hosts = hosts;
 }
 
-static enum err read_renewal_name(const struct scan_pass *pass, struct bytes name,
+static enum err read_renewal_name(const struct host_scan_state *pass, struct bytes name,
                                   struct renewal_wildcard *dest)
 {
     dest->is_routed = find_host(pass, name) != NULL;
@@ -195,9 +195,9 @@ static enum err read_renewal_name(const struct scan_pass *pass, struct bytes nam
                : ERR_OK;
 }
 
-static enum err choose_challenge_method(struct scan_pass *pass, struct routed_host *routed)
+static enum err choose_challenge_method(struct host_scan_state *pass, struct routed_host *routed)
 {
-    struct orders_scan *scan = pass->scan;
+    struct due_certificate_scan *scan = pass->scan;
     struct renewal_host host = {.row.name = routed->name};
     uint8_t covering[CERTIFICATE_NAME_MAX];
     uint8_t below[2 + CERTIFICATE_NAME_MAX] = "*.";
@@ -220,8 +220,8 @@ static enum err choose_challenge_method(struct scan_pass *pass, struct routed_ho
 
 static enum err check_row_obsolete(void *context, const struct certificate *row)
 {
-    struct scan_pass *pass = context;
-    struct orders_scan *scan = pass->scan;
+    struct host_scan_state *pass = context;
+    struct due_certificate_scan *scan = pass->scan;
     const struct renewal_clocks now = scan->rules.now;
     const struct routed_host *host = find_host(pass, row->name);
     pass->rows++;
@@ -242,7 +242,7 @@ static enum err check_row_obsolete(void *context, const struct certificate *row)
 }
 
 /* Inserts the row into the sorted list of due hosts, which drops its last entry when it is full. */
-static void insert_due_host(struct orders_scan *scan, const struct certificate *row)
+static void insert_due_host(struct due_certificate_scan *scan, const struct certificate *row)
 {
     size_t at = scan->due_count;
     scan->due_count = min_u64(at + 1, ORDERS_DUE_MAX);
@@ -256,9 +256,9 @@ static void insert_due_host(struct orders_scan *scan, const struct certificate *
     }
 }
 
-static enum err check_host_due(struct scan_pass *pass, const struct routed_host *host)
+static enum err check_host_due(struct host_scan_state *pass, const struct routed_host *host)
 {
-    struct orders_scan *scan = pass->scan;
+    struct due_certificate_scan *scan = pass->scan;
     const clk_ms now_ms = scan->rules.now.cluster_ms;
     struct certificate row = {.name = host->name};
     enum err err = certificate_get(pass->txn, host->name, &row);
@@ -283,7 +283,7 @@ static enum err check_host_due(struct scan_pass *pass, const struct routed_host 
     return ERR_OK;
 }
 
-static void copy_row_to_arena(struct orders_scan *scan, struct certificate *row)
+static void copy_row_to_arena(struct due_certificate_scan *scan, struct certificate *row)
 {
     *row = (struct certificate){.name = copy_to_arena(scan, row->name),
                                 .not_after_ms = row->not_after_ms,
@@ -293,9 +293,9 @@ static void copy_row_to_arena(struct orders_scan *scan, struct certificate *row)
                                 .error = copy_to_arena(scan, row->error)};
 }
 
-static enum err find_due_and_obsolete(struct scan_pass *pass)
+static enum err find_due_and_obsolete(struct host_scan_state *pass)
 {
-    struct orders_scan *scan = pass->scan;
+    struct due_certificate_scan *scan = pass->scan;
     for (size_t i = 0; i < pass->count; i++) {
         TRY(choose_challenge_method(pass, &pass->hosts[i]));
     }
@@ -315,8 +315,9 @@ static enum err find_due_and_obsolete(struct scan_pass *pass)
 
 void orders_scan_run(struct node_look *read_job, struct table_txn *txn)
 {
-    struct orders_scan *scan = CONTAINER_OF(read_job, struct orders_scan, read_job);
-    struct scan_pass pass = {.scan = scan, .txn = txn};
+    struct due_certificate_scan *scan =
+        CONTAINER_OF(read_job, struct due_certificate_scan, read_job);
+    struct host_scan_state pass = {.scan = scan, .txn = txn};
     struct traffic_table *table = NULL;
     arena_reset(&scan->arena);
     acme_key_free(scan->account_key);
