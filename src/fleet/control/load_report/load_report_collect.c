@@ -66,7 +66,7 @@ static void samples_free(struct map *samples)
 
 static void counts_write(struct writer *w, const struct release_counts *counts)
 {
-    const struct counts_load *load = &counts->load;
+    const struct request_load_counts *load = &counts->load;
     const uint64_t *latency = counts->responses.latency;
     uint32_t buckets = 0;
     write_varint(w, load->requests);
@@ -264,7 +264,7 @@ void load_report_set_cpu_meter(struct load_report *reporter, void (*measure)(voi
 void load_report_add_cpu(struct load_report *reporter, struct bytes service, uint32_t release,
                          clk_ns used, clk_ns span)
 {
-    struct counts_load *load =
+    struct request_load_counts *load =
         &find_or_add_counts(reporter, &reporter->measured, service, release)->load;
     load->cpu_us += used / CLK_US(1);
     load->measured_us += span / CLK_US(1);

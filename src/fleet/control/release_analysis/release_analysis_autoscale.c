@@ -83,7 +83,7 @@ void autoscale_get_advice(struct analyzed_service *service,
 /* ---- signals --------------------------------------------------------------------------------- */
 
 void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
-                        const struct counts_load *load)
+                        const struct request_load_counts *load)
 {
     struct autoscale_state *state = service->autoscale;
     if (state == NULL) {

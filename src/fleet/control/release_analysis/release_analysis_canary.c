@@ -156,7 +156,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
 }
 
 void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
-                                   const struct counts_responses *answers)
+                                   const struct response_counts *answers)
 {
     struct canary_analysis *canary = service->canary;
     if (release == 0 || answers->attempts == 0) {

@@ -61,7 +61,7 @@ struct autoscale_state {
     /* The load on one node. There is an entry for each node that has reported on this service. */
     struct node_load {
         raft_node_id node;
-        struct counts_load sum; /* load summed over the node's current reporting period */
+        struct request_load_counts sum; /* load summed over the node's current reporting period */
         /* Rates computed from the previous reporting period: */
         double in_flight;
         double rps;
@@ -151,7 +151,7 @@ struct analyzed_service {
     struct canary_analysis *canary;    /* NULL if the service has no candidate release */
     /* The stable release's response counts in the current and the previous period (two elements);
      * NULL if it has had no responses. */
-    struct counts_responses *recent;
+    struct response_counts *recent;
     uint32_t stable;
     uint32_t recent_s; /* seconds elapsed in the current period of `recent` */
 };
@@ -193,7 +193,7 @@ void autoscale_get_advice(struct analyzed_service *service,
                           struct rollout_analysis_result *ret_advice);
 void autoscale_end(struct analyzed_service *service);
 void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
-                        const struct counts_load *load);
+                        const struct request_load_counts *load);
 void autoscale_scale_from_zero(struct analyzed_service *service);
 void autoscale_set_backlog(struct analyzed_service *service, const struct backlog_counts *backlog);
 void autoscale_tick(struct analyzed_service *service);
@@ -203,7 +203,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
                                  struct rollout_analysis_result *ret_advice);
 void canary_analysis_end(struct analyzed_service *service);
 void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
-                                   const struct counts_responses *answers);
+                                   const struct response_counts *answers);
 void canary_analysis_tick(struct analyzed_service *service);
 /* Marks the candidate as failed, with the reason "why: what". Does nothing if the candidate has
  * already failed. */

@@ -10,7 +10,7 @@
 #define SIGNIFICANCE_LEVEL 0.01   /* significance level for new errors in the logs */
 #define SLOW_SHARE         0.01   /* fraction of responses that a p99 limit allows to be slower */
 
-void canary_add_responses(struct canary_counts *counts, const struct counts_responses *more,
+void canary_add_responses(struct canary_counts *counts, const struct response_counts *more,
                           const struct manifest_fail *limit)
 {
     counts->responses += more->attempts;

@@ -12,7 +12,7 @@
 
 #include "manifest/manifest.h"
 
-struct counts_responses;
+struct response_counts;
 
 enum {
     CANARY_MIN_FAILURES = 3,
@@ -27,7 +27,7 @@ struct canary_counts {
     uint64_t slow; /* responses that were certainly slower than the p99 limit */
 };
 
-void canary_add_responses(struct canary_counts *counts, const struct counts_responses *more,
+void canary_add_responses(struct canary_counts *counts, const struct response_counts *more,
                           const struct manifest_fail *limit);
 void canary_merge_counts(struct canary_counts *counts, const struct canary_counts *more);
 

@@ -24,7 +24,7 @@ enum {
  * attempt. A request that a circuit breaker kept from the release counts as an attempt and an error
  * without a latency. A response that is aborted midway counts the same way, in addition to the
  * attempt counted for its headers, which may have been reported long before. */
-struct counts_responses {
+struct response_counts {
     uint64_t attempts;
     /* no response, status 500 or 502 to 504, or a failure that the breaker counts */
     uint64_t errors;
@@ -32,7 +32,7 @@ struct counts_responses {
     uint64_t latency[COUNTS_BUCKETS];
 };
 
-struct counts_load {
+struct request_load_counts {
     /* Requests that passed the rate limit and the circuit breaker; counted under release 0. */
     uint64_t requests;
     uint64_t busy_us; /* the integral of `in_flight` over the period */
@@ -45,8 +45,8 @@ struct counts_load {
 };
 
 struct release_counts {
-    struct counts_load load;
-    struct counts_responses responses;
+    struct request_load_counts load;
+    struct response_counts responses;
 };
 
 /* Callback that receives the statistics of one release. All arguments are valid only during the
@@ -74,8 +74,8 @@ static inline clk_ns counts_bucket_floor(uint32_t bucket)
     return units * COUNTS_UNIT_NS;
 }
 
-static inline void counts_add_responses(struct counts_responses *to,
-                                        const struct counts_responses *more)
+static inline void counts_add_responses(struct response_counts *to,
+                                        const struct response_counts *more)
 {
     to->attempts += more->attempts;
     to->errors += more->errors;
@@ -86,7 +86,8 @@ static inline void counts_add_responses(struct counts_responses *to,
 
 /* Adds `more` to `to`. When combining consecutive periods, the caller must take `in_flight`, `held`
  * and `instances` from the last period instead of using their sums. */
-static inline void counts_add_load(struct counts_load *to, const struct counts_load *more)
+static inline void counts_add_load(struct request_load_counts *to,
+                                   const struct request_load_counts *more)
 {
     to->requests += more->requests;
     to->busy_us += more->busy_us;

@@ -70,7 +70,7 @@ void gw_meter_move(struct gw_exchange *ex, uint32_t release)
 
 void gw_meter_attempt(struct gw_exchange *ex, enum breaker_result result, clk_ns took)
 {
-    struct counts_responses *answers = &ex->meter->counts.responses;
+    struct response_counts *answers = &ex->meter->counts.responses;
     if (result == BREAKER_UNREACHED && ex->endpoint->gone) {
         return; /* the instance was stopped, or lost with its node */
     }
@@ -81,7 +81,7 @@ void gw_meter_attempt(struct gw_exchange *ex, enum breaker_result result, clk_ns
 
 void gw_meter_blame(struct gw_service *service, uint32_t release)
 {
-    struct counts_responses *answers = &find_or_add_meter(service, release)->counts.responses;
+    struct response_counts *answers = &find_or_add_meter(service, release)->counts.responses;
     answers->attempts++;
     answers->errors++;
 }
@@ -106,7 +106,7 @@ static void collect_service_counts(struct gw_service *service, counts_visit_fn *
                                    void *context)
 {
     LIST_FOREACH_ENTRY_SAFE (struct gw_release_meter, meter, &service->deployed.meters, link) {
-        struct counts_load *load = &meter->counts.load;
+        struct request_load_counts *load = &meter->counts.load;
         uint64_t in_flight = load->in_flight;
         accumulate_busy_time(meter, service->edge);
         load->busy_us = meter->busy / CLK_US(1);

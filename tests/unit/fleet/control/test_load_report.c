@@ -92,7 +92,7 @@ static struct fake_node *node_of(struct load_report_listener *listener)
 static void on_counted(struct load_report_listener *listener, raft_node_id from,
                        struct bytes service, uint32_t release, const struct release_counts *counts)
 {
-    const struct counts_responses *answers = &counts->responses;
+    const struct response_counts *answers = &counts->responses;
     (void)from;
     if (bytes_eq(service, SHOP) && release == 2 && answers->errors == answers->latency[SLOW]) {
         node_of(listener)->slow_errors += answers->errors;

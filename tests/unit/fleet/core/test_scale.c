@@ -211,7 +211,7 @@ static void a_canary_fails_by_counts(void **state)
     assert_false(
         canary_fails((struct canary_counts){100, 100, 0}, (struct canary_counts){10, 6, 0}));
 
-    struct counts_responses answers = {.attempts = 2};
+    struct response_counts answers = {.attempts = 2};
     struct canary_counts tally = {0};
     uint8_t bytes[CANARY_COUNTS_BYTES];
     answers.latency[counts_latency_bucket(CLK_MS(499))]++;
