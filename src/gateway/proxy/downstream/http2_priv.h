@@ -25,7 +25,7 @@ struct gw_http2_session {
 };
 
 /* Collects the headers of a request until its head is complete. */
-struct gw_stream_head {
+struct gw_http2_request_head {
     struct buf method;
     struct buf path;
     struct buf authority;
@@ -48,8 +48,8 @@ struct gw_http2_stream {
     int32_t id;
     struct loop_timer timer;
     clk_ns timer_at;
-    struct gw_stream_head *head; /* NULL once the request head is complete */
-    struct buf ahead;            /* buffered request body, with HTTP/1 framing */
+    struct gw_http2_request_head *head; /* NULL once the request head is complete */
+    struct buf ahead;                   /* buffered request body, with HTTP/1 framing */
     /* bytes to add to the stream's window once `ahead` is empty */
     size_t window_credit;
     bool head_only;

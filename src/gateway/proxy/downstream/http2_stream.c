@@ -405,14 +405,14 @@ void gw_stream_on_body_end(struct gw_http2_stream *stream)
 /* nghttp2 has rejected names and values with CR, LF or NUL (RFC 9113 section 8.2.1). */
 static void append_to_head(struct gw_http2_stream *stream, struct buf *to, struct bytes text)
 {
-    struct gw_stream_head *head = stream->head;
+    struct gw_http2_request_head *head = stream->head;
     head->bad = head->bad || gw_hold(stream->http2->edge, to, text) != ERR_OK;
 }
 
 static void append_header_line(struct gw_http2_stream *stream, struct bytes name,
                                struct bytes value)
 {
-    struct gw_stream_head *head = stream->head;
+    struct gw_http2_request_head *head = stream->head;
     head->bad = head->bad || gw_h2_write_field(stream->http2->edge, &head->fields, name, value,
                                                GW_HOLD_LARGE) != ERR_OK;
 }
@@ -447,7 +447,7 @@ static bool is_underscore_alias(struct bytes name)
 static void append_pseudo_header(struct gw_http2_stream *stream, uint8_t initial,
                                  struct bytes value)
 {
-    struct gw_stream_head *head = stream->head;
+    struct gw_http2_request_head *head = stream->head;
     if (initial != 's') {
         append_to_head(stream,
                        initial == 'm'   ? &head->method
@@ -462,7 +462,7 @@ static void append_pseudo_header(struct gw_http2_stream *stream, uint8_t initial
 
 void gw_stream_on_header(struct gw_http2_stream *stream, struct bytes name, struct bytes value)
 {
-    struct gw_stream_head *head = stream->head;
+    struct gw_http2_request_head *head = stream->head;
     if (head == NULL) {
         append_trailer(stream, name, value);
         return;
@@ -497,7 +497,7 @@ void gw_stream_on_header(struct gw_http2_stream *stream, struct bytes name, stru
 /* Writes the complete request head to `to` in HTTP/1 format. */
 static enum err write_http1_head(struct gw_http2_stream *stream, struct buf *to)
 {
-    struct gw_stream_head *head = stream->head;
+    struct gw_http2_request_head *head = stream->head;
     struct bytes method = buf_bytes(&head->method);
     stream->head_only = bytes_eq_str(method, "HEAD");
     stream->chunked = !stream->request_complete && !head->has_length;
@@ -527,9 +527,9 @@ static enum err write_http1_head(struct gw_http2_stream *stream, struct buf *to)
     return head->bad ? ERR_FULL : err;
 }
 
-static struct gw_stream_head *new_head(struct gateway_edge *edge)
+static struct gw_http2_request_head *new_head(struct gateway_edge *edge)
 {
-    struct gw_stream_head *head = edge->h2_spare_head;
+    struct gw_http2_request_head *head = edge->h2_spare_head;
     edge->h2_spare_head = NULL;
     if (head == NULL) {
         head = gw_h2_alloc(edge, sizeof(*head));
@@ -540,12 +540,12 @@ static struct gw_stream_head *new_head(struct gateway_edge *edge)
         buf_init(&head->fields, HTTP1_FIELD_BLOCK_MAX);
         buf_init(&head->text, 2 * HTTP1_HEAD_MAX);
     }
-    *head = (struct gw_stream_head){.method = head->method,
-                                    .path = head->path,
-                                    .authority = head->authority,
-                                    .cookies = head->cookies,
-                                    .fields = head->fields,
-                                    .text = head->text};
+    *head = (struct gw_http2_request_head){.method = head->method,
+                                           .path = head->path,
+                                           .authority = head->authority,
+                                           .cookies = head->cookies,
+                                           .fields = head->fields,
+                                           .text = head->text};
     head->method.len = head->path.len = head->authority.len = 0;
     head->cookies.len = head->fields.len = head->text.len = 0;
     return head;
@@ -553,7 +553,7 @@ static struct gw_stream_head *new_head(struct gateway_edge *edge)
 
 void gw_stream_free_spare_head(struct gateway_edge *edge)
 {
-    struct gw_stream_head *head = edge->h2_spare_head;
+    struct gw_http2_request_head *head = edge->h2_spare_head;
     if (head != NULL) {
         gw_let_go(edge, &head->method);
         gw_let_go(edge, &head->path);
@@ -566,7 +566,7 @@ void gw_stream_free_spare_head(struct gateway_edge *edge)
     }
 }
 
-static void recycle_head(struct gateway_edge *edge, struct gw_stream_head *head)
+static void recycle_head(struct gateway_edge *edge, struct gw_http2_request_head *head)
 {
     if (head != NULL) {
         gw_stream_free_spare_head(edge);
@@ -578,7 +578,7 @@ void gw_stream_start_exchange(struct gw_http2_stream *stream)
 {
     struct gateway_edge *edge = stream->http2->edge;
     struct http1_head *head = &edge->head; /* shared scratch space, unused at this point */
-    struct gw_stream_head *parts = stream->head;
+    struct gw_http2_request_head *parts = stream->head;
     struct buf *text = &parts->text;
     enum err err = write_http1_head(stream, text);
     enum http1_reason reason = (enum http1_reason)parts->reason;

@@ -32,7 +32,7 @@ struct gateway_series;
 struct gw_auth;
 struct gw_page;
 struct gw_rate_ear;
-struct gw_stream_head;
+struct gw_http2_request_head;
 struct gw_table;
 struct gw_tally;
 struct loop;
@@ -114,7 +114,8 @@ struct gateway_edge {
     struct pool out_pool;
     struct pool small_pool;
     struct pool h2_blocks[4]; /* memory for HTTP/2 sessions, by size; see proxy_io/h2.c */
-    struct gw_stream_head *h2_spare_head; /* kept with its buffers for the next request, or NULL */
+    /* kept with its buffers for the next request, or NULL */
+    struct gw_http2_request_head *h2_spare_head;
     /* `limits.http1` for gRPC calls, whose metadata keys may contain underscores */
     struct http1_limits grpc_limits;
     size_t outs;
