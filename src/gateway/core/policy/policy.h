@@ -50,14 +50,14 @@ enum policy_protocol {
 };
 
 /* Whether the gateway buffers a request body of unknown length to send a Content-Length. */
-enum policy_buffer {
+enum policy_body_buffering {
     POLICY_BUFFER_AUTO, /* if the body is small and arrives quickly */
     POLICY_BUFFER_ALWAYS,
     POLICY_BUFFER_NEVER
 };
 
 /* The ACME challenge for hosts that are not wildcards. */
-enum policy_challenge {
+enum policy_acme_challenge {
     POLICY_CHALLENGE_HTTP,
     POLICY_CHALLENGE_DNS
 };
@@ -69,7 +69,7 @@ struct certificates_cfg {
     struct bytes ca_pem;    /* CA certificates of the ACME server; empty for the node's CAs */
     clk_ns hsts;            /* max-age of Strict-Transport-Security; 0 for no such header */
     bool redirect;          /* redirect HTTP to HTTPS for hosts that have a certificate */
-    uint8_t challenge;      /* enum policy_challenge */
+    uint8_t challenge;      /* enum policy_acme_challenge */
     /* The host whose certificate a client gets if nothing covers the name that it requests. */
     struct bytes default_name;
     /* External account binding: the CA's key ID, and a reference to the secret with the MAC key. */
@@ -120,7 +120,7 @@ struct policy {
     struct certificates_cfg certificates;
     /* Authentication policies (auth_policy.h) by name; used only in the policy for all services. */
     struct shape_list auth;
-    uint8_t buffer; /* enum policy_buffer */
+    uint8_t buffer; /* enum policy_body_buffering */
     /* An attempt that times out may be retried. The instance may still be working on the request,
      * so this is true only if `try_timeout` or `retries.max` is set explicitly. */
     bool retries_timeouts;

@@ -68,7 +68,8 @@ enum {
     ROUTE_READING_METHODS = ROUTE_METHOD_GET | ROUTE_METHOD_HEAD | ROUTE_METHOD_OPTIONS
 };
 
-/* NULL-terminated list of the names of enum policy_buffer, which routes and policies share. */
+/* NULL-terminated list of the names of enum policy_body_buffering, which routes and policies
+ * share. */
 extern const char *const ROUTE_BUFFER_NAMES[];
 
 /* How to change a request's path. At most one field is set. */
@@ -192,7 +193,7 @@ struct route {
     uint32_t retries;      /* ROUTE_RETRIES_OF_SERVICE to use the service's setting */
     struct route_fallback fallback;
     struct shape_list error_pages; /* see route_error_page.h */
-    uint8_t buffer;                /* enum policy_buffer, or ROUTE_BUFFER_OF_SERVICE */
+    uint8_t buffer;                /* enum policy_body_buffering, or ROUTE_BUFFER_OF_SERVICE */
 };
 
 extern const struct shape ROUTE_SHAPE;

@@ -184,7 +184,7 @@ struct gw_exchange {
     /* Address family of the endpoint's alternative address if this attempt connects to that
      * address; otherwise 0. */
     uint8_t elsewhere;
-    uint8_t buffering;     /* enum policy_buffer; set for chunked requests only */
+    uint8_t buffering;     /* enum policy_body_buffering; set for chunked requests only */
     bool buffer_due;       /* the body is to be buffered before the request enters its service */
     bool retries_timeouts; /* see policy.retries_timeouts */
     uint8_t grpc_status;   /* enum grpc_status, if `has_grpc_status` */
