@@ -56,7 +56,7 @@ static size_t block_size(const void *memory)
     return size;
 }
 
-static void *block_get(size_t size, void *edge)
+static void *alloc_pooled_block(size_t size, void *edge)
 {
     struct pool *pool = pool_for_size(edge, size);
     uint8_t *block = pool != NULL ? pool_get(pool) : mem_resize(NULL, BLOCK_HEADER + size);
@@ -64,7 +64,7 @@ static void *block_get(size_t size, void *edge)
     return block + BLOCK_HEADER;
 }
 
-static void block_put(void *memory, void *edge)
+static void free_pooled_block(void *memory, void *edge)
 {
     if (memory == NULL) {
         return;
@@ -78,40 +78,40 @@ static void block_put(void *memory, void *edge)
     }
 }
 
-static void *block_get_zeroed(size_t count, size_t size, void *edge)
+static void *alloc_zeroed_block(size_t count, size_t size, void *edge)
 {
     CHECK(size == 0 || count <= SIZE_MAX / 2 / size);
-    return memset(block_get(count * size, edge), 0, count * size);
+    return memset(alloc_pooled_block(count * size, edge), 0, count * size);
 }
 
-static void *block_resize(void *old, size_t size, void *edge)
+static void *resize_pooled_block(void *old, size_t size, void *edge)
 {
-    void *memory = block_get(size, edge);
+    void *memory = alloc_pooled_block(size, edge);
     if (old != NULL) {
         memcpy(memory, old, min_u64(size, block_size(old)));
-        block_put(old, edge);
+        free_pooled_block(old, edge);
     }
     return memory;
 }
 
 void *gw_h2_alloc(struct gateway_edge *edge, size_t size)
 {
-    return memset(block_get(size, edge), 0, size);
+    return memset(alloc_pooled_block(size, edge), 0, size);
 }
 
 void gw_h2_free(struct gateway_edge *edge, void *memory)
 {
-    block_put(memory, edge);
+    free_pooled_block(memory, edge);
 }
 
 nghttp2_session *gw_h2_session_new(struct gateway_edge *edge, bool is_server,
                                    nghttp2_session_callbacks *callbacks, void *self)
 {
     nghttp2_mem mem = {.mem_user_data = edge,
-                       .malloc = block_get,
-                       .free = block_put,
-                       .calloc = block_get_zeroed,
-                       .realloc = block_resize};
+                       .malloc = alloc_pooled_block,
+                       .free = free_pooled_block,
+                       .calloc = alloc_zeroed_block,
+                       .realloc = resize_pooled_block};
     nghttp2_option *option = NULL;
     nghttp2_session *session = NULL;
     check_allocated(nghttp2_option_new(&option) == 0);
