@@ -2,10 +2,10 @@
  * instance.
  *
  * The client is the peer of the connection, unless the peer is a trusted proxy
- * (gateway_peers.trusted). In that case X-Forwarded-For is read from the right: it lists trusted
- * proxies, and then the client. Entries further left are only the client's own claim. If the header
- * is missing, Forwarded or X-Real-IP is used instead. Limits, the access log and hashing use the
- * resulting address.
+ * (gateway_trusted_peers.trusted). In that case X-Forwarded-For is read from the right: it lists
+ * trusted proxies, and then the client. Entries further left are only the client's own claim. If
+ * the header is missing, Forwarded or X-Real-IP is used instead. Limits, the access log and hashing
+ * use the resulting address.
  *
  * Forwarding headers from other peers are replaced, so that the instance receives no unverified
  * claims. Proxies that are trusted only for TLS termination (`tls_proxies`) may add to

@@ -58,7 +58,7 @@ extern const struct gateway_limits GATEWAY_LIMITS_DEFAULT;
 
 /* How the gateway treats its peers. Each list is NULL, or a borrowed text that net_set_parse
  * accepts. */
-struct gateway_peers {
+struct gateway_trusted_peers {
     const char *proxies; /* peers whose connections begin with the PROXY protocol */
     /* Peers whose X-Forwarded-Proto header is trusted. They never count as local clients. */
     const char *tls_proxies;
@@ -80,7 +80,7 @@ struct gateway_edge_cfg {
      * thread. */
     _Atomic size_t *node_held;
     uint32_t number; /* number of this edge thread, used as a metric label */
-    struct gateway_peers peers;
+    struct gateway_trusted_peers peers;
     bool is_public; /* the TLS listener treats loopback clients like the public listener does */
     /* Path prefix of the form "/.KEY/". Clients that may address services by name can put the
      * service name after this prefix. Borrowed; empty disables the feature. */

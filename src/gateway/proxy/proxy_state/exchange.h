@@ -54,7 +54,7 @@ struct gw_asked {
 };
 
 /* Records whether the client has been sent 100 (Continue), and by which party. */
-enum gw_continue_state {
+enum gw_100_continue_state {
     GW_CONTINUED_NOT,
     GW_CONTINUED_BY_INSTANCE,
     GW_CONTINUED_BY_US
@@ -210,7 +210,7 @@ struct gw_exchange {
     bool head_only;  /* the method is HEAD */
     bool idempotent;
     bool expect_continue; /* the client may wait for 100 (Continue) before sending the body */
-    uint8_t continued;    /* enum gw_continue_state */
+    uint8_t continued;    /* enum gw_100_continue_state */
     bool copy_cut;        /* the body was too large to copy for mirrors */
     bool te_trailers;     /* the client accepts trailers */
     bool takes_html;      /* the client accepts a custom error page; set only if there are any */

@@ -82,7 +82,7 @@ struct gateway_edge {
     struct ip_set trusted;
     struct ip_set trusted_addresses; /* the entries of `trusted` that are not networks */
     struct ip_set callers;
-    bool needs_certificates; /* see struct gateway_peers */
+    bool needs_certificates; /* see struct gateway_trusted_peers */
     struct bytes naming_path;
     uint32_t edges;         /* number of edge threads on the node */
     struct http1_head head; /* scratch space for heads that arrive in one piece, as most do */

@@ -37,7 +37,7 @@ struct gateway_cfg {
     int log_fd; /* access log file, borrowed until gateway_free; -1 for no log */
     struct gateway_log_reader log_reader;
     const struct gateway_limits *limits; /* copied; NULL for the default limits */
-    struct gateway_peers peers;
+    struct gateway_trusted_peers peers;
     struct deployment_source deployments; /* used until gateway_let_go or `on_stopped` */
     struct certificate_dns_cfg acme_dns;  /* for the controller that orders certificates */
     struct secret_source secrets; /* for authentication policies; used as long as `deployments` */

@@ -56,11 +56,12 @@ static enum err check_gateway_settings(const void *settings, void *dest, struct 
     TRY(planner_check_networks(p, "gateway-trusted-proxies", given->trusted_proxies));
     TRY(planner_check_networks(p, "gateway-tls-proxies", given->tls_proxies));
     TRY(planner_check_networks(p, "gateway-callers", given->callers));
-    plan->cfg.peers = (struct gateway_peers){.proxies = given->proxies,
-                                             .tls_proxies = given->tls_proxies,
-                                             .trusted = given->trusted_proxies,
-                                             .callers = given->callers,
-                                             .need_certificates = given->tls_clients != NULL};
+    plan->cfg.peers =
+        (struct gateway_trusted_peers){.proxies = given->proxies,
+                                       .tls_proxies = given->tls_proxies,
+                                       .trusted = given->trusted_proxies,
+                                       .callers = given->callers,
+                                       .need_certificates = given->tls_clients != NULL};
     TRY(planner_listen(p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
                        given->is_public ? PLANNER_PUBLIC : PLANNER_UNGUARDED, &plan->cfg.addr));
     return given->is_public ? plan_public_listeners(plan, p) : ERR_OK;
