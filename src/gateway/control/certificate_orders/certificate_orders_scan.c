@@ -187,7 +187,7 @@ static void collect_hosts(struct host_scan_state *pass, const struct traffic_tab
 }
 
 static enum err read_renewal_name(const struct host_scan_state *pass, struct bytes name,
-                                  struct renewal_wildcard *dest)
+                                  struct renewal_covering_wildcard *dest)
 {
     dest->is_routed = find_host(pass, name) != NULL;
     return certificate_name_is_valid(name)
@@ -205,12 +205,12 @@ static enum err choose_challenge_method(struct host_scan_state *pass, struct rou
     TRY(err_ignore(certificate_get(pass->txn, routed->name, &host.row), ERR_NOT_FOUND));
     TRY(read_renewal_name(pass, certificate_wildcard_of(routed->name, covering), &host.covering));
     TRY(read_renewal_name(pass, bytes_of(below, 2 + routed->name.len), &host.below));
-    routed->method = renewal_method(&scan->rules, &host);
+    routed->method = renewal_choose_method(&scan->rules, &host);
     if (routed->method == RENEWAL_NONE && scan->rules.level < LEVEL_FOURTH &&
         scan->deferred.len == 0) {
-        struct renewal_rules raised = scan->rules;
+        struct renewal_conditions raised = scan->rules;
         raised.level = LEVEL_FOURTH;
-        const enum renewal_method later = renewal_method(&raised, &host);
+        const enum renewal_method later = renewal_choose_method(&raised, &host);
         if (later == RENEWAL_HTTP || (later == RENEWAL_DNS && raised.has_dns_command)) {
             scan->deferred = copy_to_arena(scan, routed->name);
         }

@@ -69,7 +69,8 @@ bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms)
     return row->failures > 0 && row->reason.len == 0 && row->next_try_ms > cluster_ms;
 }
 
-static bool has_manual_certificate(const struct renewal_rules *rules, const struct certificate *row)
+static bool has_manual_certificate(const struct renewal_conditions *rules,
+                                   const struct certificate *row)
 {
     return row->origin == CERTIFICATE_MANUAL &&
            (rules->level < LEVEL_FOURTH ||
@@ -77,8 +78,8 @@ static bool has_manual_certificate(const struct renewal_rules *rules, const stru
 }
 
 /* True if DNS validation has given the wildcard a certificate, or is about to for all we know. */
-static bool dns_validation_works(const struct renewal_rules *rules,
-                                 const struct renewal_wildcard *wildcard)
+static bool dns_validation_works(const struct renewal_conditions *rules,
+                                 const struct renewal_covering_wildcard *wildcard)
 {
     const struct certificate *row = &wildcard->row;
     if (!wildcard->is_routed || rules->level < LEVEL_FOURTH) {
@@ -92,8 +93,8 @@ static bool dns_validation_works(const struct renewal_rules *rules,
                : row->failures == 1 && renewal_is_in_progress(row, rules->now.cluster_ms);
 }
 
-enum renewal_method renewal_method(const struct renewal_rules *rules,
-                                   const struct renewal_host *host)
+enum renewal_method renewal_choose_method(const struct renewal_conditions *rules,
+                                          const struct renewal_host *host)
 {
     if (has_manual_certificate(rules, &host->row) ||
         has_manual_certificate(rules, &host->covering.row)) {

@@ -35,7 +35,7 @@ enum renewal_method {
     RENEWAL_DNS   /* by any node that has a DNS command */
 };
 
-struct renewal_rules {
+struct renewal_conditions {
     struct renewal_clocks now;
     uint32_t level;       /* the cluster's feature level */
     bool is_all_by_dns;   /* `certificates.challenge` is "dns" */
@@ -43,21 +43,21 @@ struct renewal_rules {
 };
 
 /* A name and its row, which is zeroed if there is none. */
-struct renewal_wildcard {
+struct renewal_covering_wildcard {
     bool is_routed;
     struct certificate row;
 };
 
 /* What decides how the routed host H, such as a.example, gets its certificate. */
 struct renewal_host {
-    struct certificate row;           /* with the name H, and otherwise zeroed if there is none */
-    struct renewal_wildcard covering; /* *.example */
+    struct certificate row; /* with the name H, and otherwise zeroed if there is none */
+    struct renewal_covering_wildcard covering; /* *.example */
     /* *.a.example, which has the same DNS challenge record as H */
-    struct renewal_wildcard below;
+    struct renewal_covering_wildcard below;
 };
 
-enum renewal_method renewal_method(const struct renewal_rules *rules,
-                                   const struct renewal_host *host);
+enum renewal_method renewal_choose_method(const struct renewal_conditions *rules,
+                                          const struct renewal_host *host);
 /* True while a node holds the row for an order. The claim of a DNS order clears the row's
  * reason. */
 bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms);

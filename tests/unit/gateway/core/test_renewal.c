@@ -93,17 +93,17 @@ static void one_wrong_clock_removes_no_valid_certificate(void **state)
 static void a_supplied_certificate_prevents_orders_until_it_is_expiring(void **state)
 {
     (void)state;
-    struct renewal_rules rules = {{START, START + 67 * DAY}, .level = LEVEL_FOURTH};
+    struct renewal_conditions rules = {{START, START + 67 * DAY}, .level = LEVEL_FOURTH};
     struct renewal_host hosts[] = {{.row = make_issued_row(90 * DAY, START)},
                                    {.covering.row = make_issued_row(90 * DAY, START)}};
     hosts[0].row.origin = hosts[1].covering.row.origin = CERTIFICATE_MANUAL;
     for (size_t i = 0; i < COUNT_OF(hosts); i++) {
-        struct renewal_rules later = rules;
-        assert_int_equal(renewal_method(&rules, &hosts[i]), RENEWAL_NONE);
+        struct renewal_conditions later = rules;
+        assert_int_equal(renewal_choose_method(&rules, &hosts[i]), RENEWAL_NONE);
         later.now.wall_ms += DAY;
-        assert_int_equal(renewal_method(&later, &hosts[i]), RENEWAL_HTTP);
+        assert_int_equal(renewal_choose_method(&later, &hosts[i]), RENEWAL_HTTP);
         later.level = LEVEL_THIRD;
-        assert_int_equal(renewal_method(&later, &hosts[i]), RENEWAL_NONE);
+        assert_int_equal(renewal_choose_method(&later, &hosts[i]), RENEWAL_NONE);
     }
 }
 
@@ -112,7 +112,7 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
     (void)state;
 
     const struct {
-        struct renewal_wildcard wildcard;
+        struct renewal_covering_wildcard wildcard;
         bool works;
     } cases[] = {{{true, make_issued_row(90 * DAY, START)}, true},
                  {{false, make_issued_row(90 * DAY, START)}, false},
@@ -121,16 +121,16 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
                  {{true, {.failures = 1, .next_try_ms = START + 1}}, true},
                  {{true, {.failures = 1, .next_try_ms = START}}, false},
                  {{true, {.failures = 2, .next_try_ms = START + 1}}, false}};
-    const struct renewal_rules rules = {{START, START + DAY}, .level = LEVEL_FOURTH};
+    const struct renewal_conditions rules = {{START, START + DAY}, .level = LEVEL_FOURTH};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct renewal_host covered = {.covering = cases[i].wildcard};
         const struct renewal_host apex = {.below = cases[i].wildcard};
-        assert_int_equal(renewal_method(&rules, &apex),
+        assert_int_equal(renewal_choose_method(&rules, &apex),
                          cases[i].works ? RENEWAL_DNS : RENEWAL_HTTP);
-        assert_int_equal(renewal_method(&rules, &covered),
+        assert_int_equal(renewal_choose_method(&rules, &covered),
                          cases[i].works ? RENEWAL_NONE : RENEWAL_HTTP);
         covered.row = make_issued_row(90 * DAY, START);
-        assert_int_equal(renewal_method(&rules, &covered), RENEWAL_HTTP);
+        assert_int_equal(renewal_choose_method(&rules, &covered), RENEWAL_HTTP);
     }
 }
 
