@@ -20,7 +20,7 @@ static bool has_suffix(struct bytes text, struct bytes suffix)
 
 /* ---- which changes affect a path ------------------------------------------------------------- */
 
-static unsigned variants_of_dot(struct bytes path, size_t dot)
+static unsigned path_variants_for_dot(struct bytes path, size_t dot)
 {
     size_t end = dot + 1;
     while (end < path.len && memchr("./;%", path.data[end], 4) == NULL) {
@@ -44,7 +44,7 @@ static int double_escape_at(struct bytes path, size_t at)
     return high >= 0 && low >= 0 ? high * 16 + low : -1;
 }
 
-static unsigned variants_of_escape(int value)
+static unsigned path_variants_for_escape(int value)
 {
     if (value == '/') {
         return ROUTE_VARIANT_SLASH | ROUTE_VARIANT_MERGED;
@@ -69,11 +69,11 @@ unsigned route_path_variants(struct bytes path)
         } else if (c == ';') {
             variants |= ROUTE_VARIANT_PARAMETERS | ROUTE_VARIANT_MERGED;
         } else if (c == '.') {
-            variants |= variants_of_dot(path, i);
+            variants |= path_variants_for_dot(path, i);
         } else if (c == '%') {
             const int twice = double_escape_at(path, i);
-            variants |= twice >= 0 ? ROUTE_VARIANT_TWICE | variants_of_escape(twice)
-                                   : variants_of_escape(text_escape_at(path, i));
+            variants |= twice >= 0 ? ROUTE_VARIANT_TWICE | path_variants_for_escape(twice)
+                                   : path_variants_for_escape(text_escape_at(path, i));
         }
     }
     return variants;
@@ -238,8 +238,8 @@ bool route_path_has_dot_dot(struct bytes path)
 
 /* ---- path sets ------------------------------------------------------------------------------- */
 
-struct route_path_set route_path_set_of(struct route_target start, struct bytes pattern,
-                                        unsigned variant, uint8_t *dest)
+struct route_path_set route_path_set_from_pattern(struct route_target start, struct bytes pattern,
+                                                  unsigned variant, uint8_t *dest)
 {
     struct route_path_set paths = {.tail = ROUTE_TAIL_NOTHING};
     size_t len = start.head.len + start.rest.len;

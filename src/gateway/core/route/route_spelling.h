@@ -52,8 +52,8 @@ struct route_path_set {
 
 /* Returns the set of the paths that begin with `start` and continue as a place's `pattern`
  * says. The path set borrows `dest`, which must hold as many bytes as both arguments have. */
-struct route_path_set route_path_set_of(struct route_target start, struct bytes pattern,
-                                        unsigned variant, uint8_t *dest);
+struct route_path_set route_path_set_from_pattern(struct route_target start, struct bytes pattern,
+                                                  unsigned variant, uint8_t *dest);
 /* True if every path of `inner` is in `outer`. */
 bool route_path_set_covers(const struct route_path_set *outer, const struct route_path_set *inner);
 

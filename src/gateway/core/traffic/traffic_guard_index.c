@@ -114,8 +114,9 @@ static struct route_path_set make_path_set(struct traffic_guard_index *index,
     const struct route_target start = route_new_path(rewrite, match->place, match->place->path);
     const struct bytes pattern =
         rewrite->full.len > 0 ? (struct bytes){NULL, 0} : match->place->pattern;
-    return route_path_set_of(start, pattern, variant,
-                             alloc_in_index(index, start.head.len + start.rest.len + pattern.len));
+    return route_path_set_from_pattern(
+        start, pattern, variant,
+        alloc_in_index(index, start.head.len + start.rest.len + pattern.len));
 }
 
 /* Returns the node below `node` to which the path set's segments before the first star lead. */
