@@ -182,7 +182,7 @@ static bool may_be_behind_tls_proxy(const struct gw_asked *request, bool from_tl
 
 /* A false claim of HTTPS only spares the client a redirect, so any client may make it for an open
  * route. On a protected route, it would let credentials and private content travel in the clear. */
-static bool is_protected(const struct traffic_guards *guards)
+static bool route_has_guards(const struct traffic_guards *guards)
 {
     return guards != NULL && guards->count > 0;
 }
@@ -205,7 +205,7 @@ bool gw_https_would_redirect(const struct gateway_tls_hosts *hosts, const struct
 {
     return hosts != NULL && !is_own_acme_challenge(hosts, request) &&
            can_upgrade_to_https(hosts, rule, guards, request) &&
-           (is_protected(guards) || !may_be_behind_tls_proxy(request, false));
+           (route_has_guards(guards) || !may_be_behind_tls_proxy(request, false));
 }
 
 bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
@@ -223,7 +223,7 @@ bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
         return false;
     }
     if (may_be_behind_tls_proxy(request, peer->ends_tls)) {
-        if (peer->trusted || peer->ends_tls || !is_protected(guards)) {
+        if (peer->trusted || peer->ends_tls || !route_has_guards(guards)) {
             return false;
         }
         /* The access log then explains the redirect loop behind an unlisted proxy. */
