@@ -55,7 +55,7 @@ static bool shares_backend(const struct traffic_guard_index *index, const struct
 }
 
 /* True if the host pattern `outer` matches every host that `inner` matches. */
-static bool host_covers(struct bytes outer, struct bytes inner)
+static bool host_pattern_covers(struct bytes outer, struct bytes inner)
 {
     return bytes_eq(outer, inner) || traffic_host_fits(outer, inner);
 }
@@ -205,7 +205,7 @@ static void inherit_from_alternative(const struct guard_search *search,
 static bool is_other_site(const struct traffic_guard_index *index,
                           const struct traffic_match *match, const struct traffic_match *guard)
 {
-    return !host_covers(match->place->host, guard->place->host) &&
+    return !host_pattern_covers(match->place->host, guard->place->host) &&
            !shares_backend(index, match->rule, guard->rule);
 }
 
@@ -225,7 +225,7 @@ static void inherit_for_same_paths(const struct guard_search *search,
 
 /* True if the current variant matches the winner's pattern at a service that compares case, for
  * which /a.CSS;.css is no style sheet. */
-static bool matches_with_case(const struct guard_search *search)
+static bool matches_case_sensitively(const struct guard_search *search)
 {
     const struct pattern_path_sets *path_sets = guard_path_sets_of(search->index, search->winner);
     uint8_t *text = mem_alloc(search->written.len);
@@ -253,7 +253,7 @@ static bool is_route_within_guard(const struct guard_search *search,
         return true;
     }
     return route_path_set_covers(own, &search->path) &&
-           (search->variant == 0 || matches_with_case(search));
+           (search->variant == 0 || matches_case_sensitively(search));
 }
 
 /* `is_within` is the result of is_route_within_guard. */
@@ -368,8 +368,8 @@ static void search_guard_tree(struct guard_search *search, const struct guard_tr
     }
 }
 
-static void visit_if_present(const struct guard_tree_node *root, guard_visit_fn *visit,
-                             void *context)
+static void visit_guard_tree_if_present(const struct guard_tree_node *root, guard_visit_fn *visit,
+                                        void *context)
 {
     if (root != NULL) {
         visit(context, root);
@@ -380,20 +380,20 @@ void guard_visit_hosts(const struct traffic_guard_index *index, struct bytes nam
                        guard_visit_fn *visit, void *context)
 {
     uint8_t lower[ROUTE_HOST_MAX];
-    visit_if_present(index->any_host, visit, context);
+    visit_guard_tree_if_present(index->any_host, visit, context);
     if (!index->has_hosts) {
         return;
     }
     const struct bytes host = traffic_lower_host(name, lower);
     if (host.len > 0) {
-        visit_if_present(guard_node_find(index, NULL, host), visit, context);
+        visit_guard_tree_if_present(guard_node_find(index, NULL, host), visit, context);
     }
     /* The byte before each dot becomes the star of a wildcard. */
     for (size_t dot = 1; index->has_wildcards && dot + 1 < host.len; dot++) {
         if (lower[dot] == '.') {
             lower[dot - 1] = '*';
-            visit_if_present(guard_node_find(index, NULL, bytes_from(host, dot - 1)), visit,
-                             context);
+            visit_guard_tree_if_present(guard_node_find(index, NULL, bytes_from(host, dot - 1)),
+                                        visit, context);
         }
     }
 }
@@ -444,7 +444,7 @@ void traffic_guards_find(const struct traffic_guard_index *index,
 /* ---- warnings -------------------------------------------------------------------------------- */
 
 /* What is known about one pattern of an open route, for each kind of guard. */
-struct exposure_check {
+struct auth_exception_check {
     const struct traffic_guard_index *index;
     const struct traffic_match *match;
     bool is_covered[GUARD_KINDS]; /* the route has, inherits or needs no such guard */
@@ -452,7 +452,7 @@ struct exposure_check {
     const struct traffic_rule *nearest[GUARD_KINDS];
 };
 
-static void check_exposure_of_paths(struct exposure_check *review,
+static void check_exposure_of_paths(struct auth_exception_check *review,
                                     const struct guarded_paths *entry, bool has_same_paths)
 {
     for (const struct guard_pattern *at = entry->patterns; at != NULL; at = at->next) {
@@ -468,7 +468,7 @@ static void check_exposure_of_paths(struct exposure_check *review,
 
 static void check_exposure_on_host(void *context, const struct guard_tree_node *node)
 {
-    struct exposure_check *review = context;
+    struct auth_exception_check *review = context;
     const struct route_path_set *own = &guard_path_sets_of(review->index, review->match)->outer;
     for (struct bytes rest = own->segments; node != NULL;
          node = next_guard_node(review->index, node, &rest)) {
@@ -486,7 +486,7 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
                                                      const struct guard_tree_node *node)
 {
     const struct route_path_set *own = &guard_path_sets_of(index, match)->inner;
-    struct exposure_check review = {.index = index, .match = match};
+    struct auth_exception_check review = {.index = index, .match = match};
     review.is_covered[GUARD_WRITES] = are_read_methods(match->rule->route.methods);
     review.is_covered[GUARD_DENY_LIST] = route_is_guarded(&match->rule->route);
     guard_visit_hosts(index, match->place->host, check_exposure_on_host, &review);
@@ -510,7 +510,7 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
 
 bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
                                   const struct traffic_rule *rule,
-                                  struct traffic_exposure *ret_exposure)
+                                  struct traffic_auth_exception *ret_exposure)
 {
     if (rule->route.to.count == 0 || rule->route.is_public || guard_restricts_clients(rule)) {
         return false;
@@ -522,7 +522,7 @@ bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
             const struct traffic_rule *guard =
                 find_exposed_guard(index, &match, index->backends[service->number]);
             if (guard != NULL) {
-                *ret_exposure = (struct traffic_exposure){guard, service};
+                *ret_exposure = (struct traffic_auth_exception){guard, service};
                 return true;
             }
         }

@@ -72,7 +72,7 @@ bool traffic_guards_find_quickly(const struct traffic_guard_index *index,
                                  struct traffic_guards *ret_guards);
 
 /* An open route that is an exception to a guard of the same service. */
-struct traffic_exposure {
+struct traffic_auth_exception {
     const struct traffic_rule *guard;
     const struct traffic_service *service;
 };
@@ -81,6 +81,6 @@ struct traffic_exposure {
  * service, and is not marked as `public`. */
 bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
                                   const struct traffic_rule *rule,
-                                  struct traffic_exposure *ret_exposure);
+                                  struct traffic_auth_exception *ret_exposure);
 
 #endif

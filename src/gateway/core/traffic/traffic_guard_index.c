@@ -260,7 +260,7 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
         const struct traffic_rule *rule = traffic_table_rule(table, i);
         for (uint32_t k = 0; k < rule->route.match.count; k++) {
             const struct traffic_match match = {rule, &rule->places[k]};
-            index->path_sets[i][k].shortcut = guard_shortcut_of(index, &match);
+            index->path_sets[i][k].shortcut = guard_build_fast_path(index, &match);
         }
     }
     return index;

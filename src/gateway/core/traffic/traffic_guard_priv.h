@@ -13,7 +13,7 @@ struct guard_pattern {
 };
 
 /* What a guard keeps out, from the strongest kind to the weakest. */
-enum guard_kind {
+enum guard_restriction_kind {
     GUARD_ALL_METHODS,
     GUARD_WRITES,
     GUARD_DENY_LIST,
@@ -43,7 +43,7 @@ struct guard_tree_node {
 };
 
 /* How to tell that a request inherits no guard; see traffic_guard_shortcut.c. */
-struct guard_shortcut {
+struct guard_fast_path {
     bool is_usable;
     uint64_t children; /* of the nodes of the route's prefix */
 };
@@ -55,7 +55,7 @@ struct pattern_path_sets {
     /* The same with ROUTE_VARIANT_KEEP_CASE. Only set if route_place_has_pattern is true. */
     struct route_path_set outer_with_case;
     struct route_path_set inner_with_case;
-    struct guard_shortcut shortcut;
+    struct guard_fast_path shortcut;
 };
 
 struct traffic_guard_index {
@@ -88,8 +88,8 @@ const struct traffic_service *guard_nth_destination(const struct traffic_rule *r
 /* Returns a segment's bit in a Bloom filter. */
 uint64_t guard_segment_bloom_bit(struct bytes segment);
 /* Computes the shortcut of a route's pattern, once all guards are in the index. */
-struct guard_shortcut guard_shortcut_of(const struct traffic_guard_index *index,
-                                        const struct traffic_match *match);
+struct guard_fast_path guard_build_fast_path(const struct traffic_guard_index *index,
+                                             const struct traffic_match *match);
 
 /* True if the route refuses its requests, so that it has no policy that others could inherit. */
 static inline bool guard_rejects_all(const struct traffic_rule *rule)
@@ -116,7 +116,7 @@ static inline bool guard_is_for_writes(const struct traffic_rule *guard)
     return guard->route.methods != 0 && (guard->route.methods & ROUTE_READING_METHODS) == 0;
 }
 
-static inline enum guard_kind guard_kind_of(const struct traffic_rule *guard)
+static inline enum guard_restriction_kind guard_kind_of(const struct traffic_rule *guard)
 {
     if (guard->fault == NULL && !guard_restricts_clients(guard)) {
         return GUARD_DENY_LIST;

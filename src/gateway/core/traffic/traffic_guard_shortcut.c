@@ -35,17 +35,17 @@ static bool is_plain_path(struct bytes path)
     return i == path.len;
 }
 
-struct shortcut_builder {
+struct guard_fast_path_builder {
     const struct traffic_guard_index *index;
     const struct traffic_rule *rule;
     const struct route_path_set *own;
     bool is_inner;
-    struct guard_shortcut shortcut;
+    struct guard_fast_path shortcut;
 };
 
 /* True if no request of the route inherits from `entry`, which is at or above the route's
  * prefix. */
-static bool is_never_inherited(const struct shortcut_builder *builder,
+static bool is_never_inherited(const struct guard_fast_path_builder *builder,
                                const struct guarded_paths *entry)
 {
     const struct route *route = &builder->rule->route;
@@ -61,10 +61,10 @@ static bool is_never_inherited(const struct shortcut_builder *builder,
            (guard_restricts_clients(builder->rule) || route->methods + route->query.count == 0);
 }
 
-static void check_tree_for_shortcut(void *context, const struct guard_tree_node *node)
+static void check_tree_for_fast_path(void *context, const struct guard_tree_node *node)
 {
-    struct shortcut_builder *builder = context;
-    struct guard_shortcut *shortcut = &builder->shortcut;
+    struct guard_fast_path_builder *builder = context;
+    struct guard_fast_path *shortcut = &builder->shortcut;
     for (struct bytes rest = builder->own->segments; node != NULL && shortcut->is_usable;
          node = guard_node_find(builder->index, node, route_take_segment(&rest))) {
         shortcut->is_usable = node->page_directories == NULL;
@@ -79,25 +79,25 @@ static void check_tree_for_shortcut(void *context, const struct guard_tree_node 
     }
 }
 
-struct guard_shortcut guard_shortcut_of(const struct traffic_guard_index *index,
-                                        const struct traffic_match *match)
+struct guard_fast_path guard_build_fast_path(const struct traffic_guard_index *index,
+                                             const struct traffic_match *match)
 {
     const struct pattern_path_sets *path_sets = guard_path_sets_of(index, match);
     const struct bytes host = match->place->host;
-    struct shortcut_builder builder = {
+    struct guard_fast_path_builder builder = {
         .index = index, .rule = match->rule, .own = &path_sets->outer};
     builder.shortcut.is_usable =
         !route_place_has_pattern(match->place) && is_plain_path(match->place->path) &&
         is_plain_path(path_sets->inner.segments) && match->rule->route.rewrite.path.full.len == 0;
-    guard_visit_hosts(index, host, check_tree_for_shortcut, &builder);
+    guard_visit_hosts(index, host, check_tree_for_fast_path, &builder);
     if (host.len == 0 || host.data[0] == '*') {
-        check_tree_for_shortcut(&builder, &index->named_hosts);
+        check_tree_for_fast_path(&builder, &index->named_hosts);
     }
     builder.is_inner = true;
     builder.own = &path_sets->inner;
     for (uint32_t i = 0; guard_nth_destination(match->rule, i) != NULL; i++) {
-        check_tree_for_shortcut(&builder,
-                                index->backends[guard_nth_destination(match->rule, i)->number]);
+        check_tree_for_fast_path(&builder,
+                                 index->backends[guard_nth_destination(match->rule, i)->number]);
     }
     return builder.shortcut;
 }
@@ -123,7 +123,7 @@ bool traffic_guards_find_quickly(const struct traffic_guard_index *index,
                                  const struct traffic_match *match, struct bytes path,
                                  struct traffic_guards *ret_guards)
 {
-    const struct guard_shortcut *shortcut = &guard_path_sets_of(index, match)->shortcut;
+    const struct guard_fast_path *shortcut = &guard_path_sets_of(index, match)->shortcut;
     if (!shortcut->is_usable ||
         may_reach_deeper_guard(bytes_from(path, match->place->path.len), shortcut->children)) {
         return false;

@@ -26,7 +26,7 @@ static bool is_replaced_by_public_route(const struct traffic_table *table,
 static void write_auth_warning(const struct traffic_table *table, const struct traffic_rule *rule,
                                struct json_out *out)
 {
-    struct traffic_exposure exposure;
+    struct traffic_auth_exception exposure;
     if (rule->route.auth.len > 0 && rule->auth == NULL) {
         json_out_object(out);
         json_out_field_bytes(out, "route", rule->route.id);

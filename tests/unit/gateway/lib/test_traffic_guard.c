@@ -250,7 +250,7 @@ static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
             "{id: writes, match: [shop.test, www.test], methods: POST, to: shop, auth: p}");
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         const struct traffic_rule *rule = traffic_table_rule(table, i);
-        struct traffic_exposure exposure;
+        struct traffic_auth_exception exposure;
         const bool is_expected = bytes_has_prefix(rule->route.id, BYTES_LITERAL("warn-"));
         if (traffic_guards_find_exposure(traffic_table_guards(table), rule, &exposure) !=
             is_expected) {
