@@ -129,7 +129,7 @@ static void partition_by_release(struct gw_service *service)
     deployed->parted = true;
 }
 
-static struct gw_side endpoints_of_side(struct gw_service *service, bool weighted)
+static struct gw_side endpoints_of_traffic_split(struct gw_service *service, bool weighted)
 {
     if (!service->deployed.parted) {
         partition_by_release(service);
@@ -170,14 +170,14 @@ static bool picks_weighted_release(const struct gw_exchange *ex)
 
 struct gw_side gw_deployed_turn(const struct gw_exchange *ex)
 {
-    return endpoints_of_side(ex->service, picks_weighted_release(ex));
+    return endpoints_of_traffic_split(ex->service, picks_weighted_release(ex));
 }
 
 struct gw_side gw_deployed_in_play(struct gw_service *service)
 {
     const struct gateway_deployment *deployment = &service->deployed.says;
     if (deployment->weighted != 0 && (deployment->share == 0 || deployment->share == WHOLE)) {
-        const struct gw_side side = endpoints_of_side(service, deployment->share == WHOLE);
+        const struct gw_side side = endpoints_of_traffic_split(service, deployment->share == WHOLE);
         for (size_t i = 0; i < side.count; i++) {
             const struct gw_endpoint *endpoint =
                 CONTAINER_OF(side.nodes[i], struct gw_endpoint, load);
