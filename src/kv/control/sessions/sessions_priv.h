@@ -36,7 +36,7 @@ void sessions_config_close(struct sessions_config *config);
 
 /* Raises the cluster's zxids once, so that clients that have seen zxids of an earlier cluster can
  * connect. */
-struct sessions_zxid {
+struct sessions_zxid_raiser {
     struct node_edge *edge;
     struct node_proposal proposal;
     bool busy;
@@ -44,8 +44,8 @@ struct sessions_zxid {
 };
 
 /* Proposes raising the zxids unless that has been done. Call periodically on the leader. */
-void sessions_zxid_tick(struct sessions_zxid *zxid);
-void sessions_zxid_close(struct sessions_zxid *zxid);
+void sessions_zxid_tick(struct sessions_zxid_raiser *zxid);
+void sessions_zxid_close(struct sessions_zxid_raiser *zxid);
 
 /* The nodes that the leader considers unreachable, as a bitmap by node ID. */
 struct sessions_view {
@@ -64,7 +64,7 @@ struct sessions {
     struct sessions_keep keep;
     struct sessions_reap reap;
     struct sessions_config config;
-    struct sessions_zxid zxid;
+    struct sessions_zxid_raiser zxid;
     struct sessions_view view;
     bool stale; /* session rows have changed or have not been read yet */
     struct sessions_held *held;

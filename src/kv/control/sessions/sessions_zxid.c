@@ -33,10 +33,10 @@ static void on_zxid_raised(struct node_proposal *proposal, enum err err,
 {
     (void)err; /* the next tick checks the outcome */
     (void)result;
-    CONTAINER_OF(proposal, struct sessions_zxid, proposal)->busy = false;
+    CONTAINER_OF(proposal, struct sessions_zxid_raiser, proposal)->busy = false;
 }
 
-void sessions_zxid_tick(struct sessions_zxid *zxid)
+void sessions_zxid_tick(struct sessions_zxid_raiser *zxid)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
     struct zxid_check check = {.reading = {.done = on_zxid_snapshot}, .raised = true};
@@ -59,7 +59,7 @@ void sessions_zxid_tick(struct sessions_zxid *zxid)
     buf_done(&command);
 }
 
-void sessions_zxid_close(struct sessions_zxid *zxid)
+void sessions_zxid_close(struct sessions_zxid_raiser *zxid)
 {
     if (zxid->busy) {
         node_propose_cancel(zxid->edge, &zxid->proposal);
