@@ -152,7 +152,7 @@ enum err instance_access_check_key(struct table_txn *txn, const struct access_ho
 enum err instance_access_check_items(struct table_txn *txn, const struct access_holder *who,
                                      struct bytes items, struct err_note *note)
 {
-    struct shared_config_item item;
+    struct shared_config_key_write item;
     for (struct reader r = reader_of(items); shared_config_item_next(&r, &item);) {
         TRY(instance_access_check_key(txn, who, item.key, item.value.data, note));
     }

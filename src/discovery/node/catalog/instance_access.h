@@ -27,7 +27,8 @@ ERR_CHECKED enum err instance_access_check_below(struct table_txn *txn,
 ERR_CHECKED enum err instance_access_check_key(struct table_txn *txn,
                                                const struct access_holder *who, struct bytes key,
                                                struct bytes value, struct err_note *note);
-/* Like instance_access_check_key, but for each key in an encoded list of shared_config_item. */
+/* Like instance_access_check_key, but for each key in an encoded list of
+ * shared_config_key_write. */
 ERR_CHECKED enum err instance_access_check_items(struct table_txn *txn,
                                                  const struct access_holder *who,
                                                  struct bytes items, struct err_note *note);

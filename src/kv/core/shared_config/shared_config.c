@@ -68,7 +68,7 @@ static enum err apply_share_begin(struct apply *a, struct reader *r)
     if (a->result->err != ERR_OK) {
         return ERR_OK;
     }
-    return shared_config_join_begin(a, prefix, (enum shared_config_keep)keep);
+    return shared_config_join_begin(a, prefix, (enum shared_config_conflict_rule)keep);
 }
 
 static enum err apply_share_end(struct apply *a, struct reader *r)
@@ -100,7 +100,7 @@ static enum err apply_share_end(struct apply *a, struct reader *r)
 static enum err apply_share_change(struct apply *a, struct reader *r)
 {
     struct shared_config_update w;
-    struct shared_config_item item;
+    struct shared_config_key_write item;
     uint32_t count = 0;
     uint8_t origin = read_u8(r);
     struct bytes items = read_raw(r, reader_left(r));
@@ -115,7 +115,7 @@ static enum err apply_share_change(struct apply *a, struct reader *r)
     if (count > SHARED_CONFIG_STEP_KEYS || items.len > SHARED_CONFIG_STEP_BYTES) {
         return apply_refuse(a, ERR_TOO_LARGE, "a change can have at most 1000 keys and 2 MiB");
     }
-    shared_config_update_begin(&w, a, (enum shared_config_origin)origin);
+    shared_config_update_begin(&w, a, (enum shared_config_change_source)origin);
     shared_config_make_atomic(&w);
     return shared_config_update_end(&w, shared_config_write_items(&w, items));
 }

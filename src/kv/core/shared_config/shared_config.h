@@ -105,7 +105,7 @@ bool shared_config_prefix_is_valid(struct bytes prefix);
 ERR_CHECKED enum err shared_config_get_prefixes(struct table_txn *txn, struct bytes *ret_list);
 
 /* Which value wins if a key and its znode differ when sharing begins. */
-enum shared_config_keep {
+enum shared_config_conflict_rule {
     SHARED_CONFIG_KEEP_NEWER = 0, /* meant for views that were found equal a moment ago */
     SHARED_CONFIG_KEEP_KEYS = 1,
     SHARED_CONFIG_KEEP_ZNODES = 2
@@ -118,7 +118,8 @@ enum shared_config_keep {
  * The result value is 1 if more steps are needed. The command can be rejected with ERR_BAD_INPUT,
  * ERR_CONFLICT (overlaps another shared prefix), ERR_TOO_LARGE or ERR_FULL (a join is in
  * progress). */
-ERR_CHECKED enum err shared_config_begin_encode(struct bytes prefix, enum shared_config_keep keep,
+ERR_CHECKED enum err shared_config_begin_encode(struct bytes prefix,
+                                                enum shared_config_conflict_rule keep,
                                                 struct buf *to);
 /* Encodes the body of SHARED_CONFIG_CMD_END, SHARED_CONFIG_CMD_PROMOTE or
  * SHARED_CONFIG_CMD_WITHDRAW. SHARED_CONFIG_CMD_END stops sharing `prefix`, and both views keep
@@ -162,7 +163,7 @@ ERR_CHECKED enum err shared_config_each_difference(struct table_txn *txn, struct
 /* ---- changes, and their history -------------------------------------------------------------- */
 
 /* How a change was made. The numbers are stored and must not change. */
-enum shared_config_origin {
+enum shared_config_change_source {
     SHARED_CONFIG_BY_CONSUL = 1,
     SHARED_CONFIG_BY_ZOOKEEPER = 2,
     SHARED_CONFIG_BY_SET = 3,
@@ -171,7 +172,7 @@ enum shared_config_origin {
     SHARED_CONFIG_BY_JOIN = 6
 };
 
-struct shared_config_item {
+struct shared_config_key_write {
     struct bytes key;
     struct shared_config_value value;
     bool keeps_flags; /* keep the key's current flags and ignore those in `value` */
@@ -180,9 +181,9 @@ struct shared_config_item {
 };
 
 /* Appends an item to an encoded list. Returns ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err shared_config_item_add(const struct shared_config_item *item,
+ERR_CHECKED enum err shared_config_item_add(const struct shared_config_key_write *item,
                                             struct buf *list);
-bool shared_config_item_next(struct reader *list, struct shared_config_item *ret_item);
+bool shared_config_item_next(struct reader *list, struct shared_config_key_write *ret_item);
 
 /* Encodes a command that writes all `items` atomically, as one history version. The items must fit
  * within SHARED_CONFIG_STEP_KEYS and SHARED_CONFIG_STEP_BYTES. `origin` is SHARED_CONFIG_BY_SET or
@@ -191,7 +192,7 @@ bool shared_config_item_next(struct reader *list, struct shared_config_item *ret
  * The result value is the latest version. The command can be rejected with ERR_BAD_INPUT,
  * ERR_TOO_LARGE, ERR_NOT_FOUND (a key is not shared), ERR_CONFLICT (CAS mismatch), or as by
  * shared_config_kv_apply. */
-ERR_CHECKED enum err shared_config_change_encode(enum shared_config_origin origin,
+ERR_CHECKED enum err shared_config_change_encode(enum shared_config_change_source origin,
                                                  struct bytes items, struct buf *to);
 
 /* The range of versions in the history. Each log entry that changes shared keys gets the next
@@ -204,7 +205,7 @@ struct shared_config_history {
 struct shared_config_event {
     uint64_t version;
     clk_ms time_ms;
-    enum shared_config_origin origin;
+    enum shared_config_change_source origin;
     struct bytes who;
     struct bytes key;
     struct shared_config_value before;
@@ -238,14 +239,15 @@ struct shared_config_release {
     struct bytes readers; /* see shared_config_reader_next */
 };
 
-struct shared_config_reader {
+struct shared_config_release_client {
     struct bytes address;
     bool reads;     /* false for a former reader */
     uint64_t since; /* index from which this reader sees the release */
     uint64_t index; /* index of the last change of this reader's view */
 };
 
-bool shared_config_reader_next(struct reader *list, struct shared_config_reader *ret_reader);
+bool shared_config_reader_next(struct reader *list,
+                               struct shared_config_release_client *ret_reader);
 
 /* Encodes a command that opens a release, or replaces the values of the open release with this
  * prefix. It can be rejected with ERR_BAD_INPUT, ERR_TOO_LARGE, ERR_NOT_FOUND (a key is not shared
@@ -295,7 +297,7 @@ struct shared_config_view {
     uint64_t index; /* when a release last changed this view; 0 if never */
     size_t count;
 
-    struct shared_config_overlay {
+    struct shared_config_release_overlay {
         struct bytes prefix;
         struct bytes items;
         uint64_t index;

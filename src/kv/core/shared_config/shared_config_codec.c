@@ -81,7 +81,7 @@ bool shared_config_list_has(struct bytes list, struct bytes name)
     return false;
 }
 
-bool shared_config_name_from_key(struct bytes key, struct shared_config_name *ret_name)
+bool shared_config_name_from_key(struct bytes key, struct shared_config_key_path *ret_name)
 {
     if (key.len == 0 || key.len > KV_KEY_MAX) {
         return false;
@@ -92,7 +92,7 @@ bool shared_config_name_from_key(struct bytes key, struct shared_config_name *re
     return tree_path_is_valid(shared_config_path(ret_name), false);
 }
 
-enum err shared_config_item_add(const struct shared_config_item *item, struct buf *list)
+enum err shared_config_item_add(const struct shared_config_key_write *item, struct buf *list)
 {
     struct writer w = writer_of(list);
     size_t before = list->len;
@@ -104,7 +104,7 @@ enum err shared_config_item_add(const struct shared_config_item *item, struct bu
     return w.err;
 }
 
-bool shared_config_item_next(struct reader *list, struct shared_config_item *ret_item)
+bool shared_config_item_next(struct reader *list, struct shared_config_key_write *ret_item)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -127,14 +127,14 @@ enum err shared_config_prefix_encode(struct bytes prefix, struct buf *to)
     return w.err;
 }
 
-enum err shared_config_begin_encode(struct bytes prefix, enum shared_config_keep keep,
+enum err shared_config_begin_encode(struct bytes prefix, enum shared_config_conflict_rule keep,
                                     struct buf *to)
 {
     TRY(shared_config_prefix_encode(prefix, to));
     return buf_append(to, bytes_of(&(uint8_t){(uint8_t)keep}, 1));
 }
 
-enum err shared_config_change_encode(enum shared_config_origin origin, struct bytes items,
+enum err shared_config_change_encode(enum shared_config_change_source origin, struct bytes items,
                                      struct buf *to)
 {
     struct writer w = apply_body_begin(to);
@@ -162,7 +162,7 @@ enum err shared_config_reject_malformed(struct apply *a)
 
 bool shared_config_prefix_is_valid(struct bytes prefix)
 {
-    struct shared_config_name name;
+    struct shared_config_key_path name;
     return prefix.len > 1 && prefix.len <= SHARED_CONFIG_PREFIX_MAX &&
            prefix.data[prefix.len - 1] == '/' &&
            shared_config_name_from_key(bytes_of(prefix.data, prefix.len - 1), &name) &&

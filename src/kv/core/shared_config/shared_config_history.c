@@ -70,7 +70,7 @@ static bool event_decode(struct bytes key, struct bytes row, struct shared_confi
     ret_event->key = bytes_from(key, EVENT_HEAD);
     ret_event->time_ms = read_u64(&r);
     uint8_t origin = read_u8(&r);
-    ret_event->origin = (enum shared_config_origin)origin;
+    ret_event->origin = (enum shared_config_change_source)origin;
     ret_event->who = read_blob(&r, SHARED_CONFIG_WHO_MAX);
     ret_event->before = shared_config_value_read(&r);
     ret_event->after = shared_config_value_read(&r);

@@ -25,7 +25,8 @@ static enum shared_config_diff_kind classify_difference(const struct shared_conf
     return key->exists ? SHARED_CONFIG_OTHER_VALUES : SHARED_CONFIG_ONLY_ZNODE;
 }
 
-static enum err compare_key_and_znode(struct table_txn *txn, const struct shared_config_name *name,
+static enum err compare_key_and_znode(struct table_txn *txn,
+                                      const struct shared_config_key_path *name,
                                       struct shared_config_difference *ret_difference)
 {
     struct shared_config_difference difference = {.key = shared_config_key(name)};
@@ -53,7 +54,7 @@ static enum err compare_key_and_znode(struct table_txn *txn, const struct shared
 /* An iteration over the rows of one table that may be under a prefix. */
 struct prefix_scan {
     enum table_id table;
-    struct shared_config_name root; /* the prefix, including its trailing slash */
+    struct shared_config_key_path root; /* the prefix, including its trailing slash */
 };
 
 static struct prefix_scan make_prefix_scan(enum table_id table, struct bytes prefix)
@@ -76,7 +77,7 @@ static struct bytes scan_key_prefix(const struct prefix_scan *walk)
 /* Converts a table key to a shared name. Returns false if the row is not under the prefix, or if
  * its name is valid in only one of the two views. */
 static bool name_from_row_key(const struct prefix_scan *walk, struct bytes row_key,
-                              struct shared_config_name *ret_name)
+                              struct shared_config_key_path *ret_name)
 {
     TREE_TEXT(text);
     struct bytes key =
@@ -98,7 +99,7 @@ static enum err visit_difference(void *context, struct bytes key, struct bytes v
 {
     const struct difference_visitor *all = context;
     struct shared_config_difference difference;
-    struct shared_config_name name;
+    struct shared_config_key_path name;
     (void)value;
     if (!name_from_row_key(&all->walk, key, &name)) {
         return ERR_OK;
@@ -121,7 +122,7 @@ enum err shared_config_each_difference(struct table_txn *txn, struct bytes prefi
 /* ---- the row that stores a join's progress --------------------------------------------------- */
 
 struct join_progress {
-    enum shared_config_keep keep;
+    enum shared_config_conflict_rule keep;
     enum table_id table;
     struct bytes prefix; /* empty if no join is in progress */
     struct bytes next;   /* table key at which the join resumes */
@@ -132,7 +133,7 @@ static bool join_progress_decode(struct bytes row, struct join_progress *ret_joi
     struct reader r = shared_config_row_open(row);
     uint8_t keep = read_u8(&r);
     uint8_t table = read_u8(&r);
-    *ret_join = (struct join_progress){.keep = (enum shared_config_keep)keep,
+    *ret_join = (struct join_progress){.keep = (enum shared_config_conflict_rule)keep,
                                        .table = (enum table_id)table};
     ret_join->prefix = read_blob(&r, SHARED_CONFIG_PREFIX_MAX);
     ret_join->next = read_blob(&r, TABLE_KEY_MAX);
@@ -196,8 +197,9 @@ enum err shared_config_is_joining(struct table_txn *txn, bool *ret_joining)
 
 /* Makes the key and the znode of one name equal. If the znode cannot be shared or a quota would be
  * exceeded, both stay unchanged, and shared_config_each_difference reports them. */
-static enum err merge_key_and_znode(struct shared_config_update *w, enum shared_config_keep keep,
-                                    const struct shared_config_name *name,
+static enum err merge_key_and_znode(struct shared_config_update *w,
+                                    enum shared_config_conflict_rule keep,
+                                    const struct shared_config_key_path *name,
                                     struct table_allowance *left)
 {
     struct shared_config_difference difference;
@@ -221,7 +223,7 @@ static enum err merge_table_rows(struct shared_config_update *w, const struct pr
     enum err err =
         table_scan_from(&scan, w->a->txn, walk->table, scan_key_prefix(walk), join->next);
     while (err == ERR_OK && !table_is_spent(left)) {
-        struct shared_config_name name;
+        struct shared_config_key_path name;
         table_spend(left, 1, scan.key.len + scan.value.len);
         if (name_from_row_key(walk, scan.key, &name)) {
             err = merge_key_and_znode(w, join->keep, &name, left);
@@ -259,7 +261,7 @@ enum err shared_config_join_step(struct apply *a, struct table_allowance *left)
 }
 
 enum err shared_config_join_begin(struct apply *a, struct bytes prefix,
-                                  enum shared_config_keep keep)
+                                  enum shared_config_conflict_rule keep)
 {
     struct table_allowance left = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES};
     bool is_joining = false;

@@ -15,21 +15,21 @@ enum {
 #define SHARED_CONFIG_JOIN_KEY     BYTES_LITERAL("j")
 
 /* A key together with its znode path, which is the key with a leading slash. */
-struct shared_config_name {
+struct shared_config_key_path {
     size_t len; /* length of the key, without the leading slash */
     uint8_t path[1 + KV_KEY_MAX];
 };
 
 /* Builds the znode path for `key`. Returns false if `key` is not a valid key or does not give a
  * valid path. */
-bool shared_config_name_from_key(struct bytes key, struct shared_config_name *ret_name);
+bool shared_config_name_from_key(struct bytes key, struct shared_config_key_path *ret_name);
 
-static inline struct bytes shared_config_key(const struct shared_config_name *name)
+static inline struct bytes shared_config_key(const struct shared_config_key_path *name)
 {
     return bytes_of(name->path + 1, name->len);
 }
 
-static inline struct bytes shared_config_path(const struct shared_config_name *name)
+static inline struct bytes shared_config_path(const struct shared_config_key_path *name)
 {
     return bytes_of(name->path, 1 + name->len);
 }
@@ -60,7 +60,7 @@ enum err shared_config_reject_malformed(struct apply *a);
 /* The state of one command that updates both views, keys and znodes. */
 struct shared_config_update {
     struct apply *a;
-    enum shared_config_origin origin;
+    enum shared_config_change_source origin;
     enum tree_refusal refused; /* why the tree rejected the last write, or TREE_OK */
     bool undoes;               /* `undo` is active */
     struct apply_undo undo;
@@ -70,17 +70,18 @@ struct shared_config_update {
 };
 
 void shared_config_update_begin(struct shared_config_update *w, struct apply *a,
-                                enum shared_config_origin origin);
+                                enum shared_config_change_source origin);
 /* Makes the command atomic: from now on, its writes are undone if it is rejected. */
 void shared_config_make_atomic(struct shared_config_update *w);
 ERR_CHECKED enum err shared_config_update_end(struct shared_config_update *w, enum err err);
 
 /* Updates the znode to match its key. Sets `w->refused` if the tree rejects the change. */
 ERR_CHECKED enum err shared_config_sync_to_znode(struct shared_config_update *w,
-                                                 const struct shared_config_name *name);
+                                                 const struct shared_config_key_path *name);
 /* Updates the key to match its znode. An empty znode creates a key only if `was_set` is true. */
 ERR_CHECKED enum err shared_config_sync_to_key(struct shared_config_update *w,
-                                               const struct shared_config_name *name, bool was_set);
+                                               const struct shared_config_key_path *name,
+                                               bool was_set);
 /* Writes all `items` to both views, or rejects the command. `items` must not be borrowed from the
  * transaction. The result value is the latest history version. */
 ERR_CHECKED enum err shared_config_write_items(struct shared_config_update *w, struct bytes items);
@@ -93,7 +94,7 @@ ERR_CHECKED enum err shared_config_history_add(struct apply *a,
                                                const struct shared_config_event *event);
 /* Starts merging the existing keys and znodes under `prefix`, and runs the first step. */
 ERR_CHECKED enum err shared_config_join_begin(struct apply *a, struct bytes prefix,
-                                              enum shared_config_keep keep);
+                                              enum shared_config_conflict_rule keep);
 ERR_CHECKED enum err shared_config_join_drop(struct apply *a);
 /* Sets `*ret_overlaps` if an open release overlaps `prefix`. If `others` is true, a release with
  * exactly this prefix is ignored. */
@@ -102,7 +103,7 @@ ERR_CHECKED enum err shared_config_release_overlaps(struct table_txn *txn, struc
 ERR_CHECKED enum err shared_config_release_decode(struct bytes prefix, struct bytes row,
                                                   struct shared_config_release *ret_release);
 bool shared_config_item_find(struct bytes items, struct bytes key,
-                             struct shared_config_item *ret_item);
+                             struct shared_config_key_write *ret_item);
 
 /* Records the last release revision that changed a key's released value or dropped the key. A mark
  * with an empty key stands for all keys whose own marks were discarded. */
@@ -115,7 +116,7 @@ struct shared_config_revision_mark {
 bool shared_config_revision_mark_next(struct reader *list,
                                       struct shared_config_revision_mark *ret_mark);
 bool shared_config_reader_find(struct bytes readers, struct bytes address,
-                               struct shared_config_reader *ret_reader);
+                               struct shared_config_release_client *ret_reader);
 ERR_CHECKED enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct reader *r);
 
 /* Each of these functions restores one row from a backup, or rejects the command. */

@@ -87,8 +87,8 @@ static enum err release_edit_end(struct release_edit *edit, enum err err)
 
 /* Appends a reader to the new list of readers. `view_changes` means that this log entry changes the
  * reader's view. */
-static void append_reader(struct release_edit *edit, const struct shared_config_reader *reader,
-                          bool view_changes)
+static void append_reader(struct release_edit *edit,
+                          const struct shared_config_release_client *reader, bool view_changes)
 {
     struct writer readers = writer_of(&edit->readers);
     struct writer addresses = writer_of(&edit->addresses);
@@ -107,7 +107,7 @@ static void append_reader(struct release_edit *edit, const struct shared_config_
  * true, readers that leave now are notified of the change. */
 static void append_former_readers(struct release_edit *edit, struct bytes addresses, bool notifies)
 {
-    struct shared_config_reader reader;
+    struct shared_config_release_client reader;
     struct reader r = reader_of(edit->release.readers);
     for (uint32_t count = 0; count < FORMER_MAX && shared_config_reader_next(&r, &reader);) {
         if (!shared_config_list_has(addresses, reader.address)) {
@@ -124,8 +124,8 @@ static void append_former_readers(struct release_edit *edit, struct bytes addres
 static enum err collect_changed_keys(struct release_edit *edit, struct bytes items,
                                      struct bytes unless, bool any)
 {
-    struct shared_config_item item;
-    struct shared_config_item other;
+    struct shared_config_key_write item;
+    struct shared_config_key_write other;
     struct writer w = writer_of(&edit->keys);
     enum err err = ERR_OK;
     for (struct reader r = reader_of(items); err == ERR_OK && shared_config_item_next(&r, &item);) {
@@ -160,7 +160,7 @@ static struct bytes build_revision_marks(struct release_edit *edit,
 {
     struct shared_config_revision_mark mark = {.revision = release->revision,
                                                .index = edit->a->index};
-    struct shared_config_item item;
+    struct shared_config_key_write item;
     uint32_t former = 0;
     for (struct reader r = reader_of(buf_bytes(&edit->keys));
          shared_config_next_name(&r, &mark.key);) {
@@ -250,7 +250,7 @@ enum err shared_config_release_overlaps(struct table_txn *txn, struct bytes pref
 static enum err free_release_slot(struct apply *a)
 {
     struct release_scan scan = {.count = 0};
-    struct shared_config_name oldest;
+    struct shared_config_key_path oldest;
     enum err err = shared_config_each_release(a->txn, scan_release, &scan);
     if (err != ERR_OK || scan.count < SHARED_CONFIG_RELEASES_MAX) {
         return err;
@@ -270,8 +270,8 @@ static enum err free_release_slot(struct apply *a)
  * under `prefix`, and the list is within the limits. */
 static bool items_are_valid(struct bytes items, struct bytes prefix)
 {
-    struct shared_config_item item;
-    struct shared_config_item first;
+    struct shared_config_key_write item;
+    struct shared_config_key_write first;
     struct reader r = reader_of(items);
     uint32_t count = 0;
     while (shared_config_item_next(&r, &item)) {
@@ -286,7 +286,7 @@ static bool items_are_valid(struct bytes items, struct bytes prefix)
 
 static enum err check_released_keys(struct apply *a, const struct shared_config_release *release)
 {
-    struct shared_config_item item;
+    struct shared_config_key_write item;
     size_t prefix_len = 0;
     TRY(shared_config_match_prefix(a->txn, release->prefix, &prefix_len));
     if (prefix_len == 0) {
@@ -294,7 +294,7 @@ static enum err check_released_keys(struct apply *a, const struct shared_config_
                                   release->prefix);
     }
     for (struct reader r = reader_of(release->items); shared_config_item_next(&r, &item);) {
-        struct shared_config_name name;
+        struct shared_config_key_path name;
         struct shared_config_value value;
         uint64_t index = 0;
         TRY(shared_config_value_get(a->txn, item.key, &value, &index));
@@ -333,7 +333,7 @@ static enum err validate_release(struct release_edit *edit,
 
 static enum err open_release(struct release_edit *edit, struct shared_config_release *release)
 {
-    struct shared_config_reader reader;
+    struct shared_config_release_client reader;
     const struct shared_config_release *old = &edit->release;
     TRY(collect_changed_keys(edit, release->items, old->items, false));
     TRY(collect_changed_keys(edit, old->items, release->items, true));
@@ -396,10 +396,11 @@ static enum err apply_set_readers(struct release_edit *edit, struct reader *r)
         return apply_refuse(edit->a, ERR_NOT_FOUND, "the release was changed concurrently");
     }
     for (struct reader list = reader_of(addresses); shared_config_next_name(&list, &address);) {
-        struct shared_config_reader reader;
+        struct shared_config_release_client reader;
         bool did =
             shared_config_reader_find(edit->release.readers, address, &reader) && reader.reads;
-        reader = did ? reader : (struct shared_config_reader){address, true, edit->a->index, 0};
+        reader =
+            did ? reader : (struct shared_config_release_client){address, true, edit->a->index, 0};
         append_reader(edit, &reader, !did);
     }
     append_former_readers(edit, addresses, true);
@@ -476,10 +477,10 @@ enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct read
  * with the current index, as if every reader's view changed with the restore. */
 static enum err store_restored_release(struct release_edit *edit)
 {
-    struct shared_config_reader reader;
+    struct shared_config_release_client reader;
     struct shared_config_revision_mark mark = {.revision = edit->release.revision,
                                                .index = edit->a->index};
-    struct shared_config_item item;
+    struct shared_config_key_write item;
     for (struct reader r = reader_of(edit->release.items); shared_config_item_next(&r, &item);) {
         mark.key = item.key;
         append_revision_mark(edit, &mark);

@@ -12,7 +12,7 @@ enum {
 /* ---- beginning and ending a command ---------------------------------------------------------- */
 
 void shared_config_update_begin(struct shared_config_update *w, struct apply *a,
-                                enum shared_config_origin origin)
+                                enum shared_config_change_source origin)
 {
     *w = (struct shared_config_update){.a = a, .origin = origin};
     buf_init(&w->before, KV_VALUE_MAX);
@@ -99,7 +99,7 @@ bool shared_config_is_shareable(const struct tree_node *node)
 }
 
 enum err shared_config_sync_to_key(struct shared_config_update *w,
-                                   const struct shared_config_name *name, bool was_set)
+                                   const struct shared_config_key_path *name, bool was_set)
 {
     struct tree_node node;
     struct shared_config_value value;
@@ -179,7 +179,7 @@ static enum err delete_empty_ancestors(struct shared_config_update *w, struct by
 }
 
 enum err shared_config_sync_to_znode(struct shared_config_update *w,
-                                     const struct shared_config_name *name)
+                                     const struct shared_config_key_path *name)
 {
     struct bytes path = shared_config_path(name);
     struct shared_config_value value;
@@ -213,7 +213,7 @@ enum err shared_config_sync_to_znode(struct shared_config_update *w,
 /* Updates the znode to match its key, like shared_config_sync_to_znode, and rejects the command if
  * the tree rejects the change. */
 static enum err sync_znode_or_reject(struct shared_config_update *w,
-                                     const struct shared_config_name *name)
+                                     const struct shared_config_key_path *name)
 {
     struct bytes path = shared_config_path(name);
     enum err err = shared_config_sync_to_znode(w, name);
@@ -232,7 +232,7 @@ static enum err sync_znode_or_reject(struct shared_config_update *w,
 /* ---- writing both views ---------------------------------------------------------------------- */
 
 static enum err write_key_and_znode(struct shared_config_update *w,
-                                    const struct shared_config_name *name,
+                                    const struct shared_config_key_path *name,
                                     const struct shared_config_value *value)
 {
     bool changed = false;
@@ -243,9 +243,9 @@ static enum err write_key_and_znode(struct shared_config_update *w,
     return ERR_OK;
 }
 
-static enum err write_item(struct shared_config_update *w, struct shared_config_item *item)
+static enum err write_item(struct shared_config_update *w, struct shared_config_key_write *item)
 {
-    struct shared_config_name name;
+    struct shared_config_key_path name;
     struct shared_config_value now;
     uint64_t index = 0;
     size_t prefix_len = 0;
@@ -269,7 +269,7 @@ static enum err write_item(struct shared_config_update *w, struct shared_config_
 enum err shared_config_write_items(struct shared_config_update *w, struct bytes items)
 {
     struct shared_config_history history;
-    struct shared_config_item item;
+    struct shared_config_key_write item;
     struct reader r = reader_of(items);
     enum err err = ERR_OK;
     while (err == ERR_OK && w->a->result->err == ERR_OK && shared_config_item_next(&r, &item)) {
@@ -331,7 +331,7 @@ static enum err delete_batch(struct shared_config_update *w, const struct deleti
     uint32_t left = batch->more ? KV_AT_ONCE : SHARED_CONFIG_STEP_KEYS;
     const struct shared_config_value none = {0};
     while (w->a->result->err == ERR_OK && keys.len > 0 && left > 0) {
-        struct shared_config_name name;
+        struct shared_config_key_path name;
         left--;
         size_t len = get_u16(keys.data + keys.len - sizeof(uint16_t));
         keys.len -= len + sizeof(uint16_t);
@@ -376,7 +376,7 @@ static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t k
 
 enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
-    struct shared_config_name name;
+    struct shared_config_key_path name;
     struct shared_config_update w;
     struct bytes key;
     size_t prefix_len = 0;
@@ -421,7 +421,7 @@ static enum err mirror_znode_change(struct tree_twin *twin, enum tree_event even
                                     struct bytes path)
 {
     const struct key_mirror *keys = CONTAINER_OF(twin, struct key_mirror, twin);
-    struct shared_config_name name;
+    struct shared_config_key_path name;
     struct shared_config_update w;
     if (!mirror_covers_path(twin, path) ||
         !shared_config_name_from_key(bytes_from(path, 1), &name)) {

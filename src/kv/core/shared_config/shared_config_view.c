@@ -53,7 +53,7 @@ enum err shared_config_each_release(struct table_txn *txn, shared_config_release
                : ERR_OK;
 }
 
-bool shared_config_reader_next(struct reader *list, struct shared_config_reader *ret_reader)
+bool shared_config_reader_next(struct reader *list, struct shared_config_release_client *ret_reader)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -78,7 +78,7 @@ bool shared_config_revision_mark_next(struct reader *list,
 }
 
 bool shared_config_reader_find(struct bytes readers, struct bytes address,
-                               struct shared_config_reader *ret_reader)
+                               struct shared_config_release_client *ret_reader)
 {
     for (struct reader r = reader_of(readers); shared_config_reader_next(&r, ret_reader);) {
         if (bytes_eq(ret_reader->address, address)) {
@@ -89,7 +89,7 @@ bool shared_config_reader_find(struct bytes readers, struct bytes address,
 }
 
 bool shared_config_item_find(struct bytes items, struct bytes key,
-                             struct shared_config_item *ret_item)
+                             struct shared_config_key_write *ret_item)
 {
     for (struct reader r = reader_of(items); shared_config_item_next(&r, ret_item);) {
         if (bytes_eq(ret_item->key, key)) {
@@ -140,7 +140,7 @@ static enum err add_release_to_view(void *context, const struct shared_config_re
     const struct view_builder *builder = context;
     const struct shared_config_ask *query = builder->query;
     struct shared_config_view *view = builder->view;
-    struct shared_config_reader reader;
+    struct shared_config_release_client reader;
     struct shared_config_revision_mark mark;
     if (release->readers.len == 0 || !shared_config_concerns(query, release->prefix) ||
         !find_revision_mark(query, release->marks, &mark) ||
@@ -155,8 +155,8 @@ static enum err add_release_to_view(void *context, const struct shared_config_re
                                                  : reader.since;
     view->index = index > view->index ? index : view->index;
     if (reader.reads) {
-        view->overlays[view->count++] =
-            (struct shared_config_overlay){release->prefix, release->items, index, mark.revision};
+        view->overlays[view->count++] = (struct shared_config_release_overlay){
+            release->prefix, release->items, index, mark.revision};
     }
     return ERR_OK;
 }
@@ -172,12 +172,12 @@ enum err shared_config_view_get(struct table_txn *txn, const struct shared_confi
 
 /* Returns the release in `view` that overrides `key`, and sets `*ret_data` to its value. Returns
  * NULL if the reader sees the normal value. */
-static const struct shared_config_overlay *find_overlay(const struct shared_config_view *view,
-                                                        struct bytes key, struct bytes *ret_data)
+static const struct shared_config_release_overlay *
+find_overlay(const struct shared_config_view *view, struct bytes key, struct bytes *ret_data)
 {
     for (size_t i = 0; i < view->count; i++) {
-        const struct shared_config_overlay *overlay = &view->overlays[i];
-        struct shared_config_item item;
+        const struct shared_config_release_overlay *overlay = &view->overlays[i];
+        struct shared_config_key_write item;
         if (bytes_has_prefix(key, overlay->prefix) &&
             shared_config_item_find(overlay->items, key, &item)) {
             *ret_data = item.value.data;
@@ -190,7 +190,7 @@ static const struct shared_config_overlay *find_overlay(const struct shared_conf
 void shared_config_view_key(const struct shared_config_view *view, struct bytes key,
                             struct kv_record *record)
 {
-    const struct shared_config_overlay *overlay = find_overlay(view, key, &record->value);
+    const struct shared_config_release_overlay *overlay = find_overlay(view, key, &record->value);
     if (overlay != NULL) {
         record->modify_index = overlay->index;
     }
@@ -212,7 +212,7 @@ enum err shared_config_view_node(struct table_txn *txn, const struct shared_conf
     }
     err = tree_zxid(txn, view.index, &zxid);
     node->stat.mzxid = zxid > node->stat.mzxid ? zxid : node->stat.mzxid;
-    const struct shared_config_overlay *overlay = find_overlay(&view, of_key.name, &data);
+    const struct shared_config_release_overlay *overlay = find_overlay(&view, of_key.name, &data);
     if (err == ERR_OK && overlay != NULL) {
         err = shared_config_value_get(txn, of_key.name, &value, &index);
     }

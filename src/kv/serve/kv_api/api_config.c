@@ -136,8 +136,8 @@ static void write_values_and_readers(const struct web_ask *request,
                                      const struct shared_config_release *release,
                                      struct json_out *out)
 {
-    struct shared_config_item item;
-    struct shared_config_reader reader;
+    struct shared_config_key_write item;
+    struct shared_config_release_client reader;
     json_out_field_array(out, "values");
     for (struct reader r = reader_of(release->items); shared_config_item_next(&r, &item);) {
         if (web_may(request, ACCESS_KEY, ACCESS_READ, item.key)) {
@@ -241,7 +241,7 @@ static enum err encode_value_item(struct bytes prefix, const char *name, const j
     if (err != ERR_OK || key_len > KV_KEY_MAX || scratch->len - key_len > KV_VALUE_MAX) {
         return err == ERR_BAD_INPUT ? err : ERR_TOO_LARGE;
     }
-    const struct shared_config_item item = {
+    const struct shared_config_key_write item = {
         .key = bytes_of(scratch->data, key_len),
         .value = {.exists = !json_is_null(value), .data = bytes_from(buf_bytes(scratch), key_len)},
         .keeps_flags = !json_is_null(value)};

@@ -275,7 +275,7 @@ static enum err add_cost_if_newer(void *context, const struct shared_config_even
 static void add_key_to_rollback(struct rollback_plan *plan, const struct shared_config_event *event,
                                 struct table_allowance *step)
 {
-    const struct shared_config_item item = {
+    const struct shared_config_key_write item = {
         .key = event->key, .value = event->after, .has_cas = true, .cas = event->version};
     if (shared_config_value_eq(&event->before, &event->after)) {
         return;

@@ -60,7 +60,7 @@ static void write_joining_field(struct json_out *out, const struct node_result *
 static enum err plan_share(struct api_look *base, struct table_txn *txn)
 {
     struct api_config_task *task = CONTAINER_OF(base, struct api_config_task, base);
-    enum shared_config_keep keep = (enum shared_config_keep)task->numbers[0];
+    enum shared_config_conflict_rule keep = (enum shared_config_conflict_rule)task->numbers[0];
     struct difference_listing listing = {.out = NULL};
     TRY(shared_config_each_difference(txn, base->ask.rest, count_and_write_difference, &listing));
     if (listing.in_the_way > 0) {

@@ -16,7 +16,7 @@ struct web_change {
         WEB_CHANGE_ZNODES_BELOW, /* a change to any znode whose path begins with `name` */
         WEB_CHANGE_KEY,          /* the key `name` is set to `value`, or deleted */
         WEB_CHANGE_KEYS_BELOW,   /* all keys that begin with `name` are deleted */
-        WEB_CHANGE_ITEMS         /* `value` is a list of shared_config_item */
+        WEB_CHANGE_ITEMS         /* `value` is a list of shared_config_key_write */
     } kind;
 
     const struct tree_op *op;

@@ -15,7 +15,8 @@ static struct bytes str(const char *text)
 
 /* ---- doing ----------------------------------------------------------------------------------- */
 
-static enum err share_prefix(struct world *w, const char *prefix, enum shared_config_keep keep)
+static enum err share_prefix(struct world *w, const char *prefix,
+                             enum shared_config_conflict_rule keep)
 {
     OK(shared_config_begin_encode(str(prefix), keep, &w->body));
     return world_run(w, SHARED_CONFIG_CMD_BEGIN);
@@ -80,7 +81,7 @@ static enum err write_all(struct world *w, const char *prefix, const char *label
         struct shared_config_value value = {pairs[1] != NULL, 0,
                                             str(pairs[1] != NULL ? pairs[1] : "")};
         OK(shared_config_item_add(
-            &(struct shared_config_item){.key = str(pairs[0]), .value = value}, &items));
+            &(struct shared_config_key_write){.key = str(pairs[0]), .value = value}, &items));
     }
     struct shared_config_release release = {.prefix = str(prefix), .items = buf_bytes(&items)};
     release.label = str(label != NULL ? label : "");
@@ -424,7 +425,7 @@ static void make_differences(struct world *w)
     assert_int_equal(count_differences(w, SHARED_CONFIG_OTHER_VALUES), 1);
 }
 
-static void run_join(struct world *w, enum shared_config_keep keep)
+static void run_join(struct world *w, enum shared_config_conflict_rule keep)
 {
     make_differences(w);
     OK(share_prefix(w, "c/", keep));
