@@ -112,7 +112,7 @@ struct web {
     /* The discovery subsystem sets these two hooks on the port that serves the registry. */
     /* Called before a consistent read of the catalog is rejected. May be NULL. */
     void (*on_catalog_failure)(struct web_op *op);
-    /* Implements web_check_instances. If NULL, that check denies every change. */
+    /* Implements web_check_instance_acls. If NULL, that check denies every change. */
     enum err (*check_instances)(struct table_txn *txn, const struct access_holder *who,
                                 const struct web_change *change, struct err_note *note);
 

@@ -221,7 +221,7 @@ static bool is_op_permitted(const struct consul_ops *ops, struct table_txn *cata
         .kind = tree ? WEB_CHANGE_KEYS_BELOW : WEB_CHANGE_KEY, .name = op->key, .value = op->value};
     return (tree ? web_allows_whole_prefix(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)
                  : web_may(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)) &&
-           web_check_instances(ops->ask, &change, NULL) == ERR_OK;
+           web_check_instance_acls(ops->ask, &change, NULL) == ERR_OK;
 }
 
 /* Rejects an operation on an instance in the AP store with ERR_REFUSED, because a command in the

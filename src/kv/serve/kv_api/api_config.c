@@ -299,7 +299,7 @@ static void propose_values(const struct web_ask *request, uint16_t kind)
     release.items = buf_bytes(&items);
     const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = release.items};
     if (err == ERR_OK) {
-        err = web_check_instances(request, &change, &note);
+        err = web_check_instance_acls(request, &change, &note);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "%s", note.text);

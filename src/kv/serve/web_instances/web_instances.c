@@ -11,8 +11,8 @@ struct instance_access_query {
     struct err_note *note;
 };
 
-enum err web_check_instances_in(struct table_txn *txn, const struct web_ask *request,
-                                const struct web_change *change, struct err_note *note)
+enum err web_check_instance_acls_in(struct table_txn *txn, const struct web_ask *request,
+                                    const struct web_change *change, struct err_note *note)
 {
     if (!web_asks(request)) {
         return ERR_OK;
@@ -27,11 +27,11 @@ enum err web_check_instances_in(struct table_txn *txn, const struct web_ask *req
 static enum err check_change_in_txn(void *context, struct table_txn *txn)
 {
     const struct instance_access_query *check = context;
-    return web_check_instances_in(txn, check->request, check->change, check->note);
+    return web_check_instance_acls_in(txn, check->request, check->change, check->note);
 }
 
-enum err web_check_instances(const struct web_ask *request, const struct web_change *change,
-                             struct err_note *note)
+enum err web_check_instance_acls(const struct web_ask *request, const struct web_change *change,
+                                 struct err_note *note)
 {
     struct instance_access_query check = {request, change, note};
     return web_asks(request)
@@ -42,7 +42,7 @@ enum err web_check_instances(const struct web_ask *request, const struct web_cha
 bool web_refuse_instances(const struct web_ask *request, const struct web_change *change)
 {
     struct err_note note = {{0}};
-    enum err err = web_check_instances(request, change, &note);
+    enum err err = web_check_instance_acls(request, change, &note);
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "%s",
                    note.text[0] != '\0' ? note.text : err_text(err));

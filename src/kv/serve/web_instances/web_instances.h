@@ -26,12 +26,15 @@ struct web_change {
 
 /* Returns ERR_DENIED if the change affects an instance of a service that the caller may not
  * write. */
-ERR_CHECKED enum err web_check_instances(const struct web_ask *request,
-                                         const struct web_change *change, struct err_note *note);
-/* Like web_check_instances, but uses the caller's transaction on the replicated state. */
-ERR_CHECKED enum err web_check_instances_in(struct table_txn *txn, const struct web_ask *request,
-                                            const struct web_change *change, struct err_note *note);
-/* Like web_check_instances, but rejects the request and returns true if the check fails. */
+ERR_CHECKED enum err web_check_instance_acls(const struct web_ask *request,
+                                             const struct web_change *change,
+                                             struct err_note *note);
+/* Like web_check_instance_acls, but uses the caller's transaction on the replicated state. */
+ERR_CHECKED enum err web_check_instance_acls_in(struct table_txn *txn,
+                                                const struct web_ask *request,
+                                                const struct web_change *change,
+                                                struct err_note *note);
+/* Like web_check_instance_acls, but rejects the request and returns true if the check fails. */
 bool web_refuse_instances(const struct web_ask *request, const struct web_change *change);
 
 bool web_refuse_instance_op(const struct web_ask *request, const struct tree_op *op);
