@@ -71,7 +71,7 @@ enum {
 
 /* What to do with a request header whose name contains an underscore. Applications behind CGI-like
  * interfaces cannot distinguish X_User from X-User. */
-enum http1_underscore {
+enum http1_underscore_policy {
     HTTP1_UNDERSCORE_DROP, /* omit the field from the parsed head, and only count it */
     HTTP1_UNDERSCORE_REFUSE,
     HTTP1_UNDERSCORE_KEEP,
@@ -87,7 +87,7 @@ struct http1_limits {
     uint16_t chunk_line_max;
     uint16_t chunk_ext_max;
     uint16_t trailer_block_max;
-    enum http1_underscore underscore;
+    enum http1_underscore_policy underscore;
 };
 
 /* Default limits: the HTTP1_*_MAX constants, no limit on the body size, and header fields with an
