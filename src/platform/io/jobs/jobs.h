@@ -33,7 +33,7 @@ enum {
     JOBS_MAX = 256
 };
 
-enum job_rank {
+enum job_priority {
     /* short work that a caller waits for, such as I/O on part of a file or on a few file names */
     JOB_SHORT,
     JOB_SNAPSHOT, /* writes the state to a snapshot file; the Raft log grows until this is done */
@@ -63,7 +63,7 @@ struct job {
     /* runs on a worker thread; may block; must not touch shared state */
     void (*work)(struct job *job);
     void (*done)(struct job *job); /* runs afterwards, on the thread that submitted the job */
-    enum job_rank rank;
+    enum job_priority rank;
     const char *name; /* static name shown to operators, such as "snapshot"; NULL to hide the job */
     struct progress progress;
     /* private: */

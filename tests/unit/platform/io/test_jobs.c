@@ -58,7 +58,7 @@ static void done(struct job *job)
     w->order[w->ended++] = (int)(task - w->tasks);
 }
 
-static void submit_task(struct world *w, int number, enum job_rank rank, const char *name)
+static void submit_task(struct world *w, int number, enum job_priority rank, const char *name)
 {
     struct task *task = &w->tasks[number];
     task->job = (struct job){.work = work, .done = done, .rank = rank, .name = name};
