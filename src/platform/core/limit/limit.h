@@ -76,14 +76,14 @@ void bulkhead_give_up(struct bulkhead *bulkhead, struct bulkhead_wait *wait);
 
 /* --- rates --- */
 
-enum limit_by {
+enum limit_key_kind {
     LIMIT_BY_CLIENT, /* the client's address */
     LIMIT_BY_HEADER, /* a header's value; requests without it share one limit */
     LIMIT_BY_ROUTE,  /* all requests of the route together */
     LIMIT_BY_SUBJECT /* the authenticated client */
 };
 
-/* The names of the enum limit_by values, such as "client", terminated by NULL. */
+/* The names of the enum limit_key_kind values, such as "client", terminated by NULL. */
 extern const char *const LIMIT_BY_NAMES[];
 
 /* The configurable rate limit of a route. */
@@ -91,7 +91,7 @@ struct limit_rate {
     uint32_t limit;      /* requests allowed per period; 0 means no limit */
     clk_ns per;          /* length of the period */
     uint32_t burst;      /* requests allowed at once; 0 means the same as `limit` */
-    uint8_t by;          /* enum limit_by */
+    uint8_t by;          /* enum limit_key_kind */
     struct bytes header; /* for LIMIT_BY_HEADER: the header's name, in lower case */
 };
 
