@@ -16,7 +16,7 @@ enum {
 };
 
 /* The unfinished requests of one loop, which owns this struct. */
-struct inflow_budget {
+struct request_memory_budget {
     struct loop *loop;
     /* requests without a reservation, oldest first; includes waiting requests */
     struct list unreserved;
@@ -40,7 +40,7 @@ static size_t budget_half_bytes(void)
     return bytes > LOOP_BYTES_MIN ? bytes : LOOP_BYTES_MIN;
 }
 
-static struct inflow_budget *get_or_create_budget(struct loop *loop)
+static struct request_memory_budget *get_or_create_budget(struct loop *loop)
 {
     if (loop->inflow == NULL) {
         loop->inflow = mem_alloc(sizeof(*loop->inflow));
@@ -53,7 +53,7 @@ static struct inflow_budget *get_or_create_budget(struct loop *loop)
     return loop->inflow;
 }
 
-void inflow_budget_free(struct inflow_budget *budget)
+void inflow_budget_free(struct request_memory_budget *budget)
 {
     if (budget != NULL) {
         loop_timer_cancel(budget->loop, &budget->review);
@@ -65,7 +65,7 @@ void inflow_budget_free(struct inflow_budget *budget)
 
 static void on_review_timer(struct loop_timer *timer);
 
-static void schedule_review(struct inflow_budget *budget, clk_ns delay)
+static void schedule_review(struct request_memory_budget *budget, clk_ns delay)
 {
     clk_ns at = loop_now(budget->loop) + delay;
     if (!loop_timer_is_set(&budget->review) || at < budget->review_at) {
@@ -78,7 +78,7 @@ static void schedule_review(struct inflow_budget *budget, clk_ns delay)
 
 /* True if `size` more bytes can be reserved. A request that is larger than the whole budget is
  * allowed if no other request has a reservation. */
-static bool can_reserve(const struct inflow_budget *budget, size_t size)
+static bool can_reserve_memory(const struct request_memory_budget *budget, size_t size)
 {
     return budget->reserved_bytes == 0 || budget->reserved_bytes + size <= budget_half_bytes();
 }
@@ -89,7 +89,8 @@ static void restart_stall_window(struct inflow *flow)
     flow->window_held = flow->held;
 }
 
-static void grant_reservation(struct inflow_budget *budget, struct inflow *flow, size_t size)
+static void grant_reservation(struct request_memory_budget *budget, struct inflow *flow,
+                              size_t size)
 {
     heap_remove(&budget->waiting, &flow->waiting);
     list_move_back(&budget->reserved, &flow->link);
@@ -100,10 +101,11 @@ static void grant_reservation(struct inflow_budget *budget, struct inflow *flow,
     restart_stall_window(flow);
 }
 
-static void request_reservation(struct inflow_budget *budget, struct inflow *flow, size_t size)
+static void request_reservation(struct request_memory_budget *budget, struct inflow *flow,
+                                size_t size)
 {
     const struct heap_node *first = heap_min(&budget->waiting);
-    if (can_reserve(budget, size) && (first == NULL || size < first->key)) {
+    if (can_reserve_memory(budget, size) && (first == NULL || size < first->key)) {
         grant_reservation(budget, flow, size);
     } else {
         heap_set(&budget->waiting, &flow->waiting, size);
@@ -138,7 +140,7 @@ void inflow_update(struct inflow *flow, size_t held, size_t size)
     if (held == 0) {
         return;
     }
-    struct inflow_budget *budget = get_or_create_budget(flow->loop);
+    struct request_memory_budget *budget = get_or_create_budget(flow->loop);
     size_t received = held - flow->held;
     if (flow->held == 0) {
         list_push_back(&budget->unreserved, &flow->link);
@@ -163,7 +165,7 @@ void inflow_release(struct inflow *flow)
     if (flow->held == 0) {
         return;
     }
-    struct inflow_budget *budget = flow->loop->inflow;
+    struct request_memory_budget *budget = flow->loop->inflow;
     heap_remove(&budget->waiting, &flow->waiting);
     list_remove(&flow->link);
     if (flow->reserved == 0) {
@@ -199,7 +201,8 @@ static bool is_stalled(const struct inflow *flow)
 
 /* Evicts the requests for which `is_victim` is true. They are all moved out of `flows` first,
  * because an eviction callback may release other requests. */
-static void evict_if(struct list *flows, bool (*is_victim)(const struct inflow *flow))
+static void evict_matching_requests(struct list *flows,
+                                    bool (*is_victim)(const struct inflow *flow))
 {
     struct list victims;
     list_init(&victims);
@@ -213,10 +216,10 @@ static void evict_if(struct list *flows, bool (*is_victim)(const struct inflow *
     }
 }
 
-static void resume_waiting_requests(struct inflow_budget *budget)
+static void resume_waiting_requests(struct request_memory_budget *budget)
 {
     struct heap_node *first;
-    while ((first = heap_min(&budget->waiting)) != NULL && can_reserve(budget, first->key)) {
+    while ((first = heap_min(&budget->waiting)) != NULL && can_reserve_memory(budget, first->key)) {
         struct inflow *flow = CONTAINER_OF(first, struct inflow, waiting);
         grant_reservation(budget, flow, first->key);
         flow->ops->resume(flow);
@@ -225,15 +228,16 @@ static void resume_waiting_requests(struct inflow_budget *budget)
 
 static void on_review_timer(struct loop_timer *timer)
 {
-    struct inflow_budget *budget = CONTAINER_OF(timer, struct inflow_budget, review);
+    struct request_memory_budget *budget =
+        CONTAINER_OF(timer, struct request_memory_budget, review);
     if (loop_now(budget->loop) >= budget->next_stall_check) {
         budget->next_stall_check = loop_now(budget->loop) + REVIEW_UNCONTENDED;
-        evict_if(&budget->unreserved, is_stalled);
-        evict_if(&budget->reserved, is_stalled);
+        evict_matching_requests(&budget->unreserved, is_stalled);
+        evict_matching_requests(&budget->reserved, is_stalled);
     }
     resume_waiting_requests(budget);
     if (budget->waiting.count > 0) {
-        evict_if(&budget->reserved, is_below_min_rate);
+        evict_matching_requests(&budget->reserved, is_below_min_rate);
         resume_waiting_requests(budget);
     }
     while (budget->unreserved_bytes > budget_half_bytes()) {

@@ -161,7 +161,7 @@ struct loop {
     /* descriptor quota for the next connect; set by tcp_charge_next_connect */
     struct fd_share *connect_share;
     /* budget for partly received requests; NULL until the first one */
-    struct inflow_budget *inflow;
+    struct request_memory_budget *inflow;
     struct rnd rnd;
     struct loop_stats stats;
     struct loop_delays delays;
@@ -259,7 +259,7 @@ void listener_accept_some(struct tcp_listener *listener);
 bool listener_wants(const struct tcp_listener *listener);
 
 /* Frees the budget. Accepts NULL. */
-void inflow_budget_free(struct inflow_budget *budget);
+void inflow_budget_free(struct request_memory_budget *budget);
 
 /* Records the result of one system call for `op`: a byte count, or a negative errno. Returns true
  * if the operation has finished and on_done must be called, or false if the backend must start the
