@@ -38,7 +38,7 @@ static struct {
     _Atomic int64_t pooled;   /* connections beyond the minimum of their share */
 } all = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-static int64_t clamp(int64_t value, int64_t least, int64_t most)
+static int64_t clamp_to_range(int64_t value, int64_t least, int64_t most)
 {
     if (value < least) {
         return least;
@@ -51,10 +51,10 @@ uint64_t fd_shares_set_limits(uint32_t per_connection)
     struct rlimit files = {.rlim_cur = INT32_MAX};
     (void)getrlimit(RLIMIT_NOFILE, &files);
     int64_t limit = files.rlim_cur < INT32_MAX ? (int64_t)files.rlim_cur : INT32_MAX;
-    int64_t reserve = clamp(limit / RESERVE_DIVISOR, RESERVE_MIN, RESERVE_MAX);
-    reserve = clamp(reserve, 0, limit / 2);
+    int64_t reserve = clamp_to_range(limit / RESERVE_DIVISOR, RESERVE_MIN, RESERVE_MAX);
+    reserve = clamp_to_range(reserve, 0, limit / 2);
     all.fd_end = limit - reserve / 2;
-    all.capacity = clamp((limit - reserve) / per_connection, 1, limit);
+    all.capacity = clamp_to_range((limit - reserve) / per_connection, 1, limit);
     return (uint64_t)limit;
 }
 
@@ -68,7 +68,7 @@ static struct fd_share *find_or_create_share(const char *name)
     struct fd_share *share = &all.shares[at];
     if (at == all.count) {
         (void)snprintf(share->name, sizeof(share->name), "%s", name);
-        share->minimum = clamp(all.capacity / MINIMUM_DIVISOR, MINIMUM_MIN, MINIMUM_MAX);
+        share->minimum = clamp_to_range(all.capacity / MINIMUM_DIVISOR, MINIMUM_MIN, MINIMUM_MAX);
         all.minimums += share->minimum;
         all.count++;
     }
