@@ -156,7 +156,7 @@ static enum err spawn_child(struct backup_scheduler *s, const char *variables,
 {
     const char *secret = node_config(s->controller.node)->secret_file;
     const char *second = variables + strlen(variables) + 1;
-    const struct capture_spec spec = {
+    const struct capture_process_options spec = {
         .argv = (const char *const[]){"/proc/self/exe", "offsite", "backup",
                                       secret != NULL ? "--secret-file" : NULL, secret, NULL},
         .variables = (const char *const[]){variables, second, second + strlen(second) + 1, NULL},

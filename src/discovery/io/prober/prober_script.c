@@ -61,10 +61,10 @@ static void start_script_attempt(struct probe *probe)
         return;
     }
     const char **argv = build_argv(probe->def.args);
-    const struct capture_spec spec = {.argv = argv,
-                                      .timeout = CLK_MS(probe->def.timeout_ms),
-                                      .done = evaluate_script_result,
-                                      .self = probe};
+    const struct capture_process_options spec = {.argv = argv,
+                                                 .timeout = CLK_MS(probe->def.timeout_ms),
+                                                 .done = evaluate_script_result,
+                                                 .self = probe};
     probe->attempt = mem_alloc(sizeof(struct captured_process));
     const enum err err = capture_start(probe->attempt, loop, &spec, &note);
     mem_free(argv);

@@ -98,7 +98,7 @@ static void run_dns_command(struct dns_challenge_state *dns)
     const char *const argv[] = {dns->cfg->command, dns_command_action(dns), record, dns->value,
                                 NULL};
     const char *const variables[] = {domain_variable, value_variable, NULL};
-    const struct capture_spec spec = {
+    const struct capture_process_options spec = {
         argv, variables, dns->is_closing ? CLOSING_TIMEOUT : CLK_S(dns->cfg->timeout_s),
         on_command_ended, dns};
     dns->is_running = capture_start(&dns->capture, dns->controller->loop, &spec, &note) == ERR_OK;

@@ -114,7 +114,7 @@ static const char **build_environment(const char *const *variables)
 }
 
 enum err capture_start(struct captured_process *capture, struct loop *loop,
-                       const struct capture_spec *spec, struct err_note *note)
+                       const struct capture_process_options *spec, struct err_note *note)
 {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {

@@ -12,7 +12,7 @@ enum {
     CAPTURE_OUTPUT_KEPT = 4096
 };
 
-struct capture_spec {
+struct capture_process_options {
     const char *const *argv;      /* NULL-terminated */
     const char *const *variables; /* NULL, or NULL-terminated NAME=VALUE texts to add */
     clk_ns timeout;
@@ -44,7 +44,8 @@ struct captured_process {
 
 /* Starts the program. `spec` is needed only during the call. Errors are those of process_spawn. */
 ERR_CHECKED enum err capture_start(struct captured_process *capture, struct loop *loop,
-                                   const struct capture_spec *spec, struct err_note *note);
+                                   const struct capture_process_options *spec,
+                                   struct err_note *note);
 /* Replaces the timeout of a running program; the new one counts from now. */
 void capture_set_timeout(struct captured_process *capture, clk_ns timeout);
 /* Kills a running program and its children. `done` is still called. */
