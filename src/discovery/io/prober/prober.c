@@ -310,7 +310,7 @@ static uint64_t next_pause_ms(struct probe *probe)
 static bool should_ignore_timeout(struct probe *probe, enum registry_status status)
 {
     const struct loop *loop = probe->prober->loop;
-    return suspicion_excuses_attempt(&probe->attempts, status == REGISTRY_CRITICAL,
+    return suspicion_excuses_timeout(&probe->attempts, status == REGISTRY_CRITICAL,
                                      CLK_MS(probe->def.timeout_ms), loop_now(loop),
                                      loop_suspicion_lag(loop));
 }

@@ -89,7 +89,7 @@ struct probe {
     uint8_t other_count;
     uint8_t untried;    /* number of `others` not yet tried in this attempt */
     clk_ns known_until; /* when the addresses resolved from the host name expire */
-    struct suspicion_attempts attempts;
+    struct suspicion_probe_attempts attempts;
     uint16_t port;
     uint32_t successes;
     uint32_t failures;

@@ -96,7 +96,7 @@ struct supervised_probe {
     struct supervised_instance *instance;
     struct loop_timer timer;
     struct probe_request *request; /* the network request in progress; NULL if there is none */
-    struct suspicion_attempts attempts;
+    struct suspicion_probe_attempts attempts;
     bool is_pending;
 };
 

@@ -10,7 +10,7 @@ enum {
     RECOVERY_PER_DELAY = 3
 };
 
-void suspicion_record_delay(struct suspicion *suspicion, clk_ns due, clk_ns now)
+void suspicion_record_delay(struct suspicion_clock *suspicion, clk_ns due, clk_ns now)
 {
     if (now <= due || now - due < SUSPICION_DELAY_MIN) {
         return;
@@ -28,21 +28,21 @@ void suspicion_record_delay(struct suspicion *suspicion, clk_ns due, clk_ns now)
     }
 }
 
-static clk_ns slow_time_until(const struct suspicion *suspicion, clk_ns now)
+static clk_ns total_slow_time_until(const struct suspicion_clock *suspicion, clk_ns now)
 {
     const clk_ns ahead = suspicion->slow_until > now ? suspicion->slow_until - now : 0;
     return suspicion->slow_total > ahead ? suspicion->slow_total - ahead : 0;
 }
 
-clk_ns suspicion_lag(const struct suspicion *suspicion, clk_ns now)
+clk_ns suspicion_lag(const struct suspicion_clock *suspicion, clk_ns now)
 {
-    const clk_ns slow = slow_time_until(suspicion, now);
+    const clk_ns slow = total_slow_time_until(suspicion, now);
     return slow - slow / SUSPICION_SLOWDOWN;
 }
 
-bool suspicion_is_overloaded(const struct suspicion *suspicion, clk_ns now)
+bool suspicion_is_overloaded(const struct suspicion_clock *suspicion, clk_ns now)
 {
-    const clk_ns slow = slow_time_until(suspicion, now);
+    const clk_ns slow = total_slow_time_until(suspicion, now);
     if (now > suspicion->slow_until + EPISODE_GAP_MAX ||
         now < suspicion->episode_at + OVERLOAD_MIN || slow <= suspicion->total_before_episode) {
         return false;
@@ -50,14 +50,14 @@ bool suspicion_is_overloaded(const struct suspicion *suspicion, clk_ns now)
     return 2 * (slow - suspicion->total_before_episode) > now - suspicion->episode_at;
 }
 
-void suspicion_start_attempt(struct suspicion_attempts *attempts, clk_ns now, clk_ns lag)
+void suspicion_start_attempt(struct suspicion_probe_attempts *attempts, clk_ns now, clk_ns lag)
 {
     attempts->started_at = now;
     attempts->lag_at_start = lag;
 }
 
-bool suspicion_excuses_attempt(struct suspicion_attempts *attempts, bool has_failed, clk_ns timeout,
-                               clk_ns now, clk_ns lag)
+bool suspicion_excuses_timeout(struct suspicion_probe_attempts *attempts, bool has_failed,
+                               clk_ns timeout, clk_ns now, clk_ns lag)
 {
     const clk_ns took = now - attempts->started_at;
     const clk_ns lost = lag > attempts->lag_at_start ? lag - attempts->lag_at_start : 0;

@@ -29,7 +29,7 @@ enum {
 #define SUSPICION_DELAY_MIN CLK_MS(100)
 
 /* The periods in which a process's suspicion clock ran slowly. Zeroed at the start. */
-struct suspicion {
+struct suspicion_clock {
     clk_ns slow_until; /* the end of the last period, which may be in the future */
     clk_ns slow_total; /* the length of all periods */
     /* An episode is a series of periods with short gaps. */
@@ -39,27 +39,27 @@ struct suspicion {
 
 /* Records that a thread had work at `due`, but could not start it before `now`. Delays of several
  * threads may overlap. */
-void suspicion_record_delay(struct suspicion *suspicion, clk_ns due, clk_ns now);
+void suspicion_record_delay(struct suspicion_clock *suspicion, clk_ns due, clk_ns now);
 /* Returns how far the suspicion clock is behind the monotonic time `now`. A delay is recorded only
  * at its end, so the result can grow faster than `now`. */
-clk_ns suspicion_lag(const struct suspicion *suspicion, clk_ns now);
+clk_ns suspicion_lag(const struct suspicion_clock *suspicion, clk_ns now);
 /* True if the suspicion clock has run slowly for most of a period of at least 15 s that lasts until
  * now. */
-bool suspicion_is_overloaded(const struct suspicion *suspicion, clk_ns now);
+bool suspicion_is_overloaded(const struct suspicion_clock *suspicion, clk_ns now);
 
 /* The consecutive attempts of one probe. Zeroed at the start. */
-struct suspicion_attempts {
+struct suspicion_probe_attempts {
     clk_ns started_at;
     clk_ns lag_at_start;
     clk_ns waited; /* the duration of the excused attempts, on the suspicion clock */
 };
 
-void suspicion_start_attempt(struct suspicion_attempts *attempts, clk_ns now, clk_ns lag);
+void suspicion_start_attempt(struct suspicion_probe_attempts *attempts, clk_ns now, clk_ns lag);
 /* Ends an attempt. Returns true if its failure must not count, because the attempt timed out and
  * the target has not had half of `timeout` on the suspicion clock yet. Fewer than
  * SUSPICION_SLOWDOWN / 2 attempts in a row are excused. */
-bool suspicion_excuses_attempt(struct suspicion_attempts *attempts, bool has_failed, clk_ns timeout,
-                               clk_ns now, clk_ns lag);
+bool suspicion_excuses_timeout(struct suspicion_probe_attempts *attempts, bool has_failed,
+                               clk_ns timeout, clk_ns now, clk_ns lag);
 
 /* True if `suspects` of `total` are at least `least`, and at least a quarter. */
 bool suspicion_is_mass_failure(uint64_t suspects, uint64_t total, uint64_t least);

@@ -13,7 +13,7 @@
 /* Makes `loop` share the monitor of `other`. Call it before the first turn of `loop`. */
 void loop_share_delays(struct loop *loop, struct loop *other);
 /* Returns the delays that were known when this turn started. Borrowed until the next turn. */
-const struct suspicion *loop_suspicion_clock(const struct loop *loop);
+const struct suspicion_clock *loop_suspicion_clock(const struct loop *loop);
 
 /* Returns how far the suspicion clock is behind loop_now(). */
 static inline clk_ns loop_suspicion_lag(const struct loop *loop)

@@ -4,13 +4,13 @@
 
 #define START CLK_S(100)
 
-static clk_ns clock_at(const struct suspicion *suspicion, clk_ns now)
+static clk_ns clock_at(const struct suspicion_clock *suspicion, clk_ns now)
 {
     return now - suspicion_lag(suspicion, now);
 }
 
 /* Simulates a process that runs for a moment every 250 ms. Returns the time at the end. */
-static clk_ns starve(struct suspicion *suspicion, clk_ns now, clk_ns length)
+static clk_ns starve(struct suspicion_clock *suspicion, clk_ns now, clk_ns length)
 {
     for (const clk_ns end = now + length; now < end; now += CLK_MS(250)) {
         suspicion_record_delay(suspicion, now + CLK_MS(50), now + CLK_MS(250));
@@ -21,7 +21,7 @@ static clk_ns starve(struct suspicion *suspicion, clk_ns now, clk_ns length)
 static void short_delays_do_not_slow_the_clock(void **state)
 {
     (void)state;
-    struct suspicion suspicion = {0};
+    struct suspicion_clock suspicion = {0};
     suspicion_record_delay(&suspicion, START, START + SUSPICION_DELAY_MIN - 1);
     suspicion_record_delay(&suspicion, CLK_NEVER, START);
     assert_int_equal(suspicion_lag(&suspicion, START + CLK_S(10)), 0);
@@ -30,7 +30,7 @@ static void short_delays_do_not_slow_the_clock(void **state)
 static void one_delay_counts_once_and_the_clock_recovers(void **state)
 {
     (void)state;
-    struct suspicion suspicion = {0};
+    struct suspicion_clock suspicion = {0};
     for (int thread = 0; thread < 3; thread++) {
         suspicion_record_delay(&suspicion, START, START + CLK_MS(400));
     }
@@ -42,7 +42,7 @@ static void one_delay_counts_once_and_the_clock_recovers(void **state)
 static void the_clock_of_a_starved_process_is_slow_but_runs(void **state)
 {
     (void)state;
-    struct suspicion suspicion = {0};
+    struct suspicion_clock suspicion = {0};
     const clk_ns now = starve(&suspicion, START, CLK_S(160));
     assert_in_range(clock_at(&suspicion, now) - START, CLK_S(10), CLK_S(11));
 }
@@ -50,7 +50,7 @@ static void the_clock_of_a_starved_process_is_slow_but_runs(void **state)
 static void only_lasting_delays_are_an_overload(void **state)
 {
     (void)state;
-    struct suspicion suspicion = {0};
+    struct suspicion_clock suspicion = {0};
     assert_false(suspicion_is_overloaded(&suspicion, START));
     clk_ns now = starve(&suspicion, START, CLK_S(10));
     assert_false(suspicion_is_overloaded(&suspicion, now));
@@ -65,14 +65,14 @@ static void only_lasting_delays_are_an_overload(void **state)
 static void timeouts_are_excused_only_while_slow_and_not_for_ever(void **state)
 {
     (void)state;
-    struct suspicion_attempts attempts = {0};
+    struct suspicion_probe_attempts attempts = {0};
     const clk_ns timeout = CLK_S(1);
     suspicion_start_attempt(&attempts, START, 0);
-    assert_false(suspicion_excuses_attempt(&attempts, true, timeout, START + timeout, 0));
-    assert_false(suspicion_excuses_attempt(&attempts, true, timeout, START + timeout - 1, timeout));
-    assert_false(suspicion_excuses_attempt(&attempts, false, timeout, START + timeout, timeout));
+    assert_false(suspicion_excuses_timeout(&attempts, true, timeout, START + timeout, 0));
+    assert_false(suspicion_excuses_timeout(&attempts, true, timeout, START + timeout - 1, timeout));
+    assert_false(suspicion_excuses_timeout(&attempts, false, timeout, START + timeout, timeout));
     int excused = 0;
-    while (suspicion_excuses_attempt(&attempts, true, timeout, START + CLK_S(9), CLK_S(9))) {
+    while (suspicion_excuses_timeout(&attempts, true, timeout, START + CLK_S(9), CLK_S(9))) {
         assert_true(++excused < SUSPICION_SLOWDOWN / 2);
     }
     assert_int_equal(excused, SUSPICION_SLOWDOWN / 2 - 1);
