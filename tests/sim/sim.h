@@ -482,7 +482,7 @@ struct sim_clock {
     uint64_t boots;
     clk_ns booted;
     clk_ns tick_at;
-    struct clocks *clocks; /* NULL before the first start */
+    struct cluster_clock_sync *clocks; /* NULL before the first start */
     struct buf file;
     uint64_t file_directory; /* the node's count of directories when the file was written */
 };

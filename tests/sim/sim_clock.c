@@ -27,7 +27,7 @@ static struct clocks_reading read_machine_clocks(const struct sim_node *node)
 
 clk_ms sim_clock_cluster_ms(const struct sim_node *node)
 {
-    const struct clocks *clocks = node->clock.clocks;
+    const struct cluster_clock_sync *clocks = node->clock.clocks;
     return clocks_are_usable(clocks)
                ? clocks_cluster_ms(clocks, read_machine_clocks(node).uptime_us)
                : 0;

@@ -48,7 +48,7 @@ struct cluster_clock {
     struct disk *disk;
     struct cluster_clock_env env; /* zero until the clock is started */
     pthread_mutex_t lock;
-    struct clocks clocks;
+    struct cluster_clock_sync clocks;
     struct clock_skew_alarm skews[CLOCKS_NODES];
     bool is_connected[CLOCKS_NODES]; /* the peer is connected and exchanges clock readings */
     atomic_bool is_usable;
@@ -166,7 +166,7 @@ static void load_clock_file(struct cluster_clock *self, struct clocks_reading no
 
 static void publish_clocks(struct cluster_clock *self)
 {
-    const struct clocks *clocks = &self->clocks;
+    const struct cluster_clock_sync *clocks = &self->clocks;
     clk_publish_cluster_offsets(
         &(struct clk_cluster_offsets){.wall_base = clocks->wall_base,
                                       .cluster_base = clocks->cluster_base,
@@ -379,7 +379,7 @@ enum err cluster_clock_frame(struct cluster_clock *self, raft_node_id from, stru
 
 clk_ms cluster_clock_entry_ms(struct cluster_clock *self)
 {
-    const struct clocks *clocks = &self->clocks;
+    const struct cluster_clock_sync *clocks = &self->clocks;
     return cluster_clock_is_usable(self) ? clocks_cluster_ms(clocks, clk_uptime_us()) : 0;
 }
 

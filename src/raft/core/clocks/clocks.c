@@ -38,7 +38,7 @@ static void insert_clock_base(struct sorted_clock_bases *bases, int64_t base, in
     bases->at[place] = base;
 }
 
-static size_t count_voters(const struct clocks *clocks)
+static size_t count_voters(const struct cluster_clock_sync *clocks)
 {
     size_t count = 0;
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
@@ -47,7 +47,7 @@ static size_t count_voters(const struct clocks *clocks)
     return count;
 }
 
-static bool has_silent_peer(const struct clocks *clocks)
+static bool has_silent_peer(const struct cluster_clock_sync *clocks)
 {
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         if (clocks->nodes[id].is_silent) {
@@ -57,7 +57,7 @@ static bool has_silent_peer(const struct clocks *clocks)
     return false;
 }
 
-static void sample_own_clocks(struct clocks *clocks, struct clocks_reading now)
+static void sample_own_clocks(struct cluster_clock_sync *clocks, struct clocks_reading now)
 {
     struct clocks_peer *self = &clocks->nodes[clocks->self];
     self->has_sample = true;
@@ -71,19 +71,19 @@ static void sample_own_clocks(struct clocks *clocks, struct clocks_reading now)
 
 /* Moves the unconfirmed estimate of cluster time. Wall time moves with it, which preserves the
  * saved difference between the two. */
-static void move_estimate(struct clocks *clocks, int64_t base)
+static void move_estimate(struct cluster_clock_sync *clocks, int64_t base)
 {
     clocks->wall_base += base - clocks->cluster_base;
     clocks->cluster_base = base;
 }
 
-static void follow_own_wall_clock(struct clocks *clocks, struct clocks_reading now)
+static void follow_own_wall_clock(struct cluster_clock_sync *clocks, struct clocks_reading now)
 {
     const int64_t base = now.wall_us - now.uptime_us + clocks->estimate_shift_us;
     move_estimate(clocks, base > clocks->estimate_floor_base ? base : clocks->estimate_floor_base);
 }
 
-static void collect_confirmed_bases(const struct clocks *clocks,
+static void collect_confirmed_bases(const struct cluster_clock_sync *clocks,
                                     struct sorted_clock_bases *ret_bases)
 {
     ret_bases->count = 0;
@@ -98,7 +98,7 @@ static void collect_confirmed_bases(const struct clocks *clocks,
 /* Confirms cluster time when no node has kept it. The result is the latest time that a quorum of
  * voters has reached, so a minority of wrong clocks can make the downtime seem shorter, but never
  * longer. The result is not earlier than the time that any voter has saved. */
-static void confirm_by_quorum(struct clocks *clocks, struct clocks_reading now)
+static void confirm_by_quorum(struct cluster_clock_sync *clocks, struct clocks_reading now)
 {
     const size_t voters = count_voters(clocks);
     const size_t quorum = voters / 2 + 1;
@@ -127,7 +127,7 @@ static void confirm_by_quorum(struct clocks *clocks, struct clocks_reading now)
     }
 }
 
-static void confirm_cluster_time(struct clocks *clocks, struct clocks_reading now)
+static void confirm_cluster_time(struct cluster_clock_sync *clocks, struct clocks_reading now)
 {
     struct sorted_clock_bases confirmed;
     collect_confirmed_bases(clocks, &confirmed);
@@ -141,11 +141,11 @@ static void confirm_cluster_time(struct clocks *clocks, struct clocks_reading no
 
 /* Steps cluster time to `base`. A forward step reduces each group's lead by the same amount,
  * because the group only seemed that far ahead while this node was behind. */
-static void step_cluster_time(struct clocks *clocks, int64_t base)
+static void step_cluster_time(struct cluster_clock_sync *clocks, int64_t base)
 {
     const int64_t forward_ms = (base - clocks->cluster_base) / US_PER_MS;
     for (size_t i = clocks->lead_count; forward_ms > 0 && i-- > 0;) {
-        const struct clocks_group_lead lead = clocks->leads[i];
+        const struct clocks_group_offset lead = clocks->leads[i];
         const int64_t left_ms = (int64_t)lead.lead_ms - forward_ms;
         clocks_set_group_lead(clocks, lead.group,
                               left_ms > CLOCKS_STEP_THRESHOLD_MS ? (clk_ms)left_ms : 0);
@@ -153,7 +153,7 @@ static void step_cluster_time(struct clocks *clocks, int64_t base)
     clocks->cluster_base = base;
 }
 
-static void slew_cluster_time(struct clocks *clocks, int64_t goal, int64_t elapsed_us)
+static void slew_cluster_time(struct cluster_clock_sync *clocks, int64_t goal, int64_t elapsed_us)
 {
     const int64_t most = elapsed_us / SLEW_PART;
     const int64_t wanted = goal - clocks->cluster_base;
@@ -162,7 +162,7 @@ static void slew_cluster_time(struct clocks *clocks, int64_t goal, int64_t elaps
 
 /* Keeps cluster time close to the median of the confirmed nodes. This is needed because uptime
  * clocks drift, and stop while a virtual machine is paused. */
-static void sync_to_median_time(struct clocks *clocks, int64_t elapsed_us)
+static void sync_to_median_time(struct cluster_clock_sync *clocks, int64_t elapsed_us)
 {
     struct sorted_clock_bases confirmed;
     collect_confirmed_bases(clocks, &confirmed);
@@ -185,7 +185,7 @@ static void sync_to_median_time(struct clocks *clocks, int64_t elapsed_us)
 
 /* ---- wall time ------------------------------------------------------------------------------- */
 
-static void update_wall_time(struct clocks *clocks)
+static void update_wall_time(struct cluster_clock_sync *clocks)
 {
     const int64_t own = clocks->nodes[clocks->self].wall_base;
     struct sorted_clock_bases walls = {0};
@@ -208,7 +208,7 @@ static void update_wall_time(struct clocks *clocks)
     }
 }
 
-static void update_wall_offset(struct clocks *clocks)
+static void update_wall_offset(struct cluster_clock_sync *clocks)
 {
     const int64_t offset_us = clocks->wall_base - clocks->cluster_base;
     if (abs_difference(offset_us, 0) <= STEP_THRESHOLD_US) {
@@ -221,7 +221,8 @@ static void update_wall_offset(struct clocks *clocks)
 
 /* ---- interface ------------------------------------------------------------------------------- */
 
-void clocks_init(struct clocks *clocks, uint32_t self, uint64_t boot_id, struct clocks_reading now)
+void clocks_init(struct cluster_clock_sync *clocks, uint32_t self, uint64_t boot_id,
+                 struct clocks_reading now)
 {
     CHECK(self > 0 && self < CLOCKS_NODES);
     memset(clocks, 0, sizeof(*clocks));
@@ -233,7 +234,7 @@ void clocks_init(struct clocks *clocks, uint32_t self, uint64_t boot_id, struct 
     sample_own_clocks(clocks, now);
 }
 
-void clocks_assume_offset(struct clocks *clocks, int64_t offset_ms)
+void clocks_assume_offset(struct cluster_clock_sync *clocks, int64_t offset_ms)
 {
     CHECK(!clocks->is_confirmed);
     clocks->estimate_shift_us = -offset_ms * US_PER_MS;
@@ -241,7 +242,7 @@ void clocks_assume_offset(struct clocks *clocks, int64_t offset_ms)
     clocks->offset_ms = offset_ms;
 }
 
-void clocks_update(struct clocks *clocks, struct clocks_reading now)
+void clocks_update(struct cluster_clock_sync *clocks, struct clocks_reading now)
 {
     const bool was_confirmed = clocks->is_confirmed;
     if (!was_confirmed) {
@@ -259,13 +260,14 @@ void clocks_update(struct clocks *clocks, struct clocks_reading now)
     clocks->updated_us = now.uptime_us;
 }
 
-void clocks_forget_peer(struct clocks *clocks, uint32_t node)
+void clocks_forget_peer(struct cluster_clock_sync *clocks, uint32_t node)
 {
     CHECK(node < CLOCKS_NODES && node != clocks->self);
     clocks->nodes[node] = (struct clocks_peer){.is_voter = clocks->nodes[node].is_voter};
 }
 
-static bool is_peer_synchronized(const struct clocks *clocks, const struct clocks_peer *node)
+static bool is_peer_synchronized(const struct cluster_clock_sync *clocks,
+                                 const struct clocks_peer *node)
 {
     const int64_t most_us = CLOCKS_SKEW_MS * US_PER_MS / 2;
     return node->has_sample && node->is_confirmed &&
@@ -275,7 +277,7 @@ static bool is_peer_synchronized(const struct clocks *clocks, const struct clock
 
 /* An old sample stays valid unless this machine's uptime has stopped. The voters' samples reveal
  * that, so non-voters can wait while a quorum of voters, without this node, agrees with it. */
-bool clocks_need_sample(const struct clocks *clocks, uint32_t node)
+bool clocks_need_sample(const struct cluster_clock_sync *clocks, uint32_t node)
 {
     CHECK(node < CLOCKS_NODES);
     if (clocks->nodes[node].is_voter || !clocks->is_confirmed ||
@@ -291,18 +293,18 @@ bool clocks_need_sample(const struct clocks *clocks, uint32_t node)
     return 2 * agreeing <= count_voters(clocks);
 }
 
-bool clocks_are_usable(const struct clocks *clocks)
+bool clocks_are_usable(const struct cluster_clock_sync *clocks)
 {
     return clocks->is_confirmed || has_silent_peer(clocks);
 }
 
-clk_ms clocks_cluster_ms(const struct clocks *clocks, int64_t uptime_us)
+clk_ms clocks_cluster_ms(const struct cluster_clock_sync *clocks, int64_t uptime_us)
 {
     const int64_t time_ms = (uptime_us + clocks->cluster_base) / US_PER_MS;
     return time_ms > 0 ? (clk_ms)time_ms : 1;
 }
 
-bool clocks_skew_ms(const struct clocks *clocks, uint32_t node, int64_t *ret_skew_ms)
+bool clocks_skew_ms(const struct cluster_clock_sync *clocks, uint32_t node, int64_t *ret_skew_ms)
 {
     CHECK(node < CLOCKS_NODES);
     const struct clocks_peer *peer = &clocks->nodes[node];
@@ -316,7 +318,7 @@ bool clocks_skew_ms(const struct clocks *clocks, uint32_t node, int64_t *ret_ske
 
 /* ---- groups that are ahead ------------------------------------------------------------------- */
 
-static size_t find_group_lead(const struct clocks *clocks, uint32_t group)
+static size_t find_group_lead(const struct cluster_clock_sync *clocks, uint32_t group)
 {
     size_t at = 0;
     while (at < clocks->lead_count && clocks->leads[at].group != group) {
@@ -325,13 +327,14 @@ static size_t find_group_lead(const struct clocks *clocks, uint32_t group)
     return at;
 }
 
-clk_ms clocks_group_lead_ms(const struct clocks *clocks, uint32_t group)
+clk_ms clocks_group_lead_ms(const struct cluster_clock_sync *clocks, uint32_t group)
 {
     const size_t at = find_group_lead(clocks, group);
     return at < clocks->lead_count ? clocks->leads[at].lead_ms : 0;
 }
 
-clk_ms clocks_group_lead_needed(const struct clocks *clocks, uint32_t group, int64_t ahead_ms)
+clk_ms clocks_group_lead_needed(const struct cluster_clock_sync *clocks, uint32_t group,
+                                int64_t ahead_ms)
 {
     const clk_ms lead_ms = clocks_group_lead_ms(clocks, group);
     const bool grows =
@@ -339,13 +342,13 @@ clk_ms clocks_group_lead_needed(const struct clocks *clocks, uint32_t group, int
     return grows ? (clk_ms)ahead_ms : lead_ms;
 }
 
-void clocks_set_group_lead(struct clocks *clocks, uint32_t group, clk_ms lead_ms)
+void clocks_set_group_lead(struct cluster_clock_sync *clocks, uint32_t group, clk_ms lead_ms)
 {
     const size_t at = find_group_lead(clocks, group);
     if (lead_ms == 0 && at < clocks->lead_count) {
         clocks->leads[at] = clocks->leads[--clocks->lead_count];
     } else if (lead_ms > 0 && at < CLOCKS_LEADS_MAX) {
-        clocks->leads[at] = (struct clocks_group_lead){group, lead_ms};
+        clocks->leads[at] = (struct clocks_group_offset){group, lead_ms};
         clocks->lead_count += at == clocks->lead_count ? 1 : 0;
     }
 }

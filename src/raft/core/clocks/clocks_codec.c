@@ -42,9 +42,9 @@ void clocks_encode_request(struct clocks_reading now, uint8_t dest[CLOCKS_MESSAG
     put_u64(dest + 2, (uint64_t)now.uptime_us);
 }
 
-enum err clocks_handle_message(struct clocks *clocks, struct clocks_reading now, uint32_t from,
-                               struct bytes message, uint8_t response[CLOCKS_MESSAGE_BYTES],
-                               bool *ret_responds)
+enum err clocks_handle_message(struct cluster_clock_sync *clocks, struct clocks_reading now,
+                               uint32_t from, struct bytes message,
+                               uint8_t response[CLOCKS_MESSAGE_BYTES], bool *ret_responds)
 {
     CHECK(from < CLOCKS_NODES && from != clocks->self);
     struct reader r = reader_of(message);
@@ -82,7 +82,8 @@ enum err clocks_handle_message(struct clocks *clocks, struct clocks_reading now,
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-enum err clocks_save(const struct clocks *clocks, struct clocks_reading now, struct buf *to)
+enum err clocks_save(const struct cluster_clock_sync *clocks, struct clocks_reading now,
+                     struct buf *to)
 {
     CHECK(clocks->is_confirmed);
     const size_t begin = to->len;
@@ -110,7 +111,8 @@ static bool has_good_checksum(struct bytes file)
            get_u32(file.data + file.len - CRC_BYTES) == crc32c(0, file.data, file.len - CRC_BYTES);
 }
 
-enum err clocks_load(struct clocks *clocks, struct clocks_reading now, struct bytes file)
+enum err clocks_load(struct cluster_clock_sync *clocks, struct clocks_reading now,
+                     struct bytes file)
 {
     if (!has_good_checksum(file)) {
         return ERR_CORRUPT;

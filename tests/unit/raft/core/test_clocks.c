@@ -21,7 +21,7 @@ struct machine {
     uint64_t boot_id;
     int64_t booted_us; /* a paused virtual machine seems to have booted later */
     int64_t skew_us;
-    struct clocks clocks;
+    struct cluster_clock_sync clocks;
     struct buf file;
 };
 
@@ -31,7 +31,7 @@ static struct {
     struct machine at[MACHINES + 1];
 } * world;
 
-static struct clocks *clocks_of(uint32_t id)
+static struct cluster_clock_sync *clocks_of(uint32_t id)
 {
     return &world->at[id].clocks;
 }
