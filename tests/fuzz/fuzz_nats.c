@@ -70,21 +70,22 @@ struct jobs *node_jobs(const struct node_edge *edge)
     return NULL;
 }
 
-const struct lanes_kind_info *lanes_kind_info(enum lanes_kind kind)
+const struct lanes_kind_info *lanes_kind_info(enum lanes_message_kind kind)
 {
     static const struct lanes_kind_info row = {.max = OUTPUT_MAX};
     (void)kind;
     return &row;
 }
 
-void lanes_set_handler(struct lanes *lanes, enum lanes_kind kind, struct lanes_handler *handler)
+void lanes_set_handler(struct lanes *lanes, enum lanes_message_kind kind,
+                       struct lanes_handler *handler)
 {
     (void)lanes;
     (void)kind;
     (void)handler;
 }
 
-enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
+enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_message_kind kind,
                     struct bytes body)
 {
     (void)lanes;

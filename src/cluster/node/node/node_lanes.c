@@ -94,7 +94,7 @@ enum err node_frame_send_by_lane(struct node_edge *edge, raft_node_id to, uint8_
     for (uint32_t lane = LANES_INTERNAL + 1; lane < LANES_KINDS; lane++) {
         if (FRAMES[lane] == kind) {
             const struct lanes_address at = {to, destination_edge(kind, body)};
-            return lanes_send(edge->lanes, at, (enum lanes_kind)lane, body);
+            return lanes_send(edge->lanes, at, (enum lanes_message_kind)lane, body);
         }
     }
     return ERR_CLOSED;
@@ -172,7 +172,7 @@ void node_frames_init(struct node_edge *edge)
         /* Every edge handles responses; all other frames are handled only on the controller
          * thread. */
         if (FRAMES[i] != 0 && (controller_thread || answers)) {
-            lanes_set_handler(edge->lanes, (enum lanes_kind)i, &lane->handler);
+            lanes_set_handler(edge->lanes, (enum lanes_message_kind)i, &lane->handler);
         }
     }
 }

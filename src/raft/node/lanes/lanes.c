@@ -37,7 +37,7 @@ static const struct lanes_kind_info ROWS[LANES_KINDS] = {
 
 /* clang-format on */
 
-const struct lanes_kind_info *lanes_kind_info(enum lanes_kind kind)
+const struct lanes_kind_info *lanes_kind_info(enum lanes_message_kind kind)
 {
     CHECK(kind < LANES_KINDS);
     return &ROWS[kind];
@@ -151,7 +151,7 @@ enum err lanes_call(struct lanes *lanes, uint32_t edge, void (*fn)(void *self), 
     return put_message(lanes, edge, &head, bytes_of(&run, sizeof(run)));
 }
 
-enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
+enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_message_kind kind,
                     struct bytes body)
 {
     CHECK(kind > LANES_INTERNAL && kind < LANES_KINDS);
@@ -218,7 +218,8 @@ static void flush_queued_messages(struct lanes *lanes, uint32_t edge)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-void lanes_set_handler(struct lanes *lanes, enum lanes_kind kind, struct lanes_handler *handler)
+void lanes_set_handler(struct lanes *lanes, enum lanes_message_kind kind,
+                       struct lanes_handler *handler)
 {
     CHECK(kind > LANES_INTERNAL && kind < LANES_KINDS);
     CHECK(handler == NULL || handler->message != NULL);

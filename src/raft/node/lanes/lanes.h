@@ -44,7 +44,7 @@ enum {
 };
 
 /* The kinds of messages. These numbers are sent on the wire, so never change their meaning. */
-enum lanes_kind {
+enum lanes_message_kind {
     LANES_INTERNAL, /* consumed by this module */
     LANES_BROADCAST,
     LANES_LEASE,
@@ -79,7 +79,7 @@ struct lanes_kind_info {
 };
 
 /* Returns the static description of a message kind: its name, feature level and limits. */
-const struct lanes_kind_info *lanes_kind_info(enum lanes_kind kind);
+const struct lanes_kind_info *lanes_kind_info(enum lanes_message_kind kind);
 
 struct lanes_address {
     raft_node_id node;
@@ -132,7 +132,8 @@ void lanes_drop(struct lanes *lanes, raft_node_id node);
 
 /* Sets the handler for messages of `kind` that arrive at this edge thread. With NULL, such messages
  * are dropped. */
-void lanes_set_handler(struct lanes *lanes, enum lanes_kind kind, struct lanes_handler *handler);
+void lanes_set_handler(struct lanes *lanes, enum lanes_message_kind kind,
+                       struct lanes_handler *handler);
 
 /* Delivers the messages from other edge threads of this node now, instead of at the end of the loop
  * turn. */
@@ -141,8 +142,8 @@ void lanes_read(struct lanes *lanes);
 /* Sends a message, which is copied. Errors: ERR_FULL (the window or ring is full; retry after the
  * handler's `writable` callback), ERR_CLOSED (there is currently no connection to that node, or its
  * version has no lanes), ERR_UNSUPPORTED (its version does not know this kind), ERR_TOO_LARGE. */
-ERR_CHECKED enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
-                                struct bytes body);
+ERR_CHECKED enum err lanes_send(struct lanes *lanes, struct lanes_address to,
+                                enum lanes_message_kind kind, struct bytes body);
 /* Runs `fn` on another edge thread of this node, or later on this thread. Returns ERR_FULL if the
  * ring to that thread is full. */
 ERR_CHECKED enum err lanes_call(struct lanes *lanes, uint32_t edge, void (*fn)(void *self),

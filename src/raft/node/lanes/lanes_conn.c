@@ -207,7 +207,7 @@ static void append_message(struct lanes_conn *conn, struct message_header head, 
     conn->out.len += need;
 }
 
-enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind kind,
+enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_message_kind kind,
                          struct bytes body)
 {
     struct flow_control *flow = &conn->flows[kind];
@@ -496,7 +496,7 @@ void lanes_take(struct lanes *lanes, const struct peers_lane *lane)
     buf_init(&conn->out, OUT_MAX);
     buf_init(&conn->wire, OUT_MAX);
     buf_init(&conn->in, FRAME_MAX);
-    for (enum lanes_kind kind = 0; kind < LANES_KINDS; kind++) {
+    for (enum lanes_message_kind kind = 0; kind < LANES_KINDS; kind++) {
         list_init(&conn->flows[kind].sliced);
         buf_init(&conn->flows[kind].parts, lanes_kind_info(kind)->max);
     }

@@ -97,8 +97,8 @@ void lanes_notify_connected(struct lanes *lanes, raft_node_id node);
 void lanes_finish_close_if_idle(struct lanes *lanes);
 
 /* lanes_conn.c */
-ERR_CHECKED enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind kind,
-                                     struct bytes body);
+ERR_CHECKED enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to,
+                                     enum lanes_message_kind kind, struct bytes body);
 /* Sends the queued data of every connection that has no write in progress. */
 void lanes_conns_flush(struct lanes *lanes);
 /* Runs the connections' keepalives and timeouts. Call it every second. */

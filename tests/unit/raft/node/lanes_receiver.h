@@ -46,7 +46,7 @@ static inline void receiver_on_lost(struct lanes_handler *handler, raft_node_id 
 }
 
 static inline void receiver_init(struct lane_receiver *receiver, struct lanes *lanes,
-                                 enum lanes_kind kind)
+                                 enum lanes_message_kind kind)
 {
     *receiver = (struct lane_receiver){
         .handler = {receiver_on_message, receiver_on_writable, receiver_on_lost}};
@@ -55,7 +55,8 @@ static inline void receiver_init(struct lane_receiver *receiver, struct lanes *l
 
 /* Sends a numbered message. `len` is from 4 to the kind's maximum. */
 static inline enum err send_numbered_message(struct lanes *lanes, struct lanes_address to,
-                                             enum lanes_kind kind, uint32_t number, size_t len)
+                                             enum lanes_message_kind kind, uint32_t number,
+                                             size_t len)
 {
     uint8_t small[256] = {0};
     uint8_t *body = len <= sizeof(small) ? small : calloc(1, len);

@@ -112,7 +112,7 @@ static void a_node_without_lanes_is_not_dialled(void **state)
 
 /* --- back-pressure --- */
 
-static uint32_t fill(struct lanes *lanes, struct lanes_address to, enum lanes_kind kind,
+static uint32_t fill(struct lanes *lanes, struct lanes_address to, enum lanes_message_kind kind,
                      uint32_t first, size_t len)
 {
     uint32_t next = first;
