@@ -84,7 +84,7 @@ struct members {
     bool raising;
     struct node_proposal offset;
     bool records_offset;
-    struct level_supported all_know;
+    struct common_feature_level all_know;
     /* when this node first learned of a leader during its first start (node_is_young); 0 if it
      * knows no leader */
     clk_ns led_since;

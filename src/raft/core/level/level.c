@@ -71,10 +71,10 @@ enum err level_raise_inputs_read(struct table_txn *txn, struct level_raise_input
     return ERR_OK;
 }
 
-void level_supported_update(struct level_supported *known, uint32_t level, clk_ns now)
+void level_supported_update(struct common_feature_level *known, uint32_t level, clk_ns now)
 {
     if (level != known->level) {
-        *known = (struct level_supported){.level = level, .since = now};
+        *known = (struct common_feature_level){.level = level, .since = now};
     }
 }
 

@@ -55,14 +55,14 @@ ERR_CHECKED enum err level_raise_inputs_read(struct table_txn *txn,
                                              struct level_raise_inputs *ret_view);
 
 /* The highest feature level that all members support, and since when. Zero-initialize it. */
-struct level_supported {
+struct common_feature_level {
     uint32_t level;
     clk_ns since;
 };
 
 /* Records the feature level that all members support now. The waiting period restarts whenever that
  * level changes, so each upgrade can be rolled back for the whole period. */
-void level_supported_update(struct level_supported *known, uint32_t level, clk_ns now);
+void level_supported_update(struct common_feature_level *known, uint32_t level, clk_ns now);
 /* True if it is time to raise the feature level to the highest level that all members support. */
 bool level_raise_is_due(const struct level_raise_inputs *view, clk_ns now);
 

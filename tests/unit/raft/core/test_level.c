@@ -117,7 +117,7 @@ static void the_level_rises_after_an_hour_or_at_once_in_a_new_cluster(void **sta
 static void a_second_upgrade_starts_the_waiting_period_again(void **state)
 {
     struct level_raise_inputs view = view_of(*state);
-    struct level_supported known = {0};
+    struct common_feature_level known = {0};
     level_supported_update(&known, LEVEL_SECOND, CLK_S(10));
     level_supported_update(&known, LEVEL_SECOND, CLK_S(20));
     assert_int_equal(known.since, CLK_S(10));
