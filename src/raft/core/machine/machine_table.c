@@ -40,7 +40,7 @@ uint32_t machine_level(const struct machine_table *table, uint16_t kind, struct 
     return version > level ? version : level;
 }
 
-static enum err apply_canceled(struct apply *a, uint16_t kind, struct bytes body)
+static enum err apply_canceled_command(struct apply *a, uint16_t kind, struct bytes body)
 {
     (void)kind;
     return body.len == 0 ? ERR_OK
@@ -48,7 +48,7 @@ static enum err apply_canceled(struct apply *a, uint16_t kind, struct bytes body
 }
 
 static const struct machine_kind OWN[] = {
-    {MACHINE_CMD_CANCELED, 1, "canceled", apply_canceled, NULL},
+    {MACHINE_CMD_CANCELED, 1, "canceled", apply_canceled_command, NULL},
 };
 
 static const struct machine_kind SETTINGS[] = {
