@@ -56,7 +56,7 @@ bool peers_is_direct(const struct peers_peer *peer)
            !peers_are_cut(peer->peers->sides, peer->peers->self, peer->id);
 }
 
-static bool is_settled(const struct peers_peer *peer, clk_ns now)
+static bool has_stable_direct_link(const struct peers_peer *peer, clk_ns now)
 {
     return peers_is_direct(peer) && now - peer->links[PEERS_LOG].conn->opened_at >= SETTLED_AGE;
 }
@@ -82,7 +82,7 @@ void peers_detour_tick(struct peers *peers)
         }
     }
     for (uint32_t i = 0; i < RAFT_PEERS_MAX && missing.len > 0; i++) {
-        if (is_settled(&peers->peers[i], now)) {
+        if (has_stable_direct_link(&peers->peers[i], now)) {
             /* If the queue is full, the next tick repeats the query. */
             (void)peers_conn_queue(peers->peers[i].links[PEERS_LOG].conn, PEERS_FRAME_RELAY_QUERY,
                                    bytes_of(missing.bytes, missing.len));
@@ -90,16 +90,16 @@ void peers_detour_tick(struct peers *peers)
     }
 }
 
-static bool can_offer(const struct peers_peer *peer, clk_ns now)
+static bool can_offer_relay(const struct peers_peer *peer, clk_ns now)
 {
-    return is_settled(peer, now) &&
+    return has_stable_direct_link(peer, now) &&
            now - peer->links[PEERS_LOG].conn->heard_at < OFFER_SILENCE_MAX &&
            peer->peers->relay_count + PEERS_CHANNEL_COUNT + PEERS_LANES_MAX <= PEERS_RELAYS_MAX;
 }
 
-static void take_offer(struct peers_peer *peer, raft_node_id via, clk_ns now)
+static void accept_relay_offer(struct peers_peer *peer, raft_node_id via, clk_ns now)
 {
-    struct peers_detour *detour = &peer->detour;
+    struct peers_relay_choice *detour = &peer->detour;
     struct peers_link *link = &peer->links[PEERS_LOG];
     if (!needs_relay(peer, now) ||
         (via == detour->attempted_via && now < detour->attempt_at + SAME_RELAY_PAUSE)) {
@@ -129,8 +129,8 @@ void peers_detour_frame(struct peers_conn *conn, uint8_t kind, struct bytes body
         raft_node_id id = get_u32(body.data + at);
         struct peers_peer *peer = id != 0 && id != sender->id ? peers_find(peers, id) : NULL;
         if (peer != NULL && kind == PEERS_FRAME_RELAY_OFFER) {
-            take_offer(peer, sender->id, now);
-        } else if (peer != NULL && can_offer(peer, now)) {
+            accept_relay_offer(peer, sender->id, now);
+        } else if (peer != NULL && can_offer_relay(peer, now)) {
             id_list_add(&offer, id);
         }
     }
@@ -141,7 +141,7 @@ void peers_detour_frame(struct peers_conn *conn, uint8_t kind, struct bytes body
 
 void peers_detour_opened(struct peers_peer *peer, raft_node_id via)
 {
-    struct peers_detour *detour = &peer->detour;
+    struct peers_relay_choice *detour = &peer->detour;
     const clk_ns now = loop_now(peer->peers->loop);
     peer->status.via = via;
     detour->attempt_at = 0;
@@ -160,9 +160,9 @@ void peers_detour_opened(struct peers_peer *peer, raft_node_id via)
     }
 }
 
-void peers_detour_probed(struct peers_peer *peer)
+void peers_on_direct_probe(struct peers_peer *peer)
 {
-    struct peers_detour *detour = &peer->detour;
+    struct peers_relay_choice *detour = &peer->detour;
     const clk_ns now = loop_now(peer->peers->loop);
     if (detour->probed_at == 0 || now - detour->probed_at > PROBE_GAP_MAX) {
         detour->reachable_since = now;

@@ -22,7 +22,7 @@ void peers_lane_free(const struct peers_lane *lane)
     }
 }
 
-static struct peers_link *lane_link(struct peers_peer *peer, uint32_t number)
+static struct peers_link *get_lane_link(struct peers_peer *peer, uint32_t number)
 {
     CHECK(number < PEERS_LANES_MAX);
     return &peer->lanes[number];
@@ -34,14 +34,14 @@ void peers_lanes_begin(struct peers_peer *peer)
     uint32_t peer_count = peer->lane_count;
     uint32_t count = own_count > peer_count ? own_count : peer_count;
     for (uint32_t i = 0; i < count && own_count > 0 && peer_count > 0; i++) {
-        peers_dial_soon(lane_link(peer, i), 0);
+        peers_dial_soon(get_lane_link(peer, i), 0);
     }
 }
 
 void peers_lanes_end(struct peers_peer *peer, const char *reason)
 {
     for (uint32_t i = 0; i < PEERS_LANES_MAX; i++) {
-        struct peers_link *link = lane_link(peer, i);
+        struct peers_link *link = get_lane_link(peer, i);
         loop_timer_cancel(peer->peers->loop, &link->redial);
         link->ticket = 0;
         link->backoff = 0;
@@ -122,7 +122,7 @@ void peers_lane_lost(struct peers *peers, raft_node_id node, uint64_t ticket)
 {
     struct peers_peer *peer = peers->closing ? NULL : peers_find(peers, node);
     for (uint32_t i = 0; i < PEERS_LANES_MAX && peer != NULL; i++) {
-        struct peers_link *link = lane_link(peer, i);
+        struct peers_link *link = get_lane_link(peer, i);
         if (link->ticket == ticket && ticket != 0) {
             bool lived = loop_now(peers->loop) - link->given_at >= CLK_S(1);
             link->backoff = lived ? 0 : link->backoff;

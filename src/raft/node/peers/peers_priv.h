@@ -88,7 +88,7 @@ struct peers_link {
 };
 
 /* The state with which peers_detour.c chooses between a direct and a relayed connection. */
-struct peers_detour {
+struct peers_relay_choice {
     clk_ns lost_at;     /* when the peer last went down */
     clk_ns rejected_at; /* when either side last rejected the other; 0 if not since it was up */
     clk_ns attempt_at;  /* no relay is dialled before this time */
@@ -119,7 +119,7 @@ struct peers_peer {
     struct engine_hello hello; /* the hello of the LOG connection; valid while up */
     struct peers_link links[PEERS_CHANNEL_COUNT];
     struct peers_link lanes[PEERS_LANES_MAX];
-    struct peers_detour detour;
+    struct peers_relay_choice detour;
     uint32_t lane_count; /* number of lanes that the peer requested; valid while up */
     /* its `connected` and `trusted` are filled in by peers_status_get */
     struct peers_status status;
@@ -309,7 +309,7 @@ void peers_detour_frame(struct peers_conn *conn, uint8_t kind, struct bytes body
 /* Records that the peer's LOG connection has opened, through the node `via` unless that is 0. */
 void peers_detour_opened(struct peers_peer *peer, raft_node_id via);
 /* Records that a relayed peer has responded to a direct probe. May close its connections. */
-void peers_detour_probed(struct peers_peer *peer);
+void peers_on_direct_probe(struct peers_peer *peer);
 
 /* peers_relay.c: relayed connections */
 /* On the dialling node: sends the request to conn->via, and handles its response. */

@@ -36,7 +36,7 @@ static bool may_dial(const struct peers *peers, const struct net_addr *addr)
 /* True if `addr` is already being dialled for a disconnected peer, or is verified for a connected
  * peer. An unverified address is still probed, because a peer that dialled this node may have left
  * that address to another node. */
-static bool needs_no_probe(const struct peers *peers, const struct net_addr *addr)
+static bool is_address_accounted_for(const struct peers *peers, const struct net_addr *addr)
 {
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         const struct peers_peer *peer = &peers->peers[i];
@@ -51,8 +51,8 @@ static void probe_address(struct peers *peers, const struct net_addr *addr)
 {
     const struct net_addr moved = peers_moved_addr(peers);
     const struct net_addr own = moved.len > 0 ? moved : peers_listen_addr(peers);
-    if (!may_dial(peers, addr) || net_addr_eq(addr, &own) || needs_no_probe(peers, addr) ||
-        peers->stranger_count >= PEERS_STRANGERS_MAX / 2) {
+    if (!may_dial(peers, addr) || net_addr_eq(addr, &own) ||
+        is_address_accounted_for(peers, addr) || peers->stranger_count >= PEERS_STRANGERS_MAX / 2) {
         return;
     }
     LIST_FOREACH_ENTRY (const struct peers_conn, other, &peers->conns, link_all) {
@@ -100,7 +100,7 @@ void peers_search_rejected(struct peers_conn *conn, struct bytes reason)
         redial_at_address(peer, &conn->addr);
     } else if (peer->status.via != 0) {
         peer->addr = conn->addr;
-        peers_detour_probed(peer);
+        peers_on_direct_probe(peer);
     } else if (peer->up && !peer->verified) {
         peer->addr = conn->addr;
         peer->verified = true;
