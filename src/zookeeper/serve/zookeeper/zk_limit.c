@@ -6,7 +6,7 @@
 
 #define LOG_PAUSE CLK_S(10)
 
-void zk_log_limit(struct zk_conn *conn, enum zk_limit limit)
+void zk_log_limit(struct zk_conn *conn, enum zk_limit_kind limit)
 {
     static const struct {
         const char *unit;

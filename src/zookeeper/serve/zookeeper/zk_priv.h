@@ -91,7 +91,7 @@ enum {
 #define ZK_LINGER CLK_S(2)  /* time for the client to close first, after the last response */
 #define ZK_RETRY  CLK_MS(5) /* retry delay when the node had no capacity */
 
-enum zk_state {
+enum zk_conn_state {
     ZK_HELLO,
     ZK_OPENING,
     ZK_SERVING,
@@ -130,7 +130,7 @@ struct zk_conn {
     struct list link;  /* in edge->conns */
     struct list dirty; /* in edge->dirty while there are responses to send */
     struct zk_edge *edge;
-    enum zk_state state;
+    enum zk_conn_state state;
     bool failed;         /* will be closed by the loop */
     bool closes;         /* the client has closed its session; no more requests are accepted */
     bool peer_ended;     /* the client has finished sending */
@@ -206,7 +206,7 @@ struct zk_commands {
 };
 
 /* The limits whose violations are logged, because ZooKeeper's error codes cannot name them. */
-enum zk_limit {
+enum zk_limit_kind {
     ZK_LIMIT_REQUEST,
     ZK_LIMIT_PATH,
     ZK_LIMIT_ACL,
@@ -457,7 +457,7 @@ enum {
 };
 
 /* Logs that the client has exceeded a limit. Defined in zk_limit.c. */
-void zk_log_limit(struct zk_conn *conn, enum zk_limit limit);
+void zk_log_limit(struct zk_conn *conn, enum zk_limit_kind limit);
 
 /* Logs the limit that a write exceeds, if there is any. `acl` is the request's encoded ACL. */
 void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *request,

@@ -26,19 +26,20 @@ enum {
 
 /* ---- parsing the caller and the path --------------------------------------------------------- */
 
-struct tree_caller {
+struct znode_http_caller {
     struct bytes path;
     struct tree_client client;
     struct tree_id ids[WEB_IDS_MAX];
     uint8_t digest[TREE_ID_MAX];
 };
 
-static void add_caller_id(struct tree_caller *caller, const char *scheme, struct bytes id)
+static void add_caller_id(struct znode_http_caller *caller, const char *scheme, struct bytes id)
 {
     caller->ids[caller->client.id_count++] = (struct tree_id){bytes_of_str(scheme), id};
 }
 
-static enum err add_caller_digest(struct tree_caller *caller, struct bytes coded, const char *super)
+static enum err add_caller_digest(struct znode_http_caller *caller, struct bytes coded,
+                                  const char *super)
 {
     struct buf proof;
     struct buf id;
@@ -63,7 +64,7 @@ static enum err add_caller_digest(struct tree_caller *caller, struct bytes coded
 /* Parses the path and the caller's identity, and checks the caller's token. Returns false after
  * sending an error response. */
 static bool parse_path_and_caller(const struct web_ask *request, enum access_level need,
-                                  struct tree_caller *caller)
+                                  struct znode_http_caller *caller)
 {
     const struct zookeeper_tree *tree =
         CONTAINER_OF(request->frontend, struct zookeeper_tree, frontend);
@@ -92,7 +93,7 @@ static bool parse_path_and_caller(const struct web_ask *request, enum access_lev
 struct znode_read {
     struct web_read read; /* must be the first member */
     struct web_ask request;
-    struct tree_caller caller;
+    struct znode_http_caller caller;
     struct bytes from;
     uint64_t left;
     struct table_txn *txn;
@@ -318,7 +319,7 @@ static enum err encode_tree_op(const struct node *node, const struct tree_client
 static void handle_znode_write(const struct web_ask *request)
 {
     enum http1_method method = request->http->method;
-    struct tree_caller caller = {.path = {NULL, 0}};
+    struct znode_http_caller caller = {.path = {NULL, 0}};
     struct tree_op op = {.kind = method == HTTP1_METHOD_POST  ? TREE_OP_CREATE
                                  : method == HTTP1_METHOD_PUT ? TREE_OP_SET
                                                               : TREE_OP_DELETE,
