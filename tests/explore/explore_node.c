@@ -8,7 +8,7 @@
 #include "map/map.h"
 #include "mem/mem.h"
 #include "raft/raft_canon.h"
-#include "raft/raft_rivals.h"
+#include "raft/raft_split_vote.h"
 
 #include <string.h>
 

@@ -3,7 +3,7 @@
 
 #include "check/check.h"
 #include "mem/mem.h"
-#include "raft/raft_rivals.h"
+#include "raft/raft_split_vote.h"
 #include "test.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* Serves the client agent's HTTP port. Each request is forwarded to a server with the agent's name
  * added, and the response is returned unchanged. The server makes the authorization decisions. That
  * includes reload, join and leave, which the agent executes locally once the server has allowed
- * them. agent_local.c also sees the requests about the agent's services and checks. */
+ * them. agent_local_write.c also sees the requests about the agent's services and checks. */
 #include "agent/agent_priv.h"
 
 #include "text/text.h"

@@ -212,7 +212,7 @@ void agent_forward(struct agent *agent, struct http_request *request);
 
 /* These functions return true if the store takes over responding to the request. The first is
  * called before a request is forwarded. The second is called afterwards, with the server's status,
- * or with 0 if no server responded. Defined in agent_local.c. */
+ * or with 0 if no server responded. Defined in agent_local_write.c. */
 bool agent_local_before_forward(struct agent *agent, struct http_request *request);
 bool agent_local_after_forward(struct agent *agent, struct http_request *request, uint16_t status);
 

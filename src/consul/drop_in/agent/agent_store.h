@@ -1,6 +1,6 @@
 /* Declares the client agent's store of services and checks (ADR 0090).
  *
- *   client --> agent_local.c --> server (if reachable) --> store --> file --> response
+ *   client --> agent_local_write.c --> server (if reachable) --> store --> file --> response
  *   store --> agent_anti_entropy.c --> server        (anti-entropy)
  *
  * The store maps "service/ID" and "check/ID" to entries, which are JSON objects:
@@ -152,7 +152,7 @@ void agent_store_load_definitions(struct agent *agent);
 /* Starts writing the file, and then responds to `store.writer`. No save may be in progress. */
 void agent_store_save(struct agent *agent);
 
-/* ---- clients: agent_local.c, agent_local_read.c ---------------------------------------------- */
+/* ---- clients: agent_local_write.c, agent_local_read.c ---------------------------------------- */
 
 /* Starts a write that has waited for its turn. */
 void agent_local_write(struct agent *agent, struct http_request *request);

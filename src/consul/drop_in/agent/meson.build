@@ -7,7 +7,7 @@ app_sources += files(
   'agent_entry.c',
   'agent_forward.c',
   'agent_rpc.c',
-  'agent_local.c',
+  'agent_local_write.c',
   'agent_local_read.c',
   'agent_store.c',
 )

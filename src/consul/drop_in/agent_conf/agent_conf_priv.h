@@ -17,7 +17,7 @@ bool agent_conf_same_name(struct bytes name, const char *known);
 
 /* Looks up a flag and sets `*ret_has_value` to whether it takes a value, which may be the next
  * argument. Fails with ERR_NOT_FOUND and a note for an unknown flag. Defined in
- * agent_conf_keys.c. */
+ * agent_conf_parse_settings.c. */
 ERR_CHECKED enum err agent_conf_flag_find(const char *name, bool *ret_has_value,
                                           struct err_note *note);
 /* Applies the value of a flag that agent_conf_flag_find has found. */
@@ -25,7 +25,7 @@ ERR_CHECKED enum err agent_conf_flag_set(struct agent_conf *conf, const char *na
                                          const char *value, struct err_note *note);
 
 /* Adds a service or check block, or a list of such blocks, to conf->defined. Defined in
- * agent_conf_define.c. */
+ * agent_conf_service_definitions.c. */
 ERR_CHECKED enum err agent_conf_add_definitions(struct agent_conf *conf, const struct doc *value,
                                                 bool is_check, struct err_note *note);
 /* Adds a watch block, or a list of such blocks, to conf->watches. Skips an invalid watch with a

@@ -53,7 +53,7 @@ struct agent_sync {
 struct http_caller *agent_sync_http_caller(struct agent_sync *syncer, const struct tls_keys *keys);
 
 /* Loads the list of services and checks that a previous run of the process registered. Defined in
- * agent_sync_define.c. */
+ * agent_sync_definitions.c. */
 void agent_sync_definitions_open(struct agent_sync *syncer);
 /* Makes the services and checks in `conf` the desired set of definitions. */
 void agent_sync_set_definitions(struct agent_sync *syncer, const struct agent_conf *conf);

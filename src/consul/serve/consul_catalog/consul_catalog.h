@@ -19,7 +19,7 @@ void consul_health_checks(const struct web_ask *ask);
 void consul_health_node(const struct web_ask *ask);
 void consul_health_state(const struct web_ask *ask);
 
-/* Defined in consul_summary.c. */
+/* Defined in consul_ui_and_local_health.c. */
 void consul_agent_health_by_id(const struct web_ask *request);
 void consul_agent_health_by_name(const struct web_ask *request);
 void consul_ui_services(const struct web_ask *request);

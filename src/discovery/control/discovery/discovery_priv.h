@@ -6,7 +6,7 @@
  *   discovery_ap_store.c      applies a command to the AP store; system checks
  *   discovery_lease.c         Eureka leases and self-preservation
  *   discovery_health.c        results of checks
- *   discovery_note_limit.c    rate-limits heartbeat notes that change constantly
+ *   discovery_heartbeat_note_limit.c    rate-limits heartbeat notes that change constantly
  *   discovery_reconcile.c     on the leader: migrates instances, deletes orphaned records
  *   discovery_flap_monitor.c  system checks on flapping and ejected instances
  *   discovery_ejected.c       determines which instances the gateways have ejected
@@ -40,7 +40,8 @@ struct discovery {
     /* keys (as blobs) of expired leases whose instances are to be removed */
     struct buf expired_keys;
     struct loop_call remove_expired;
-    struct map calm; /* rate limits for heartbeat notes: struct calm in discovery_note_limit.c */
+    /* rate limits for heartbeat notes: struct calm in discovery_heartbeat_note_limit.c */
+    struct map calm;
 
     struct discovery_flap_monitor *flap_monitor;
 
@@ -161,7 +162,7 @@ void discovery_lease_changed(struct discovery *d, const struct catalog_about *re
 uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *record);
 
-/* Defined in discovery_note_limit.c. */
+/* Defined in discovery_heartbeat_note_limit.c. */
 /* True if this change to a check's health record should be passed to the catalog now, and false if
  * it is delayed. */
 bool discovery_calm_passes(struct discovery *d, const struct soft_record *is,

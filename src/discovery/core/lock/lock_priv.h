@@ -40,7 +40,7 @@ ERR_CHECKED enum err lock_put_u64_row(struct apply *a, struct bytes key, uint64_
  * ending. `session` must not point into the transaction. */
 ERR_CHECKED enum err lock_session_store(struct apply *a, const struct lock_session *session);
 
-/* Defined in lock_key.c. The `key` arguments must not point into the transaction. */
+/* Defined in lock_acquire_release.c. The `key` arguments must not point into the transaction. */
 /* Writes the key through the shared_config module, or deletes the key if `record` is NULL. */
 ERR_CHECKED enum err lock_write_kv_key(struct apply *a, struct bytes key,
                                        const struct kv_record *record);
@@ -51,7 +51,7 @@ ERR_CHECKED enum err lock_find_expired_delay(struct table_txn *txn, clk_ms now_m
                                              uint8_t dest[KV_KEY_MAX], struct bytes *ret_key);
 ERR_CHECKED enum err lock_delay_clear(struct apply *a, struct bytes key);
 
-/* Defined in lock_end.c. */
+/* Defined in lock_session_end.c. */
 ERR_CHECKED enum err lock_end_session(struct apply *a, uint64_t number,
                                       struct table_allowance *left);
 

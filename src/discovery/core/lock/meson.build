@@ -1,1 +1,1 @@
-core_sources += files('lock.c', 'lock_end.c', 'lock_key.c', 'lock_read.c')
+core_sources += files('lock.c', 'lock_session_end.c', 'lock_acquire_release.c', 'lock_read.c')

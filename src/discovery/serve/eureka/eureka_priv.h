@@ -83,7 +83,7 @@ struct bytes eureka_find_denied_vip(const struct web_ask *request,
                                     const struct eureka_instance *instance);
 extern const char *const EUREKA_TYPES[EUREKA_FORMS];
 
-/* ---- eureka_read_server.c -------------------------------------------------------------------- */
+/* ---- eureka_full_delta_fetch.c --------------------------------------------------------------- */
 
 enum eureka_read_kind {
     EUREKA_LIST,
@@ -113,7 +113,7 @@ ERR_CHECKED enum err eureka_needs_host_name(struct table_txn *txn,
                                             const struct registry_instance *instance,
                                             struct bytes host, bool has_renewed, bool *ret_needs);
 
-/* ---- eureka_change.c ------------------------------------------------------------------------- */
+/* ---- eureka_register_renew_cancel.c ---------------------------------------------------------- */
 
 /* The operations on an instance. The operations that a replication batch can contain come first. */
 enum eureka_action {

@@ -2,7 +2,7 @@
  * sends that file from the page cache. */
 #include "upload/upload.h"
 
-#include "artifact/artifact_frames.h"
+#include "artifact/artifact_patch.h"
 #include "level/level.h"
 #include "text/text.h"
 #include "upload/upload_review.h"

@@ -108,7 +108,7 @@ struct artifact_sync_store_op {
 struct artifact_sync_upload_info {
     struct artifact_hash hash;
     uint64_t bytes; /* size of the packed artifact; 0 if unknown */
-    bool is_patch;  /* the data is a patch against `base`; see artifact_frames.h */
+    bool is_patch;  /* the data is a patch against `base`; see artifact_patch.h */
     struct artifact_hash base;
     /* no data follows, and only this node must obtain a verified copy from the other nodes */
     bool is_for_this_node;

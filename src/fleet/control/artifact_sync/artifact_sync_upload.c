@@ -3,7 +3,7 @@
  * The data is written to this node's disk and verified. Then the replicas (the nodes that must
  * store the artifact) are sent STORE, and they fetch it like any other artifact. An upload without
  * data starts directly with STORE, which lets a client find out that it need not send the data. */
-#include "artifact/artifact_frames.h"
+#include "artifact/artifact_patch.h"
 #include "artifact_sync/artifact_sync_priv.h"
 #include "level/level.h"
 #include "mem/mem.h"

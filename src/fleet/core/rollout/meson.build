@@ -7,7 +7,7 @@ core_sources += files(
   'rollout_rebalance.c',
   'rollout_release.c',
   'rollout_capacity.c',
-  'rollout_servers.c',
+  'rollout_reconcile.c',
   'rollout_volume.c',
   'rollout_evaluation.c',
 )

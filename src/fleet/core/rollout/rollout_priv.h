@@ -6,7 +6,7 @@
  *   rollout.c                  loads the rows and writes the plan
  *   rollout_release.c          advances the phases of a release, and sets the instance count
  *   rollout_release_command.c  runs the `release` command
- *   rollout_servers.c          starts and stops server instances to match the phase and the count
+ *   rollout_reconcile.c          starts and stops server instances to match the phase and the count
  *   rollout_rebalance.c        moves instances to even out their spread
  *   rollout_mass_failure.c     decides when unreachable nodes count as lost
  *   rollout_job.c              handles job schedules, runs and tasks
@@ -100,7 +100,7 @@ struct rollout_instance {
     /* row.desired before this evaluation; FLEET_DESIRED_STATES for a new instance */
     uint32_t old_desired;
     uint32_t scopes; /* how many leading elements of machine->used include this instance */
-    uint8_t kind;    /* enum instance_reconcile_class; used only by rollout_servers.c */
+    uint8_t kind;    /* enum instance_reconcile_class; used only by rollout_reconcile.c */
     bool is_changed;
     bool is_dropped;
 };
@@ -308,7 +308,7 @@ void rollout_advance_move(struct rollout_evaluation *eval,
 void rollout_start_move(struct rollout_evaluation *eval,
                         const struct rollout_instance_group *group);
 
-/* ---- rollout_servers.c, rollout_release.c, rollout_job.c ------------------------------------- */
+/* ---- rollout_reconcile.c, rollout_release.c, rollout_job.c ----------------------------------- */
 
 /* Starts and stops instances to bring `group` toward its desired count, as far as is safe now. */
 void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_instance_group *group);

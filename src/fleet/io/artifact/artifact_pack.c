@@ -4,7 +4,7 @@
  * Whether a zstd frame ends after an entry depends only on that entry's path and size. So changing,
  * adding or removing a file leaves the frames that do not touch it byte for byte the same. */
 #include "archive/tar.h"
-#include "artifact/artifact_frames.h"
+#include "artifact/artifact_patch.h"
 #include "artifact/artifact_priv.h"
 #include "crc/crc32c.h"
 #include "file/file.h"
@@ -38,7 +38,7 @@ struct artifact_packer {
     EVP_MD_CTX *frame_sum;
     uint64_t frame_start; /* offset of the current frame in the packed file */
     bool is_frame_due;    /* the current frame ends before the next entry */
-    struct buf index;     /* the entries of the finished frames; see artifact_frames.h */
+    struct buf index;     /* the entries of the finished frames; see artifact_patch.h */
     struct artifact_pack_result packed;
     uint64_t tar_bytes;
     uint32_t depth;                /* number of directories that enclose `path` */

@@ -2,10 +2,10 @@
  *
  *   POST /v1/fleet/artifacts/HASH   copies a stored artifact to the voters; 404 if no node has it
  *   PUT  /v1/fleet/artifacts/HASH   uploads the artifact in the body and copies it to the voters;
- *                                   with ?base=HASH the body is a patch (artifact_frames.h)
+ *                                   with ?base=HASH the body is a patch (artifact_patch.h)
  *   GET  /v1/fleet/frames/SERVICE   returns the frame index of an artifact to base a patch on */
 #include "api/api_look.h"
-#include "artifact/artifact_frames.h"
+#include "artifact/artifact_patch.h"
 #include "artifact_sync/artifact_sync.h"
 #include "fleet_api/api_fleet.h"
 #include "level/level.h"

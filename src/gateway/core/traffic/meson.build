@@ -3,7 +3,7 @@ core_sources += files(
   'traffic_fleet.c',
   'traffic_guard.c',
   'traffic_guard_index.c',
-  'traffic_guard_shortcut.c',
+  'traffic_guard_fast_path.c',
   'traffic_history.c',
   'traffic_match.c',
   'traffic_order.c',

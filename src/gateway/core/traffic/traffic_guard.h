@@ -2,8 +2,8 @@
  *
  * A *guard* is a route with `auth`, `allow` or `deny`. It protects its paths twice: on its hosts,
  * as clients write them (*outer* paths), and at its services, as they are after `rewrite` (*inner*
- * paths). A request inherits a guard if any variant of its path (route_spelling.h) is protected,
- * unless the operator has made the winning route an exception:
+ * paths). A request inherits a guard if any variant of its path (route_path_variants.h) is
+ * protected, unless the operator has made the winning route an exception:
  *
  *   Paths of the winning route   The guard covers the host        The guard has the same service
  *   strictly narrower            exception                        exception

@@ -3,7 +3,7 @@
 #define TRAFFIC_TRAFFIC_GUARD_PRIV_H
 
 #include "map/map.h"
-#include "route/route_spelling.h"
+#include "route/route_path_variants.h"
 #include "traffic/traffic_guard.h"
 
 /* One pattern of a guard. */
@@ -42,7 +42,7 @@ struct guard_tree_node {
     struct guarded_paths *page_directories;
 };
 
-/* How to tell that a request inherits no guard; see traffic_guard_shortcut.c. */
+/* How to tell that a request inherits no guard; see traffic_guard_fast_path.c. */
 struct guard_fast_path {
     bool is_usable;
     uint64_t children; /* of the nodes of the route's prefix */

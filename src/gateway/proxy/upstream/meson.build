@@ -1,2 +1,2 @@
-proxy_sources += files('breaker.c', 'callers.c', 'deployed.c', 'endpoint.c', 'held_requests.c', 'http2_multiplex.c',
+proxy_sources += files('breaker.c', 'callers.c', 'release_traffic_split.c', 'endpoint.c', 'held_requests.c', 'http2_multiplex.c',
   'http2_multiplex_stream.c', 'internal_request.c', 'names.c', 'policy.c', 'release_meter.c', 'service.c', 'upstream.c')

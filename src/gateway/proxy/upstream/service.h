@@ -8,7 +8,7 @@
 #include "proxy_state/edge.h"
 #include "upstream/breaker.h"
 #include "upstream/callers.h"
-#include "upstream/deployed.h"
+#include "upstream/release_traffic_split.h"
 
 struct balance_node;
 struct gateway_edge;

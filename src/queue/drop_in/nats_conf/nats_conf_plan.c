@@ -6,7 +6,8 @@
  *   no other server listed           bootstraps alone, as a seed
  *   3 or 5, counting this server     these bootstrap together, with IDs in address order
  *   other count, this server listed  the first 3 by address (1 of 2) bootstrap; the rest join
- *   other count, not listed          joins, unless all are a new full mesh (nats_conf_mesh.c)
+ *   other count, not listed          joins, unless all are a new full mesh
+ *   (nats_conf_bootstrap_or_join.c)
  *
  * These rules do not apply if the data directory already knows the members, and then no name has to
  * resolve. The node receives the routes as seeds, and resolves them whenever a peer is

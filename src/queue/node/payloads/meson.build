@@ -9,6 +9,6 @@ node_sources += files(
   'payloads_repair.c',
   'payloads_read.c',
   'payloads_rows.c',
-  'payloads_tail.c',
+  'payloads_write_buffer.c',
   'payloads_completeness.c',
 )

@@ -3,8 +3,8 @@
  *   payloads.c         lifecycle and metrics
  *   payloads_hooks.c   the table through which the node calls this module
  *   payloads_rows.c    which messages the stream rows still need
- *   payloads_tail.c    the tail: the newest messages in memory, and writing them to block files
- *   payloads_read.c    reads on an edge thread: from the tail, block files or other replicas
+ *   payloads_write_buffer.c    the tail: the newest messages in memory, and writing them to block
+ *   files payloads_read.c    reads on an edge thread: from the tail, block files or other replicas
  *   payloads_lane.c    requests between replicas
  *   payloads_completeness.c   controller thread: tracks which replicas have all messages
  *   payloads_offload.c   controller thread: which messages a nearly full disk need not store
@@ -135,7 +135,7 @@ ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct block_s
  * it periodically. */
 void payloads_update_metrics(struct payloads *payloads);
 
-/* payloads_tail.c */
+/* payloads_write_buffer.c */
 /* Looks up a message in the in-memory buffer (the tail), and copies it into `to` unless `to` is
  * NULL. Returns false if the message is not there. The caller holds payloads->lock. */
 bool payloads_get_buffered(struct payloads *payloads, const struct blocks_stream_key *key,

@@ -512,7 +512,7 @@ enum err raft_on_vote(struct raft_group *g, clk_ns now, const struct raft_msg *m
 enum err raft_on_prevote_reply(struct raft_group *g, clk_ns now, const struct raft_msg *msg);
 enum err raft_on_vote_reply(struct raft_group *g, clk_ns now, const struct raft_msg *msg);
 
-/* ---- raft_rivals.c ------------------------------------------------------------------------- */
+/* ---- raft_rivals.c ----------------------------------------------------------------------- */
 
 /* Call after responding to a pre-vote request. A pre-candidate may withdraw, or repeat its own
  * request. */

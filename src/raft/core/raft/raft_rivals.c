@@ -19,7 +19,7 @@
  * rival, because a fast voter that rejects every request would otherwise keep ending candidacies
  * that a slow voter is about to decide. Rule 4 is shorter than a failed candidacy, so a candidate
  * that keeps failing cannot hold the follower back. */
-#include "raft/raft_rivals.h"
+#include "raft/raft_split_vote.h"
 
 #include "raft/raft_priv.h"
 

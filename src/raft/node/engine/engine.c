@@ -7,7 +7,7 @@
 #include "level/level.h"
 #include "map/map.h"
 #include "mem/mem.h"
-#include "raft/raft_rivals.h"
+#include "raft/raft_split_vote.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -4,8 +4,9 @@
  * Each pair of nodes has exactly one LOG connection (Raft, proposals, leases) and one BULK
  * connection (snapshots), so a snapshot never delays a heartbeat. The node with the lower id dials
  * at once; the other node dials after waiting for up to a second. The node that dialled LOG also
- * dials the other connections. peers_search.c searches for peers whose address has changed. Two
- * nodes that cannot reach each other connect through a third (peers_detour.c, peers_relay.c).
+ * dials the other connections. peers_address_search.c searches for peers whose address has changed.
+ * Two nodes that cannot reach each other connect through a third (peers_relay_choice.c,
+ * peers_relay.c).
  *
  * Each connection begins with a hello from both sides. A peer of another cluster, with another
  * protocol version or with this node's own id is rejected with a reason before anything else is
@@ -118,7 +119,7 @@ enum peers_frame_kind {
     PEERS_FRAME_PROBLEMS = 15, /* LOG, between binaries of feature level 4: problem_report.h */
     /* The following four kinds are sent between binaries of feature level 4 or later. */
     PEERS_FRAME_RELAY = 16,       /* sent instead of a hello, and its response (peers_relay.c) */
-    PEERS_FRAME_RELAY_QUERY = 17, /* LOG: consumed by this module (peers_detour.c) */
+    PEERS_FRAME_RELAY_QUERY = 17, /* LOG: consumed by this module (peers_relay_choice.c) */
     PEERS_FRAME_RELAY_OFFER = 18, /* LOG: the response to a RELAY_QUERY */
     PEERS_FRAME_TRANSFER = 19,    /* LOG: a leadership transfer (node_remote_request.c) */
     PEERS_FRAME_KINDS

@@ -87,7 +87,7 @@ struct peers_link {
     clk_ns given_at;
 };
 
-/* The state with which peers_detour.c chooses between a direct and a relayed connection. */
+/* The state with which peers_relay_choice.c chooses between a direct and a relayed connection. */
 struct peers_relay_choice {
     clk_ns lost_at;     /* when the peer last went down */
     clk_ns rejected_at; /* when either side last rejected the other; 0 if not since it was up */
@@ -299,7 +299,7 @@ void peers_listen_on_new_address(struct peers *peers, const struct net_addr *add
 void peers_listen_on_routed_address(struct peers *peers);
 void peers_move_end(struct peers *peers);
 
-/* peers_detour.c: when to use a relay */
+/* peers_relay_choice.c: when to use a relay */
 /* True if the peer is connected without a relay, and its version supports relays. */
 bool peers_is_direct(const struct peers_peer *peer);
 /* Once a second: queries the connected peers for relays to the missing peers. */
@@ -323,7 +323,7 @@ void peers_relay_sent(struct peers_conn *conn);
 /* Separates a closing connection from its partner, which closes after its remaining output. */
 void peers_relay_unpair(struct peers_conn *conn);
 
-/* peers_search.c */
+/* peers_address_search.c */
 void peers_search_start(struct peers *peers);
 void peers_search_stop(struct peers *peers);
 /* Handles a rejected connection. The reason may reveal which node is at that address. */

@@ -3,9 +3,9 @@
 #include "ingest/ingest.h"
 
 #include "clk/clk_now.h"
+#include "ingest/ingest_dedup.h"
+#include "ingest/ingest_label_limit.h"
 #include "ingest/ingest_series.h"
-#include "ingest/ingest_unique.h"
-#include "ingest/ingest_values.h"
 #include "level/level.h"
 #include "lines/batch_id.h"
 #include "map/map_hashed.h"

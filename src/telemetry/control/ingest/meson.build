@@ -1,1 +1,1 @@
-control_sources += files('ingest.c', 'ingest_series.c', 'ingest_unique.c', 'ingest_values.c')
+control_sources += files('ingest.c', 'ingest_series.c', 'ingest_dedup.c', 'ingest_label_limit.c')

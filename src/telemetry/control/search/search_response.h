@@ -6,7 +6,7 @@
  *
  *   response = status u8 | is truncated u8 | bytes read, blocks read, blocks skipped u64 | body
  *
- * The body's format depends on the kind of result (search_lines.c, search_cells.c,
+ * The body's format depends on the kind of result (search_lines.c, search_metric_aggregates.c,
  * search_counts.c). If the query is rejected, the body is the reason.
  *
  * Invariant: a batch counts once, however many responses contain it. Equal entries of batches that

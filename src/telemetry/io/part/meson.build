@@ -1,8 +1,8 @@
 io_sources += files(
   'part_block.c',
   'part_chunks.c',
-  'part_filter.c',
-  'part_packs.c',
+  'part_bloom_filter.c',
+  'part_access_log_packs.c',
   'part_purge.c',
   'part_read.c',
   'part_samples_read.c',

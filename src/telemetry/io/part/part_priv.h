@@ -187,7 +187,7 @@ ERR_CHECKED enum err part_input_read_chunk(struct part_file_input *input, uint32
 /* Returns ERR_CORRUPT, and sets the input's error message to say that `what` is corrupt. */
 enum err part_input_corrupt_error(const struct part_file_input *input, const char *what);
 
-/* ---- part_filter.c: Bloom filters for blocks ------------------------------------------------- */
+/* ---- part_bloom_filter.c: Bloom filters for blocks ------------------------------------------- */
 
 /* Collects the keys of one Bloom filter while the filter is being built. */
 struct part_bloom_keys;
@@ -357,7 +357,7 @@ bool part_labels_have_value(struct bytes labels, struct bytes value);
 ERR_CHECKED enum err part_read(struct part_reader *reader, struct disk_file *file,
                                struct part_scan *scan, bool with_filters, struct err_note *note);
 
-/* ---- part_packs.c: the stored lines of a packed stream --------------------------------------- */
+/* ---- part_access_log_packs.c: the stored lines of a packed stream ---------------------------- */
 
 enum {
     PART_ID_BYTES = 2 * REQUEST_TRACE_ID_BYTES

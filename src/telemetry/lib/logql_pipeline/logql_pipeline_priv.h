@@ -103,7 +103,7 @@ bool string_matcher_matches(const struct string_matcher *test, struct bytes valu
 bool read_field_number(struct line_fields *fields, uint16_t field, enum ql_value_unit unit,
                        const char *error, double *ret_number);
 
-/* ---- addresses.c ----------------------------------------------------------------------------- */
+/* ---- ip_filter.c ----------------------------------------------------------------------------- */
 
 struct address_range;
 
@@ -113,7 +113,7 @@ const struct address_range *address_range_compile(struct pipeline_plan *plan, st
 /* True if `text` contains an IP address that is within the range. */
 bool address_range_occurs_in(const struct address_range *range, struct bytes text);
 
-/* ---- captures.c ------------------------------------------------------------------------------ */
+/* ---- pattern_regexp_parsers.c ---------------------------------------------------------------- */
 
 struct pattern_piece;
 

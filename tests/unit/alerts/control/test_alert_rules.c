@@ -1,7 +1,7 @@
 /* What the parts around the log store decide by themselves: the values of labels, and alerts. */
 #include "alert_rules/notification.h"
 #include "alert_template/alert_template.h"
-#include "ingest/ingest_values.h"
+#include "ingest/ingest_label_limit.h"
 #include "test.h"
 
 #include <stdio.h>

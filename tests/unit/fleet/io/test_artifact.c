@@ -1,5 +1,5 @@
 /* Tests of io/artifact and io/secret_box: what a release is made of, and what it must never do. */
-#include "artifact/artifact_frames.h"
+#include "artifact/artifact_patch.h"
 
 #include "archive/tar.h"
 #include "file/file.h"

@@ -1,7 +1,7 @@
 /* control/ingest on a whole node: the senders' shares, and what is refused of a batch. */
 #include "ingest/ingest.h"
 
-#include "ingest/ingest_values.h"
+#include "ingest/ingest_label_limit.h"
 #include "logs_node.h"
 #include "node_test.h"
 

@@ -1,6 +1,6 @@
 /* Removes repeated entries from one batch. */
-#ifndef INGEST_INGEST_UNIQUE_H
-#define INGEST_INGEST_UNIQUE_H
+#ifndef INGEST_INGEST_DEDUP_H
+#define INGEST_INGEST_DEDUP_H
 
 #include "lines/batch.h"
 #include "map/map.h"

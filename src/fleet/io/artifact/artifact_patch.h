@@ -9,8 +9,8 @@
  *   record  offset u64 | length u32 of a range to copy from the base | length u32 | that many bytes
  *
  * Neither an index nor a patch is trusted: the node verifies the SHA-256 of the whole result. */
-#ifndef ARTIFACT_ARTIFACT_FRAMES_H
-#define ARTIFACT_ARTIFACT_FRAMES_H
+#ifndef ARTIFACT_ARTIFACT_PATCH_H
+#define ARTIFACT_ARTIFACT_PATCH_H
 
 #include "artifact/artifact_store.h"
 

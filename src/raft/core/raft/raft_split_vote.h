@@ -1,6 +1,6 @@
 /* Lets simulations turn off the rules that resolve contested elections (raft_rivals.c). */
-#ifndef RAFT_RAFT_RIVALS_H
-#define RAFT_RAFT_RIVALS_H
+#ifndef RAFT_RAFT_SPLIT_VOTE_H
+#define RAFT_RAFT_SPLIT_VOTE_H
 
 #include "raft/raft.h"
 

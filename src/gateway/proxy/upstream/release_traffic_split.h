@@ -1,8 +1,8 @@
 /* Defines the extra gateway state of a service that the fleet deploys: the traffic split and the
  * per-release counters. Traffic is split between two sides: the weighted release and all other
  * releases. Held requests are in upstream/held_requests.h. */
-#ifndef UPSTREAM_DEPLOYED_H
-#define UPSTREAM_DEPLOYED_H
+#ifndef UPSTREAM_RELEASE_TRAFFIC_SPLIT_H
+#define UPSTREAM_RELEASE_TRAFFIC_SPLIT_H
 
 #include "list/list.h"
 #include "proxy_state/edge.h"

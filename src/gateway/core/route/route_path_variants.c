@@ -1,5 +1,5 @@
-/* Computes the variants of a path, and compares path sets; see route_spelling.h. */
-#include "route/route_spelling.h"
+/* Computes the variants of a path, and compares path sets; see route_path_variants.h. */
+#include "route/route_path_variants.h"
 
 #include "text/text.h"
 

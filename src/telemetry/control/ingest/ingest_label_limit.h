@@ -8,8 +8,8 @@
  * has free. One sender can therefore use half of INGEST_SERVICES_MAX and of INGEST_KNOWN_MAX.
  *
  * Not thread-safe. */
-#ifndef INGEST_INGEST_VALUES_H
-#define INGEST_INGEST_VALUES_H
+#ifndef INGEST_INGEST_LABEL_LIMIT_H
+#define INGEST_INGEST_LABEL_LIMIT_H
 
 #include "clk/clk.h"
 #include "lines/batch.h"

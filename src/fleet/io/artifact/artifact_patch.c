@@ -1,5 +1,5 @@
 /* Reads and writes the frame index of an artifact, and makes and applies patches. */
-#include "artifact/artifact_frames.h"
+#include "artifact/artifact_patch.h"
 
 #include "file/file.h"
 #include "mem/mem.h"

@@ -5,9 +5,9 @@
  * and the first offer is taken. No node offers a peer that is dead or isolated, so such a peer is
  * detected exactly as without relays. Both bodies are lists of node ids (u32).
  *
- * While a peer is relayed, peers_search.c probes its address once a second. The relayed connection
- * is closed when the probes have succeeded for the hold time, which doubles whenever the direct
- * connection fails again soon afterwards.
+ * While a peer is relayed, peers_address_search.c probes its address once a second. The relayed
+ * connection is closed when the probes have succeeded for the hold time, which doubles whenever the
+ * direct connection fails again soon afterwards.
  *
  * Source: docs/adr/0118-relayed-peer-connections.md. */
 #include "peers/peers_priv.h"

@@ -4,7 +4,7 @@
  * There are two sides: the weighted release and all other releases. policy.c balances the load
  * within a side. The sides alternate by Bresenham's line algorithm: of any 1000 consecutive
  * requests, exactly `share` go to the weighted side, spread as evenly as possible. */
-#include "upstream/deployed.h"
+#include "upstream/release_traffic_split.h"
 
 #include "check/check.h"
 #include "proxy_state/exchange.h"

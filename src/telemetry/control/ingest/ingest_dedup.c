@@ -2,7 +2,7 @@
  *
  * The hash is a CRC, because SipHash would cost as much as decoding the entry. A sender can make
  * CRCs collide, so the number of probes is bounded; such a sender only keeps its own duplicates. */
-#include "ingest/ingest_unique.h"
+#include "ingest/ingest_dedup.h"
 
 #include "crc/crc32c.h"
 #include "mem/mem.h"

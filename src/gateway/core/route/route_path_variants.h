@@ -7,8 +7,8 @@
  *
  * A *path set* is the set of paths that one route pattern stands for, in the form that variants
  * have. */
-#ifndef ROUTE_ROUTE_SPELLING_H
-#define ROUTE_ROUTE_SPELLING_H
+#ifndef ROUTE_ROUTE_PATH_VARIANTS_H
+#define ROUTE_ROUTE_PATH_VARIANTS_H
 
 #include "route/route.h"
 

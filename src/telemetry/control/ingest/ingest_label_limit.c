@@ -1,5 +1,6 @@
-/* Tracks the distinct values of labels, as hashes in a single hash table. See ingest_values.h. */
-#include "ingest/ingest_values.h"
+/* Tracks the distinct values of labels, as hashes in a single hash table. See
+ * ingest_label_limit.h. */
+#include "ingest/ingest_label_limit.h"
 
 #include "mem/mem.h"
 
