@@ -189,6 +189,12 @@ void eviction_finish_task(struct logstore *store, struct log_file_task *task)
     if (task->err != ERR_OK) {
         logstore_report_disk_error(store, &task->note);
     }
+    if (task->err == ERR_FULL && !task->is_renamed) {
+        /* The process has no free file descriptor. The part is intact, so retry later. */
+        store->tasks_resume_at = store->now + LOGSTORE_ROUND;
+        unit_queue_evaluation(store, unit);
+        return;
+    }
     if (task->kind == UNIT_TASK_MEASURE) {
         finish_measuring(store, task);
         return;

@@ -392,6 +392,48 @@ static void the_largest_sender_is_evicted_first_and_remembered(void **state)
     assert_in_range(flood->until, 3, 60);
 }
 
+static enum err open_without_descriptors(struct disk *disk, const char *name, bool create,
+                                         struct disk_file **ret_file, struct err_note *note)
+{
+    (void)disk;
+    (void)name;
+    (void)create;
+    (void)ret_file;
+    return err_note_set(note, ERR_FULL, "too many open files");
+}
+
+static void set_limit_without_descriptors(uint64_t limit)
+{
+    struct disk *disk = mem_disk_base(rig.disk);
+    const struct disk_ops *working = disk->ops;
+    static struct disk_ops failing;
+    failing = *working;
+    failing.open = open_without_descriptors;
+    disk->ops = &failing;
+    logstore_set_limit(rig.store, limit);
+    pass_seconds(2);
+    disk->ops = working;
+    pass_seconds(2);
+}
+
+static void a_shortage_of_descriptors_does_not_evict_other_senders(void **state)
+{
+    (void)state;
+    rig.segment_bytes = 1000;
+    restart(MEM_DISK_LOST);
+    rig.app = "payments";
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    rig.app = "flood";
+    for (int i = 0; i < 40; i++) {
+        assert_int_equal(put_and_wait(600), ERR_OK);
+    }
+    const uint64_t used = logstore_used_bytes(rig.store);
+    set_limit_without_descriptors(used * 3 / 2); /* The parts are measured. */
+    set_limit_without_descriptors(used);         /* The flood is evicted. */
+    assert_true(logstore_used_bytes(rig.store) < used);
+    assert_int_equal(logstore_status(rig.store).oldest, 1);
+}
+
 /* Tests the limit LOGSTORE_EVICTIONS_MAX. */
 static void the_list_of_evictions_keeps_the_latest_senders(void **state)
 {
@@ -734,6 +776,7 @@ int main(void)
         CASE(a_failed_sync_costs_the_segment_and_some_seconds),
         CASE(the_oldest_units_are_evicted_and_a_full_disk_rejects_puts),
         CASE(the_largest_sender_is_evicted_first_and_remembered),
+        CASE(a_shortage_of_descriptors_does_not_evict_other_senders),
         CASE(the_list_of_evictions_keeps_the_latest_senders),
         CASE(a_directory_that_is_put_back_does_not_name_new_lines_as_before),
         CASE(a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is),
