@@ -84,6 +84,7 @@ def a_flood_evicts_only_its_own_logs_on_every_node() -> None:
         for text in ('{service_name="by-otlp"}', '{app="by-loki"} |= "no such text"', 'count_over_time({service_name=~".*syslog"}[1h])'):
             wait_until(f"a warning for {text}", lambda text=text: warns_of_eviction(first, text))
         check(not warns_of_eviction(first, '{service_name="payments"}'), "other senders get no warning")
+        wait_until("the problem", lambda: "Recent logs of by-otlp" in rig.ask(third.http, "GET", "/v1/flotilla/problems").text())
         first.kill()
         wait_until("the copies have the quiet service's lines", lambda: texts_of(second, "payments") == quiet)
 
