@@ -81,6 +81,11 @@ def a_deployer_can_neither_change_nor_read_the_schedule():
     check(json.loads(world.key)["password"] not in json.dumps(first.api("/v1/flotilla/offsite")), "the status has the password")
 
 
+def the_node_key_is_not_a_token():
+    output = world.sites[0].sh('FLOTILLA_TOKEN="$(cat /var/lib/flotilla/fleet.key)" flotilla kv put a b', 1)
+    expect(output, "ACL not found")
+
+
 def a_schedule_cannot_name_programs_options_or_local_files():
     valid = json.loads(world.key)
     for change, message in (({"repository": "rclone:remote:"}, "a location that begins with"),
@@ -138,7 +143,8 @@ if __name__ == "__main__":
     with story:
         code = (skip_all(missing_requirement()) if missing_requirement() else run_cases([
             the_cluster_takes_a_backup_although_it_requires_tokens, verification_needs_no_cluster_and_starts_nothing,
-            a_deployer_can_neither_change_nor_read_the_schedule, a_schedule_cannot_name_programs_options_or_local_files, a_dump_needs_a_way_back,
+            a_deployer_can_neither_change_nor_read_the_schedule, the_node_key_is_not_a_token,
+            a_schedule_cannot_name_programs_options_or_local_files, a_dump_needs_a_way_back,
             a_lost_machine_fails_the_backup_and_its_volume_is_restored_elsewhere, the_next_backup_clears_the_problem_and_deletes_old_backups,
             one_command_restores_the_cluster_on_machines_with_other_addresses]))
     sys.exit(code)

@@ -13,11 +13,9 @@
 #include "node/node_ext.h"
 #include "problem_monitor/problem_monitor.h"
 #include "process/capture.h"
-#include "secret/secret.h"
 #include "text/text.h"
-#include "token_cache/token_cache.h"
+#include "token_cache/token_cache_offsite.h"
 
-#include <limits.h>
 #include <stdio.h>
 
 #define TICK           CLK_S(1)
@@ -123,15 +121,12 @@ static void on_child_done(void *self)
     end_if_closed(&s->controller);
 }
 
-/* Appends the variables for the child, each followed by a zero byte. The node's key is its
- * token. */
+/* Appends the variables for the child, each followed by a zero byte. */
 static enum err write_variables(const struct backup_scheduler *s, const json_t *schedule,
                                 struct buf *to, struct err_note *note)
 {
-    char path[PATH_MAX];
     char token[SECRET_TEXT_MAX];
     char address[NET_ADDR_TEXT_MAX];
-    struct secret_ring key = {0};
     struct net_addr http = s->cfg.http;
     if (http.len == 0) {
         return err_note_set(note, ERR_UNSUPPORTED, "the node has no HTTP API without TLS");
@@ -139,12 +134,7 @@ static enum err write_variables(const struct backup_scheduler *s, const json_t *
     if (net_addr_is_any(&http)) {
         CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&http), &http));
     }
-    (void)snprintf(path, sizeof(path), "%s/" TOKEN_CACHE_KEY_FILE,
-                   node_config(s->controller.node)->data_dir);
-    TRY(token_cache_key_create(s->controller.node, note));
-    TRY(secret_file_read(path, &key, note));
-    secret_format(&key.at[0], token);
-    secret_forget(&key);
+    TRY(token_cache_offsite_token(node_config(s->controller.node)->data_dir, token, note));
     TRY(buf_printf(to, "FLOTILLA_ADDR=%s%cFLOTILLA_TOKEN=%s%c" BACKUP_SCHEDULE_VARIABLE "=",
                    net_addr_format(&http, address), 0, token, 0));
     TRY(json_in_write(schedule, to));

@@ -12,7 +12,7 @@
 #include "json_in/json_in.h"
 #include "local_node/local_node.h"
 #include "secret_store/secret_store.h"
-#include "token_cache/token_cache.h"
+#include "token_cache/token_cache_offsite.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -154,23 +154,17 @@ static bool has_leader(const json_t *status, const void *unused)
     return json_is_true(json_object_get(status, "known_leader"));
 }
 
-/* Uses the node's key as the token, because the restored cluster may have ACLs. */
+/* Uses the node's own token, because the restored cluster may have ACLs. */
 static int authenticate_as_node(const struct cluster_restore *r)
 {
-    const char *path = offsite_format(r->o, "%s/" TOKEN_CACHE_KEY_FILE, data_dir(r));
     struct err_note note = {{0}};
-    struct secret_ring key = {0};
     char text[SECRET_TEXT_MAX];
-    json_t *unused = NULL;
-    CLIENT_TRY(offsite_get(r->o, "/v1/fleet/key", &unused));
     local_node_act_as_owner(r->node, true);
-    const enum err err = secret_file_read(path, &key, &note);
+    const enum err err = token_cache_offsite_token(data_dir(r), text, &note);
     local_node_act_as_owner(r->node, false);
     if (err != ERR_OK) {
         return client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
     }
-    secret_format(&key.at[0], text);
-    secret_forget(&key);
     check_allocated(setenv("FLOTILLA_TOKEN", text, 1) == 0);
     return CLIENT_OK;
 }

@@ -7,8 +7,10 @@
 #include "node/node_ext.h"
 #include "secret/secret.h"
 #include "text/text.h"
+#include "token_cache/token_cache_offsite.h"
 #include "token_cache/token_cache_sender.h"
 
+#include <limits.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
@@ -16,7 +18,8 @@
 #include <stdio.h>
 
 /* The maximum allowed clock difference between two machines. */
-#define PROOF_AGE_MS (5 * 60 * 1000)
+#define PROOF_AGE_MS       (5 * 60 * 1000)
+#define OFFSITE_TOKEN_FILE "offsite.token"
 
 enum {
     KEY_BYTES = 32,
@@ -134,11 +137,9 @@ static void format_key_path(const struct node *node, char dest[KEY_PATH_MAX])
     (void)snprintf(dest, KEY_PATH_MAX, "%s/" TOKEN_CACHE_KEY_FILE, node_config(node)->data_dir);
 }
 
-enum err token_cache_key_create(const struct node *node, struct err_note *note)
+static enum err create_key_file(const char *path, struct err_note *note)
 {
-    char path[KEY_PATH_MAX];
     struct secret_ring ring = {0};
-    format_key_path(node, path);
     enum err err = secret_file_read(path, &ring, note);
     if (err == ERR_NOT_FOUND) {
         ring.count = 1;
@@ -149,12 +150,10 @@ enum err token_cache_key_create(const struct node *node, struct err_note *note)
     return err == ERR_EXISTS ? ERR_OK : err; /* another edge thread created the file first */
 }
 
-bool token_cache_key_matches(const struct node *node, struct bytes field)
+static bool key_file_matches(const char *path, struct bytes field)
 {
-    char path[KEY_PATH_MAX];
     char key[SECRET_TEXT_MAX];
     struct secret_ring ring = {0};
-    format_key_path(node, path);
     if (field.len == 0 || secret_file_read(path, &ring, NULL) != ERR_OK) {
         return false;
     }
@@ -163,6 +162,42 @@ bool token_cache_key_matches(const struct node *node, struct bytes field)
     OPENSSL_cleanse(key, sizeof(key));
     secret_forget(&ring);
     return fits;
+}
+
+enum err token_cache_key_create(const struct node *node, struct err_note *note)
+{
+    char path[KEY_PATH_MAX];
+    format_key_path(node, path);
+    return create_key_file(path, note);
+}
+
+bool token_cache_key_matches(const struct node *node, struct bytes field)
+{
+    char path[KEY_PATH_MAX];
+    format_key_path(node, path);
+    return key_file_matches(path, field);
+}
+
+/* ---- the token of off-site backups ----------------------------------------------------------- */
+
+enum err token_cache_offsite_token(const char *data_dir, char dest[SECRET_TEXT_MAX],
+                                   struct err_note *note)
+{
+    char path[PATH_MAX];
+    struct secret_ring ring = {0};
+    (void)snprintf(path, sizeof(path), "%s/" OFFSITE_TOKEN_FILE, data_dir);
+    TRY(create_key_file(path, note));
+    TRY(secret_file_read(path, &ring, note));
+    secret_format(&ring.at[0], dest);
+    secret_forget(&ring);
+    return ERR_OK;
+}
+
+bool token_cache_offsite_token_matches(const struct node *node, struct bytes field)
+{
+    char path[KEY_PATH_MAX + sizeof(OFFSITE_TOKEN_FILE)];
+    (void)snprintf(path, sizeof(path), "%s/" OFFSITE_TOKEN_FILE, node_config(node)->data_dir);
+    return key_file_matches(path, field);
 }
 
 /* ---- sender keys ----------------------------------------------------------------------------- */

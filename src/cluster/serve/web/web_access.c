@@ -138,7 +138,7 @@ static const struct access_holder *find_caller(const struct access_table *table,
     if (secret.data[0] == 0) {
         return NULL; /* a leading zero byte is reserved for token_cache_hash_name */
     }
-    if (web_has_node_key_as_token(request)) {
+    if (web_has_offsite_token(request)) {
         return access_anonymous(table); /* web_may grants the permissions */
     }
     token_cache_hash(secret, hash);
@@ -185,7 +185,7 @@ bool web_may(const struct web_ask *request, enum access_resource resource, enum 
     }
     const struct access_holder *who = web_caller(request->http);
     return (who != NULL && access_may(who, resource, need, name)) ||
-           web_has_node_key_as_token(request->http);
+           web_has_offsite_token(request->http);
 }
 
 bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource resource,
@@ -196,7 +196,7 @@ bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource
     }
     const struct access_holder *who = web_caller(request->http);
     return (who != NULL && access_allows_whole_prefix(who, resource, need, prefix)) ||
-           web_has_node_key_as_token(request->http);
+           web_has_offsite_token(request->http);
 }
 
 bool web_challenge_password(const struct web_ask *request)

@@ -3,6 +3,7 @@
 #include "web/web_owner.h"
 
 #include "token_cache/token_cache.h"
+#include "token_cache/token_cache_offsite.h"
 #include "web/web_access.h"
 
 struct deployment_check {
@@ -41,20 +42,20 @@ bool web_has_cluster_secret(const struct web_ask *request)
     return token_cache_verify_proof(web->node, proof, loop_wall_ms(web->loop)) > 0;
 }
 
-bool web_has_node_key_as_token(const struct http_request *request)
+bool web_has_offsite_token(const struct http_request *request)
 {
     const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
     const struct bytes token = http_request_header(request, BYTES_LITERAL("X-Consul-Token"));
-    /* The prefix saves ordinary tokens from reading the key's file. */
+    /* The prefix saves ordinary tokens from reading the token's file. */
     return bytes_has_prefix(token, BYTES_LITERAL("flotilla-secret-")) &&
-           token_cache_key_matches(web->node, token);
+           token_cache_offsite_token_matches(web->node, token);
 }
 
 static bool has_node_key(const struct web_ask *request)
 {
     struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_KEY));
     return token_cache_key_matches(request->frontend->web->node, key) ||
-           web_has_node_key_as_token(request->http);
+           web_has_offsite_token(request->http);
 }
 
 bool web_is_owner(const struct web_ask *request)

@@ -21,9 +21,9 @@
     "with --secret-file FILE and the cluster secret"
 
 bool web_has_cluster_secret(const struct web_ask *request);
-/* True if the request's token is this node's key. That token has every permission, because its
- * holder can read and change the node's files anyway. Scheduled backups and restores use it. */
-bool web_has_node_key_as_token(const struct http_request *request);
+/* True if the request has this node's token for scheduled backups and restores, which has every
+ * permission and includes the rights of the node's key (token_cache_offsite.h). */
+bool web_has_offsite_token(const struct http_request *request);
 bool web_is_owner(const struct web_ask *request);
 /* True if the request downloads a backup and presents this node's key. Such a caller can read the
  * node's files anyway, so it needs no token. */
