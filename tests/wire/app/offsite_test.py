@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Off-site backups with restic over SFTP: the schedule, verification, a lost volume and a lost cluster.
 
-The cases are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
+The cases after the first are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
 Usage: offsite_test.py PROGRAM. Needs root.
 """
 
@@ -12,7 +12,7 @@ import sys
 import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
-from machines import Machines, run_cases  # noqa: E402
+from machines import Machines, run, run_cases  # noqa: E402
 from offsite_rig import KEY, Site, deploy, expect, form_cluster, missing_requirement  # noqa: E402
 from rig import check, skip_all, wait_until  # noqa: E402
 
@@ -37,6 +37,32 @@ def run_in(site, service, command):
 
 def problem_codes(site):
     return json.dumps(site.api("/v1/flotilla/problems"))
+
+
+@contextlib.contextmanager
+def hidden_parts(site):
+    """Makes the volumes of all backups unreadable, but not their main snapshots."""
+    vault = site.home.parent / "vault"
+    repository = vault / "files/repository"
+    listed = run("env", f"RESTIC_PASSWORD={json.loads(world.key)['password']}", "restic", "--repo", repository, "--no-cache", "--no-lock",
+                 "snapshots", "--json", "--tag", "flotilla-part")
+    names = [part["id"] for part in json.loads(listed)]
+    for name in names:
+        (repository / "snapshots" / name).rename(vault / name)
+    yield
+    for name in names:
+        (vault / name).rename(repository / "snapshots" / name)
+
+
+def a_backup_without_its_release_archives_is_incomplete():
+    with Machines(1, kind=Site) as machines:
+        site = machines.all[0]
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        site.sh("mkdir app && echo shipped >app/page && install -d -o nobody /var/lib/guest")
+        deploy(site, name="page", dir="app", listen="none", run="exec sleep 9999")
+        as_guest = "TMPDIR=/var/lib/guest setpriv --reuid nobody flotilla offsite"
+        site.sh(f"{as_guest} init /var/lib/guest/key /var/lib/guest/repository")
+        expect(site.sh(f"{as_guest} backup /var/lib/guest/key", 1), "is incomplete", "release archive")
 
 
 def the_cluster_takes_a_backup_although_it_requires_tokens():
@@ -109,6 +135,8 @@ def a_lost_machine_fails_the_backup_and_its_volume_is_restored_elsewhere():
     expect(first.take_scheduled_backup()["error"], "incomplete", "volume rows")
     wait_until("the failure is a problem", lambda: "backup_failed" in problem_codes(first), 60, 0.2)
     expect(first.flotilla(f"offsite restore-volume {KEY} rows", 1), "choose one with --node")
+    with hidden_parts(first):
+        expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2", 1), "nothing was changed")
     expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2"), "The backup of volume rows is from", "s old)", "n3 is unreachable")
     found = run_in(first, "db", "grep -qx db $VOLUME_ROWS/starts && cat $VOLUME_ROWS/rows $VOLUME_ROWS/starts")
     check(found == f"order\ndumped by {world.user}\nrestoring-db\ndb\n", found)
@@ -142,6 +170,7 @@ def one_command_restores_the_cluster_on_machines_with_other_addresses():
 if __name__ == "__main__":
     with story:
         code = (skip_all(missing_requirement()) if missing_requirement() else run_cases([
+            a_backup_without_its_release_archives_is_incomplete,
             the_cluster_takes_a_backup_although_it_requires_tokens, verification_needs_no_cluster_and_starts_nothing,
             a_deployer_can_neither_change_nor_read_the_schedule, the_node_key_is_not_a_token,
             a_schedule_cannot_name_programs_options_or_local_files, a_dump_needs_a_way_back,

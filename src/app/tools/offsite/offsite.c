@@ -9,7 +9,6 @@
 #include "offsite/offsite_priv.h"
 #include "secret_store/secret_store.h"
 
-#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -157,24 +156,6 @@ static int list_backups(struct offsite *o)
     return cli_print_grid(o->work, &grid);
 }
 
-/* Reads every part in `parts`, and returns the number of those that fail. */
-static size_t verify_parts(struct offsite *o, const char *kind, json_t *parts, int null)
-{
-    size_t failures = 0;
-    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
-        const json_t *part = json_object_iter_value(at);
-        const char *label = offsite_format(o, "%s %s", kind, json_object_iter_key(at));
-        if (offsite_fetch_part(o, label, part, null) != CLIENT_OK) {
-            failures++;
-            continue;
-        }
-        offsite_print("%s: intact, %s from %s%s", label,
-                      offsite_size(o, client_number(part, "bytes")),
-                      offsite_age(o, client_text(part, "time")), offsite_consistency_warning(part));
-    }
-    return failures;
-}
-
 static int verify_backup(struct offsite *o)
 {
     json_t *index = NULL;
@@ -183,11 +164,9 @@ static int verify_backup(struct offsite *o)
     CLIENT_TRY(offsite_fetch_state(o, index, &state));
     struct offsite_child child =
         offsite_command(o, OFFSITE_ARGS("snapshot", "verify", state), false);
-    const int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
     size_t failures = offsite_run(o, &child) != CLIENT_OK;
-    failures += verify_parts(o, "volume", json_object_get(index, "volumes"), null);
-    failures += verify_parts(o, "logs of", json_object_get(index, "logs"), null);
-    (void)close(null);
+    failures += offsite_verify_parts(o, "volume", json_object_get(index, "volumes"));
+    failures += offsite_verify_parts(o, "logs of", json_object_get(index, "logs"));
     const char *id = client_text(index, "id");
     if (failures > 0) {
         return client_fail(o->client, CLIENT_FAILED, "backup %s is corrupt or cannot be read", id);

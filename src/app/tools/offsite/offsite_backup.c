@@ -7,6 +7,7 @@
  *   3. Old backups are deleted only after a complete one, and only those of the same cluster. */
 #include "offsite/offsite_priv.h"
 
+#include "archive_backup/archive_backup.h"
 #include "file/file.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
@@ -358,13 +359,16 @@ static int add_state(struct backup_run *run)
         o, OFFSITE_ARGS("backup", offsite_format(o, "%s/state", run->stage), "--timeout", "24h"),
         true);
     offsite_print("Saving the state, streams, release archives and images");
-    if (offsite_run(o, &child) == CLIENT_OK) {
-        return CLIENT_OK;
+    const int code = offsite_run(o, &child);
+    const char *state = offsite_find_state(o);
+    if (state == NULL) {
+        return client_fail(o->client, CLIENT_FAILED, "the cluster's state could not be saved");
     }
-    run->failed = ", a data group or a release archive";
-    return offsite_find_state(o) != NULL
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED, "the cluster's state could not be saved");
+    /* The command also succeeds if the node denies the archives or cannot send them. */
+    if (code != CLIENT_OK || archive_backup_count_missing(state) > 0) {
+        run->failed = ", a data group or a release archive";
+    }
+    return CLIENT_OK;
 }
 
 static int take_backup(struct backup_run *run)

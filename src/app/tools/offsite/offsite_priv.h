@@ -139,6 +139,8 @@ int offsite_store(struct offsite *o, const char *const *args, const char *cwd, c
 int offsite_store_stream(struct offsite *o, const char *label, int from, json_t *part);
 /* Writes the contents of a part to `to`, and fails unless they are complete. */
 int offsite_fetch_part(struct offsite *o, const char *label, const json_t *part, int to);
+/* Reads every part in `parts`, and returns the number of those that fail. */
+size_t offsite_verify_parts(struct offsite *o, const char *kind, json_t *parts);
 /* Passes the contents of a part to the standard input of `consumer`. */
 int offsite_feed_part(struct offsite *o, const char *label, const json_t *part,
                       struct offsite_child consumer);

@@ -160,6 +160,25 @@ int offsite_fetch_part(struct offsite *o, const char *label, const json_t *part,
     return CLIENT_OK;
 }
 
+size_t offsite_verify_parts(struct offsite *o, const char *kind, json_t *parts)
+{
+    const int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+    size_t failures = 0;
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        const json_t *part = json_object_iter_value(at);
+        const char *label = offsite_format(o, "%s %s", kind, json_object_iter_key(at));
+        if (offsite_fetch_part(o, label, part, null) != CLIENT_OK) {
+            failures++;
+            continue;
+        }
+        offsite_print("%s: intact, %s from %s%s", label,
+                      offsite_size(o, client_number(part, "bytes")),
+                      offsite_age(o, client_text(part, "time")), offsite_consistency_warning(part));
+    }
+    (void)close(null);
+    return failures;
+}
+
 int offsite_feed_part(struct offsite *o, const char *label, const json_t *part,
                       struct offsite_child consumer)
 {

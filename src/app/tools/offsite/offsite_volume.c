@@ -261,6 +261,11 @@ static int plan_volume(struct offsite *o, struct volume_plan *plan, const char *
                       client_text(volume, "node"));
         (void)json_object_set(plan->lost, client_text(volume, "node"),
                               json_object_get(volume, "node_id"));
+    } else if (cli_fleet_has_field(part, "service") &&
+               cli_fleet_field_is(volume, "state", "ready")) {
+        offsite_print("The volume is emptied before its dump is loaded, even if loading then "
+                      "fails. To keep a copy, first run flotilla volume backup %s FILE --stop.",
+                      name);
     }
     (void)json_object_set(plan->parts, name, part);
     (void)json_object_set_new(plan->nodes, name, json_string(node));
@@ -277,6 +282,34 @@ static int restore_planned_parts(struct offsite *o, const struct volume_plan *pl
         const json_t *part = json_object_iter_value(at);
         if (cli_fleet_has_field(part, "service") == dumps) {
             CLIENT_TRY(offsite_restore_part(o, name, part, client_text(plan->nodes, name)));
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* A removal cannot be undone, so it requires that the backup is readable, and that the nodes are
+ * still unreachable after the prompt and the download. */
+static int check_before_removal(struct offsite *o, const struct volume_plan *plan)
+{
+    json_t *table = NULL;
+    if (json_object_size(plan->lost) == 0) {
+        return CLIENT_OK;
+    }
+    if (offsite_verify_parts(o, "volume", plan->parts) > 0) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "the backup cannot be read, so nothing was changed: try again, or "
+                           "select another backup with --backup");
+    }
+    CLIENT_TRY(offsite_get(o, OFFSITE_MEMBERS, &table));
+    const json_t *members = json_object_get(table, "members");
+    JSON_IN_FOREACH (member, members) {
+        const char *name = client_text(member, "name");
+        if (json_object_get(plan->lost, name) != NULL &&
+            cli_fleet_field_is(member, "state", "alive")) {
+            return client_fail(o->client, CLIENT_FAILED,
+                               "%s is reachable again, so nothing was changed: check whether its "
+                               "volumes still need a restore",
+                               name);
         }
     }
     return CLIENT_OK;
@@ -312,6 +345,7 @@ int offsite_restore_volumes(struct offsite *o)
                                cli_volume_find(volumes, name)));
     }
     CLIENT_TRY(cli_confirm(o->work, "Stop the services, and replace all data of the volumes?"));
+    CLIENT_TRY(check_before_removal(o, &plan));
     CLIENT_TRY(offsite_act_on_services(o, plan.services, "stop"));
     for (void *at = json_object_iter(plan.lost); at != NULL;
          at = json_object_iter_next(plan.lost, at)) {
@@ -320,8 +354,12 @@ int offsite_restore_volumes(struct offsite *o)
     }
     if (restore_planned_parts(o, &plan, false) != CLIENT_OK ||
         restore_planned_parts(o, &plan, true) != CLIENT_OK) {
-        return client_next(CLIENT_FAILED, "the services stay stopped: run this command again, and "
-                                          "then start any that flotilla ps shows as stopped");
+        /* A later backup may contain a volume that this attempt has emptied. */
+        return client_next(
+            CLIENT_FAILED,
+            "the services stay stopped: run this command again with --backup %s, and "
+            "then start any that flotilla ps shows as stopped",
+            client_text(index, "id"));
     }
     CLIENT_TRY(offsite_act_on_services(o, plan.services, "start"));
     offsite_print("The data was restored. Services started: %zu", json_object_size(plan.services));
