@@ -17,6 +17,8 @@
 #include <stdbool.h>
 
 #define CGROUP_LEAF "flotilla.main"
+/* The environment variable by which a systemd unit allows groups with children. */
+#define CGROUP_NESTING_VARIABLE "FLOTILLA_NESTED_CGROUPS"
 
 /* Resource limits of a cgroup. A value of 0 means no limit. */
 struct cgroup_limits {
@@ -45,6 +47,10 @@ struct cgroup {
 /* Creates the cgroup `name`, or opens it if it exists, with whichever controllers are available
  * (possibly none). `proc` is the mount point of procfs, normally "/proc". */
 void cgroup_open(struct cgroup *group, const char *proc, const char *name);
+/* False if cgroup_open_child would keep systemd from restarting the server. In version 2, the unit
+ * must disable the controllers of its group after each stop, which the kernel rejects while a child
+ * group passes them on. A unit that disables those first sets CGROUP_NESTING_VARIABLE. */
+bool cgroup_allows_nesting(const char *proc);
 /* Like cgroup_open, for a child of `parent`. */
 void cgroup_open_child(struct cgroup *group, const struct cgroup *parent, const char *name);
 /* Frees the handle. The cgroup itself continues to exist. */

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -194,6 +195,21 @@ void cgroup_open(struct cgroup *group, const char *proc, const char *name)
     }
     buf_done(&lists.own);
     buf_done(&lists.mounts);
+}
+
+bool cgroup_allows_nesting(const char *proc)
+{
+    char home[PATH_MAX];
+    struct proc_cgroup_info lists = {.proc = proc};
+    cgroup_read_file(proc, "self/cgroup", &lists.own);
+    cgroup_read_file(proc, "self/mountinfo", &lists.mounts);
+    const bool is_unified = !find_own_cgroup_dir(&lists, CONTROLLERS[CGROUP_MEMORY][0], home) &&
+                            find_own_cgroup_dir(&lists, NULL, home);
+    buf_done(&lists.own);
+    buf_done(&lists.mounts);
+    const char *suffix = is_unified ? strrchr(home, '.') : NULL;
+    return suffix == NULL || strcmp(suffix, ".service") != 0 ||
+           getenv(CGROUP_NESTING_VARIABLE) != NULL;
 }
 
 void cgroup_open_child(struct cgroup *group, const struct cgroup *parent, const char *name)

@@ -183,9 +183,16 @@ static enum err write_secret_files(const struct instance_context *context, struc
 
 /* Opens the instance's cgroup and its parent. Several nodes may share a cgroup, so the parent is
  * named after the shims' directory, which is the working directory. The last instance to end
- * removes the parent, possibly between the two steps. */
+ * removes the parent, possibly between the two steps. Where nesting is not allowed, the parent has
+ * no controllers. */
 static void open_cgroups(struct cgroup *parent, struct cgroup *group, const char *tag)
 {
+    if (!cgroup_allows_nesting("/proc")) {
+        cgroup_close(parent);
+        cgroup_close(group);
+        cgroup_open(group, "/proc", tag);
+        return;
+    }
     char name[64];
     struct stat home = {0};
     (void)stat(".", &home);

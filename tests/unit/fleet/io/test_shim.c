@@ -1044,6 +1044,20 @@ static void cgroup2_moves_no_process_of_a_shared_group(void **state)
     mem_free(proc);
 }
 
+static void cgroup2_is_nested_only_in_a_unit_that_allows_it(void **state)
+{
+    (void)state;
+    char *proc = mem_strdup(path_of("proc"));
+    create_fake_cgroup2_tree("0::/box/unit\n", "bash\n");
+    assert_true(cgroup_allows_nesting(proc));
+    put_file("proc/self/cgroup", "0::/box/a.service/" CGROUP_LEAF "\n");
+    assert_int_equal(setenv(CGROUP_NESTING_VARIABLE, "1", 1), 0);
+    assert_true(cgroup_allows_nesting(proc));
+    assert_int_equal(unsetenv(CGROUP_NESTING_VARIABLE), 0);
+    assert_false(cgroup_allows_nesting(proc));
+    mem_free(proc);
+}
+
 /* ---- as a service ---------------------------------------------------------------------------- */
 
 static int until_signal(void)
@@ -1125,6 +1139,7 @@ int main(int argc, char **argv)
         CASE(messages_of_other_versions_are_understood),
         CASE(cgroup2_has_limits_and_usage_beside_the_leaf),
         CASE(cgroup2_moves_no_process_of_a_shared_group),
+        CASE(cgroup2_is_nested_only_in_a_unit_that_allows_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
