@@ -63,10 +63,12 @@ def image(*layers: images.Layer) -> dict:
 
 
 def the_service_that_fills_the_disk_is_evicted_and_the_others_stay() -> None:
-    deploy("steady", f"{write('$STATE_DIRECTORY/a', 8)}; exec sleep 999")
+    # A file that was deleted before the disk became full is not growth.
+    deploy("steady", f"{write('$STATE_DIRECTORY/a', 2)}; {write('b', 6)}; exec 3<b; rm b; exec sleep 999")
     steady = fleet.wait_ready("steady", 1)[0]
+    fleet.wait_instance("steady", "its disk use is known", lambda it: it.get("usage", {}).get("disk") == 8 * MIB)
     # Each takes the disk to between 1 and 1.5 reserves, and would hold that for ever.
-    mib = (free_bytes() - 8 * MIB - RESERVE * 5 // 4) // MIB
+    mib = (free_bytes() - RESERVE * 5 // 4) // MIB
     for name, run in {"state": write("$STATE_DIRECTORY/a", mib),
                       "deleted": f"exec 3>a; rm a; head -c {mib * MIB} /dev/zero >&3",
                       **({"shared": write(f"{SHARED}/a", mib)} if SHARED else {})}.items():
@@ -74,7 +76,6 @@ def the_service_that_fills_the_disk_is_evicted_and_the_others_stay() -> None:
         wait_evicted(name, "MiB free")
         fleet.remove(name)
         wait_until("its files are gone", lambda: free_bytes() > 2 * RESERVE)
-    fleet.wait_instance("steady", "its disk use is known", lambda it: it.get("usage", {}).get("disk") == 8 * MIB)
     check(not has_ended(steady["pid"]), "the other service was stopped")
     check(" 8MiB " in flotilla("ps") and "DISK" in flotilla("ps"), flotilla("ps"))
     check(f'flotilla_instance_disk_bytes{{service="steady",id="{steady["id"]}",release="1"}} {8 * MIB}'

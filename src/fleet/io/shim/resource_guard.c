@@ -88,6 +88,16 @@ static void count_file(struct disk_guard *guard, const struct stat *status, bool
     }
 }
 
+/* Reads only the link in /proc, because the file may be on a network file system that hangs. */
+static bool is_link_to_deleted_file(const struct file_tree_entry *link)
+{
+    static const char SUFFIX[] = " (deleted)";
+    char target[PATH_MAX];
+    const ssize_t len = readlinkat(link->parent, link->name, target, sizeof(target));
+    const ssize_t at = len - (ssize_t)strlen(SUFFIX);
+    return at > 0 && memcmp(target + at, SUFFIX, strlen(SUFFIX)) == 0;
+}
+
 /* Counts the files that the instance has deleted but keeps open, such as a rotated log. */
 static void count_deleted_files(struct disk_guard *guard)
 {
@@ -103,8 +113,9 @@ static void count_deleted_files(struct disk_guard *guard)
         (void)file_tree_enter(&guard->walk, AT_FDCWD, path);
         for (struct file_tree_entry entry; file_tree_next(&guard->walk, &entry);) {
             struct stat file;
-            if (count == DELETED_FILES_MAX || fstatat(entry.parent, entry.name, &file, 0) != 0 ||
-                !S_ISREG(file.st_mode) || file.st_nlink > 0 || file.st_dev != guard->device) {
+            if (count == DELETED_FILES_MAX || !is_link_to_deleted_file(&entry) ||
+                fstatat(entry.parent, entry.name, &file, 0) != 0 || !S_ISREG(file.st_mode) ||
+                file.st_nlink > 0 || file.st_dev != guard->device) {
                 continue;
             }
             size_t at = 0;
@@ -210,10 +221,8 @@ static void begin_measurement(struct disk_guard *guard, const struct instance_co
         guard->counted[unit] = (struct eviction_usage){0, 0};
         guard->measured_free[unit] = space[unit].free;
     }
-    /* This costs a system call for each socket, so it is done only when the result matters. */
-    if (context->spec.disk_limit > 0 || headroom_ms(space) == 0) {
-        count_deleted_files(guard);
-    }
+    /* Also with plenty of space: a file that is missing from the baseline would count as growth. */
+    count_deleted_files(guard);
 }
 
 static enum err finish_measurement(struct disk_guard *guard, const struct instance_context *context,
