@@ -121,9 +121,14 @@ static bool shares_receiver(void *context, const struct problem *cause)
 
 static void evaluate_problems(struct rule_runtime *runtime)
 {
-    const struct problem_evaluation evaluation = {problems_current(runtime->rules->controller.node),
-                                                  &runtime->rule, shares_receiver, runtime,
-                                                  clk_cluster_ms()};
+    const struct alert_rules *rules = runtime->rules;
+    const struct problem_evaluation evaluation = {
+        .problems = problems_current(rules->controller.node),
+        .rule = &runtime->rule,
+        .is_notified_of = shares_receiver,
+        .context = runtime,
+        .now_ms = clk_cluster_ms(),
+        .running_ms = (loop_now(rules->controller.loop) - rules->first_eval_at) / CLK_MS(1)};
     begin_evaluation(runtime);
     const bool has_changed =
         problem_alerts_apply(&runtime->problem_alerts, &evaluation, &runtime->alerts);

@@ -7,7 +7,8 @@
 enum {
     PROBLEM_LABELS_MAX = 2 * PROBLEM_VALUE_MAX + 128,
     ANNOTATION_MAX = 2048, /* bytes of each of the four annotations */
-    CONSEQUENCES_NAMED = 5
+    CONSEQUENCES_NAMED = 5,
+    DETECTION_MS = 5000 /* the time to find a problem, before its delay begins */
 };
 
 struct inhibited_problem {
@@ -153,9 +154,26 @@ static size_t select_problems(struct problem_alerts *state,
     return count;
 }
 
+/* True if the node has started so recently that it cannot have listed the rule's problems. */
+static bool is_list_incomplete(const struct problem_evaluation *evaluation)
+{
+    for (enum problem_code code = 0; code < PROBLEM_CODE_COUNT; code++) {
+        const uint64_t delay_ms = PROBLEM_KINDS[code].delay_s * UINT64_C(1000);
+        const struct builtin_override *override = NULL;
+        if (delay_ms > 0 && evaluation->running_ms < delay_ms + DETECTION_MS &&
+            builtin_rule_reports(evaluation->rule->name, code, &override)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool problem_alerts_apply(struct problem_alerts *state, const struct problem_evaluation *evaluation,
                           struct alert_set *alerts)
 {
+    if (alerts_count_firing(alerts) > 0 && is_list_incomplete(evaluation)) {
+        return false;
+    }
     const struct problem_list *problems = evaluation->problems;
     struct problem_series *found = mem_alloc_array(problems->count, sizeof(*found));
     const size_t count = select_problems(state, evaluation, alerts, found);

@@ -29,10 +29,12 @@ struct problem_evaluation {
     bool (*is_notified_of)(void *context, const struct problem *cause);
     void *context;
     clk_ms now_ms;
+    uint64_t running_ms; /* for how long this node has been evaluating rules */
 };
 
 void problem_alerts_done(struct problem_alerts *state);
-/* Like alerts_apply_evaluation, for a rule with RULE_SOURCE_PROBLEMS. */
+/* Like alerts_apply_evaluation, for a rule with RULE_SOURCE_PROBLEMS. After a start, a rule with
+ * firing alerts stays unchanged until the node has had the time to list their problems again. */
 bool problem_alerts_apply(struct problem_alerts *state, const struct problem_evaluation *evaluation,
                           struct alert_set *alerts);
 

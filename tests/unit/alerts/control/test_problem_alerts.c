@@ -49,8 +49,8 @@ static size_t evaluate(struct fixture *fixture, enum problem_severity quorum, cl
         problem_add(&list, &(struct problem){.code = PROBLEM_NO_QUORUM, .severity = quorum});
     }
     problem_list_group(&list);
-    const struct problem_evaluation evaluation = {&list, &fixture->rule, is_notified_of, fixture,
-                                                  NOON + after_ms};
+    const struct problem_evaluation evaluation = {&list,   &fixture->rule,  is_notified_of,
+                                                  fixture, NOON + after_ms, after_ms};
     (void)problem_alerts_apply(&fixture->state, &evaluation, &fixture->alerts);
     problem_list_clear(&list);
     return alerts_count_firing(&fixture->alerts);
@@ -115,6 +115,17 @@ static void a_firing_alert_is_not_resolved_by_a_new_cause(void **state)
     fixture_done(&fixture);
 }
 
+static void a_firing_alert_is_not_resolved_before_a_new_server_can_list_it(void **state)
+{
+    (void)state;
+    const clk_ms delay_ms = PROBLEM_KINDS[PROBLEM_NO_QUORUM].delay_s * UINT64_C(1000);
+    struct fixture fixture = fixture_of(PROBLEM_NO_QUORUM);
+    assert_int_equal(evaluate(&fixture, PROBLEM_CRITICAL, 0), 1);
+    assert_int_equal(evaluate(&fixture, 0, delay_ms), 1);
+    assert_int_equal(evaluate(&fixture, 0, delay_ms + 5000), 0);
+    fixture_done(&fixture);
+}
+
 static void a_cause_that_is_milder_or_not_notified_inhibits_nothing(void **state)
 {
     (void)state;
@@ -153,6 +164,7 @@ int main(void)
         cmocka_unit_test(the_expiry_of_a_certificate_does_not_resolve_its_warning),
         cmocka_unit_test(a_consequence_is_inhibited_until_it_has_outlasted_its_cause),
         cmocka_unit_test(a_firing_alert_is_not_resolved_by_a_new_cause),
+        cmocka_unit_test(a_firing_alert_is_not_resolved_before_a_new_server_can_list_it),
         cmocka_unit_test(a_cause_that_is_milder_or_not_notified_inhibits_nothing),
         cmocka_unit_test(a_chat_message_has_the_cause_the_next_step_and_the_consequences),
     };
