@@ -77,6 +77,7 @@ export default {
   'Lag': '复制延迟',
   'Disk free': '磁盘剩余',
   'Memory': '内存',
+  'Disk': '磁盘',
   'Version': '版本',
   'Set leader': '指定 Leader',
   'data groups': '数据组',
