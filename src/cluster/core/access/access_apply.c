@@ -566,14 +566,15 @@ static enum err apply_bootstrap(struct apply *a, struct access_object *token, bo
     }
     TRY(access_state_get(a->txn, &state));
     memcpy(grant + 2, ACCESS_MANAGEMENT.bytes, ACCESS_ID_BYTES);
-    token->grants = bytes_of(grant, sizeof(grant));
+    struct access_object granted = *token;
+    granted.grants = bytes_of(grant, sizeof(grant));
     state.on = true;
     /* keep the default policy if access control was already enabled */
     state.allow = allow || state.allow;
     state.since = a->index;
     state.proof = proof > state.proof ? proof : state.proof;
     TRY(store_acl_state(a, &state));
-    return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token);
+    return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, &granted);
 }
 
 static enum err apply_set_state(struct apply *a, const struct access_state *wanted)
