@@ -43,8 +43,8 @@ static const struct blocks_stream_key KEY = {.group = 2, .stream = 1, .born = 5}
 struct fuzz_state {
     struct mem_disk *disk;
     struct block_store *blocks;
-    struct blocks_reader reader;
-    struct blocks_live_seq_source liveness;
+    struct blocks_read_request reader;
+    struct blocks_needed_seq_iterator liveness;
     bool damaged;
     bool appended[SEQS + 1];
     bool found[SEQS + 1]; /* by the last read */
@@ -85,7 +85,7 @@ static enum err append(struct fuzz_state *run, uint64_t seq, enum blocks_age_cla
     return blocks_append(run->blocks, &KEY, age, &message, 1, NULL);
 }
 
-static bool take(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool take(struct blocks_read_request *reader, size_t at, const struct bytes *message)
 {
     struct fuzz_state *run = CONTAINER_OF(reader, struct fuzz_state, reader);
     uint8_t buffer[MESSAGE_MAX];
@@ -102,12 +102,12 @@ static void read_all(struct fuzz_state *run)
     for (size_t i = 0; i < SEQS; i++) {
         seqs[i] = i + 1;
     }
-    run->reader = (struct blocks_reader){.seqs = seqs, .count = SEQS, .on_message = take};
+    run->reader = (struct blocks_read_request){.seqs = seqs, .count = SEQS, .on_message = take};
     enum err err = blocks_read(run->blocks, &KEY, &run->reader);
     CHECK(err == ERR_OK);
 }
 
-static bool want_all(struct blocks_live_seq_source *liveness, uint64_t from,
+static bool want_all(struct blocks_needed_seq_iterator *liveness, uint64_t from,
                      struct blocks_seq_mask *ret_span)
 {
     (void)liveness;
@@ -117,7 +117,7 @@ static bool want_all(struct blocks_live_seq_source *liveness, uint64_t from,
 
 static void compact_blocks(struct fuzz_state *run, bool whole)
 {
-    run->liveness = (struct blocks_live_seq_source){.next = want_all, .is_complete = whole};
+    run->liveness = (struct blocks_needed_seq_iterator){.next = want_all, .is_complete = whole};
     expect(run, blocks_compact(run->blocks, &KEY, &run->liveness, NULL));
 }
 
@@ -135,7 +135,7 @@ static void repair_missing(struct fuzz_state *run)
     CHECK(err == ERR_OK);
     read_all(run);
     for (uint64_t seq = 1; seq <= SEQS; seq++) {
-        bool missing = (blocks_seq_mask_at(spans[(seq - 1) / BLOCKS_SPAN], seq) & 1) != 0;
+        bool missing = (blocks_seq_mask_rebase(spans[(seq - 1) / BLOCKS_SPAN], seq) & 1) != 0;
         CHECK(missing || run->found[seq]);
         err = missing && run->appended[seq] ? append(run, seq, BLOCKS_OLD) : ERR_OK;
         CHECK(err == ERR_OK);

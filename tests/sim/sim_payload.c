@@ -173,11 +173,12 @@ bool sim_payloads_sync(struct sim_node *node, uint32_t group)
 /* ---- reading --------------------------------------------------------------------------------- */
 
 struct message_read {
-    struct blocks_reader reader;
+    struct blocks_read_request reader;
     struct sim_message_copy *to;
 };
 
-static bool copy_read_message(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool copy_read_message(struct blocks_read_request *reader, size_t at,
+                              const struct bytes *message)
 {
     struct sim_message_copy *to = CONTAINER_OF(reader, struct message_read, reader)->to;
     (void)at;

@@ -43,7 +43,7 @@ struct block *block_new(struct stream_files *owner, uint64_t number)
     return block;
 }
 
-struct block *stream_files_next(struct stream_files *owner, uint64_t number)
+struct block *stream_files_next_block(struct stream_files *owner, uint64_t number)
 {
     LIST_FOREACH (link, &owner->files) {
         if (BLOCK_OF(link)->number > number) {

@@ -59,7 +59,7 @@ struct blocks_seq_mask {
 
 /* Returns the span's mask shifted to the window that starts at `first`. Sequence numbers outside
  * that window are dropped. */
-uint64_t blocks_seq_mask_at(struct blocks_seq_mask span, uint64_t first);
+uint64_t blocks_seq_mask_rebase(struct blocks_seq_mask span, uint64_t first);
 
 /* Opens the block store in `disk`, which must be a dedicated directory and is borrowed.
  * `file_bytes` is the size of a full file, at most BLOCKS_FILE_BYTES. `skip_count` is a random
@@ -93,19 +93,19 @@ ERR_CHECKED enum err blocks_sync(struct block_store *blocks, uint32_t group, str
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-struct blocks_reader {
+struct blocks_read_request {
     const uint64_t *seqs; /* sequence numbers to read; ascending order is fastest */
     size_t count;
     /* Called for each requested message in order. `message` is NULL if the message is missing or
      * corrupt, and is valid only during the call. The callback must not call into this module. It
      * returns false to stop reading. */
-    bool (*on_message)(struct blocks_reader *reader, size_t at, const struct bytes *message);
+    bool (*on_message)(struct blocks_read_request *reader, size_t at, const struct bytes *message);
 };
 
 /* Reads the requested messages and passes them to reader->on_message. The errors, ERR_FULL (out of
  * file descriptors) and ERR_DENIED, do not mean that a message is missing. */
 ERR_CHECKED enum err blocks_read(struct block_store *blocks, const struct blocks_stream_key *key,
-                                 struct blocks_reader *reader);
+                                 struct blocks_read_request *reader);
 /* Clears the bits of all messages that are stored here according to the indexes, so that only the
  * missing messages remain in `spans`. The spans must be in ascending order. Returns the same errors
  * as blocks_read. */
@@ -128,11 +128,11 @@ ERR_CHECKED enum err blocks_scrub(struct block_store *blocks, const struct block
 
 /* ---- reclaiming space (one thread at a time) ------------------------------------------------- */
 
-struct blocks_live_seq_source {
+struct blocks_needed_seq_iterator {
     /* Returns a span that starts at the first sequence number at or after `from` that is, or may
      * be, still needed. Returns false if there is none. A message once reported as not needed must
      * never be needed again. */
-    bool (*next)(struct blocks_live_seq_source *liveness, uint64_t from,
+    bool (*next)(struct blocks_needed_seq_iterator *liveness, uint64_t from,
                  struct blocks_seq_mask *ret_span);
     /* Input: the replica lacks no message, so corrupt files need not be kept for manual
      * recovery. */
@@ -146,7 +146,8 @@ struct blocks_live_seq_source {
  * moved) if it is sparse and no longer changing, or corrupt, or one of many small files. Returns
  * the errors of blocks_append, blocks_read and blocks_sync; an error loses no data. */
 ERR_CHECKED enum err blocks_compact(struct block_store *blocks, const struct blocks_stream_key *key,
-                                    struct blocks_live_seq_source *liveness, struct err_note *note);
+                                    struct blocks_needed_seq_iterator *liveness,
+                                    struct err_note *note);
 /* Removes all of a stream's messages above sequence number `last`. The removal is durable after the
  * next blocks_sync. Used when the Raft log has lost its last entries. Returns the same errors as
  * blocks_compact. */

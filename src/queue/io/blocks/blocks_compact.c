@@ -24,7 +24,7 @@ struct live_records {
 };
 
 static enum err block_find_live_records(struct stream_files *owner, struct block *block,
-                                        struct blocks_live_seq_source *liveness,
+                                        struct blocks_needed_seq_iterator *liveness,
                                         struct live_records *live)
 {
     enum err err = block_load_index(owner, block);
@@ -35,7 +35,7 @@ static enum err block_find_live_records(struct stream_files *owner, struct block
         struct blocks_seq_mask wanted = {0};
         struct blocks_seq_mask span = runs[i].span;
         span.mask &= liveness->next(liveness, span.first, &wanted)
-                         ? blocks_seq_mask_at(wanted, span.first)
+                         ? blocks_seq_mask_rebase(wanted, span.first)
                          : 0;
         live->spans[i] = span;
     }
@@ -55,7 +55,7 @@ static enum err block_find_live_records(struct stream_files *owner, struct block
 /* ---- moving messages ------------------------------------------------------------------------- */
 
 struct compaction_copy {
-    struct blocks_reader reader;
+    struct blocks_read_request reader;
     uint64_t seqs[MOVE_SPANS * BLOCKS_SPAN];
     struct blocks_message messages[MOVE_SPANS * BLOCKS_SPAN];
     size_t taken;
@@ -63,7 +63,8 @@ struct compaction_copy {
     struct arena bytes;
 };
 
-static bool on_record_to_move(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool on_record_to_move(struct blocks_read_request *reader, size_t at,
+                              const struct bytes *message)
 {
     struct compaction_copy *m = CONTAINER_OF(reader, struct compaction_copy, reader);
     if (message == NULL) {
@@ -79,7 +80,7 @@ static enum err copy_live_messages(struct stream_files *owner, struct compaction
                                    const struct blocks_seq_mask *spans, size_t count,
                                    struct err_note *note)
 {
-    m->reader = (struct blocks_reader){.seqs = m->seqs, .on_message = on_record_to_move};
+    m->reader = (struct blocks_read_request){.seqs = m->seqs, .on_message = on_record_to_move};
     for (size_t i = 0; i < count; i++) {
         for (uint64_t left = spans[i].mask; left != 0; left &= left - 1) {
             m->seqs[m->reader.count++] = spans[i].first + (uint64_t)__builtin_ctzll(left);
@@ -152,7 +153,7 @@ static bool has_too_many_small_files(struct stream_files *owner)
 /* Deletes one file that holds no needed message, and returns whether there was such a file. Only
  * one is deleted per call, because a deletion takes milliseconds while the file set is locked. */
 static bool remove_unneeded_file(struct stream_files *owner,
-                                 struct blocks_live_seq_source *liveness)
+                                 struct blocks_needed_seq_iterator *liveness)
 {
     LIST_FOREACH (link, &owner->files) {
         struct block *block = BLOCK_OF(link);
@@ -168,7 +169,7 @@ static bool remove_unneeded_file(struct stream_files *owner,
 }
 
 static enum err block_compact_if_needed(struct stream_files *owner, struct block *block,
-                                        struct blocks_live_seq_source *liveness, bool crowded,
+                                        struct blocks_needed_seq_iterator *liveness, bool crowded,
                                         struct err_note *note)
 {
     struct live_records live = {0};
@@ -201,15 +202,15 @@ static bool has_unsealed_file(struct stream_files *owner)
 }
 
 enum err blocks_compact(struct block_store *blocks, const struct blocks_stream_key *key,
-                        struct blocks_live_seq_source *liveness, struct err_note *note)
+                        struct blocks_needed_seq_iterator *liveness, struct err_note *note)
 {
     struct stream_files *owner = stream_files_acquire(blocks, key, true);
-    enum err err = stream_files_examine(owner);
+    enum err err = stream_files_load_headers(owner);
     bool crowded = has_too_many_small_files(owner);
     liveness->busy = err == ERR_OK && remove_unneeded_file(owner, liveness);
     liveness->again = true;
     for (int i = 0; i < CHECKED_FILES && err == ERR_OK && !liveness->busy; i++) {
-        struct block *block = stream_files_next(owner, owner->last_checked);
+        struct block *block = stream_files_next_block(owner, owner->last_checked);
         owner->last_checked = block != NULL ? block->number : 0;
         if (block == NULL) {
             liveness->again = owner->saw_changing_file;
@@ -228,11 +229,11 @@ enum err blocks_compact(struct block_store *blocks, const struct blocks_stream_k
 /* ---- truncating a stream --------------------------------------------------------------------- */
 
 struct truncation_filter {
-    struct blocks_live_seq_source liveness;
+    struct blocks_needed_seq_iterator liveness;
     uint64_t last;
 };
 
-static bool truncation_next_live(struct blocks_live_seq_source *liveness, uint64_t from,
+static bool truncation_next_live(struct blocks_needed_seq_iterator *liveness, uint64_t from,
                                  struct blocks_seq_mask *ret_span)
 {
     uint64_t last = CONTAINER_OF(liveness, struct truncation_filter, liveness)->last;
@@ -247,11 +248,11 @@ enum err blocks_truncate(struct block_store *blocks, const struct blocks_stream_
 {
     struct truncation_filter truncation = {.liveness.next = truncation_next_live, .last = last};
     struct stream_files *owner = stream_files_acquire(blocks, key, true);
-    enum err err = stream_files_examine(owner);
+    enum err err = stream_files_load_headers(owner);
     struct block *block = NULL;
     uint64_t number = 0;
     block_end_appending(owner, owner->open[BLOCKS_OLD]);
-    while (err == ERR_OK && (block = stream_files_next(owner, number)) != NULL) {
+    while (err == ERR_OK && (block = stream_files_next_block(owner, number)) != NULL) {
         struct live_records live = {0};
         number = block->number;
         if (block->head.last > last) {

@@ -23,7 +23,7 @@ enum {
     TRIES_TIMES = 8
 };
 
-uint64_t blocks_seq_mask_at(struct blocks_seq_mask span, uint64_t first)
+uint64_t blocks_seq_mask_rebase(struct blocks_seq_mask span, uint64_t first)
 {
     if (span.first >= first) {
         return span.first - first < BLOCKS_SPAN ? span.mask << (span.first - first) : 0;
@@ -193,12 +193,12 @@ void block_index_add(struct block *block, const struct blocks_message *message, 
     block->head.last = seq > block->head.last ? seq : block->head.last;
 }
 
-struct bytes block_index_bytes(const struct block_index *index)
+struct bytes block_index_as_bytes(const struct block_index *index)
 {
     return bytes_of(index->at, index->count * sizeof(index->at[0]));
 }
 
-uint64_t block_index_mask(const struct block_index *index, uint64_t first)
+uint64_t block_index_present_seq_mask(const struct block_index *index, uint64_t first)
 {
     uint64_t mask = 0;
     for (uint32_t i = first_run_covering(index, first); i < index->count; i++) {
@@ -206,7 +206,7 @@ uint64_t block_index_mask(const struct block_index *index, uint64_t first)
         if (span.first > first && span.first - first >= BLOCKS_SPAN) {
             break;
         }
-        mask |= blocks_seq_mask_at(span, first);
+        mask |= blocks_seq_mask_rebase(span, first);
     }
     return mask;
 }
@@ -215,7 +215,7 @@ struct block_index_entry *block_index_find(const struct block_index *index, uint
 {
     for (uint32_t i = first_run_covering(index, seq);
          i < index->count && index->at[i].span.first <= seq; i++) {
-        if ((blocks_seq_mask_at(index->at[i].span, seq) & 1) != 0) {
+        if ((blocks_seq_mask_rebase(index->at[i].span, seq) & 1) != 0) {
             return &index->at[i];
         }
     }

@@ -121,7 +121,7 @@ void stream_files_release(struct stream_files *owner);
 void stream_files_lock(struct stream_files *owner);
 void stream_files_unlock(struct stream_files *owner);
 /* Returns the file with the lowest number greater than `number`, or NULL if there is none. */
-struct block *stream_files_next(struct stream_files *owner, uint64_t number);
+struct block *stream_files_next_block(struct stream_files *owner, uint64_t number);
 struct block *block_new(struct stream_files *owner, uint64_t number);
 ERR_CHECKED enum err block_open_file(const struct stream_files *owner, const struct block *block,
                                      bool create, struct disk_file **ret_file,
@@ -145,10 +145,10 @@ bool block_header_decode(const uint8_t from[BLOCK_HEAD_BYTES], uint32_t seed,
                          struct block_header *ret);
 /* Adds a message, whose record is at `offset`, to the file's index. */
 void block_index_add(struct block *block, const struct blocks_message *message, uint32_t offset);
-struct bytes block_index_bytes(const struct block_index *index);
+struct bytes block_index_as_bytes(const struct block_index *index);
 /* Returns the mask of the indexed messages among the BLOCKS_SPAN sequence numbers starting at
  * `first`. */
-uint64_t block_index_mask(const struct block_index *index, uint64_t first);
+uint64_t block_index_present_seq_mask(const struct block_index *index, uint64_t first);
 /* Returns the run of records that contains message `seq`, or NULL if the index does not have it. */
 struct block_index_entry *block_index_find(const struct block_index *index, uint64_t seq);
 void block_index_done(struct block_index *index);
@@ -162,7 +162,7 @@ ERR_CHECKED enum err blocks_sync_directory(struct block_store *blocks, struct er
 /* blocks_read.c; these functions return the same errors as blocks_read */
 /* Examines the stream's files from earlier starts, so that no file remains in state
  * BLOCK_UNEXAMINED. */
-ERR_CHECKED enum err stream_files_examine(struct stream_files *owner);
+ERR_CHECKED enum err stream_files_load_headers(struct stream_files *owner);
 /* Loads the file's index into memory, where it stays until block_unload_index. */
 ERR_CHECKED enum err block_load_index(struct stream_files *owner, struct block *block);
 void block_unload_index(struct block *block);

@@ -65,7 +65,7 @@ static void block_rebuild_index(struct stream_files *owner, struct block *block,
     }
 }
 
-static enum err block_examine(struct stream_files *owner, struct block *block)
+static enum err block_read_header_or_scan(struct stream_files *owner, struct block *block)
 {
     struct disk_file *file = NULL;
     TRY(open_for_read(owner, block, &file));
@@ -85,12 +85,12 @@ static enum err block_examine(struct stream_files *owner, struct block *block)
     return ERR_OK;
 }
 
-enum err stream_files_examine(struct stream_files *owner)
+enum err stream_files_load_headers(struct stream_files *owner)
 {
     enum err err = ERR_OK;
     LIST_FOREACH (link, &owner->files) {
         if (err == ERR_OK && BLOCK_OF(link)->state == BLOCK_UNEXAMINED) {
-            err = block_examine(owner, BLOCK_OF(link));
+            err = block_read_header_or_scan(owner, BLOCK_OF(link));
         }
     }
     return err;
@@ -98,7 +98,7 @@ enum err stream_files_examine(struct stream_files *owner)
 
 static bool index_is_valid(const struct block *block)
 {
-    struct bytes bytes = block_index_bytes(&block->index);
+    struct bytes bytes = block_index_as_bytes(&block->index);
     for (uint32_t i = 0; i < block->index.count; i++) {
         const struct block_index_entry *run = &block->index.at[i];
         if ((uint64_t)run->offset + run->bytes > block->head.index_at) {
@@ -118,7 +118,8 @@ enum err block_load_index(struct stream_files *owner, struct block *block)
     TRY(open_for_read(owner, block, &file));
     index->count = block->head.run_count;
     index->at = mem_alloc_array(index->count, sizeof(index->at[0]));
-    read_or_zeroes(file, block->head.index_at, (uint8_t *)index->at, block_index_bytes(index).len);
+    read_or_zeroes(file, block->head.index_at, (uint8_t *)index->at,
+                   block_index_as_bytes(index).len);
     if (!index_is_valid(block)) {
         /* The file will be sealed again later. */
         block_rebuild_index(owner, block, file, block->head.index_at);
@@ -147,7 +148,7 @@ static enum err block_find_missing(struct stream_files *owner, struct block *blo
         uint64_t first = spans[i].first;
         if (spans[i].mask != 0 && block_may_contain(block, first, first + (BLOCKS_SPAN - 1))) {
             err = block_load_index(owner, block);
-            spans[i].mask &= ~block_index_mask(&block->index, first);
+            spans[i].mask &= ~block_index_present_seq_mask(&block->index, first);
         }
     }
     block_unload_index(block);
@@ -157,7 +158,7 @@ static enum err block_find_missing(struct stream_files *owner, struct block *blo
 enum err stream_files_find_missing(struct stream_files *owner, uint64_t above,
                                    struct blocks_seq_mask *spans, size_t count)
 {
-    enum err err = stream_files_examine(owner);
+    enum err err = stream_files_load_headers(owner);
     LIST_FOREACH (link, &owner->files) {
         struct block *block = BLOCK_OF(link);
         if (err == ERR_OK && count > 0 && block->number > above &&
@@ -224,7 +225,8 @@ static enum err read_record_run(struct block_read_state *r, struct block *block,
 
 static const struct bytes *find_loaded_message(const struct block_read_state *r, uint64_t seq)
 {
-    return (blocks_seq_mask_at(r->span, seq) & 1) != 0 ? &r->messages[seq - r->span.first] : NULL;
+    return (blocks_seq_mask_rebase(r->span, seq) & 1) != 0 ? &r->messages[seq - r->span.first]
+                                                           : NULL;
 }
 
 /* Searches the stream's files, newest first, until message `seq` is loaded or no file is left that
@@ -253,7 +255,7 @@ static enum err block_read_begin(struct block_read_state *r, struct block_store 
 {
     *r = (struct block_read_state){.owner = stream_files_acquire(blocks, key, true)};
     buf_init(&r->bytes, BLOCK_BYTES_MAX + 1);
-    return stream_files_examine(r->owner);
+    return stream_files_load_headers(r->owner);
 }
 
 static void block_read_end(struct block_read_state *r)
@@ -267,7 +269,7 @@ static void block_read_end(struct block_read_state *r)
 }
 
 enum err blocks_read(struct block_store *blocks, const struct blocks_stream_key *key,
-                     struct blocks_reader *reader)
+                     struct blocks_read_request *reader)
 {
     struct block_read_state r;
     enum err err = block_read_begin(&r, blocks, key);
@@ -299,7 +301,7 @@ enum err blocks_scrub(struct block_store *blocks, const struct blocks_stream_key
     enum err err = block_read_begin(&r, blocks, key);
     uint64_t until = scrub->bytes + bytes;
     while (err == ERR_OK && scrub->bytes < until) {
-        struct block *block = stream_files_next(r.owner, scrub->file);
+        struct block *block = stream_files_next_block(r.owner, scrub->file);
         scrub->is_finished = block == NULL;
         if (scrub->is_finished) {
             break;

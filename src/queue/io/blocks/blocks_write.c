@@ -115,7 +115,7 @@ enum err blocks_append(struct block_store *blocks, const struct blocks_stream_ke
 /* Seals the file by writing its index and header. If that fails, the next sync retries. */
 static void block_seal(struct stream_files *owner, struct block *block)
 {
-    struct bytes index = block_index_bytes(&block->index);
+    struct bytes index = block_index_as_bytes(&block->index);
     struct disk_file *file = NULL;
     uint8_t head[BLOCK_HEAD_BYTES];
     block->head.index_at = block->bytes;
@@ -161,7 +161,7 @@ static enum err block_sync(struct stream_files *owner, struct block *block, stru
         owner->blocks->poisoned = true;
         return ERR_POISONED;
     }
-    block = stream_files_next(owner, number - 1);
+    block = stream_files_next_block(owner, number - 1);
     if (block != NULL && block->number == number && block->synced < bytes) {
         block->synced = bytes;
     }
@@ -171,7 +171,7 @@ static enum err block_sync(struct stream_files *owner, struct block *block, stru
 enum err stream_files_sync(struct stream_files *owner, struct err_note *note)
 {
     uint64_t highest = owner->blocks->numbers;
-    struct block *block = stream_files_next(owner, 0);
+    struct block *block = stream_files_next_block(owner, 0);
     while (block != NULL && block->number <= highest) {
         if (block->synced == block->bytes) {
             block = block->link.next == &owner->files ? NULL : BLOCK_OF(block->link.next);
@@ -179,7 +179,7 @@ enum err stream_files_sync(struct stream_files *owner, struct err_note *note)
         }
         uint64_t number = block->number;
         TRY(block_sync(owner, block, note));
-        block = stream_files_next(owner, number);
+        block = stream_files_next_block(owner, number);
     }
     LIST_FOREACH (link, &owner->files) {
         block = BLOCK_OF(link);

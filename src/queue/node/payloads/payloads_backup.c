@@ -131,7 +131,7 @@ static struct blocks_stream_key stream_key_at_cursor(const struct live_message_l
 }
 
 /* Returns a span that starts at the stream's first listed message at or after `from`, like
- * blocks_live_seq_source.next. Returns false if there is none. */
+ * blocks_needed_seq_iterator.next. Returns false if there is none. */
 static bool live_list_mask_from(const struct live_message_list *list,
                                 const struct blocks_stream_key *key, uint64_t from,
                                 struct blocks_seq_mask *ret_span)
@@ -145,7 +145,7 @@ static bool live_list_mask_from(const struct live_message_list *list,
     while (low < high) {
         size_t middle = low + (high - low) / 2;
         struct blocks_seq_mask span = list->spans[middle];
-        bool before = span.first < from && blocks_seq_mask_at(span, from) == 0;
+        bool before = span.first < from && blocks_seq_mask_rebase(span, from) == 0;
         low = before ? middle + 1 : low;
         high = before ? high : middle;
     }
@@ -153,9 +153,10 @@ static bool live_list_mask_from(const struct live_message_list *list,
         return false;
     }
     uint64_t first = list->spans[low].first > from ? list->spans[low].first : from;
-    first += (uint64_t)__builtin_ctzll(blocks_seq_mask_at(list->spans[low], first));
-    *ret_span = (struct blocks_seq_mask){first, blocks_seq_mask_at(list->spans[low], first)};
-    ret_span->mask |= low + 1 < listed->end ? blocks_seq_mask_at(list->spans[low + 1], first) : 0;
+    first += (uint64_t)__builtin_ctzll(blocks_seq_mask_rebase(list->spans[low], first));
+    *ret_span = (struct blocks_seq_mask){first, blocks_seq_mask_rebase(list->spans[low], first)};
+    ret_span->mask |=
+        low + 1 < listed->end ? blocks_seq_mask_rebase(list->spans[low + 1], first) : 0;
     return true;
 }
 
@@ -179,7 +180,7 @@ struct payloads_export {
     size_t given;
     /* The following fields are used while reading from block files. */
     struct blocks_stream_key key;
-    struct blocks_reader reader;
+    struct blocks_read_request reader;
     bool is_missing; /* the next message is missing on this node */
 };
 
@@ -221,7 +222,8 @@ bool payloads_next_backup_live(struct payloads *payloads, const struct blocks_st
             continue;
         }
         uint64_t first = any && span->first < kept.first ? span->first : kept.first;
-        span->mask = (any ? blocks_seq_mask_at(*span, first) : 0) | blocks_seq_mask_at(kept, first);
+        span->mask =
+            (any ? blocks_seq_mask_rebase(*span, first) : 0) | blocks_seq_mask_rebase(kept, first);
         span->first = first;
         any = true;
     }
@@ -250,7 +252,8 @@ enum err payloads_export_set_snapshot(struct payloads_export *export, struct sna
     return buf_append(&export->records, SNAPSHOT_MESSAGES_MAGIC);
 }
 
-static bool on_export_message(struct blocks_reader *reader, size_t at, const struct bytes *bytes)
+static bool on_export_message(struct blocks_read_request *reader, size_t at,
+                              const struct bytes *bytes)
 {
     struct payloads_export *export = CONTAINER_OF(reader, struct payloads_export, reader);
     struct blocks_message message = {0};
@@ -285,7 +288,7 @@ static enum err export_next_batch(struct payloads_export *export)
     buf_clear(&export->records);
     export->given = 0;
     export->reader =
-        (struct blocks_reader){.seqs = seqs, .count = count, .on_message = on_export_message};
+        (struct blocks_read_request){.seqs = seqs, .count = count, .on_message = on_export_message};
     enum err err =
         count > 0 ? blocks_read(export->payloads->blocks, &export->key, &export->reader) : ERR_OK;
     export->reader.seqs = NULL;

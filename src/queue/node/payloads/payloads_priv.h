@@ -174,7 +174,7 @@ struct payloads_read_state {
     struct arena bytes;
     struct job job;
     bool working;
-    struct blocks_reader reader;
+    struct blocks_read_request reader;
     struct loop_timer timer;
     /* The following fields are used while requesting messages from other replicas. */
     struct pending_request request;
@@ -262,8 +262,8 @@ bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool o
 ERR_CHECKED enum err payloads_truncate_marked(struct payloads *payloads, struct err_note *note);
 
 /* payloads_backup.c */
-/* Works like blocks_live_seq_source.next for the messages that running backups need. If `any` is
- * set, merges them with the messages already in *span. */
+/* Works like blocks_needed_seq_iterator.next for the messages that running backups need. If `any`
+ * is set, merges them with the messages already in *span. */
 bool payloads_next_backup_live(struct payloads *payloads, const struct blocks_stream_key *key,
                                uint64_t from, bool any, struct blocks_seq_mask *span);
 

@@ -285,7 +285,8 @@ void payloads_on_peer_lost(struct payloads_thread_state *at, raft_node_id node)
 
 /* ---- this node ------------------------------------------------------------------------------- */
 
-static bool on_block_message(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool on_block_message(struct blocks_read_request *reader, size_t at,
+                             const struct bytes *message)
 {
     struct payloads_read_state *state = CONTAINER_OF(reader, struct payloads_read_state, reader);
     if (message != NULL) {
@@ -305,8 +306,8 @@ static void read_from_blocks(struct job *job)
     for (uint32_t i = 0; i < state->count; i++) {
         seqs[i] = state->items[i].seq;
     }
-    state->reader =
-        (struct blocks_reader){.seqs = seqs, .count = state->count, .on_message = on_block_message};
+    state->reader = (struct blocks_read_request){
+        .seqs = seqs, .count = state->count, .on_message = on_block_message};
     state->missed_response =
         blocks_read(state->at->payloads->blocks, &state->key, &state->reader) != ERR_OK;
     state->reader.seqs = NULL;

@@ -14,7 +14,7 @@ static uint64_t mask_sequences_after(uint64_t last, uint64_t first)
     return last - first < BLOCKS_SPAN - 1 ? UINT64_MAX << (last - first + 1) : 0;
 }
 
-static bool next_needed_mask(struct blocks_live_seq_source *liveness, uint64_t from,
+static bool next_needed_mask(struct blocks_needed_seq_iterator *liveness, uint64_t from,
                              struct blocks_seq_mask *ret_span)
 {
     struct payloads_live_seq_source *rows =
@@ -99,8 +99,9 @@ bool payloads_is_needed(struct payloads_live_seq_source *rows, struct blocks_seq
     if (known->first == 0 || seq < known->first || seq - known->first >= BLOCKS_SPAN) {
         struct blocks_seq_mask next;
         known->first = seq;
-        known->mask =
-            rows->liveness.next(&rows->liveness, seq, &next) ? blocks_seq_mask_at(next, seq) : 0;
+        known->mask = rows->liveness.next(&rows->liveness, seq, &next)
+                          ? blocks_seq_mask_rebase(next, seq)
+                          : 0;
     }
-    return (blocks_seq_mask_at(*known, seq) & 1) != 0;
+    return (blocks_seq_mask_rebase(*known, seq) & 1) != 0;
 }

@@ -17,7 +17,7 @@ enum payloads_stream_status {
 };
 
 struct payloads_live_seq_source {
-    struct blocks_live_seq_source liveness;
+    struct blocks_needed_seq_iterator liveness;
     struct table_txn *txn;
     enum payloads_stream_status status;
     struct stream stream;     /* valid only if `status` is PAYLOADS_PRESENT */

@@ -19,8 +19,8 @@ static const struct blocks_stream_key orders = {.group = 2, .stream = 7, .born =
 struct rig {
     struct mem_disk *disk;
     struct block_store *blocks;
-    struct blocks_live_seq_source liveness;
-    struct blocks_reader reader;
+    struct blocks_needed_seq_iterator liveness;
+    struct blocks_read_request reader;
     const struct blocks_stream_key *key;
     bool dead[SEQS];
     bool found[SEQS];
@@ -36,7 +36,7 @@ static struct bytes text_of(const struct blocks_stream_key *key, uint64_t seq, u
     return bytes_of(to, len);
 }
 
-static bool next_alive(struct blocks_live_seq_source *liveness, uint64_t from,
+static bool next_alive(struct blocks_needed_seq_iterator *liveness, uint64_t from,
                        struct blocks_seq_mask *ret_span)
 {
     const struct rig *rig = CONTAINER_OF(liveness, struct rig, liveness);
@@ -62,7 +62,7 @@ static struct rig *rig_on(struct mem_disk *disk)
     struct rig *rig = mem_alloc(sizeof(*rig));
     rig->disk = disk;
     rig->key = &orders;
-    rig->liveness = (struct blocks_live_seq_source){.next = next_alive, .is_complete = true};
+    rig->liveness = (struct blocks_needed_seq_iterator){.next = next_alive, .is_complete = true};
     reopen(rig);
     return rig;
 }
@@ -99,7 +99,7 @@ static void sync_all(struct rig *rig)
     assert_int_equal(blocks_sync(rig->blocks, 0, NULL), ERR_OK);
 }
 
-static bool compare(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool compare(struct blocks_read_request *reader, size_t at, const struct bytes *message)
 {
     struct rig *rig = CONTAINER_OF(reader, struct rig, reader);
     uint8_t text[TEXT_MAX];
@@ -116,7 +116,7 @@ static uint64_t present(struct rig *rig, uint64_t first, uint64_t last)
     for (uint64_t seq = first; seq <= last; seq++) {
         seqs[seq - first] = seq;
     }
-    rig->reader = (struct blocks_reader){seqs, last - first + 1, compare};
+    rig->reader = (struct blocks_read_request){seqs, last - first + 1, compare};
     assert_int_equal(blocks_read(rig->blocks, rig->key, &rig->reader), ERR_OK);
     for (uint64_t from = first; from <= last; from += BLOCKS_SPAN) {
         struct blocks_seq_mask span = {from, UINT64_MAX};
