@@ -206,8 +206,8 @@ static size_t end_of_queue_group(const struct broker *broker, size_t first, size
 
 /* Returns the edge that owns `remote`, to which a message is about to be sent. Pauses the publisher
  * if that edge has asked for backpressure. */
-static inline struct broker_peer *
-peer_with_backpressure(struct broker *broker, const struct broker_remote_interest *remote)
+static inline struct broker_peer_thread *
+pause_publisher_if_peer_paused(struct broker *broker, const struct broker_remote_interest *remote)
 {
     if (remote->hold == remote->peer->hold) {
         broker_pause_local_publisher(broker, &remote->peer->gate);
@@ -286,7 +286,7 @@ static bool deliver_to_queue_group(struct broker *broker, const struct message_d
             const struct broker_recipients recipients = {.queue = broker_interest_queue(interest),
                                                          .no_echo_tag =
                                                              no_echo_tag(broker, delivery->from)};
-            broker_forward(broker, peer_with_backpressure(broker, remote), delivery->msg,
+            broker_forward(broker, pause_publisher_if_peer_paused(broker, remote), delivery->msg,
                            recipients);
             return true;
         }
@@ -298,7 +298,7 @@ static bool deliver_to_queue_group(struct broker *broker, const struct message_d
 
 /* Returns the offset of `edge` in the trail of missed edges, or the trail's length if it is
  * absent. */
-static size_t find_edge_in_trail(struct bytes trail, struct lanes_address edge)
+static size_t find_thread_in_tried_list(struct bytes trail, struct lanes_address edge)
 {
     size_t at = 0;
     while (at < trail.len && (trail.data[at] != edge.node || trail.data[at + 1] != edge.edge)) {
@@ -311,7 +311,8 @@ static size_t find_edge_in_trail(struct bytes trail, struct lanes_address edge)
  * that every edge is tried before any is retried. Returns NULL if all edges have reached
  * MISSES_MAX. */
 static const struct broker_remote_interest *
-pick_retry_member(struct broker *broker, struct queue_group_range members, struct bytes trail)
+pick_queue_member_for_retry(struct broker *broker, struct queue_group_range members,
+                            struct bytes trail)
 {
     const struct broker_remote_interest *chosen = NULL;
     uint8_t fewest = MISSES_MAX - 1;
@@ -319,7 +320,7 @@ pick_retry_member(struct broker *broker, struct queue_group_range members, struc
     for (size_t i = members.first; i < members.end; i++) {
         LIST_FOREACH_ENTRY (const struct broker_remote_interest, remote,
                             &broker->matched[i]->remotes, of_interest) {
-            size_t at = find_edge_in_trail(trail, remote->peer->at);
+            size_t at = find_thread_in_tried_list(trail, remote->peer->at);
             uint8_t misses = at < trail.len ? trail.data[at + 2] : 0;
             if (misses <= fewest) {
                 total = (misses < fewest ? 0 : total) + remote->count;
@@ -333,15 +334,15 @@ pick_retry_member(struct broker *broker, struct queue_group_range members, struc
 
 /* Forwards a queue group message that no member on this edge accepted. If members here declined it,
  * this edge is not tried again, since they would decline again. */
-static void forward_undelivered(struct broker *broker, const struct broker_msg *msg,
-                                struct queue_group_range members,
-                                struct broker_recipients recipients)
+static void retry_queue_msg_on_other_thread(struct broker *broker, const struct broker_msg *msg,
+                                            struct queue_group_range members,
+                                            struct broker_recipients recipients)
 {
     if (recipients.trail.len % TRAIL_STEP != 0 || recipients.trail.len + TRAIL_STEP > UINT16_MAX) {
         return; /* malformed: no edge writes such a trail */
     }
     const struct broker_remote_interest *remote =
-        pick_retry_member(broker, members, recipients.trail);
+        pick_queue_member_for_retry(broker, members, recipients.trail);
     if (remote == NULL) {
         return;
     }
@@ -349,7 +350,7 @@ static void forward_undelivered(struct broker *broker, const struct broker_msg *
     for (size_t i = members.first; i < members.end; i++) {
         is_declined = is_declined || broker->matched[i]->sub_count > 0;
     }
-    size_t at = find_edge_in_trail(recipients.trail, broker->self);
+    size_t at = find_thread_in_tried_list(recipients.trail, broker->self);
     uint8_t *trail = mem_alloc(recipients.trail.len + TRAIL_STEP);
     memcpy(trail, recipients.trail.data, recipients.trail.len);
     trail[at] = (uint8_t)broker->self.node;
@@ -370,7 +371,7 @@ static inline bool forward_to_interested_peers(struct broker *broker,
     broker->stamp++;
     for (size_t i = delivery->first; i < delivery->queues; i++) {
         LIST_FOREACH (link, &broker->matched[i]->remotes) {
-            struct broker_peer *peer = peer_with_backpressure(
+            struct broker_peer_thread *peer = pause_publisher_if_peer_paused(
                 broker, CONTAINER_OF(link, struct broker_remote_interest, of_interest));
             if (peer->stamp != broker->stamp) {
                 peer->stamp = broker->stamp;
@@ -396,7 +397,7 @@ bool broker_publish(struct broker *broker, struct broker_client *from, const str
     return taken;
 }
 
-bool broker_publisher_is_allowed(struct broker *broker, struct bytes subject)
+bool broker_publisher_may_publish(struct broker *broker, struct bytes subject)
 {
     struct broker_client *client = broker->publisher;
     CHECK(client != NULL);
@@ -418,7 +419,7 @@ void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *ms
         const struct queue_group_range here = {first, end, true};
         if (bytes_eq(broker_interest_queue(broker->matched[first]), queue) &&
             !deliver_to_queue_group(broker, &delivery, here)) {
-            forward_undelivered(broker, msg, here, recipients);
+            retry_queue_msg_on_other_thread(broker, msg, here, recipients);
         }
     }
     end_delivery(broker, &delivery);

@@ -13,7 +13,7 @@
  *      receives the message, possibly out of order. The message is not lost as long as one member
  *      that would accept it stays subscribed.
  *   3. Once a client no longer has to wait, all responsive edges know its subscriptions and have
- *      delivered everything that it published before its last broker_flush.
+ *      delivered everything that it published before its last broker_request_forward_acks.
  *
  * Call all functions on the edge's thread. The caller owns the structs and zeroes all fields that
  * it does not fill in. A callback may call any function except broker_close. */
@@ -29,7 +29,7 @@
 struct node_edge;
 struct broker;
 struct broker_interest;
-struct broker_peer;
+struct broker_peer_thread;
 
 enum {
     BROKER_SUBJECT_MAX = 4096, /* also limits reply subjects and queue group names */
@@ -62,7 +62,7 @@ struct broker_client {
     /* Called after broker_must_wait returned true, when the client should call it again. Never
      * called from inside a broker function. */
     void (*resume)(struct broker_client *client);
-    /* Permission check used by broker_publisher_is_allowed. NULL allows publishing to any
+    /* Permission check used by broker_publisher_may_publish. NULL allows publishing to any
      * subject. */
     bool (*may_publish)(struct broker_client *client, struct bytes subject);
     bool no_echo;      /* the client's subscriptions do not receive its own messages */
@@ -74,14 +74,14 @@ struct broker_client {
     uint64_t change;
     /* identifies the client as publisher if a message returns to this edge; 0 until first needed */
     uint64_t tag;
-    const struct broker_peer *full;
-    uint64_t cause;     /* from the latest broker_set_barrier_cause */
+    const struct broker_peer_thread *full;
+    uint64_t cause;     /* from the latest broker_arm_publisher_barrier */
     clk_ns cause_until; /* when `cause` expires */
     struct list link;
 };
 
 /* The slow path of broker_must_wait. */
-bool broker_check_wait(struct broker *broker, struct broker_client *client);
+bool broker_pause_client_if_needed(struct broker *broker, struct broker_client *client);
 
 /* True if the caller must stop reading from the client until resume() is called. Call it before
  * each publish and before replying to a PING. A client must wait while other edges have not
@@ -89,19 +89,19 @@ bool broker_check_wait(struct broker *broker, struct broker_client *client);
  * published to is full, or while a slow subscriber holds it back. */
 static inline bool broker_must_wait(struct broker *broker, struct broker_client *client)
 {
-    return client->may_wait && broker_check_wait(broker, client);
+    return client->may_wait && broker_pause_client_if_needed(broker, client);
 }
 
 /* Makes the client also wait until everything it has published has arrived. Call it on a PING,
  * before broker_must_wait. */
-void broker_flush(struct broker *broker, struct broker_client *client);
+void broker_request_forward_acks(struct broker *broker, struct broker_client *client);
 /* Detaches the client, so that resume() is no longer called. Call it after the client's
  * subscriptions have ended and before the client is freed. */
-void broker_detach_client(struct broker_client *client);
+void broker_remove_from_wait_list(struct broker_client *client);
 
 /* True if the publisher of the current message is also allowed to publish to `subject`. Call it
  * only inside deliver() of a local subscription. */
-bool broker_publisher_is_allowed(struct broker *broker, struct bytes subject);
+bool broker_publisher_may_publish(struct broker *broker, struct bytes subject);
 
 /* The set of publishers that a slow subscriber has paused (backpressure). */
 struct broker_paused_publishers {
@@ -119,25 +119,26 @@ void broker_resume_publishers(struct broker *broker, struct broker_paused_publis
 
 /* A frontend that responds to a request before it publishes the messages that the request
  * causes. */
-struct broker_barrier_source {
+struct broker_delivery_barrier_hook {
     /* Returns a gate that the source releases when the messages for `subject` that follow from
      * `cause` have arrived, and at `until` at the latest. Returns NULL if there is no wait. */
-    struct broker_paused_publishers *(*begin_barrier)(struct broker_barrier_source *source,
+    struct broker_paused_publishers *(*begin_barrier)(struct broker_delivery_barrier_hook *source,
                                                       uint64_t cause, struct bytes subject,
                                                       clk_ns until);
 };
 
 /* Sets the edge's only source, or removes it if `source` is NULL. */
-void broker_set_barrier_source(struct broker *broker, struct broker_barrier_source *source);
+void broker_set_barrier_hook(struct broker *broker, struct broker_delivery_barrier_hook *source);
 /* Notes that the current message may make the source publish messages later. `cause` has a meaning
  * only for the source, and replaces the publisher's earlier cause. Call it only inside deliver() of
  * a local subscription. */
-void broker_set_barrier_cause(struct broker *broker, uint64_t cause);
+void broker_arm_publisher_barrier(struct broker *broker, uint64_t cause);
 /* True if the client has a cause that has not expired. */
-bool broker_has_barrier_cause(const struct broker *broker, const struct broker_client *client);
+bool broker_client_barrier_is_armed(const struct broker *broker,
+                                    const struct broker_client *client);
 /* Makes the client wait for the messages to `subject` that follow from its cause. Call it only if
- * broker_has_barrier_cause is true and broker_must_wait is false. Returns false if there is no
- * wait. */
+ * broker_client_barrier_is_armed is true and broker_must_wait is false. Returns false if there is
+ * no wait. */
 bool broker_wait_at_barrier(struct broker *broker, struct broker_client *client,
                             struct bytes subject);
 
@@ -204,14 +205,14 @@ void broker_watch_remove(struct broker *broker, struct broker_interest_watch *wa
 
 /* ---- other nodes ----------------------------------------------------------------------------- */
 
-enum broker_node_link {
+enum broker_node_connection_state {
     BROKER_UNKNOWN, /* this edge has not been connected to the node yet */
     BROKER_CONNECTED,
     BROKER_LOST
 };
 
 /* Returns whether this edge exchanges messages with another node. This needs no quorum. */
-enum broker_node_link broker_node_link_state(struct broker *broker, uint32_t node);
+enum broker_node_connection_state broker_node_link_state(struct broker *broker, uint32_t node);
 /* Sets the one function that is called when a result of broker_node_link_state may have changed.
  * The function must not call the broker. NULL removes it. */
 void broker_watch_node_links(struct broker *broker, void (*changed)(void *self), void *self);

@@ -233,7 +233,7 @@ static void set_remote_sub_count(struct broker *broker, struct broker_remote_int
     remove_interest_if_unused(broker, interest);
 }
 
-void broker_set_remote_interest(struct broker *broker, struct broker_peer *peer,
+void broker_set_remote_interest(struct broker *broker, struct broker_peer_thread *peer,
                                 struct bytes filter, struct bytes queue, uint32_t count)
 {
     struct broker_interest *interest =
@@ -252,7 +252,7 @@ void broker_set_remote_interest(struct broker *broker, struct broker_peer *peer,
     set_remote_sub_count(broker, remote, count);
 }
 
-void broker_drop_stale_interests(struct broker *broker, struct broker_peer *peer)
+void broker_drop_stale_interests(struct broker *broker, struct broker_peer_thread *peer)
 {
     LIST_FOREACH_ENTRY_SAFE (struct broker_remote_interest, remote, &peer->remotes, of_peer) {
         if (remote->round != peer->round) {

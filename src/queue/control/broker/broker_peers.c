@@ -78,18 +78,18 @@ static void wake_clients(struct broker *broker)
     }
 }
 
-static void on_confirm_timeout(struct loop_timer *timer)
+static void on_interest_ack_timeout(struct loop_timer *timer)
 {
     wake_clients(CONTAINER_OF(timer, struct broker, confirm_timer));
 }
 
 /* Returns the latest change number that all responsive edges have confirmed. */
-static uint64_t last_confirmed_change(struct broker *broker)
+static uint64_t last_acked_subscription_change(struct broker *broker)
 {
     uint64_t settled = broker->change;
     clk_ns now = loop_now(broker->loop);
     clk_ns first_marked = now;
-    LIST_FOREACH_ENTRY (const struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (const struct broker_peer_thread, peer, &broker->peers, link) {
         clk_ns marked_at = peer->seen < peer->marked ? peer->marked_at : now;
         if (peer->is_connected && peer->seen < broker->change &&
             now - marked_at < CONFIRM_TIMEOUT) {
@@ -99,7 +99,7 @@ static uint64_t last_confirmed_change(struct broker *broker)
     }
     if (settled < broker->change) {
         loop_timer_set(broker->loop, &broker->confirm_timer, first_marked + CONFIRM_TIMEOUT,
-                       on_confirm_timeout);
+                       on_interest_ack_timeout);
     }
     return settled;
 }
@@ -112,14 +112,14 @@ static bool client_must_keep_waiting(const struct broker_client *client, uint64_
 
 static void move_client_to_list(struct broker_client *client, struct list *to)
 {
-    broker_detach_client(client);
+    broker_remove_from_wait_list(client);
     list_push_back(to, &client->link);
 }
 
 static void resume_ready_clients(struct loop_call *call)
 {
     struct broker *broker = CONTAINER_OF(call, struct broker, wake);
-    uint64_t settled = last_confirmed_change(broker);
+    uint64_t settled = last_acked_subscription_change(broker);
     struct list ready;
     list_init(&ready);
     LIST_FOREACH_ENTRY_SAFE (struct broker_client, client, &broker->waiting, link) {
@@ -132,13 +132,13 @@ static void resume_ready_clients(struct loop_call *call)
     }
 }
 
-bool broker_check_wait(struct broker *broker, struct broker_client *client)
+bool broker_pause_client_if_needed(struct broker *broker, struct broker_client *client)
 {
     CHECK(client->resume != NULL);
     if (client->is_held) {
         return true;
     }
-    if (client_must_keep_waiting(client, last_confirmed_change(broker))) {
+    if (client_must_keep_waiting(client, last_acked_subscription_change(broker))) {
         move_client_to_list(client, &broker->waiting);
         return true;
     }
@@ -148,7 +148,7 @@ bool broker_check_wait(struct broker *broker, struct broker_client *client)
     return false;
 }
 
-void broker_detach_client(struct broker_client *client)
+void broker_remove_from_wait_list(struct broker_client *client)
 {
     if (client->link.next != NULL) {
         list_remove(&client->link);
@@ -174,19 +174,19 @@ void broker_pause_local_publisher(struct broker *broker, struct broker_paused_pu
     }
 }
 
-void broker_set_barrier_source(struct broker *broker, struct broker_barrier_source *source)
+void broker_set_barrier_hook(struct broker *broker, struct broker_delivery_barrier_hook *source)
 {
     broker->source = source;
 }
 
-void broker_set_barrier_cause(struct broker *broker, uint64_t cause)
+void broker_arm_publisher_barrier(struct broker *broker, uint64_t cause)
 {
     CHECK(broker->publisher != NULL);
     broker->publisher->cause = cause;
     broker->publisher->cause_until = loop_now(broker->loop) + CAUSE_TIME;
 }
 
-bool broker_has_barrier_cause(const struct broker *broker, const struct broker_client *client)
+bool broker_client_barrier_is_armed(const struct broker *broker, const struct broker_client *client)
 {
     return broker->source != NULL && loop_now(broker->loop) < client->cause_until;
 }
@@ -213,7 +213,7 @@ static void release_paused_clients(struct broker *broker, struct broker_paused_p
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static void drop_backlog(struct broker_peer *peer)
+static void drop_backlog(struct broker_peer_thread *peer)
 {
     struct list *link = NULL;
     while ((link = list_pop_front(&peer->backlog)) != NULL) {
@@ -225,13 +225,13 @@ static void drop_backlog(struct broker_peer *peer)
 
 /* Sends a batch to the peer. Returns false if the lane is full. A missing lane counts as success:
  * lost() has already been called, and found() will resynchronize the peer. */
-static bool try_send_batch(struct broker *broker, const struct broker_peer *peer,
+static bool try_send_batch(struct broker *broker, const struct broker_peer_thread *peer,
                            struct bytes batch)
 {
     return lanes_send(broker->lanes, peer->at, LANES_BROKER, batch) != ERR_FULL;
 }
 
-static void send_backlog(struct broker *broker, struct broker_peer *peer)
+static void send_backlog(struct broker *broker, struct broker_peer_thread *peer)
 {
     LIST_FOREACH_SAFE (link, after, &peer->backlog) {
         struct queued_batch *queued = CONTAINER_OF(link, struct queued_batch, link);
@@ -245,7 +245,7 @@ static void send_backlog(struct broker *broker, struct broker_peer *peer)
     }
 }
 
-static void flush_batch(struct broker *broker, struct broker_peer *peer)
+static void flush_batch(struct broker *broker, struct broker_peer_thread *peer)
 {
     struct bytes batch = buf_bytes(&peer->batch);
     if (batch.len > 0 && (peer->backlog_bytes > 0 || !try_send_batch(broker, peer, batch))) {
@@ -259,7 +259,7 @@ static void flush_batch(struct broker *broker, struct broker_peer *peer)
 }
 
 /* Sends the peer's batch, which holds a single MESSAGE record, as PART records. */
-static void send_batch_in_parts(struct broker *broker, struct broker_peer *peer)
+static void send_batch_in_parts(struct broker *broker, struct broker_peer_thread *peer)
 {
     struct bytes record = bytes_from(buf_bytes(&peer->batch), 1);
     for (size_t offset = 0; offset < record.len; offset += PART_BYTES) {
@@ -281,7 +281,7 @@ static void send_batch_in_parts(struct broker *broker, struct broker_peer *peer)
 static void flush_all_peers(struct loop_call *call);
 
 /* Appends a record of `type` to the peer's batch and returns space for its `len` payload bytes. */
-static inline uint8_t *add_record(struct broker *broker, struct broker_peer *peer,
+static inline uint8_t *add_record(struct broker *broker, struct broker_peer_thread *peer,
                                   enum peer_record_type type, size_t len)
 {
     if (peer->batch.len + 1 + len > BATCH_BYTES) {
@@ -303,7 +303,7 @@ static inline uint8_t *put_text(uint8_t *at, struct bytes text)
     return at + text.len;
 }
 
-static void add_interest_record(struct broker *broker, struct broker_peer *peer,
+static void add_interest_record(struct broker *broker, struct broker_peer_thread *peer,
                                 const struct broker_interest *interest)
 {
     struct bytes text =
@@ -315,7 +315,7 @@ static void add_interest_record(struct broker *broker, struct broker_peer *peer,
     (void)put_text(at + 8, text);
 }
 
-static void send_hello(struct broker *broker, struct broker_peer *peer, bool wants_hello)
+static void send_hello(struct broker *broker, struct broker_peer_thread *peer, bool wants_hello)
 {
     uint8_t *at = add_record(broker, peer, RECORD_HELLO, 2);
     at[0] = (uint8_t)broker->edge_count;
@@ -331,7 +331,7 @@ static void send_hello(struct broker *broker, struct broker_peer *peer, bool wan
 static void flush_all_peers(struct loop_call *call)
 {
     struct broker *broker = CONTAINER_OF(call, struct broker, flush);
-    LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->backlog_bytes - peer->backlog_part_bytes > BACKLOG_MAX) {
             drop_backlog(peer);
             buf_clear(&peer->batch);
@@ -346,7 +346,7 @@ static void flush_all_peers(struct loop_call *call)
     }
 }
 
-void broker_flush(struct broker *broker, struct broker_client *client)
+void broker_request_forward_acks(struct broker *broker, struct broker_client *client)
 {
     if (client->has_forwarded) {
         client->has_forwarded = false;
@@ -359,14 +359,15 @@ void broker_flush(struct broker *broker, struct broker_client *client)
 void broker_announce_interest(struct broker *broker, const struct broker_interest *interest)
 {
     broker->change++;
-    LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->hello_sent) {
             add_interest_record(broker, peer, interest);
         }
     }
 }
 
-static bool can_forward(const struct broker *broker, const struct broker_peer *peer, size_t payload)
+static bool peer_backlog_has_capacity(const struct broker *broker,
+                                      const struct broker_peer_thread *peer, size_t payload)
 {
     if (payload <= UNSPLIT_MAX) {
         return peer->backlog_bytes - peer->backlog_part_bytes <= BACKLOG_DROP;
@@ -375,8 +376,8 @@ static bool can_forward(const struct broker *broker, const struct broker_peer *p
            (peer->at.node == broker->self.node || node_level(broker->node) >= LEVEL_THIRD);
 }
 
-void broker_forward(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
-                    struct broker_recipients recipients)
+void broker_forward(struct broker *broker, struct broker_peer_thread *peer,
+                    const struct broker_msg *msg, struct broker_recipients recipients)
 {
     struct bytes queue = recipients.queue;
     size_t payload = msg->headers.len + msg->data.len;
@@ -388,7 +389,7 @@ void broker_forward(struct broker *broker, struct broker_peer *peer, const struc
             publisher->full = peer;
         }
     }
-    if (!can_forward(broker, peer, payload) ||
+    if (!peer_backlog_has_capacity(broker, peer, payload) ||
         (msg->subject.len | msg->shown.len | msg->reply.len) > UINT16_MAX) {
         metric_add(&broker->dropped, 1);
         return;
@@ -432,7 +433,7 @@ void broker_pause_publisher(struct broker *broker, struct broker_paused_publishe
 void broker_resume_publishers(struct broker *broker, struct broker_paused_publishers *gate)
 {
     release_paused_clients(broker, gate);
-    LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->held_for == gate) {
             peer->held_for = NULL;
             (void)add_record(broker, peer, RECORD_GO, 0);
@@ -440,7 +441,8 @@ void broker_resume_publishers(struct broker *broker, struct broker_paused_publis
     }
 }
 
-static void on_pause_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_pause_record(struct broker *broker, struct broker_peer_thread *peer,
+                            struct reader *in)
 {
     uint16_t len = read_u16(in);
     struct subject_match_list found = subject_tree_match(broker->tree, read_raw(in, len));
@@ -454,7 +456,7 @@ static void on_pause_record(struct broker *broker, struct broker_peer *peer, str
     }
 }
 
-static void end_peer_pause(struct broker *broker, struct broker_peer *peer)
+static void end_peer_pause(struct broker *broker, struct broker_peer_thread *peer)
 {
     peer->hold++;
     release_paused_clients(broker, &peer->gate);
@@ -462,14 +464,14 @@ static void end_peer_pause(struct broker *broker, struct broker_peer *peer)
 
 /* ---- peers ----------------------------------------------------------------------------------- */
 
-static struct broker_peer *get_or_create_peer(struct broker *broker, struct lanes_address at)
+static struct broker_peer_thread *get_or_create_peer(struct broker *broker, struct lanes_address at)
 {
-    LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->at.node == at.node && peer->at.edge == at.edge) {
             return peer;
         }
     }
-    struct broker_peer *peer = mem_alloc(sizeof(*peer));
+    struct broker_peer_thread *peer = mem_alloc(sizeof(*peer));
     peer->at = at;
     peer->hold = 1;
     peer->marked = peer->seen = broker->first_change;
@@ -486,7 +488,7 @@ static void send_hello_to_node(struct broker *broker, raft_node_id node, uint32_
 {
     for (uint32_t edge = 0; edge < edges; edge++) {
         if (node != broker->self.node || edge != broker->self.edge) {
-            struct broker_peer *peer =
+            struct broker_peer_thread *peer =
                 get_or_create_peer(broker, (struct lanes_address){node, edge});
             if (!peer->hello_sent) {
                 send_hello(broker, peer, true);
@@ -495,7 +497,7 @@ static void send_hello_to_node(struct broker *broker, raft_node_id node, uint32_
     }
 }
 
-static void reset_peer(struct broker *broker, struct broker_peer *peer)
+static void reset_peer(struct broker *broker, struct broker_peer_thread *peer)
 {
     peer->is_connected = false;
     peer->hello_sent = false;
@@ -508,10 +510,10 @@ static void reset_peer(struct broker *broker, struct broker_peer *peer)
     buf_done(&peer->parts);
 }
 
-enum broker_node_link broker_node_link_state(struct broker *broker, uint32_t node)
+enum broker_node_connection_state broker_node_link_state(struct broker *broker, uint32_t node)
 {
-    enum broker_node_link reach = BROKER_UNKNOWN;
-    LIST_FOREACH_ENTRY (const struct broker_peer, peer, &broker->peers, link) {
+    enum broker_node_connection_state reach = BROKER_UNKNOWN;
+    LIST_FOREACH_ENTRY (const struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->at.node == node && peer->is_connected) {
             return BROKER_CONNECTED;
         }
@@ -536,7 +538,7 @@ static void notify_link_change(const struct broker *broker)
 static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
-    LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->at.node == node) {
             reset_peer(broker, peer);
         }
@@ -547,10 +549,10 @@ static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
 
 /* Sends HELLO to the node's edges again, because everything sent while the lane was down was
  * lost. */
-static void on_lane_found(struct lanes_handler *handler, raft_node_id node)
+static void on_lane_connected(struct lanes_handler *handler, raft_node_id node)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
-    LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->at.node == node && peer->hello_sent) {
             send_hello(broker, peer, true);
         }
@@ -561,7 +563,7 @@ static void on_lane_found(struct lanes_handler *handler, raft_node_id node)
 static void on_lane_writable(struct lanes_handler *handler, raft_node_id node)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
-    LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
+    LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->at.node == node) {
             send_backlog(broker, peer);
         }
@@ -571,7 +573,8 @@ static void on_lane_writable(struct lanes_handler *handler, raft_node_id node)
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-static void on_hello_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_hello_record(struct broker *broker, struct broker_peer_thread *peer,
+                            struct reader *in)
 {
     uint8_t edges = read_u8(in);
     bool wants_hello = read_u8(in) != 0;
@@ -591,7 +594,8 @@ static void on_hello_record(struct broker *broker, struct broker_peer *peer, str
     send_hello_to_node(broker, peer->at.node, edges);
 }
 
-static void on_interest_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_interest_record(struct broker *broker, struct broker_peer_thread *peer,
+                               struct reader *in)
 {
     uint32_t count = read_u32(in);
     uint16_t filter_len = read_u16(in);
@@ -609,7 +613,8 @@ static inline struct bytes next_record_field(const uint8_t **at, size_t len)
     return bytes_of(*at - len, len);
 }
 
-static void on_message_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_message_record(struct broker *broker, struct broker_peer_thread *peer,
+                              struct reader *in)
 {
     const uint8_t *head = reader_take(in, MESSAGE_HEAD);
     if (head == NULL) {
@@ -638,7 +643,7 @@ static void on_message_record(struct broker *broker, struct broker_peer *peer, s
 }
 
 /* Collects the parts of a large message. A gap, left by a lost lane, discards the message. */
-static void on_message_part_record(struct broker *broker, struct broker_peer *peer,
+static void on_message_part_record(struct broker *broker, struct broker_peer_thread *peer,
                                    struct reader *in)
 {
     uint32_t offset = read_u32(in);
@@ -656,7 +661,8 @@ static void on_message_part_record(struct broker *broker, struct broker_peer *pe
     }
 }
 
-static void on_interest_ack_record(struct broker *broker, struct broker_peer *peer, uint64_t change)
+static void on_interest_ack_record(struct broker *broker, struct broker_peer_thread *peer,
+                                   uint64_t change)
 {
     if (change > peer->seen && change <= peer->marked) {
         peer->seen = change;
@@ -669,7 +675,7 @@ static void on_peer_batch(struct lanes_handler *handler, struct lanes_address fr
                           struct bytes body)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
-    struct broker_peer *peer = get_or_create_peer(broker, from);
+    struct broker_peer_thread *peer = get_or_create_peer(broker, from);
     struct reader in = reader_of(body);
     while (reader_left(&in) > 0) {
         switch (read_u8(&in)) {
@@ -715,7 +721,7 @@ void broker_peers_open(struct broker *broker)
     broker->handler = (struct lanes_handler){.message = on_peer_batch,
                                              .writable = on_lane_writable,
                                              .lost = on_lane_lost,
-                                             .connected = on_lane_found};
+                                             .connected = on_lane_connected};
     lanes_set_handler(broker->lanes, LANES_BROKER, &broker->handler);
     send_hello_to_node(broker, broker->self.node, broker->edge_count);
     for (raft_node_id node = 1; node <= RAFT_NODE_ID_MAX; node++) {
@@ -731,7 +737,7 @@ void broker_peers_close(struct broker *broker)
 {
     CHECK(list_empty(&broker->waiting));
     lanes_set_handler(broker->lanes, LANES_BROKER, NULL);
-    LIST_DRAIN (struct broker_peer, peer, &broker->peers, link) {
+    LIST_DRAIN (struct broker_peer_thread, peer, &broker->peers, link) {
         flush_batch(broker, peer); /* announces that the last subscriptions have ended */
         reset_peer(broker, peer);
         mem_free(peer);

@@ -33,14 +33,14 @@ struct broker_remote_interest {
     struct list of_interest;
     struct list of_peer;
     struct broker_interest *interest;
-    struct broker_peer *peer;
+    struct broker_peer_thread *peer;
     uint32_t count; /* number of queue group members; 1 for plain subscriptions */
     uint32_t round; /* value of peer->round when the peer last announced this interest */
     uint64_t hold;  /* if equal to peer->hold, clients that publish to this filter must wait */
 };
 
 /* State kept about another edge thread. It exists until the broker is closed. */
-struct broker_peer {
+struct broker_peer_thread {
     struct list link;
     struct lanes_address at;
     /* State received from the peer: */
@@ -108,7 +108,7 @@ struct broker {
     uint32_t depth;
     struct broker_client *publisher; /* publisher of the innermost message */
     /* edge that forwarded the outermost message; NULL if it was published here */
-    struct broker_peer *sender;
+    struct broker_peer_thread *sender;
     struct bytes sent; /* subject of the outermost message, if `sender` is set */
     struct broker_sub_cursor *cursor;
     struct broker_interest **matched; /* stack of the interests that these messages match */
@@ -123,7 +123,7 @@ struct broker {
     void *on_link_change_self;
     struct loop_call flush;
     struct list waiting; /* paused clients */
-    struct broker_barrier_source *source;
+    struct broker_delivery_barrier_hook *source;
     struct loop_call wake;
     struct loop_timer confirm_timer;
 
@@ -152,18 +152,18 @@ void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *ms
 /* broker_interest.c */
 /* Records that the peer now has `count` subscriptions to `filter` and `queue`. The filter must be
  * valid. */
-void broker_set_remote_interest(struct broker *broker, struct broker_peer *peer,
+void broker_set_remote_interest(struct broker *broker, struct broker_peer_thread *peer,
                                 struct bytes filter, struct bytes queue, uint32_t count);
 /* Removes the remote interests that the peer has not announced again since its last HELLO. */
-void broker_drop_stale_interests(struct broker *broker, struct broker_peer *peer);
+void broker_drop_stale_interests(struct broker *broker, struct broker_peer_thread *peer);
 
 /* broker_peers.c */
 void broker_peers_open(struct broker *broker);
 void broker_peers_close(struct broker *broker);
 /* Sends all other edges the number of subscriptions that this edge has to `interest`. */
 void broker_announce_interest(struct broker *broker, const struct broker_interest *interest);
-void broker_forward(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
-                    struct broker_recipients recipients);
+void broker_forward(struct broker *broker, struct broker_peer_thread *peer,
+                    const struct broker_msg *msg, struct broker_recipients recipients);
 /* Pauses the publisher of the current message at `gate`, if the publisher is a client of this
  * edge. */
 void broker_pause_local_publisher(struct broker *broker, struct broker_paused_publishers *gate);

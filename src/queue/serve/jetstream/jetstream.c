@@ -72,7 +72,7 @@ static void close_js_edge(void *self)
     deliver_close(edge);
     js_publish_close(edge);
     js_usage_close(edge);
-    broker_detach_client(&edge->client);
+    broker_remove_from_wait_list(&edge->client);
     buf_done(&edge->response);
     buf_done(&edge->scratch);
     buf_done(&edge->lane_frame);

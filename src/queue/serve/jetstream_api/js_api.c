@@ -126,7 +126,7 @@ static void note_consumer_creation(const struct js_request *request)
     }
     const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream != NULL) {
-        broker_set_barrier_cause(request->edge->broker, stream->id);
+        broker_arm_publisher_barrier(request->edge->broker, stream->id);
     }
 }
 

@@ -24,7 +24,7 @@ static bool may_publish_trailing_subject(const struct js_request *request, size_
     while (numbers > 0 && subject_next_token(&subject, &token)) {
         numbers--;
     }
-    return subject.len == 0 || broker_publisher_is_allowed(request->edge->broker, subject);
+    return subject.len == 0 || broker_publisher_may_publish(request->edge->broker, subject);
 }
 
 /* True if the client may create the stream or consumer that the request names. Truncation is
@@ -39,7 +39,7 @@ static bool may_create_stream_or_consumer(const struct js_request *request)
         (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.DURABLE.CREATE.%.*s.%.*s",
                        BYTES_PRINT(request->stream_name), BYTES_PRINT(request->consumer_name));
     }
-    return broker_publisher_is_allowed(request->edge->broker, bytes_of_str(subject));
+    return broker_publisher_may_publish(request->edge->broker, bytes_of_str(subject));
 }
 
 static bool may_publish_dead_letters(const struct js_request *request)
@@ -47,7 +47,7 @@ static bool may_publish_dead_letters(const struct js_request *request)
     json_t *root = js_body_parse(request->msg.data);
     const json_t *metadata = json_object_get(json_object_get(root, "config"), "metadata");
     struct bytes subject = json_in_text(json_object_get(metadata, "dead_letter_subject"));
-    bool may = subject.len == 0 || broker_publisher_is_allowed(request->edge->broker, subject);
+    bool may = subject.len == 0 || broker_publisher_may_publish(request->edge->broker, subject);
     json_decref(root);
     return may;
 }
@@ -61,7 +61,7 @@ static bool may_read_origin(const struct js_request *request, const json_t *orig
         return true;
     }
     (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.MSG.GET.%.*s", BYTES_PRINT(name));
-    return broker_publisher_is_allowed(request->edge->broker, bytes_of_str(subject));
+    return broker_publisher_may_publish(request->edge->broker, bytes_of_str(subject));
 }
 
 static bool may_read_origins(const struct js_request *request)

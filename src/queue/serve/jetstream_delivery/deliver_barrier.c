@@ -38,7 +38,7 @@ static void barrier_on_deadline(struct loop_timer *timer)
     barrier_end(CONTAINER_OF(timer, struct client_delivery_barrier, deadline));
 }
 
-static struct broker_paused_publishers *barrier_begin(struct broker_barrier_source *source,
+static struct broker_paused_publishers *barrier_begin(struct broker_delivery_barrier_hook *source,
                                                       uint64_t stream_id, struct bytes subject,
                                                       clk_ns until)
 {
@@ -80,12 +80,12 @@ void barriers_open(struct thread_delivery_state *deliver)
 {
     request_table_init(&deliver->barriers, loop_rnd(deliver->edge->loop));
     deliver->source.begin_barrier = barrier_begin;
-    broker_set_barrier_source(deliver->edge->broker, &deliver->source);
+    broker_set_barrier_hook(deliver->edge->broker, &deliver->source);
 }
 
 void barriers_close(struct thread_delivery_state *deliver)
 {
-    broker_set_barrier_source(deliver->edge->broker, NULL);
+    broker_set_barrier_hook(deliver->edge->broker, NULL);
     LIST_FOREACH_ENTRY_SAFE (struct client_delivery_barrier, barrier, &deliver->barriers.entries,
                              request.link) {
         barrier_end(barrier);
@@ -176,7 +176,7 @@ void barriers_pass_completed(struct consumer_dispatcher *dispatcher)
         if (!barrier->is_sent && barrier->rounds != 0 &&
             (is_idle || dispatcher->rounds_ended >= barrier->rounds)) {
             barrier->is_sent = true;
-            broker_flush(broker, &push->client);
+            broker_request_forward_acks(broker, &push->client);
         }
         if (barrier->is_sent && !broker_must_wait(broker, &push->client)) {
             home_barrier_pass(dispatcher_delivery_state(dispatcher), barrier);

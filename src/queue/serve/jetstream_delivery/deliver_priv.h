@@ -89,7 +89,7 @@ struct thread_delivery_state {
     struct broker_paused_publishers queued_ack_gate;
 
     /* State for the barriers of this edge's own clients. */
-    struct broker_barrier_source source;
+    struct broker_delivery_barrier_hook source;
     struct request_table barriers;
 
     /* State for the consumers whose home is this edge. */

@@ -117,7 +117,7 @@ void push_free(struct consumer_dispatcher *dispatcher)
     }
     barriers_pass_all(push);
     broker_watch_remove(dispatcher_edge(dispatcher)->broker, &push->watch);
-    broker_detach_client(&push->client);
+    broker_remove_from_wait_list(&push->client);
     loop_timer_cancel(dispatcher_edge(dispatcher)->loop, &push->heartbeat_timer);
     mem_free(push->subject);
     mem_free(push->group);

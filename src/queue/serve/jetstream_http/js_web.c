@@ -41,7 +41,7 @@ static void release_api_call(struct web_op *op)
     struct js_web_api_call *call = CONTAINER_OF(op, struct js_web_api_call, op);
     loop_timer_cancel(op->frontend->web->loop, &call->timer);
     broker_unsubscribe(js_web_edge(&call->request)->broker, &call->sub);
-    broker_detach_client(&call->client);
+    broker_remove_from_wait_list(&call->client);
     buf_done(&call->headers);
     buf_done(&call->data);
     buf_done(&call->scratch);

@@ -371,7 +371,7 @@ bool js_publish_on_message(struct broker_sub *sub, const struct broker_msg *msg)
     }
     const struct stream_publish publish = js_publish_build_op(subject, msg->headers, msg->data);
     if (msg->reply.len > 0) {
-        broker_set_barrier_cause(stream->group_state->edge->broker, stream->id);
+        broker_arm_publisher_barrier(stream->group_state->edge->broker, stream->id);
     }
     js_publish_to_stream(stream, &publish, reply);
     js_usage_apply_backpressure(stream);

@@ -128,7 +128,7 @@ static void on_client_closed(struct conn *net)
     struct nats_thread_state *edge = conn->edge;
     CHECK(conn->out.sending == 0 && conn->memory == 0);
     nats_unsubscribe_all(conn);
-    broker_detach_client(&conn->client);
+    broker_remove_from_wait_list(&conn->client);
     nats_auth_end(conn);
     loop_call_cancel(&conn->resume);
     list_remove(&conn->dirty);

@@ -41,7 +41,7 @@ static enum err add_member_url(void *context, const struct member *member)
     const struct nats_thread_state *edge = listing->edge;
     const struct node_cfg *cfg = node_config(edge->nats->node);
     bool is_self = member->node == cfg->id;
-    enum broker_node_link reach = broker_node_link_state(edge->broker, member->node);
+    enum broker_node_connection_state reach = broker_node_link_state(edge->broker, member->node);
     bool is_alive = member->state == MEMBER_ALIVE;
     if (is_self) {
         listing->has_self = is_alive && bytes_eq_str(member->nats_address, cfg->nats_advertised);

@@ -341,7 +341,7 @@ static struct bytes affected_push_subject(const struct nats_conn *conn, const st
 static bool waits_for_deliveries(struct nats_conn *conn, const struct natsmsg_op *op)
 {
     struct broker *broker = conn->edge->broker;
-    if (!broker_has_barrier_cause(broker, &conn->client)) {
+    if (!broker_client_barrier_is_armed(broker, &conn->client)) {
         return false;
     }
     struct bytes subject = affected_push_subject(conn, op);
@@ -370,7 +370,7 @@ static inline bool operation_must_wait(struct nats_conn *conn, const struct nats
         return true;
     }
     if (verb == NATSMSG_PING) {
-        broker_flush(conn->edge->broker, &conn->client);
+        broker_request_forward_acks(conn->edge->broker, &conn->client);
     }
     return (verb == NATSMSG_PUB || verb == NATSMSG_PING) &&
            broker_must_wait(conn->edge->broker, &conn->client);

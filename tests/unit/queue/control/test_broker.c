@@ -157,7 +157,7 @@ static void begin_publish(size_t instance_key, const char *subject, uint64_t cou
 
 static void do_flush(struct instance_key *instance_key)
 {
-    broker_flush(instance_key->broker, &instance_key->client);
+    broker_request_forward_acks(instance_key->broker, &instance_key->client);
 }
 
 /* And waits until they have arrived. */
@@ -198,7 +198,7 @@ static void do_open(struct instance_key *instance_key)
 static void do_close(struct instance_key *instance_key)
 {
     do_unsubscribe(instance_key);
-    broker_detach_client(&instance_key->client);
+    broker_remove_from_wait_list(&instance_key->client);
     broker_close(instance_key->edge);
     instance_key->broker = NULL;
 }
