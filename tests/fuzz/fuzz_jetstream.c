@@ -88,7 +88,7 @@ static struct stream_result apply_batch(enum err written)
 
 static enum consumer_result_code apply_to_consumer(struct consumer_op op)
 {
-    struct consumer_result result = {.verdict = CONSUMER_NOT_FOUND};
+    struct consumer_op_result result = {.verdict = CONSUMER_NOT_FOUND};
     op.name = CONSUMER_NAME;
     struct stream_result outer =
         apply_batch(consumer_write_batch_op(&world.batch, world.stream.id, &op));

@@ -188,7 +188,7 @@ static void dispatch_deliveries(struct sim_node *node, uint32_t group, struct ba
                                 struct bytes more)
 {
     struct table_txn txn = sim_state_txn(node, group, true);
-    struct consumer_result result;
+    struct consumer_op_result result;
     struct consumer_delivery delivery;
     struct stream stream;
     enum err err = consumer_result_decode(more, &result);

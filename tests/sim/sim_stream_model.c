@@ -349,7 +349,7 @@ static void verify_acknowledgement(const struct stream_check *t, const struct ba
 static void verify_consumer(const struct stream_check *t, const struct batch_step *step,
                             struct bytes more)
 {
-    struct consumer_result result;
+    struct consumer_op_result result;
     struct consumer_delivery delivery;
     require_invariant(t,
                       consumer_result_decode(more, &result) == ERR_OK &&

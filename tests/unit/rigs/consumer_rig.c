@@ -137,9 +137,9 @@ struct stream_result rig_stream_result(struct rig *r)
     return result;
 }
 
-struct consumer_result rig_result(struct rig *r)
+struct consumer_op_result rig_result(struct rig *r)
 {
-    struct consumer_result result;
+    struct consumer_op_result result;
     assert_int_equal(consumer_result_decode(rig_stream_result(r).more, &result), ERR_OK);
     return result;
 }
@@ -157,7 +157,7 @@ void rig_stream(struct rig *r, uint64_t id, struct stream_config config)
     assert_true(rig_stream_result(r).flag);
 }
 
-struct consumer_result rig_do(struct rig *r, const struct consumer_op *op)
+struct consumer_op_result rig_do(struct rig *r, const struct consumer_op *op)
 {
     assert_int_equal(r->batch.count, 0);
     rig_add(r, op);
@@ -165,7 +165,7 @@ struct consumer_result rig_do(struct rig *r, const struct consumer_op *op)
     return rig_result(r);
 }
 
-struct consumer_result rig_put(struct rig *r, const struct consumer_config *config)
+struct consumer_op_result rig_put(struct rig *r, const struct consumer_config *config)
 {
     return rig_do(r, &(struct consumer_op){.kind = CONSUMER_OP_PUT, .config = config});
 }
@@ -184,10 +184,10 @@ struct consumer rig_consumer(struct rig *r, struct bytes name)
     return consumer;
 }
 
-struct consumer_status rig_consumer_status(struct rig *r, struct bytes name)
+struct consumer_ack_pending_status rig_consumer_status(struct rig *r, struct bytes name)
 {
     struct consumer consumer = rig_consumer(r, name);
-    struct consumer_status status;
+    struct consumer_ack_pending_status status;
     assert_int_equal(consumer_get_status(&r->txn, &consumer, r->now_ms, &status), ERR_OK);
     return status;
 }

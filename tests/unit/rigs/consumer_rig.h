@@ -45,15 +45,15 @@ void rig_add(struct rig *r, const struct consumer_op *op);
 /* The batch is an entry; ticks follow until nothing is due. */
 void rig_run(struct rig *r);
 struct stream_result rig_stream_result(struct rig *r);
-struct consumer_result rig_result(struct rig *r);
+struct consumer_op_result rig_result(struct rig *r);
 
 /* These are entries of their own. */
 void rig_stream(struct rig *r, uint64_t id, struct stream_config config);
-struct consumer_result rig_do(struct rig *r, const struct consumer_op *op);
-struct consumer_result rig_put(struct rig *r, const struct consumer_config *config);
+struct consumer_op_result rig_do(struct rig *r, const struct consumer_op *op);
+struct consumer_op_result rig_put(struct rig *r, const struct consumer_config *config);
 
 struct stream rig_state(struct rig *r, uint64_t id);
 struct consumer rig_consumer(struct rig *r, struct bytes name);
-struct consumer_status rig_consumer_status(struct rig *r, struct bytes name);
+struct consumer_ack_pending_status rig_consumer_status(struct rig *r, struct bytes name);
 
 #endif

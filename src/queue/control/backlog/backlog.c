@@ -34,7 +34,7 @@ struct backlog_service {
      * not recounted for every request. NULL until the first request. */
     struct cached_count {
         uint64_t stream;
-        struct consumer_count_cache tally;
+        struct consumer_num_pending_cache tally;
     } * tallies;
 };
 
@@ -55,7 +55,7 @@ static enum err add_consumer_backlog(void *context, struct bytes name)
 {
     struct backlog_query *query = context;
     struct consumer consumer;
-    struct consumer_status status;
+    struct consumer_ack_pending_status status;
     uint64_t waiting = 0;
     if (query->consumers++ > 0 && loop_clock() > query->until) {
         return ERR_TIMEOUT;

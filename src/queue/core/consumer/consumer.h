@@ -172,7 +172,7 @@ struct consumer_dead_letter {
 /* An interval of sequence numbers in which no message matches a consumer's filters. The caller
  * finds such gaps by examining each message once for all consumers, so that each consumer need not
  * scan the message again. */
-struct consumer_filter_gap {
+struct consumer_unmatched_seq_range {
     uint64_t version; /* consumer version that the gap applies to; 0 if no gap is known */
     uint64_t after;
     uint64_t upto;
@@ -180,8 +180,8 @@ struct consumer_filter_gap {
 
 /* Returns the sequence number after which a search can start: the end of the gap if `seq` lies in
  * the gap and `version` matches, otherwise `seq`. */
-static inline uint64_t consumer_gap_end(const struct consumer_filter_gap *gap, uint64_t version,
-                                        uint64_t seq)
+static inline uint64_t consumer_skip_unmatched_range(const struct consumer_unmatched_seq_range *gap,
+                                                     uint64_t version, uint64_t seq)
 {
     return gap->version == version && seq >= gap->after && seq < gap->upto ? gap->upto : seq;
 }
@@ -197,7 +197,7 @@ struct consumer_op {
     uint32_t count;    /* maximum number of deliveries, at most CONSUMER_BATCH_MAX */
     uint32_t overhead; /* bytes added to each message's size when applying the `bytes` limit */
     uint64_t bytes;    /* limit on the total size of the delivered messages; 0 means unlimited */
-    struct consumer_filter_gap gap; /* used by CONSUMER_OP_DELIVER */
+    struct consumer_unmatched_seq_range gap; /* used by CONSUMER_OP_DELIVER */
     /* Used by CONSUMER_OP_PAUSE, and by a CONSUMER_OP_PUT that creates the consumer. A value other
      * than 0 needs feature level 3. */
     uint64_t pause_until_ns;
@@ -253,7 +253,7 @@ enum consumer_immutable_field {
 };
 
 /* The reason why a DELIVER operation stopped choosing messages. */
-enum consumer_stop_reason {
+enum consumer_delivery_stop_reason {
     CONSUMER_STOP_COUNT,
     CONSUMER_STOP_BYTES,   /* the next message exceeds the remaining byte limit */
     CONSUMER_STOP_END,     /* no more messages are available */
@@ -269,10 +269,10 @@ struct consumer_delivery {
     uint64_t deliveries; /* delivery count, including this delivery */
 };
 
-struct consumer_result {
+struct consumer_op_result {
     enum consumer_result_code verdict;
-    /* For PUT, the consumer ID. For DELIVER, an enum consumer_stop_reason. For ACK, NAK, TERM and
-     * DEAD_LETTER, the message's delivery count. */
+    /* For PUT, the consumer ID. For DELIVER, an enum consumer_delivery_stop_reason. For ACK, NAK,
+     * TERM and DEAD_LETTER, the message's delivery count. */
     uint64_t value;
     /* For an ACK selected by sample_percent: 1 + the milliseconds since the message was sent or
      * last reported as in progress. Otherwise 0. */
@@ -282,9 +282,11 @@ struct consumer_result {
 
 /* Decodes the `more` field of a successful stream_result. The decoded result borrows `bytes`.
  * Returns ERR_BAD_INPUT if the bytes are malformed. */
-ERR_CHECKED enum err consumer_result_decode(struct bytes bytes, struct consumer_result *ret_result);
+ERR_CHECKED enum err consumer_result_decode(struct bytes bytes,
+                                            struct consumer_op_result *ret_result);
 /* Reads the next delivery, in the order in which to send them. Returns false at the end. */
-bool consumer_result_next(struct consumer_result *result, struct consumer_delivery *ret_delivery);
+bool consumer_result_next(struct consumer_op_result *result,
+                          struct consumer_delivery *ret_delivery);
 
 /* ---- reads (ERR_CORRUPT, ERR_IO, or ERR_NOT_FOUND if the stream is gone) --------------------- */
 
@@ -311,7 +313,7 @@ struct consumer {
     uint64_t interior_removals;
     uint64_t pages_from;     /* private to the consumer module */
     uint64_t pause_until_ns; /* no deliveries before this time of the group; 0 if not set */
-    /* True if deliveries bypass the Raft log (see consumer_cursor_fetch). This applies to an
+    /* True if deliveries bypass the Raft log (see consumer_fetch_without_raft). This applies to an
      * ephemeral consumer without acks on a stream with limits retention. */
     bool is_cursor;
     /* True for a consumer without acks on a stream with interest retention. The sending node then
@@ -345,7 +347,7 @@ ERR_CHECKED enum err consumer_total_in_stream(struct table_txn *view, uint64_t s
 
 /* A summary of a consumer's pending messages and of the work that is possible at a given time.
  * Computing it reads the header of each page of pending messages. */
-struct consumer_status {
+struct consumer_ack_pending_status {
     uint64_t ack_pending;
     uint64_t redelivered; /* how many of the ack_pending messages were redelivered */
     uint64_t held;        /* messages held back for key ordering; add these to num_pending */
@@ -359,9 +361,10 @@ struct consumer_status {
 };
 
 ERR_CHECKED enum err consumer_get_status(struct table_txn *view, const struct consumer *consumer,
-                                         clk_ms now_ms, struct consumer_status *ret_status);
+                                         clk_ms now_ms,
+                                         struct consumer_ack_pending_status *ret_status);
 
-enum consumer_dead_reason {
+enum consumer_dead_letter_reason {
     CONSUMER_CAUSE_MAX_DELIVER,
     CONSUMER_CAUSE_TERMINATED
 };
@@ -373,7 +376,7 @@ struct consumer_pending_msg {
     clk_ms due_ms;
     /* No redelivery follows a NAK. With dead letters enabled, propose DEAD_LETTER instead. */
     bool is_last;
-    enum consumer_dead_reason cause;
+    enum consumer_dead_letter_reason cause;
 };
 
 /* Reads the delivery state of a message. Returns ERR_NOT_FOUND if the message is not in flight. */
@@ -386,26 +389,27 @@ ERR_CHECKED enum err consumer_next_dead_letter(struct table_txn *view,
                                                uint64_t after,
                                                struct consumer_pending_msg *ret_pending);
 
-/* Arguments and results of consumer_cursor_fetch, which chooses deliveries without using the Raft
- * log. The caller keeps the cursor position, and initializes it from consumer->delivered. */
+/* Arguments and results of consumer_fetch_without_raft, which chooses deliveries without using the
+ * Raft log. The caller keeps the cursor position, and initializes it from consumer->delivered. */
 struct consumer_fetch {
     uint32_t count; /* capacity of `deliveries` */
     uint32_t overhead;
     uint64_t bytes;   /* limit on the total size of the messages; 0 means unlimited */
     uint64_t seq_max; /* highest sequence number to deliver; 0 means unlimited */
     struct consumer_delivery *deliveries;
-    uint32_t taken;                 /* output: number of deliveries stored */
-    enum consumer_stop_reason stop; /* output: why no more messages were chosen */
+    uint32_t taken;                          /* output: number of deliveries stored */
+    enum consumer_delivery_stop_reason stop; /* output: why no more messages were chosen */
 };
 
-ERR_CHECKED enum err consumer_cursor_fetch(struct table_txn *view, const struct consumer *consumer,
-                                           struct consumer_position *cursor,
-                                           struct consumer_fetch *fetch);
+ERR_CHECKED enum err consumer_fetch_without_raft(struct table_txn *view,
+                                                 const struct consumer *consumer,
+                                                 struct consumer_position *cursor,
+                                                 struct consumer_fetch *fetch);
 
 /* A cached count from which num_pending is computed, since num_pending is not part of the
  * replicated state. The caller keeps the cache and zeroes it initially. New messages are counted
  * incrementally; a full recount happens only if a counted message may have been removed. */
-struct consumer_count_cache {
+struct consumer_num_pending_cache {
     uint64_t born; /* the stream's `born` index */
     uint64_t id;
     uint64_t version;
@@ -436,7 +440,8 @@ ERR_CHECKED enum err consumer_next_msg_time(struct table_txn *view, const struct
  * count (or more, if more messages have been found), or an upper bound if there is none. A count
  * that took several calls may include messages that were removed between the calls. */
 ERR_CHECKED enum err consumer_count_pending(struct table_txn *view, const struct consumer *consumer,
-                                            uint64_t after, struct consumer_count_cache *cache,
+                                            uint64_t after,
+                                            struct consumer_num_pending_cache *cache,
                                             uint64_t *ret_count);
 
 /* Counts like consumer_count_pending from delivered.seq, for a caller that samples many consumers
@@ -445,7 +450,7 @@ ERR_CHECKED enum err consumer_count_pending(struct table_txn *view, const struct
  * set, and *ret_count is the previous count or the messages found so far, whichever is higher. */
 ERR_CHECKED enum err consumer_estimate_pending(struct table_txn *view,
                                                const struct consumer *consumer,
-                                               struct consumer_count_cache *cache,
+                                               struct consumer_num_pending_cache *cache,
                                                uint32_t *extra_steps, uint64_t *ret_count);
 
 /* ---- entry points for the machine module ----------------------------------------------------- */

@@ -12,7 +12,8 @@ enum {
     ACKED_PAGES = 64 /* pages that one Raft entry processes individually for cumulative acks */
 };
 
-static enum err finish_entry(struct consumer_cache_slot *slot, struct consumer_page_entry *entry)
+static enum err finish_pending_message(struct consumer_cache_slot *slot,
+                                       struct consumer_unacked_msg_entry *entry)
 {
     entry->state = CONSUMER_ENDED;
     slot->page.is_dirty = true;
@@ -21,7 +22,7 @@ static enum err finish_entry(struct consumer_cache_slot *slot, struct consumer_p
 }
 
 static void record_ack_outcome(struct consumer_apply_ctx *ctx, const struct consumer_config *config,
-                               const struct consumer_page_entry *entry)
+                               const struct consumer_unacked_msg_entry *entry)
 {
     ctx->outcome->verdict = CONSUMER_DONE;
     ctx->outcome->value = entry->deliveries;
@@ -48,13 +49,13 @@ static enum err ack_pages_below(struct consumer_apply_ctx *ctx, struct consumer_
 }
 
 static enum err ack_in_page(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
-                            const struct consumer_page_header *head, uint64_t seq)
+                            const struct consumer_pending_page_header *head, uint64_t seq)
 {
     struct consumer_pending_page *page = &slot->page;
     enum err err = consumer_page_read(head, page);
     for (uint32_t i = 0; err == ERR_OK && i < page->count && page->entries[i].seq <= seq; i++) {
         record_ack_outcome(ctx, &slot->consumer.config, &page->entries[i]);
-        err = finish_entry(slot, &page->entries[i]);
+        err = finish_pending_message(slot, &page->entries[i]);
     }
     return err;
 }
@@ -68,7 +69,7 @@ static enum err ack_up_to(struct consumer_apply_ctx *ctx, struct consumer_cache_
     struct apply *a = ctx->a;
     seq = seq < slot->consumer.delivered.seq ? seq : slot->consumer.delivered.seq;
     for (;;) {
-        struct consumer_page_header head;
+        struct consumer_pending_page_header head;
         enum err err = consumer_page_store(a, &slot->consumer, &slot->page);
         if (err == ERR_OK) {
             err = consumer_page_header_seek(a->txn, &slot->consumer, 0, &head);
@@ -102,7 +103,7 @@ static enum err dead_letter_message(struct consumer_apply_ctx *ctx,
                                     struct consumer_cache_slot *slot, const struct consumer_op *op)
 {
     bool is_safe = true;
-    struct consumer_page_entry *entry = NULL;
+    struct consumer_unacked_msg_entry *entry = NULL;
     if (op->letter.stream != 0) {
         TRY(store_dead_letter(slot, &op->letter, &is_safe));
     }
@@ -110,7 +111,7 @@ static enum err dead_letter_message(struct consumer_apply_ctx *ctx,
      * another message and replaced its cached page. */
     TRY(consumer_page_find(ctx->a->txn, ctx->a, &slot->consumer, &slot->page, op->seq, &entry));
     if (is_safe) {
-        return finish_entry(slot, entry);
+        return finish_pending_message(slot, entry);
     }
     if (!consumer_retries_exhausted(&slot->consumer, entry)) {
         entry->state = CONSUMER_TERMINATED;
@@ -124,8 +125,9 @@ static enum err dead_letter_message(struct consumer_apply_ctx *ctx,
 
 /* Updates a pending message for a PROGRESS, TERM, RETURN or NAK. Returns false if the operation
  * refers to an earlier delivery, or the message is waiting to be dead-lettered. */
-static bool reschedule_entry(const struct consumer *consumer, struct consumer_page_entry *entry,
-                             const struct consumer_op *op, clk_ms now_ms)
+static bool update_redelivery_deadline(const struct consumer *consumer,
+                                       struct consumer_unacked_msg_entry *entry,
+                                       const struct consumer_op *op, clk_ms now_ms)
 {
     bool is_newest = op->consumer_seq == 0 || op->consumer_seq == entry->consumer_seq;
     if (entry->state != CONSUMER_IN_FLIGHT || entry->deliveries == 0) {
@@ -158,7 +160,7 @@ enum err consumer_apply_ack(struct consumer_apply_ctx *ctx, struct consumer_cach
     if (is_done && consumer->config.acks != CONSUMER_ACKS_EXPLICIT) {
         return ack_up_to(ctx, slot, op->seq);
     }
-    struct consumer_page_entry *entry;
+    struct consumer_unacked_msg_entry *entry;
     enum err err = consumer_page_find(ctx->a->txn, ctx->a, consumer, &slot->page, op->seq, &entry);
     if (err != ERR_OK || entry->state == CONSUMER_HELD ||
         (op->kind == CONSUMER_OP_ACK_LIVE && entry->state == CONSUMER_TERMINATED &&
@@ -174,9 +176,10 @@ enum err consumer_apply_ack(struct consumer_apply_ctx *ctx, struct consumer_cach
         if (err != ERR_OK) {
             return ctx->outcome->again ? ERR_OK : err;
         }
-        return is_dead_letter ? dead_letter_message(ctx, slot, op) : finish_entry(slot, entry);
+        return is_dead_letter ? dead_letter_message(ctx, slot, op)
+                              : finish_pending_message(slot, entry);
     }
-    if (!reschedule_entry(consumer, entry, op, ctx->a->time_ms)) {
+    if (!update_redelivery_deadline(consumer, entry, op, ctx->a->time_ms)) {
         ctx->outcome->verdict = CONSUMER_NOT_PENDING;
         return ERR_OK;
     }

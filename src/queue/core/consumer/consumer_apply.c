@@ -6,8 +6,8 @@
 
 #include "mem/mem.h"
 
-struct consumer_cache_slot *consumer_slot_find(struct consumer_apply_ctx *ctx, uint64_t stream,
-                                               struct bytes name)
+struct consumer_cache_slot *consumer_cache_find(struct consumer_apply_ctx *ctx, uint64_t stream,
+                                                struct bytes name)
 {
     for (size_t i = 0; i < CONSUMER_SLOTS && ctx->slots[i] != NULL; i++) {
         struct consumer_cache_slot *slot = ctx->slots[i];
@@ -22,7 +22,7 @@ struct consumer_cache_slot *consumer_slot_find(struct consumer_apply_ctx *ctx, u
 static enum err flush_cache_slot(struct apply *a, struct consumer_cache_slot *slot)
 {
     struct consumer *consumer = &slot->consumer;
-    struct consumer_page_header head = {0};
+    struct consumer_pending_page_header head = {0};
     enum err err = consumer_page_store(a, consumer, &slot->page);
     if (err == ERR_OK) {
         err = consumer_page_header_seek(a->txn, consumer, 0, &head);
@@ -34,7 +34,8 @@ static enum err flush_cache_slot(struct apply *a, struct consumer_cache_slot *sl
     return consumer_state_put(a, consumer);
 }
 
-enum err consumer_slot_close(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot)
+enum err consumer_cache_flush_and_evict(struct consumer_apply_ctx *ctx,
+                                        struct consumer_cache_slot *slot)
 {
     bool has_changed = slot->handle != NULL && slot->is_dirty;
     slot->handle = NULL;
@@ -58,12 +59,13 @@ static struct consumer_cache_slot *choose_slot_to_reuse(struct consumer_apply_ct
     return ctx->slots[oldest];
 }
 
-static enum err load_slot(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
-                          struct bytes name, struct consumer_cache_slot *slot)
+static enum err load_consumer_into_cache(struct consumer_apply_ctx *ctx,
+                                         struct stream_handle *handle, struct bytes name,
+                                         struct consumer_cache_slot *slot)
 {
     uint64_t stream = stream_handle_state(handle)->id;
     struct bytes row = {0};
-    TRY(consumer_slot_close(ctx, slot));
+    TRY(consumer_cache_flush_and_evict(ctx, slot));
     TRY(consumer_state_get(ctx->a->txn, stream, name, &slot->consumer));
     TRY(consumer_get_config_row(ctx->a->txn, stream, name, &row));
     buf_clear(&slot->config_row);
@@ -79,14 +81,14 @@ static enum err load_slot(struct consumer_apply_ctx *ctx, struct stream_handle *
     return ERR_OK;
 }
 
-enum err consumer_slot_open(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
-                            struct bytes name, struct consumer_cache_slot **ret_slot)
+enum err consumer_cache_load(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+                             struct bytes name, struct consumer_cache_slot **ret_slot)
 {
     struct consumer_cache_slot *slot =
-        consumer_slot_find(ctx, stream_handle_state(handle)->id, name);
+        consumer_cache_find(ctx, stream_handle_state(handle)->id, name);
     if (slot == NULL) {
         slot = choose_slot_to_reuse(ctx);
-        TRY(load_slot(ctx, handle, name, slot));
+        TRY(load_consumer_into_cache(ctx, handle, name, slot));
     }
     slot->used = ++ctx->uses;
     *ret_slot = slot;
@@ -97,7 +99,7 @@ static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx, struct stre
                                      const struct consumer_op *op)
 {
     struct consumer_cache_slot *slot;
-    enum err err = consumer_slot_open(ctx, handle, op->name, &slot);
+    enum err err = consumer_cache_load(ctx, handle, op->name, &slot);
     if (err == ERR_NOT_FOUND || (err == ERR_OK && op->id != 0 && op->id != slot->consumer.id)) {
         ctx->outcome->verdict = CONSUMER_NOT_FOUND;
         return ERR_OK;
@@ -159,11 +161,11 @@ static enum err apply_consumer_op(void *self, struct stream_handle *handle, uint
     return err;
 }
 
-static enum err close_all_slots(void *self)
+static enum err flush_all_cached_consumers(void *self)
 {
     struct consumer_apply_ctx *ctx = self;
     for (size_t i = 0; i < CONSUMER_SLOTS && ctx->slots[i] != NULL; i++) {
-        TRY(consumer_slot_close(ctx, ctx->slots[i]));
+        TRY(consumer_cache_flush_and_evict(ctx, ctx->slots[i]));
     }
     return ERR_OK;
 }
@@ -172,7 +174,7 @@ enum err consumer_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     const struct stream_consumer_hooks hooks = {.operate = apply_consumer_op,
                                                 .needs = consumer_any_needs_message,
-                                                .finish = close_all_slots,
+                                                .finish = flush_all_cached_consumers,
                                                 .restore_row = consumer_restore_row};
     struct consumer_apply_ctx ctx = {.a = a};
     buf_init(&ctx.result, (size_t)2 * CONSUMER_CONFIG_MAX);

@@ -237,7 +237,7 @@ enum err consumer_result_write(const struct consumer_op_outcome *outcome, struct
     return w.err;
 }
 
-enum err consumer_result_decode(struct bytes bytes, struct consumer_result *ret_result)
+enum err consumer_result_decode(struct bytes bytes, struct consumer_op_result *ret_result)
 {
     struct reader r = reader_of(bytes);
     uint8_t verdict = read_u8(&r);
@@ -247,11 +247,11 @@ enum err consumer_result_decode(struct bytes bytes, struct consumer_result *ret_
         return ERR_BAD_INPUT;
     }
     *ret_result =
-        (struct consumer_result){(enum consumer_result_code)verdict, value, sampled_ms, r};
+        (struct consumer_op_result){(enum consumer_result_code)verdict, value, sampled_ms, r};
     return ERR_OK;
 }
 
-bool consumer_result_next(struct consumer_result *result, struct consumer_delivery *ret_delivery)
+bool consumer_result_next(struct consumer_op_result *result, struct consumer_delivery *ret_delivery)
 {
     struct consumer_delivery delivery;
     delivery.seq = read_varint(&result->deliveries);

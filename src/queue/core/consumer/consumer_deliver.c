@@ -59,9 +59,9 @@ static bool below_max_ack_pending(const struct delivery_batch *d)
 /* Records a delivery of the message. Returns false if the message exceeds the remaining byte
  * limit. */
 static bool record_delivery(struct delivery_batch *d, const struct stream_msg_meta *item,
-                            struct consumer_page_entry *entry)
+                            struct consumer_unacked_msg_entry *entry)
 {
-    if (!consumer_charge_bytes(item, d->overhead, &d->bytes_left)) {
+    if (!consumer_deduct_byte_budget(item, d->overhead, &d->bytes_left)) {
         d->is_too_large = true;
         return false;
     }
@@ -77,7 +77,8 @@ static bool record_delivery(struct delivery_batch *d, const struct stream_msg_me
     return true;
 }
 
-static enum err deliver_pending_entry(struct delivery_batch *d, struct consumer_page_entry *entry)
+static enum err deliver_pending_entry(struct delivery_batch *d,
+                                      struct consumer_unacked_msg_entry *entry)
 {
     struct stream_msg_meta item;
     bool was_held = entry->state == CONSUMER_HELD;
@@ -93,10 +94,11 @@ static enum err deliver_pending_entry(struct delivery_batch *d, struct consumer_
     return err;
 }
 
-static enum err process_pending_entry(struct delivery_batch *d, struct consumer_page_entry *entry)
+static enum err process_pending_entry(struct delivery_batch *d,
+                                      struct consumer_unacked_msg_entry *entry)
 {
-    enum consumer_msg_action action;
-    TRY(consumer_classify_entry(&d->scan, entry, &action));
+    enum consumer_pending_msg_action action;
+    TRY(consumer_choose_pending_action(&d->scan, entry, &action));
     bool is_next = action == CONSUMER_ACTION_REDELIVER ||
                    (action == CONSUMER_ACTION_RELEASE && below_max_ack_pending(d));
     enum err err = ERR_OK;
@@ -122,7 +124,7 @@ static enum err process_pending_pages(struct delivery_batch *d)
 {
     const struct consumer *consumer = &d->slot->consumer;
     struct consumer_pending_page *page = &d->slot->page;
-    struct consumer_page_header head;
+    struct consumer_pending_page_header head;
     enum err err = consumer_page_header_seek(d->a->txn, consumer, 0, &head);
     while (err == ERR_OK) {
         if (consumer_page_needs_scan(&d->scan, &head)) {
@@ -161,11 +163,12 @@ static uint32_t hash_ordering_key(struct bytes subject, uint64_t key_tokens)
 static enum err deliver_new_message(struct delivery_batch *d, const struct stream_msg_meta *item)
 {
     struct consumer *consumer = &d->slot->consumer;
-    struct consumer_page_entry entry = {.seq = item->sequence,
-                                        .consumer_seq = consumer->delivered.consumer_seq,
-                                        .first_consumer_seq = consumer->delivered.consumer_seq + 1,
-                                        .due_ms = d->a->time_ms,
-                                        .state = CONSUMER_HELD};
+    struct consumer_unacked_msg_entry entry = {.seq = item->sequence,
+                                               .consumer_seq = consumer->delivered.consumer_seq,
+                                               .first_consumer_seq =
+                                                   consumer->delivered.consumer_seq + 1,
+                                               .due_ms = d->a->time_ms,
+                                               .state = CONSUMER_HELD};
     if (consumer->config.key_tokens != 0) {
         struct bytes subject;
         enum err err = stream_subject_name(d->a->txn, d->scan.stream, item->subject, &subject);
@@ -174,7 +177,7 @@ static enum err deliver_new_message(struct delivery_batch *d, const struct strea
         }
         entry.key = hash_ordering_key(subject, consumer->config.key_tokens);
     }
-    bool is_held = entry.key != 0 && !consumer_keys_add(&d->scan.keys, entry.key);
+    bool is_held = entry.key != 0 && !consumer_ordering_keys_add(&d->scan.keys, entry.key);
     if (!is_held && !record_delivery(d, item, &entry)) {
         return ERR_OK;
     }
@@ -189,7 +192,7 @@ static enum err deliver_new_message(struct delivery_batch *d, const struct strea
 }
 
 static enum err deliver_new_messages(struct delivery_batch *d, struct stream_cursor *search,
-                                     enum consumer_stop_reason *ret_stop)
+                                     enum consumer_delivery_stop_reason *ret_stop)
 {
     struct consumer *consumer = &d->slot->consumer;
     while (batch_has_capacity(d)) {
@@ -200,7 +203,7 @@ static enum err deliver_new_messages(struct delivery_batch *d, struct stream_cur
         struct stream_msg_meta item;
         enum err err = stream_cursor_next(search, &item);
         if (err != ERR_OK) {
-            return consumer_search_end(search, err, &consumer->delivered, ret_stop);
+            return consumer_handle_cursor_stop(search, err, &consumer->delivered, ret_stop);
         }
         TRY(deliver_new_message(d, &item));
     }
@@ -259,11 +262,13 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
     }
     uint64_t seq_before = consumer->delivered.seq;
     if (op->gap.upto <= stream->last) {
-        consumer->delivered.seq = consumer_gap_end(&op->gap, consumer->version, seq_before);
+        consumer->delivered.seq =
+            consumer_skip_unmatched_range(&op->gap, consumer->version, seq_before);
     }
-    enum consumer_stop_reason stop = CONSUMER_STOP_COUNT;
+    enum consumer_delivery_stop_reason stop = CONSUMER_STOP_COUNT;
     struct stream_cursor search;
-    consumer_search_begin(&search, ctx->a->txn, stream, consumer, consumer->delivered.seq, op->seq);
+    consumer_init_stream_cursor(&search, ctx->a->txn, stream, consumer, consumer->delivered.seq,
+                                op->seq);
     uint32_t rows = has_time ? search.budget : CHEAP_SEARCH_ROWS;
     search.budget = rows;
     if (err == ERR_OK) {

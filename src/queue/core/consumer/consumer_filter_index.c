@@ -51,7 +51,7 @@ static struct bytes filters_or_all(const struct consumer_config *config)
     return config->filters.len > 0 ? config->filters : BYTES_LITERAL(">");
 }
 
-enum err consumer_index_add(struct consumer_apply_ctx *ctx, const struct consumer *consumer)
+enum err consumer_filter_index_add(struct consumer_apply_ctx *ctx, const struct consumer *consumer)
 {
     struct apply *a = ctx->a;
     struct bytes rest = filters_or_all(&consumer->config);
@@ -70,7 +70,8 @@ enum err consumer_index_add(struct consumer_apply_ctx *ctx, const struct consume
     return ERR_OK;
 }
 
-enum err consumer_index_remove(struct consumer_apply_ctx *ctx, const struct consumer *consumer)
+enum err consumer_filter_index_remove(struct consumer_apply_ctx *ctx,
+                                      const struct consumer *consumer)
 {
     struct bytes rest = filters_or_all(&consumer->config);
     struct bytes filter;
@@ -156,7 +157,7 @@ enum err consumer_index_overlaps(struct consumer_apply_ctx *ctx, uint64_t stream
     return search_result_to_bool(err, ret_overlaps);
 }
 
-struct interest_query {
+struct message_still_needed_query {
     struct consumer_apply_ctx *ctx;
     struct stream_handle *handle;
     const struct stream *stream;
@@ -166,11 +167,12 @@ struct interest_query {
 
 /* Returns ERR_OK if the named consumer still needs the message, or ERR_NOT_FOUND if the consumer is
  * done with it. */
-static enum err consumer_still_needs(const struct interest_query *query, struct bytes name)
+static enum err consumer_still_needs(const struct message_still_needed_query *query,
+                                     struct bytes name)
 {
     struct apply *a = query->ctx->a;
-    struct consumer_page_entry *entry;
-    struct consumer_cache_slot *slot = consumer_slot_find(query->ctx, query->stream->id, name);
+    struct consumer_unacked_msg_entry *entry;
+    struct consumer_cache_slot *slot = consumer_cache_find(query->ctx, query->stream->id, name);
     if (slot != NULL) {
         return query->seq > slot->consumer.delivered.seq
                    ? ERR_OK
@@ -189,7 +191,8 @@ static enum err consumer_still_needs(const struct interest_query *query, struct 
     return consumer_page_find(a->txn, NULL, &consumer, &page, query->seq, &entry);
 }
 
-static enum err check_row_interest(const struct interest_query *query, struct bytes value)
+static enum err check_filter_row_needs_message(const struct message_still_needed_query *query,
+                                               struct bytes value)
 {
     struct bytes filter;
     struct bytes name;
@@ -204,8 +207,9 @@ static enum err check_row_interest(const struct interest_query *query, struct by
 
 /* Checks the filter rows under `prefix`, from key `from` up to but excluding `before` (empty means
  * no limit). Returns ERR_EXISTS if one of their consumers needs the message. */
-static enum err check_range_interest(const struct interest_query *query, struct bytes prefix,
-                                     struct bytes from, struct bytes before)
+static enum err check_filter_range_needs_msg(const struct message_still_needed_query *query,
+                                             struct bytes prefix, struct bytes from,
+                                             struct bytes before)
 {
     struct table_scan scan;
     struct consumer_row_key current;
@@ -214,7 +218,7 @@ static enum err check_range_interest(const struct interest_query *query, struct 
     while (err == ERR_OK && (before.len == 0 || bytes_cmp(scan.key, before) < 0)) {
         current.len = scan.key.len < sizeof(current.data) ? scan.key.len : sizeof(current.data);
         memcpy(current.data, scan.key.data, current.len);
-        err = check_row_interest(query, scan.value);
+        err = check_filter_row_needs_message(query, scan.value);
         if (err == ERR_EXISTS && rows > 0) {
             query->ctx->last_interested = current;
         }
@@ -231,22 +235,24 @@ static enum err check_range_interest(const struct interest_query *query, struct 
  * wrapping around. That start is the most likely hit: either that consumer is the slow one, or
  * thousands of consumers are acknowledging a message in order and the earlier consumers are
  * done. */
-static enum err check_prefix_interest(const struct interest_query *query, struct bytes prefix)
+static enum err check_filter_prefix_needs_msg(const struct message_still_needed_query *query,
+                                              struct bytes prefix)
 {
     const struct bytes none = {0};
     const struct consumer_row_key last = query->ctx->last_interested;
     struct bytes middle = bytes_of(last.data, last.len);
     if (!bytes_has_prefix(middle, prefix)) {
-        return check_range_interest(query, prefix, prefix, none);
+        return check_filter_range_needs_msg(query, prefix, prefix, none);
     }
-    TRY(check_range_interest(query, prefix, middle, none));
-    return check_range_interest(query, prefix, prefix, middle);
+    TRY(check_filter_range_needs_msg(query, prefix, middle, none));
+    return check_filter_range_needs_msg(query, prefix, prefix, middle);
 }
 
 enum err consumer_any_needs_message(void *self, struct stream_handle *handle, uint64_t sequence,
                                     struct bytes subject, bool *ret_needed)
 {
-    struct interest_query query = {self, handle, stream_handle_state(handle), sequence, subject};
+    struct message_still_needed_query query = {self, handle, stream_handle_state(handle), sequence,
+                                               subject};
     struct filter_prefix prefix = {0};
     struct bytes rest = subject;
     enum err err;
@@ -254,7 +260,7 @@ enum err consumer_any_needs_message(void *self, struct stream_handle *handle, ui
         struct consumer_row_key key_buffer;
         struct bytes key = consumer_make_key(&key_buffer, query.stream->id, CONSUMER_ROW_FILTER,
                                              bytes_of(prefix.data, prefix.len + 1));
-        err = check_prefix_interest(&query, key);
+        err = check_filter_prefix_needs_msg(&query, key);
     } while (err == ERR_OK && prefix_append_token(&prefix, &rest));
     return search_result_to_bool(err, ret_needed);
 }

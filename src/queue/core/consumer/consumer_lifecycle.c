@@ -76,8 +76,8 @@ struct start_seq_search {
     struct stream_subject_search last;
 };
 
-static void start_search_read(struct bytes from, const struct stream *stream,
-                              struct start_seq_search *search)
+static void decode_start_search_progress(struct bytes from, const struct stream *stream,
+                                         struct start_seq_search *search)
 {
     struct reader r = reader_of(from);
     search->filters = read_varint(&r);
@@ -123,7 +123,7 @@ static enum err find_last_matching_seq(struct consumer_apply_ctx *ctx, struct st
     struct bytes filter;
     struct start_seq_search search;
     enum err err = ERR_OK;
-    start_search_read(op->search, stream, &search);
+    decode_start_search_progress(op->search, stream, &search);
     search.last.rows = STREAM_STEP_ROWS;
     for (uint64_t i = 0; err == ERR_OK && stream_filters_next(&rest, &filter); i++) {
         if (i == search.filters) {
@@ -144,7 +144,7 @@ static enum err find_last_per_subject_start(struct consumer_apply_ctx *ctx,
 {
     struct stream_cursor search;
     struct stream_msg_meta item;
-    consumer_search_begin(&search, ctx->a->txn, stream, consumer, 0, 0);
+    consumer_init_stream_cursor(&search, ctx->a->txn, stream, consumer, 0, 0);
     enum err err = stream_cursor_next(&search, &item);
     ctx->admin_rows += SEEK_ROWS + 2 * (CONSUMER_SEARCH_ROWS - search.budget);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
@@ -197,7 +197,7 @@ static enum err store_consumer_rows(struct consumer_apply_ctx *ctx, struct strea
                                          consumer->config.name);
     TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
     if (retention_uses_consumers(handle)) {
-        TRY(consumer_index_add(ctx, consumer));
+        TRY(consumer_filter_index_add(ctx, consumer));
     }
     return consumer_state_put(a, consumer);
 }
@@ -209,7 +209,7 @@ static enum err create_consumer(struct consumer_apply_ctx *ctx, struct stream_ha
     const struct consumer_config *config = op->config;
     const struct stream *stream = stream_handle_state(handle);
     uint64_t most = stream_handle_config(handle)->max_consumers;
-    struct consumer_totals totals;
+    struct consumer_count_and_last_id totals;
     TRY(consumer_totals_get(a->txn, stream->id, &totals));
     if (totals.count >= CONSUMER_PER_STREAM_MAX || (most > 0 && totals.count >= most)) {
         ctx->outcome->verdict = CONSUMER_TOO_MANY;
@@ -280,7 +280,7 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
         ctx->outcome->value = fixed;
         return ERR_OK;
     }
-    struct consumer_totals totals;
+    struct consumer_count_and_last_id totals;
     TRY(consumer_totals_get(ctx->a->txn, slot->consumer.stream, &totals));
     TRY(check_work_queue_rules(ctx, handle, config, totals.count - 1));
     if (ctx->outcome->verdict == CONSUMER_DONE) {
@@ -291,9 +291,9 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
     }
     bool has_other_filters = !bytes_eq(slot->consumer.config.filters, config->filters);
     if (retention_uses_consumers(handle)) {
-        TRY(consumer_index_remove(ctx, &slot->consumer));
+        TRY(consumer_filter_index_remove(ctx, &slot->consumer));
     }
-    TRY(consumer_slot_close(ctx, slot));
+    TRY(consumer_cache_flush_and_evict(ctx, slot));
     struct consumer consumer = slot->consumer;
     consumer.config = *config;
     consumer.version++;
@@ -311,7 +311,7 @@ enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream
         return ERR_OK;
     }
     struct consumer_cache_slot *slot;
-    enum err err = consumer_slot_open(ctx, handle, config.name, &slot);
+    enum err err = consumer_cache_load(ctx, handle, config.name, &slot);
     if (err == ERR_NOT_FOUND && op->put == CONSUMER_PUT_UPDATE) {
         outcome->verdict = CONSUMER_NOT_FOUND;
         return ERR_OK;
@@ -338,7 +338,7 @@ enum err consumer_delete(struct consumer_apply_ctx *ctx, struct consumer_cache_s
     struct stream_handle *handle = slot->handle;
     const struct consumer *consumer = &slot->consumer;
     struct consumer_row_key key_buffer;
-    struct consumer_totals totals;
+    struct consumer_count_and_last_id totals;
     slot->handle = NULL;
     TRY(consumer_totals_get(a->txn, consumer->stream, &totals));
     totals.count--;
@@ -346,7 +346,7 @@ enum err consumer_delete(struct consumer_apply_ctx *ctx, struct consumer_cache_s
     TRY(stream_charge_consumer_memory(handle, consumer_memory_cost(&consumer->config), 0));
     TRY(consumer_pages_delete(a, consumer, &ctx->admin_rows));
     if (retention_uses_consumers(handle)) {
-        TRY(consumer_index_remove(ctx, consumer));
+        TRY(consumer_filter_index_remove(ctx, consumer));
     }
     struct bytes key = consumer_make_key(&key_buffer, consumer->stream, CONSUMER_ROW_CONFIG,
                                          consumer->config.name);
@@ -380,7 +380,7 @@ enum err consumer_set_position(struct consumer_apply_ctx *ctx, struct consumer_c
          * message of each subject, so it now needs all later messages. */
         consumer->lasts_upto = place.consumer_seq > 0 ? 0 : consumer->lasts_upto;
         /* The consumer skipped messages without counting them in `taken`, so cached counts (struct
-         * consumer_count_cache) must be recomputed. */
+         * consumer_num_pending_cache) must be recomputed. */
         consumer->version++;
     } else {
         ctx->outcome->verdict = CONSUMER_EXISTS;

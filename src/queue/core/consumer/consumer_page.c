@@ -22,10 +22,10 @@ static struct bytes page_key(struct consumer_row_key *key, const struct consumer
 }
 
 enum err consumer_page_header_read(struct bytes key, struct bytes value,
-                                   struct consumer_page_header *ret_head)
+                                   struct consumer_pending_page_header *ret_head)
 {
     struct reader r = reader_of(value);
-    struct consumer_page_header head;
+    struct consumer_pending_page_header head;
     uint8_t version = read_u8(&r);
     head.count = read_varint(&r);
     head.held = read_varint(&r);
@@ -44,7 +44,7 @@ enum err consumer_page_header_read(struct bytes key, struct bytes value,
 }
 
 enum err consumer_page_header_seek(struct table_txn *txn, const struct consumer *consumer,
-                                   uint64_t seq, struct consumer_page_header *ret_head)
+                                   uint64_t seq, struct consumer_pending_page_header *ret_head)
 {
     struct consumer_row_key key;
     struct bytes from =
@@ -60,7 +60,7 @@ enum err consumer_page_header_seek(struct table_txn *txn, const struct consumer 
 }
 
 enum err consumer_page_header_next(struct table_txn *txn, const struct consumer *consumer,
-                                   struct consumer_page_header *head)
+                                   struct consumer_pending_page_header *head)
 {
     return head->top == OPEN_TOP ? ERR_NOT_FOUND
                                  : consumer_page_header_seek(txn, consumer, head->top + 1, head);
@@ -80,11 +80,11 @@ static uint64_t read_zigzag_delta(struct reader *r, uint64_t from)
     return from + (folded >> 1 ^ (0 - (folded & 1)));
 }
 
-enum err consumer_page_read(const struct consumer_page_header *head,
+enum err consumer_page_read(const struct consumer_pending_page_header *head,
                             struct consumer_pending_page *page)
 {
     struct reader r = reader_of(head->entries);
-    struct consumer_page_entry entry = {.seq = head->first_seq};
+    struct consumer_unacked_msg_entry entry = {.seq = head->first_seq};
     for (uint32_t i = 0; i < head->count; i++) {
         entry.seq += read_varint(&r);
         entry.consumer_seq = read_zigzag_delta(&r, entry.consumer_seq);
@@ -116,9 +116,9 @@ static void drop_finished_entries(struct consumer_pending_page *page)
 
 static void write_page_header(struct writer *w, const struct consumer_pending_page *page)
 {
-    struct consumer_page_header head = {.due_ms = CLK_NEVER};
+    struct consumer_pending_page_header head = {.due_ms = CLK_NEVER};
     for (uint32_t i = 0; i < page->count; i++) {
-        const struct consumer_page_entry *entry = &page->entries[i];
+        const struct consumer_unacked_msg_entry *entry = &page->entries[i];
         head.redelivered += entry->deliveries > 1;
         if (entry->state == CONSUMER_HELD) {
             head.held++;
@@ -139,9 +139,9 @@ static enum err encode_pending_page(const struct consumer_pending_page *page, st
 {
     struct writer w = writer_from_start(to);
     write_page_header(&w, page);
-    struct consumer_page_entry before = {.seq = page->entries[0].seq};
+    struct consumer_unacked_msg_entry before = {.seq = page->entries[0].seq};
     for (uint32_t i = 0; i < page->count; i++) {
-        const struct consumer_page_entry *entry = &page->entries[i];
+        const struct consumer_unacked_msg_entry *entry = &page->entries[i];
         write_varint(&w, entry->seq - before.seq);
         write_zigzag_delta(&w, before.consumer_seq, entry->consumer_seq);
         write_zigzag_delta(&w, entry->consumer_seq, entry->first_consumer_seq);
@@ -172,7 +172,8 @@ enum err consumer_page_store(struct apply *a, const struct consumer *consumer,
     return table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record));
 }
 
-static struct consumer_page_entry *entry_in_page(struct consumer_pending_page *page, uint64_t seq)
+static struct consumer_unacked_msg_entry *entry_in_page(struct consumer_pending_page *page,
+                                                        uint64_t seq)
 {
     uint32_t low = 0;
     uint32_t high = page->count;
@@ -190,13 +191,13 @@ static struct consumer_page_entry *entry_in_page(struct consumer_pending_page *p
 
 enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct consumer *consumer,
                             struct consumer_pending_page *page, uint64_t seq,
-                            struct consumer_page_entry **ret_entry)
+                            struct consumer_unacked_msg_entry **ret_entry)
 {
     if (seq <= consumer->floor.seq || seq > consumer->delivered.seq) {
         return ERR_NOT_FOUND;
     }
     if (page->count == 0 || seq < page->entries[0].seq || seq > page->top) {
-        struct consumer_page_header head;
+        struct consumer_pending_page_header head;
         if (a != NULL) {
             TRY(consumer_page_store(a, consumer, page));
         }
@@ -206,7 +207,7 @@ enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct
         }
         TRY(consumer_page_read(&head, page));
     }
-    struct consumer_page_entry *entry = entry_in_page(page, seq);
+    struct consumer_unacked_msg_entry *entry = entry_in_page(page, seq);
     if (entry == NULL) {
         return ERR_NOT_FOUND;
     }
@@ -217,7 +218,7 @@ enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct
 static enum err load_open_page(struct apply *a, const struct consumer *consumer,
                                struct consumer_pending_page *page)
 {
-    struct consumer_page_header head;
+    struct consumer_pending_page_header head;
     enum err err = consumer_page_store(a, consumer, page);
     if (err == ERR_OK) {
         err = consumer_page_header_seek(a->txn, consumer, OPEN_TOP, &head);
@@ -249,7 +250,7 @@ static enum err seal_open_page(struct apply *a, const struct consumer *consumer,
 
 enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
                               struct consumer_pending_page *page,
-                              const struct consumer_page_entry *entry)
+                              const struct consumer_unacked_msg_entry *entry)
 {
     if (page->top != OPEN_TOP) {
         TRY(load_open_page(a, consumer, page));
@@ -279,7 +280,7 @@ enum err consumer_pages_discard_below(struct stream_handle *handle, struct consu
 enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer, uint64_t *rows)
 {
     const struct consumer whole = {.stream = consumer->stream, .id = consumer->id};
-    struct consumer_page_header head;
+    struct consumer_pending_page_header head;
     enum err err = consumer_page_header_seek(a->txn, &whole, 0, &head);
     while (err == ERR_OK) {
         struct consumer_row_key key;

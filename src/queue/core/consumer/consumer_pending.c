@@ -15,7 +15,7 @@ enum {
     STATUS_SCAN_ROWS = 64
 };
 
-static bool insert_ordering_key(struct consumer_key_set *keys, uint32_t key)
+static bool insert_ordering_key(struct consumer_ordering_key_set *keys, uint32_t key)
 {
     size_t at = hash_u64(key) & (keys->capacity - 1);
     while (keys->slots[at] != 0 && keys->slots[at] != key) {
@@ -27,11 +27,11 @@ static bool insert_ordering_key(struct consumer_key_set *keys, uint32_t key)
     return is_new;
 }
 
-bool consumer_keys_add(struct consumer_key_set *keys, uint32_t key)
+bool consumer_ordering_keys_add(struct consumer_ordering_key_set *keys, uint32_t key)
 {
     if (2 * keys->count >= keys->capacity) {
-        struct consumer_key_set larger = {.capacity = keys->capacity == 0 ? KEYS_CAPACITY_MIN
-                                                                          : 4 * keys->capacity};
+        struct consumer_ordering_key_set larger = {
+            .capacity = keys->capacity == 0 ? KEYS_CAPACITY_MIN : 4 * keys->capacity};
         larger.slots = mem_alloc_array(larger.capacity, sizeof(*larger.slots));
         for (size_t i = 0; i < keys->capacity; i++) {
             if (keys->slots[i] != 0) {
@@ -45,7 +45,7 @@ bool consumer_keys_add(struct consumer_key_set *keys, uint32_t key)
 }
 
 bool consumer_retries_exhausted(const struct consumer *consumer,
-                                const struct consumer_page_entry *entry)
+                                const struct consumer_unacked_msg_entry *entry)
 {
     uint64_t most = consumer->config.max_deliver;
     return entry->state == CONSUMER_TERMINATED || (most > 0 && entry->deliveries >= most);
@@ -76,7 +76,7 @@ void consumer_scan_init(struct consumer_pending_scan *scan, struct table_txn *tx
     scan->stream = stream;
     scan->consumer = consumer;
     scan->now_ms = now_ms;
-    scan->keys = (struct consumer_key_set){0};
+    scan->keys = (struct consumer_ordering_key_set){0};
     scan->live_seq = 0;
 }
 
@@ -91,7 +91,7 @@ static bool may_have_deleted_msgs(const struct consumer_pending_scan *scan)
 }
 
 bool consumer_page_needs_scan(const struct consumer_pending_scan *scan,
-                              const struct consumer_page_header *head)
+                              const struct consumer_pending_page_header *head)
 {
     return head->due_ms <= scan->now_ms || head->first_seq < scan->stream->first ||
            may_have_deleted_msgs(scan) || scan->consumer->config.key_tokens != 0;
@@ -115,9 +115,9 @@ static enum err is_still_stored(struct consumer_pending_scan *scan, uint64_t seq
     return ERR_OK;
 }
 
-enum err consumer_classify_entry(struct consumer_pending_scan *scan,
-                                 const struct consumer_page_entry *entry,
-                                 enum consumer_msg_action *ret_action)
+enum err consumer_choose_pending_action(struct consumer_pending_scan *scan,
+                                        const struct consumer_unacked_msg_entry *entry,
+                                        enum consumer_pending_msg_action *ret_action)
 {
     const struct consumer_config *config = &scan->consumer->config;
     bool is_held = entry->state == CONSUMER_HELD;
@@ -133,7 +133,7 @@ enum err consumer_classify_entry(struct consumer_pending_scan *scan,
         *ret_action = is_stored ? CONSUMER_ACTION_GIVE_UP : CONSUMER_ACTION_DROP;
         return ERR_OK;
     }
-    bool is_first = entry->key != 0 && consumer_keys_add(&scan->keys, entry->key);
+    bool is_first = entry->key != 0 && consumer_ordering_keys_add(&scan->keys, entry->key);
     if (is_held) {
         *ret_action = is_first ? CONSUMER_ACTION_RELEASE : CONSUMER_ACTION_STAY_HELD;
     } else if (is_due) {
@@ -158,10 +158,11 @@ static void record_oldest_pending(struct summary_builder *s, uint64_t seq, uint6
     }
 }
 
-static void summarize_entry(struct summary_builder *s, const struct consumer_page_entry *entry,
-                            enum consumer_msg_action action)
+static void summarize_entry(struct summary_builder *s,
+                            const struct consumer_unacked_msg_entry *entry,
+                            enum consumer_pending_msg_action action)
 {
-    struct consumer_status *status = &s->summary.status;
+    struct consumer_ack_pending_status *status = &s->summary.status;
     if (action == CONSUMER_ACTION_DROP) {
         s->summary.has_removed = true;
         return;
@@ -182,10 +183,11 @@ static void summarize_entry(struct summary_builder *s, const struct consumer_pag
     }
 }
 
-static enum err summarize_page(struct summary_builder *s, const struct consumer_page_header *head)
+static enum err summarize_page(struct summary_builder *s,
+                               const struct consumer_pending_page_header *head)
 {
     if (!consumer_page_needs_scan(&s->scan, head)) {
-        struct consumer_status *status = &s->summary.status;
+        struct consumer_ack_pending_status *status = &s->summary.status;
         record_oldest_pending(s, head->first_seq, head->first_consumer_seq);
         status->ack_pending += head->count;
         status->redelivered += head->redelivered;
@@ -194,8 +196,8 @@ static enum err summarize_page(struct summary_builder *s, const struct consumer_
     }
     TRY(consumer_page_read(head, &s->page));
     for (uint32_t i = 0; i < s->page.count; i++) {
-        enum consumer_msg_action action;
-        TRY(consumer_classify_entry(&s->scan, &s->page.entries[i], &action));
+        enum consumer_pending_msg_action action;
+        TRY(consumer_choose_pending_action(&s->scan, &s->page.entries[i], &action));
         summarize_entry(s, &s->page.entries[i], action);
     }
     return ERR_OK;
@@ -209,7 +211,7 @@ enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *
     s.summary = (struct consumer_pending_summary){.status.due_ms = CLK_NEVER};
     s.first = (struct consumer_position){0};
     consumer_scan_init(&s.scan, txn, stream, consumer, now_ms);
-    struct consumer_page_header head;
+    struct consumer_pending_page_header head;
     enum err err = consumer_page_header_seek(txn, consumer, 0, &head);
     while (err == ERR_OK) {
         s.summary.cost +=
@@ -223,7 +225,7 @@ enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *
     if (err != ERR_NOT_FOUND) {
         return err;
     }
-    struct consumer_status *status = &s.summary.status;
+    struct consumer_ack_pending_status *status = &s.summary.status;
     status->first = s.first.seq;
     status->floor = consumer_ack_floor(consumer, s.first.seq == 0 ? NULL : &s.first, now_ms);
     status->floor.time_ms = consumer->floor.time_ms;
@@ -235,7 +237,7 @@ enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *
 }
 
 enum err consumer_get_status(struct table_txn *view, const struct consumer *consumer, clk_ms now_ms,
-                             struct consumer_status *ret_status)
+                             struct consumer_ack_pending_status *ret_status)
 {
     struct stream stream;
     struct consumer_pending_summary summary;
@@ -246,7 +248,7 @@ enum err consumer_get_status(struct table_txn *view, const struct consumer *cons
         consumer->delivered.seq < stream.last) {
         struct stream_cursor search;
         struct stream_msg_meta item;
-        consumer_search_begin(&search, view, &stream, consumer, consumer->delivered.seq, 0);
+        consumer_init_stream_cursor(&search, view, &stream, consumer, consumer->delivered.seq, 0);
         search.budget = STATUS_SCAN_ROWS;
         err = stream_cursor_next(&search, &item);
         if (err != ERR_OK && err != ERR_INCOMPLETE && err != ERR_NOT_FOUND) {
@@ -265,14 +267,15 @@ enum err consumer_next_msg_time(struct table_txn *view, const struct consumer *c
     struct stream_cursor search;
     struct stream_msg_meta item;
     TRY(stream_get(view, consumer->stream, &stream));
-    consumer_search_begin(&search, view, &stream, consumer, after, 0);
+    consumer_init_stream_cursor(&search, view, &stream, consumer, after, 0);
     TRY(stream_cursor_next(&search, &item));
     *ret_time_ns = item.time_ns;
     return ERR_OK;
 }
 
-static struct consumer_pending_msg entry_to_pending_msg(const struct consumer *consumer,
-                                                        const struct consumer_page_entry *entry)
+static struct consumer_pending_msg
+entry_to_pending_msg(const struct consumer *consumer,
+                     const struct consumer_unacked_msg_entry *entry)
 {
     return (struct consumer_pending_msg){.seq = entry->seq,
                                          .consumer_seq = entry->consumer_seq,
@@ -289,7 +292,7 @@ enum err consumer_pending_get(struct table_txn *view, const struct consumer *con
 {
     struct stream stream;
     struct stream_msg_meta item;
-    struct consumer_page_entry *entry;
+    struct consumer_unacked_msg_entry *entry;
     struct consumer_pending_page page;
     page.count = 0;
     TRY(consumer_page_find(view, NULL, consumer, &page, seq, &entry));
@@ -305,8 +308,8 @@ enum err consumer_pending_get(struct table_txn *view, const struct consumer *con
 /* Finds the page's first message after `after` that is waiting to be dead-lettered. Returns
  * ERR_NOT_FOUND if there is none. */
 static enum err find_dead_letter_in_page(struct consumer_pending_scan *scan,
-                                         const struct consumer_page_header *head, uint64_t after,
-                                         struct consumer_pending_msg *ret_pending)
+                                         const struct consumer_pending_page_header *head,
+                                         uint64_t after, struct consumer_pending_msg *ret_pending)
 {
     if (head->due_ms > scan->now_ms) {
         return ERR_NOT_FOUND;
@@ -314,9 +317,9 @@ static enum err find_dead_letter_in_page(struct consumer_pending_scan *scan,
     struct consumer_pending_page page;
     enum err err = consumer_page_read(head, &page);
     for (uint32_t i = 0; err == ERR_OK && i < page.count; i++) {
-        enum consumer_msg_action action = CONSUMER_ACTION_WAIT;
+        enum consumer_pending_msg_action action = CONSUMER_ACTION_WAIT;
         if (page.entries[i].seq > after) {
-            err = consumer_classify_entry(scan, &page.entries[i], &action);
+            err = consumer_choose_pending_action(scan, &page.entries[i], &action);
         }
         if (action == CONSUMER_ACTION_DEAD_LETTER) {
             *ret_pending = entry_to_pending_msg(scan->consumer, &page.entries[i]);
@@ -331,7 +334,7 @@ enum err consumer_next_dead_letter(struct table_txn *view, const struct consumer
                                    struct consumer_pending_msg *ret_pending)
 {
     struct stream stream = {0};
-    struct consumer_page_header head;
+    struct consumer_pending_page_header head;
     struct consumer_pending_scan scan;
     consumer_scan_init(&scan, view, &stream, consumer, now_ms);
     enum err err = stream_get(view, consumer->stream, &stream);

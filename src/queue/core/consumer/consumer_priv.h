@@ -10,10 +10,10 @@
  *                                 The prefix is the filter's tokens before its first wildcard.
  *   'n'                           number of consumers | last ID assigned
  *   'p' id be | top be            a page of pending messages up to sequence `top`, in order:
- *                                 struct consumer_page_header, then each entry as a delta from the
- *                                 previous entry. New messages go to the page with the highest
- *                                 `top`. Pages below `pages_from` were acknowledged in bulk and
- *                                 are garbage.
+ *                                 struct consumer_pending_page_header, then each entry as a delta
+ *                                 from the previous entry. New messages go to the page with the
+ *                                 highest `top`. Pages below `pages_from` were acknowledged in bulk
+ *                                 and are garbage.
  *
  * An operation has the number STREAM_OP_CONSUMER + kind.
  *   body:    name blob | id | the fields of its kind
@@ -76,7 +76,7 @@ struct consumer_row_key {
     uint8_t data[CONSUMER_KEY_HEAD + CONSUMER_NAME_MAX];
 };
 
-struct consumer_totals {
+struct consumer_count_and_last_id {
     uint64_t count;
     uint64_t last_id;
 };
@@ -92,26 +92,26 @@ ERR_CHECKED enum err consumer_state_get(struct table_txn *txn, uint64_t stream, 
 ERR_CHECKED enum err consumer_state_put(struct apply *a, const struct consumer *consumer);
 ERR_CHECKED enum err consumer_get_config_row(struct table_txn *txn, uint64_t stream,
                                              struct bytes name, struct bytes *ret_row);
-bool consumer_totals_read(struct bytes row, struct consumer_totals *totals);
+bool consumer_totals_read(struct bytes row, struct consumer_count_and_last_id *totals);
 ERR_CHECKED enum err consumer_totals_get(struct table_txn *txn, uint64_t stream,
-                                         struct consumer_totals *ret_totals);
+                                         struct consumer_count_and_last_id *ret_totals);
 ERR_CHECKED enum err consumer_totals_put(struct apply *a, uint64_t stream,
-                                         const struct consumer_totals *totals);
+                                         const struct consumer_count_and_last_id *totals);
 /* Initializes a cursor over the consumer's matching messages after sequence number `after` and up
  * to `to` (0 means the end of the stream). */
-void consumer_search_begin(struct stream_cursor *cursor, struct table_txn *txn,
-                           const struct stream *stream, const struct consumer *consumer,
-                           uint64_t after, uint64_t to);
+void consumer_init_stream_cursor(struct stream_cursor *cursor, struct table_txn *txn,
+                                 const struct stream *stream, const struct consumer *consumer,
+                                 uint64_t after, uint64_t to);
 /* Finishes a search after stream_cursor_next returned `err`, which is not ERR_OK. For ERR_NOT_FOUND
  * and ERR_INCOMPLETE, advances `position` past the scanned messages and sets the stop reason.
  * Returns other errors unchanged. */
-ERR_CHECKED enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
-                                         struct consumer_position *position,
-                                         enum consumer_stop_reason *ret_stop);
+ERR_CHECKED enum err consumer_handle_cursor_stop(const struct stream_cursor *cursor, enum err err,
+                                                 struct consumer_position *position,
+                                                 enum consumer_delivery_stop_reason *ret_stop);
 /* Subtracts the message's size plus `overhead` from *bytes_left. Returns false if the message does
  * not fit. */
-bool consumer_charge_bytes(const struct stream_msg_meta *item, uint32_t overhead,
-                           uint64_t *bytes_left);
+bool consumer_deduct_byte_budget(const struct stream_msg_meta *item, uint32_t overhead,
+                                 uint64_t *bytes_left);
 
 /* ---- consumer_page.c ---- */
 
@@ -122,7 +122,7 @@ enum consumer_msg_state {
     CONSUMER_ENDED /* the message is finished; this state is never written to a row */
 };
 
-struct consumer_page_entry {
+struct consumer_unacked_msg_entry {
     uint64_t seq;
     uint64_t consumer_seq;
     /* lowest consumer sequence number used to deliver this or any later message */
@@ -135,7 +135,7 @@ struct consumer_page_entry {
 
 /* The header of a page of pending messages: a summary that is available without decoding the
  * entries. */
-struct consumer_page_header {
+struct consumer_pending_page_header {
     uint64_t top;
     uint64_t count;
     uint64_t held;
@@ -151,21 +151,21 @@ struct consumer_pending_page {
     bool is_stored;
     bool is_dirty;
     uint32_t count;
-    struct consumer_page_entry entries[CONSUMER_PAGE_ENTRIES];
+    struct consumer_unacked_msg_entry entries[CONSUMER_PAGE_ENTRIES];
 };
 
 ERR_CHECKED enum err consumer_page_header_read(struct bytes key, struct bytes value,
-                                               struct consumer_page_header *ret_head);
+                                               struct consumer_pending_page_header *ret_head);
 /* Reads the header of the first page that covers `seq` or later sequence numbers. Returns
  * ERR_NOT_FOUND if there is none. */
 ERR_CHECKED enum err consumer_page_header_seek(struct table_txn *txn,
                                                const struct consumer *consumer, uint64_t seq,
-                                               struct consumer_page_header *ret_head);
+                                               struct consumer_pending_page_header *ret_head);
 /* Replaces *head with the header of the next page. Returns ERR_NOT_FOUND after the last page. */
 ERR_CHECKED enum err consumer_page_header_next(struct table_txn *txn,
                                                const struct consumer *consumer,
-                                               struct consumer_page_header *head);
-ERR_CHECKED enum err consumer_page_read(const struct consumer_page_header *head,
+                                               struct consumer_pending_page_header *head);
+ERR_CHECKED enum err consumer_page_read(const struct consumer_pending_page_header *head,
                                         struct consumer_pending_page *page);
 /* Writes the page if it is dirty, omitting finished entries. Deletes the page's row if no entries
  * remain. */
@@ -177,12 +177,12 @@ ERR_CHECKED enum err consumer_page_store(struct apply *a, const struct consumer 
 ERR_CHECKED enum err consumer_page_find(struct table_txn *txn, struct apply *a,
                                         const struct consumer *consumer,
                                         struct consumer_pending_page *page, uint64_t seq,
-                                        struct consumer_page_entry **ret_entry);
+                                        struct consumer_unacked_msg_entry **ret_entry);
 /* Appends a pending message, whose sequence number must be higher than that of every other pending
  * message. */
 ERR_CHECKED enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
                                           struct consumer_pending_page *page,
-                                          const struct consumer_page_entry *entry);
+                                          const struct consumer_unacked_msg_entry *entry);
 /* Marks the pages whose `top` is less than `below` as garbage. Lookups skip them from now on. */
 ERR_CHECKED enum err consumer_pages_discard_below(struct stream_handle *handle,
                                                   struct consumer *consumer, uint64_t below);
@@ -194,25 +194,25 @@ ERR_CHECKED enum err consumer_pages_delete(struct apply *a, const struct consume
 
 /* A hash set of ordering keys, each stored as a hash. Keys with the same hash are treated as one
  * key, which reduces parallelism but never breaks ordering. */
-struct consumer_key_set {
+struct consumer_ordering_key_set {
     uint32_t *slots; /* 0 marks an empty slot */
     size_t capacity;
     size_t count;
 };
 
 /* State for iterating over a consumer's pending messages in order and deciding what happens to each
- * (enum consumer_msg_action). */
+ * (enum consumer_pending_msg_action). */
 struct consumer_pending_scan {
     struct table_txn *txn;
     const struct stream *stream;
     const struct consumer *consumer;
     clk_ms now_ms;
-    struct consumer_key_set keys; /* ordering keys of the messages visited so far */
-    uint64_t live_seq;            /* sequence number at the cursor; 0 before the first lookup */
+    struct consumer_ordering_key_set keys; /* ordering keys of the messages visited so far */
+    uint64_t live_seq; /* sequence number at the cursor; 0 before the first lookup */
     struct stream_cursor cursor;
 };
 
-enum consumer_msg_action {
+enum consumer_pending_msg_action {
     CONSUMER_ACTION_DROP,
     CONSUMER_ACTION_WAIT,
     CONSUMER_ACTION_STAY_HELD,
@@ -223,7 +223,8 @@ enum consumer_msg_action {
 };
 
 struct consumer_pending_summary {
-    struct consumer_status status; /* considers only pending messages, not new messages */
+    /* considers only pending messages, not new messages */
+    struct consumer_ack_pending_status status;
     uint64_t cost; /* work done: 1 per pending message read, plus CONSUMER_ROW_COST per page */
     bool has_removed;
     bool has_redelivery;
@@ -231,7 +232,7 @@ struct consumer_pending_summary {
 };
 
 /* Adds `key`, which must not be 0, to the set. Returns false if the key was already present. */
-bool consumer_keys_add(struct consumer_key_set *keys, uint32_t key);
+bool consumer_ordering_keys_add(struct consumer_ordering_key_set *keys, uint32_t key);
 void consumer_scan_init(struct consumer_pending_scan *scan, struct table_txn *txn,
                         const struct stream *stream, const struct consumer *consumer,
                         clk_ms now_ms);
@@ -239,10 +240,10 @@ void consumer_scan_done(struct consumer_pending_scan *scan);
 /* True if the page's entries must be examined individually. False if all of them are simply waiting
  * for an ack. */
 bool consumer_page_needs_scan(const struct consumer_pending_scan *scan,
-                              const struct consumer_page_header *head);
-ERR_CHECKED enum err consumer_classify_entry(struct consumer_pending_scan *scan,
-                                             const struct consumer_page_entry *entry,
-                                             enum consumer_msg_action *ret_action);
+                              const struct consumer_pending_page_header *head);
+ERR_CHECKED enum err consumer_choose_pending_action(struct consumer_pending_scan *scan,
+                                                    const struct consumer_unacked_msg_entry *entry,
+                                                    enum consumer_pending_msg_action *ret_action);
 /* Summarizes the consumer's pending messages at `now_ms`. Returns ERR_INCOMPLETE if that would cost
  * more than cost_max. */
 ERR_CHECKED enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *stream,
@@ -250,7 +251,7 @@ ERR_CHECKED enum err consumer_summarize_pending(struct table_txn *txn, const str
                                                 uint64_t cost_max,
                                                 struct consumer_pending_summary *ret_summary);
 bool consumer_retries_exhausted(const struct consumer *consumer,
-                                const struct consumer_page_entry *entry);
+                                const struct consumer_unacked_msg_entry *entry);
 /* Returns the maximum number of messages that may be in flight (delivered but unacknowledged). */
 uint64_t consumer_max_in_flight(const struct consumer *consumer);
 /* Computes the consumer's ack floor. `first` holds the seq and first_consumer_seq of the oldest
@@ -287,23 +288,23 @@ struct consumer_apply_ctx {
 };
 
 /* Returns the slot that caches this consumer, or NULL if the consumer is not cached. */
-struct consumer_cache_slot *consumer_slot_find(struct consumer_apply_ctx *ctx, uint64_t stream,
-                                               struct bytes name);
+struct consumer_cache_slot *consumer_cache_find(struct consumer_apply_ctx *ctx, uint64_t stream,
+                                                struct bytes name);
 /* Loads a consumer into a cache slot, which is valid until the next slot is opened. Returns
  * ERR_NOT_FOUND if the consumer does not exist. */
-ERR_CHECKED enum err consumer_slot_open(struct consumer_apply_ctx *ctx,
-                                        struct stream_handle *handle, struct bytes name,
-                                        struct consumer_cache_slot **ret_slot);
+ERR_CHECKED enum err consumer_cache_load(struct consumer_apply_ctx *ctx,
+                                         struct stream_handle *handle, struct bytes name,
+                                         struct consumer_cache_slot **ret_slot);
 /* Writes the cached consumer's changes and makes the slot available for reuse. */
-ERR_CHECKED enum err consumer_slot_close(struct consumer_apply_ctx *ctx,
-                                         struct consumer_cache_slot *slot);
+ERR_CHECKED enum err consumer_cache_flush_and_evict(struct consumer_apply_ctx *ctx,
+                                                    struct consumer_cache_slot *slot);
 
 /* ---- consumer_filter_index.c ---- */
 
-ERR_CHECKED enum err consumer_index_add(struct consumer_apply_ctx *ctx,
-                                        const struct consumer *consumer);
-ERR_CHECKED enum err consumer_index_remove(struct consumer_apply_ctx *ctx,
-                                           const struct consumer *consumer);
+ERR_CHECKED enum err consumer_filter_index_add(struct consumer_apply_ctx *ctx,
+                                               const struct consumer *consumer);
+ERR_CHECKED enum err consumer_filter_index_remove(struct consumer_apply_ctx *ctx,
+                                                  const struct consumer *consumer);
 /* Determines whether the filters of `config` overlap those of any consumer with a different name.
  * Returns ERR_INCOMPLETE if there are too many filters to compare. */
 ERR_CHECKED enum err consumer_index_overlaps(struct consumer_apply_ctx *ctx, uint64_t stream,

@@ -167,7 +167,7 @@ enum err consumer_each(struct table_txn *view, uint64_t stream, consumer_name_fn
     return table_each(view, TABLE_CONSUMERS, prefix, visit_consumer_row, &names);
 }
 
-bool consumer_totals_read(struct bytes row, struct consumer_totals *totals)
+bool consumer_totals_read(struct bytes row, struct consumer_count_and_last_id *totals)
 {
     struct reader r = reader_of(row);
     uint8_t version = read_u8(&r);
@@ -177,10 +177,10 @@ bool consumer_totals_read(struct bytes row, struct consumer_totals *totals)
 }
 
 enum err consumer_totals_get(struct table_txn *txn, uint64_t stream,
-                             struct consumer_totals *ret_totals)
+                             struct consumer_count_and_last_id *ret_totals)
 {
     struct bytes row;
-    struct consumer_totals totals = {0};
+    struct consumer_count_and_last_id totals = {0};
     enum err err = get_named_row(txn, stream, CONSUMER_ROW_TOTALS, (struct bytes){0}, &row);
     err = err == ERR_OK && !consumer_totals_read(row, &totals) ? ERR_CORRUPT : err;
     TRY(err_ignore(err, ERR_NOT_FOUND));
@@ -188,7 +188,8 @@ enum err consumer_totals_get(struct table_txn *txn, uint64_t stream,
     return ERR_OK;
 }
 
-enum err consumer_totals_put(struct apply *a, uint64_t stream, const struct consumer_totals *totals)
+enum err consumer_totals_put(struct apply *a, uint64_t stream,
+                             const struct consumer_count_and_last_id *totals)
 {
     struct writer w = writer_from_start(a->record);
     write_u8(&w, CONSUMER_ROW_VERSION);
@@ -203,7 +204,7 @@ enum err consumer_totals_put(struct apply *a, uint64_t stream, const struct cons
 
 enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream, uint64_t *ret_total)
 {
-    struct consumer_totals totals;
+    struct consumer_count_and_last_id totals;
     TRY(consumer_totals_get(view, stream, &totals));
     *ret_total = totals.count;
     return ERR_OK;
@@ -219,18 +220,18 @@ static struct stream_message_filter selection_after_seq(const struct consumer *c
         .lasts_to = after < consumer->lasts_upto ? consumer->lasts_upto : 0};
 }
 
-void consumer_search_begin(struct stream_cursor *cursor, struct table_txn *txn,
-                           const struct stream *stream, const struct consumer *consumer,
-                           uint64_t after, uint64_t to)
+void consumer_init_stream_cursor(struct stream_cursor *cursor, struct table_txn *txn,
+                                 const struct stream *stream, const struct consumer *consumer,
+                                 uint64_t after, uint64_t to)
 {
     struct stream_message_filter selection = selection_after_seq(consumer, after, to);
     stream_cursor_init(cursor, txn, stream, &selection);
     cursor->budget = CONSUMER_SEARCH_ROWS;
 }
 
-enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
-                             struct consumer_position *position,
-                             enum consumer_stop_reason *ret_stop)
+enum err consumer_handle_cursor_stop(const struct stream_cursor *cursor, enum err err,
+                                     struct consumer_position *position,
+                                     enum consumer_delivery_stop_reason *ret_stop)
 {
     if (err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
         return err;
@@ -242,8 +243,8 @@ enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
     return ERR_OK;
 }
 
-bool consumer_charge_bytes(const struct stream_msg_meta *item, uint32_t overhead,
-                           uint64_t *bytes_left)
+bool consumer_deduct_byte_budget(const struct stream_msg_meta *item, uint32_t overhead,
+                                 uint64_t *bytes_left)
 {
     uint64_t size = (uint64_t)item->size - STREAM_STORED_HEAD + overhead;
     if (size > *bytes_left) {
@@ -253,13 +254,13 @@ bool consumer_charge_bytes(const struct stream_msg_meta *item, uint32_t overhead
     return true;
 }
 
-enum err consumer_cursor_fetch(struct table_txn *view, const struct consumer *consumer,
-                               struct consumer_position *cursor, struct consumer_fetch *fetch)
+enum err consumer_fetch_without_raft(struct table_txn *view, const struct consumer *consumer,
+                                     struct consumer_position *cursor, struct consumer_fetch *fetch)
 {
     struct stream stream;
     TRY(stream_get(view, consumer->stream, &stream));
     struct stream_cursor search;
-    consumer_search_begin(&search, view, &stream, consumer, cursor->seq, fetch->seq_max);
+    consumer_init_stream_cursor(&search, view, &stream, consumer, cursor->seq, fetch->seq_max);
     uint64_t bytes_left = fetch->bytes == 0 ? UINT64_MAX : fetch->bytes;
     fetch->stop = CONSUMER_STOP_COUNT;
     enum err err = ERR_OK;
@@ -267,9 +268,9 @@ enum err consumer_cursor_fetch(struct table_txn *view, const struct consumer *co
         struct stream_msg_meta item;
         err = stream_cursor_next(&search, &item);
         if (err != ERR_OK) {
-            return consumer_search_end(&search, err, cursor, &fetch->stop);
+            return consumer_handle_cursor_stop(&search, err, cursor, &fetch->stop);
         }
-        if (!consumer_charge_bytes(&item, fetch->overhead, &bytes_left)) {
+        if (!consumer_deduct_byte_budget(&item, fetch->overhead, &bytes_left)) {
             fetch->stop = CONSUMER_STOP_BYTES;
             break;
         }
@@ -292,7 +293,7 @@ static enum err count_matching_between(struct table_txn *view, const struct stre
     if (after < to) {
         struct stream_cursor search;
         struct stream_msg_meta item;
-        consumer_search_begin(&search, view, stream, consumer, after, to);
+        consumer_init_stream_cursor(&search, view, stream, consumer, after, to);
         search.budget = UINT32_MAX;
         while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
             count++;
@@ -302,7 +303,7 @@ static enum err count_matching_between(struct table_txn *view, const struct stre
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static bool count_cache_matches(const struct consumer_count_cache *cache,
+static bool count_cache_matches(const struct consumer_num_pending_cache *cache,
                                 const struct stream *stream, const struct consumer *consumer)
 {
     return cache->born == stream->born && cache->id == consumer->id &&
@@ -312,7 +313,7 @@ static bool count_cache_matches(const struct consumer_count_cache *cache,
 /* True if a counted message may no longer be pending. Removals caused by acknowledgements are
  * irrelevant: they never affect a message that a consumer has yet to receive, and the stream does
  * not count them in `front_removals` or `interior_removals`. */
-static bool count_cache_is_stale(const struct consumer_count_cache *cache,
+static bool count_cache_is_stale(const struct consumer_num_pending_cache *cache,
                                  const struct stream *stream, const struct consumer *consumer)
 {
     bool front_came =
@@ -329,7 +330,7 @@ static bool count_cache_is_stale(const struct consumer_count_cache *cache,
  * never finish. */
 static enum err count_cache_advance(struct table_txn *view, const struct stream *stream,
                                     const struct consumer *consumer, uint64_t after,
-                                    struct consumer_count_cache *cache)
+                                    struct consumer_num_pending_cache *cache)
 {
     const bool is_same = count_cache_matches(cache, stream, consumer);
     const bool is_stale = count_cache_is_stale(cache, stream, consumer);
@@ -340,7 +341,7 @@ static enum err count_cache_advance(struct table_txn *view, const struct stream 
     if (holds && consumer->is_cursor) {
         TRY(count_matching_between(view, stream, consumer, cache->after, after, &passed));
     }
-    *cache = (struct consumer_count_cache){
+    *cache = (struct consumer_num_pending_cache){
         .born = stream->born,
         .id = consumer->id,
         .version = consumer->version,
@@ -363,7 +364,7 @@ static enum err count_cache_advance(struct table_txn *view, const struct stream 
  * ERR_INCOMPLETE is returned until the end of the stream is reached. */
 static enum err count_cache_extend(struct table_txn *view, const struct stream *stream,
                                    const struct consumer *consumer,
-                                   struct consumer_count_cache *cache)
+                                   struct consumer_num_pending_cache *cache)
 {
     struct stream_message_filter selection = selection_after_seq(consumer, cache->upto, 0);
     uint64_t count = 0;
@@ -377,7 +378,7 @@ static enum err count_cache_extend(struct table_txn *view, const struct stream *
     if (err == ERR_INCOMPLETE) {
         struct stream_cursor search;
         struct stream_msg_meta item;
-        consumer_search_begin(&search, view, stream, consumer, cache->upto, 0);
+        consumer_init_stream_cursor(&search, view, stream, consumer, cache->upto, 0);
         while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
             count++;
         }
@@ -392,7 +393,7 @@ static enum err count_cache_extend(struct table_txn *view, const struct stream *
 }
 
 enum err consumer_count_pending(struct table_txn *view, const struct consumer *consumer,
-                                uint64_t after, struct consumer_count_cache *cache,
+                                uint64_t after, struct consumer_num_pending_cache *cache,
                                 uint64_t *ret_count)
 {
     struct stream stream;
@@ -419,7 +420,7 @@ enum err consumer_count_pending(struct table_txn *view, const struct consumer *c
 }
 
 enum err consumer_estimate_pending(struct table_txn *view, const struct consumer *consumer,
-                                   struct consumer_count_cache *cache, uint32_t *extra_steps,
+                                   struct consumer_num_pending_cache *cache, uint32_t *extra_steps,
                                    uint64_t *ret_count)
 {
     enum {

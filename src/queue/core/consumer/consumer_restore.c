@@ -38,7 +38,7 @@ static enum err stage_highest_pending(struct apply *a, const struct consumer *co
 
 static enum err add_to_consumer_totals(struct apply *a, uint64_t stream, uint64_t more, uint64_t id)
 {
-    struct consumer_totals totals = {0};
+    struct consumer_count_and_last_id totals = {0};
     if (id >= POSITION_MAX) {
         return ERR_CORRUPT;
     }
@@ -88,7 +88,7 @@ static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_h
     TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
     TRY(stream_charge_consumer_memory(handle, 0, consumer_memory_cost(&consumer.config)));
     if (stream_handle_config(handle)->retention != STREAM_LIMITS) {
-        TRY(consumer_index_add(ctx, &consumer));
+        TRY(consumer_filter_index_add(ctx, &consumer));
     }
     TRY(add_to_consumer_totals(a, consumer.stream, 1, consumer.id));
     return stage_highest_pending(a, &consumer, name, 0);
@@ -99,7 +99,7 @@ static enum err restore_page_entries(struct apply *a, const struct consumer *con
 {
     struct consumer_pending_page page = {.top = 0};
     for (uint32_t i = 0; i < old->count; i++) {
-        const struct consumer_page_entry *entry = &old->entries[i];
+        const struct consumer_unacked_msg_entry *entry = &old->entries[i];
         bool fits = entry->seq > *highest && entry->seq >= consumer->pages_from &&
                     entry->seq <= consumer->delivered.seq && entry->state != CONSUMER_ENDED;
         *highest = entry->seq;
@@ -115,7 +115,7 @@ static enum err restore_pending_page(struct apply *a, uint64_t stream, struct by
                                      struct bytes value)
 {
     struct consumer consumer = {.stream = stream};
-    struct consumer_page_header head;
+    struct consumer_pending_page_header head;
     struct consumer_pending_page old;
     struct consumer_row_key key_buffer;
     struct bytes noted = {0};
@@ -147,7 +147,7 @@ static enum err stage_state_row(struct apply *a, struct stream_handle *handle, s
 
 static enum err restore_totals_row(struct apply *a, uint64_t stream, struct bytes value)
 {
-    struct consumer_totals totals;
+    struct consumer_count_and_last_id totals;
     return consumer_totals_read(value, &totals)
                ? add_to_consumer_totals(a, stream, 0, totals.last_id)
                : ERR_CORRUPT;

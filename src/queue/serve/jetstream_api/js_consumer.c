@@ -80,7 +80,7 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
                                   struct bytes name, bool with_oldest, bool may_wait)
 {
     struct consumer consumer;
-    struct consumer_status status;
+    struct consumer_ack_pending_status status;
     uint64_t undelivered = 0;
     TRY(consumer_get(request->txn, request->stream->id, name, &consumer));
     /* Pass time 0 so that nothing is due: an unacknowledged message counts as pending until a
@@ -95,7 +95,8 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     TRY(err);
     if (consumer.config.acks == CONSUMER_ACKS_NONE) {
         bool has_sent = view.position.consumer_seq > 0;
-        status = (struct consumer_status){.floor = has_sent ? view.position : status.floor};
+        status =
+            (struct consumer_ack_pending_status){.floor = has_sent ? view.position : status.floor};
         status.floor.time_ms = 0;
     }
     json_out_field_bytes(out, "stream_name", request->stream->name);
@@ -311,7 +312,7 @@ static bool check_consumer_result(const struct js_request *request,
                                   const struct stream_result *result, enum js_error missing,
                                   enum consumer_result_code *ret_verdict)
 {
-    struct consumer_result decoded = {.verdict = CONSUMER_MALFORMED};
+    struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
         js_reject_result(request, result);
     } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&
@@ -441,7 +442,7 @@ static void on_consumer_put(const struct js_request *request, const struct strea
 static void on_push_consumer_created(const struct js_request *request,
                                      const struct stream_result *result)
 {
-    struct consumer_result decoded;
+    struct consumer_op_result decoded;
     if (result->error == 0 && consumer_result_decode(result->more, &decoded) == ERR_OK &&
         decoded.verdict == CONSUMER_EXISTS && loop_now(request->edge->loop) < request->until) {
         js_forward_by_stream_name(request);

@@ -42,7 +42,7 @@ void js_on_dead_letter_replay(const struct js_request *request)
 
 static void on_consumer_placed(const struct js_request *request, const struct stream_result *result)
 {
-    struct consumer_result decoded = {.verdict = CONSUMER_MALFORMED};
+    struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
         js_reject_result(request, result);
     } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&

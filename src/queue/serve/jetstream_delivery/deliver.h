@@ -52,7 +52,7 @@ struct consumer_live_state {
     /* from the in-memory cursor if there is one, else from the row */
     struct consumer_position position;
     /* cache for consumer_count_pending; valid until control returns to the loop */
-    struct consumer_count_cache *tally;
+    struct consumer_num_pending_cache *tally;
 };
 
 struct consumer_live_state deliver_live_state(struct js_group_owner_state *home,

@@ -124,7 +124,7 @@ bool ack_parse(const struct js_msg *msg, struct parsed_ack *ret_ack)
 /* ---- after the commit ------------------------------------------------------------------------ */
 
 static void ack_publish_advisory(struct js_thread_state *edge, const struct js_msg *msg,
-                                 const struct consumer_result *result)
+                                 const struct consumer_op_result *result)
 {
     struct parsed_ack ack;
     if (result->verdict != CONSUMER_DONE || !ack_parse(msg, &ack)) {
@@ -150,7 +150,7 @@ static void ack_on_applied_no_reply(struct js_thread_state *edge,
                                     const struct js_op_outcome *outcome)
 {
     const struct no_reply_ack_context *note = (const void *)outcome->note.data;
-    struct consumer_result result;
+    struct consumer_op_result result;
     if (decode_consumer_result(outcome, &result) == ERR_OK && result.verdict == CONSUMER_DONE) {
         metric_add(&edge->counts.acked, 1);
         if (result.sampled_ms != 0) {
@@ -230,7 +230,7 @@ static void ack_on_applied(struct js_thread_state *edge, const struct js_op_outc
     const struct proposed_ack *note = (const void *)outcome->note.data;
     struct consumer_dispatcher *dispatcher =
         note->id != 0 ? dispatcher_find_by_ref(edge, &note->ref) : NULL;
-    struct consumer_result result = {0};
+    struct consumer_op_result result = {0};
     enum err err = decode_consumer_result(outcome, &result);
     const bool is_own_nak = note->kind == CONSUMER_OP_NAK && note->order != NULL;
     edge->deliver->naks_in_flight -= note->holds_pulls;

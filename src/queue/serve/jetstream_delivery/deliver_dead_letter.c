@@ -153,7 +153,7 @@ static void dead_letter_on_applied(struct js_thread_state *edge,
                                    const struct js_op_outcome *outcome)
 {
     struct dead_letter *letter = dead_letter_from_outcome(outcome);
-    struct consumer_result result = {0};
+    struct consumer_op_result result = {0};
     bool is_over = decode_consumer_result(outcome, &result) == ERR_OK &&
                    (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING);
     if (is_over && result.verdict == CONSUMER_DONE) {

@@ -48,7 +48,7 @@ void dispatcher_clear(struct consumer_dispatcher *dispatcher, enum pull_end_reas
     dispatcher_remove_filters(dispatcher);
     mem_free(dispatcher->tally);
     dispatcher->tally = NULL;
-    dispatcher->gap = (struct consumer_filter_gap){0};
+    dispatcher->gap = (struct consumer_unmatched_seq_range){0};
     dispatcher_account_memory(dispatcher, 0);
     dispatcher->naks_in_flight = 0;
     dispatcher->paused_until_ns = 0;
@@ -101,8 +101,8 @@ static void dispatcher_apply_row(struct consumer_dispatcher *dispatcher,
         dispatcher->position = consumer->delivered;
     }
     consumer->none_after = dispatcher_update_gap(dispatcher, snapshot);
-    dispatcher->position.seq =
-        consumer_gap_end(&dispatcher->gap, dispatcher->version, dispatcher->position.seq);
+    dispatcher->position.seq = consumer_skip_unmatched_range(&dispatcher->gap, dispatcher->version,
+                                                             dispatcher->position.seq);
     if (!consumer->is_cursor) {
         consumer->delivered.seq = dispatcher->position.seq;
     }
@@ -177,7 +177,7 @@ static void on_inactive_consumer_deleted(struct js_thread_state *edge,
 {
     const struct consumer_ref *ref = (const void *)outcome->note.data;
     const struct js_stream *stream = js_stream_by_id(edge, ref->stream);
-    struct consumer_result result;
+    struct consumer_op_result result;
     if (stream != NULL && decode_consumer_result(outcome, &result) == ERR_OK &&
         result.verdict == CONSUMER_DONE) {
         advisory_publish_action(edge, ADVISORY_DELETED, stream->name,
@@ -258,7 +258,7 @@ static void dispatcher_save_cursor(struct consumer_dispatcher *dispatcher,
 static enum err dispatcher_read_ack_state(struct consumer_dispatcher *dispatcher,
                                           struct consumer_snapshot *snapshot)
 {
-    struct consumer_status *status = &snapshot->status;
+    struct consumer_ack_pending_status *status = &snapshot->status;
     if (dispatcher->settings.is_cursor) {
         dispatcher_save_cursor(dispatcher, snapshot);
         return ERR_OK;
@@ -295,7 +295,7 @@ static void dispatcher_warn_of_limit(struct consumer_dispatcher *dispatcher,
 static enum err dispatcher_deliver_or_wait(struct consumer_dispatcher *dispatcher,
                                            struct consumer_snapshot *snapshot)
 {
-    struct consumer_status *status = &snapshot->status;
+    struct consumer_ack_pending_status *status = &snapshot->status;
     if (dispatcher->paused_until_ns != 0) {
         pulls_end_no_wait(dispatcher, snapshot);
         return ERR_OK;

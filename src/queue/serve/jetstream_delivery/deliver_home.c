@@ -56,13 +56,13 @@ void propose_without_callback(struct js_thread_state *edge, const struct consume
 }
 
 enum err decode_consumer_result(const struct js_op_outcome *outcome,
-                                struct consumer_result *ret_result)
+                                struct consumer_op_result *ret_result)
 {
     if (outcome->err != ERR_OK) {
         return outcome->err;
     }
     if (outcome->result->error == STREAM_E_NOT_FOUND) {
-        *ret_result = (struct consumer_result){.verdict = CONSUMER_NOT_FOUND};
+        *ret_result = (struct consumer_op_result){.verdict = CONSUMER_NOT_FOUND};
         return ERR_OK;
     }
     return outcome->result->error == 0 ? consumer_result_decode(outcome->result->more, ret_result)
@@ -264,7 +264,7 @@ static void stream_watcher_wake_all(struct stream_watcher *watcher)
  * row lags behind and needs the whole range. */
 static void dispatcher_begin_gap(struct consumer_dispatcher *dispatcher, uint64_t upto)
 {
-    struct consumer_filter_gap *gap = &dispatcher->gap;
+    struct consumer_unmatched_seq_range *gap = &dispatcher->gap;
     if (gap->version != dispatcher->version || gap->upto != dispatcher->position.seq) {
         gap->after = dispatcher->position.seq;
     }

@@ -213,7 +213,7 @@ struct consumer_dispatcher {
     /* like `position`, but without the messages that the current round has yet to send */
     struct consumer_position sent_position;
     clk_ns save_cursor_at; /* when to save the in-memory cursor to the row; 0 if it is saved */
-    struct consumer_count_cache *tally;
+    struct consumer_num_pending_cache *tally;
 
     struct list unfiltered_link;
 
@@ -224,7 +224,7 @@ struct consumer_dispatcher {
 
     uint32_t filter_count;
     /* range of sequences known not to match the consumer's filters */
-    struct consumer_filter_gap gap;
+    struct consumer_unmatched_seq_range gap;
     uint64_t last_match; /* newest matching sequence after `gap`; 0 if none */
     bool is_awaiting;
     bool has_warned; /* a fixed limit has been logged for this consumer */
@@ -304,7 +304,7 @@ void propose_without_callback(struct js_thread_state *edge, const struct consume
 /* Decodes the consumer's result from an operation's outcome. If the stream no longer exists,
  * returns ERR_OK with the verdict CONSUMER_NOT_FOUND. */
 ERR_CHECKED enum err decode_consumer_result(const struct js_op_outcome *outcome,
-                                            struct consumer_result *ret_result);
+                                            struct consumer_op_result *ret_result);
 
 /* Returns the dispatcher (in-memory state) of a consumer, or NULL if it has none or this edge is
  * not its home. */
@@ -359,7 +359,7 @@ struct consumer_snapshot {
     struct table_txn *txn;
     struct stream stream;
     struct consumer consumer;
-    struct consumer_status status;
+    struct consumer_ack_pending_status status;
     uint64_t pending; /* messages not yet delivered to the consumer */
     clk_ns now;
     clk_ms now_ms;

@@ -157,7 +157,7 @@ void round_end(struct consumer_dispatcher *dispatcher)
 /* Records that a byte limit stopped the delivery. For a push consumer, the message that did not fit
  * is sent alone in the next round. */
 static void round_record_byte_limit(struct delivery_round *round, struct round_recipient *recipient,
-                                    enum consumer_stop_reason stop)
+                                    enum consumer_delivery_stop_reason stop)
 {
     if (stop == CONSUMER_STOP_BYTES && recipient->pull != NULL) {
         recipient->is_too_small = true;
@@ -190,7 +190,7 @@ static void round_on_delivery_applied(struct js_thread_state *edge,
         dispatcher != NULL && dispatcher->round != NULL && dispatcher->round->number == note->number
             ? dispatcher->round
             : NULL;
-    struct consumer_result result = {0};
+    struct consumer_op_result result = {0};
     struct consumer_delivery delivery;
     bool is_done =
         decode_consumer_result(outcome, &result) == ERR_OK && result.verdict == CONSUMER_DONE;
@@ -213,7 +213,7 @@ static void round_on_delivery_applied(struct js_thread_state *edge,
         dispatcher_back_off(dispatcher);
     } else {
         round_record_byte_limit(round, &round->recipients[round->completed_ops],
-                                (enum consumer_stop_reason)result.value);
+                                (enum consumer_delivery_stop_reason)result.value);
     }
     /* Nothing was delivered, possibly because the log entry's clock lags behind the local clock. A
      * message that is due here will be due there shortly, so retry after a brief delay. */
@@ -323,7 +323,7 @@ static void round_propose_deliveries(struct consumer_dispatcher *dispatcher,
                                      const struct consumer_snapshot *snapshot, uint64_t most,
                                      uint64_t allowance)
 {
-    const struct consumer_status *status = &snapshot->status;
+    const struct consumer_ack_pending_status *status = &snapshot->status;
     uint64_t recipients =
         dispatcher->push != NULL ? 1 : min_u64(dispatcher->pull_count, ROUND_RECIPIENTS_MAX);
     uint64_t fresh = status->is_full ? 0 : snapshot->pending;
@@ -422,7 +422,7 @@ static enum err round_begin_from_cursor(struct consumer_dispatcher *dispatcher,
                                   .overhead = estimate_ack_subject_len(dispatcher, snapshot),
                                   .bytes = share.bytes,
                                   .deliveries = deliveries};
-    TRY(consumer_cursor_fetch(snapshot->txn, &snapshot->consumer, &cursor, &take));
+    TRY(consumer_fetch_without_raft(snapshot->txn, &snapshot->consumer, &cursor, &take));
     if (take.taken == 0 && take.stop == CONSUMER_STOP_END) {
         /* The pending count said that messages exist, which only a stale count may get wrong. */
         return dispatcher->tally->is_stale ? ERR_INCOMPLETE : ERR_CORRUPT;
@@ -450,7 +450,7 @@ static enum err limit_to_replay_rate(struct consumer_dispatcher *dispatcher,
     struct consumer_delivery next[ROUND_RECIPIENTS_MAX];
     struct consumer_position cursor = dispatcher->position;
     struct consumer_fetch take = {.count = ROUND_RECIPIENTS_MAX, .deliveries = next};
-    enum err err = consumer_cursor_fetch(snapshot->txn, &snapshot->consumer, &cursor, &take);
+    enum err err = consumer_fetch_without_raft(snapshot->txn, &snapshot->consumer, &cursor, &take);
     uint32_t due = 0;
     for (; err == ERR_OK && dispatcher->replayed_ns != 0 && due < take.taken; due++) {
         struct stream_msg_meta item = {0};

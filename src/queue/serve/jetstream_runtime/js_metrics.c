@@ -74,7 +74,7 @@ struct consumer_gauge {
     raft_group_id group;
     uint64_t refresh; /* the last refresh that found the consumer */
     uint64_t stream;
-    struct consumer_count_cache tally;
+    struct consumer_num_pending_cache tally;
     struct consumer_gauge_values numbers;
     char labels[];
 };
@@ -232,10 +232,10 @@ find_or_add_consumer_gauge(const struct consumer_gauge_refresh *refresh, struct 
 /* Computes the same numbers as the consumer's info in the JetStream API. */
 static enum err compute_consumer_gauges(struct consumer_gauge_refresh *refresh,
                                         const struct consumer *consumer,
-                                        struct consumer_count_cache *tally,
+                                        struct consumer_num_pending_cache *tally,
                                         struct consumer_gauge_values *ret_numbers)
 {
-    struct consumer_status status = {.first = 0};
+    struct consumer_ack_pending_status status = {.first = 0};
     uint64_t undelivered = 0;
     uint64_t oldest_ns = 0;
     if (consumer->config.acks != CONSUMER_ACKS_NONE) {
@@ -281,7 +281,7 @@ static enum err refresh_consumer_gauge(void *context, struct bytes name)
     gauge->group = refresh->home->group;
     if (gauge->stream != consumer.stream) {
         gauge->stream = consumer.stream;
-        gauge->tally = (struct consumer_count_cache){.id = 0};
+        gauge->tally = (struct consumer_num_pending_cache){.id = 0};
     }
     if (compute_consumer_gauges(refresh, &consumer, &gauge->tally, &numbers) == ERR_OK) {
         gauge->refresh = gauges->refreshes;

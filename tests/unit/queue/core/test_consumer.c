@@ -31,7 +31,7 @@ static void publish_many(struct rig *r, const char *subject, int count)
     }
 }
 
-static struct consumer_result pull(struct rig *r, uint32_t count)
+static struct consumer_op_result pull(struct rig *r, uint32_t count)
 {
     return rig_do(r,
                   &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = count});
@@ -46,7 +46,7 @@ static enum consumer_result_code apply_ack_op(struct rig *r, enum consumer_op_ki
 /* "1 3x2 !4": sequences; x: so often delivered; !: given up. */
 static void expect_pull(struct rig *r, uint32_t count, const char *expected)
 {
-    struct consumer_result result = pull(r, count);
+    struct consumer_op_result result = pull(r, count);
     struct consumer_delivery d;
     struct buf text;
     buf_init(&text, 1024);
@@ -85,7 +85,7 @@ static void a_gap_is_passed_from_inside_and_with_the_same_filters(void **state)
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     assert_int_equal(put_worker(r, "c", "s.*"), CONSUMER_CREATED);
     publish_many(r, "s.a", 9);
-    const struct consumer_filter_gap gaps[] = {
+    const struct consumer_unmatched_seq_range gaps[] = {
         {2, 0, 5}, {1, 1, 5}, {1, 0, 10}, {1, 0, 5}, {1, 0, 3}};
     const uint64_t ends[] = {0, 0, 0, 5, 5};
     for (size_t i = 0; i < sizeof(gaps) / sizeof(gaps[0]); i++) {
@@ -113,7 +113,7 @@ static void create_and_update_mean_what_they_say(void **state)
     assert_int_equal(rig_put(r, &config).verdict, CONSUMER_DONE);
     assert_int_equal(rig_consumer(r, NAME).config.max_deliver, 3);
     config.key_tokens = 1;
-    struct consumer_result result = rig_put(r, &config);
+    struct consumer_op_result result = rig_put(r, &config);
     assert_int_equal(result.verdict, CONSUMER_FIXED);
     assert_int_equal(result.value, CONSUMER_FIXED_KEYS);
     assert_int_equal(put_worker(r, "other", ""), CONSUMER_TOO_MANY);
@@ -440,7 +440,7 @@ static void a_count_cache_does_not_count_a_backlog_twice(void **state)
     put_worker(r, "c", "s.*.x");
     publish_many(r, "s.other", 10000);
     publish_many(r, "s.a.x", 10000);
-    struct consumer_count_cache tally = {0};
+    struct consumer_num_pending_cache tally = {0};
     for (uint64_t round = 1; round <= 3; round++) {
         pull(r, 1);
         apply_ack_op(r, CONSUMER_OP_ACK, 10000 + round);
@@ -472,7 +472,7 @@ static void a_count_over_many_subjects_takes_steps_and_ends_in_a_busy_stream(voi
             rig_run(r);
         }
     }
-    struct consumer_count_cache tally = {0};
+    struct consumer_num_pending_cache tally = {0};
     for (int pass = 0; pass < 2; pass++) {
         uint64_t count = 0;
         uint32_t steps = 0;

@@ -35,7 +35,7 @@ struct naive_consumer {
     uint64_t lasts_upto;
     struct naive_pending pending[MESSAGES_MAX + 1];
     /* What a home keeps. */
-    struct consumer_count_cache tally;
+    struct consumer_num_pending_cache tally;
     struct consumer_position cursor;
 };
 
@@ -43,7 +43,7 @@ struct expected_results {
     bool is_consumers;
     bool is_open; /* about a message that is gone: either answer is right */
     enum consumer_result_code verdict;
-    enum consumer_stop_reason stop;
+    enum consumer_delivery_stop_reason stop;
     bool has_stop;
     uint32_t count;
     struct consumer_delivery deliveries[2 * CONSUMER_BATCH_MAX];
@@ -457,7 +457,7 @@ static void compare_results(struct model_run *s)
             rig_stream_result(s->rig);
             continue;
         }
-        struct consumer_result result = rig_result(s->rig);
+        struct consumer_op_result result = rig_result(s->rig);
         struct consumer_delivery delivery;
         assert_true(e->is_open || result.verdict == e->verdict);
         for (uint32_t k = 0; k < e->count; k++) {
@@ -479,20 +479,20 @@ static void move_cursor(struct model_run *s, struct naive_consumer *c, const str
     struct delivery_round r = {
         .c = c, .e = expect_next(s, true), .count = take.count, .bytes = UINT64_MAX};
     naive_deliver(s, &r);
-    assert_int_equal(consumer_cursor_fetch(&s->rig->txn, real, &c->cursor, &take), ERR_OK);
+    assert_int_equal(consumer_fetch_without_raft(&s->rig->txn, real, &c->cursor, &take), ERR_OK);
     assert_int_equal(take.taken, r.e->count);
     assert_int_equal(take.stop, r.e->stop);
     assert_memory_equal(deliveries, r.e->deliveries, take.taken * sizeof(deliveries[0]));
     s->count = 0;
 }
 
-static struct consumer_status naive_status(const struct model_run *s,
-                                           const struct naive_consumer *c, uint64_t wanted,
-                                           uint64_t *ret_oldest)
+static struct consumer_ack_pending_status naive_status(const struct model_run *s,
+                                                       const struct naive_consumer *c,
+                                                       uint64_t wanted, uint64_t *ret_oldest)
 {
-    struct consumer_status o = {.ack_pending = count_in_flight(s, c, false),
-                                .held = count_in_flight(s, c, true),
-                                .due_ms = CLK_NEVER};
+    struct consumer_ack_pending_status o = {.ack_pending = count_in_flight(s, c, false),
+                                            .held = count_in_flight(s, c, true),
+                                            .due_ms = CLK_NEVER};
     o.is_full = o.ack_pending >= c->config.max_ack_pending;
     o.can_deliver = wanted > 0 && !o.is_full;
     for (uint64_t seq = c->seq; seq > 0; seq--) {
@@ -533,8 +533,8 @@ static void compare_consumer(struct model_run *s, struct naive_consumer *c)
         return;
     }
     uint64_t oldest = UINT64_MAX;
-    struct consumer_status naive = naive_status(s, c, wanted, &oldest);
-    struct consumer_status status = rig_consumer_status(s->rig, c->config.name);
+    struct consumer_ack_pending_status naive = naive_status(s, c, wanted, &oldest);
+    struct consumer_ack_pending_status status = rig_consumer_status(s->rig, c->config.name);
     assert_int_equal(status.ack_pending, naive.ack_pending);
     assert_int_equal(status.redelivered, naive.redelivered);
     assert_int_equal(status.held, naive.held);

@@ -743,10 +743,10 @@ static void a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams(void 
     assert_int_equal(refused, 4); /* the stream's row, and the names of its three subjects */
 }
 
-static struct consumer_result consume(struct world *w, struct consumer_op op)
+static struct consumer_op_result consume(struct world *w, struct consumer_op op)
 {
     struct stream_batch batch;
-    struct consumer_result result = {.verdict = CONSUMER_NOT_FOUND};
+    struct consumer_op_result result = {.verdict = CONSUMER_NOT_FOUND};
     op.name = str("c");
     stream_batch_init(&batch);
     assert_int_equal(consumer_write_batch_op(&batch, ID, &op), ERR_OK);
@@ -780,7 +780,7 @@ static void consumers_come_back_whole_or_not_at_all(void **state)
         refused += restore(w, &rows) ? 0 : 1;
         (void)stream_test_run_ticks(w);
         w->time_ms += 2000;
-        struct consumer_result result = consume(w, deliver);
+        struct consumer_op_result result = consume(w, deliver);
         struct consumer_delivery got = {0};
         for (uint64_t seq = 1; without > before + count && seq <= 201; seq += seq == 1 ? 2 : 1) {
             assert_true(consumer_result_next(&result, &got));
@@ -815,7 +815,7 @@ static void pages_that_wait_for_a_tick_do_not_come_back(void **state)
         rows_of(from, &rows, 0);
         assert_true(restore(w, &rows));
         w->time_ms = from->time_ms + 60000;
-        struct consumer_result result = consume(w, deliver);
+        struct consumer_op_result result = consume(w, deliver);
         assert_true(is_deleted || (consumer_result_next(&result, &got) && got.seq == 9991));
         world_free(w);
         (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_DELETE});

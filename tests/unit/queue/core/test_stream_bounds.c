@@ -272,7 +272,7 @@ static void acks_of_all_leave_their_pages_to_ticks(void **state)
     rig_run(r);
     assert_in_range(rig_cost.consumer_writes, 1, 80);
     for (size_t i = 0; i < 4; i++) {
-        struct consumer_status status = rig_consumer_status(r, bytes_of_str(names[i]));
+        struct consumer_ack_pending_status status = rig_consumer_status(r, bytes_of_str(names[i]));
         assert_int_equal(rig_result(r).verdict, CONSUMER_DONE);
         assert_int_equal(status.ack_pending, 100 - i);
         assert_int_equal(status.floor.seq, 7900 + i);
