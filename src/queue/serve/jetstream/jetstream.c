@@ -133,14 +133,14 @@ struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg 
     return jetstream;
 }
 
-void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *server_id)
+void jetstream_mount_monitoring(struct jetstream *jetstream, struct web *web, const char *server_id)
 {
     CHECK(node_edge_number(web->edge) < jetstream->count);
     js_monitor_mount(&jetstream->edges[node_edge_number(web->edge)], web, server_id);
 }
 
-void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
-                            const struct jetstream_port_settings *port)
+void jetstream_mount_queues_http_api(struct jetstream *jetstream, struct web *web,
+                                     const struct jetstream_port_settings *port)
 {
     CHECK(node_edge_number(web->edge) < jetstream->count);
     struct js_thread_state *edge = &jetstream->edges[node_edge_number(web->edge)];

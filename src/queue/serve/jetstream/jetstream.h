@@ -26,12 +26,13 @@ struct web;
 struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg *cfg);
 /* Mounts /jsz on `web`. Call it on the edge thread of `web`, and close `web` before jetstream_stop.
  * `server_id` is borrowed. */
-void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *server_id);
+void jetstream_mount_monitoring(struct jetstream *jetstream, struct web *web,
+                                const char *server_id);
 
 /* Mounts /v1/flotilla/queues on `web`. Call it on the edge thread of `web`, and close `web` before
  * jetstream_free. `port` is copied. */
-void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
-                            const struct jetstream_port_settings *port);
+void jetstream_mount_queues_http_api(struct jetstream *jetstream, struct web *web,
+                                     const struct jetstream_port_settings *port);
 /* Stops JetStream. Call it after the NATS frontend has closed. Blocks like jetstream_start. */
 void jetstream_stop(struct jetstream *jetstream);
 /* Frees the frontend. Call it after the node's metrics were last exported. Accepts NULL. */

@@ -219,7 +219,7 @@ static void stop_jetstream(void *state)
 
 static void mount_jetstream(void *self, struct web *web, const char *server_id)
 {
-    jetstream_mount(self, web, server_id);
+    jetstream_mount_monitoring(self, web, server_id);
 }
 
 static void log_client_ports(const struct nats_cfg *cfg)
@@ -289,7 +289,7 @@ static void mount_queue_http_api(const struct frontend_instance *at)
     const struct jetstream_port_settings port = {.payload_max = self->cfg->limits.payload_max,
                                                  .has_users = has_nats_users,
                                                  .self = self->nats};
-    jetstream_mount_queues(self->jetstream, at->web, &port);
+    jetstream_mount_queues_http_api(self->jetstream, at->web, &port);
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */
