@@ -53,7 +53,7 @@ static const struct js_route JS_ROUTES[] = {
     {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        HOME_READ,    js_consumer_on_delete},
     {API "CONSUMER.PAUSE.%s.%c",       "consumer_pause_response",         HOME_READ,    js_consumer_on_pause},
     {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_dead_letter_replay},
-    {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         HOME_READ,    js_on_consumer_place},
+    {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         HOME_READ,    js_on_consumer_set_position},
     {JS_CATCH_UP_SUBJECT,              NULL,                JS_INTERNAL,            js_on_directory_sync},
     {JS_STATES_SUBJECT,                NULL,                HOME_READ | JS_INTERNAL,    js_on_stream_states},
 };
@@ -118,7 +118,7 @@ bool js_request_from_msg(struct js_thread_state *edge, const struct js_msg *msg,
 }
 
 /* A new push consumer starts its deliveries after the response to its creation. */
-static void note_consumer_creation(const struct js_request *request)
+static void arm_barrier_on_consumer_create(const struct js_request *request)
 {
     if (request->route->handle != js_consumer_on_create &&
         request->route->handle != js_consumer_on_create_durable) {
@@ -150,7 +150,7 @@ static bool on_api_message(struct broker_sub *sub, const struct broker_msg *rece
     if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {
         js_reject_err(&request, ERR_TOO_LARGE);
     } else if ((route->flags & JS_AT_HOME) != 0) {
-        note_consumer_creation(&request);
+        arm_barrier_on_consumer_create(&request);
         js_forward_by_stream_name(&request);
     } else {
         route->handle(&request);

@@ -35,8 +35,8 @@ static void out_consumer_position(struct json_out *out, const struct js_group_ow
 
 /* Writes "oldest_waiting_ms", a Flotilla extension: the age of the consumer's first message after
  * sequence `after`. */
-static enum err out_oldest_waiting(struct json_out *out, const struct js_request *request,
-                                   const struct consumer *consumer, uint64_t after)
+static enum err out_oldest_undelivered_age(struct json_out *out, const struct js_request *request,
+                                           const struct consumer *consumer, uint64_t after)
 {
     uint64_t time_ns = 0;
     enum err err = consumer_next_msg_time(request->txn, consumer, after, &time_ns);
@@ -62,7 +62,7 @@ static bool out_pause_state(struct json_out *out, const struct js_group_owner_st
 
 /* True if the request may still wait for num_pending to be counted. Afterwards it gets an estimate,
  * in time for a client that waits only a few seconds. */
-static bool may_wait_for_count(const struct js_request *request)
+static bool may_wait_for_num_pending(const struct js_request *request)
 {
     return loop_now(request->edge->loop) + JS_REQUEST_TIMEOUT / 2 < request->until;
 }
@@ -123,7 +123,7 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     }
     if (with_oldest && undelivered + status.first > 0) {
         uint64_t after = status.first > 0 ? status.first - 1 : view.position.seq;
-        TRY(out_oldest_waiting(out, request, &consumer, after));
+        TRY(out_oldest_undelivered_age(out, request, &consumer, after));
     }
     return ERR_OK;
 }
@@ -145,7 +145,7 @@ static void resume_consumer_info(const struct js_request *request)
 static void respond_consumer_info(const struct js_request *request)
 {
     enum err err = out_consumer_info(js_response_begin(request), request, request->consumer_name,
-                                     false, may_wait_for_count(request));
+                                     false, may_wait_for_num_pending(request));
     if (err == ERR_OK) {
         js_response_end(request);
     } else if (err == ERR_INCOMPLETE) {
@@ -203,7 +203,8 @@ static enum err list_one_consumer(void *context, struct bytes name)
         json_out_object(listing->out);
         const struct js_request *request = listing->request;
         err = out_consumer_info(listing->out, request, name, listing->with_oldest,
-                                listing->written >= request->memo && may_wait_for_count(request));
+                                listing->written >= request->memo &&
+                                    may_wait_for_num_pending(request));
         listing->written += err == ERR_OK;
         json_out_object_end(listing->out);
     } else {
@@ -407,8 +408,8 @@ void js_consumer_on_pause(const struct js_request *request)
         js_reject(request, JS_ERR_INVALID_JSON, NULL);
     } else if (op.name.len > CONSUMER_NAME_MAX) {
         js_reject(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
-    } else if (!js_reject_below_level(request, LEVEL_THIRD, JS_ERR_BAD_REQUEST,
-                                      "pausing a consumer")) {
+    } else if (!js_reject_below_feature_level(request, LEVEL_THIRD, JS_ERR_BAD_REQUEST,
+                                              "pausing a consumer")) {
         propose_op_for_request(&pausing, &op, on_consumer_paused);
     }
 }
@@ -529,8 +530,8 @@ static void propose_consumer_put(const struct js_request *request,
 /* True if the consumer exists without acks and without max_ack_pending, while `config` has the
  * stream's default. Earlier versions stored such consumers, and creating them again must
  * succeed. */
-static bool predates_stream_default(const struct js_request *request,
-                                    const struct consumer_config *config)
+static bool has_legacy_max_ack_pending(const struct js_request *request,
+                                       const struct consumer_config *config)
 {
     struct consumer old;
     return config->acks == CONSUMER_ACKS_NONE && config->max_ack_pending > 0 &&
@@ -550,11 +551,12 @@ static void validate_and_put_consumer(const struct js_request *request,
         return;
     }
     if (draft->pause_until_ns != 0 &&
-        js_reject_below_level(request, LEVEL_THIRD, JS_ERR_CONSUMER_CREATE, "pause_until")) {
+        js_reject_below_feature_level(request, LEVEL_THIRD, JS_ERR_CONSUMER_CREATE,
+                                      "pause_until")) {
         return;
     }
     if (consumer_config_needs_level_4(config) &&
-        js_reject_below_level(
+        js_reject_below_feature_level(
             request, LEVEL_FOURTH, JS_ERR_CONSUMER_CREATE,
             "a consumer with more than 256 filter subjects or 64 backoff values")) {
         return;
@@ -567,7 +569,7 @@ static void validate_and_put_consumer(const struct js_request *request,
             config->is_named ? config->name : generate_consumer_name(request, given);
     }
     config->name = named.consumer_name;
-    if (put == CONSUMER_PUT_CREATE && predates_stream_default(request, config)) {
+    if (put == CONSUMER_PUT_CREATE && has_legacy_max_ack_pending(request, config)) {
         config->max_ack_pending = 0;
     }
     if (config->dead == CONSUMER_DEAD_STREAM && js_await_dead_letter_stream(request)) {

@@ -233,7 +233,7 @@ static bool read_filters(const struct js_request *request, struct js_consumer_co
 
 /* Parses the key_shared value into a bit mask of subject tokens. Returns 0 unless `text` is
  * "subject" or a comma-separated list of token numbers. */
-static uint64_t parse_key_tokens(struct bytes text)
+static uint64_t parse_key_shared_token_mask(struct bytes text)
 {
     if (bytes_eq_str(text, "subject")) {
         return UINT64_MAX;
@@ -262,7 +262,7 @@ static const char *read_metadata_extensions(const json_t *metadata, const struct
     struct bytes dead = json_in_text(json_object_get(metadata, "dead_letter"));
     struct bytes keys = json_in_text(json_object_get(metadata, "key_shared"));
     config->dead_subject = json_in_text(json_object_get(metadata, "dead_letter_subject"));
-    config->key_tokens = keys.len > 0 ? parse_key_tokens(keys) : 0;
+    config->key_tokens = keys.len > 0 ? parse_key_shared_token_mask(keys) : 0;
     config->dead = config->dead_subject.len > 0 ? CONSUMER_DEAD_SUBJECT
                    : bytes_eq_str(dead, "true") ? CONSUMER_DEAD_STREAM
                                                 : CONSUMER_DEAD_NONE;

@@ -136,8 +136,8 @@ static void on_payload_read(struct payloads_read *read)
 /* Restores the state of a filtered search, which runs in steps so that other clients are served in
  * between. The layout of `progress` is:
  *   stream ID | born | the sequence to resume at, or the highest found so far | the next subject */
-static void read_get_progress(struct bytes progress, const struct stream *stream,
-                              struct stream_subject_search *search)
+static void decode_search_progress(struct bytes progress, const struct stream *stream,
+                                   struct stream_subject_search *search)
 {
     struct reader r = reader_of(progress);
     bool continues = read_u64(&r) == stream->id && read_u64(&r) == stream->born;
@@ -198,7 +198,7 @@ static void fetch_selected_message(const struct js_request *request,
             ? stream_get(request->txn, request->stream->id, &stream)
             : ERR_NOT_FOUND;
     if (err == ERR_OK) {
-        read_get_progress(request->progress, &stream, &search);
+        decode_search_progress(request->progress, &stream, &search);
         err = find_selected_message(request->txn, &stream, selector, &search, &item);
         if (err == ERR_INCOMPLETE && loop_now(edge->loop) < request->until) {
             continue_message_search(request, &stream, &search);

@@ -53,7 +53,7 @@ static bool may_publish_dead_letters(const struct js_request *request)
 }
 
 /* Also true for an invalid name, because no such configuration is accepted. */
-static bool may_read_origin(const struct js_request *request, const json_t *origin)
+static bool may_read_source_stream(const struct js_request *request, const json_t *origin)
 {
     char subject[JS_NAME_MAX + 32];
     struct bytes name = json_in_text(json_object_get(origin, "name"));
@@ -64,13 +64,13 @@ static bool may_read_origin(const struct js_request *request, const json_t *orig
     return broker_publisher_may_publish(request->edge->broker, bytes_of_str(subject));
 }
 
-static bool may_read_origins(const struct js_request *request)
+static bool may_read_mirror_and_sources(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     const json_t *sources = json_object_get(root, "sources");
-    bool may = may_read_origin(request, json_object_get(root, "mirror"));
+    bool may = may_read_source_stream(request, json_object_get(root, "mirror"));
     for (size_t i = 0; may && i < json_array_size(sources); i++) {
-        may = may_read_origin(request, json_array_get(sources, i));
+        may = may_read_source_stream(request, json_array_get(sources, i));
     }
     json_decref(root);
     return may;
@@ -81,7 +81,7 @@ static const char *find_missing_permission(const struct js_request *request)
 {
     void (*handle)(const struct js_request *request) = request->route->handle;
     if ((handle == js_on_import_copy || handle == js_on_import_skip ||
-         handle == js_on_consumer_place) &&
+         handle == js_on_consumer_set_position) &&
         !may_create_stream_or_consumer(request)) {
         return "create the stream or consumer named in the request";
     }
@@ -94,7 +94,7 @@ static const char *find_missing_permission(const struct js_request *request)
         return "publish to dead_letter_subject";
     }
     if ((handle == js_on_stream_create || handle == js_on_stream_update) &&
-        !may_read_origins(request)) {
+        !may_read_mirror_and_sources(request)) {
         return "read the origin of a mirror or source ($JS.API.STREAM.MSG.GET.<origin>)";
     }
     return NULL;

@@ -40,7 +40,8 @@ void js_on_dead_letter_replay(const struct js_request *request)
     }
 }
 
-static void on_consumer_placed(const struct js_request *request, const struct stream_result *result)
+static void on_consumer_position_set(const struct js_request *request,
+                                     const struct stream_result *result)
 {
     struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
@@ -59,7 +60,7 @@ static void on_consumer_placed(const struct js_request *request, const struct st
     }
 }
 
-void js_on_consumer_place(const struct js_request *request)
+void js_on_consumer_set_position(const struct js_request *request)
 {
     json_int_t done = 0;
     json_int_t count = 0;
@@ -86,6 +87,6 @@ void js_on_consumer_place(const struct js_request *request)
                                        .consumer_seq = (uint64_t)count};
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
         js_op_end_for_request(request, consumer_write_batch_op(batch, request->stream->id, &op),
-                              on_consumer_placed);
+                              on_consumer_position_set);
     }
 }

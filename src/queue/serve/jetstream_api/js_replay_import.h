@@ -14,6 +14,6 @@
 void js_on_dead_letter_replay(const struct js_request *request);
 /* Handles CONSUMER.PLACE.stream.consumer with the body {"stream_seq", "consumer_seq"}. A consumer
  * that has not delivered anything yet then treats all messages up to that position as done. */
-void js_on_consumer_place(const struct js_request *request);
+void js_on_consumer_set_position(const struct js_request *request);
 
 #endif

@@ -32,8 +32,8 @@ bool js_reject_if_no_stream_support(const struct js_request *request)
     return true;
 }
 
-bool js_reject_below_level(const struct js_request *request, uint32_t needed, enum js_error error,
-                           const char *feature)
+bool js_reject_below_feature_level(const struct js_request *request, uint32_t needed,
+                                   enum js_error error, const char *feature)
 {
     const uint32_t level = node_level(request->edge->node);
     if (level < needed) {
@@ -47,8 +47,8 @@ bool js_reject_below_level(const struct js_request *request, uint32_t needed, en
 
 /* ---- CREATE and UPDATE ----------------------------------------------------------------------- */
 
-static void on_group_configured(const struct js_request *request,
-                                const struct stream_result *result)
+static void on_stream_configured_in_group(const struct js_request *request,
+                                          const struct stream_result *result)
 {
     if (result->error != 0) {
         js_reject_result(request, result);
@@ -67,7 +67,7 @@ static void configure_stream_in_group(const struct js_request *request,
     }
     js_op_end_for_request(request,
                           stream_write_configure(js_op_begin(request->edge, entry.group), &entry),
-                          on_group_configured);
+                          on_stream_configured_in_group);
 }
 
 static void on_stream_created(const struct js_request *request, const struct stream_result *result)
@@ -112,8 +112,8 @@ static bool reject_excess_replicas(const struct js_request *request,
 }
 
 /* Returns true, and rejects the request, if the stream's max_bytes does not fit the store limit. */
-static bool reject_excess_reservation(const struct js_request *request,
-                                      const struct stream_config *config)
+static bool reject_if_max_bytes_exceed_store(const struct js_request *request,
+                                             const struct stream_config *config)
 {
     if (js_usage_can_reserve(request->edge, config)) {
         return false;
@@ -122,19 +122,20 @@ static bool reject_excess_reservation(const struct js_request *request,
     return true;
 }
 
-static bool reject_unsupported_markers(const struct js_request *request,
-                                       const struct stream_config *config)
+static bool reject_unsupported_delete_markers(const struct js_request *request,
+                                              const struct stream_config *config)
 {
     return config->marker_ttl_ns > 0 &&
-           js_reject_below_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG,
-                                 "subject_delete_marker_ttl");
+           js_reject_below_feature_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG,
+                                         "subject_delete_marker_ttl");
 }
 
-static bool reject_unsupported_origins(const struct js_request *request,
-                                       const struct stream_config *config)
+static bool reject_unsupported_mirror_source(const struct js_request *request,
+                                             const struct stream_config *config)
 {
     return config->origins.len > 0 &&
-           js_reject_below_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG, "a mirror or source");
+           js_reject_below_feature_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG,
+                                         "a mirror or source");
 }
 
 static void place_and_create_stream(const struct js_request *request,
@@ -166,9 +167,10 @@ static void place_and_create_stream(const struct js_request *request,
 static void validate_and_create_stream(const struct js_request *request)
 {
     struct js_parsed_config read;
-    if (js_config_read(request, &read) && !reject_unsupported_markers(request, &read.config) &&
-        !reject_unsupported_origins(request, &read.config) &&
-        !reject_excess_reservation(request, &read.config) &&
+    if (js_config_read(request, &read) &&
+        !reject_unsupported_delete_markers(request, &read.config) &&
+        !reject_unsupported_mirror_source(request, &read.config) &&
+        !reject_if_max_bytes_exceed_store(request, &read.config) &&
         !reject_excess_replicas(request, &read.config, false)) {
         place_and_create_stream(request, &read.config);
     }
@@ -214,9 +216,10 @@ static void update_stream(const struct js_request *request, const struct stream_
 static void validate_and_update_stream(const struct js_request *request)
 {
     struct js_parsed_config read;
-    if (js_config_read(request, &read) && !reject_unsupported_markers(request, &read.config) &&
-        !reject_unsupported_origins(request, &read.config) &&
-        !reject_excess_reservation(request, &read.config)) {
+    if (js_config_read(request, &read) &&
+        !reject_unsupported_delete_markers(request, &read.config) &&
+        !reject_unsupported_mirror_source(request, &read.config) &&
+        !reject_if_max_bytes_exceed_store(request, &read.config)) {
         update_stream(request, &read.config);
     }
     js_config_done(&read);

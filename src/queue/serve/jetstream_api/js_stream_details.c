@@ -12,8 +12,8 @@ enum {
     PROGRESS_MAX = 3 * JS_RESPONSE_MAX
 };
 
-static enum err read_details_progress(struct js_stream_details *details, struct bytes progress,
-                                      const struct stream *stream,
+static enum err read_details_progress(struct js_stream_subjects_and_deleted *details,
+                                      struct bytes progress, const struct stream *stream,
                                       struct stream_subject_search *search)
 {
     struct reader r = reader_of(progress);
@@ -30,7 +30,7 @@ static enum err read_details_progress(struct js_stream_details *details, struct 
     return buf_append(&details->gaps, read_blob(&r, JS_RESPONSE_MAX));
 }
 
-static void schedule_next_details_step(const struct js_stream_details *details,
+static void schedule_next_details_step(const struct js_stream_subjects_and_deleted *details,
                                        const struct js_request *request,
                                        const struct stream *stream,
                                        const struct stream_subject_search *search)
@@ -55,7 +55,7 @@ static void schedule_next_details_step(const struct js_stream_details *details,
 
 static enum err collect_subject(void *context, const struct stream_subject_info *subject)
 {
-    struct js_stream_details *details = context;
+    struct js_stream_subjects_and_deleted *details = context;
     struct writer w = writer_of(&details->subjects);
     if (details->total >= details->offset && details->total - details->offset < JS_SUBJECTS_PAGE) {
         write_blob(&w, subject->name);
@@ -66,7 +66,7 @@ static enum err collect_subject(void *context, const struct stream_subject_info 
 }
 
 /* Records the gap before a live message, if there is one. */
-static void record_gap_before(struct js_stream_details *details, struct writer *w,
+static void record_gap_before(struct js_stream_subjects_and_deleted *details, struct writer *w,
                               uint64_t sequence)
 {
     if (sequence > details->next) {
@@ -76,8 +76,8 @@ static void record_gap_before(struct js_stream_details *details, struct writer *
     details->next = sequence + 1;
 }
 
-static enum err collect_gaps(struct js_stream_details *details, struct table_txn *txn,
-                             const struct stream *stream)
+static enum err collect_deleted_seq_ranges(struct js_stream_subjects_and_deleted *details,
+                                           struct table_txn *txn, const struct stream *stream)
 {
     struct writer w = writer_of(&details->gaps);
     details->next = max_u64(details->next, stream->first);
@@ -98,15 +98,15 @@ static enum err collect_gaps(struct js_stream_details *details, struct table_txn
     return ERR_INCOMPLETE;
 }
 
-static bool should_list_deleted(const struct js_stream_details *details,
+static bool should_list_deleted(const struct js_stream_subjects_and_deleted *details,
                                 const struct stream *stream)
 {
     return details->lists_deleted && stream->messages > 0 &&
            stream->last - stream->first >= stream->messages;
 }
 
-bool js_details_collect(struct js_stream_details *details, const struct js_request *request,
-                        const struct stream *stream)
+bool js_details_collect(struct js_stream_subjects_and_deleted *details,
+                        const struct js_request *request, const struct stream *stream)
 {
     struct stream_subject_search search = {.rows = STREAM_STEP_ROWS};
     buf_init(&details->subjects, JS_RESPONSE_MAX);
@@ -118,7 +118,7 @@ bool js_details_collect(struct js_stream_details *details, const struct js_reque
         details->has_subjects = err == ERR_OK;
     }
     if (err == ERR_OK && should_list_deleted(details, stream)) {
-        err = collect_gaps(details, request->txn, stream);
+        err = collect_deleted_seq_ranges(details, request->txn, stream);
     }
     if (err == ERR_INCOMPLETE && loop_now(request->edge->loop) < request->until) {
         schedule_next_details_step(details, request, stream, &search);
@@ -130,7 +130,7 @@ bool js_details_collect(struct js_stream_details *details, const struct js_reque
     return err == ERR_OK;
 }
 
-void js_out_details(struct json_out *out, const struct js_stream_details *details,
+void js_out_details(struct json_out *out, const struct js_stream_subjects_and_deleted *details,
                     const struct stream *stream)
 {
     if (details->subjects.len > 0) {
@@ -155,7 +155,7 @@ void js_out_details(struct json_out *out, const struct js_stream_details *detail
     json_out_array_end(out);
 }
 
-void js_details_done(struct js_stream_details *details)
+void js_details_done(struct js_stream_subjects_and_deleted *details)
 {
     buf_done(&details->subjects);
     buf_done(&details->gaps);

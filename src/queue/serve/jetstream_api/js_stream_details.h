@@ -11,7 +11,7 @@ enum {
 };
 
 /* Set the first three fields and zero the others. */
-struct js_stream_details {
+struct js_stream_subjects_and_deleted {
     struct bytes filter; /* the subjects to list; empty for none */
     uint64_t offset;
     bool lists_deleted;
@@ -26,11 +26,11 @@ struct js_stream_details {
 /* Does the next step, continuing from request->progress. Returns true if the details are complete.
  * Otherwise the request was rejected, or its handler will be called again. Call js_details_done in
  * either case. */
-bool js_details_collect(struct js_stream_details *details, const struct js_request *request,
-                        const struct stream *stream);
+bool js_details_collect(struct js_stream_subjects_and_deleted *details,
+                        const struct js_request *request, const struct stream *stream);
 /* Writes the JSON fields "subjects" and "deleted", unless they would be empty. */
-void js_out_details(struct json_out *out, const struct js_stream_details *details,
+void js_out_details(struct json_out *out, const struct js_stream_subjects_and_deleted *details,
                     const struct stream *stream);
-void js_details_done(struct js_stream_details *details);
+void js_details_done(struct js_stream_subjects_and_deleted *details);
 
 #endif

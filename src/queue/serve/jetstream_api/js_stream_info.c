@@ -119,7 +119,7 @@ static void out_paging_fields(struct json_out *out, uint64_t total, uint64_t off
 void js_on_stream_info(const struct js_request *request)
 {
     struct stream_info_response view = {.txn = NULL};
-    struct js_stream_details details = {.offset = 0};
+    struct js_stream_subjects_and_deleted details = {.offset = 0};
     struct bytes filter = {NULL, 0};
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
@@ -149,7 +149,7 @@ void js_on_stream_info(const struct js_request *request)
 /* ---- lists of streams ------------------------------------------------------------------------ */
 
 /* One page of the stream directory, sorted by name. */
-struct stream_page {
+struct stream_list_page {
     struct js_state_query query;
     struct js_suspended_request *suspended;
     struct bytes subject;
@@ -160,7 +160,7 @@ struct stream_page {
 
 static enum err add_to_stream_page(void *context, const struct stream_dir_entry *entry)
 {
-    struct stream_page *page = context;
+    struct stream_list_page *page = context;
     struct bytes list = entry->config.subjects;
     struct bytes subject;
     bool fits = page->subject.len == 0;
@@ -176,7 +176,7 @@ static enum err add_to_stream_page(void *context, const struct stream_dir_entry 
 
 /* Parses a list request and selects the streams on its page. Returns false after rejecting the
  * request and freeing page->query.states. */
-static bool read_stream_page(const struct js_request *request, struct stream_page *page)
+static bool read_stream_page(const struct js_request *request, struct stream_list_page *page)
 {
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
@@ -197,7 +197,7 @@ static bool read_stream_page(const struct js_request *request, struct stream_pag
 
 static void respond_stream_names(const struct js_request *request)
 {
-    struct stream_page page = {.limit = STREAM_NAMES_PAGE};
+    struct stream_list_page page = {.limit = STREAM_NAMES_PAGE};
     if (!read_stream_page(request, &page)) {
         return;
     }
@@ -225,7 +225,7 @@ void js_on_stream_names(const struct js_request *request)
     js_await_directory_read(request, respond_stream_names);
 }
 
-static void start_stream_page_query(const struct js_request *request, struct stream_page *page)
+static void start_stream_page_query(const struct js_request *request, struct stream_list_page *page)
 {
     page->suspended = js_suspended_new(request);
     if (page->suspended == NULL) {
@@ -239,7 +239,7 @@ static void start_stream_page_query(const struct js_request *request, struct str
     mem_free(page);
 }
 
-static void end_stream_page(struct stream_page *page)
+static void end_stream_page(struct stream_list_page *page)
 {
     js_response_end(page->suspended->request);
     js_suspended_free(page->suspended);
@@ -248,7 +248,7 @@ static void end_stream_page(struct stream_page *page)
 
 static void respond_stream_list(struct js_state_query *query)
 {
-    struct stream_page *page = CONTAINER_OF(query, struct stream_page, query);
+    struct stream_list_page *page = CONTAINER_OF(query, struct stream_list_page, query);
     struct json_out *out = js_response_begin(page->suspended->request);
     size_t missing = 0;
     out_paging_fields(out, page->total, page->offset, page->limit);
@@ -280,7 +280,7 @@ static void respond_stream_list(struct js_state_query *query)
 
 static void query_stream_list(const struct js_request *request)
 {
-    struct stream_page *page = mem_alloc(sizeof(*page));
+    struct stream_list_page *page = mem_alloc(sizeof(*page));
     page->limit = STREAM_LIST_PAGE;
     page->query.done = respond_stream_list;
     if (read_stream_page(request, page)) {
@@ -304,7 +304,7 @@ static void respond_account_info(struct js_state_query *query)
                                             "max_ack_pending",
                                             "memory_max_stream_bytes",
                                             "storage_max_stream_bytes"};
-    struct stream_page *page = CONTAINER_OF(query, struct stream_page, query);
+    struct stream_list_page *page = CONTAINER_OF(query, struct stream_list_page, query);
     struct json_out *out = js_response_begin(page->suspended->request);
     const struct js_stream_totals totals = js_state_query_totals(query);
     json_out_field_u64(out, "memory", totals.memory);
@@ -328,7 +328,7 @@ static void respond_account_info(struct js_state_query *query)
 
 static void query_account_info(const struct js_request *request)
 {
-    struct stream_page *page = mem_alloc(sizeof(*page));
+    struct stream_list_page *page = mem_alloc(sizeof(*page));
     page->query.edge = request->edge;
     page->query.done = respond_account_info;
     js_state_query_select_all(&page->query);

@@ -23,8 +23,8 @@ bool js_await_dead_letter_stream(const struct js_request *request);
 bool js_reject_if_no_stream_support(const struct js_request *request);
 /* Returns true, and rejects the request with `error`, if the cluster's feature level is below
  * `needed`. `feature` names what the request needs that level for. */
-bool js_reject_below_level(const struct js_request *request, uint32_t needed, enum js_error error,
-                           const char *feature);
+bool js_reject_below_feature_level(const struct js_request *request, uint32_t needed,
+                                   enum js_error error, const char *feature);
 
 /* Defined in js_stream_info.c: */
 void js_on_stream_info(const struct js_request *request);
