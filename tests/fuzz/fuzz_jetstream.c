@@ -256,7 +256,7 @@ static void on_message(struct bytes subject)
 
 static void on_pull(struct bytes body)
 {
-    struct pull_remainder pull;
+    struct pull_remaining_limits pull;
     struct err_note note = {{0}};
     if (pull_request_parse(body, &pull, &note) == NULL) {
         CHECK(pull.count > 0 && pull.heartbeat_ns <= pull.expires_ns);

@@ -33,9 +33,9 @@ struct jetstream {
 
 static const struct js_hooks JS_HOOKS = {
     .read_request = js_request_from_msg,
-    .home_open = deliver_home_open,
-    .home_close = deliver_home_close,
-    .homes_changed = deliver_homes_changed,
+    .home_open = deliver_group_state_open,
+    .home_close = deliver_group_state_close,
+    .homes_changed = deliver_on_group_owners_changed,
     .on_response = deliver_on_ack_response,
 };
 

@@ -86,7 +86,8 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     /* Pass time 0 so that nothing is due: an unacknowledged message counts as pending until a
      * logged operation gives up on it. */
     TRY(consumer_get_status(request->txn, &consumer, 0, &status));
-    struct consumer_live_state view = deliver_live_state(request->home, &consumer);
+    struct consumer_in_memory_state view =
+        deliver_get_consumer_memory_state(request->home, &consumer);
     enum err err = consumer_count_pending(request->txn, &consumer, view.position.seq, view.tally,
                                           &undelivered);
     if (!may_wait) {
@@ -517,7 +518,7 @@ static void propose_consumer_put(const struct js_request *request,
     bool is_there =
         may_take && consumer_get(request->txn, request->stream->id, config->name, &old) == ERR_OK;
     if (is_there && !bytes_eq(old.config.deliver_subject, config->deliver_subject) &&
-        deliver_live_state(request->home, &old).is_bound) {
+        deliver_get_consumer_memory_state(request->home, &old).is_bound) {
         js_reject(request, JS_ERR_CONSUMER_IN_USE, NULL);
     } else if (may_take && !is_there && put == CONSUMER_PUT_ANY) {
         op.put = CONSUMER_PUT_CREATE;

@@ -18,12 +18,12 @@ void deliver_close(struct js_thread_state *edge);
 
 /* Starts deliveries for the group that this edge thread has become the home of. Returns ERR_FULL if
  * the edge cannot add more table watches. */
-ERR_CHECKED enum err deliver_home_open(struct js_group_owner_state *home);
+ERR_CHECKED enum err deliver_group_state_open(struct js_group_owner_state *home);
 /* Stops deliveries for the home's group. Must not be called inside a read of the tables. */
-void deliver_home_close(struct js_group_owner_state *home);
+void deliver_group_state_close(struct js_group_owner_state *home);
 /* Call when the result of js_home_locate may have changed for some group, so that pull requests
  * follow the move. */
-void deliver_homes_changed(struct js_thread_state *edge);
+void deliver_on_group_owners_changed(struct js_thread_state *edge);
 
 /* Request handlers. CONSUMER.MSG.NEXT and $JS.ACK run on the client's edge thread; $JS.FC (flow
  * control) runs on the stream's home edge. */
@@ -46,7 +46,7 @@ struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
                                                 struct dead_letter_stream_names *names);
 
 /* The state of a consumer that its home edge keeps in memory, in addition to the replicated row. */
-struct consumer_live_state {
+struct consumer_in_memory_state {
     uint32_t waiting; /* number of waiting pull requests */
     bool is_bound;    /* a push consumer's delivery subject has a subscriber */
     /* from the in-memory cursor if there is one, else from the row */
@@ -55,8 +55,8 @@ struct consumer_live_state {
     struct consumer_num_pending_cache *tally;
 };
 
-struct consumer_live_state deliver_live_state(struct js_group_owner_state *home,
-                                              const struct consumer *consumer);
+struct consumer_in_memory_state deliver_get_consumer_memory_state(struct js_group_owner_state *home,
+                                                                  const struct consumer *consumer);
 
 /* ---- parsing client messages (pure functions) ------------------------------------------------ */
 
@@ -69,7 +69,7 @@ enum pull_flag {
 
 /* The unfulfilled remainder of a pull request. The client's edge and the home edge both count it
  * down by the same messages. */
-struct pull_remainder {
+struct pull_remaining_limits {
     uint64_t count;
     uint64_t bytes;
     uint64_t expires_ns; /* time left until expiry; 0 for never */
@@ -79,7 +79,7 @@ struct pull_remainder {
 
 /* Parses the body of a pull request. Returns NULL on success, or an error text that may point into
  * `note`. */
-const char *pull_request_parse(struct bytes text, struct pull_remainder *ret_remaining,
+const char *pull_request_parse(struct bytes text, struct pull_remaining_limits *ret_remaining,
                                struct err_note *note);
 
 /* A parsed acknowledgement. The names and the reason are borrowed from the message. */

@@ -142,7 +142,7 @@ static void ack_publish_advisory(struct js_thread_state *edge, const struct js_m
 
 /* The callback data of an ack that needs no reply. */
 struct no_reply_ack_context {
-    struct message_ack_queue *order;
+    struct per_message_ack_queue *order;
     uint8_t subject[];
 };
 
@@ -163,7 +163,7 @@ static void ack_on_applied_no_reply(struct js_thread_state *edge,
 
 /* Proposes an ack that needs no reply. If it is lost, the message is only delivered again. */
 static bool ack_propose_no_reply(const struct js_request *request, const struct consumer_ref *ref,
-                                 struct consumer_op op, struct message_ack_queue *order)
+                                 struct consumer_op op, struct per_message_ack_queue *order)
 {
     const struct bytes subject = request->msg.subject;
     enum err err = write_consumer_op(request->edge, ref, op);
@@ -178,7 +178,7 @@ static bool ack_propose_no_reply(const struct js_request *request, const struct 
 
 /* Lets the home edge reply. The reply to an ack that changed nothing depends on the consumer's ack
  * policy, and the reply to a final NAK waits for the dead letter. */
-static void ack_reply_at_home(const struct js_request *request, uint64_t stream_id)
+static void ack_reply_via_group_owner(const struct js_request *request, uint64_t stream_id)
 {
     struct js_thread_state *edge = request->edge;
     if (request->msg.reply.len == 0) {
@@ -206,7 +206,7 @@ static enum err check_consumer_expects_acks(void *context, struct table_txn *txn
 
 /* From version 2.10 on, nats-server does not subscribe to the acks of a consumer that expects none,
  * so the client gets "no responders". */
-static void reply_to_ineffective_ack(const struct js_request *request, struct consumer_ref ref)
+static void reply_to_no_op_ack(const struct js_request *request, struct consumer_ref ref)
 {
     if (js_home_read_tables(request->home, check_consumer_expects_acks, &ref) == ERR_OK) {
         js_respond_raw(request, (struct bytes){0}, (struct bytes){0});
@@ -222,7 +222,7 @@ struct proposed_ack {
     /* ID of the consumer whose dispatcher->naks_in_flight counts this NAK; 0 if none */
     uint64_t id;
     struct consumer_ref ref;
-    struct message_ack_queue *order;
+    struct per_message_ack_queue *order;
 };
 
 static void ack_on_applied(struct js_thread_state *edge, const struct js_op_outcome *outcome)
@@ -247,7 +247,7 @@ static void ack_on_applied(struct js_thread_state *edge, const struct js_op_outc
         js_respond_raw(note->request, (struct bytes){0}, (struct bytes){0});
     } else if (err == ERR_OK &&
                (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING)) {
-        ack_reply_at_home(note->request, note->ref.stream);
+        ack_reply_via_group_owner(note->request, note->ref.stream);
     } else if (err == ERR_OK) {
         reject_ack(note->request);
     } else if (err != ERR_UNKNOWN) {
@@ -258,7 +258,7 @@ static void ack_on_applied(struct js_thread_state *edge, const struct js_op_outc
 }
 
 bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
-                 const struct consumer_ref *ref, struct message_ack_queue *order)
+                 const struct consumer_ref *ref, struct per_message_ack_queue *order)
 {
     struct js_thread_state *edge = request->edge;
     const bool spares_terminated =
@@ -310,11 +310,11 @@ static void handle_ack(const struct js_request *request)
         consumer_ref_from_name(stream->group, stream->id, ack.delivery.consumer);
     if (request->memo == ACK_NEEDS_REPLY) {
         if (ack.kind != CONSUMER_OP_NAK || !dead_letters_handle_ack(request, &ack, &ref)) {
-            reply_to_ineffective_ack(request, ref);
+            reply_to_no_op_ack(request, ref);
         }
     } else if (ack.kind == 0) {
         /* nats-server treats an unknown body as an ack without effect */
-        ack_reply_at_home(request, stream->id);
+        ack_reply_via_group_owner(request, stream->id);
     } else if (request->home == NULL) {
         ack_order_submit(request, &ack, &ref);
     } else if ((ack.kind != CONSUMER_OP_NAK && ack.kind != CONSUMER_OP_TERM) ||

@@ -46,7 +46,7 @@ enum queued_ack_state {
 /* An acknowledgement that waits for earlier ones, or for the response of the home. */
 struct queued_ack {
     struct list link;
-    struct message_ack_queue *order;
+    struct per_message_ack_queue *order;
     struct js_request *request; /* owned */
     struct parsed_ack ack;      /* borrows from `request` */
     struct consumer_ref ref;
@@ -58,7 +58,7 @@ struct queued_ack {
 };
 
 /* One message's acknowledgements in flight. It is freed when none is proposed or waiting. */
-struct message_ack_queue {
+struct per_message_ack_queue {
     struct map_node by_key;
     struct thread_delivery_state *deliver;
     uint64_t key;
@@ -69,25 +69,25 @@ struct message_ack_queue {
 
 static bool ack_order_has_key(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct message_ack_queue, by_key)->key ==
+    return CONTAINER_OF_CONST(node, struct per_message_ack_queue, by_key)->key ==
            *(const uint64_t *)key;
 }
 
-static struct message_ack_queue *ack_order_find(const struct thread_delivery_state *deliver,
-                                                uint64_t key)
+static struct per_message_ack_queue *ack_order_find(const struct thread_delivery_state *deliver,
+                                                    uint64_t key)
 {
     struct map_node *node = map_find(&deliver->orders, key, ack_order_has_key, &key);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct message_ack_queue, by_key);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct per_message_ack_queue, by_key);
 }
 
-static struct message_ack_queue *ack_order_find_or_add(struct thread_delivery_state *deliver,
-                                                       uint64_t stream,
-                                                       const struct parsed_ack *ack)
+static struct per_message_ack_queue *ack_order_find_or_add(struct thread_delivery_state *deliver,
+                                                           uint64_t stream,
+                                                           const struct parsed_ack *ack)
 {
     const uint64_t consumer =
         hash_bytes(deliver->edge->seed, ack->delivery.consumer) ^ hash_u64(stream);
     const uint64_t key = hash_u64(consumer + ack->delivery.seq);
-    struct message_ack_queue *order = ack_order_find(deliver, key);
+    struct per_message_ack_queue *order = ack_order_find(deliver, key);
     if (order == NULL) {
         order = mem_alloc(sizeof(*order));
         order->deliver = deliver;
@@ -118,7 +118,7 @@ static void queued_ack_free(struct queued_ack *queued)
     mem_free(queued);
 }
 
-static void ack_order_propose(struct message_ack_queue *order, const struct js_request *request,
+static void ack_order_propose(struct per_message_ack_queue *order, const struct js_request *request,
                               const struct parsed_ack *ack, const struct consumer_ref *ref)
 {
     order->proposed += ack_propose(request, ack, ref, order);
@@ -131,7 +131,7 @@ static void ack_order_propose(struct message_ack_queue *order, const struct js_r
     }
 }
 
-static struct queued_ack *ack_order_first(const struct message_ack_queue *order)
+static struct queued_ack *ack_order_first(const struct per_message_ack_queue *order)
 {
     return list_empty(&order->waiting) ? NULL
                                        : CONTAINER_OF(order->waiting.next, struct queued_ack, link);
@@ -139,7 +139,7 @@ static struct queued_ack *ack_order_first(const struct message_ack_queue *order)
 
 /* ---- forwarding ------------------------------------------------------------------------------ */
 
-static void ack_order_advance(struct message_ack_queue *order);
+static void ack_order_advance(struct per_message_ack_queue *order);
 
 static void on_forwarded_term_timeout(struct loop_timer *timer)
 {
@@ -149,7 +149,7 @@ static void on_forwarded_term_timeout(struct loop_timer *timer)
 }
 
 /* Forwards a TERM. The response may arrive before this call returns. */
-static void forward_term_to_home(struct queued_ack *queued, const struct js_stream *stream)
+static void forward_term_ack_to_owner(struct queued_ack *queued, const struct js_stream *stream)
 {
     struct thread_delivery_state *deliver = queued->order->deliver;
     struct loop *loop = deliver->edge->loop;
@@ -167,7 +167,7 @@ static void forward_term_to_home(struct queued_ack *queued, const struct js_stre
     js_forward_to_home(&forwarded, stream);
 }
 
-bool is_retryable_term(const struct js_request *request)
+bool is_forwarded_term_ack(const struct js_request *request)
 {
     return bytes_has_prefix(request->msg.reply, BYTES_LITERAL(REPLY_PREFIX));
 }
@@ -175,7 +175,8 @@ bool is_retryable_term(const struct js_request *request)
 void reject_ack(const struct js_request *request)
 {
     js_respond_raw(request, NATSMSG_NO_RESPONDERS,
-                   is_retryable_term(request) ? BYTES_LITERAL(FINAL_REJECTION) : (struct bytes){0});
+                   is_forwarded_term_ack(request) ? BYTES_LITERAL(FINAL_REJECTION)
+                                                  : (struct bytes){0});
 }
 
 bool deliver_on_ack_response(struct js_thread_state *edge, struct bytes to,
@@ -211,14 +212,14 @@ bool deliver_on_ack_response(struct js_thread_state *edge, struct bytes to,
  * waiting. */
 static bool queued_ack_advance(struct queued_ack *queued)
 {
-    struct message_ack_queue *order = queued->order;
+    struct per_message_ack_queue *order = queued->order;
     if (queued->ack.kind == CONSUMER_OP_TERM && order->proposed > 0) {
         return false;
     }
     const struct js_stream *stream = js_stream_by_id(order->deliver->edge, queued->ref.stream);
     if (queued->ack.kind == CONSUMER_OP_TERM && queued->state == QUEUED_ACK_UNSENT &&
         stream != NULL && queued->attempts < FORWARD_ATTEMPTS) {
-        forward_term_to_home(queued, stream);
+        forward_term_ack_to_owner(queued, stream);
     }
     if (queued->state == QUEUED_ACK_UNSENT) {
         ack_order_propose(order, queued->request, &queued->ack, &queued->ref);
@@ -232,7 +233,7 @@ static bool queued_ack_advance(struct queued_ack *queued)
 }
 
 /* Starts the waiting acknowledgements whose turn has come, and frees `order` if it is idle. */
-static void ack_order_advance(struct message_ack_queue *order)
+static void ack_order_advance(struct per_message_ack_queue *order)
 {
     struct thread_delivery_state *deliver = order->deliver;
     if (order->is_busy || deliver->edge->closing) {
@@ -250,7 +251,7 @@ static void ack_order_advance(struct message_ack_queue *order)
     }
 }
 
-static void ack_order_enqueue(struct message_ack_queue *order, const struct js_request *request,
+static void ack_order_enqueue(struct per_message_ack_queue *order, const struct js_request *request,
                               const struct consumer_ref *ref)
 {
     struct thread_delivery_state *deliver = order->deliver;
@@ -269,7 +270,7 @@ void ack_order_submit(const struct js_request *request, const struct parsed_ack 
                       const struct consumer_ref *ref)
 {
     struct thread_delivery_state *deliver = request->edge->deliver;
-    struct message_ack_queue *order = ack_order_find_or_add(deliver, ref->stream, ack);
+    struct per_message_ack_queue *order = ack_order_find_or_add(deliver, ref->stream, ack);
     const bool was_busy = order->is_busy;
     order->is_busy = true;
     if (ack->kind != CONSUMER_OP_TERM && list_empty(&order->waiting)) {
@@ -283,7 +284,7 @@ void ack_order_submit(const struct js_request *request, const struct parsed_ack 
     ack_order_advance(order);
 }
 
-void ack_order_on_completed(struct message_ack_queue *order)
+void ack_order_on_completed(struct per_message_ack_queue *order)
 {
     if (order != NULL) {
         order->proposed--;
@@ -295,7 +296,8 @@ void ack_orders_close(struct thread_delivery_state *deliver)
 {
     for (struct map_node *at = map_next(&deliver->orders, NULL), *next = NULL; at != NULL;
          at = next) {
-        struct message_ack_queue *order = CONTAINER_OF(at, struct message_ack_queue, by_key);
+        struct per_message_ack_queue *order =
+            CONTAINER_OF(at, struct per_message_ack_queue, by_key);
         next = map_next(&deliver->orders, at);
         LIST_FOREACH_ENTRY_SAFE (struct queued_ack, queued, &order->waiting, link) {
             if (queued->attempts == 0) {

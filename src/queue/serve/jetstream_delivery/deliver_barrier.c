@@ -112,8 +112,8 @@ static void send_barrier_passed(struct thread_delivery_state *deliver, struct la
     (void)err; /* the client continues at its deadline */
 }
 
-static void home_barrier_pass(struct thread_delivery_state *deliver,
-                              struct delivery_barrier_request *barrier)
+static void reply_and_free_barrier_request(struct thread_delivery_state *deliver,
+                                           struct delivery_barrier_request *barrier)
 {
     send_barrier_passed(deliver, barrier->from, barrier->id);
     list_remove(&barrier->link);
@@ -146,14 +146,15 @@ void barrier_on_request(struct thread_delivery_state *deliver, struct lanes_addr
     dispatcher_wake(dispatcher);
 }
 
-void barriers_await_read(struct consumer_dispatcher *dispatcher)
+void barriers_await_linearizable_read(struct consumer_dispatcher *dispatcher)
 {
     if (dispatcher->push == NULL) {
         return;
     }
     LIST_FOREACH_ENTRY (struct delivery_barrier_request, barrier, &dispatcher->push->barriers,
                         link) {
-        if (!fence_has_passed(&dispatcher->watcher->home->data_fence, barrier->fence, dispatcher)) {
+        if (!fence_check_or_await_read(&dispatcher->watcher->home->data_fence, barrier->fence,
+                                       dispatcher)) {
             return;
         }
         if (barrier->rounds == 0) {
@@ -163,7 +164,7 @@ void barriers_await_read(struct consumer_dispatcher *dispatcher)
     }
 }
 
-void barriers_pass_completed(struct consumer_dispatcher *dispatcher)
+void barriers_release_delivered(struct consumer_dispatcher *dispatcher)
 {
     struct push_consumer *push = dispatcher->push;
     struct broker *broker = dispatcher_edge(dispatcher)->broker;
@@ -179,14 +180,14 @@ void barriers_pass_completed(struct consumer_dispatcher *dispatcher)
             broker_request_forward_acks(broker, &push->client);
         }
         if (barrier->is_sent && !broker_must_wait(broker, &push->client)) {
-            home_barrier_pass(dispatcher_delivery_state(dispatcher), barrier);
+            reply_and_free_barrier_request(dispatcher_delivery_state(dispatcher), barrier);
         }
     }
 }
 
-void barriers_pass_all(struct push_consumer *push)
+void barriers_release_all(struct push_consumer *push)
 {
     LIST_FOREACH_ENTRY_SAFE (struct delivery_barrier_request, barrier, &push->barriers, link) {
-        home_barrier_pass(dispatcher_delivery_state(push->dispatcher), barrier);
+        reply_and_free_barrier_request(dispatcher_delivery_state(push->dispatcher), barrier);
     }
 }

@@ -43,7 +43,7 @@ struct client_pull {
     bool is_sent;
     bool is_parked;
     struct lanes_address home;
-    struct pull_remainder remaining;
+    struct pull_remaining_limits remaining;
     clk_ns expires_at; /* CLK_NEVER if the pull does not expire */
     clk_ns no_home_since;
     struct loop_timer timer;
@@ -83,8 +83,8 @@ struct writer heartbeat_headers_begin(struct thread_delivery_state *deliver,
 }
 
 static void send_pull_end_status(struct thread_delivery_state *deliver, struct bytes to,
-                                 const struct pull_remainder *remaining, enum pull_end_reason why,
-                                 uint64_t limit)
+                                 const struct pull_remaining_limits *remaining,
+                                 enum pull_end_reason why, uint64_t limit)
 {
     /* clang-format off */
     static const struct {
@@ -167,10 +167,10 @@ static void client_pull_on_timeout(struct loop_timer *timer)
 
 /* Sends the pull to the consumer's home edge under a new ID. Returns false if no home edge can be
  * reached now. */
-static bool client_pull_send_to_home(struct client_pull *pull, clk_ns now)
+static bool client_pull_send_to_owner(struct client_pull *pull, clk_ns now)
 {
     struct thread_delivery_state *deliver = pull->deliver;
-    const struct pull_remainder *remaining = &pull->remaining;
+    const struct pull_remaining_limits *remaining = &pull->remaining;
     if (!js_home_locate(deliver->edge, pull->group, &pull->home)) {
         return false;
     }
@@ -215,7 +215,7 @@ static void client_pull_send_or_end(struct client_pull *pull)
     } else if (is_no_wait && now >= pull->no_home_since + NO_HOME_TIMEOUT) {
         client_pull_end(pull, PULL_NOT_HOME, 0);
     } else {
-        (void)client_pull_send_to_home(pull, now);
+        (void)client_pull_send_to_owner(pull, now);
     }
 }
 
@@ -242,17 +242,17 @@ static void client_pull_queue_resend(struct client_pull *pull)
     client_pulls_resend_soon(deliver);
 }
 
-static void client_pull_on_home_lost(struct pending_request *request)
+static void client_pull_on_owner_lost(struct pending_request *request)
 {
     client_pull_queue_resend(CONTAINER_OF(request, struct client_pull, request));
 }
 
 void client_pulls_on_lane_lost(struct thread_delivery_state *deliver, raft_node_id node)
 {
-    request_table_fail_peer(&deliver->sent, node, client_pull_on_home_lost);
+    request_table_fail_peer(&deliver->sent, node, client_pull_on_owner_lost);
 }
 
-void deliver_homes_changed(struct js_thread_state *edge)
+void deliver_on_group_owners_changed(struct js_thread_state *edge)
 {
     struct thread_delivery_state *deliver = edge->deliver;
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
@@ -311,7 +311,7 @@ static void client_pull_park(struct client_pull *pull)
                    client_pull_on_abandoned);
 }
 
-static void client_pull_on_interest(struct broker_interest_watch *watch)
+static void client_pull_on_inbox_interest(struct broker_interest_watch *watch)
 {
     struct client_pull *pull = CONTAINER_OF(watch, struct client_pull, watch);
     struct thread_delivery_state *deliver = pull->deliver;
@@ -344,7 +344,7 @@ static bool evict_parked_pulls(struct thread_delivery_state *deliver)
 
 /* ---- frames from the home edge --------------------------------------------------------------- */
 
-static void return_by_ack_subject(struct js_thread_state *edge, struct bytes ack_subject)
+static void requeue_undelivered_message(struct js_thread_state *edge, struct bytes ack_subject)
 {
     struct parsed_ack ack;
     const struct js_stream *stream = ack_parse(&(struct js_msg){.subject = ack_subject}, &ack)
@@ -380,7 +380,7 @@ static bool client_pull_on_message(struct thread_delivery_state *deliver, struct
                                                              .headers = msg.headers,
                                                              .data = msg.data,
                                                              .is_pulled = true})) {
-        return_by_ack_subject(deliver->edge, msg.reply);
+        requeue_undelivered_message(deliver->edge, msg.reply);
         if (pull != NULL) {
             client_pull_park(pull);
         }
@@ -432,7 +432,7 @@ static bool read_pull_option(const json_t *object, const char *key, json_int_t *
 }
 
 /* Parses the JSON options of a pull request. Returns NULL on success, or an error text. */
-static const char *parse_pull_options(const json_t *object, struct pull_remainder *remaining)
+static const char *parse_pull_options(const json_t *object, struct pull_remaining_limits *remaining)
 {
     json_int_t batch = 0;
     json_int_t bytes = 0;
@@ -457,18 +457,18 @@ static const char *parse_pull_options(const json_t *object, struct pull_remainde
     if (heartbeat > 0 && heartbeat < (json_int_t)HEARTBEAT_MIN) {
         return "heartbeat value too small";
     }
-    *remaining =
-        (struct pull_remainder){.count = batch > 0 ? (uint64_t)batch : 1,
-                                .bytes = bytes > 0 ? (uint64_t)bytes : 0,
-                                .expires_ns = expires < 0 ? 1 : (uint64_t)expires,
-                                .heartbeat_ns = heartbeat > 0 ? (uint64_t)heartbeat : 0,
-                                .flags = (uint8_t)((json_is_true(no_wait) ? PULL_NO_WAIT : 0) |
-                                                   (bytes > 0 ? PULL_HAS_BYTES : 0))};
+    *remaining = (struct pull_remaining_limits){
+        .count = batch > 0 ? (uint64_t)batch : 1,
+        .bytes = bytes > 0 ? (uint64_t)bytes : 0,
+        .expires_ns = expires < 0 ? 1 : (uint64_t)expires,
+        .heartbeat_ns = heartbeat > 0 ? (uint64_t)heartbeat : 0,
+        .flags = (uint8_t)((json_is_true(no_wait) ? PULL_NO_WAIT : 0) |
+                           (bytes > 0 ? PULL_HAS_BYTES : 0))};
     return NULL;
 }
 
 /* An empty body, or a body that is neither JSON nor a number, requests one message. */
-const char *pull_request_parse(struct bytes text, struct pull_remainder *ret_remaining,
+const char *pull_request_parse(struct bytes text, struct pull_remaining_limits *ret_remaining,
                                struct err_note *note)
 {
     json_t *object = NULL;
@@ -476,7 +476,7 @@ const char *pull_request_parse(struct bytes text, struct pull_remainder *ret_rem
     text = text_trim(text);
     if (text.len == 0 || text.data[0] != '{') {
         bool is_number = text_parse_u64(text, &count) == ERR_OK && count > 0;
-        *ret_remaining = (struct pull_remainder){.count = is_number ? count : 1};
+        *ret_remaining = (struct pull_remaining_limits){.count = is_number ? count : 1};
         return NULL;
     }
     if (text.len > PULL_BODY_MAX) {
@@ -501,7 +501,7 @@ static bool reply_subject_fits(struct bytes reply)
 }
 
 static struct client_pull *client_pull_new(struct thread_delivery_state *deliver,
-                                           const struct pull_remainder *remaining,
+                                           const struct pull_remaining_limits *remaining,
                                            struct bytes consumer, struct bytes reply)
 {
     struct loop *loop = deliver->edge->loop;
@@ -516,7 +516,7 @@ static struct client_pull *client_pull_new(struct thread_delivery_state *deliver
                                          ? clk_add_saturating(loop_now(loop), remaining->expires_ns)
                                          : CLK_NEVER,
                                  .no_home_since = loop_now(loop),
-                                 .watch.changed = client_pull_on_interest,
+                                 .watch.changed = client_pull_on_inbox_interest,
                                  .consumer = bytes_of(texts, consumer.len),
                                  .reply = bytes_of(texts + consumer.len, reply.len)};
     deliver->client_pull_bytes += client_pull_memory(pull);
@@ -533,7 +533,7 @@ static void handle_pull_request(const struct js_request *request)
     const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     const struct bytes consumer = request->consumer_name;
     struct bytes reply = request->msg.reply;
-    struct pull_remainder remaining = {0};
+    struct pull_remaining_limits remaining = {0};
     struct err_note note = {0};
     if (!subject_is_literal(reply) ||
         !broker_has_interest(request->edge->broker, reply, (struct bytes){0})) {

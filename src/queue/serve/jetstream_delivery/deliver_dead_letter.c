@@ -25,7 +25,7 @@ enum {
 
 /* A message that needs a dead letter. Its queue owns it until the letter is proposed;
  * afterwards the operation owns it. */
-struct dead_letter {
+struct pending_dead_letter {
     struct list link;
     struct consumer_ref ref;
     uint64_t queue_number; /* the `number` of its queue */
@@ -35,7 +35,7 @@ struct dead_letter {
 };
 
 /* The dead letters that one consumer has yet to write. Its dispatcher owns the queue. */
-struct dead_letter_queue {
+struct consumer_pending_dead_letters {
     struct consumer_dispatcher *dispatcher;
     uint64_t number;
     char *subject; /* subject for dead letters; NULL for the stream NAME-dead */
@@ -51,8 +51,9 @@ struct dead_letter_queue {
 
 /* ---- messages that await a dead letter ------------------------------------------------------- */
 
-static struct dead_letter_queue *dead_letter_queue_ensure(struct consumer_dispatcher *dispatcher,
-                                                          const struct consumer_config *config)
+static struct consumer_pending_dead_letters *
+dead_letter_queue_ensure(struct consumer_dispatcher *dispatcher,
+                         const struct consumer_config *config)
 {
     if (dispatcher->dead_letters == NULL) {
         dispatcher->dead_letters = mem_alloc(sizeof(*dispatcher->dead_letters));
@@ -60,17 +61,17 @@ static struct dead_letter_queue *dead_letter_queue_ensure(struct consumer_dispat
         dispatcher->dead_letters->number = ++dispatcher_delivery_state(dispatcher)->next_round;
         list_init(&dispatcher->dead_letters->letters);
     }
-    struct dead_letter_queue *queue = dispatcher->dead_letters;
+    struct consumer_pending_dead_letters *queue = dispatcher->dead_letters;
     mem_free(queue->subject);
     queue->subject =
         config->dead == CONSUMER_DEAD_SUBJECT ? mem_dup_bytes(config->dead_subject) : NULL;
     return queue;
 }
 
-static struct dead_letter *dead_letter_enqueue(struct dead_letter_queue *queue,
-                                               const struct consumer_pending_msg *pending)
+static struct pending_dead_letter *dead_letter_enqueue(struct consumer_pending_dead_letters *queue,
+                                                       const struct consumer_pending_msg *pending)
 {
-    struct dead_letter *letter = mem_alloc(sizeof(*letter));
+    struct pending_dead_letter *letter = mem_alloc(sizeof(*letter));
     letter->ref = dispatcher_consumer_ref(queue->dispatcher);
     letter->queue_number = queue->number;
     letter->pending = *pending;
@@ -80,7 +81,7 @@ static struct dead_letter *dead_letter_enqueue(struct dead_letter_queue *queue,
 }
 
 /* Returns the parsed NAK or TERM of `letter`, whose `request` must not be NULL. */
-static struct parsed_ack dead_letter_parse_ack(const struct dead_letter *letter)
+static struct parsed_ack dead_letter_parse_ack(const struct pending_dead_letter *letter)
 {
     struct parsed_ack ack = {0};
     bool is_ack = ack_parse(&letter->request->msg, &ack);
@@ -89,23 +90,24 @@ static struct parsed_ack dead_letter_parse_ack(const struct dead_letter *letter)
 }
 
 /* Handles the NAK or TERM of a dead letter that could not be written. */
-static void dead_letter_handle_failure(const struct dead_letter *letter, bool is_dropped)
+static void dead_letter_handle_failure(const struct pending_dead_letter *letter, bool is_dropped)
 {
     const struct parsed_ack ack = dead_letter_parse_ack(letter);
     if (letter->request->memo == ACK_NEEDS_REPLY) {
         js_respond_raw(letter->request, (struct bytes){0}, (struct bytes){0});
-    } else if (is_dropped && is_retryable_term(letter->request)) {
+    } else if (is_dropped && is_forwarded_term_ack(letter->request)) {
         js_reject_err(letter->request, ERR_NO_LEADER);
     } else {
         (void)ack_propose(letter->request, &ack, &letter->ref, NULL);
     }
 }
 
-static void dead_letter_free(struct js_thread_state *edge, struct dead_letter *letter,
+static void dead_letter_free(struct js_thread_state *edge, struct pending_dead_letter *letter,
                              bool has_failed)
 {
     struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(edge, &letter->ref);
-    struct dead_letter_queue *queue = dispatcher != NULL ? dispatcher->dead_letters : NULL;
+    struct consumer_pending_dead_letters *queue =
+        dispatcher != NULL ? dispatcher->dead_letters : NULL;
     const bool is_dropped = queue == NULL || queue->number != letter->queue_number;
     if (!is_dropped) {
         queue->count--;
@@ -124,7 +126,7 @@ static void dead_letter_free(struct js_thread_state *edge, struct dead_letter *l
 }
 
 static void dead_letter_publish_advisories(struct js_thread_state *edge,
-                                           const struct dead_letter *letter)
+                                           const struct pending_dead_letter *letter)
 {
     const struct js_stream *stream = js_stream_by_id(edge, letter->ref.stream);
     metric_add(&edge->counts.dead_letters, 1);
@@ -144,15 +146,15 @@ static void dead_letter_publish_advisories(struct js_thread_state *edge,
     }
 }
 
-static struct dead_letter *dead_letter_from_outcome(const struct js_op_outcome *outcome)
+static struct pending_dead_letter *dead_letter_from_outcome(const struct js_op_outcome *outcome)
 {
-    return *(struct dead_letter *const *)(const void *)outcome->note.data;
+    return *(struct pending_dead_letter *const *)(const void *)outcome->note.data;
 }
 
 static void dead_letter_on_applied(struct js_thread_state *edge,
                                    const struct js_op_outcome *outcome)
 {
-    struct dead_letter *letter = dead_letter_from_outcome(outcome);
+    struct pending_dead_letter *letter = dead_letter_from_outcome(outcome);
     struct consumer_op_result result = {0};
     bool is_over = decode_consumer_result(outcome, &result) == ERR_OK &&
                    (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING);
@@ -165,18 +167,19 @@ static void dead_letter_on_applied(struct js_thread_state *edge,
     dead_letter_free(edge, letter, !is_over);
 }
 
-static enum err dead_letter_propose(struct js_thread_state *edge, struct dead_letter *dead_letter,
+static enum err dead_letter_propose(struct js_thread_state *edge,
+                                    struct pending_dead_letter *dead_letter,
                                     struct consumer_dead_letter content)
 {
     const struct consumer_op op = {
         .kind = CONSUMER_OP_DEAD_LETTER, .seq = dead_letter->pending.seq, .letter = content};
     return propose_consumer_op(edge, &dead_letter->ref, op, dead_letter_on_applied,
-                               bytes_of(&dead_letter, sizeof(struct dead_letter *)));
+                               bytes_of(&dead_letter, sizeof(struct pending_dead_letter *)));
 }
 
 static void dead_letter_on_copied(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
-    struct dead_letter *letter = dead_letter_from_outcome(outcome);
+    struct pending_dead_letter *letter = dead_letter_from_outcome(outcome);
     if (outcome->err != ERR_OK || outcome->result->error != 0 ||
         dead_letter_propose(edge, letter, (struct consumer_dead_letter){0}) != ERR_OK) {
         dead_letter_free(edge, letter, true);
@@ -213,7 +216,7 @@ static const struct js_stream *find_dead_letter_stream(struct js_thread_state *e
 /* Builds a dead letter's headers. The original's Nats- headers are dropped: they were meant for the
  * original stream, and the dead-letter stream would act on them. */
 static struct bytes dead_letter_build_headers(const struct consumer_dispatcher *dispatcher,
-                                              const struct dead_letter *letter,
+                                              const struct pending_dead_letter *letter,
                                               const struct stream_message *message, struct bytes id)
 {
     struct buf *to = &dispatcher_delivery_state(dispatcher)->headers;
@@ -255,7 +258,8 @@ static struct bytes dead_letter_build_headers(const struct consumer_dispatcher *
     return buf_bytes(to);
 }
 
-static enum err write_dead_letter(struct dead_letter_queue *queue, struct dead_letter *letter,
+static enum err write_dead_letter(struct consumer_pending_dead_letters *queue,
+                                  struct pending_dead_letter *letter,
                                   const struct stream_message *message)
 {
     struct consumer_dispatcher *dispatcher = queue->dispatcher;
@@ -281,36 +285,37 @@ static enum err write_dead_letter(struct dead_letter_queue *queue, struct dead_l
                    dispatcher->watcher->id, dispatcher->born, dispatcher->id, letter->pending.seq);
     msg.headers = dead_letter_build_headers(dispatcher, letter, message, bytes_of_str(id));
     return js_publish_by_subject(edge, &msg, dead_letter_on_copied,
-                                 bytes_of(&letter, sizeof(struct dead_letter *)));
+                                 bytes_of(&letter, sizeof(struct pending_dead_letter *)));
 }
 
 /* ---- a consumer's queue of dead letters ------------------------------------------------------ */
 
-static void dead_letters_end_read(struct dead_letter_queue *queue)
+static void dead_letters_end_read(struct consumer_pending_dead_letters *queue)
 {
     if (queue->has_read) {
         payloads_read_end(&queue->read);
         queue->has_read = false;
         queue->is_reading = false;
-        release_read_slot(dispatcher_delivery_state(queue->dispatcher));
+        release_payload_read_slot(dispatcher_delivery_state(queue->dispatcher));
     }
 }
 
 static void dead_letters_on_payload_read(struct payloads_read *read)
 {
-    struct dead_letter_queue *queue = CONTAINER_OF(read, struct dead_letter_queue, read);
+    struct consumer_pending_dead_letters *queue =
+        CONTAINER_OF(read, struct consumer_pending_dead_letters, read);
     queue->is_reading = false;
     dispatcher_wake(queue->dispatcher);
 }
 
 /* Reads the payload of `letter`, the first message in the queue. Returns false if the payload is
  * not available yet. */
-static bool dead_letters_read_payload(struct dead_letter_queue *queue,
-                                      const struct dead_letter *letter)
+static bool dead_letters_read_payload(struct consumer_pending_dead_letters *queue,
+                                      const struct pending_dead_letter *letter)
 {
     struct consumer_dispatcher *dispatcher = queue->dispatcher;
     if (!queue->has_read) {
-        if (!acquire_read_slot(dispatcher)) {
+        if (!acquire_payload_read_slot(dispatcher)) {
             return false;
         }
         queue->item = (struct payloads_read_item){.seq = letter->pending.seq};
@@ -328,13 +333,14 @@ static bool dead_letters_read_payload(struct dead_letter_queue *queue,
 
 void dead_letters_write_queued(struct consumer_dispatcher *dispatcher)
 {
-    struct dead_letter_queue *queue = dispatcher->dead_letters;
+    struct consumer_pending_dead_letters *queue = dispatcher->dead_letters;
     struct js_thread_state *edge = dispatcher_edge(dispatcher);
     if (queue == NULL) {
         return;
     }
     while (!list_empty(&queue->letters) && queue->bytes < DEAD_LETTER_BYTES_MAX) {
-        struct dead_letter *letter = CONTAINER_OF(queue->letters.next, struct dead_letter, link);
+        struct pending_dead_letter *letter =
+            CONTAINER_OF(queue->letters.next, struct pending_dead_letter, link);
         struct stream_message message;
         if (!dead_letters_read_payload(queue, letter)) {
             return;
@@ -358,24 +364,24 @@ void dead_letters_write_queued(struct consumer_dispatcher *dispatcher)
 
 void dead_letter_queue_free(struct consumer_dispatcher *dispatcher)
 {
-    struct dead_letter_queue *queue = dispatcher->dead_letters;
+    struct consumer_pending_dead_letters *queue = dispatcher->dead_letters;
     if (queue == NULL) {
         return;
     }
     dead_letters_end_read(queue);
     dispatcher->dead_letters = NULL;
     LIST_FOREACH_SAFE (link, after, &queue->letters) {
-        dead_letter_free(dispatcher_edge(dispatcher), CONTAINER_OF(link, struct dead_letter, link),
-                         true);
+        dead_letter_free(dispatcher_edge(dispatcher),
+                         CONTAINER_OF(link, struct pending_dead_letter, link), true);
     }
     mem_free(queue->subject);
     mem_free(queue);
 }
 
-enum err dead_letters_queue_due(struct consumer_dispatcher *dispatcher,
-                                const struct consumer_snapshot *snapshot)
+enum err dead_letters_enqueue_due(struct consumer_dispatcher *dispatcher,
+                                  const struct consumer_snapshot *snapshot)
 {
-    struct dead_letter_queue *queue =
+    struct consumer_pending_dead_letters *queue =
         dead_letter_queue_ensure(dispatcher, &snapshot->consumer.config);
     struct consumer_pending_msg pending = {0};
     enum err err = ERR_OK;
@@ -431,7 +437,7 @@ bool dead_letters_handle_ack(const struct js_request *request, const struct pars
 {
     enum err err = js_home_read_tables(request->home, queue_dead_letter_for_ack,
                                        &(struct negative_ack){request, ack, ref});
-    if (err != ERR_OK && err != ERR_NOT_FOUND && is_retryable_term(request)) {
+    if (err != ERR_OK && err != ERR_NOT_FOUND && is_forwarded_term_ack(request)) {
         js_reject_err(request, ERR_FULL);
         return true;
     }

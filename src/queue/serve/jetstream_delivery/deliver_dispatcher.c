@@ -78,8 +78,8 @@ static void dispatcher_configure(struct consumer_dispatcher *dispatcher,
     push_configure(dispatcher, config);
 }
 
-static void dispatcher_apply_row(struct consumer_dispatcher *dispatcher,
-                                 struct consumer_snapshot *snapshot)
+static void dispatcher_sync_with_consumer_row(struct consumer_dispatcher *dispatcher,
+                                              struct consumer_snapshot *snapshot)
 {
     struct consumer *consumer = &snapshot->consumer;
     if (dispatcher->id != 0 &&
@@ -100,7 +100,7 @@ static void dispatcher_apply_row(struct consumer_dispatcher *dispatcher,
     if (!consumer->is_cursor) {
         dispatcher->position = consumer->delivered;
     }
-    consumer->none_after = dispatcher_update_gap(dispatcher, snapshot);
+    consumer->none_after = dispatcher_update_unmatched_range(dispatcher, snapshot);
     dispatcher->position.seq = consumer_skip_unmatched_range(&dispatcher->gap, dispatcher->version,
                                                              dispatcher->position.seq);
     if (!consumer->is_cursor) {
@@ -134,7 +134,7 @@ static void dispatcher_update_pause(struct consumer_dispatcher *dispatcher,
 static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
                                          struct consumer_snapshot *snapshot)
 {
-    struct stream_watcher *watcher = dispatcher->watcher;
+    struct stream_change_watcher *watcher = dispatcher->watcher;
     TRY(stream_get(snapshot->txn, watcher->id, &snapshot->stream));
     if (watcher->name_len == 0) {
         struct stream_dir_entry entry;
@@ -143,20 +143,20 @@ static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
         memcpy(watcher->name, entry.config.name.data, watcher->name_len);
     }
     TRY(consumer_get(snapshot->txn, watcher->id, dispatcher_name(dispatcher), &snapshot->consumer));
-    dispatcher_apply_row(dispatcher, snapshot);
+    dispatcher_sync_with_consumer_row(dispatcher, snapshot);
     dispatcher_update_pause(dispatcher, snapshot);
     return ERR_OK;
 }
 
-struct consumer_live_state deliver_live_state(struct js_group_owner_state *home,
-                                              const struct consumer *consumer)
+struct consumer_in_memory_state deliver_get_consumer_memory_state(struct js_group_owner_state *home,
+                                                                  const struct consumer *consumer)
 {
     struct consumer_dispatcher *dispatcher =
         dispatcher_find_or_add(home->deliver, consumer->stream, consumer->config.name);
     const struct consumer_config *config = &consumer->config;
     bool is_loaded = dispatcher->id == consumer->id;
     dispatcher_alloc_count_cache(dispatcher);
-    return (struct consumer_live_state){
+    return (struct consumer_in_memory_state){
         .waiting = is_loaded ? dispatcher->pull_count : 0,
         .is_bound =
             config->deliver_subject.len > 0 &&
@@ -218,7 +218,7 @@ static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, 
     if (dispatcher->idle_fence == 0) {
         dispatcher->idle_fence = fence_next_read_number(meta_fence);
     }
-    if (!fence_has_passed(meta_fence, dispatcher->idle_fence, dispatcher)) {
+    if (!fence_check_or_await_read(meta_fence, dispatcher->idle_fence, dispatcher)) {
         return;
     }
     if (dispatcher->delete_at == 0) {
@@ -275,8 +275,8 @@ static enum err dispatcher_read_ack_state(struct consumer_dispatcher *dispatcher
 }
 
 /* Logs, once, that deliveries wait because of a limit that the consumer did not set. */
-static void dispatcher_warn_of_limit(struct consumer_dispatcher *dispatcher,
-                                     const struct consumer_snapshot *snapshot)
+static void dispatcher_warn_of_pending_cap(struct consumer_dispatcher *dispatcher,
+                                           const struct consumer_snapshot *snapshot)
 {
     const bool is_held = snapshot->status.held >= CONSUMER_HELD_MAX;
     const bool is_capped = snapshot->status.ack_pending >= CONSUMER_PENDING_MAX &&
@@ -297,7 +297,7 @@ static enum err dispatcher_deliver_or_wait(struct consumer_dispatcher *dispatche
 {
     struct consumer_ack_pending_status *status = &snapshot->status;
     if (dispatcher->paused_until_ns != 0) {
-        pulls_end_no_wait(dispatcher, snapshot);
+        pulls_end_unserved_no_wait(dispatcher, snapshot);
         return ERR_OK;
     }
     if (dispatcher->settings.is_cursor || status->can_deliver || status->is_full) {
@@ -310,10 +310,10 @@ static enum err dispatcher_deliver_or_wait(struct consumer_dispatcher *dispatche
     if (status->can_deliver) {
         return round_begin(dispatcher, snapshot);
     }
-    dispatcher_warn_of_limit(dispatcher, snapshot);
-    pulls_end_no_wait(dispatcher, snapshot);
+    dispatcher_warn_of_pending_cap(dispatcher, snapshot);
+    pulls_end_unserved_no_wait(dispatcher, snapshot);
     if (status->is_full || status->held > 0) {
-        dispatcher_await_removal(dispatcher, status->floor.seq + 1);
+        dispatcher_await_message_removal(dispatcher, status->floor.seq + 1);
     }
     if (!status->is_full) {
         dispatcher_await_message(dispatcher, snapshot->consumer.config.filters,
@@ -337,22 +337,23 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
         return ERR_OK;
     }
     TRY(err);
-    pulls_admit(dispatcher);
+    pulls_admit_arrived(dispatcher);
     if (snapshot.now < dispatcher->not_before) {
         dispatcher_wake_at(dispatcher, dispatcher->not_before);
         return ERR_OK;
     }
-    if (dispatcher->round != NULL && !round_needs_snapshot(dispatcher->round) &&
+    if (dispatcher->round != NULL && !round_awaits_metadata_read(dispatcher->round) &&
         dispatcher->dead_letters == NULL) {
         return ERR_OK; /* the end of the round wakes the dispatcher */
     }
     TRY(dispatcher_read_ack_state(dispatcher, &snapshot));
     if (snapshot.status.has_dead_letter) {
-        TRY(dead_letters_queue_due(dispatcher, &snapshot));
+        TRY(dead_letters_enqueue_due(dispatcher, &snapshot));
     }
     if (dispatcher->round != NULL) {
-        return round_needs_snapshot(dispatcher->round) ? round_load_metadata(dispatcher, &snapshot)
-                                                       : ERR_OK;
+        return round_awaits_metadata_read(dispatcher->round)
+                   ? round_load_metadata(dispatcher, &snapshot)
+                   : ERR_OK;
     }
     if (dispatcher_has_recipients(dispatcher)) {
         TRY(dispatcher_deliver_or_wait(dispatcher, &snapshot));
@@ -374,7 +375,7 @@ void dispatcher_step(struct consumer_dispatcher *dispatcher)
     if (dispatcher_edge(dispatcher)->is_disabled) {
         return; /* clients could neither ack a delivery nor keep the consumer active */
     }
-    barriers_await_read(dispatcher);
+    barriers_await_linearizable_read(dispatcher);
     enum err err =
         js_home_read_tables(dispatcher->watcher->home->home, dispatcher_step_in_txn, dispatcher);
     clk_ns now = loop_now(dispatcher_edge(dispatcher)->loop);
@@ -394,7 +395,7 @@ void dispatcher_step(struct consumer_dispatcher *dispatcher)
         return;
     }
     if (err == ERR_OK) {
-        barriers_pass_completed(dispatcher);
+        barriers_release_delivered(dispatcher);
     }
     round_send_messages(dispatcher);
     dead_letters_write_queued(dispatcher);

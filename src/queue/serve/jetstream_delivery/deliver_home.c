@@ -150,7 +150,7 @@ void dispatchers_wake_all(struct list *waiting)
 
 /* Handles a failed read. Resets the inactivity time of the waiting dispatchers, so that no consumer
  * is deleted as inactive while the cluster is unavailable. */
-static void fence_fail(struct linearizable_read_fence *fence)
+static void fence_on_read_failed(struct linearizable_read_fence *fence)
 {
     clk_ns now = loop_now(fence->deliver->edge->loop);
     for (struct list *link = NULL; (link = list_pop_front(&fence->waiting)) != NULL;) {
@@ -169,15 +169,15 @@ static void fence_on_read(struct node_reading *reading, enum err err,
     (void)snapshot;
     fence->is_reading = false;
     if (err != ERR_OK) {
-        fence_fail(fence);
+        fence_on_read_failed(fence);
         return;
     }
     fence->passed = fence->begun;
     dispatchers_wake_all(&fence->waiting);
 }
 
-bool fence_has_passed(struct linearizable_read_fence *fence, uint64_t number,
-                      struct consumer_dispatcher *dispatcher)
+bool fence_check_or_await_read(struct linearizable_read_fence *fence, uint64_t number,
+                               struct consumer_dispatcher *dispatcher)
 {
     if (fence->passed >= number) {
         return true;
@@ -191,7 +191,7 @@ bool fence_has_passed(struct linearizable_read_fence *fence, uint64_t number,
         if (node_read(fence->deliver->edge->node_edge, &call, NODE_CONSISTENT, &fence->reading) !=
             ERR_OK) {
             fence->is_reading = false;
-            fence_fail(fence);
+            fence_on_read_failed(fence);
         }
     }
     return false;
@@ -216,20 +216,21 @@ static void fence_done(struct linearizable_read_fence *fence)
 
 static bool stream_watcher_has_id(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct stream_watcher, by_id)->id == *(const uint64_t *)key;
+    return CONTAINER_OF_CONST(node, struct stream_change_watcher, by_id)->id ==
+           *(const uint64_t *)key;
 }
 
-static struct stream_watcher *stream_watcher_find(const struct group_delivery_state *home,
-                                                  uint64_t id)
+static struct stream_change_watcher *
+stream_watcher_find(const struct raft_group_delivery_state *home, uint64_t id)
 {
     struct map_node *node = map_find(&home->watchers, hash_u64(id), stream_watcher_has_id, &id);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct stream_watcher, by_id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct stream_change_watcher, by_id);
 }
 
-static struct stream_watcher *stream_watcher_find_or_add(struct group_delivery_state *home,
-                                                         uint64_t id)
+static struct stream_change_watcher *
+stream_watcher_find_or_add(struct raft_group_delivery_state *home, uint64_t id)
 {
-    struct stream_watcher *watcher = stream_watcher_find(home, id);
+    struct stream_change_watcher *watcher = stream_watcher_find(home, id);
     if (watcher == NULL) {
         watcher = mem_alloc(sizeof(*watcher));
         watcher->home = home;
@@ -243,7 +244,7 @@ static struct stream_watcher *stream_watcher_find_or_add(struct group_delivery_s
     return watcher;
 }
 
-static void stream_watcher_free(struct stream_watcher *watcher)
+static void stream_watcher_free(struct stream_change_watcher *watcher)
 {
     map_remove(&watcher->home->watchers, &watcher->by_id);
     list_remove(&watcher->in_changed);
@@ -252,7 +253,7 @@ static void stream_watcher_free(struct stream_watcher *watcher)
     mem_free(watcher);
 }
 
-static void stream_watcher_wake_all(struct stream_watcher *watcher)
+static void stream_watcher_wake_all(struct stream_change_watcher *watcher)
 {
     LIST_FOREACH (link, &watcher->dispatchers) {
         dispatcher_wake(CONTAINER_OF(link, struct consumer_dispatcher, in_watcher));
@@ -262,7 +263,7 @@ static void stream_watcher_wake_all(struct stream_watcher *watcher)
 /* Sets the dispatcher's gap (sequences known not to match) to end at `upto`. If the position is at
  * the end of the old gap, the gap is extended rather than restarted, because the position in the
  * row lags behind and needs the whole range. */
-static void dispatcher_begin_gap(struct consumer_dispatcher *dispatcher, uint64_t upto)
+static void dispatcher_set_unmatched_range(struct consumer_dispatcher *dispatcher, uint64_t upto)
 {
     struct consumer_unmatched_seq_range *gap = &dispatcher->gap;
     if (gap->version != dispatcher->version || gap->upto != dispatcher->position.seq) {
@@ -276,14 +277,14 @@ static void dispatcher_begin_gap(struct consumer_dispatcher *dispatcher, uint64_
 void dispatcher_await_message(struct consumer_dispatcher *dispatcher, struct bytes filters,
                               uint64_t last)
 {
-    struct stream_watcher *watcher = dispatcher->watcher;
+    struct stream_change_watcher *watcher = dispatcher->watcher;
     struct bytes filter;
     dispatcher->is_awaiting = true;
     if (filters.len == 0) {
         list_push_back(&watcher->unfiltered, &dispatcher->unfiltered_link);
         return;
     }
-    dispatcher_begin_gap(dispatcher, last);
+    dispatcher_set_unmatched_range(dispatcher, last);
     if (dispatcher->filter_count > 0) {
         return;
     }
@@ -306,7 +307,7 @@ void dispatcher_await_message(struct consumer_dispatcher *dispatcher, struct byt
     watcher->filter_count += count;
 }
 
-void dispatcher_await_removal(struct consumer_dispatcher *dispatcher, uint64_t first)
+void dispatcher_await_message_removal(struct consumer_dispatcher *dispatcher, uint64_t first)
 {
     heap_set(&dispatcher->watcher->blocked, &dispatcher->blocked, first);
 }
@@ -320,7 +321,7 @@ void dispatcher_stop_awaiting(struct consumer_dispatcher *dispatcher)
 
 void dispatcher_remove_filters(struct consumer_dispatcher *dispatcher)
 {
-    struct stream_watcher *watcher = dispatcher->watcher;
+    struct stream_change_watcher *watcher = dispatcher->watcher;
     for (uint32_t i = 0; i < dispatcher->filter_count; i++) {
         subject_tree_remove(watcher->filters, &dispatcher->filters[i].entry);
     }
@@ -346,8 +347,8 @@ static void dispatcher_on_filter_match(struct consumer_dispatcher *dispatcher, u
 
 /* Matches new messages against the waiting dispatchers' filters. Returns ERR_INCOMPLETE if more
  * messages remain. */
-static enum err stream_watcher_match_filters(struct stream_watcher *watcher, struct table_txn *txn,
-                                             const struct stream *stream)
+static enum err stream_watcher_match_filters(struct stream_change_watcher *watcher,
+                                             struct table_txn *txn, const struct stream *stream)
 {
     struct stream_cursor cursor;
     struct subject_match_list found = {0};
@@ -377,10 +378,10 @@ static enum err stream_watcher_match_filters(struct stream_watcher *watcher, str
     return ERR_INCOMPLETE;
 }
 
-uint64_t dispatcher_update_gap(struct consumer_dispatcher *dispatcher,
-                               const struct consumer_snapshot *snapshot)
+uint64_t dispatcher_update_unmatched_range(struct consumer_dispatcher *dispatcher,
+                                           const struct consumer_snapshot *snapshot)
 {
-    struct stream_watcher *watcher = dispatcher->watcher;
+    struct stream_change_watcher *watcher = dispatcher->watcher;
     if (dispatcher->filter_count == 0) {
         return 0;
     }
@@ -390,14 +391,15 @@ uint64_t dispatcher_update_gap(struct consumer_dispatcher *dispatcher,
     if (dispatcher->last_match == 0 && watcher->seen > dispatcher->gap.upto) {
         dispatcher->gap.upto = watcher->seen;
     } else if (dispatcher->last_match != 0 && dispatcher->position.seq >= dispatcher->last_match) {
-        dispatcher_begin_gap(dispatcher, watcher->seen > dispatcher->position.seq
-                                             ? watcher->seen
-                                             : dispatcher->position.seq);
+        dispatcher_set_unmatched_range(dispatcher, watcher->seen > dispatcher->position.seq
+                                                       ? watcher->seen
+                                                       : dispatcher->position.seq);
     }
     return is_whole ? dispatcher->last_match : 0;
 }
 
-static enum err stream_watcher_check_changes(struct stream_watcher *watcher, struct table_txn *txn)
+static enum err stream_watcher_check_changes(struct stream_change_watcher *watcher,
+                                             struct table_txn *txn)
 {
     struct stream stream;
     TRY(stream_get(txn, watcher->id, &stream));
@@ -429,13 +431,13 @@ static bool dispatcher_has_key(const struct map_node *node, const void *key)
            bytes_eq(dispatcher_name(dispatcher), wanted->name);
 }
 
-static uint64_t dispatcher_hash(const struct group_delivery_state *home,
+static uint64_t dispatcher_hash(const struct raft_group_delivery_state *home,
                                 const struct dispatcher_key *key)
 {
     return hash_bytes(home->deliver->edge->seed, key->name) ^ hash_u64(key->stream);
 }
 
-static struct consumer_dispatcher *dispatcher_find(const struct group_delivery_state *home,
+static struct consumer_dispatcher *dispatcher_find(const struct raft_group_delivery_state *home,
                                                    const struct dispatcher_key *key)
 {
     struct map_node *node =
@@ -451,7 +453,7 @@ struct consumer_dispatcher *dispatcher_find_by_ref(struct js_thread_state *edge,
     return home == NULL || home->deliver == NULL ? NULL : dispatcher_find(home->deliver, &key);
 }
 
-struct consumer_dispatcher *dispatcher_find_or_add(struct group_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_or_add(struct raft_group_delivery_state *home,
                                                    uint64_t stream, struct bytes name)
 {
     CHECK(name.len > 0 && name.len <= STREAM_NAME_MAX);
@@ -475,10 +477,10 @@ struct consumer_dispatcher *dispatcher_find_or_add(struct group_delivery_state *
     return dispatcher;
 }
 
-struct consumer_dispatcher *dispatcher_find_by_subject(const struct group_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_by_subject(const struct raft_group_delivery_state *home,
                                                        uint64_t stream, struct bytes subject)
 {
-    struct stream_watcher *watcher = stream_watcher_find(home, stream);
+    struct stream_change_watcher *watcher = stream_watcher_find(home, stream);
     if (watcher == NULL) {
         return NULL;
     }
@@ -492,7 +494,7 @@ struct consumer_dispatcher *dispatcher_find_by_subject(const struct group_delive
 
 void dispatcher_free(struct consumer_dispatcher *dispatcher)
 {
-    struct stream_watcher *watcher = dispatcher->watcher;
+    struct stream_change_watcher *watcher = dispatcher->watcher;
     CHECK(list_empty(&dispatcher->arrived) && dispatcher->id == 0);
     loop_timer_cancel(dispatcher_edge(dispatcher)->loop, &dispatcher->timer);
     list_remove(&dispatcher->ready);
@@ -509,43 +511,44 @@ void dispatcher_free(struct consumer_dispatcher *dispatcher)
 /* ---- watching the group's tables ------------------------------------------------------------- */
 
 struct consumer_load_context {
-    struct group_delivery_state *home;
+    struct raft_group_delivery_state *home;
     struct table_txn *txn;
     uint64_t stream;
 };
 
-static enum err home_load_consumer(void *context, struct bytes name)
+static enum err create_dispatcher_for_consumer(void *context, struct bytes name)
 {
     const struct consumer_load_context *loading = context;
     (void)dispatcher_find_or_add(loading->home, loading->stream, name);
     return ERR_OK;
 }
 
-static enum err home_load_stream_consumers(void *context, const struct stream *stream)
+static enum err create_dispatchers_for_stream(void *context, const struct stream *stream)
 {
     struct consumer_load_context *loading = context;
     loading->stream = stream->id;
-    return consumer_each(loading->txn, stream->id, home_load_consumer, loading);
+    return consumer_each(loading->txn, stream->id, create_dispatcher_for_consumer, loading);
 }
 
-static void home_schedule_scan(struct group_delivery_state *home);
+static void group_schedule_change_scan(struct raft_group_delivery_state *home);
 
-static enum err home_scan_changes(void *context, struct table_txn *txn)
+static enum err group_scan_changed_streams(void *context, struct table_txn *txn)
 {
-    struct group_delivery_state *home = context;
+    struct raft_group_delivery_state *home = context;
     if (home->must_load) {
-        TRY(stream_each(txn, home_load_stream_consumers,
+        TRY(stream_each(txn, create_dispatchers_for_stream,
                         &(struct consumer_load_context){home, txn, 0}));
         home->must_load = false;
         MAP_FOREACH (node, &home->watchers) {
-            stream_watcher_wake_all(CONTAINER_OF(node, struct stream_watcher, by_id));
+            stream_watcher_wake_all(CONTAINER_OF(node, struct stream_change_watcher, by_id));
         }
     }
     LIST_FOREACH_SAFE (link, after, &home->changed) {
-        struct stream_watcher *watcher = CONTAINER_OF(link, struct stream_watcher, in_changed);
+        struct stream_change_watcher *watcher =
+            CONTAINER_OF(link, struct stream_change_watcher, in_changed);
         enum err err = stream_watcher_check_changes(watcher, txn);
         if (err == ERR_INCOMPLETE) {
-            home_schedule_scan(home);
+            group_schedule_change_scan(home);
             continue;
         }
         if (err != ERR_OK) {
@@ -557,39 +560,41 @@ static enum err home_scan_changes(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void home_on_scan_retry(struct loop_timer *timer)
+static void group_on_change_scan_retry(struct loop_timer *timer)
 {
-    home_schedule_scan(CONTAINER_OF(timer, struct group_delivery_state, scan_retry));
+    group_schedule_change_scan(CONTAINER_OF(timer, struct raft_group_delivery_state, scan_retry));
 }
 
-static void home_on_scan(struct loop_call *call)
+static void group_run_change_scan(struct loop_call *call)
 {
-    struct group_delivery_state *home = CONTAINER_OF(call, struct group_delivery_state, scan);
+    struct raft_group_delivery_state *home =
+        CONTAINER_OF(call, struct raft_group_delivery_state, scan);
     struct loop *loop = home->deliver->edge->loop;
-    if (js_home_read_tables(home->home, home_scan_changes, home) != ERR_OK) {
-        loop_timer_after(loop, &home->scan_retry, DELIVER_RETRY, home_on_scan_retry);
+    if (js_home_read_tables(home->home, group_scan_changed_streams, home) != ERR_OK) {
+        loop_timer_after(loop, &home->scan_retry, DELIVER_RETRY, group_on_change_scan_retry);
     }
 }
 
-static void home_schedule_scan(struct group_delivery_state *home)
+static void group_schedule_change_scan(struct raft_group_delivery_state *home)
 {
-    loop_defer(home->deliver->edge->loop, &home->scan, home_on_scan);
+    loop_defer(home->deliver->edge->loop, &home->scan, group_run_change_scan);
 }
 
-static void home_reload_consumers(struct group_delivery_state *home)
+static void home_reload_consumers(struct raft_group_delivery_state *home)
 {
     home->must_load = true;
-    home_schedule_scan(home);
+    group_schedule_change_scan(home);
 }
 
 static void home_on_stream_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct group_delivery_state *home = CONTAINER_OF(watch, struct group_delivery_state, streams);
+    struct raft_group_delivery_state *home =
+        CONTAINER_OF(watch, struct raft_group_delivery_state, streams);
     if (change->key.len != sizeof(uint64_t)) {
         home_reload_consumers(home);
         return;
     }
-    struct stream_watcher *watcher = stream_watcher_find(home, get_u64_be(change->key.data));
+    struct stream_change_watcher *watcher = stream_watcher_find(home, get_u64_be(change->key.data));
     if (watcher == NULL) {
         return;
     }
@@ -606,13 +611,14 @@ static void home_on_stream_changed(struct node_watch *watch, const struct apply_
     if (((stored && watcher->filter_count > 0) || (removed && watcher->blocked.count > 0)) &&
         !list_linked(&watcher->in_changed)) {
         list_push_back(&home->changed, &watcher->in_changed);
-        home_schedule_scan(home);
+        group_schedule_change_scan(home);
     }
 }
 
 static void home_on_consumer_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct group_delivery_state *home = CONTAINER_OF(watch, struct group_delivery_state, consumers);
+    struct raft_group_delivery_state *home =
+        CONTAINER_OF(watch, struct raft_group_delivery_state, consumers);
     uint64_t stream = 0;
     struct bytes name;
     if (change->below) {
@@ -627,23 +633,23 @@ static void home_on_consumer_changed(struct node_watch *watch, const struct appl
     }
 }
 
-static void home_on_node_event(struct node_listener *listener, enum node_event event)
+static void reload_consumers_if_watch_lagged(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        home_reload_consumers(CONTAINER_OF(listener, struct group_delivery_state, listener));
+        home_reload_consumers(CONTAINER_OF(listener, struct raft_group_delivery_state, listener));
     }
 }
 
-enum err deliver_home_open(struct js_group_owner_state *js_home)
+enum err deliver_group_state_open(struct js_group_owner_state *js_home)
 {
     struct js_thread_state *edge = js_home->edge;
-    struct group_delivery_state *home = mem_alloc(sizeof(*home));
-    *home = (struct group_delivery_state){
+    struct raft_group_delivery_state *home = mem_alloc(sizeof(*home));
+    *home = (struct raft_group_delivery_state){
         .deliver = edge->deliver,
         .home = js_home,
         .streams = {.changed = home_on_stream_changed, .group = js_home->group},
         .consumers = {.changed = home_on_consumer_changed, .group = js_home->group},
-        .listener.event = home_on_node_event};
+        .listener.event = reload_consumers_if_watch_lagged};
     js_home->deliver = home;
     list_init(&home->changed);
     fence_init(&home->data_fence, edge->deliver, js_home->group);
@@ -656,14 +662,14 @@ enum err deliver_home_open(struct js_group_owner_state *js_home)
         err = node_watch_add(edge->node_edge, &home->consumers, TABLE_CONSUMERS, all, true);
     }
     if (err != ERR_OK) {
-        deliver_home_close(js_home);
+        deliver_group_state_close(js_home);
     }
     return err;
 }
 
-void deliver_home_close(struct js_group_owner_state *js_home)
+void deliver_group_state_close(struct js_group_owner_state *js_home)
 {
-    struct group_delivery_state *home = js_home->deliver;
+    struct raft_group_delivery_state *home = js_home->deliver;
     struct js_thread_state *edge = js_home->edge;
     node_watch_remove(edge->node_edge, &home->streams);
     node_watch_remove(edge->node_edge, &home->consumers);
@@ -703,7 +709,7 @@ void deliver_open(struct js_thread_state *edge)
     list_init(&deliver->ready);
     list_init(&deliver->lane_waiters);
     list_init(&deliver->read_slot_waiters);
-    pulls_open(deliver);
+    pulls_register_lane_handler(deliver);
     barriers_open(deliver);
 }
 

@@ -82,7 +82,7 @@ struct thread_delivery_state {
 
     /* State for the acknowledgements of this edge's own clients. */
     struct request_table forwarded; /* TERMs that wait for their home edge */
-    /* a struct message_ack_queue per message with acknowledgements in flight */
+    /* a struct per_message_ack_queue per message with acknowledgements in flight */
     struct map orders;
     uint32_t naks_in_flight; /* NAKs without a delay that are proposed but not yet applied */
     size_t queued_ack_bytes; /* memory of the waiting and the forwarded acknowledgements */
@@ -121,7 +121,7 @@ struct linearizable_read_fence {
 };
 
 /* The delivery state of one data group on its home edge. It owns the watchers and dispatchers. */
-struct group_delivery_state {
+struct raft_group_delivery_state {
     struct thread_delivery_state *deliver;
     struct js_group_owner_state *home;
     struct map watchers;    /* keyed by stream ID */
@@ -140,9 +140,9 @@ struct group_delivery_state {
 };
 
 /* Wakes the dispatchers of one stream when it changes. It is freed with its last dispatcher. */
-struct stream_watcher {
+struct stream_change_watcher {
     struct map_node by_id;
-    struct group_delivery_state *home;
+    struct raft_group_delivery_state *home;
     uint64_t id;
     struct list dispatchers;
     struct list in_changed;
@@ -163,7 +163,7 @@ struct stream_watcher {
 struct consumer_dispatcher;
 struct delivery_round;
 struct consumer_snapshot;
-struct dead_letter_queue;
+struct consumer_pending_dead_letters;
 
 /* The interest, flow control and heartbeat state of a push consumer. Its dispatcher owns it. */
 struct push_consumer {
@@ -187,7 +187,7 @@ struct push_consumer {
 /* The in-memory state of one consumer on its home edge. It decides when to deliver, and to whom. */
 struct consumer_dispatcher {
     struct map_node by_name;
-    struct stream_watcher *watcher;
+    struct stream_change_watcher *watcher;
     struct list in_watcher;
     struct list ready;
     struct list waits; /* link in a wait list of the edge or of a fence */
@@ -237,7 +237,7 @@ struct consumer_dispatcher {
     struct push_consumer *push;
     struct delivery_round *round;
     uint64_t rounds_ended;
-    struct dead_letter_queue *dead_letters;
+    struct consumer_pending_dead_letters *dead_letters;
 
     /* size of the last message, used to detect messages larger than the window or rate allows */
     uint64_t last_size;
@@ -270,7 +270,7 @@ static inline struct bytes dispatcher_name(const struct consumer_dispatcher *dis
     return bytes_of(dispatcher->name, dispatcher->name_len);
 }
 
-static inline struct bytes watcher_stream_name(const struct stream_watcher *watcher)
+static inline struct bytes watcher_stream_name(const struct stream_change_watcher *watcher)
 {
     return bytes_of(watcher->name, watcher->name_len);
 }
@@ -312,10 +312,10 @@ struct consumer_dispatcher *dispatcher_find_by_ref(struct js_thread_state *edge,
                                                    const struct consumer_ref *ref);
 /* Returns the consumer's dispatcher, creating and waking it if necessary. The dispatcher's next
  * step checks whether the consumer really exists. */
-struct consumer_dispatcher *dispatcher_find_or_add(struct group_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_or_add(struct raft_group_delivery_state *home,
                                                    uint64_t stream, struct bytes name);
 /* Returns the dispatcher of a push consumer of `stream` that delivers to `subject`, or NULL. */
-struct consumer_dispatcher *dispatcher_find_by_subject(const struct group_delivery_state *home,
+struct consumer_dispatcher *dispatcher_find_by_subject(const struct raft_group_delivery_state *home,
                                                        uint64_t stream, struct bytes subject);
 void dispatcher_free(struct consumer_dispatcher *dispatcher);
 void dispatcher_wake(struct consumer_dispatcher *dispatcher);
@@ -330,16 +330,16 @@ void dispatcher_await_message(struct consumer_dispatcher *dispatcher, struct byt
                               uint64_t last);
 /* Also wakes the dispatcher when a message with sequence `first` or higher is removed from the
  * stream. */
-void dispatcher_await_removal(struct consumer_dispatcher *dispatcher, uint64_t first);
-/* Cancels dispatcher_await_message and dispatcher_await_removal. New messages are still matched
- * against the dispatcher's filters, which saves a search after its round. */
+void dispatcher_await_message_removal(struct consumer_dispatcher *dispatcher, uint64_t first);
+/* Cancels dispatcher_await_message and dispatcher_await_message_removal. New messages are still
+ * matched against the dispatcher's filters, which saves a search after its round. */
 void dispatcher_stop_awaiting(struct consumer_dispatcher *dispatcher);
 /* Stops matching new messages against the dispatcher's filters. */
 void dispatcher_remove_filters(struct consumer_dispatcher *dispatcher);
 /* Updates dispatcher->gap to `snapshot`. Returns the sequence of the consumer's
  * last matching message in that snapshot, or 0 if it is unknown. */
-uint64_t dispatcher_update_gap(struct consumer_dispatcher *dispatcher,
-                               const struct consumer_snapshot *snapshot);
+uint64_t dispatcher_update_unmatched_range(struct consumer_dispatcher *dispatcher,
+                                           const struct consumer_snapshot *snapshot);
 
 /* Returns the number that the fence's next read will have. */
 static inline uint64_t fence_next_read_number(const struct linearizable_read_fence *fence)
@@ -349,8 +349,8 @@ static inline uint64_t fence_next_read_number(const struct linearizable_read_fen
 
 /* True if read `number` of the fence, or a later read, has succeeded. Otherwise returns false, and
  * the dispatcher is woken when it should check again. */
-bool fence_has_passed(struct linearizable_read_fence *fence, uint64_t number,
-                      struct consumer_dispatcher *dispatcher);
+bool fence_check_or_await_read(struct linearizable_read_fence *fence, uint64_t number,
+                               struct consumer_dispatcher *dispatcher);
 
 /* ---- deliver_dispatcher.c -------------------------------------------------------------------- */
 
@@ -395,7 +395,7 @@ ERR_CHECKED enum err round_begin(struct consumer_dispatcher *dispatcher,
 void round_expire_max_deliver(struct consumer_dispatcher *dispatcher);
 /* True if the round's operations have been applied and round_load_metadata must now read the
  * tables. */
-bool round_needs_snapshot(const struct delivery_round *round);
+bool round_awaits_metadata_read(const struct delivery_round *round);
 ERR_CHECKED enum err round_load_metadata(struct consumer_dispatcher *dispatcher,
                                          const struct consumer_snapshot *snapshot);
 /* Sends as many of the round's messages as possible, and ends the round after the last one. Must
@@ -405,10 +405,10 @@ void round_send_messages(struct consumer_dispatcher *dispatcher);
  * is no round. */
 void round_end(struct consumer_dispatcher *dispatcher);
 
-/* Acquires a slot for reading payloads; release it with release_read_slot. Returns false if no slot
- * is free, and the dispatcher is woken later. */
-bool acquire_read_slot(struct consumer_dispatcher *dispatcher);
-void release_read_slot(struct thread_delivery_state *deliver);
+/* Acquires a slot for reading payloads; release it with release_payload_read_slot. Returns false if
+ * no slot is free, and the dispatcher is woken later. */
+bool acquire_payload_read_slot(struct consumer_dispatcher *dispatcher);
+void release_payload_read_slot(struct thread_delivery_state *deliver);
 
 /* ---- pull requests (home edge: deliver_pull.c; client's edge: deliver_client_pull.c) --------- */
 
@@ -432,15 +432,15 @@ static inline uint64_t delivery_size(const struct js_msg *msg)
     return msg->subject.len + msg->reply.len + msg->headers.len + msg->data.len;
 }
 
-static inline bool pull_remainder_fits(const struct pull_remainder *remaining,
-                                       const struct js_msg *msg)
+static inline bool message_fits_pull_byte_limit(const struct pull_remaining_limits *remaining,
+                                                const struct js_msg *msg)
 {
     return (remaining->flags & PULL_HAS_BYTES) == 0 || delivery_size(msg) <= remaining->bytes;
 }
 
 /* Subtracts `msg` from the pull's remaining count and bytes. Returns true if the pull is now
  * fulfilled. */
-bool pull_remainder_subtract(struct pull_remainder *remaining, const struct js_msg *msg);
+bool pull_remainder_subtract(struct pull_remaining_limits *remaining, const struct js_msg *msg);
 
 /* A pull request on the consumer's home edge. See deliver_pull.c for its states. */
 struct waiting_pull {
@@ -450,7 +450,7 @@ struct waiting_pull {
     struct consumer_dispatcher *dispatcher; /* NULL once the pull has ended */
     struct lanes_address from;
     uint64_t id;
-    struct pull_remainder remaining;
+    struct pull_remaining_limits remaining;
     clk_ns expires_at;   /* CLK_NEVER if the pull does not expire */
     clk_ns heartbeat_at; /* when the next heartbeat is due; CLK_NEVER for none */
     struct loop_timer timer;
@@ -463,7 +463,7 @@ struct waiting_pull {
     uint64_t limit;
 };
 
-void pulls_open(struct thread_delivery_state *deliver);
+void pulls_register_lane_handler(struct thread_delivery_state *deliver);
 void pulls_close(struct thread_delivery_state *deliver);
 /* Starts a LANES_PULL frame in deliver->frame. */
 struct writer pull_frame_begin(struct thread_delivery_state *deliver, enum pull_frame_kind kind,
@@ -471,10 +471,10 @@ struct writer pull_frame_begin(struct thread_delivery_state *deliver, enum pull_
 ERR_CHECKED enum err pull_frame_send(struct thread_delivery_state *deliver, struct lanes_address to,
                                      const struct writer *frame);
 /* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
-void pulls_admit(struct consumer_dispatcher *dispatcher);
+void pulls_admit_arrived(struct consumer_dispatcher *dispatcher);
 /* Ends the no_wait pull requests for which no message is available. */
-void pulls_end_no_wait(struct consumer_dispatcher *dispatcher,
-                       const struct consumer_snapshot *snapshot);
+void pulls_end_unserved_no_wait(struct consumer_dispatcher *dispatcher,
+                                const struct consumer_snapshot *snapshot);
 void pulls_end_all(struct list *pulls, enum pull_end_reason why);
 enum send_result pull_send_message(struct waiting_pull *pull, const struct js_msg *msg);
 /* Removes the pull from its finished round. `is_too_small` means that the next message exceeds the
@@ -511,25 +511,25 @@ void barrier_on_request(struct thread_delivery_state *deliver, struct lanes_addr
                         uint64_t id, struct reader *r);
 void barrier_on_passed(struct thread_delivery_state *deliver, raft_node_id from, uint64_t id);
 /* Call at the start of a step, before the dispatcher reads the tables. */
-void barriers_await_read(struct consumer_dispatcher *dispatcher);
+void barriers_await_linearizable_read(struct consumer_dispatcher *dispatcher);
 /* Passes the barriers whose deliveries have arrived. Call it after the dispatcher has read the
  * tables and has had the chance to begin a round. */
-void barriers_pass_completed(struct consumer_dispatcher *dispatcher);
+void barriers_release_delivered(struct consumer_dispatcher *dispatcher);
 /* Passes all barriers of a push consumer that is about to be freed. */
-void barriers_pass_all(struct push_consumer *push);
+void barriers_release_all(struct push_consumer *push);
 
 /* ---- deliver_ack_order.c --------------------------------------------------------------------- */
 
-struct message_ack_queue;
+struct per_message_ack_queue;
 
 /* Accepts an acknowledgement from a client of this edge. Call it inside the broker's delivery
  * callback. */
 void ack_order_submit(const struct js_request *request, const struct parsed_ack *ack,
                       const struct consumer_ref *ref);
 /* Call when an operation of ack_propose has completed. `order` may be NULL. */
-void ack_order_on_completed(struct message_ack_queue *order);
+void ack_order_on_completed(struct per_message_ack_queue *order);
 /* True if `request` is a forwarded TERM that its edge repeats after an error. */
-bool is_retryable_term(const struct js_request *request);
+bool is_forwarded_term_ack(const struct js_request *request);
 /* Responds that the consumer does not exist or expects no acks, which ends such repetitions. */
 void reject_ack(const struct js_request *request);
 void ack_orders_close(struct thread_delivery_state *deliver);
@@ -543,7 +543,7 @@ struct bytes ack_subject_build(const struct consumer_dispatcher *dispatcher,
 /* Proposes the acknowledgement. After the commit, replies to the request and calls
  * ack_order_on_completed for `order`. Returns false if nothing was proposed. */
 bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
-                 const struct consumer_ref *ref, struct message_ack_queue *order);
+                 const struct consumer_ref *ref, struct per_message_ack_queue *order);
 
 /* request->memo of an acknowledgement that has been applied or has no effect. It only needs its
  * reply from the home edge. */
@@ -556,8 +556,8 @@ bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
 bool dead_letters_handle_ack(const struct js_request *request, const struct parsed_ack *ack,
                              const struct consumer_ref *ref);
 /* Queues the consumer's messages that still need a dead letter written. */
-ERR_CHECKED enum err dead_letters_queue_due(struct consumer_dispatcher *dispatcher,
-                                            const struct consumer_snapshot *snapshot);
+ERR_CHECKED enum err dead_letters_enqueue_due(struct consumer_dispatcher *dispatcher,
+                                              const struct consumer_snapshot *snapshot);
 /* Writes the dispatcher's queued dead letters. Must not be called inside a read of the tables. */
 void dead_letters_write_queued(struct consumer_dispatcher *dispatcher);
 void dead_letter_queue_free(struct consumer_dispatcher *dispatcher);

@@ -1,13 +1,13 @@
 /* Handles JetStream pull requests on the consumer's home edge, and the lane on which they arrive.
  *
- *   arrived --pulls_admit--> waiting <--> in a round
+ *   arrived --pulls_admit_arrived--> waiting <--> in a round
  *       \--------------------->\--pull_finish--> ended --client's edge notified--> (freed)
  *
  * The status messages for the client are built on the client's edge (deliver_client_pull.c). */
 #include "jetstream_delivery/deliver_priv.h"
 #include "mem/mem.h"
 
-bool pull_remainder_subtract(struct pull_remainder *remaining, const struct js_msg *msg)
+bool pull_remainder_subtract(struct pull_remaining_limits *remaining, const struct js_msg *msg)
 {
     uint64_t size = delivery_size(msg);
     remaining->flags |= PULL_SERVED;
@@ -138,10 +138,11 @@ static void pull_on_timer(struct loop_timer *timer)
     pull_set_timer(pull);
 }
 
-static void pull_admit(struct consumer_dispatcher *dispatcher, struct waiting_pull *pull)
+static void pull_validate_and_enqueue(struct consumer_dispatcher *dispatcher,
+                                      struct waiting_pull *pull)
 {
     const struct dispatcher_settings *settings = &dispatcher->settings;
-    const struct pull_remainder *remaining = &pull->remaining;
+    const struct pull_remaining_limits *remaining = &pull->remaining;
     dispatcher->active_at = dispatcher->push == NULL ? loop_now(dispatcher_edge(dispatcher)->loop)
                                                      : dispatcher->active_at;
     if (dispatcher->push != NULL) {
@@ -163,17 +164,17 @@ static void pull_admit(struct consumer_dispatcher *dispatcher, struct waiting_pu
     }
 }
 
-void pulls_admit(struct consumer_dispatcher *dispatcher)
+void pulls_admit_arrived(struct consumer_dispatcher *dispatcher)
 {
     LIST_FOREACH_SAFE (link, after, &dispatcher->arrived) {
-        pull_admit(dispatcher, CONTAINER_OF(link, struct waiting_pull, link));
+        pull_validate_and_enqueue(dispatcher, CONTAINER_OF(link, struct waiting_pull, link));
     }
 }
 
 /* "No messages" is reported only after a read that shows every write acknowledged before the pull
  * arrived. */
-void pulls_end_no_wait(struct consumer_dispatcher *dispatcher,
-                       const struct consumer_snapshot *snapshot)
+void pulls_end_unserved_no_wait(struct consumer_dispatcher *dispatcher,
+                                const struct consumer_snapshot *snapshot)
 {
     bool is_held_up = snapshot->status.is_full && snapshot->pending > 0;
     uint64_t wanted = 0; /* messages requested by the pulls ahead in the list */
@@ -189,8 +190,8 @@ void pulls_end_no_wait(struct consumer_dispatcher *dispatcher,
         } else if ((flags & PULL_SERVED) != 0) {
             pull_finish(pull, PULL_TIMEOUT, 0);
         } else if (pull->expires_at == CLK_NEVER && dispatcher->naks_in_flight == 0 &&
-                   fence_has_passed(&dispatcher->watcher->home->data_fence, pull->fence,
-                                    dispatcher)) {
+                   fence_check_or_await_read(&dispatcher->watcher->home->data_fence, pull->fence,
+                                             dispatcher)) {
             pull_finish(pull, PULL_NO_MESSAGES, 0);
         }
     }
@@ -244,7 +245,7 @@ static void pull_on_request_frame(struct thread_delivery_state *deliver, struct 
     raft_group_id group = (raft_group_id)read_varint(r);
     uint64_t stream = read_varint(r);
     struct bytes name = read_blob(r, STREAM_NAME_MAX);
-    struct pull_remainder remaining;
+    struct pull_remaining_limits remaining;
     remaining.count = read_varint(r);
     remaining.bytes = read_varint(r);
     remaining.expires_ns = read_varint(r);
@@ -328,7 +329,7 @@ static void pulls_on_lane_lost(struct lanes_handler *handler, raft_node_id node)
     client_pulls_on_lane_lost(deliver, node);
 }
 
-void pulls_open(struct thread_delivery_state *deliver)
+void pulls_register_lane_handler(struct thread_delivery_state *deliver)
 {
     deliver->handler = (struct lanes_handler){
         .message = pulls_on_frame, .writable = pulls_on_lane_writable, .lost = pulls_on_lane_lost};

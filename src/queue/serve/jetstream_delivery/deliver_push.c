@@ -58,7 +58,7 @@ static void push_on_heartbeat_timer(struct loop_timer *timer)
 
 /* Handles a subscriber arriving or leaving. Flow control is reset, because a new subscriber cannot
  * confirm what an earlier one received. */
-static void push_on_interest(struct broker_interest_watch *watch)
+static void push_on_subscriber_change(struct broker_interest_watch *watch)
 {
     struct push_consumer *push = CONTAINER_OF(watch, struct push_consumer, watch);
     struct consumer_dispatcher *dispatcher = push->dispatcher;
@@ -101,12 +101,12 @@ void push_configure(struct consumer_dispatcher *dispatcher, const struct consume
                                    .subject = mem_dup_bytes(config->deliver_subject),
                                    .group = mem_dup_bytes(config->deliver_group),
                                    .client = {.resume = push_on_resume, .is_answering = true},
-                                   .watch.changed = push_on_interest,
+                                   .watch.changed = push_on_subscriber_change,
                                    .window = config->flow_control ? WINDOW_FIRST : 0};
     list_init(&push->barriers);
     dispatcher->push = push;
     broker_watch_add(dispatcher_edge(dispatcher)->broker, &push->watch, config->deliver_subject);
-    push_on_interest(&push->watch);
+    push_on_subscriber_change(&push->watch);
 }
 
 void push_free(struct consumer_dispatcher *dispatcher)
@@ -115,7 +115,7 @@ void push_free(struct consumer_dispatcher *dispatcher)
     if (push == NULL) {
         return;
     }
-    barriers_pass_all(push);
+    barriers_release_all(push);
     broker_watch_remove(dispatcher_edge(dispatcher)->broker, &push->watch);
     broker_remove_from_wait_list(&push->client);
     loop_timer_cancel(dispatcher_edge(dispatcher)->loop, &push->heartbeat_timer);

@@ -69,7 +69,7 @@ struct delivery_op_context {
 
 /* ---- read slots ------------------------------------------------------------------------------ */
 
-bool acquire_read_slot(struct consumer_dispatcher *dispatcher)
+bool acquire_payload_read_slot(struct consumer_dispatcher *dispatcher)
 {
     struct thread_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
     if (deliver->readers >= READERS_MAX) {
@@ -81,7 +81,7 @@ bool acquire_read_slot(struct consumer_dispatcher *dispatcher)
 }
 
 /* A woken waiter may not use its slot, so the last reader wakes all waiters. */
-void release_read_slot(struct thread_delivery_state *deliver)
+void release_payload_read_slot(struct thread_delivery_state *deliver)
 {
     if (--deliver->readers == 0) {
         dispatchers_wake_all(&deliver->read_slot_waiters);
@@ -112,7 +112,7 @@ static void round_end_payload_read(struct delivery_round *round)
         mem_free(round->read.items);
         round->has_read = false;
         round->is_reading = false;
-        release_read_slot(dispatcher_delivery_state(round->dispatcher));
+        release_payload_read_slot(dispatcher_delivery_state(round->dispatcher));
     }
 }
 
@@ -156,8 +156,9 @@ void round_end(struct consumer_dispatcher *dispatcher)
 
 /* Records that a byte limit stopped the delivery. For a push consumer, the message that did not fit
  * is sent alone in the next round. */
-static void round_record_byte_limit(struct delivery_round *round, struct round_recipient *recipient,
-                                    enum consumer_delivery_stop_reason stop)
+static void round_note_byte_limit_hit(struct delivery_round *round,
+                                      struct round_recipient *recipient,
+                                      enum consumer_delivery_stop_reason stop)
 {
     if (stop == CONSUMER_STOP_BYTES && recipient->pull != NULL) {
         recipient->is_too_small = true;
@@ -212,8 +213,8 @@ static void round_on_delivery_applied(struct js_thread_state *edge,
     if (!is_done) {
         dispatcher_back_off(dispatcher);
     } else {
-        round_record_byte_limit(round, &round->recipients[round->completed_ops],
-                                (enum consumer_delivery_stop_reason)result.value);
+        round_note_byte_limit_hit(round, &round->recipients[round->completed_ops],
+                                  (enum consumer_delivery_stop_reason)result.value);
     }
     /* Nothing was delivered, possibly because the log entry's clock lags behind the local clock. A
      * message that is due here will be due there shortly, so retry after a brief delay. */
@@ -289,9 +290,9 @@ void round_expire_max_deliver(struct consumer_dispatcher *dispatcher)
 /* Returns the count and byte limits for the next recipient, with at most `most` messages. With
  * headers_only, the tables do not know the delivered sizes, so the byte limit is checked when each
  * message is sent. */
-static struct consumer_op recipient_limits(const struct consumer_dispatcher *dispatcher,
-                                           const struct waiting_pull *pull, uint64_t most,
-                                           uint64_t allowance)
+static struct consumer_op
+recipient_count_and_byte_limits(const struct consumer_dispatcher *dispatcher,
+                                const struct waiting_pull *pull, uint64_t most, uint64_t allowance)
 {
     uint64_t count = pull != NULL ? min_u64(most, pull->remaining.count) : most;
     uint64_t bytes = allowance;
@@ -343,8 +344,8 @@ static void round_propose_deliveries(struct consumer_dispatcher *dispatcher,
     struct delivery_round *round = round_new(dispatcher, (uint32_t)left);
     for (; recipients > 0 && left > 0; recipients--) {
         struct waiting_pull *pull = first_waiting_pull(dispatcher);
-        struct consumer_op op =
-            recipient_limits(dispatcher, pull, (left + recipients - 1) / recipients, allowance);
+        struct consumer_op op = recipient_count_and_byte_limits(
+            dispatcher, pull, (left + recipients - 1) / recipients, allowance);
         op.overhead = estimate_ack_subject_len(dispatcher, snapshot);
         op.seq = snapshot->consumer.none_after;
         if (!round_propose_delivery(round, pull, op)) {
@@ -389,7 +390,7 @@ static enum err round_find_timestamps(struct delivery_round *round,
     return ERR_OK;
 }
 
-bool round_needs_snapshot(const struct delivery_round *round)
+bool round_awaits_metadata_read(const struct delivery_round *round)
 {
     return round->phase == ROUND_GRANTED;
 }
@@ -416,7 +417,7 @@ static enum err round_begin_from_cursor(struct consumer_dispatcher *dispatcher,
     struct consumer_delivery deliveries[CURSOR_ROUND_MAX];
     struct waiting_pull *pull = first_waiting_pull(dispatcher);
     most = min_u64(min_u64(most, CURSOR_ROUND_MAX), snapshot->pending);
-    struct consumer_op share = recipient_limits(dispatcher, pull, most, allowance);
+    struct consumer_op share = recipient_count_and_byte_limits(dispatcher, pull, most, allowance);
     struct consumer_position cursor = dispatcher->position;
     struct consumer_fetch take = {.count = share.count,
                                   .overhead = estimate_ack_subject_len(dispatcher, snapshot),
@@ -434,7 +435,7 @@ static enum err round_begin_from_cursor(struct consumer_dispatcher *dispatcher,
             .delivery = deliveries[round->count], .pending = pending - round->count - 1};
     }
     round->cursor_end = cursor.seq;
-    round_record_byte_limit(round, round_add_recipient(round, pull), take.stop);
+    round_note_byte_limit_hit(round, round_add_recipient(round, pull), take.stop);
     enum err err = round_find_timestamps(round, snapshot);
     if (err != ERR_OK) {
         round_end(dispatcher);
@@ -552,7 +553,7 @@ static enum send_result round_send_to_recipient(struct delivery_round *round,
         msg.data = (struct bytes){0};
     }
     if (recipient->pull != NULL && !recipient->is_rejecting &&
-        !pull_remainder_fits(&recipient->pull->remaining, &msg)) {
+        !message_fits_pull_byte_limit(&recipient->pull->remaining, &msg)) {
         recipient->is_too_small = true;
         recipient->is_rejecting = true;
     }
@@ -624,7 +625,7 @@ void round_send_messages(struct consumer_dispatcher *dispatcher)
         return;
     }
     if (!round->has_read && round->sent < round->count) {
-        if (!acquire_read_slot(dispatcher)) {
+        if (!acquire_payload_read_slot(dispatcher)) {
             return;
         }
         round_read_payloads(round);

@@ -124,7 +124,8 @@ struct js_hooks {
     /* js_request_from_msg in js_api.h */
     bool (*read_request)(struct js_thread_state *edge, const struct js_msg *msg,
                          struct js_request *ret_request);
-    /* deliver_home_open, deliver_home_close and deliver_homes_changed in deliver.h */
+    /* deliver_group_state_open, deliver_group_state_close and deliver_on_group_owners_changed in
+     * deliver.h */
     enum err (*home_open)(struct js_group_owner_state *home);
     void (*home_close)(struct js_group_owner_state *home);
     void (*homes_changed)(struct js_thread_state *edge);

@@ -13,16 +13,16 @@
 #include "jetstream_runtime/js_request.h"
 #include "node/node.h"
 
-struct group_delivery_state;
+struct raft_group_delivery_state;
 struct js_group;
 
 /* A group's state on its home edge. It handles requests only while `is_open` is set. */
 struct js_group_owner_state {
     struct js_thread_state *edge;
     raft_group_id group;
-    /* State of the delivery module. deliver_home_open creates it when the home opens, before any
-     * request is handled. deliver_home_close frees it before the home is freed. */
-    struct group_delivery_state *deliver;
+    /* State of the delivery module. deliver_group_state_open creates it when the home opens, before
+     * any request is handled. deliver_group_state_close frees it before the home is freed. */
+    struct raft_group_delivery_state *deliver;
     /* The remaining fields are private. */
     struct js_group *group_state;
     bool is_open;
