@@ -138,7 +138,7 @@ static bool call_may_publish(struct broker_client *client, struct bytes subject)
 
 /* Does nothing. This client sends one message and waits for the response, so it never needs to be
  * paused. */
-static void resume_call(struct broker_client *client)
+static void ignore_broker_resume(struct broker_client *client)
 {
     (void)client;
 }
@@ -155,7 +155,8 @@ void *js_web_call_new(const struct web_ask *request, size_t size)
     call->op.cancel = release_api_call;
     call->op.for_client_only = true;
     call->until = loop_now(request->frontend->web->loop) + CALL_TIME;
-    call->client = (struct broker_client){.resume = resume_call, .may_publish = call_may_publish};
+    call->client =
+        (struct broker_client){.resume = ignore_broker_resume, .may_publish = call_may_publish};
     call->sub = (struct broker_sub){.deliver = on_inbox_message, .client = &call->client};
     buf_init(&call->headers, CALL_BUFFER_MAX);
     buf_init(&call->data, CALL_BUFFER_MAX);

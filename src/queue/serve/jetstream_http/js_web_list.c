@@ -18,7 +18,7 @@ enum {
 
 /* The state of a list or info request, allocated by web_op_new. Its state query has two states per
  * stream: the stream's own, and that of its dead-letter stream (ID 0 if there is none). */
-struct queues_request {
+struct queue_list_or_info_request {
     struct web_op op; /* must be the first field */
     struct web_ask request;
     struct js_state_query query;
@@ -109,10 +109,10 @@ static void out_queue_row(struct json_out *out, const struct web_ask *request,
 
 static void cancel_queues_request(struct web_op *op)
 {
-    js_state_query_cancel(&CONTAINER_OF(op, struct queues_request, op)->query);
+    js_state_query_cancel(&CONTAINER_OF(op, struct queue_list_or_info_request, op)->query);
 }
 
-static void query_queue_states(struct queues_request *queues,
+static void query_queue_states(struct queue_list_or_info_request *queues,
                                const struct js_stream *const *streams, size_t count,
                                void (*done)(struct js_state_query *query))
 {
@@ -145,7 +145,8 @@ static void query_queue_states(struct queues_request *queues,
 
 static void respond_queue_list(struct js_state_query *query)
 {
-    struct queues_request *queues = CONTAINER_OF(query, struct queues_request, query);
+    struct queue_list_or_info_request *queues =
+        CONTAINER_OF(query, struct queue_list_or_info_request, query);
     struct json_out out;
     web_op_end(&queues->op);
     web_object_begin(&queues->request, &out);
@@ -183,7 +184,7 @@ void js_web_list_streams(const struct web_ask *request)
         !web_params_count(request, "limit", QUEUES_LISTED_MAX, &limit)) {
         return;
     }
-    struct queues_request *queues =
+    struct queue_list_or_info_request *queues =
         web_op_new(request->frontend, request->http, sizeof(*queues) + STREAM_NAME_MAX);
     if (queues == NULL) {
         return;
@@ -208,7 +209,8 @@ void js_web_list_streams(const struct web_ask *request)
 
 static void respond_queue_info(struct js_state_query *query)
 {
-    struct queues_request *queues = CONTAINER_OF(query, struct queues_request, query);
+    struct queue_list_or_info_request *queues =
+        CONTAINER_OF(query, struct queue_list_or_info_request, query);
     const struct js_stream_state *state = &query->states[0];
     const struct js_stream *stream = js_stream_by_id(query->edge, state->id);
     struct json_out out;
@@ -241,7 +243,7 @@ void js_web_stream_info(const struct web_ask *request, struct bytes name)
         return;
     }
     const struct js_stream *stream = js_web_find_stream(request, name);
-    struct queues_request *queues =
+    struct queue_list_or_info_request *queues =
         stream != NULL ? web_op_new(request->frontend, request->http, sizeof(*queues)) : NULL;
     if (queues != NULL) {
         queues->request = *request;

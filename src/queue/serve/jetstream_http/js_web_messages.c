@@ -22,7 +22,7 @@ enum {
 
 /* An HTTP request that iterates over a stream's messages. Its response is a JSON object with an
  * array that stays open during the iteration. */
-struct message_scan {
+struct peek_or_replay_request {
     struct js_web_api_call call; /* must be the first field */
     struct bytes stream;         /* the stream name from the URL path */
     struct bytes filter;
@@ -34,12 +34,12 @@ struct message_scan {
     bool replays;
     /* Called for each message, whose content is in `call.headers` and `call.data` and whose
      * sequence is `from` - 1. It must eventually call request_next_message. */
-    void (*visit)(struct message_scan *scan, const json_t *message);
+    void (*visit)(struct peek_or_replay_request *scan, const json_t *message);
     char subject[JS_WEB_SUBJECT_MAX];
     char dead_letter_filter[2 * JS_WEB_SUBJECT_MAX];
 };
 
-static void finish_message_scan(struct message_scan *scan, bool has_more)
+static void finish_message_scan(struct peek_or_replay_request *scan, bool has_more)
 {
     struct json_out *out = &scan->call.out;
     json_out_array_end(out);
@@ -61,7 +61,7 @@ static enum err decode_base64_field(const json_t *message, const char *key, stru
 
 static void on_scanned_message(struct js_web_api_call *call, const json_t *response)
 {
-    struct message_scan *scan = CONTAINER_OF(call, struct message_scan, call);
+    struct peek_or_replay_request *scan = CONTAINER_OF(call, struct peek_or_replay_request, call);
     const json_t *message = json_object_get(response, "message");
     uint64_t sequence = (uint64_t)json_integer_value(json_object_get(message, "seq"));
     const json_t *code = json_object_get(json_object_get(response, "error"), "err_code");
@@ -93,7 +93,7 @@ static void on_scanned_message(struct js_web_api_call *call, const json_t *respo
     scan->visit(scan, message);
 }
 
-static void request_next_message(struct message_scan *scan)
+static void request_next_message(struct peek_or_replay_request *scan)
 {
     struct js_web_api_call *call = &scan->call;
     struct json_out body;
@@ -115,7 +115,7 @@ static void request_next_message(struct message_scan *scan)
 
 /* Parses the query parameters `from`, `to` and `limit`. Returns false after sending an error
  * response. */
-static bool parse_scan_params(const struct web_ask *request, struct message_scan *options)
+static bool parse_scan_params(const struct web_ask *request, struct peek_or_replay_request *options)
 {
     return web_params_count(request, "from", INT64_MAX, &options->from) &&
            web_params_count(request, "to", INT64_MAX, &options->to) &&
@@ -124,12 +124,13 @@ static bool parse_scan_params(const struct web_ask *request, struct message_scan
 
 /* Starts an iteration with the given parameters and opens the response's array. Returns NULL after
  * sending an error response. */
-static struct message_scan *new_message_scan(const struct web_ask *request,
-                                             const struct message_scan *options, const char *array)
+static struct peek_or_replay_request *new_message_scan(const struct web_ask *request,
+                                                       const struct peek_or_replay_request *options,
+                                                       const char *array)
 {
-    struct message_scan *scan = js_web_call_new(request, sizeof(*scan));
+    struct peek_or_replay_request *scan = js_web_call_new(request, sizeof(*scan));
     if (scan != NULL) {
-        size_t own = offsetof(struct message_scan, stream);
+        size_t own = offsetof(struct peek_or_replay_request, stream);
         memcpy((char *)scan + own, (const char *)options + own, sizeof(*scan) - own);
         json_out_object(&scan->call.out);
         json_out_field_array(&scan->call.out, array);
@@ -139,7 +140,7 @@ static struct message_scan *new_message_scan(const struct web_ask *request,
 
 /* ---- peek ------------------------------------------------------------------------------------ */
 
-static void out_peeked_message(struct message_scan *scan, const json_t *message)
+static void out_peeked_message(struct peek_or_replay_request *scan, const json_t *message)
 {
     struct json_out *out = &scan->call.out;
     struct bytes data = buf_bytes(&scan->call.data);
@@ -165,12 +166,12 @@ static void out_peeked_message(struct message_scan *scan, const json_t *message)
 
 void js_web_peek_messages(const struct web_ask *request, struct bytes stream)
 {
-    struct message_scan options = {.filter = BYTES_LITERAL(">"),
-                                   .from = 1,
-                                   .to = INT64_MAX,
-                                   .remaining = SCAN_LIMIT_DEFAULT,
-                                   .data_max = PEEKED_DATA_DEFAULT,
-                                   .visit = out_peeked_message};
+    struct peek_or_replay_request options = {.filter = BYTES_LITERAL(">"),
+                                             .from = 1,
+                                             .to = INT64_MAX,
+                                             .remaining = SCAN_LIMIT_DEFAULT,
+                                             .data_max = PEEKED_DATA_DEFAULT,
+                                             .visit = out_peeked_message};
     if (!parse_scan_params(request, &options) ||
         !web_params_count(request, "bytes", STREAM_MESSAGE_MAX, &options.data_max) ||
         !web_params_text(request, "subject", STREAM_SUBJECT_MAX, &options.filter)) {
@@ -182,7 +183,7 @@ void js_web_peek_messages(const struct web_ask *request, struct bytes stream)
         return;
     }
     (void)js_web_api_subject("STREAM.MSG.GET", stream, options.subject);
-    struct message_scan *scan = new_message_scan(request, &options, "messages");
+    struct peek_or_replay_request *scan = new_message_scan(request, &options, "messages");
     if (scan != NULL) {
         request_next_message(scan);
     }
@@ -190,7 +191,7 @@ void js_web_peek_messages(const struct web_ask *request, struct bytes stream)
 
 /* ---- replay ---------------------------------------------------------------------------------- */
 
-static void out_replay_failure(struct message_scan *scan, struct bytes why)
+static void out_replay_failure(struct peek_or_replay_request *scan, struct bytes why)
 {
     struct json_out *out = &scan->call.out;
     json_out_object(out);
@@ -201,7 +202,7 @@ static void out_replay_failure(struct message_scan *scan, struct bytes why)
 
 static void on_dead_letter_replayed(struct js_web_api_call *call, const json_t *response)
 {
-    struct message_scan *scan = CONTAINER_OF(call, struct message_scan, call);
+    struct peek_or_replay_request *scan = CONTAINER_OF(call, struct peek_or_replay_request, call);
     struct bytes why;
     if (js_web_decode_api_error(response, &why) == ERR_OK) {
         scan->replayed++;
@@ -211,7 +212,7 @@ static void on_dead_letter_replayed(struct js_web_api_call *call, const json_t *
     request_next_message(scan);
 }
 
-static void replay_dead_letter(struct message_scan *scan, const json_t *message)
+static void replay_dead_letter(struct peek_or_replay_request *scan, const json_t *message)
 {
     struct js_web_api_call *call = &scan->call;
     const struct natsmsg_dead_letter letter = {scan->stream, scan->from - 1,
@@ -234,11 +235,11 @@ static void replay_dead_letter(struct message_scan *scan, const json_t *message)
 
 void js_web_replay_dead_letters(const struct web_ask *request, struct bytes stream)
 {
-    struct message_scan options = {.stream = stream,
-                                   .from = 1,
-                                   .remaining = SCAN_LIMIT_MAX,
-                                   .replays = true,
-                                   .visit = replay_dead_letter};
+    struct peek_or_replay_request options = {.stream = stream,
+                                             .from = 1,
+                                             .remaining = SCAN_LIMIT_MAX,
+                                             .replays = true,
+                                             .visit = replay_dead_letter};
     struct bytes consumer = BYTES_LITERAL(">");
     char dead[STREAM_NAME_MAX + sizeof("-dead")];
     if (!parse_scan_params(request, &options) ||
@@ -255,7 +256,7 @@ void js_web_replay_dead_letters(const struct web_ask *request, struct bytes stre
     }
     (void)snprintf(dead, sizeof(dead), "%.*s-dead", BYTES_PRINT(stream));
     (void)js_web_api_subject("STREAM.MSG.GET", bytes_of_str(dead), options.subject);
-    struct message_scan *scan = new_message_scan(request, &options, "refused");
+    struct peek_or_replay_request *scan = new_message_scan(request, &options, "refused");
     if (scan != NULL) {
         (void)snprintf(scan->dead_letter_filter, sizeof(scan->dead_letter_filter),
                        "$DEAD.%.*s.%.*s", BYTES_PRINT(stream), BYTES_PRINT(consumer));
