@@ -238,8 +238,8 @@ static void on_consumer(struct bytes body)
 static void on_message(struct bytes subject)
 {
     static uint8_t buffer[JS_MAPPING_MAX];
-    const struct js_mapping *mappings[] = {&world.stream.extra.transform,
-                                           &world.stream.extra.republish};
+    const struct js_subject_mapping *mappings[] = {&world.stream.extra.transform,
+                                                   &world.stream.extra.republish};
     if (!subject_is_literal(subject) || subject.len > STREAM_SUBJECT_MAX) {
         return;
     }

@@ -9,7 +9,7 @@ enum {
     MAPPING_STARS_MAX = 32
 };
 
-enum mapping_kind {
+enum mapping_token_kind {
     MAPPING_BAD,
     MAPPING_TEXT,
     MAPPING_STAR,
@@ -18,7 +18,7 @@ enum mapping_kind {
 };
 
 struct mapping_token {
-    enum mapping_kind kind;
+    enum mapping_token_kind kind;
     uint64_t partitions;
     size_t count;
     uint64_t stars[MAPPING_STARS_MAX]; /* wildcard numbers, starting at 1 */
@@ -99,7 +99,7 @@ static bool capture_wildcards(struct bytes filter, struct bytes subject,
     return true;
 }
 
-bool js_mapping_is_too_large(const struct js_mapping *mapping)
+bool js_mapping_is_too_large(const struct js_subject_mapping *mapping)
 {
     struct bytes token;
     size_t stars = 0;
@@ -110,7 +110,7 @@ bool js_mapping_is_too_large(const struct js_mapping *mapping)
            mapping->to.len > JS_MAPPING_MAX;
 }
 
-bool js_mapping_is_valid(const struct js_mapping *mapping)
+bool js_mapping_is_valid(const struct js_subject_mapping *mapping)
 {
     struct wildcard_captures match;
     struct bytes to = mapping->to;
@@ -180,13 +180,13 @@ static struct bytes expand_mapping_template(struct bytes to, const struct wildca
     return bytes_of(dest, len);
 }
 
-struct bytes js_mapping_output_filter(const struct js_mapping *mapping,
+struct bytes js_mapping_output_filter(const struct js_subject_mapping *mapping,
                                       uint8_t dest[JS_MAPPING_MAX])
 {
     return expand_mapping_template(mapping->to, NULL, dest);
 }
 
-struct bytes js_mapping_apply(const struct js_mapping *mapping, struct bytes subject,
+struct bytes js_mapping_apply(const struct js_subject_mapping *mapping, struct bytes subject,
                               uint8_t dest[JS_MAPPING_MAX])
 {
     struct wildcard_captures match;

@@ -19,22 +19,22 @@ enum {
     JS_MAPPING_MAX = 4096
 };
 
-struct js_mapping {
+struct js_subject_mapping {
     struct bytes from; /* empty if there is no mapping */
     struct bytes to;
 };
 
 /* True if the mapping is well-formed. Every `*` in `from` must be used in `to`. */
-bool js_mapping_is_valid(const struct js_mapping *mapping);
+bool js_mapping_is_valid(const struct js_subject_mapping *mapping);
 /* True if the mapping is invalid because of its length or its number of wildcards. */
-bool js_mapping_is_too_large(const struct js_mapping *mapping);
+bool js_mapping_is_too_large(const struct js_subject_mapping *mapping);
 /* Returns a filter that matches every subject that this valid mapping can produce. The result
  * points into `dest`. */
-struct bytes js_mapping_output_filter(const struct js_mapping *mapping,
+struct bytes js_mapping_output_filter(const struct js_subject_mapping *mapping,
                                       uint8_t dest[JS_MAPPING_MAX]);
 /* Applies a valid mapping to `subject`. The result points into `dest`, and is empty if the subject
  * does not match or the result is too long. */
-struct bytes js_mapping_apply(const struct js_mapping *mapping, struct bytes subject,
+struct bytes js_mapping_apply(const struct js_subject_mapping *mapping, struct bytes subject,
                               uint8_t dest[JS_MAPPING_MAX]);
 
 #endif

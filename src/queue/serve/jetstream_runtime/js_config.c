@@ -200,7 +200,7 @@ static void read_stream_subjects(struct js_parsed_config *read, struct unvalidat
     read->config.subjects = buf_bytes(&read->subjects);
 }
 
-void js_read_mapping_fields(const json_t *object, struct js_mapping *mapping, bool *ok)
+void js_read_mapping_fields(const json_t *object, struct js_subject_mapping *mapping, bool *ok)
 {
     js_read_string_field(object, "src", &mapping->from, ok);
     js_read_string_field(object, "dest", &mapping->to, ok);
@@ -281,8 +281,8 @@ static bool overlaps_stream_subjects(const struct stream_config *config, struct 
 static const char *validate_mappings(const struct stream_config *config,
                                      const struct js_extra_config *extra)
 {
-    const struct js_mapping *republish = &extra->republish;
-    const struct js_mapping *transform = &extra->transform;
+    const struct js_subject_mapping *republish = &extra->republish;
+    const struct js_subject_mapping *transform = &extra->transform;
     if (js_mapping_is_too_large(transform) || js_mapping_is_too_large(republish)) {
         return "the src and dest of a subject transform or republish can have at most 4096 bytes "
                "each, and src at most 32 wildcards";
@@ -443,7 +443,7 @@ struct js_extra_config js_extra_config_decode(const struct stream_config *config
 }
 
 static void out_stream_mapping(struct json_out *out, const char *key,
-                               const struct js_mapping *mapping, bool headers_only)
+                               const struct js_subject_mapping *mapping, bool headers_only)
 {
     if (mapping->from.len == 0) {
         return;

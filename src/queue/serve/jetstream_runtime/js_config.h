@@ -23,8 +23,8 @@ enum {
 struct js_extra_config {
     struct bytes description;
     struct bytes metadata; /* a JSON object with sorted keys, or empty */
-    struct js_mapping republish;
-    struct js_mapping transform;
+    struct js_subject_mapping republish;
+    struct js_subject_mapping transform;
     bool headers_only; /* republish only the headers of messages */
     bool compressed;   /* the client requested compression; only stored and reported */
     /* Defaults and upper limits for the stream's consumers. 0 means not set. */
@@ -66,7 +66,7 @@ void js_read_time_field(const json_t *object, const char *key, uint64_t *value, 
  * sets `*ok` to false. */
 const json_t *js_read_typed_field(const json_t *object, const char *key, json_type type, bool *ok);
 /* Reads the fields "src" and "dest". If only "dest" is set, "src" is ">". */
-void js_read_mapping_fields(const json_t *object, struct js_mapping *mapping, bool *ok);
+void js_read_mapping_fields(const json_t *object, struct js_subject_mapping *mapping, bool *ok);
 /* Returns the index of the field's value in the NULL-terminated list `names`, or 0 if the field is
  * missing. */
 unsigned js_read_enum_field(const json_t *object, const char *key, const char *const *names,

@@ -14,7 +14,7 @@ enum {
 
 /* Removes the first transform from *rest. Its `to` is empty if the transform only filters. Returns
  * false if there is none. */
-static bool next_transform(struct stream_origin *rest, struct js_mapping *ret_mapping)
+static bool next_transform(struct stream_origin *rest, struct js_subject_mapping *ret_mapping)
 {
     struct reader r = reader_of(rest->destinations);
     ret_mapping->to = read_blob(&r, STREAM_ORIGIN_DESTINATIONS_MAX);
@@ -28,7 +28,7 @@ static bool next_transform(struct stream_origin *rest, struct js_mapping *ret_ma
 struct bytes js_origin_transform_subject(const struct stream_origin *origin, struct bytes subject,
                                          uint8_t dest[JS_MAPPING_MAX])
 {
-    struct js_mapping mapping;
+    struct js_subject_mapping mapping;
     for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
         if (subject_matches(mapping.from, subject)) {
             struct bytes mapped = js_mapping_apply(&mapping, subject, dest);
@@ -45,7 +45,7 @@ static struct js_origins_error origins_error_from_code(enum js_error error)
 }
 
 /* Validates a transform against the filters of the earlier ones. */
-static struct js_origins_error check_transform(const struct js_mapping *mapping,
+static struct js_origins_error check_transform(const struct js_subject_mapping *mapping,
                                                struct bytes earlier, bool is_mirror)
 {
     if (!subject_is_filter(mapping->from)) {
@@ -86,7 +86,7 @@ static struct js_origins_error write_origin_with_transforms(struct writer *w,
         fault.error = is_mirror ? JS_ERR_MIRROR_FILTER_TWICE : JS_ERR_SOURCE_FILTER_TWICE;
     }
     for (size_t i = 0; i < json_array_size(list) && fault.error == 0; i++) {
-        struct js_mapping mapping = {.from = {NULL, 0}};
+        struct js_subject_mapping mapping = {.from = {NULL, 0}};
         *ok = *ok && json_is_object(json_array_get(list, i));
         js_read_mapping_fields(json_array_get(list, i), &mapping, ok);
         mapping.from = mapping.from.len > 0 ? mapping.from : BYTES_LITERAL(">");
@@ -110,7 +110,7 @@ static struct js_origins_error write_origin_with_transforms(struct writer *w,
 
 static void out_transforms(struct json_out *out, const struct stream_origin *origin)
 {
-    struct js_mapping mapping;
+    struct js_subject_mapping mapping;
     json_out_field_array(out, "subject_transforms");
     for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
         json_out_object(out);

@@ -348,7 +348,7 @@ void js_publish_to_stream(const struct js_stream *stream, const struct stream_pu
 struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
                                uint8_t dest[JS_MAPPING_MAX])
 {
-    const struct js_mapping *transform = &stream->extra.transform;
+    const struct js_subject_mapping *transform = &stream->extra.transform;
     return transform->from.len > 0 && subject_matches(transform->from, subject)
                ? js_mapping_apply(transform, subject, dest)
                : subject;

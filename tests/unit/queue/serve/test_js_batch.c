@@ -217,7 +217,7 @@ static void publishers_are_held_long_before_anything_is_refused(void **state)
 static const char *apply_mapping(const char *from, const char *to, const char *subject)
 {
     static uint8_t text[JS_MAPPING_MAX + 1];
-    const struct js_mapping mapping = {bytes_of_str(from), bytes_of_str(to)};
+    const struct js_subject_mapping mapping = {bytes_of_str(from), bytes_of_str(to)};
     if (!js_mapping_is_valid(&mapping)) {
         return "invalid";
     }
