@@ -39,7 +39,7 @@ static struct {
     struct buf entry; /* of the directory; `stream` borrows from it */
     struct stream_batch batch;
     uint64_t index;
-    struct js_stream stream; /* its id is 0 until it is made */
+    struct js_cached_stream stream; /* its id is 0 until it is made */
     struct js_thread_state edge;
 } world;
 
@@ -315,7 +315,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     table_txn_init(&world.txn, table_mem_backend(), world.mem, 1, false);
     machine_init(&world.machine, &APP_MACHINE);
     stream_batch_init(&world.batch);
-    world.stream = (struct js_stream){.name = STREAM_NAME, .group = make_group()};
+    world.stream = (struct js_cached_stream){.name = STREAM_NAME, .group = make_group()};
     struct bytes rest = bytes_of(data, size);
     for (int i = 0; i < LINES_MAX && rest.len > 0; i++) {
         size_t len = bytes_find(rest, '\n');

@@ -31,7 +31,7 @@ struct jetstream {
     sem_t done; /* posted when an edge thread has finished opening or closing */
 };
 
-static const struct js_hooks JS_HOOKS = {
+static const struct js_api_and_delivery_hooks JS_HOOKS = {
     .read_request = js_request_from_msg,
     .home_open = deliver_group_state_open,
     .home_close = deliver_group_state_close,
@@ -70,7 +70,7 @@ static void close_js_edge(void *self)
     js_directory_close(edge);
     js_api_close(edge);
     deliver_close(edge);
-    js_publish_close(edge);
+    js_withdraw_full_stream_report(edge);
     js_usage_close(edge);
     broker_remove_from_wait_list(&edge->client);
     buf_done(&edge->response);
@@ -140,7 +140,7 @@ void jetstream_mount_monitoring(struct jetstream *jetstream, struct web *web, co
 }
 
 void jetstream_mount_queues_http_api(struct jetstream *jetstream, struct web *web,
-                                     const struct jetstream_port_settings *port)
+                                     const struct jetstream_http_nats_settings *port)
 {
     CHECK(node_edge_number(web->edge) < jetstream->count);
     struct js_thread_state *edge = &jetstream->edges[node_edge_number(web->edge)];

@@ -32,7 +32,7 @@ void jetstream_mount_monitoring(struct jetstream *jetstream, struct web *web,
 /* Mounts /v1/flotilla/queues on `web`. Call it on the edge thread of `web`, and close `web` before
  * jetstream_free. `port` is copied. */
 void jetstream_mount_queues_http_api(struct jetstream *jetstream, struct web *web,
-                                     const struct jetstream_port_settings *port);
+                                     const struct jetstream_http_nats_settings *port);
 /* Stops JetStream. Call it after the NATS frontend has closed. Blocks like jetstream_start. */
 void jetstream_stop(struct jetstream *jetstream);
 /* Frees the frontend. Call it after the node's metrics were last exported. Accepts NULL. */

@@ -41,8 +41,8 @@ static const struct js_route JS_ROUTES[] = {
     {API "STREAM.MSG.GET.%s",          "stream_msg_get_response",         HOME_READ,    js_on_message_get},
     {API "STREAM.MSG.DELETE.%s",       "stream_msg_delete_response",      HOME_READ,    js_on_message_delete},
     {API "STREAM.LEADER.STEPDOWN.%s",  "stream_leader_stepdown_response", HOME_READ,    js_on_leader_step_down},
-    {API "STREAM.COPY.%s.>",           "pub_ack_response",                0,        js_on_import_copy},
-    {API "STREAM.SKIP.%s.>",           "pub_ack_response",                0,        js_on_import_skip},
+    {API "STREAM.COPY.%s.>",           "pub_ack_response",                0,        js_on_import_message},
+    {API "STREAM.SKIP.%s.>",           "pub_ack_response",                0,        js_on_import_skip_sequences},
     {API "CONSUMER.CREATE.%s",         "consumer_create_response",        HOME_READ,    js_consumer_on_create},
     {API "CONSUMER.CREATE.%s.%c",      "consumer_create_response",        HOME_READ,    js_consumer_on_create},
     {API "CONSUMER.CREATE.%s.%c.>",    "consumer_create_response",        HOME_READ,    js_consumer_on_create},
@@ -54,8 +54,8 @@ static const struct js_route JS_ROUTES[] = {
     {API "CONSUMER.PAUSE.%s.%c",       "consumer_pause_response",         HOME_READ,    js_consumer_on_pause},
     {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_dead_letter_replay},
     {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         HOME_READ,    js_on_consumer_set_position},
-    {JS_CATCH_UP_SUBJECT,              NULL,                JS_INTERNAL,            js_on_directory_sync},
-    {JS_STATES_SUBJECT,                NULL,                HOME_READ | JS_INTERNAL,    js_on_stream_states},
+    {JS_CATCH_UP_SUBJECT,              NULL,                JS_INTERNAL,            js_handle_directory_sync_request},
+    {JS_STATES_SUBJECT,                NULL,                HOME_READ | JS_INTERNAL,    js_handle_stream_states_request},
 };
 
 /* clang-format on */
@@ -124,7 +124,7 @@ static void arm_barrier_on_consumer_create(const struct js_request *request)
         request->route->handle != js_consumer_on_create_durable) {
         return;
     }
-    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream != NULL) {
         broker_arm_publisher_barrier(request->edge->broker, stream->id);
     }

@@ -28,7 +28,7 @@ static void out_consumer_position(struct json_out *out, const struct js_group_ow
     json_out_field_u64(out, "consumer_seq", position->consumer_seq);
     json_out_field_u64(out, "stream_seq", position->seq);
     if (position->time_ms != 0) {
-        js_out_time(out, "last_active", js_home_date_ns(home, CLK_MS(position->time_ms)));
+        js_out_time(out, "last_active", js_home_time_to_wall_ns(home, CLK_MS(position->time_ms)));
     }
     json_out_object_end(out);
 }
@@ -42,7 +42,7 @@ static enum err out_oldest_undelivered_age(struct json_out *out, const struct js
     enum err err = consumer_next_msg_time(request->txn, consumer, after, &time_ns);
     if (err == ERR_OK) {
         clk_ms then_ms = time_ns / CLK_MS(1);
-        clk_ms now_ms = js_home_now_ms(request->home);
+        clk_ms now_ms = js_home_cluster_time_ms(request->home);
         json_out_field_u64(out, "oldest_waiting_ms", now_ms > then_ms ? now_ms - then_ms : 0);
     }
     return err == ERR_NOT_FOUND || err == ERR_INCOMPLETE ? ERR_OK : err;
@@ -52,7 +52,7 @@ static enum err out_oldest_undelivered_age(struct json_out *out, const struct js
 static bool out_pause_state(struct json_out *out, const struct js_group_owner_state *home,
                             const struct consumer *consumer)
 {
-    const uint64_t left_ns = consumer_pause_left_ns(consumer, js_home_now_ms(home));
+    const uint64_t left_ns = consumer_pause_left_ns(consumer, js_home_cluster_time_ms(home));
     if (left_ns > 0) {
         json_out_field_bool(out, "paused", true);
         json_out_field_u64(out, "pause_remaining", left_ns);
@@ -102,10 +102,12 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     }
     json_out_field_bytes(out, "stream_name", request->stream->name);
     json_out_field_bytes(out, "name", consumer.config.name);
-    js_out_time(out, "created", js_home_date_ns(request->home, CLK_MS(consumer.created_ms)));
-    consumer.config.start_time_ns = js_home_date_ns(request->home, consumer.config.start_time_ns);
+    js_out_time(out, "created",
+                js_home_time_to_wall_ns(request->home, CLK_MS(consumer.created_ms)));
+    consumer.config.start_time_ns =
+        js_home_time_to_wall_ns(request->home, consumer.config.start_time_ns);
     js_out_consumer_config(out, &consumer.config,
-                           js_home_date_ns(request->home, consumer.pause_until_ns));
+                           js_home_time_to_wall_ns(request->home, consumer.pause_until_ns));
     if (exceeds_pending_limit(&consumer.config)) {
         json_out_field_str(out, "warning",
                            "max_ack_pending exceeds the limit of 65536; deliveries wait while that "
@@ -364,8 +366,8 @@ static void on_consumer_deleted(const struct js_request *request,
     enum consumer_result_code verdict;
     if (check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         js_respond_success(request);
-        advisory_publish_action(request->edge, ADVISORY_DELETED, request->stream_name,
-                                request->consumer_name);
+        advisory_publish_lifecycle_event(request->edge, ADVISORY_DELETED, request->stream_name,
+                                         request->consumer_name);
     }
 }
 
@@ -391,7 +393,7 @@ static void on_consumer_paused(const struct js_request *request, const struct st
     if (!out_pause_state(out, request->home, &(struct consumer){.pause_until_ns = request->memo})) {
         json_out_field_bool(out, "paused", false);
     }
-    js_out_time(out, "pause_until", js_home_date_ns(request->home, request->memo));
+    js_out_time(out, "pause_until", js_home_time_to_wall_ns(request->home, request->memo));
     js_response_end(request);
 }
 
@@ -402,7 +404,7 @@ void js_consumer_on_pause(const struct js_request *request)
     const uint64_t date_ns = js_read_pause_until(root, &ok);
     json_decref(root);
     struct js_request pausing = *request;
-    pausing.memo = js_group_time_ns(request->edge, request->stream->group, date_ns);
+    pausing.memo = js_wall_to_group_time_ns(request->edge, request->stream->group, date_ns);
     const struct consumer_op op = {
         .kind = CONSUMER_OP_PAUSE, .name = request->consumer_name, .pause_until_ns = pausing.memo};
     if (!ok) {
@@ -434,8 +436,8 @@ static void on_consumer_put(const struct js_request *request, const struct strea
     }
     respond_consumer_info(request);
     if (verdict == CONSUMER_CREATED) {
-        advisory_publish_action(request->edge, ADVISORY_CREATED, request->stream_name,
-                                request->consumer_name);
+        advisory_publish_lifecycle_event(request->edge, ADVISORY_CREATED, request->stream_name,
+                                         request->consumer_name);
     }
 }
 
@@ -511,7 +513,7 @@ static void propose_consumer_put(const struct js_request *request,
     struct consumer_op op = {.kind = CONSUMER_OP_PUT,
                              .put = put,
                              .config = config,
-                             .pause_until_ns = js_group_time_ns(
+                             .pause_until_ns = js_wall_to_group_time_ns(
                                  request->edge, request->stream->group, draft->pause_until_ns)};
     struct consumer old;
     bool may_take = config->deliver_subject.len > 0 && put != CONSUMER_PUT_CREATE;
@@ -597,8 +599,8 @@ static void create_consumer_from_json(const struct js_request *request, bool mus
     } else {
         struct js_consumer_config draft;
         if (js_consumer_config_read(&draft, request, json_object_get(root, "config"))) {
-            draft.config.start_time_ns =
-                js_group_time_ns(request->edge, request->stream->group, draft.config.start_time_ns);
+            draft.config.start_time_ns = js_wall_to_group_time_ns(
+                request->edge, request->stream->group, draft.config.start_time_ns);
             validate_and_put_consumer(request, &draft, put, must_be_durable);
         }
         js_consumer_config_done(&draft);

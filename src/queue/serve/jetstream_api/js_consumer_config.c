@@ -256,7 +256,8 @@ static uint64_t parse_key_shared_token_mask(struct bytes text)
 
 /* Reads Flotilla's extensions (dead letters, key_shared) from the consumer's metadata. Returns NULL
  * on success, or an error text. */
-static const char *read_metadata_extensions(const json_t *metadata, const struct js_stream *stream,
+static const char *read_metadata_extensions(const json_t *metadata,
+                                            const struct js_cached_stream *stream,
                                             struct consumer_config *config)
 {
     struct bytes dead = json_in_text(json_object_get(metadata, "dead_letter"));
@@ -323,7 +324,7 @@ static bool check_options_supported(const struct js_request *request, json_t *co
 /* ---- validation (each function returns the error, or 0) -------------------------------------- */
 
 static enum js_error validate_push_config(const struct consumer_config *config,
-                                          const struct js_stream *stream)
+                                          const struct js_cached_stream *stream)
 {
     struct bytes to = config->deliver_subject;
     if (!subject_is_filter(to) || to.len > STREAM_SUBJECT_MAX) {

@@ -219,7 +219,7 @@ static void fetch_selected_message(const struct js_request *request,
     }
     struct pending_message_get *get = mem_alloc(sizeof(*get));
     get->suspended = suspended;
-    get->time_ns = js_home_date_ns(request->home, item.time_ns);
+    get->time_ns = js_home_time_to_wall_ns(request->home, item.time_ns);
     get->item.seq = item.sequence;
     get->read = (struct payloads_read){.group = request->stream->group,
                                        .stream = stream.id,

@@ -80,12 +80,12 @@ static bool may_read_mirror_and_sources(const struct js_request *request)
 static const char *find_missing_permission(const struct js_request *request)
 {
     void (*handle)(const struct js_request *request) = request->route->handle;
-    if ((handle == js_on_import_copy || handle == js_on_import_skip ||
+    if ((handle == js_on_import_message || handle == js_on_import_skip_sequences ||
          handle == js_on_consumer_set_position) &&
         !may_create_stream_or_consumer(request)) {
         return "create the stream or consumer named in the request";
     }
-    if ((handle == js_on_import_copy && !may_publish_trailing_subject(request, 3)) ||
+    if ((handle == js_on_import_message && !may_publish_trailing_subject(request, 3)) ||
         (handle == js_on_dead_letter_replay && !may_publish_trailing_subject(request, 1))) {
         return "publish to the message's subject";
     }

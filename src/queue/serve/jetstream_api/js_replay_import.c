@@ -14,14 +14,14 @@ void js_on_dead_letter_replay(const struct js_request *request)
     struct bytes token;
     uint64_t letter = 0;
     char name[STREAM_NAME_MAX + sizeof("-dead")];
-    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (!subject_next_token(&subject, &token) || text_parse_u64(token, &letter) != ERR_OK ||
         letter == 0 || subject.len == 0) {
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
         return;
     }
     (void)snprintf(name, sizeof(name), "%.*s-dead", BYTES_PRINT(request->stream_name));
-    const struct js_stream *dead = js_stream_by_name(request->edge, bytes_of_str(name));
+    const struct js_cached_stream *dead = js_stream_by_name(request->edge, bytes_of_str(name));
     if (stream == NULL || dead == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (dead->group != stream->group) {

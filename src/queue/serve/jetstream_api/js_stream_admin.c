@@ -73,16 +73,16 @@ static void configure_stream_in_group(const struct js_request *request,
 static void on_stream_created(const struct js_request *request, const struct stream_result *result)
 {
     if (result->flag) {
-        advisory_publish_action(request->edge, ADVISORY_CREATED, request->stream_name,
-                                (struct bytes){0});
+        advisory_publish_lifecycle_event(request->edge, ADVISORY_CREATED, request->stream_name,
+                                         (struct bytes){0});
     }
     configure_stream_in_group(request, result);
 }
 
 static void on_stream_updated(const struct js_request *request, const struct stream_result *result)
 {
-    advisory_publish_action(request->edge, ADVISORY_UPDATED, request->stream_name,
-                            (struct bytes){0});
+    advisory_publish_lifecycle_event(request->edge, ADVISORY_UPDATED, request->stream_name,
+                                     (struct bytes){0});
     configure_stream_in_group(request, result);
 }
 
@@ -202,7 +202,7 @@ bool js_await_dead_letter_stream(const struct js_request *request)
 
 static void update_stream(const struct js_request *request, const struct stream_config *config)
 {
-    const struct js_stream *old = js_stream_by_name(request->edge, config->name);
+    const struct js_cached_stream *old = js_stream_by_name(request->edge, config->name);
     if (old == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (config->replicas <= old->config.replicas ||
@@ -263,9 +263,10 @@ static void on_stream_deleting(const struct js_request *request, const struct st
         return;
     }
     if (result->flag) {
-        advisory_publish_action(edge, ADVISORY_DELETED, request->stream_name, (struct bytes){0});
+        advisory_publish_lifecycle_event(edge, ADVISORY_DELETED, request->stream_name,
+                                         (struct bytes){0});
     }
-    const struct js_group *group = js_group_find(edge, entry.group);
+    const struct js_raft_group_state *group = js_group_find(edge, entry.group);
     next.memo = entry.id;
     if (group != NULL && group->row.id == 0) {
         remove_directory_entry(&next, NULL); /* an operator has removed the stream's group */
@@ -396,8 +397,8 @@ void js_on_leader_step_down(const struct js_request *request)
         js_reject(request, JS_ERR_NO_RESOURCES,
                   "insufficient resources: no other replica can become leader");
     } else {
-        js_command_end(edge, GROUP_CMD_WISH,
-                       group_wish_encode(&preference, js_command_begin(edge)));
+        js_command_propose_no_wait(edge, GROUP_CMD_WISH,
+                                   group_wish_encode(&preference, js_command_begin(edge)));
         js_respond_success(request);
     }
 }

@@ -14,13 +14,13 @@ enum {
     STREAM_LIST_PAGE = 256
 };
 
-static uint64_t count_deleted_messages(const struct js_stream_state *state)
+static uint64_t count_deleted_messages(const struct js_stream_stats *state)
 {
     return state->messages > 0 ? state->last - state->first + 1 - state->messages : 0;
 }
 
 /* Writes the JSON object "state" and leaves it open for more fields. */
-static void out_stream_state(struct json_out *out, const struct js_stream_state *state)
+static void out_stream_state(struct json_out *out, const struct js_stream_stats *state)
 {
     json_out_field_object(out, "state");
     json_out_field_u64(out, "messages", state->messages);
@@ -46,8 +46,8 @@ static void out_stream_config_and_cluster(struct json_out *out, struct js_thread
     js_out_cluster(out, edge, entry->group);
 }
 
-void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
-                        const struct js_stream_state *state)
+void js_out_stream_info(struct json_out *out, const struct js_cached_stream *stream,
+                        const struct js_stream_stats *state)
 {
     const struct stream_dir_entry entry = {
         .group = stream->group, .created_ms = stream->created_ms, .config = stream->config};
@@ -62,7 +62,7 @@ struct stream_info_response {
     struct table_txn *txn;
     struct stream_dir_entry entry;
     struct stream stream;
-    struct js_stream_state state;
+    struct js_stream_stats state;
     struct json_out *out;
 };
 
@@ -85,7 +85,7 @@ static bool begin_stream_info(const struct js_request *request, struct stream_in
     view->entry.group = request->stream->group;
     view->out = js_response_begin(request);
     out_stream_config_and_cluster(view->out, request->edge, &view->entry);
-    js_out_origin_states(view->out, request, &view->entry);
+    js_out_mirror_source_progress(view->out, request, &view->entry);
     if (view->stream.has_excess_ids) {
         json_out_field_str(
             view->out, "warning",
@@ -136,7 +136,7 @@ void js_on_stream_info(const struct js_request *request)
         if (js_details_collect(&details, request, &view.stream)) {
             js_out_details(view.out, &details, &view.stream);
             json_out_object_end(view.out);
-            js_out_alternates(view.out, request);
+            js_out_stream_alternates(view.out, request);
             out_paging_fields(view.out, details.total, details.offset,
                               details.total > 0 ? JS_SUBJECTS_PAGE : 0);
             js_response_end(request);
@@ -150,7 +150,7 @@ void js_on_stream_info(const struct js_request *request)
 
 /* One page of the stream directory, sorted by name. */
 struct stream_list_page {
-    struct js_state_query query;
+    struct js_stream_states_query query;
     struct js_suspended_request *suspended;
     struct bytes subject;
     uint64_t offset;
@@ -209,7 +209,7 @@ static void respond_stream_names(const struct js_request *request)
     } else {
         json_out_array(out);
         for (size_t i = 0; i < page.query.count; i++) {
-            const struct js_stream *stream =
+            const struct js_cached_stream *stream =
                 js_stream_by_id(request->edge, page.query.states[i].id);
             CHECK(stream != NULL);
             json_out_bytes(out, stream->name);
@@ -246,7 +246,7 @@ static void end_stream_page(struct stream_list_page *page)
     mem_free(page);
 }
 
-static void respond_stream_list(struct js_state_query *query)
+static void respond_stream_list(struct js_stream_states_query *query)
 {
     struct stream_list_page *page = CONTAINER_OF(query, struct stream_list_page, query);
     struct json_out *out = js_response_begin(page->suspended->request);
@@ -254,7 +254,7 @@ static void respond_stream_list(struct js_state_query *query)
     out_paging_fields(out, page->total, page->offset, page->limit);
     json_out_field_array(out, "streams");
     for (size_t i = 0; i < query->count; i++) {
-        const struct js_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
+        const struct js_cached_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
         if (stream != NULL && query->states[i].is_known) {
             json_out_object(out);
             js_out_stream_info(out, stream, &query->states[i]);
@@ -263,7 +263,7 @@ static void respond_stream_list(struct js_state_query *query)
     }
     json_out_array_end(out);
     for (size_t i = 0; i < query->count; i++) {
-        const struct js_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
+        const struct js_cached_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
         if (stream == NULL || query->states[i].is_known) {
             continue;
         }
@@ -295,7 +295,7 @@ void js_on_stream_list(const struct js_request *request)
     js_await_directory_read(request, query_stream_list);
 }
 
-static void respond_account_info(struct js_state_query *query)
+static void respond_account_info(struct js_stream_states_query *query)
 {
     static const char *const unlimited[] = {"max_memory",
                                             "max_storage",

@@ -35,8 +35,8 @@ void js_on_account_info(const struct js_request *request);
  * edge. */
 void js_respond_stream_info(const struct js_request *request, bool did_create);
 /* Writes the JSON fields of a stream's info from its queried state. */
-void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
-                        const struct js_stream_state *state);
+void js_out_stream_info(struct json_out *out, const struct js_cached_stream *stream,
+                        const struct js_stream_stats *state);
 
 /* Defined in js_message_get.c: */
 void js_on_message_get(const struct js_request *request);

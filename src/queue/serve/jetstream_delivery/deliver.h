@@ -42,7 +42,7 @@ struct dead_letter_stream_names {
 
 /* Returns the configuration of the dead-letter stream for `stream`. The result borrows from
  * `names`. */
-struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
+struct stream_config deliver_dead_stream_config(const struct js_cached_stream *stream,
                                                 struct dead_letter_stream_names *names);
 
 /* The state of a consumer that its home edge keeps in memory, in addition to the replicated row. */

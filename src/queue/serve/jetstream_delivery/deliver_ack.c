@@ -184,7 +184,7 @@ static void ack_reply_via_group_owner(const struct js_request *request, uint64_t
     if (request->msg.reply.len == 0) {
         return;
     }
-    const struct js_stream *stream = edge->closing ? NULL : js_stream_by_id(edge, stream_id);
+    const struct js_cached_stream *stream = edge->closing ? NULL : js_stream_by_id(edge, stream_id);
     if (stream == NULL) {
         js_respond_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return;
@@ -298,7 +298,7 @@ bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
 static void handle_ack(const struct js_request *request)
 {
     struct parsed_ack ack;
-    const struct js_stream *stream = NULL;
+    const struct js_cached_stream *stream = NULL;
     if (ack_parse(&request->msg, &ack)) {
         stream = js_stream_by_name(request->edge, ack.delivery.stream);
     }

@@ -149,7 +149,8 @@ static void on_forwarded_term_timeout(struct loop_timer *timer)
 }
 
 /* Forwards a TERM. The response may arrive before this call returns. */
-static void forward_term_ack_to_owner(struct queued_ack *queued, const struct js_stream *stream)
+static void forward_term_ack_to_owner(struct queued_ack *queued,
+                                      const struct js_cached_stream *stream)
 {
     struct thread_delivery_state *deliver = queued->order->deliver;
     struct loop *loop = deliver->edge->loop;
@@ -216,7 +217,8 @@ static bool queued_ack_advance(struct queued_ack *queued)
     if (queued->ack.kind == CONSUMER_OP_TERM && order->proposed > 0) {
         return false;
     }
-    const struct js_stream *stream = js_stream_by_id(order->deliver->edge, queued->ref.stream);
+    const struct js_cached_stream *stream =
+        js_stream_by_id(order->deliver->edge, queued->ref.stream);
     if (queued->ack.kind == CONSUMER_OP_TERM && queued->state == QUEUED_ACK_UNSENT &&
         stream != NULL && queued->attempts < FORWARD_ATTEMPTS) {
         forward_term_ack_to_owner(queued, stream);

@@ -45,7 +45,7 @@ static struct broker_paused_publishers *barrier_begin(struct broker_delivery_bar
     struct thread_delivery_state *deliver =
         CONTAINER_OF(source, struct thread_delivery_state, source);
     struct js_thread_state *edge = deliver->edge;
-    const struct js_stream *stream = js_stream_by_id(edge, stream_id);
+    const struct js_cached_stream *stream = js_stream_by_id(edge, stream_id);
     struct lanes_address home;
     if (stream == NULL || request_table_count(&deliver->barriers) >= BARRIERS_MAX ||
         !js_home_locate(edge, stream->group, &home) ||

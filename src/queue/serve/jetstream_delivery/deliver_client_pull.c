@@ -347,9 +347,10 @@ static bool evict_parked_pulls(struct thread_delivery_state *deliver)
 static void requeue_undelivered_message(struct js_thread_state *edge, struct bytes ack_subject)
 {
     struct parsed_ack ack;
-    const struct js_stream *stream = ack_parse(&(struct js_msg){.subject = ack_subject}, &ack)
-                                         ? js_stream_by_name(edge, ack.delivery.stream)
-                                         : NULL;
+    const struct js_cached_stream *stream =
+        ack_parse(&(struct js_msg){.subject = ack_subject}, &ack)
+            ? js_stream_by_name(edge, ack.delivery.stream)
+            : NULL;
     if (stream != NULL) {
         const struct consumer_ref ref =
             consumer_ref_from_name(stream->group, stream->id, ack.delivery.consumer);
@@ -530,7 +531,7 @@ static struct client_pull *client_pull_new(struct thread_delivery_state *deliver
 static void handle_pull_request(const struct js_request *request)
 {
     struct thread_delivery_state *deliver = request->edge->deliver;
-    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     const struct bytes consumer = request->consumer_name;
     struct bytes reply = request->msg.reply;
     struct pull_remaining_limits remaining = {0};
@@ -565,7 +566,7 @@ static void handle_pull_request(const struct js_request *request)
 void deliver_on_pull(const struct js_request *request)
 {
     struct js_thread_state *edge = request->edge;
-    const struct js_stream *stream =
+    const struct js_cached_stream *stream =
         edge->deliver->naks_in_flight > 0 ? js_stream_by_name(edge, request->stream_name) : NULL;
     if (stream != NULL) {
         js_await_queued_ops(request, stream->group_state, handle_pull_request);

@@ -128,7 +128,7 @@ static void dead_letter_free(struct js_thread_state *edge, struct pending_dead_l
 static void dead_letter_publish_advisories(struct js_thread_state *edge,
                                            const struct pending_dead_letter *letter)
 {
-    const struct js_stream *stream = js_stream_by_id(edge, letter->ref.stream);
+    const struct js_cached_stream *stream = js_stream_by_id(edge, letter->ref.stream);
     metric_add(&edge->counts.dead_letters, 1);
     if (letter->request != NULL && letter->request->memo != ACK_NEEDS_REPLY) {
         const struct parsed_ack ack = dead_letter_parse_ack(letter);
@@ -188,7 +188,7 @@ static void dead_letter_on_copied(struct js_thread_state *edge, const struct js_
 
 /* ---- building a dead letter ------------------------------------------------------------------ */
 
-struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
+struct stream_config deliver_dead_stream_config(const struct js_cached_stream *stream,
                                                 struct dead_letter_stream_names *names)
 {
     (void)snprintf(names->name, sizeof(names->name), "%.*s-dead", BYTES_PRINT(stream->name));
@@ -201,9 +201,10 @@ struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
 
 /* Returns the dead-letter stream of stream `id`. Returns NULL if stream `id` is gone, or if the
  * dead-letter stream was deleted and is being recreated. */
-static const struct js_stream *find_dead_letter_stream(struct js_thread_state *edge, uint64_t id)
+static const struct js_cached_stream *find_dead_letter_stream(struct js_thread_state *edge,
+                                                              uint64_t id)
 {
-    const struct js_stream *stream = js_stream_by_id(edge, id);
+    const struct js_cached_stream *stream = js_stream_by_id(edge, id);
     if (stream == NULL) {
         return NULL;
     }
@@ -266,7 +267,7 @@ static enum err write_dead_letter(struct consumer_pending_dead_letters *queue,
     struct js_thread_state *edge = dispatcher_edge(dispatcher);
     char subject[ACK_SUBJECT_MAX];
     char id[4 * (TEXT_U64_MAX + 1) + 8];
-    const struct js_stream *dead = NULL;
+    const struct js_cached_stream *dead = NULL;
     if (queue->subject == NULL) {
         dead = find_dead_letter_stream(edge, letter->ref.stream);
         (void)snprintf(subject, sizeof(subject), "$DEAD.%.*s.%.*s",

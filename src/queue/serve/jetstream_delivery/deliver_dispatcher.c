@@ -124,7 +124,7 @@ static void dispatcher_update_pause(struct consumer_dispatcher *dispatcher,
         advisory_publish_pause(dispatcher_edge(dispatcher),
                                watcher_stream_name(dispatcher->watcher),
                                dispatcher_name(dispatcher), left_ns > 0,
-                               js_home_date_ns(dispatcher->watcher->home->home, until_ns));
+                               js_home_time_to_wall_ns(dispatcher->watcher->home->home, until_ns));
     }
     if (left_ns > 0) {
         dispatcher_wake_at(dispatcher, snapshot->now + min_u64(left_ns, PAUSE_CHECK_EVERY));
@@ -176,12 +176,12 @@ static void on_inactive_consumer_deleted(struct js_thread_state *edge,
                                          const struct js_op_outcome *outcome)
 {
     const struct consumer_ref *ref = (const void *)outcome->note.data;
-    const struct js_stream *stream = js_stream_by_id(edge, ref->stream);
+    const struct js_cached_stream *stream = js_stream_by_id(edge, ref->stream);
     struct consumer_op_result result;
     if (stream != NULL && decode_consumer_result(outcome, &result) == ERR_OK &&
         result.verdict == CONSUMER_DONE) {
-        advisory_publish_action(edge, ADVISORY_DELETED, stream->name,
-                                bytes_of(ref->name, ref->name_len));
+        advisory_publish_lifecycle_event(edge, ADVISORY_DELETED, stream->name,
+                                         bytes_of(ref->name, ref->name_len));
     }
 }
 
@@ -326,9 +326,10 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
 {
     struct consumer_dispatcher *dispatcher = context;
     struct loop *loop = dispatcher_edge(dispatcher)->loop;
-    struct consumer_snapshot snapshot = {.txn = txn,
-                                         .now = loop_now(loop),
-                                         .now_ms = js_home_now_ms(dispatcher->watcher->home->home)};
+    struct consumer_snapshot snapshot = {
+        .txn = txn,
+        .now = loop_now(loop),
+        .now_ms = js_home_cluster_time_ms(dispatcher->watcher->home->home)};
     dispatcher_stop_awaiting(dispatcher);
     enum err err = dispatcher_read_snapshot(dispatcher, &snapshot);
     if (err == ERR_NOT_FOUND) {

@@ -171,7 +171,7 @@ static void publish_max_deliver_advisory(struct js_thread_state *edge,
                                          const struct consumer_ref *ref,
                                          const struct consumer_delivery *delivery)
 {
-    const struct js_stream *stream = js_stream_by_id(edge, ref->stream);
+    const struct js_cached_stream *stream = js_stream_by_id(edge, ref->stream);
     if (stream != NULL) {
         advisory_publish_delivery(
             edge, ADVISORY_MAX_DELIVERIES,
@@ -526,10 +526,10 @@ static void round_record_sent(struct delivery_round *round, const struct round_m
                                         ? outgoing->delivery.seq
                                         : dispatcher->sent_position.seq;
     if (dispatcher->settings.is_cursor) {
-        dispatcher->position =
-            (struct consumer_position){.consumer_seq = outgoing->delivery.consumer_seq,
-                                       .seq = outgoing->delivery.seq,
-                                       .time_ms = js_home_now_ms(dispatcher->watcher->home->home)};
+        dispatcher->position = (struct consumer_position){
+            .consumer_seq = outgoing->delivery.consumer_seq,
+            .seq = outgoing->delivery.seq,
+            .time_ms = js_home_cluster_time_ms(dispatcher->watcher->home->home)};
     }
 }
 
@@ -545,7 +545,8 @@ static enum send_result round_send_to_recipient(struct delivery_round *round,
     }
     const uint64_t numbers[ACK_NUMBERS] = {
         outgoing->delivery.deliveries, outgoing->delivery.seq, outgoing->delivery.consumer_seq,
-        js_home_date_ns(dispatcher->watcher->home->home, outgoing->time_ns), outgoing->pending};
+        js_home_time_to_wall_ns(dispatcher->watcher->home->home, outgoing->time_ns),
+        outgoing->pending};
     struct js_msg msg = {message->subject, ack_subject_build(dispatcher, numbers, reply),
                          message->headers, message->data};
     if (dispatcher->settings.headers_only) {

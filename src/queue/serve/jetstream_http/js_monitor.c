@@ -12,13 +12,13 @@
 struct jsz_request {
     struct web_op op; /* must be the first field */
     struct web_ask request;
-    struct js_state_query query;
+    struct js_stream_states_query query;
 };
 
-static void out_jsz_usage(struct json_out *out, const struct js_state_query *query,
+static void out_jsz_usage(struct json_out *out, const struct js_stream_states_query *query,
                           const struct js_stream_totals *totals)
 {
-    const struct js_store_bytes reserved = js_usage_reserved_bytes(query->edge);
+    const struct js_file_and_memory_bytes reserved = js_usage_reserved_bytes(query->edge);
     json_out_field_u64(out, "memory", totals->memory);
     json_out_field_u64(out, "storage", totals->storage);
     json_out_field_u64(out, "reserved_memory", reserved.memory);
@@ -28,10 +28,10 @@ static void out_jsz_usage(struct json_out *out, const struct js_state_query *que
     js_out_api_stats(out, query->edge);
 }
 
-static void out_jsz_stream(struct json_out *out, const struct js_state_query *query,
-                           const struct js_stream_state *state)
+static void out_jsz_stream(struct json_out *out, const struct js_stream_states_query *query,
+                           const struct js_stream_stats *state)
 {
-    const struct js_stream *stream = js_stream_by_id(query->edge, state->id);
+    const struct js_cached_stream *stream = js_stream_by_id(query->edge, state->id);
     if (stream == NULL || !state->is_known) {
         return;
     }
@@ -49,7 +49,7 @@ static void out_jsz_stream(struct json_out *out, const struct js_state_query *qu
     json_out_object_end(out);
 }
 
-static void out_jsz_account(struct json_out *out, const struct js_state_query *query,
+static void out_jsz_account(struct json_out *out, const struct js_stream_states_query *query,
                             const struct js_stream_totals *totals, bool with_streams)
 {
     json_out_field_array(out, "account_details");
@@ -86,7 +86,7 @@ static void out_jsz_meta_cluster(struct json_out *out, const struct js_thread_st
     json_out_object_end(out);
 }
 
-static void respond_jsz(struct js_state_query *query)
+static void respond_jsz(struct js_stream_states_query *query)
 {
     struct jsz_request *jsz = CONTAINER_OF(query, struct jsz_request, query);
     const struct web_ask *request = &jsz->request;

@@ -23,9 +23,9 @@ struct bytes js_web_api_subject(const char *verb, struct bytes stream,
     return bytes_of_str(dest);
 }
 
-const struct js_stream *js_web_find_stream(const struct web_ask *request, struct bytes name)
+const struct js_cached_stream *js_web_find_stream(const struct web_ask *request, struct bytes name)
 {
-    const struct js_stream *stream = js_stream_by_name(js_web_edge(request), name);
+    const struct js_cached_stream *stream = js_stream_by_name(js_web_edge(request), name);
     if (stream == NULL) {
         web_refuse(request->frontend, request->http, ERR_NOT_FOUND,
                    "stream %.*s does not exist: list streams with flotilla queue ls",

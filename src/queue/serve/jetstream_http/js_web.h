@@ -27,7 +27,7 @@ static inline struct js_thread_state *js_web_edge(const struct web_ask *request)
 struct bytes js_web_api_subject(const char *verb, struct bytes stream,
                                 char dest[JS_WEB_SUBJECT_MAX]);
 /* Looks up a stream in this edge's directory. Returns NULL after sending an error response. */
-const struct js_stream *js_web_find_stream(const struct web_ask *request, struct bytes name);
+const struct js_cached_stream *js_web_find_stream(const struct web_ask *request, struct bytes name);
 
 struct js_web_api_call;
 /* Callback for a JetStream API response. `response` is a borrowed JSON object. The callback must

@@ -21,7 +21,7 @@ enum {
 struct queue_list_or_info_request {
     struct web_op op; /* must be the first field */
     struct web_ask request;
-    struct js_state_query query;
+    struct js_stream_states_query query;
     uint64_t total;
     struct bytes next;
     /* a list request; STREAM.LIST permission covers all streams, including dead-letter streams */
@@ -38,8 +38,8 @@ static bool may_call_stream_api(const struct web_ask *request, const char *verb,
 
 /* ---- a stream's row -------------------------------------------------------------------------- */
 
-static bool may_show_consumers(const struct web_ask *request, const struct js_stream *stream,
-                               const struct js_stream_state *state)
+static bool may_show_consumers(const struct web_ask *request, const struct js_cached_stream *stream,
+                               const struct js_stream_stats *state)
 {
     return state->backlog.is_known && may_call_stream_api(request, "CONSUMER.LIST", stream->name);
 }
@@ -54,7 +54,7 @@ static void out_backlog(struct json_out *out, const struct js_backlog *backlog)
     }
 }
 
-static void out_dead_letter_origin(struct json_out *out, const struct js_stream *stream)
+static void out_dead_letter_origin(struct json_out *out, const struct js_cached_stream *stream)
 {
     size_t suffix = strlen(DEAD_SUFFIX);
     struct bytes of = {stream->name.data,
@@ -66,7 +66,8 @@ static void out_dead_letter_origin(struct json_out *out, const struct js_stream 
 }
 
 static void out_queue_row(struct json_out *out, const struct web_ask *request,
-                          const struct js_stream *stream, const struct js_stream_state states[2])
+                          const struct js_cached_stream *stream,
+                          const struct js_stream_stats states[2])
 {
     struct bytes subject;
     json_out_field_bytes(out, "name", stream->name);
@@ -113,10 +114,10 @@ static void cancel_queues_request(struct web_op *op)
 }
 
 static void query_queue_states(struct queue_list_or_info_request *queues,
-                               const struct js_stream *const *streams, size_t count,
-                               void (*done)(struct js_state_query *query))
+                               const struct js_cached_stream *const *streams, size_t count,
+                               void (*done)(struct js_stream_states_query *query))
 {
-    struct js_state_query *query = &queues->query;
+    struct js_stream_states_query *query = &queues->query;
     query->edge = js_web_edge(&queues->request);
     query->done = done;
     query->with_consumers = true;
@@ -127,7 +128,7 @@ static void query_queue_states(struct queue_list_or_info_request *queues,
     for (size_t i = 0; i < count; i++) {
         char name[STREAM_NAME_MAX + sizeof(DEAD_SUFFIX)];
         (void)snprintf(name, sizeof(name), "%.*s" DEAD_SUFFIX, BYTES_PRINT(streams[i]->name));
-        const struct js_stream *dead = js_stream_by_name(query->edge, bytes_of_str(name));
+        const struct js_cached_stream *dead = js_stream_by_name(query->edge, bytes_of_str(name));
         query->states[2 * i].id = streams[i]->id;
         if (dead != NULL &&
             (queues->is_list || may_call_stream_api(&queues->request, "STREAM.INFO", dead->name))) {
@@ -143,7 +144,7 @@ static void query_queue_states(struct queue_list_or_info_request *queues,
     }
 }
 
-static void respond_queue_list(struct js_state_query *query)
+static void respond_queue_list(struct js_stream_states_query *query)
 {
     struct queue_list_or_info_request *queues =
         CONTAINER_OF(query, struct queue_list_or_info_request, query);
@@ -156,7 +157,7 @@ static void respond_queue_list(struct js_state_query *query)
     }
     json_out_field_array(&out, "streams");
     for (size_t i = 0; i < query->count; i += 2) {
-        const struct js_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
+        const struct js_cached_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
         if (stream != NULL) {
             json_out_object(&out);
             out_queue_row(&out, &queues->request, stream, &query->states[i]);
@@ -169,8 +170,8 @@ static void respond_queue_list(struct js_state_query *query)
 
 static int compare_streams_by_name(const void *a, const void *b)
 {
-    return bytes_cmp((*(const struct js_stream *const *)a)->name,
-                     (*(const struct js_stream *const *)b)->name);
+    return bytes_cmp((*(const struct js_cached_stream *const *)a)->name,
+                     (*(const struct js_cached_stream *const *)b)->name);
 }
 
 void js_web_list_streams(const struct web_ask *request)
@@ -189,14 +190,15 @@ void js_web_list_streams(const struct web_ask *request)
     if (queues == NULL) {
         return;
     }
-    const struct js_stream **streams = mem_alloc_array(all->count, sizeof(struct js_stream *));
+    const struct js_cached_stream **streams =
+        mem_alloc_array(all->count, sizeof(struct js_cached_stream *));
     size_t count = 0;
     MAP_FOREACH (node, all) {
-        streams[count] = CONTAINER_OF(node, struct js_stream, by_id);
+        streams[count] = CONTAINER_OF(node, struct js_cached_stream, by_id);
         queues->total += !streams[count]->deleting;
         count += !streams[count]->deleting && bytes_cmp(streams[count]->name, from) >= 0;
     }
-    qsort(streams, count, sizeof(struct js_stream *), compare_streams_by_name);
+    qsort(streams, count, sizeof(struct js_cached_stream *), compare_streams_by_name);
     if (count > limit) {
         uint8_t *behind = (uint8_t *)(queues + 1);
         queues->next = js_append_bytes(&behind, streams[limit]->name);
@@ -207,12 +209,12 @@ void js_web_list_streams(const struct web_ask *request)
     mem_free(streams);
 }
 
-static void respond_queue_info(struct js_state_query *query)
+static void respond_queue_info(struct js_stream_states_query *query)
 {
     struct queue_list_or_info_request *queues =
         CONTAINER_OF(query, struct queue_list_or_info_request, query);
-    const struct js_stream_state *state = &query->states[0];
-    const struct js_stream *stream = js_stream_by_id(query->edge, state->id);
+    const struct js_stream_stats *state = &query->states[0];
+    const struct js_cached_stream *stream = js_stream_by_id(query->edge, state->id);
     struct json_out out;
     web_op_end(&queues->op);
     if (stream == NULL || !state->is_known) {
@@ -242,7 +244,7 @@ void js_web_stream_info(const struct web_ask *request, struct bytes name)
                           js_web_api_subject("STREAM.INFO", name, subject))) {
         return;
     }
-    const struct js_stream *stream = js_web_find_stream(request, name);
+    const struct js_cached_stream *stream = js_web_find_stream(request, name);
     struct queue_list_or_info_request *queues =
         stream != NULL ? web_op_new(request->frontend, request->http, sizeof(*queues)) : NULL;
     if (queues != NULL) {

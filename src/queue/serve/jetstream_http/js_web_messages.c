@@ -280,7 +280,8 @@ static void forward_api_response(struct js_web_api_call *call, const json_t *res
 }
 
 /* Returns why a message cannot be published to `subject` in this stream, or NULL if it can. */
-static const char *validate_publish_subject(const struct js_stream *stream, struct bytes subject)
+static const char *validate_publish_subject(const struct js_cached_stream *stream,
+                                            struct bytes subject)
 {
     if (!stream_captures_subject(&stream->config, subject) ||
         bytes_has_prefix(subject, BYTES_LITERAL("$JS."))) {
@@ -304,7 +305,7 @@ void js_web_publish(const struct web_ask *request, struct bytes name)
                    "subject must look like orders.eu.new, without spaces or wildcards");
         return;
     }
-    const struct js_stream *stream = NULL;
+    const struct js_cached_stream *stream = NULL;
     if (web_refuse_access(request, ACCESS_SUBJECT, ACCESS_WRITE, msg.subject) ||
         (stream = js_web_find_stream(request, name)) == NULL) {
         return;

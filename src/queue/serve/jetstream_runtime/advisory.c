@@ -57,8 +57,8 @@ static void advisory_finish_and_publish(struct js_thread_state *edge, struct adv
     buf_done(&a->body);
 }
 
-void advisory_publish_action(struct js_thread_state *edge, enum advisory_action action,
-                             struct bytes stream, struct bytes consumer)
+void advisory_publish_lifecycle_event(struct js_thread_state *edge, enum advisory_action action,
+                                      struct bytes stream, struct bytes consumer)
 {
     static const struct {
         const char *word, *of_stream, *of_consumer;

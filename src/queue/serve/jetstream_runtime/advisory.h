@@ -19,8 +19,8 @@ enum advisory_action {
 
 /* Publishes that a stream or consumer was created, updated or deleted. `consumer` is empty if the
  * event concerns the stream. */
-void advisory_publish_action(struct js_thread_state *edge, enum advisory_action action,
-                             struct bytes stream, struct bytes consumer);
+void advisory_publish_lifecycle_event(struct js_thread_state *edge, enum advisory_action action,
+                                      struct bytes stream, struct bytes consumer);
 
 /* Publishes that a consumer was paused or resumed. `until_ns` is the deadline as a date, or 0. */
 void advisory_publish_pause(struct js_thread_state *edge, struct bytes stream,

@@ -45,9 +45,9 @@ struct op_callback {
 };
 
 /* One Raft log entry with a batch of operations and their callbacks. */
-struct js_batch_entry {
+struct js_batched_log_entry {
     struct list link;
-    struct js_group *group;
+    struct js_raft_group_state *group;
     enum batch_entry_state state;
     bool is_sealed; /* accepts no more operations */
     enum err err;
@@ -61,9 +61,9 @@ struct js_batch_entry {
     struct node_proposal proposal;
 };
 
-static struct js_batch_entry *entry_from_link(struct list *link)
+static struct js_batched_log_entry *entry_from_link(struct list *link)
 {
-    return CONTAINER_OF(link, struct js_batch_entry, link);
+    return CONTAINER_OF(link, struct js_batched_log_entry, link);
 }
 
 static size_t padded_context_size(size_t size)
@@ -71,7 +71,7 @@ static size_t padded_context_size(size_t size)
     return (size + 7) & ~(size_t)7;
 }
 
-static void free_js_entry(struct js_batch_entry *entry)
+static void free_js_entry(struct js_batched_log_entry *entry)
 {
     stream_batch_done(&entry->batch);
     buf_done(&entry->ops);
@@ -82,7 +82,7 @@ static void free_js_entry(struct js_batch_entry *entry)
 
 /* Queues an unfinished operation again. Returns false if that fails, with the error in
  * `outcome`. */
-static bool requeue_unfinished_op(const struct js_batch_entry *entry,
+static bool requeue_unfinished_op(const struct js_batched_log_entry *entry,
                                   const struct stream_operation *operation, js_op_done_fn *done,
                                   struct js_op_outcome *outcome)
 {
@@ -94,7 +94,7 @@ static bool requeue_unfinished_op(const struct js_batch_entry *entry,
     return outcome->err == ERR_OK;
 }
 
-static void run_op_callbacks(struct js_thread_state *edge, const struct js_batch_entry *entry,
+static void run_op_callbacks(struct js_thread_state *edge, const struct js_batched_log_entry *entry,
                              struct bytes reply)
 {
     struct reader results = reader_of(reply);
@@ -118,9 +118,9 @@ static void run_op_callbacks(struct js_thread_state *edge, const struct js_batch
     }
 }
 
-static void complete_entry(struct js_batch_entry *entry, struct bytes reply)
+static void complete_entry(struct js_batched_log_entry *entry, struct bytes reply)
 {
-    struct js_group *group = entry->group;
+    struct js_raft_group_state *group = entry->group;
     struct js_thread_state *edge = group->edge;
     struct js_batch_queue *queue = &group->queue;
     list_remove(&entry->link);
@@ -142,7 +142,7 @@ static void complete_entry(struct js_batch_entry *entry, struct bytes reply)
 
 static void on_queue_retry(struct loop_timer *timer);
 
-static void schedule_queue_retry(struct js_group *group)
+static void schedule_queue_retry(struct js_raft_group_state *group)
 {
     struct loop *loop = group->edge->loop;
     loop_timer_after(loop, &group->queue.retry_timer, QUEUE_RETRY, on_queue_retry);
@@ -150,12 +150,13 @@ static void schedule_queue_retry(struct js_group *group)
 
 /* Handles a rejected entry at the head of the queue. Returns true if it has failed for good, and
  * false if it stays queued for a retry. */
-static bool retry_or_fail_rejected(struct js_group *group, struct js_batch_entry *first)
+static bool retry_or_fail_rejected(struct js_raft_group_state *group,
+                                   struct js_batched_log_entry *first)
 {
     struct js_batch_queue *queue = &group->queue;
     bool is_over = loop_now(group->edge->loop) >= first->since + ENTRY_TIMEOUT;
     LIST_FOREACH (link, &queue->entries) {
-        const struct js_batch_entry *entry = entry_from_link(link);
+        const struct js_batched_log_entry *entry = entry_from_link(link);
         is_over = is_over || (entry->state == ENTRY_ENDED &&
                               (entry->err == ERR_OK || entry->err == ERR_UNKNOWN));
     }
@@ -164,7 +165,7 @@ static bool retry_or_fail_rejected(struct js_group *group, struct js_batch_entry
         first->state = ENTRY_ENDED;
     } else if (queue->sent == 0) {
         LIST_FOREACH (link, &queue->entries) {
-            struct js_batch_entry *entry = entry_from_link(link);
+            struct js_batched_log_entry *entry = entry_from_link(link);
             entry->state = entry->state == ENTRY_REJECTED ? ENTRY_WAITING : entry->state;
         }
         queue->rejected = 0;
@@ -175,11 +176,11 @@ static bool retry_or_fail_rejected(struct js_group *group, struct js_batch_entry
 
 static void on_queue_flush(struct loop_call *call);
 
-static void complete_ended_entries(struct js_group *group)
+static void complete_ended_entries(struct js_raft_group_state *group)
 {
     struct js_batch_queue *queue = &group->queue;
     while (!list_empty(&queue->entries)) {
-        struct js_batch_entry *first = entry_from_link(queue->entries.next);
+        struct js_batched_log_entry *first = entry_from_link(queue->entries.next);
         if (first->state != ENTRY_ENDED &&
             (first->state != ENTRY_REJECTED || !retry_or_fail_rejected(group, first))) {
             return;
@@ -191,8 +192,9 @@ static void complete_ended_entries(struct js_group *group)
 static void on_entry_done(struct node_proposal *proposal, enum err err,
                           const struct node_result *result)
 {
-    struct js_batch_entry *entry = CONTAINER_OF(proposal, struct js_batch_entry, proposal);
-    struct js_group *group = entry->group;
+    struct js_batched_log_entry *entry =
+        CONTAINER_OF(proposal, struct js_batched_log_entry, proposal);
+    struct js_raft_group_state *group = entry->group;
     struct js_batch_queue *queue = &group->queue;
     queue->sent--;
     entry->state = ENTRY_ENDED;
@@ -220,12 +222,12 @@ static void on_entry_done(struct node_proposal *proposal, enum err err,
 
 /* Chooses the node through which to propose to the group; 0 means this node. Returns false if the
  * group is unreachable now. */
-static bool choose_forwarding_node(struct js_group *group, raft_node_id *ret_via)
+static bool choose_forwarding_node(struct js_raft_group_state *group, raft_node_id *ret_via)
 {
     struct js_thread_state *edge = group->edge;
     bool other = false;
     bool is_here = group_role_seen(&group->row, edge->self.node) == RAFT_VOTER;
-    if (!js_group_is_available(edge, &group->row)) {
+    if (!js_group_has_reachable_quorum(edge, &group->row)) {
         return false;
     }
     *ret_via = is_here ? 0 : node_group_forward_target(edge->node_edge, &group->row, &other);
@@ -233,7 +235,7 @@ static bool choose_forwarding_node(struct js_group *group, raft_node_id *ret_via
 }
 
 /* Proposes the entry. Returns false if it has to wait, and with it all later entries. */
-static bool propose_entry(struct js_group *group, struct js_batch_entry *entry)
+static bool propose_entry(struct js_raft_group_state *group, struct js_batched_log_entry *entry)
 {
     struct js_thread_state *edge = group->edge;
     struct js_batch_queue *queue = &group->queue;
@@ -266,7 +268,7 @@ static bool propose_entry(struct js_group *group, struct js_batch_entry *entry)
     return true;
 }
 
-static void propose_waiting_entries(struct js_group *group)
+static void propose_waiting_entries(struct js_raft_group_state *group)
 {
     struct js_batch_queue *queue = &group->queue;
     if (queue->rejected > 0 || loop_timer_is_set(&queue->retry_timer)) {
@@ -289,20 +291,20 @@ static void propose_waiting_entries(struct js_group *group)
 
 static void on_queue_flush(struct loop_call *call)
 {
-    propose_waiting_entries(CONTAINER_OF(call, struct js_group, queue.flush));
+    propose_waiting_entries(CONTAINER_OF(call, struct js_raft_group_state, queue.flush));
 }
 
 static void on_queue_retry(struct loop_timer *timer)
 {
-    propose_waiting_entries(CONTAINER_OF(timer, struct js_group, queue.retry_timer));
+    propose_waiting_entries(CONTAINER_OF(timer, struct js_raft_group_state, queue.retry_timer));
 }
 
 /* ---- adding ---------------------------------------------------------------------------------- */
 
-static struct js_batch_entry *new_js_entry(struct js_group *group)
+static struct js_batched_log_entry *new_js_entry(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
-    struct js_batch_entry *entry = edge->spare;
+    struct js_batched_log_entry *entry = edge->spare;
     edge->spare = NULL;
     if (entry == NULL) {
         entry = mem_alloc(sizeof(*entry));
@@ -324,9 +326,10 @@ static struct js_batch_entry *new_js_entry(struct js_group *group)
 
 struct stream_batch *js_op_begin(struct js_thread_state *edge, raft_group_id group)
 {
-    struct js_group *js_group = js_group_find_or_add(edge, group);
+    struct js_raft_group_state *js_group = js_group_find_or_add(edge, group);
     struct list *entries = &js_group->queue.entries;
-    struct js_batch_entry *entry = list_empty(entries) ? NULL : entry_from_link(entries->prev);
+    struct js_batched_log_entry *entry =
+        list_empty(entries) ? NULL : entry_from_link(entries->prev);
     CHECK(edge->adding == NULL);
     if (entry == NULL || entry->is_sealed || entry->batch.count == STREAM_BATCH_OPS ||
         entry->batch.body.len >= ENTRY_FULL_BYTES) {
@@ -337,7 +340,7 @@ struct stream_batch *js_op_begin(struct js_thread_state *edge, raft_group_id gro
     return &entry->batch;
 }
 
-static void *add_op_callback(struct js_batch_entry *entry, struct op_callback op, size_t more)
+static void *add_op_callback(struct js_batched_log_entry *entry, struct op_callback op, size_t more)
 {
     size_t size = sizeof(op) + padded_context_size(op.size);
     struct writer w = writer_of(&entry->ops);
@@ -353,7 +356,7 @@ static void *add_op_callback(struct js_batch_entry *entry, struct op_callback op
 void *js_op_end_with_context(struct js_thread_state *edge, enum err encoded, js_op_done_fn *done,
                              size_t size, enum err *ret_err)
 {
-    struct js_batch_entry *entry = edge->adding;
+    struct js_batched_log_entry *entry = edge->adding;
     struct js_batch_queue *queue = &entry->group->queue;
     bool is_new = !list_linked(&entry->link);
     bool is_full = queue->bytes > QUEUE_BYTES_MAX || edge->queued_bytes > EDGE_BYTES_MAX;
@@ -394,14 +397,15 @@ enum err js_op_end(struct js_thread_state *edge, enum err encoded, js_op_done_fn
     return err;
 }
 
-void js_queue_add_marker(struct js_group *group, js_op_done_fn *done, struct bytes note)
+void js_queue_add_barrier_callback(struct js_raft_group_state *group, js_op_done_fn *done,
+                                   struct bytes note)
 {
     CHECK(!list_empty(&group->queue.entries) && note.len > 0);
     const struct op_callback op = {.done = done, .size = (uint32_t)note.len, .is_marker = true};
     memcpy(add_op_callback(entry_from_link(group->queue.entries.prev), op, 0), note.data, note.len);
 }
 
-void js_queue_apply_backpressure(struct js_group *group)
+void js_queue_apply_backpressure(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
     if (group->queue.bytes > QUEUE_HOLD_BYTES ||
@@ -412,13 +416,13 @@ void js_queue_apply_backpressure(struct js_group *group)
     }
 }
 
-void js_queue_close(struct js_group *group)
+void js_queue_close(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
     struct js_batch_queue *queue = &group->queue;
     CHECK(edge->closing);
     while (!list_empty(&queue->entries)) {
-        struct js_batch_entry *entry = entry_from_link(queue->entries.next);
+        struct js_batched_log_entry *entry = entry_from_link(queue->entries.next);
         if (entry->state == ENTRY_SENT) {
             node_propose_cancel(edge->node_edge, &entry->proposal);
         }

@@ -62,7 +62,7 @@ void js_op_end_for_request(const struct js_request *request, enum err encoded,
 
 /* ---- internal to the JetStream frontend ------------------------------------------------------ */
 
-struct js_group;
+struct js_raft_group_state;
 
 /* The batched log entries of one group whose callbacks have not run yet. */
 struct js_batch_queue {
@@ -79,12 +79,13 @@ struct js_batch_queue {
 
 /* Calls `done` after the callbacks of all operations added so far have run. The queue must not be
  * empty. */
-void js_queue_add_marker(struct js_group *group, js_op_done_fn *done, struct bytes note);
+void js_queue_add_barrier_callback(struct js_raft_group_state *group, js_op_done_fn *done,
+                                   struct bytes note);
 /* Applies backpressure: pauses the publishing client if too many bytes are queued. Call it after
  * adding the client's operation, inside the broker's delivery callback. */
-void js_queue_apply_backpressure(struct js_group *group);
+void js_queue_apply_backpressure(struct js_raft_group_state *group);
 /* Completes all queued operations; those without a result fail with ERR_UNKNOWN or ERR_STOPPING. */
-void js_queue_close(struct js_group *group);
+void js_queue_close(struct js_raft_group_state *group);
 /* Frees the entry that the edge caches for reuse. That entry can exist even when the edge has no
  * groups left. */
 void js_spare_entry_free(struct js_thread_state *edge);

@@ -178,7 +178,7 @@ struct unvalidated_config {
     int64_t window;
     int64_t marker_ttl;
     int64_t replicas;
-    struct js_origins_error origins_error;
+    struct js_mirror_source_config_error origins_error;
     bool has_long_subjects;
     bool has_bad_subject;
 };
@@ -254,7 +254,7 @@ static bool read_stream_fields(struct js_parsed_config *read, struct unvalidated
     js_read_int_field(root, "max_age", &draft->max_age, &ok);
     js_read_int_field(root, "duplicate_window", &draft->window, &ok);
     js_read_int_field(root, "num_replicas", &draft->replicas, &ok);
-    draft->origins_error = js_origins_read(read, &ok);
+    draft->origins_error = js_parse_mirror_and_sources(read, &ok);
     js_read_int_field(root, "subject_delete_marker_ttl", &draft->marker_ttl, &ok);
     config->marker_ttl_ns = (uint64_t)draft->marker_ttl;
     config->max_age_ns = (uint64_t)draft->max_age;
@@ -498,7 +498,7 @@ void js_out_stream_config(struct json_out *out, const struct stream_config *conf
         }
         json_out_array_end(out);
     }
-    js_out_origins(out, config);
+    js_out_mirror_and_sources(out, config);
     json_out_field_str(out, "retention", RETENTION_NAMES[config->retention]);
     for (size_t i = 0; i < ROWS_OF(STREAM_LIMIT_FIELDS); i++) {
         uint64_t limit = get_u64((const uint8_t *)config + STREAM_LIMIT_FIELDS[i].offset);

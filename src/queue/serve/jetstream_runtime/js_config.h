@@ -83,14 +83,15 @@ bool js_is_default_value(json_t *value);
 /* ---- mirrors and sources (js_mirror_config.c) ------------------------------------------------ */
 
 /* The reason why a stream's origins cannot be used. */
-struct js_origins_error {
+struct js_mirror_source_config_error {
     enum js_error error; /* 0 if they can be used */
     const char *text;    /* NULL means the error's standard text */
 };
 
 /* Reads the origins in read->root into read->config. A field of the wrong type sets `*ok` to
  * false. */
-struct js_origins_error js_origins_read(struct js_parsed_config *read, bool *ok);
+struct js_mirror_source_config_error js_parse_mirror_and_sources(struct js_parsed_config *read,
+                                                                 bool *ok);
 /* Applies the origin's first matching subject transform. Returns `subject` if there is none or the
  * result is not a usable subject, an empty slice if the result is too long, and otherwise a slice
  * of `dest`. */
@@ -98,13 +99,13 @@ struct stream_origin;
 struct bytes js_origin_transform_subject(const struct stream_origin *origin, struct bytes subject,
                                          uint8_t dest[JS_MAPPING_MAX]);
 /* Writes the configuration's JSON field "mirror" or "sources", if the stream has origins. */
-void js_out_origins(struct json_out *out, const struct stream_config *config);
+void js_out_mirror_and_sources(struct json_out *out, const struct stream_config *config);
 /* Writes the stream info's JSON field "mirror" or "sources", if the stream has origins.
  * request->txn must be a snapshot of the stream's group. */
-void js_out_origin_states(struct json_out *out, const struct js_request *request,
-                          const struct stream_dir_entry *entry);
+void js_out_mirror_source_progress(struct json_out *out, const struct js_request *request,
+                                   const struct stream_dir_entry *entry);
 /* Writes the stream info's JSON field "alternates", if the stream has mirrors and the cluster has
  * more than one node. */
-void js_out_alternates(struct json_out *out, const struct js_request *request);
+void js_out_stream_alternates(struct json_out *out, const struct js_request *request);
 
 #endif

@@ -23,20 +23,21 @@ enum {
 
 static bool js_group_has_id(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct js_group, by_id)->id == *(const raft_group_id *)key;
+    return CONTAINER_OF_CONST(node, struct js_raft_group_state, by_id)->id ==
+           *(const raft_group_id *)key;
 }
 
-struct js_group *js_group_find(struct js_thread_state *edge, raft_group_id id)
+struct js_raft_group_state *js_group_find(struct js_thread_state *edge, raft_group_id id)
 {
     struct map_node *node = map_find(&edge->directory.groups, hash_u64(id), js_group_has_id, &id);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct js_group, by_id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct js_raft_group_state, by_id);
 }
 
 static void schedule_directory_refresh(struct js_thread_state *edge);
 
-struct js_group *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id)
+struct js_raft_group_state *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id)
 {
-    struct js_group *group = js_group_find(edge, id);
+    struct js_raft_group_state *group = js_group_find(edge, id);
     if (group == NULL) {
         group = mem_alloc(sizeof(*group));
         group->edge = edge;
@@ -51,7 +52,7 @@ struct js_group *js_group_find_or_add(struct js_thread_state *edge, raft_group_i
     return group;
 }
 
-static void free_js_group(struct js_group *group)
+static void free_js_group(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
     CHECK(group->home == NULL && list_empty(&group->queue.entries));
@@ -62,7 +63,7 @@ static void free_js_group(struct js_group *group)
     mem_free(group);
 }
 
-bool js_group_is_available(const struct js_thread_state *edge, const struct group *row)
+bool js_group_has_reachable_quorum(const struct js_thread_state *edge, const struct group *row)
 {
     uint32_t voters = 0;
     uint32_t reachable = 0;
@@ -79,7 +80,7 @@ bool js_group_is_available(const struct js_thread_state *edge, const struct grou
 
 static enum err store_member_name(void *context, const struct member *member)
 {
-    struct js_directory *directory = context;
+    struct js_stream_directory_cache *directory = context;
     if (member->node <= NODE_ID_MAX) {
         mem_free(directory->names[member->node]);
         directory->names[member->node] = mem_dup_bytes(member->name);
@@ -90,7 +91,7 @@ static enum err store_member_name(void *context, const struct member *member)
 
 enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_txn *txn)
 {
-    struct js_directory *directory = &edge->directory;
+    struct js_stream_directory_cache *directory = &edge->directory;
     directory->members = 0;
     enum err err = member_each(txn, store_member_name, directory);
     if (err == ERR_OK) {
@@ -100,7 +101,7 @@ enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_tx
         err = setting_u64(txn, SETTING_GROUP_REPLICAS, &directory->group_replicas);
     }
     MAP_FOREACH (node, &directory->groups) {
-        struct js_group *group = CONTAINER_OF(node, struct js_group, by_id);
+        struct js_raft_group_state *group = CONTAINER_OF(node, struct js_raft_group_state, by_id);
         if (err == ERR_OK) {
             err = group_get(txn, group->id, &group->row);
         }
@@ -115,7 +116,7 @@ enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_tx
 
 void js_out_cluster(struct json_out *out, struct js_thread_state *edge, raft_group_id group)
 {
-    const struct js_group *js_group = js_group_find(edge, group);
+    const struct js_raft_group_state *js_group = js_group_find(edge, group);
     char *const *names = edge->directory.names;
     if (js_group == NULL || edge->directory.members <= 1) {
         return;
@@ -152,42 +153,42 @@ void js_out_cluster(struct json_out *out, struct js_thread_state *edge, raft_gro
 
 static bool js_stream_has_name(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct js_stream, by_name)->name,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct js_cached_stream, by_name)->name,
                     *(const struct bytes *)key);
 }
 
 static bool js_stream_has_id(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct js_stream, by_id)->id == *(const uint64_t *)key;
+    return CONTAINER_OF_CONST(node, struct js_cached_stream, by_id)->id == *(const uint64_t *)key;
 }
 
-static struct js_stream *find_js_stream(struct js_thread_state *edge, struct bytes name)
+static struct js_cached_stream *find_js_stream(struct js_thread_state *edge, struct bytes name)
 {
     struct map_node *node =
         map_find(&edge->directory.by_name, hash_bytes(edge->seed, name), js_stream_has_name, &name);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct js_stream, by_name);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct js_cached_stream, by_name);
 }
 
-const struct js_stream *js_stream_by_name(struct js_thread_state *edge, struct bytes name)
+const struct js_cached_stream *js_stream_by_name(struct js_thread_state *edge, struct bytes name)
 {
-    const struct js_stream *stream = find_js_stream(edge, name);
+    const struct js_cached_stream *stream = find_js_stream(edge, name);
     return stream != NULL && !stream->deleting ? stream : NULL;
 }
 
-const struct js_stream *js_stream_by_id(struct js_thread_state *edge, uint64_t id)
+const struct js_cached_stream *js_stream_by_id(struct js_thread_state *edge, uint64_t id)
 {
     struct map_node *node = map_find(&edge->directory.by_id, hash_u64(id), js_stream_has_id, &id);
-    const struct js_stream *stream =
-        node == NULL ? NULL : CONTAINER_OF(node, struct js_stream, by_id);
+    const struct js_cached_stream *stream =
+        node == NULL ? NULL : CONTAINER_OF(node, struct js_cached_stream, by_id);
     return stream != NULL && !stream->deleting ? stream : NULL;
 }
 
-bool js_stream_is_listed(struct js_thread_state *edge, uint64_t id)
+bool js_stream_is_in_directory(struct js_thread_state *edge, uint64_t id)
 {
     return map_find(&edge->directory.by_id, hash_u64(id), js_stream_has_id, &id) != NULL;
 }
 
-static void remove_js_stream(struct js_thread_state *edge, struct js_stream *stream)
+static void remove_js_stream(struct js_thread_state *edge, struct js_cached_stream *stream)
 {
     for (size_t i = 0; i < stream->sub_count; i++) {
         broker_unsubscribe(edge->broker, &stream->subs[i].sub);
@@ -203,7 +204,7 @@ static void remove_js_stream(struct js_thread_state *edge, struct js_stream *str
 
 /* Subscribes to the stream's subjects. Returns ERR_FULL if the broker is full; the subscriptions
  * made so far remain, and the rest are retried later. */
-static enum err subscribe_stream(struct js_thread_state *edge, struct js_stream *stream)
+static enum err subscribe_stream(struct js_thread_state *edge, struct js_cached_stream *stream)
 {
     struct bytes subject;
     size_t count = 0;
@@ -228,7 +229,7 @@ static enum err put_js_stream(void *context, const struct stream_dir_entry *entr
 {
     struct js_thread_state *edge = context;
     const struct stream_config *config = &entry->config;
-    struct js_stream *stream = find_js_stream(edge, config->name);
+    struct js_cached_stream *stream = find_js_stream(edge, config->name);
     if (stream != NULL) {
         remove_js_stream(edge, stream);
     }
@@ -265,8 +266,9 @@ static enum err put_js_stream(void *context, const struct stream_dir_entry *entr
 static void remove_js_streams(struct js_thread_state *edge)
 {
     MAP_FOREACH (node, &edge->directory.groups) {
-        LIST_FOREACH_SAFE (link, after, &CONTAINER_OF(node, struct js_group, by_id)->streams) {
-            remove_js_stream(edge, CONTAINER_OF(link, struct js_stream, in_group));
+        LIST_FOREACH_SAFE (link, after,
+                           &CONTAINER_OF(node, struct js_raft_group_state, by_id)->streams) {
+            remove_js_stream(edge, CONTAINER_OF(link, struct js_cached_stream, in_group));
         }
     }
 }
@@ -277,7 +279,7 @@ static enum err reload_changed_streams(struct js_thread_state *edge, struct tabl
     enum err err = ERR_OK;
     while (err == ERR_OK && reader_left(&r) > 0) {
         struct bytes name = read_blob(&r, reader_left(&r));
-        struct js_stream *old = find_js_stream(edge, name);
+        struct js_cached_stream *old = find_js_stream(edge, name);
         struct stream_dir_entry entry;
         err = stream_directory_get(txn, name, &entry);
         if (err == ERR_OK) {
@@ -292,7 +294,7 @@ static enum err reload_changed_streams(struct js_thread_state *edge, struct tabl
 
 enum err js_directory_refresh(struct js_thread_state *edge, struct table_txn *txn)
 {
-    struct js_directory *directory = &edge->directory;
+    struct js_stream_directory_cache *directory = &edge->directory;
     enum err err = ERR_OK;
     if (directory->all_changed) {
         directory->is_broker_full = false;
@@ -314,8 +316,8 @@ void js_stream_create_if_missing(struct js_thread_state *edge, const struct stre
                                  raft_group_id group)
 {
     if (js_stream_by_name(edge, config->name) == NULL) {
-        js_command_end(edge, STREAM_CMD_CREATE,
-                       stream_create_encode(config, group, js_command_begin(edge)));
+        js_command_propose_no_wait(edge, STREAM_CMD_CREATE,
+                                   stream_create_encode(config, group, js_command_begin(edge)));
     }
 }
 
@@ -339,9 +341,10 @@ static void on_directory_retry(struct loop_timer *timer)
 static void update_group_homes(struct js_thread_state *edge)
 {
     size_t count = 0;
-    struct js_group **all = mem_alloc_array(edge->directory.groups.count, sizeof(void *));
+    struct js_raft_group_state **all =
+        mem_alloc_array(edge->directory.groups.count, sizeof(void *));
     MAP_FOREACH (node, &edge->directory.groups) {
-        all[count++] = CONTAINER_OF(node, struct js_group, by_id);
+        all[count++] = CONTAINER_OF(node, struct js_raft_group_state, by_id);
     }
     for (size_t i = 0; i < count; i++) {
         js_home_open_or_close(all[i]);
@@ -357,7 +360,7 @@ static void update_group_homes(struct js_thread_state *edge)
 static void on_directory_refresh(struct loop_call *call)
 {
     struct js_thread_state *edge = CONTAINER_OF(call, struct js_thread_state, directory.refresh);
-    struct js_directory *directory = &edge->directory;
+    struct js_stream_directory_cache *directory = &edge->directory;
     enum err err = node_peek(edge->node_edge, 0, refresh_directory_in_txn, edge);
     if (err != ERR_OK ||
         (directory->is_broker_full && !loop_timer_is_set(&directory->retry_timer))) {
@@ -411,7 +414,7 @@ void js_directory_open(struct js_thread_state *edge)
 {
     static const enum table_id tables[JS_CLUSTER_TABLES] = {TABLE_GROUPS, TABLE_MEMBERS,
                                                             TABLE_SETTINGS};
-    struct js_directory *directory = &edge->directory;
+    struct js_stream_directory_cache *directory = &edge->directory;
     const struct bytes all = {NULL, 0};
     list_init(&directory->mirrors);
     buf_init(&directory->changed, CHANGED_NAMES_BYTES);
@@ -433,7 +436,7 @@ void js_directory_open(struct js_thread_state *edge)
 
 void js_directory_close(struct js_thread_state *edge)
 {
-    struct js_directory *directory = &edge->directory;
+    struct js_stream_directory_cache *directory = &edge->directory;
     CHECK(edge->closing);
     node_unlisten(edge->node_edge, &directory->listener);
     node_watch_remove(edge->node_edge, &directory->streams_watch);
@@ -443,11 +446,11 @@ void js_directory_close(struct js_thread_state *edge)
     loop_call_cancel(&directory->refresh);
     loop_timer_cancel(edge->loop, &directory->retry_timer);
     MAP_FOREACH (node, &directory->groups) {
-        js_queue_close(CONTAINER_OF(node, struct js_group, by_id));
-        js_forward_retry_waiting(CONTAINER_OF(node, struct js_group, by_id));
+        js_queue_close(CONTAINER_OF(node, struct js_raft_group_state, by_id));
+        js_forward_retry_waiting(CONTAINER_OF(node, struct js_raft_group_state, by_id));
     }
     MAP_FOREACH (node, &directory->groups) {
-        js_home_close(CONTAINER_OF(node, struct js_group, by_id));
+        js_home_close(CONTAINER_OF(node, struct js_raft_group_state, by_id));
     }
     remove_js_streams(edge);
     update_group_homes(edge);

@@ -20,8 +20,8 @@
 
 struct thread_delivery_state;
 struct jetstream;
-struct js_batch_entry;
-struct js_gauges;
+struct js_batched_log_entry;
+struct js_thread_gauges;
 struct js_route_subscription;
 struct js_storage_usage;
 
@@ -46,7 +46,7 @@ struct js_counters {
 };
 
 /* An edge thread's state for a data Raft group that holds streams or used to. */
-struct js_group {
+struct js_raft_group_state {
     struct map_node by_id;
     struct js_thread_state *edge;
     raft_group_id id;
@@ -65,7 +65,7 @@ struct js_group {
 
 /* A stream in the edge's copy of the directory. The pointer is valid only until control returns to
  * the event loop, so store the ID instead. */
-struct js_stream {
+struct js_cached_stream {
     uint64_t id;
     raft_group_id group;
     struct bytes name;
@@ -77,7 +77,7 @@ struct js_stream {
     bool deleting;
     /* on the home edge: the configuration version that the group is known to have */
     uint64_t reconciled_version;
-    struct js_group *group_state;
+    struct js_raft_group_state *group_state;
     struct map_node by_name;
     struct map_node by_id;
     struct list in_group;
@@ -85,14 +85,14 @@ struct js_stream {
 
     struct js_stream_sub {
         struct broker_sub sub;
-        struct js_stream *stream;
+        struct js_cached_stream *stream;
     } * subs;
 
     size_t sub_count;
 };
 
 /* An edge thread's copy of the stream directory, and the watches that keep it current. */
-struct js_directory {
+struct js_stream_directory_cache {
     struct map by_name;
     struct map by_id;
     struct map groups;
@@ -120,7 +120,7 @@ struct js_directory {
 };
 
 /* The calls from this module into the API and delivery modules, which are built on top of it. */
-struct js_hooks {
+struct js_api_and_delivery_hooks {
     /* js_request_from_msg in js_api.h */
     bool (*read_request)(struct js_thread_state *edge, const struct js_msg *msg,
                          struct js_request *ret_request);
@@ -136,7 +136,7 @@ struct js_hooks {
 /* The JetStream state of one edge thread. */
 struct js_thread_state {
     struct jetstream *frontend;
-    const struct js_hooks *hooks;
+    const struct js_api_and_delivery_hooks *hooks;
     struct node *node;
     struct node_edge *node_edge;
     struct loop *loop;
@@ -158,12 +158,12 @@ struct js_thread_state {
     struct thread_delivery_state *deliver;
     const char *domain; /* the JetStream domain, or NULL */
     const char *account;
-    struct js_store_bytes store_max;
+    struct js_file_and_memory_bytes store_max;
     bool is_disabled; /* see struct jetstream_cfg */
     bool closing;
 
     /* The remaining fields are private. */
-    struct js_directory directory;
+    struct js_stream_directory_cache directory;
     struct js_route_subscription *route_subs; /* one for each route */
     struct buf response;
     struct json_out out;
@@ -175,19 +175,19 @@ struct js_thread_state {
     struct list suspended; /* waiting requests (struct js_suspended_request) */
     size_t suspended_bytes;
     /* the entry being appended to, between js_op_begin and js_op_end */
-    struct js_batch_entry *adding;
-    struct js_batch_entry *spare;
+    struct js_batched_log_entry *adding;
+    struct js_batched_log_entry *spare;
     size_t queued_bytes;
     struct list gets;
     struct request_table state_queries;
     size_t queried_streams;   /* total number of streams in all running state queries */
     uint64_t generated_names; /* number of names generated for unnamed consumers */
-    struct js_gauges *gauges;
+    struct js_thread_gauges *gauges;
     struct js_storage_usage *usage;
     struct web_frontend monitor;
     const char *server_id;
     struct web_frontend queues;
-    struct jetstream_port_settings port;
+    struct jetstream_http_nats_settings port;
 };
 
 /* Updates the edge's memory gauge when the size of a stream, consumer or pull changes from `before`
@@ -206,8 +206,8 @@ void js_publish_to_subscribers(struct js_thread_state *edge, struct bytes to,
                                const struct js_msg *msg);
 
 /* Returns the stream with this name, or NULL if this edge's copy of the directory has none. */
-const struct js_stream *js_stream_by_name(struct js_thread_state *edge, struct bytes name);
-const struct js_stream *js_stream_by_id(struct js_thread_state *edge, uint64_t id);
+const struct js_cached_stream *js_stream_by_name(struct js_thread_state *edge, struct bytes name);
+const struct js_cached_stream *js_stream_by_id(struct js_thread_state *edge, uint64_t id);
 
 /* Creates the stream config->name in `group` unless it exists; used for NAME-dead streams. There is
  * no completion callback: the stream soon appears in js_stream_by_name, and otherwise the caller
@@ -231,12 +231,12 @@ ERR_CHECKED enum err js_directory_refresh(struct js_thread_state *edge, struct t
 /* Loads the members and settings, which the directory otherwise keeps only while streams exist. */
 ERR_CHECKED enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_txn *txn);
 /* True if the directory has the stream `id`, even if it is being deleted. */
-bool js_stream_is_listed(struct js_thread_state *edge, uint64_t id);
+bool js_stream_is_in_directory(struct js_thread_state *edge, uint64_t id);
 /* Returns the edge's state for group `id`, or NULL if the edge has not used that group. */
-struct js_group *js_group_find(struct js_thread_state *edge, raft_group_id id);
-struct js_group *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id);
+struct js_raft_group_state *js_group_find(struct js_thread_state *edge, raft_group_id id);
+struct js_raft_group_state *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id);
 /* True if the group is serving and a quorum of its voters has been reachable recently. */
-bool js_group_is_available(const struct js_thread_state *edge, const struct group *row);
+bool js_group_has_reachable_quorum(const struct js_thread_state *edge, const struct group *row);
 
 /* Defined in js_storage_usage.c: */
 void js_usage_open(struct js_thread_state *edge);
@@ -249,11 +249,11 @@ void js_usage_begin_publish(struct js_thread_state *edge, bool in_memory, uint64
 void js_usage_end_publish(struct js_thread_state *edge, bool in_memory, uint64_t size);
 /* Pauses the publishing client until the next measurement if this edge has used its share of the
  * free space. Call it like js_queue_apply_backpressure. */
-void js_usage_apply_backpressure(const struct js_stream *stream);
+void js_usage_apply_backpressure(const struct js_cached_stream *stream);
 /* True if the streams of this stream's storage type were last measured above edge->store_max. */
-bool js_usage_is_exceeded(const struct js_stream *stream);
+bool js_usage_is_exceeded(const struct js_cached_stream *stream);
 /* Returns the sums of the streams' `max_bytes`. */
-struct js_store_bytes js_usage_reserved_bytes(const struct js_thread_state *edge);
+struct js_file_and_memory_bytes js_usage_reserved_bytes(const struct js_thread_state *edge);
 /* True if a stream can be created with `config`, or updated to it, without reserving more than
  * edge->store_max. */
 bool js_usage_can_reserve(struct js_thread_state *edge, const struct stream_config *config);

@@ -87,7 +87,8 @@ bool js_forward_to_edge(const struct js_request *request, struct lanes_address t
     return send_forward_frame(edge, to, &w, &request->msg) == ERR_OK;
 }
 
-static bool send_to_remote_home(const struct js_request *request, const struct js_group *group)
+static bool send_to_remote_home(const struct js_request *request,
+                                const struct js_raft_group_state *group)
 {
     struct lanes_address to;
     return request->hops < FORWARD_HOPS_MAX && js_home_locate(request->edge, group->id, &to) &&
@@ -119,7 +120,7 @@ static void handle_at_home(const struct js_request *request)
 
 static void handle_after_group_read(const struct js_request *request)
 {
-    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {
@@ -129,7 +130,7 @@ static void handle_after_group_read(const struct js_request *request)
 
 /* Handles the request if this edge is the group's home, and otherwise forwards it if `may_forward`
  * is true. Returns false if the request has to wait. */
-static bool handle_or_forward(const struct js_request *request, struct js_group *group,
+static bool handle_or_forward(const struct js_request *request, struct js_raft_group_state *group,
                               bool may_forward)
 {
     if (js_local_home(group->edge, group->id) == NULL) {
@@ -150,10 +151,10 @@ static bool handle_or_forward(const struct js_request *request, struct js_group 
 
 static void on_forward_retry(struct loop_timer *timer)
 {
-    js_forward_retry_waiting(CONTAINER_OF(timer, struct js_group, forward_retry));
+    js_forward_retry_waiting(CONTAINER_OF(timer, struct js_raft_group_state, forward_retry));
 }
 
-void js_forward_retry_waiting(struct js_group *group)
+void js_forward_retry_waiting(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
     clk_ns now = loop_now(edge->loop);
@@ -161,7 +162,8 @@ void js_forward_retry_waiting(struct js_group *group)
     while ((link = list_pop_front(&group->waiting)) != NULL) {
         struct js_suspended_request *suspended =
             CONTAINER_OF(link, struct js_suspended_request, link);
-        const struct js_stream *stream = js_stream_by_name(edge, suspended->request->stream_name);
+        const struct js_cached_stream *stream =
+            js_stream_by_name(edge, suspended->request->stream_name);
         if (stream == NULL) {
             js_forward_by_stream_name(suspended->request);
         } else if (edge->closing || now >= suspended->request->until) {
@@ -177,7 +179,7 @@ void js_forward_retry_waiting(struct js_group *group)
     loop_timer_cancel(edge->loop, &group->forward_retry);
 }
 
-static void forward_or_wait(const struct js_request *request, struct js_group *group)
+static void forward_or_wait(const struct js_request *request, struct js_raft_group_state *group)
 {
     struct loop *loop = group->edge->loop;
     /* A request that was already forwarded more than once waits first, so that it does not bounce
@@ -196,7 +198,7 @@ static void forward_or_wait(const struct js_request *request, struct js_group *g
 
 static void resume_forwarding(const struct js_request *request)
 {
-    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {
@@ -204,7 +206,7 @@ static void resume_forwarding(const struct js_request *request)
     }
 }
 
-void js_forward_to_home(const struct js_request *request, const struct js_stream *stream)
+void js_forward_to_home(const struct js_request *request, const struct js_cached_stream *stream)
 {
     struct js_request forwarded = *request;
     forwarded.stream_name = stream->name;
@@ -218,7 +220,7 @@ void js_forward_to_home(const struct js_request *request, const struct js_stream
 
 static void forward_if_stream_exists(const struct js_request *request)
 {
-    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {

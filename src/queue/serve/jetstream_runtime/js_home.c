@@ -14,14 +14,14 @@ enum {
 
 struct js_group_owner_state *js_local_home(struct js_thread_state *edge, raft_group_id group)
 {
-    struct js_group *js_group = js_group_find(edge, group);
+    struct js_raft_group_state *js_group = js_group_find(edge, group);
     return js_group != NULL && js_group->home != NULL && js_group->home->is_open ? js_group->home
                                                                                  : NULL;
 }
 
 bool js_home_locate(struct js_thread_state *edge, raft_group_id group, struct lanes_address *ret_at)
 {
-    const struct js_group *js_group = js_group_find(edge, group);
+    const struct js_raft_group_state *js_group = js_group_find(edge, group);
     if (js_group == NULL || js_group->row.state != GROUP_SERVING ||
         js_group->row.seen.leader == 0) {
         return false;
@@ -81,7 +81,7 @@ static void start_home_catch_up(struct loop_timer *timer)
     }
 }
 
-void js_home_close(struct js_group *group)
+void js_home_close(struct js_raft_group_state *group)
 {
     struct js_group_owner_state *home = group->home;
     if (home == NULL) {
@@ -100,7 +100,7 @@ void js_home_close(struct js_group *group)
     mem_free(home);
 }
 
-void js_home_open_or_close(struct js_group *group)
+void js_home_open_or_close(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
     struct lanes_address at;
@@ -120,22 +120,23 @@ void js_home_open_or_close(struct js_group *group)
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
-static int64_t date_offset_ns(const struct js_thread_state *edge, raft_group_id group)
+static int64_t group_wall_clock_offset_ns(const struct js_thread_state *edge, raft_group_id group)
 {
     return cluster_clock_offset_ms(node_clock(edge->node), group) * (int64_t)CLK_MS(1);
 }
 
-clk_ms js_home_now_ms(const struct js_group_owner_state *home)
+clk_ms js_home_cluster_time_ms(const struct js_group_owner_state *home)
 {
     return cluster_clock_now_ms(node_clock(home->edge->node), home->group);
 }
 
-uint64_t js_home_date_ns(const struct js_group_owner_state *home, uint64_t time_ns)
+uint64_t js_home_time_to_wall_ns(const struct js_group_owner_state *home, uint64_t time_ns)
 {
-    return clk_shift(time_ns, date_offset_ns(home->edge, home->group));
+    return clk_shift(time_ns, group_wall_clock_offset_ns(home->edge, home->group));
 }
 
-uint64_t js_group_time_ns(const struct js_thread_state *edge, raft_group_id group, uint64_t date_ns)
+uint64_t js_wall_to_group_time_ns(const struct js_thread_state *edge, raft_group_id group,
+                                  uint64_t date_ns)
 {
-    return clk_shift(date_ns, -date_offset_ns(edge, group));
+    return clk_shift(date_ns, -group_wall_clock_offset_ns(edge, group));
 }

@@ -14,7 +14,7 @@
 #include "node/node.h"
 
 struct raft_group_delivery_state;
-struct js_group;
+struct js_raft_group_state;
 
 /* A group's state on its home edge. It handles requests only while `is_open` is set. */
 struct js_group_owner_state {
@@ -24,7 +24,7 @@ struct js_group_owner_state {
      * any request is handled. deliver_group_state_close frees it before the home is freed. */
     struct raft_group_delivery_state *deliver;
     /* The remaining fields are private. */
-    struct js_group *group_state;
+    struct js_raft_group_state *group_state;
     bool is_open;
     bool is_reading;
     struct node_reading reading;
@@ -49,22 +49,22 @@ ERR_CHECKED enum err js_home_read_tables(struct js_group_owner_state *home, node
  * called; this may happen here and immediately. If there is no home, the request waits a few
  * seconds and is then rejected. Meant for routes without JS_AT_HOME whose handler decides whether
  * to forward (acks): the handler runs a second time on the home edge, with request->home set. */
-void js_forward_to_home(const struct js_request *request, const struct js_stream *stream);
+void js_forward_to_home(const struct js_request *request, const struct js_cached_stream *stream);
 
 /* Returns the timestamp that a log entry of the home's group would get now. */
-clk_ms js_home_now_ms(const struct js_group_owner_state *home);
+clk_ms js_home_cluster_time_ms(const struct js_group_owner_state *home);
 /* Converts a time that is stored in the home's group to the date that clients see. 0 stays 0. */
-uint64_t js_home_date_ns(const struct js_group_owner_state *home, uint64_t time_ns);
+uint64_t js_home_time_to_wall_ns(const struct js_group_owner_state *home, uint64_t time_ns);
 /* Converts a client's date to the time of the group. 0 stays 0. */
-uint64_t js_group_time_ns(const struct js_thread_state *edge, raft_group_id group,
-                          uint64_t date_ns);
+uint64_t js_wall_to_group_time_ns(const struct js_thread_state *edge, raft_group_id group,
+                                  uint64_t date_ns);
 
 /* ---- internal to the JetStream frontend ------------------------------------------------------ */
 
 /* Opens or closes the group's home on this edge, according to the group's row and its streams. Must
  * not be called inside a read of the tables. */
-void js_home_open_or_close(struct js_group *group);
-void js_home_close(struct js_group *group);
+void js_home_open_or_close(struct js_raft_group_state *group);
+void js_home_close(struct js_raft_group_state *group);
 
 /* Defined in js_forward.c: */
 void js_forward_open(struct js_thread_state *edge);
@@ -77,7 +77,7 @@ void js_forward_by_stream_name(const struct js_request *request);
 bool js_forward_to_edge(const struct js_request *request, struct lanes_address to);
 /* Retries the requests that wait for the group's home. Call it when the group may have a home
  * again. */
-void js_forward_retry_waiting(struct js_group *group);
+void js_forward_retry_waiting(struct js_raft_group_state *group);
 /* Looks up request->stream and request->home again. Returns false if the stream is gone or this
  * edge is no longer its home. */
 bool js_request_resolve_home(struct js_request *request);

@@ -51,8 +51,9 @@ static void on_maintenance_op_done(struct js_thread_state *edge,
     js_group_find(edge, note->group)->maintenance_ops--;
     if (is_done && note->dropped != 0) {
         struct bytes name = bytes_from(outcome->note, sizeof(*note));
-        js_command_end(edge, STREAM_CMD_FORGET,
-                       stream_remove_entry_encode(name, note->dropped, js_command_begin(edge)));
+        js_command_propose_no_wait(
+            edge, STREAM_CMD_FORGET,
+            stream_remove_entry_encode(name, note->dropped, js_command_begin(edge)));
     }
     if (home != NULL) {
         bool has_more = is_done && outcome->result->flag;
@@ -61,7 +62,7 @@ static void on_maintenance_op_done(struct js_thread_state *edge,
 }
 
 static void end_maintenance_op(struct js_group_owner_state *home, enum err err,
-                               const struct js_stream *dropped)
+                               const struct js_cached_stream *dropped)
 {
     const struct maintenance_op_context note = {home->group, dropped != NULL ? dropped->id : 0};
     struct bytes name = dropped != NULL ? dropped->name : bytes_of(NULL, 0);
@@ -81,7 +82,7 @@ static void end_maintenance_op(struct js_group_owner_state *home, enum err err,
 /* Returns true if the group's copy of the stream matches the directory. Otherwise proposes the
  * operation that updates or drops it. */
 static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn *txn,
-                             struct js_stream *stream)
+                             struct js_cached_stream *stream)
 {
     struct stream_dir_entry entry;
     if (stream->deleting) {
@@ -109,7 +110,7 @@ static void reconcile_streams(struct js_group_owner_state *home, struct table_tx
     struct js_thread_state *edge = home->edge;
     uint32_t requested = 1;
     uint32_t unreconciled = 0;
-    LIST_FOREACH_ENTRY (struct js_stream, stream, &home->group_state->streams, in_group) {
+    LIST_FOREACH_ENTRY (struct js_cached_stream, stream, &home->group_state->streams, in_group) {
         requested = stream->config.replicas > requested ? stream->config.replicas : requested;
         if (stream->reconciled_version != stream->version && unreconciled < RECONCILED_AT_ONCE) {
             unreconciled += !reconcile_stream(home, txn, stream);
@@ -117,8 +118,8 @@ static void reconcile_streams(struct js_group_owner_state *home, struct table_tx
     }
     uint32_t size = js_effective_replicas(edge, requested);
     if (size > js_group_target_replicas(edge, &home->group_state->row)) {
-        js_command_end(edge, GROUP_CMD_SIZE,
-                       group_size_encode(home->group, size, js_command_begin(edge)));
+        js_command_propose_no_wait(edge, GROUP_CMD_SIZE,
+                                   group_size_encode(home->group, size, js_command_begin(edge)));
         unreconciled++;
     }
     home->maintenance.needs_reconcile = unreconciled > 0;
@@ -126,17 +127,17 @@ static void reconcile_streams(struct js_group_owner_state *home, struct table_tx
         loop_now(edge->loop) + (unreconciled > 0 ? RECONCILE_PAUSE : 0);
 }
 
-struct unlisted_stream_search {
+struct orphaned_stream_search {
     struct js_group_owner_state *home;
     struct table_txn *txn;
 };
 
-static enum err log_unlisted_stream(void *context, const struct stream *stream)
+static enum err log_stream_missing_in_directory(void *context, const struct stream *stream)
 {
-    const struct unlisted_stream_search *search = context;
+    const struct orphaned_stream_search *search = context;
     struct js_thread_state *edge = search->home->edge;
     struct stream_dir_entry entry;
-    if (!js_stream_is_listed(edge, stream->id) &&
+    if (!js_stream_is_in_directory(edge, stream->id) &&
         stream_get_dir_entry(search->txn, stream->id, &entry) == ERR_OK &&
         entry.created_ms + SEARCH_DELAY / CLK_MS(1) < clk_meta_ms()) {
         log_event(LOG_STREAM_UNLISTED, "group=%u stream=%.*s messages=%llu", search->home->group,
@@ -151,7 +152,7 @@ static enum err propose_expiry_if_due(struct js_group_owner_state *home, struct 
 {
     struct loop *loop = home->edge->loop;
     clk_ms due_ms = 0;
-    clk_ms now_ms = js_home_now_ms(home);
+    clk_ms now_ms = js_home_cluster_time_ms(home);
     enum err err = stream_next_tick_time(txn, &due_ms);
     if (err == ERR_OK && due_ms <= now_ms) {
         end_maintenance_op(home, stream_write_tick(js_op_begin(home->edge, home->group)), NULL);
@@ -192,7 +193,8 @@ static enum err run_maintenance_pass(void *context, struct table_txn *txn)
     }
     if (err == ERR_OK && now >= maintenance->search_at) {
         maintenance->search_at = CLK_NEVER;
-        err = stream_each(txn, log_unlisted_stream, &(struct unlisted_stream_search){home, txn});
+        err = stream_each(txn, log_stream_missing_in_directory,
+                          &(struct orphaned_stream_search){home, txn});
     }
     schedule_pass_by(home, maintenance->has_stale_gauges ? maintenance->gauges_at : CLK_NEVER);
     schedule_pass_by(home, maintenance->has_stale_consumer_gauges ? maintenance->consumer_gauges_at
@@ -205,7 +207,7 @@ static enum err run_maintenance_pass(void *context, struct table_txn *txn)
 static void schedule_full_recheck(struct js_group_owner_state *home)
 {
     LIST_FOREACH (link, &home->group_state->streams) {
-        CONTAINER_OF(link, struct js_stream, in_group)->reconciled_version = 0;
+        CONTAINER_OF(link, struct js_cached_stream, in_group)->reconciled_version = 0;
     }
     home->maintenance.search_at = loop_now(home->edge->loop) + SEARCH_DELAY;
     js_relays_recheck(home);

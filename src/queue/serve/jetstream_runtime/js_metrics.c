@@ -79,7 +79,7 @@ struct consumer_gauge {
     char labels[];
 };
 
-struct js_gauges {
+struct js_thread_gauges {
     pthread_mutex_t lock;
     size_t count;
     struct stream_gauge *streams[GAUGED_STREAMS_MAX];
@@ -94,7 +94,7 @@ struct js_metrics {
     struct metrics_source source;
     atomic_size_t consumers_output; /* counts toward CONSUMERS_OUTPUT_MAX */
     uint32_t count;
-    struct js_gauges gauges[];
+    struct js_thread_gauges gauges[];
 };
 
 /* ---- refreshing gauges ----------------------------------------------------------------------- */
@@ -119,7 +119,7 @@ static char *write_label(char *dest, const char *prefix, struct bytes name)
 
 /* Returns a gauge for a stream with this many messages. If all gauges are in use, reuses the gauge
  * of the smallest stream, or returns NULL if none has fewer messages. */
-static struct stream_gauge *claim_stream_gauge(struct js_gauges *gauges, uint64_t messages)
+static struct stream_gauge *claim_stream_gauge(struct js_thread_gauges *gauges, uint64_t messages)
 {
     if (gauges->count < GAUGED_STREAMS_MAX) {
         gauges->streams[gauges->count] = mem_alloc(sizeof(struct stream_gauge));
@@ -133,7 +133,8 @@ static struct stream_gauge *claim_stream_gauge(struct js_gauges *gauges, uint64_
 }
 
 /* Logs excess message IDs, for all streams in one pass and then not for an hour. */
-static void log_excess_ids(struct js_group_owner_state *home, const struct js_stream *stream)
+static void log_excess_dedup_message_ids(struct js_group_owner_state *home,
+                                         const struct js_cached_stream *stream)
 {
     const clk_ns now = loop_now(home->edge->loop);
     const clk_ns last = home->maintenance.ids_logged_at;
@@ -148,9 +149,9 @@ static void log_excess_ids(struct js_group_owner_state *home, const struct js_st
 static enum err update_stream_gauge(void *context, const struct stream *state)
 {
     struct js_group_owner_state *home = context;
-    const struct js_stream *stream = js_stream_by_id(home->edge, state->id);
+    const struct js_cached_stream *stream = js_stream_by_id(home->edge, state->id);
     if (stream != NULL && state->has_excess_ids) {
-        log_excess_ids(home, stream);
+        log_excess_dedup_message_ids(home, stream);
     }
     struct stream_gauge *gauge =
         stream != NULL ? claim_stream_gauge(home->edge->gauges, state->messages) : NULL;
@@ -159,7 +160,7 @@ static enum err update_stream_gauge(void *context, const struct stream *state)
         gauge->messages = state->messages;
         gauge->bytes = state->bytes;
         gauge->last = state->last;
-        gauge->first_ns = js_home_date_ns(home, state->first_ns);
+        gauge->first_ns = js_home_time_to_wall_ns(home, state->first_ns);
         (void)write_label(gauge->label, "stream=", stream->name);
     }
     return ERR_OK;
@@ -167,7 +168,7 @@ static enum err update_stream_gauge(void *context, const struct stream *state)
 
 void js_stream_gauges_refresh(struct js_group_owner_state *home, struct table_txn *txn)
 {
-    struct js_gauges *gauges = home->edge->gauges;
+    struct js_thread_gauges *gauges = home->edge->gauges;
     (void)pthread_mutex_lock(&gauges->lock);
     for (size_t i = gauges->count; i-- > 0;) {
         if (gauges->streams[i]->group == home->group) {
@@ -186,7 +187,7 @@ void js_stream_gauges_refresh(struct js_group_owner_state *home, struct table_tx
 struct consumer_gauge_refresh {
     struct js_group_owner_state *home;
     struct table_txn *txn;
-    const struct js_stream *stream;
+    const struct js_cached_stream *stream;
     uint32_t examined;
     uint32_t extra_steps; /* for consumer_estimate_pending */
     bool is_unfinished;   /* some count needs another refresh */
@@ -197,7 +198,7 @@ static bool gauge_has_labels(const struct map_node *node, const void *labels)
     return strcmp(CONTAINER_OF_CONST(node, struct consumer_gauge, by_labels)->labels, labels) == 0;
 }
 
-static size_t consumer_output_bytes(const char *labels)
+static size_t consumer_metrics_text_size(const char *labels)
 {
     return CONSUMER_METRICS * (strlen(labels) + SAMPLE_OVERHEAD);
 }
@@ -206,7 +207,7 @@ static size_t consumer_output_bytes(const char *labels)
 static struct consumer_gauge *
 find_or_add_consumer_gauge(const struct consumer_gauge_refresh *refresh, struct bytes name)
 {
-    struct js_gauges *gauges = refresh->home->edge->gauges;
+    struct js_thread_gauges *gauges = refresh->home->edge->gauges;
     char labels[CONSUMER_LABELS_MAX];
     char *end =
         write_label(write_label(labels, "stream=", refresh->stream->name), ",consumer=", name);
@@ -216,7 +217,7 @@ find_or_add_consumer_gauge(const struct consumer_gauge_refresh *refresh, struct 
     if (node != NULL || gauges->consumers.count == GAUGED_CONSUMERS_MAX) {
         return node != NULL ? CONTAINER_OF(node, struct consumer_gauge, by_labels) : NULL;
     }
-    const size_t output = consumer_output_bytes(labels);
+    const size_t output = consumer_metrics_text_size(labels);
     if (atomic_fetch_add(gauges->consumers_output, output) + output > CONSUMERS_OUTPUT_MAX) {
         atomic_fetch_sub(gauges->consumers_output, output);
         return NULL;
@@ -251,13 +252,13 @@ static enum err compute_consumer_gauges(struct consumer_gauge_refresh *refresh,
             return err;
         }
     }
-    *ret_numbers =
-        (struct consumer_gauge_values){.is_counted = true,
-                                       .pending = undelivered + status.held,
-                                       .ack_pending = status.ack_pending,
-                                       .redelivered = status.redelivered,
-                                       .deliveries = consumer->delivered.consumer_seq,
-                                       .oldest_ns = js_home_date_ns(refresh->home, oldest_ns)};
+    *ret_numbers = (struct consumer_gauge_values){
+        .is_counted = true,
+        .pending = undelivered + status.held,
+        .ack_pending = status.ack_pending,
+        .redelivered = status.redelivered,
+        .deliveries = consumer->delivered.consumer_seq,
+        .oldest_ns = js_home_time_to_wall_ns(refresh->home, oldest_ns)};
     return ERR_OK;
 }
 
@@ -265,7 +266,7 @@ static enum err compute_consumer_gauges(struct consumer_gauge_refresh *refresh,
 static enum err refresh_consumer_gauge(void *context, struct bytes name)
 {
     struct consumer_gauge_refresh *refresh = context;
-    struct js_gauges *gauges = refresh->home->edge->gauges;
+    struct js_thread_gauges *gauges = refresh->home->edge->gauges;
     struct consumer consumer;
     struct consumer_gauge_values numbers;
     if (++refresh->examined > EXAMINED_CONSUMERS_MAX) {
@@ -292,7 +293,7 @@ static enum err refresh_consumer_gauge(void *context, struct bytes name)
     return ERR_OK;
 }
 
-static enum err refresh_stream_consumers(void *context, const struct stream *state)
+static enum err refresh_consumer_gauges_of_stream(void *context, const struct stream *state)
 {
     struct consumer_gauge_refresh *refresh = context;
     refresh->stream = js_stream_by_id(refresh->home->edge, state->id);
@@ -303,11 +304,11 @@ static enum err refresh_stream_consumers(void *context, const struct stream *sta
 
 void js_consumer_gauges_refresh(struct js_group_owner_state *home, struct table_txn *txn)
 {
-    struct js_gauges *gauges = home->edge->gauges;
+    struct js_thread_gauges *gauges = home->edge->gauges;
     struct consumer_gauge_refresh refresh = {.home = home, .txn = txn};
     gauges->refreshes++;
     const enum err err =
-        txn != NULL ? stream_each(txn, refresh_stream_consumers, &refresh) : ERR_OK;
+        txn != NULL ? stream_each(txn, refresh_consumer_gauges_of_stream, &refresh) : ERR_OK;
     home->maintenance.has_stale_consumer_gauges =
         refresh.is_unfinished || (err != ERR_OK && err != ERR_FULL);
     (void)pthread_mutex_lock(&gauges->lock);
@@ -316,7 +317,7 @@ void js_consumer_gauges_refresh(struct js_group_owner_state *home, struct table_
         node = map_next(&gauges->consumers, node);
         if (gauge->group == home->group && gauge->refresh != gauges->refreshes) {
             map_remove(&gauges->consumers, &gauge->by_labels);
-            atomic_fetch_sub(gauges->consumers_output, consumer_output_bytes(gauge->labels));
+            atomic_fetch_sub(gauges->consumers_output, consumer_metrics_text_size(gauge->labels));
             mem_free(gauge);
         }
     }
@@ -353,13 +354,13 @@ static uint64_t consumer_gauge_value(const struct consumer_gauge_values *numbers
 }
 
 /* The output of one metric. Its head is printed before its first sample. */
-struct gauge_output {
+struct gauge_text_printer {
     enum metric_id id;
     struct buf *to;
     bool has_head;
 };
 
-static enum err print_sample(struct gauge_output *output, const char *labels, uint64_t value)
+static enum err print_sample(struct gauge_text_printer *output, const char *labels, uint64_t value)
 {
     const struct metric_entry entry = metric_of(output->id);
     if (!output->has_head) {
@@ -369,7 +370,8 @@ static enum err print_sample(struct gauge_output *output, const char *labels, ui
     return buf_printf(output->to, "%s{%s} %llu\n", entry.name, labels, (unsigned long long)value);
 }
 
-static enum err print_stream_gauges(const struct js_gauges *gauges, struct gauge_output *output)
+static enum err print_stream_gauges(const struct js_thread_gauges *gauges,
+                                    struct gauge_text_printer *output)
 {
     for (size_t i = 0; i < gauges->count; i++) {
         const struct stream_gauge *gauge = gauges->streams[i];
@@ -378,7 +380,8 @@ static enum err print_stream_gauges(const struct js_gauges *gauges, struct gauge
     return ERR_OK;
 }
 
-static enum err print_consumer_gauges(const struct js_gauges *gauges, struct gauge_output *output)
+static enum err print_consumer_gauges(const struct js_thread_gauges *gauges,
+                                      struct gauge_text_printer *output)
 {
     MAP_FOREACH (node, &gauges->consumers) {
         const struct consumer_gauge *gauge = CONTAINER_OF(node, struct consumer_gauge, by_labels);
@@ -394,7 +397,7 @@ static enum err print_gauges(struct metrics_source *source, struct buf *to)
 {
     static const struct {
         enum metric_id id;
-        enum err (*print)(const struct js_gauges *gauges, struct gauge_output *output);
+        enum err (*print)(const struct js_thread_gauges *gauges, struct gauge_text_printer *output);
     } GAUGES[] = {
         {METRIC_QUEUE_MESSAGES, print_stream_gauges},
         {METRIC_QUEUE_BYTES, print_stream_gauges},
@@ -409,9 +412,9 @@ static enum err print_gauges(struct metrics_source *source, struct buf *to)
 
     struct js_metrics *metrics = CONTAINER_OF(source, struct js_metrics, source);
     for (size_t i = 0; i < COUNT_OF(GAUGES); i++) {
-        struct gauge_output output = {.id = GAUGES[i].id, .to = to};
+        struct gauge_text_printer output = {.id = GAUGES[i].id, .to = to};
         for (uint32_t edge = 0; edge < metrics->count; edge++) {
-            struct js_gauges *gauges = &metrics->gauges[edge];
+            struct js_thread_gauges *gauges = &metrics->gauges[edge];
             (void)pthread_mutex_lock(&gauges->lock);
             const enum err err = GAUGES[i].print(gauges, &output);
             (void)pthread_mutex_unlock(&gauges->lock);
@@ -456,7 +459,8 @@ static struct bytes read_label(const char **at, char *dest)
     return bytes_of(dest, len);
 }
 
-static void find_consumer_lag(const struct consumer_gauge *gauge, struct problem_list *found)
+static void report_consumer_lag_problem(const struct consumer_gauge *gauge,
+                                        struct problem_list *found)
 {
     const struct consumer_gauge_values *numbers = &gauge->numbers;
     const uint64_t lag_s = seconds_since(numbers->oldest_ns);
@@ -475,7 +479,7 @@ static void find_consumer_lag(const struct consumer_gauge *gauge, struct problem
                               PROBLEM_NUMBER("pending", numbers->pending + numbers->ack_pending)}});
 }
 
-static void find_dead_letters(const struct stream_gauge *gauge, struct problem_list *found)
+static void report_dead_letter_problem(const struct stream_gauge *gauge, struct problem_list *found)
 {
     const struct bytes suffix = BYTES_LITERAL("-dead");
     char name[sizeof(gauge->label)];
@@ -494,13 +498,14 @@ static void find_dead_letters(const struct stream_gauge *gauge, struct problem_l
 void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *found)
 {
     for (uint32_t edge = 0; edge < metrics->count; edge++) {
-        struct js_gauges *gauges = &metrics->gauges[edge];
+        struct js_thread_gauges *gauges = &metrics->gauges[edge];
         (void)pthread_mutex_lock(&gauges->lock);
         for (size_t i = 0; i < gauges->count; i++) {
-            find_dead_letters(gauges->streams[i], found);
+            report_dead_letter_problem(gauges->streams[i], found);
         }
         MAP_FOREACH (node, &gauges->consumers) {
-            find_consumer_lag(CONTAINER_OF(node, struct consumer_gauge, by_labels), found);
+            report_consumer_lag_problem(CONTAINER_OF(node, struct consumer_gauge, by_labels),
+                                        found);
         }
         (void)pthread_mutex_unlock(&gauges->lock);
     }
@@ -511,10 +516,11 @@ void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *f
 struct js_metrics *js_metrics_new(struct js_thread_state *edges, uint32_t count,
                                   struct metrics_set *set)
 {
-    struct js_metrics *metrics = mem_alloc(sizeof(*metrics) + count * sizeof(struct js_gauges));
+    struct js_metrics *metrics =
+        mem_alloc(sizeof(*metrics) + count * sizeof(struct js_thread_gauges));
     metrics->count = count;
     for (uint32_t edge = 0; edge < count; edge++) {
-        struct js_gauges *gauges = &metrics->gauges[edge];
+        struct js_thread_gauges *gauges = &metrics->gauges[edge];
         edges[edge].gauges = gauges;
         gauges->consumers_output = &metrics->consumers_output;
         (void)pthread_mutex_init(&gauges->lock, NULL);

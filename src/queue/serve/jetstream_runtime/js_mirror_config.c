@@ -39,14 +39,14 @@ struct bytes js_origin_transform_subject(const struct stream_origin *origin, str
     return subject;
 }
 
-static struct js_origins_error origins_error_from_code(enum js_error error)
+static struct js_mirror_source_config_error origins_error_from_code(enum js_error error)
 {
-    return (struct js_origins_error){.error = error};
+    return (struct js_mirror_source_config_error){.error = error};
 }
 
 /* Validates a transform against the filters of the earlier ones. */
-static struct js_origins_error check_transform(const struct js_subject_mapping *mapping,
-                                               struct bytes earlier, bool is_mirror)
+static struct js_mirror_source_config_error
+check_transform(const struct js_subject_mapping *mapping, struct bytes earlier, bool is_mirror)
 {
     if (!subject_is_filter(mapping->from)) {
         return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_FILTER : JS_ERR_SOURCE_FILTER);
@@ -61,21 +61,20 @@ static struct js_origins_error check_transform(const struct js_subject_mapping *
                                                      : JS_ERR_SOURCE_OVERLAP);
         }
     }
-    return (struct js_origins_error){.text = NULL};
+    return (struct js_mirror_source_config_error){.text = NULL};
 }
 
-static struct js_origins_error invalid_config_error(const char *text)
+static struct js_mirror_source_config_error invalid_config_error(const char *text)
 {
-    return (struct js_origins_error){.error = JS_ERR_STREAM_CONFIG, .text = text};
+    return (struct js_mirror_source_config_error){.error = JS_ERR_STREAM_CONFIG, .text = text};
 }
 
 /* Appends an origin that has the subject transforms in `list`. */
-static struct js_origins_error write_origin_with_transforms(struct writer *w,
-                                                            struct stream_origin origin,
-                                                            const json_t *list, bool is_mirror,
-                                                            bool *ok)
+static struct js_mirror_source_config_error
+write_origin_with_transforms(struct writer *w, struct stream_origin origin, const json_t *list,
+                             bool is_mirror, bool *ok)
 {
-    struct js_origins_error fault = {.text = NULL};
+    struct js_mirror_source_config_error fault = {.text = NULL};
     struct buf filters;
     struct buf destinations;
     buf_init(&filters, STREAM_ORIGIN_FILTER_MAX);
@@ -123,11 +122,11 @@ static void out_transforms(struct json_out *out, const struct stream_origin *ori
 
 /* ---- the configuration ----------------------------------------------------------------------- */
 
-static struct js_origins_error read_origin(json_t *object, bool is_mirror, struct writer *w,
-                                           bool *ok)
+static struct js_mirror_source_config_error parse_mirror_or_source(json_t *object, bool is_mirror,
+                                                                   struct writer *w, bool *ok)
 {
     struct stream_origin origin = {.start_sequence = 0};
-    struct js_origins_error fault = {.text = NULL};
+    struct js_mirror_source_config_error fault = {.text = NULL};
     *ok = *ok && json_is_object(object);
     js_read_string_field(object, "name", &origin.name, ok);
     js_read_string_field(object, "filter_subject", &origin.filter, ok);
@@ -152,20 +151,21 @@ static struct js_origins_error read_origin(json_t *object, bool is_mirror, struc
                             : fault;
 }
 
-struct js_origins_error js_origins_read(struct js_parsed_config *read, bool *ok)
+struct js_mirror_source_config_error js_parse_mirror_and_sources(struct js_parsed_config *read,
+                                                                 bool *ok)
 {
     struct stream_config *config = &read->config;
-    struct js_origins_error fault = {.text = NULL};
+    struct js_mirror_source_config_error fault = {.text = NULL};
     json_t *mirror = json_object_get(read->root, "mirror");
     const json_t *sources = js_read_typed_field(read->root, "sources", JSON_ARRAY, ok);
     struct writer w = writer_of(&read->origins);
     js_read_bool_field(read->root, "mirror_direct", &config->mirror_direct, ok);
     config->is_mirror = !js_is_default_value(mirror);
     if (config->is_mirror) {
-        fault = read_origin(mirror, true, &w, ok);
+        fault = parse_mirror_or_source(mirror, true, &w, ok);
     }
     for (size_t i = 0; i < json_array_size(sources) && fault.error == 0; i++) {
-        fault = read_origin(json_array_get(sources, i), false, &w, ok);
+        fault = parse_mirror_or_source(json_array_get(sources, i), false, &w, ok);
     }
     config->origins = buf_bytes(&read->origins);
     return config->mirror_direct && !config->is_mirror
@@ -203,7 +203,7 @@ static void out_origin_begin(struct json_out *out, const struct stream_origin *o
     }
 }
 
-void js_out_origins(struct json_out *out, const struct stream_config *config)
+void js_out_mirror_and_sources(struct json_out *out, const struct stream_config *config)
 {
     struct stream_origin origin;
     if (!out_origins_begin(out, config)) {
@@ -225,7 +225,8 @@ void js_out_origins(struct json_out *out, const struct stream_config *config)
 /* ---- the state ------------------------------------------------------------------------------- */
 
 /* Returns the nanoseconds since the last contact with the origin's leader, or -1 if none. */
-static int64_t origin_silence_ns(const struct js_thread_state *edge, const struct js_stream *origin)
+static int64_t ns_since_origin_leader_contact(const struct js_thread_state *edge,
+                                              const struct js_cached_stream *origin)
 {
     raft_node_id leader = origin != NULL ? origin->group_state->row.seen.leader : 0;
     if (leader == 0 || leader == edge->self.node) {
@@ -238,18 +239,20 @@ static int64_t origin_silence_ns(const struct js_thread_state *edge, const struc
 static void out_origin_state(struct json_out *out, const struct js_request *request, uint64_t id,
                              const struct stream_origin *origin)
 {
-    const struct js_stream *stream = js_stream_by_name(request->edge, origin->name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, origin->name);
     struct stream_origin_position position;
     enum err err = stream_position_get(request->txn, id, origin, &position);
     bool is_current = err == ERR_OK && stream != NULL && position.origin == stream->id;
     out_origin_begin(out, origin);
     json_out_field_u64(out, "lag", is_current ? position.lag : 0);
-    json_out_field_i64(out, "active", is_current ? origin_silence_ns(request->edge, stream) : -1);
+    json_out_field_i64(out, "active",
+                       is_current ? ns_since_origin_leader_contact(request->edge, stream) : -1);
     if (stream == NULL) {
         js_out_error(out, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (stream->config.retention != STREAM_LIMITS) {
         js_out_error(out, JS_ERR_STREAM_CONFIG, STREAM_ORIGIN_NEEDS_LIMITS);
-    } else if (err != ERR_OK || !js_group_is_available(request->edge, &stream->group_state->row)) {
+    } else if (err != ERR_OK ||
+               !js_group_has_reachable_quorum(request->edge, &stream->group_state->row)) {
         js_out_error(out, JS_ERR_UNAVAILABLE, NULL);
     } else if (!js_has_disk_space(request->stream) || js_usage_is_exceeded(request->stream)) {
         js_out_error(out, JS_ERR_NO_STORAGE, NULL);
@@ -267,8 +270,8 @@ static void out_origin_state(struct json_out *out, const struct js_request *requ
     json_out_object_end(out);
 }
 
-void js_out_origin_states(struct json_out *out, const struct js_request *request,
-                          const struct stream_dir_entry *entry)
+void js_out_mirror_source_progress(struct json_out *out, const struct js_request *request,
+                                   const struct stream_dir_entry *entry)
 {
     struct stream_origin origin;
     if (!out_origins_begin(out, &entry->config)) {
@@ -291,14 +294,14 @@ static void out_alternate(struct json_out *out, const struct js_thread_state *ed
     json_out_object_end(out);
 }
 
-void js_out_alternates(struct json_out *out, const struct js_request *request)
+void js_out_stream_alternates(struct json_out *out, const struct js_request *request)
 {
     struct js_thread_state *edge = request->edge;
     size_t count = 0;
     if (edge->directory.members <= 1) {
         return;
     }
-    LIST_FOREACH_ENTRY (struct js_stream, mirror, &edge->directory.mirrors, in_mirrors) {
+    LIST_FOREACH_ENTRY (struct js_cached_stream, mirror, &edge->directory.mirrors, in_mirrors) {
         struct stream_origin origin;
         if (!stream_origin_at(mirror->config.origins, 0, &origin) ||
             !bytes_eq(origin.name, request->stream->name)) {

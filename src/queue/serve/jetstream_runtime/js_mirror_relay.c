@@ -99,14 +99,14 @@ static void wake_relay(struct mirror_relay *relay)
     }
 }
 
-static void on_relay_pause(struct loop_timer *timer)
+static void on_relay_pause_expired(struct loop_timer *timer)
 {
     wake_relay(CONTAINER_OF(timer, struct mirror_relay, pause));
 }
 
 static void pause_relay(struct mirror_relay *relay, clk_ns time)
 {
-    loop_timer_after(relay->home->edge->loop, &relay->pause, time, on_relay_pause);
+    loop_timer_after(relay->home->edge->loop, &relay->pause, time, on_relay_pause_expired);
 }
 
 static void on_origin_changed(struct node_watch *watch, const struct apply_change *change)
@@ -133,10 +133,10 @@ static struct mirror_relay *find_relay(struct js_group_owner_state *home, uint64
 }
 
 /* Returns the relay's target and its settings for the origin, or NULL if the relay is outdated. */
-static const struct js_stream *find_relay_target(const struct mirror_relay *relay,
-                                                 struct stream_origin *ret_origin)
+static const struct js_cached_stream *find_relay_target(const struct mirror_relay *relay,
+                                                        struct stream_origin *ret_origin)
 {
-    const struct js_stream *target = js_stream_by_id(relay->home->edge, relay->key.target);
+    const struct js_cached_stream *target = js_stream_by_id(relay->home->edge, relay->key.target);
     return target != NULL && target->version == relay->key.version &&
                    stream_origin_at(target->config.origins, relay->key.index, ret_origin)
                ? target
@@ -168,7 +168,7 @@ static void on_relay_op_done(struct js_thread_state *edge, const struct js_op_ou
     }
     struct reader more = reader_of(result->more);
     const uint64_t skipped = read_varint(&more);
-    const struct js_stream *target = js_stream_by_id(edge, relay->key.target);
+    const struct js_cached_stream *target = js_stream_by_id(edge, relay->key.target);
     metric_add(&edge->counts.refused, skipped);
     if (skipped > 0 && target != NULL) {
         const uint64_t size = target->config.max_message_size;
@@ -205,7 +205,7 @@ static enum err end_relay_op(struct mirror_relay *relay, enum err err, struct re
     return ERR_OK;
 }
 
-static enum err propose_epoch(struct mirror_relay *relay)
+static enum err propose_new_origin_epoch(struct mirror_relay *relay)
 {
     struct js_thread_state *edge = relay->home->edge;
     uint64_t epoch = rnd_u64(loop_rnd(edge->loop)) | 1;
@@ -216,7 +216,7 @@ static enum err propose_epoch(struct mirror_relay *relay)
 
 /* Completes `op`, of which the caller sets `upto`, `lag`, `history` and `messages`, and proposes
  * it. */
-static enum err propose_relay(struct mirror_relay *relay, const struct js_stream *target,
+static enum err propose_relay(struct mirror_relay *relay, const struct js_cached_stream *target,
                               struct stream_relay_op op)
 {
     const struct relay_op_context note = {.size = op.messages.len,
@@ -261,7 +261,8 @@ static struct bytes build_source_headers(struct js_thread_state *edge, struct by
 
 /* Returns the result of a transform, or else logs that it is too long and returns `subject`. */
 static struct bytes transformed_or_original(struct bytes result, struct bytes subject,
-                                            const struct js_stream *target, uint64_t sequence)
+                                            const struct js_cached_stream *target,
+                                            uint64_t sequence)
 {
     if (result.len == 0) {
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%d origin_sequence=%llu detail=%s",
@@ -273,7 +274,7 @@ static struct bytes transformed_or_original(struct bytes result, struct bytes su
 
 /* Appends message `i` of the batch to an operation's messages, as the target will store it. */
 static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
-                                   const struct js_stream *target,
+                                   const struct js_cached_stream *target,
                                    const struct stream_origin *origin, struct writer *w)
 {
     const struct js_group_owner_state *home = batch->relay->home;
@@ -295,13 +296,13 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
                       ? parsed.rollup
                       : STREAM_ROLLUP_NONE,
         .copy_sequence = batch->items[i].seq,
-        .copy_time_ns =
-            js_group_time_ns(home->edge, target->group, js_home_date_ns(home, batch->times_ns[i]))};
+        .copy_time_ns = js_wall_to_group_time_ns(
+            home->edge, target->group, js_home_time_to_wall_ns(home, batch->times_ns[i]))};
     struct stream_publish sourced = publish;
     if (!target->config.is_mirror) {
         sourced.msg_id = parsed.msg_id;
         sourced.message.subject =
-            transformed_or_original(js_stored_subject(target, message.subject, mapped),
+            transformed_or_original(js_apply_subject_transform(target, message.subject, mapped),
                                     message.subject, target, batch->items[i].seq);
         sourced.message.headers =
             build_source_headers(home->edge, message.headers, origin->name, publish.copy_sequence);
@@ -312,7 +313,7 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
 
 /* Returns ERR_CONFLICT if the origin was restored after the batch was selected. The payloads of
  * such a batch are not found, although the origin may still have the messages. */
-static enum err check_not_restored(void *context, struct table_txn *txn)
+static enum err check_origin_not_restored(void *context, struct table_txn *txn)
 {
     const struct stream *selected = context;
     struct stream origin;
@@ -324,11 +325,11 @@ static enum err check_not_restored(void *context, struct table_txn *txn)
 static enum err propose_relay_batch(struct relay_batch *batch)
 {
     struct stream_origin origin;
-    const struct js_stream *target = find_relay_target(batch->relay, &origin);
+    const struct js_cached_stream *target = find_relay_target(batch->relay, &origin);
     if (target == NULL) {
         return ERR_NOT_FOUND;
     }
-    TRY(js_home_read_tables(batch->relay->home, check_not_restored, &batch->origin));
+    TRY(js_home_read_tables(batch->relay->home, check_origin_not_restored, &batch->origin));
     struct buf messages;
     buf_init(&messages, STREAM_BATCH_BYTES);
     struct writer w = writer_of(&messages);
@@ -377,7 +378,7 @@ static void on_relay_payloads_read(struct payloads_read *read)
     free_relay_batch(relay);
 }
 
-struct relay_selection {
+struct relay_batch_select_context {
     struct relay_batch *batch;
     const struct stream_origin *settings;
 };
@@ -386,7 +387,7 @@ struct relay_selection {
  * known. */
 static enum err select_relay_batch(void *context, struct table_txn *txn)
 {
-    const struct relay_selection *selection = context;
+    const struct relay_batch_select_context *selection = context;
     const struct stream_origin *settings = selection->settings;
     struct relay_batch *batch = selection->batch;
     struct mirror_relay *relay = batch->relay;
@@ -403,8 +404,8 @@ static enum err select_relay_batch(void *context, struct table_txn *txn)
         return ERR_OK;
     }
     if (choice.from == 0 && settings->start_time_ns > 0) {
-        uint64_t time_ns =
-            js_group_time_ns(relay->home->edge, relay->home->group, settings->start_time_ns);
+        uint64_t time_ns = js_wall_to_group_time_ns(relay->home->edge, relay->home->group,
+                                                    settings->start_time_ns);
         TRY(stream_first_seq_at_time(txn, &batch->origin, time_ns, &choice.from));
     }
     choice.from = max_u64(choice.from, relay->examined + 1);
@@ -422,14 +423,14 @@ static enum err select_relay_batch(void *context, struct table_txn *txn)
     return err == ERR_INCOMPLETE ? ERR_OK : err_ignore(err, ERR_NOT_FOUND);
 }
 
-static enum err start_relay_batch(struct mirror_relay *relay, const struct js_stream *target,
+static enum err start_relay_batch(struct mirror_relay *relay, const struct js_cached_stream *target,
                                   const struct stream_origin *settings)
 {
     struct js_group_owner_state *home = relay->home;
     struct relay_batch *batch = mem_alloc(sizeof(*batch));
     batch->relay = relay;
-    enum err err =
-        js_home_read_tables(home, select_relay_batch, &(struct relay_selection){batch, settings});
+    enum err err = js_home_read_tables(home, select_relay_batch,
+                                       &(struct relay_batch_select_context){batch, settings});
     if (err != ERR_OK || batch->read.count == 0) {
         const struct stream_relay_op op = {.upto = batch->upto,
                                            .history = batch->history,
@@ -437,7 +438,8 @@ static enum err start_relay_batch(struct mirror_relay *relay, const struct js_st
         mem_free(batch);
         TRY(err);
         if (relay->position == NOT_KNOWN) {
-            return relay->epoch == 0 ? propose_epoch(relay) : propose_relay(relay, target, op);
+            return relay->epoch == 0 ? propose_new_origin_epoch(relay)
+                                     : propose_relay(relay, target, op);
         }
         relay->examined = op.upto;
         return op.lag > 0 || relay->lag > 0 ? propose_relay(relay, target, op) : ERR_OK;
@@ -461,7 +463,7 @@ static enum err step_relay(struct mirror_relay *relay)
 {
     struct js_thread_state *edge = relay->home->edge;
     struct stream_origin settings;
-    const struct js_stream *target = find_relay_target(relay, &settings);
+    const struct js_cached_stream *target = find_relay_target(relay, &settings);
     if (!relay->is_watching) {
         uint8_t id[sizeof(uint64_t)];
         put_u64_be(id, relay->key.origin);
@@ -469,7 +471,7 @@ static enum err step_relay(struct mirror_relay *relay)
                            false));
         relay->is_watching = true;
     }
-    if (target == NULL || !js_group_is_available(edge, &target->group_state->row)) {
+    if (target == NULL || !js_group_has_reachable_quorum(edge, &target->group_state->row)) {
         return ERR_NO_LEADER;
     }
     if (!js_has_disk_space(target) || js_usage_is_exceeded(target)) {
@@ -518,13 +520,13 @@ static void keep_or_start_relay(struct js_group_owner_state *home, const struct 
     list_move_back(kept, &relay->link);
 }
 
-static void keep_target_relays(struct js_group_owner_state *home, const struct js_stream *target,
-                               struct list *kept)
+static void keep_or_start_relays_to_target(struct js_group_owner_state *home,
+                                           const struct js_cached_stream *target, struct list *kept)
 {
     struct bytes list = target->config.origins;
     struct relay_key key = {.target = target->id, .version = target->version};
     for (struct stream_origin settings; stream_origin_next(&list, &settings); key.index++) {
-        const struct js_stream *origin = js_stream_by_name(home->edge, settings.name);
+        const struct js_cached_stream *origin = js_stream_by_name(home->edge, settings.name);
         if (origin != NULL && origin->group == home->group &&
             origin->config.retention == STREAM_LIMITS) {
             key.origin = origin->id;
@@ -538,9 +540,9 @@ static void sync_relays_with_directory(struct js_group_owner_state *home)
     struct list kept;
     list_init(&kept);
     MAP_FOREACH (node, &home->edge->directory.by_id) {
-        const struct js_stream *target = CONTAINER_OF(node, struct js_stream, by_id);
+        const struct js_cached_stream *target = CONTAINER_OF(node, struct js_cached_stream, by_id);
         if (!target->deleting && !target->config.sealed) {
-            keep_target_relays(home, target, &kept);
+            keep_or_start_relays_to_target(home, target, &kept);
         }
     }
     LIST_FOREACH_ENTRY_SAFE (struct mirror_relay, relay, &home->relays.all, link) {

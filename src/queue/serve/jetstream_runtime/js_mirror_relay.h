@@ -18,8 +18,9 @@ struct js_relays {
     struct list all;
     struct list ready; /* relays that may have work */
     uint32_t busy;     /* relays that are reading payloads or waiting for an operation */
-    uint64_t reloads;  /* js_directory.reloads when the relays last followed the directory */
-    bool is_outdated;  /* the relays may differ from the directory */
+    /* js_stream_directory_cache.reloads when the relays last followed the directory */
+    uint64_t reloads;
+    bool is_outdated; /* the relays may differ from the directory */
     struct loop_timer timer;
 };
 

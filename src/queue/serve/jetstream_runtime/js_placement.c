@@ -13,7 +13,7 @@
 #include "jetstream_runtime/js_suspend.h"
 #include "setting/setting.h"
 
-struct stream_placement {
+struct stream_group_search {
     struct js_thread_state *edge;
     uint32_t size;
     uint32_t sized;   /* number of groups that have the wanted size */
@@ -52,7 +52,7 @@ static bool has_enough_voters(const struct js_thread_state *edge, const struct g
 
 static enum err consider_group(void *context, const struct group *row)
 {
-    struct stream_placement *placement = context;
+    struct stream_group_search *placement = context;
     struct js_thread_state *edge = placement->edge;
     uint32_t size = js_group_target_replicas(edge, row);
     uint32_t streams = 0;
@@ -63,7 +63,7 @@ static enum err consider_group(void *context, const struct group *row)
         placement->forming++;
         return ERR_OK;
     }
-    if (!js_group_is_available(edge, row)) {
+    if (!js_group_has_reachable_quorum(edge, row)) {
         return ERR_OK;
     }
     enum err err = stream_directory_count(placement->txn, row->id, &streams);
@@ -81,7 +81,7 @@ static enum err consider_group(void *context, const struct group *row)
 static enum err place_in_best_group(struct js_thread_state *edge, struct table_txn *txn,
                                     uint32_t size, raft_group_id *ret_group)
 {
-    struct stream_placement placement = {.edge = edge, .size = size, .txn = txn};
+    struct stream_group_search placement = {.edge = edge, .size = size, .txn = txn};
     raft_group_id next = 0;
     uint32_t count = 0;
     uint64_t wanted = 0;
@@ -91,14 +91,15 @@ static enum err place_in_best_group(struct js_thread_state *edge, struct table_t
     bool needs_one = placement.best == 0 ||
                      (placement.best_streams > 0 && placement.sized < edge->directory.members);
     if (needs_one && placement.forming == 0 && placement.empties > 1) {
-        js_command_end(
+        js_command_propose_no_wait(
             edge, GROUP_CMD_SIZE,
             group_size_encode(placement.last_empty, placement.size, js_command_begin(edge)));
     } else if (placement.best == 0 && placement.forming == 0 && wanted <= count &&
                edge->directory.added_to != next) {
         /* request the group only once, however many requests wait for it */
         edge->directory.added_to = next;
-        js_command_end(edge, GROUP_CMD_ADD, group_add_encode(1, js_command_begin(edge)));
+        js_command_propose_no_wait(edge, GROUP_CMD_ADD,
+                                   group_add_encode(1, js_command_begin(edge)));
     }
     if (placement.best == 0) {
         return ERR_NOT_FOUND;
@@ -117,11 +118,12 @@ enum err js_place_stream(struct js_thread_state *edge, struct table_txn *txn,
         return err == ERR_NOT_FOUND ? place_in_best_group(edge, txn, size, ret_group) : err;
     }
     if (size > js_group_target_replicas(edge, &row)) {
-        js_command_end(edge, GROUP_CMD_SIZE,
-                       group_size_encode(row.id, size, js_command_begin(edge)));
+        js_command_propose_no_wait(edge, GROUP_CMD_SIZE,
+                                   group_size_encode(row.id, size, js_command_begin(edge)));
         return ERR_NOT_FOUND;
     }
-    if (!js_group_is_available(edge, &row) || (size > 1 && !has_enough_voters(edge, &row, size))) {
+    if (!js_group_has_reachable_quorum(edge, &row) ||
+        (size > 1 && !has_enough_voters(edge, &row, size))) {
         return ERR_NOT_FOUND;
     }
     *ret_group = row.id;

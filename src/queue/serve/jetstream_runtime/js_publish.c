@@ -34,7 +34,7 @@ struct pending_publish {
 
 /* ---- reporting full streams to all nodes ----------------------------------------------------- */
 
-void js_publish_close(struct js_thread_state *edge)
+void js_withdraw_full_stream_report(struct js_thread_state *edge)
 {
     loop_timer_cancel(edge->loop, &edge->full.expiry);
     news_drop(edge->node_edge, BROADCAST_STREAM_FULL,
@@ -43,7 +43,7 @@ void js_publish_close(struct js_thread_state *edge)
 
 static void on_full_report_expired(struct loop_timer *timer)
 {
-    js_publish_close(CONTAINER_OF(timer, struct js_thread_state, full.expiry));
+    js_withdraw_full_stream_report(CONTAINER_OF(timer, struct js_thread_state, full.expiry));
 }
 
 /* Reports a rejection by a limit under the discard policy "new", once a second at most. */
@@ -55,7 +55,7 @@ static void report_full_stream(struct js_thread_state *edge, struct bytes name,
         edge->closing || !bytes_has_prefix(result->more, BYTES_LITERAL("maximum "))) {
         return;
     }
-    js_publish_close(edge);
+    js_withdraw_full_stream_report(edge);
     memcpy(edge->full.name, name.data, name.len);
     edge->full.name_len = name.len;
     edge->full.quiet_until = now + CLK_S(1);
@@ -201,9 +201,9 @@ struct stream_publish js_publish_build_op(struct bytes subject, struct bytes hea
     return publish;
 }
 
-bool js_has_disk_space(const struct js_stream *stream)
+bool js_has_disk_space(const struct js_cached_stream *stream)
 {
-    struct js_group *group = stream->group_state;
+    struct js_raft_group_state *group = stream->group_state;
     struct js_thread_state *edge = group->edge;
     clk_ns now = loop_now(edge->loop);
     if (group->disk_checked_at != now) {
@@ -217,7 +217,7 @@ bool js_has_disk_space(const struct js_stream *stream)
 
 /* Starts a publish operation, or returns ERR_NO_SPACE if disk space is low. The caller must call
  * js_op_end next. */
-static enum err write_publish_op(const struct js_stream *stream,
+static enum err write_publish_op(const struct js_cached_stream *stream,
                                  const struct stream_publish *publish)
 {
     struct stream_batch *batch = js_op_begin(stream->group_state->edge, stream->group);
@@ -227,7 +227,7 @@ static enum err write_publish_op(const struct js_stream *stream,
 
 /* True if `stream` has already republished the current message, which has returned to it through
  * other streams. */
-static bool has_republished(const struct js_stream *stream)
+static bool is_republish_loop(const struct js_cached_stream *stream)
 {
     struct reader ids = reader_of(stream->group_state->edge->republishers);
     while (reader_left(&ids) > 0) {
@@ -239,7 +239,7 @@ static bool has_republished(const struct js_stream *stream)
 }
 
 /* Rejects a publish, and reports the stream as full with the name of the limit. */
-static void reject_over_store_limit(const struct js_stream *stream, struct bytes reply)
+static void reject_over_store_limit(const struct js_cached_stream *stream, struct bytes reply)
 {
     const struct stream_result full = {
         .error = STREAM_E_STORE_FAILED,
@@ -251,8 +251,8 @@ static void reject_over_store_limit(const struct js_stream *stream, struct bytes
 }
 
 /* Rejects a publish because `what` has more than `limit` bytes. */
-static void reject_too_large(const struct js_stream *stream, struct bytes reply, const char *what,
-                             int limit)
+static void reject_too_large(const struct js_cached_stream *stream, struct bytes reply,
+                             const char *what, int limit)
 {
     char text[128];
     (void)snprintf(text, sizeof(text),
@@ -264,8 +264,9 @@ static void reject_too_large(const struct js_stream *stream, struct bytes reply,
 }
 
 /* Rejects a publish that could not be proposed. */
-static void reject_unproposed(const struct js_stream *stream, const struct stream_publish *publish,
-                              struct bytes reply, enum err err)
+static void reject_publish_not_proposed(const struct js_cached_stream *stream,
+                                        const struct stream_publish *publish, struct bytes reply,
+                                        enum err err)
 {
     const struct stream_message *message = &publish->message;
     const bool is_of_headers = message->headers.len > STREAM_HEADERS_MAX;
@@ -279,8 +280,8 @@ static void reject_unproposed(const struct js_stream *stream, const struct strea
     }
 }
 
-void js_publish_to_stream(const struct js_stream *stream, const struct stream_publish *publish,
-                          struct bytes reply)
+void js_publish_to_stream(const struct js_cached_stream *stream,
+                          const struct stream_publish *publish, struct bytes reply)
 {
     struct js_thread_state *edge = stream->group_state->edge;
     if (publish->has_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
@@ -303,7 +304,7 @@ void js_publish_to_stream(const struct js_stream *stream, const struct stream_pu
         .in_memory = stream->config.in_memory};
     size_t size = sizeof(note) + stream->name.len + reply.len;
     if (stream->extra.republish.from.len > 0 && publish->copy_sequence == 0 &&
-        !has_republished(stream)) {
+        !is_republish_loop(stream)) {
         republish_subject = js_mapping_apply(&stream->extra.republish, message->subject, mapped);
         if (republish_subject.len == 0 &&
             subject_matches(stream->extra.republish.from, message->subject)) {
@@ -327,7 +328,7 @@ void js_publish_to_stream(const struct js_stream *stream, const struct stream_pu
     enum err err = write_publish_op(stream, publish);
     uint8_t *at = js_op_end_with_context(edge, err, on_publish_done, size, &err);
     if (at == NULL) {
-        reject_unproposed(stream, publish, reply, err);
+        reject_publish_not_proposed(stream, publish, reply, err);
         return;
     }
     js_usage_begin_publish(edge, note.in_memory, note.size);
@@ -345,8 +346,8 @@ void js_publish_to_stream(const struct js_stream *stream, const struct stream_pu
     }
 }
 
-struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
-                               uint8_t dest[JS_MAPPING_MAX])
+struct bytes js_apply_subject_transform(const struct js_cached_stream *stream, struct bytes subject,
+                                        uint8_t dest[JS_MAPPING_MAX])
 {
     const struct js_subject_mapping *transform = &stream->extra.transform;
     return transform->from.len > 0 && subject_matches(transform->from, subject)
@@ -356,7 +357,7 @@ struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subj
 
 bool js_publish_on_message(struct broker_sub *sub, const struct broker_msg *msg)
 {
-    const struct js_stream *stream = CONTAINER_OF(sub, struct js_stream_sub, sub)->stream;
+    const struct js_cached_stream *stream = CONTAINER_OF(sub, struct js_stream_sub, sub)->stream;
     uint8_t mapped[JS_MAPPING_MAX];
     if (bytes_has_prefix(msg->subject, BYTES_LITERAL("$JS.API."))) {
         /* never store API requests, even in a stream on ">": a request must get only one
@@ -364,7 +365,7 @@ bool js_publish_on_message(struct broker_sub *sub, const struct broker_msg *msg)
         return false;
     }
     const struct bytes reply = stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply;
-    const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
+    const struct bytes subject = js_apply_subject_transform(stream, msg->subject, mapped);
     if (subject.len == 0) {
         reject_too_large(stream, reply, "a transformed subject", JS_MAPPING_MAX);
         return true;
@@ -383,10 +384,10 @@ enum err js_publish_by_subject(struct js_thread_state *edge, const struct js_msg
                                js_op_done_fn *done, struct bytes note)
 {
     MAP_FOREACH (node, &edge->directory.by_id) {
-        const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
+        const struct js_cached_stream *stream = CONTAINER_OF(node, struct js_cached_stream, by_id);
         uint8_t mapped[JS_MAPPING_MAX];
         if (!stream->deleting && stream_captures_subject(&stream->config, msg->subject)) {
-            const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
+            const struct bytes subject = js_apply_subject_transform(stream, msg->subject, mapped);
             const struct stream_publish publish =
                 js_publish_build_op(subject, msg->headers, msg->data);
             return subject.len > 0 ? js_op_end(edge, write_publish_op(stream, &publish), done, note)
@@ -400,11 +401,11 @@ enum err js_publish_by_subject(struct js_thread_state *edge, const struct js_msg
 
 /* Parses `count` numeric tokens from the front of `*rest` and returns the request's stream. Returns
  * NULL after rejecting the request. */
-static const struct js_stream *parse_import_subject(const struct js_request *request,
-                                                    struct bytes *rest, uint64_t *numbers,
-                                                    size_t count)
+static const struct js_cached_stream *parse_import_subject(const struct js_request *request,
+                                                           struct bytes *rest, uint64_t *numbers,
+                                                           size_t count)
 {
-    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     bool ok = true;
     for (size_t i = 0; i < count && ok; i++) {
         struct bytes token;
@@ -416,11 +417,11 @@ static const struct js_stream *parse_import_subject(const struct js_request *req
     return ok ? stream : NULL;
 }
 
-void js_on_import_copy(const struct js_request *request)
+void js_on_import_message(const struct js_request *request)
 {
     uint64_t numbers[3];
     struct bytes subject = request->rest;
-    const struct js_stream *stream = parse_import_subject(request, &subject, numbers, 3);
+    const struct js_cached_stream *stream = parse_import_subject(request, &subject, numbers, 3);
     if (stream == NULL) {
         return;
     }
@@ -433,7 +434,7 @@ void js_on_import_copy(const struct js_request *request)
     publish.expects_last = true;
     publish.expected_last = numbers[0];
     publish.copy_sequence = numbers[1];
-    publish.copy_time_ns = js_group_time_ns(request->edge, stream->group, numbers[2]);
+    publish.copy_time_ns = js_wall_to_group_time_ns(request->edge, stream->group, numbers[2]);
     js_publish_to_stream(stream, &publish, request->msg.reply);
     js_usage_apply_backpressure(stream);
     js_queue_apply_backpressure(stream->group_state);
@@ -445,11 +446,11 @@ static void on_skip_applied(const struct js_request *request, const struct strea
                 JS_ERR_UNAVAILABLE);
 }
 
-void js_on_import_skip(const struct js_request *request)
+void js_on_import_skip_sequences(const struct js_request *request)
 {
     uint64_t last = 0;
     struct bytes rest = request->rest;
-    const struct js_stream *stream = parse_import_subject(request, &rest, &last, 1);
+    const struct js_cached_stream *stream = parse_import_subject(request, &rest, &last, 1);
     if (stream != NULL) {
         struct stream_batch *batch = js_op_begin(request->edge, stream->group);
         js_op_end_for_request(request, stream_write_skip_to_seq(batch, stream->id, last),

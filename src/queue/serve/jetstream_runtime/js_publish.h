@@ -17,23 +17,23 @@ struct stream_publish js_publish_build_op(struct bytes subject, struct bytes hea
                                           struct bytes data);
 /* Adds the publish to this loop turn's batch. The PubAck is sent to `reply` unless that is
  * empty. */
-void js_publish_to_stream(const struct js_stream *stream, const struct stream_publish *publish,
-                          struct bytes reply);
+void js_publish_to_stream(const struct js_cached_stream *stream,
+                          const struct stream_publish *publish, struct bytes reply);
 /* True if the stream's replicas have disk space for more messages. */
-bool js_has_disk_space(const struct js_stream *stream);
+bool js_has_disk_space(const struct js_cached_stream *stream);
 /* Returns the subject under which the stream stores a message, after its subject transform. The
  * result may point into `dest`, and is empty if it would be too long. */
-struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
-                               uint8_t dest[JS_MAPPING_MAX]);
+struct bytes js_apply_subject_transform(const struct js_cached_stream *stream, struct bytes subject,
+                                        uint8_t dest[JS_MAPPING_MAX]);
 /* Withdraws what this edge has reported about full streams. */
-void js_publish_close(struct js_thread_state *edge);
+void js_withdraw_full_stream_report(struct js_thread_state *edge);
 
 /* Handlers for `flotilla import nats`. Both respond with a PubAck, and requests keep their order.
  *   STREAM.COPY.stream.AFTER.SEQUENCE.TIME_NS.subject
  *       stores a message from another server, if the stream's last sequence is AFTER
  *   STREAM.SKIP.stream.LAST
  *       raises the stream's last sequence to at least LAST */
-void js_on_import_copy(const struct js_request *request);
-void js_on_import_skip(const struct js_request *request);
+void js_on_import_message(const struct js_request *request);
+void js_on_import_skip_sequences(const struct js_request *request);
 
 #endif

@@ -18,7 +18,7 @@
 
 struct js_thread_state;
 struct js_group_owner_state;
-struct js_stream;
+struct js_cached_stream;
 struct stream_result;
 struct table_txn;
 
@@ -54,7 +54,7 @@ struct js_request {
     uint8_t hops; /* how often the request was forwarded */
     /* These fields are set only inside the handler of a JS_AT_HOME route, and are NULL
      * otherwise. */
-    const struct js_stream *stream;
+    const struct js_cached_stream *stream;
     struct js_group_owner_state *home;
     /* with JS_LINEARIZABLE: a snapshot of the group that shows all acknowledged writes */
     struct table_txn *txn;

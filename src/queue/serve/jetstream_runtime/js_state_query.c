@@ -14,7 +14,7 @@
 enum {
     /* most streams in all queries of an edge; each query counts as one extra */
     QUERIED_STREAMS_MAX = 4 * STREAM_COUNT_MAX,
-    STATE_BYTES = offsetof(struct js_stream_state, is_known),
+    STATE_BYTES = offsetof(struct js_stream_stats, is_known),
     /* Length of a query's reply subject: a space, so that no client can use the subject, then the
      * query's number (u64) and, for a consumer list, the stream's index (u32). */
     QUERY_REPLY_BYTES = 13,
@@ -30,26 +30,26 @@ enum {
 #define OTHER_EDGE (UINT32_MAX - 2)
 
 enum err js_stream_state_read(const struct js_request *request, uint64_t id,
-                              struct stream *ret_stream, struct js_stream_state *ret_state)
+                              struct stream *ret_stream, struct js_stream_stats *ret_state)
 {
     uint64_t consumers = 0;
     TRY(stream_get(request->txn, id, ret_stream));
     TRY(consumer_total_in_stream(request->txn, id, &consumers));
-    *ret_state =
-        (struct js_stream_state){.id = id,
-                                 .messages = ret_stream->messages,
-                                 .bytes = ret_stream->bytes,
-                                 .first = ret_stream->first,
-                                 .last = ret_stream->last,
-                                 .first_ns = js_home_date_ns(request->home, ret_stream->first_ns),
-                                 .last_ns = js_home_date_ns(request->home, ret_stream->last_ns),
-                                 .subjects = ret_stream->subjects,
-                                 .consumers = consumers,
-                                 .is_known = true};
+    *ret_state = (struct js_stream_stats){
+        .id = id,
+        .messages = ret_stream->messages,
+        .bytes = ret_stream->bytes,
+        .first = ret_stream->first,
+        .last = ret_stream->last,
+        .first_ns = js_home_time_to_wall_ns(request->home, ret_stream->first_ns),
+        .last_ns = js_home_time_to_wall_ns(request->home, ret_stream->last_ns),
+        .subjects = ret_stream->subjects,
+        .consumers = consumers,
+        .is_known = true};
     return ERR_OK;
 }
 
-void js_on_stream_states(const struct js_request *request)
+void js_handle_stream_states_request(const struct js_request *request)
 {
     struct reader r = reader_of(request->msg.data);
     struct buf response;
@@ -58,7 +58,7 @@ void js_on_stream_states(const struct js_request *request)
     while (reader_left(&r) > 0) {
         uint32_t index = read_u32(&r);
         struct stream stream;
-        struct js_stream_state state;
+        struct js_stream_stats state;
         if (js_stream_state_read(request, read_u64(&r), &stream, &state) == ERR_OK) {
             write_u32(&w, index);
             write_raw(&w, bytes_of(&state, STATE_BYTES));
@@ -70,7 +70,7 @@ void js_on_stream_states(const struct js_request *request)
 
 /* ---- running a query ------------------------------------------------------------------------- */
 
-static void unregister_state_query(struct js_state_query *query)
+static void unregister_state_query(struct js_stream_states_query *query)
 {
     request_table_remove(&query->edge->state_queries, &query->request);
     loop_timer_cancel(query->edge->loop, &query->timer);
@@ -79,8 +79,9 @@ static void unregister_state_query(struct js_state_query *query)
 
 static void finish_state_query(struct loop_timer *timer)
 {
-    struct js_state_query *query = CONTAINER_OF(timer, struct js_state_query, timer);
-    struct js_stream_state *states = query->states;
+    struct js_stream_states_query *query =
+        CONTAINER_OF(timer, struct js_stream_states_query, timer);
+    struct js_stream_stats *states = query->states;
     struct buf lists = query->lists;
     unregister_state_query(query);
     query->done(query);
@@ -88,15 +89,15 @@ static void finish_state_query(struct loop_timer *timer)
     mem_free(states);
 }
 
-static void count_query_response(struct js_state_query *query)
+static void count_query_response(struct js_stream_states_query *query)
 {
     if (--query->awaited == 0) {
         loop_timer_set(query->edge->loop, &query->timer, 0, finish_state_query);
     }
 }
 
-static struct bytes build_query_reply_subject(const struct js_state_query *query, uint32_t index,
-                                              uint8_t dest[QUERY_REPLY_BYTES])
+static struct bytes build_query_reply_subject(const struct js_stream_states_query *query,
+                                              uint32_t index, uint8_t dest[QUERY_REPLY_BYTES])
 {
     dest[0] = ' ';
     put_u64(dest + 1, query->request.id);
@@ -104,20 +105,22 @@ static struct bytes build_query_reply_subject(const struct js_state_query *query
     return bytes_of(dest, QUERY_REPLY_BYTES);
 }
 
-static void send_query_to_home(struct js_state_query *query, const struct js_stream *stream,
-                               uint32_t index, struct js_msg msg)
+static void send_query_to_home(struct js_stream_states_query *query,
+                               const struct js_cached_stream *stream, uint32_t index,
+                               struct js_msg msg)
 {
     uint8_t reply[QUERY_REPLY_BYTES];
     struct js_request request;
     msg.reply = build_query_reply_subject(query, index, reply);
-    if (js_group_is_available(query->edge, &stream->group_state->row) &&
+    if (js_group_has_reachable_quorum(query->edge, &stream->group_state->row) &&
         query->edge->hooks->read_request(query->edge, &msg, &request)) {
         query->awaited++;
         js_forward_to_home(&request, stream);
     }
 }
 
-static void request_edge_sync(struct js_state_query *query, struct lanes_address at, uint32_t index)
+static void request_edge_directory_sync(struct js_stream_states_query *query,
+                                        struct lanes_address at, uint32_t index)
 {
     uint8_t reply[QUERY_REPLY_BYTES];
     const struct js_msg msg = {.subject = BYTES_LITERAL(JS_CATCH_UP_SUBJECT),
@@ -128,7 +131,7 @@ static void request_edge_sync(struct js_state_query *query, struct lanes_address
     query->awaited += js_forward_to_edge(&request, at);
 }
 
-static void on_first_edge_synced(struct js_state_query *query, struct bytes data)
+static void on_first_edge_synced(struct js_stream_states_query *query, struct bytes data)
 {
     struct reader r = reader_of(data);
     raft_node_id node = read_u32(&r);
@@ -137,11 +140,11 @@ static void on_first_edge_synced(struct js_state_query *query, struct bytes data
         return; /* the response is an error */
     }
     for (uint32_t i = 1; i < edges; i++) {
-        request_edge_sync(query, (struct lanes_address){node, i}, OTHER_EDGE);
+        request_edge_directory_sync(query, (struct lanes_address){node, i}, OTHER_EDGE);
     }
 }
 
-static void on_states_response(struct js_state_query *query, struct bytes data)
+static void on_states_response(struct js_stream_states_query *query, struct bytes data)
 {
     struct reader r = reader_of(data);
     while (reader_left(&r) > 0) {
@@ -150,11 +153,11 @@ static void on_states_response(struct js_state_query *query, struct bytes data)
         if (!reader_ok(&r) || index >= query->count) {
             return;
         }
-        struct js_stream_state *state = &query->states[index];
+        struct js_stream_stats *state = &query->states[index];
         memcpy(state, numbers.data, numbers.len);
         state->is_known = true;
         state->backlog = (struct js_backlog){.is_known = state->consumers == 0, .oldest_ms = -1};
-        const struct js_stream *stream = js_stream_by_id(query->edge, state->id);
+        const struct js_cached_stream *stream = js_stream_by_id(query->edge, state->id);
         if (query->with_consumers && state->consumers > 0 && stream != NULL) {
             char subject[STREAM_NAME_MAX + 32];
             (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.LIST.%.*s",
@@ -166,7 +169,7 @@ static void on_states_response(struct js_state_query *query, struct bytes data)
     }
 }
 
-static uint64_t consumer_info_count(const json_t *info, const char *key)
+static uint64_t consumer_info_u64_field(const json_t *info, const char *key)
 {
     return (uint64_t)json_integer_value(json_object_get(info, key));
 }
@@ -177,9 +180,9 @@ static struct js_backlog sum_consumer_backlog(const json_t *list)
         .is_known = json_is_array(list), .consumers = json_array_size(list), .oldest_ms = -1};
     JSON_IN_FOREACH (info, list) {
         const json_t *age = json_object_get(info, "oldest_waiting_ms");
-        sum.waiting += consumer_info_count(info, "num_pending");
-        sum.unacknowledged += consumer_info_count(info, "num_ack_pending");
-        sum.redelivered += consumer_info_count(info, "num_redelivered");
+        sum.waiting += consumer_info_u64_field(info, "num_pending");
+        sum.unacknowledged += consumer_info_u64_field(info, "num_ack_pending");
+        sum.redelivered += consumer_info_u64_field(info, "num_redelivered");
         if (age != NULL && json_integer_value(age) > sum.oldest_ms) {
             sum.oldest_ms = json_integer_value(age);
         }
@@ -187,8 +190,8 @@ static struct js_backlog sum_consumer_backlog(const json_t *list)
     return sum;
 }
 
-static void on_consumer_list_response(struct js_state_query *query, struct js_stream_state *state,
-                                      struct bytes data)
+static void on_consumer_list_response(struct js_stream_states_query *query,
+                                      struct js_stream_stats *state, struct bytes data)
 {
     json_t *root = js_body_parse(data);
     const json_t *list = json_object_get(root, "consumers");
@@ -211,7 +214,8 @@ bool js_state_query_on_response(struct js_thread_state *edge, struct bytes to, s
     struct pending_request *request =
         request_table_find(&edge->state_queries, REQUEST_PEER_ANY, get_u64(to.data + 1));
     if (request != NULL) {
-        struct js_state_query *query = CONTAINER_OF(request, struct js_state_query, request);
+        struct js_stream_states_query *query =
+            CONTAINER_OF(request, struct js_stream_states_query, request);
         if (index < query->count) {
             on_consumer_list_response(query, &query->states[index], data);
         } else if (index == FIRST_EDGE) {
@@ -225,7 +229,7 @@ bool js_state_query_on_response(struct js_thread_state *edge, struct bytes to, s
 }
 
 struct queried_stream {
-    const struct js_stream *stream;
+    const struct js_cached_stream *stream;
     uint32_t index;
 };
 
@@ -236,7 +240,7 @@ static int compare_streams_by_group(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-static void request_stream_states(struct js_state_query *query)
+static void request_stream_states(struct js_stream_states_query *query)
 {
     struct queried_stream *all = mem_alloc_array(query->count, sizeof(*all));
     size_t count = 0;
@@ -262,21 +266,21 @@ static void request_stream_states(struct js_state_query *query)
     mem_free(all);
 }
 
-static void request_all_edges_sync(struct js_state_query *query)
+static void request_directory_sync_everywhere(struct js_stream_states_query *query)
 {
     struct js_thread_state *edge = query->edge;
     for (uint32_t i = 0; i < node_edge_count(edge->node); i++) {
-        request_edge_sync(query, (struct lanes_address){edge->self.node, i}, OTHER_EDGE);
+        request_edge_directory_sync(query, (struct lanes_address){edge->self.node, i}, OTHER_EDGE);
     }
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         if (node != edge->self.node && node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS) {
-            request_edge_sync(query, (struct lanes_address){node, 0}, FIRST_EDGE);
+            request_edge_directory_sync(query, (struct lanes_address){node, 0}, FIRST_EDGE);
         }
     }
 }
 
-static bool begin_state_query(struct js_state_query *query, clk_ns time,
-                              void (*send_requests)(struct js_state_query *query))
+static bool begin_state_query(struct js_stream_states_query *query, clk_ns time,
+                              void (*send_requests)(struct js_stream_states_query *query))
 {
     struct js_thread_state *edge = query->edge;
     if (edge->closing || edge->queried_streams + query->count >= QUERIED_STREAMS_MAX) {
@@ -294,17 +298,17 @@ static bool begin_state_query(struct js_state_query *query, clk_ns time,
     return true;
 }
 
-bool js_state_query_start(struct js_state_query *query)
+bool js_state_query_start(struct js_stream_states_query *query)
 {
     return begin_state_query(query, STATE_QUERY_TIMEOUT, request_stream_states);
 }
 
 struct directory_sync_wait {
-    struct js_state_query query;
+    struct js_stream_states_query query;
     struct js_suspended_request *suspended;
 };
 
-static void on_edges_synced(struct js_state_query *query)
+static void on_edges_synced(struct js_stream_states_query *query)
 {
     struct directory_sync_wait *wait = CONTAINER_OF(query, struct directory_sync_wait, query);
     wait->suspended->request->until = loop_now(query->edge->loop) + JS_REQUEST_TIMEOUT;
@@ -324,7 +328,7 @@ void js_await_directory_sync(const struct js_request *request, js_resume_fn *nex
     wait->suspended = suspended;
     wait->query.edge = request->edge;
     wait->query.done = on_edges_synced;
-    if (!begin_state_query(&wait->query, CATCH_UP_TIME, request_all_edges_sync)) {
+    if (!begin_state_query(&wait->query, CATCH_UP_TIME, request_directory_sync_everywhere)) {
         on_edges_synced(&wait->query);
     }
 }
@@ -337,25 +341,25 @@ static void respond_directory_synced(const struct js_request *request)
     js_respond_raw(request, bytes_of(NULL, 0), bytes_of(node, sizeof(node)));
 }
 
-void js_on_directory_sync(const struct js_request *request)
+void js_handle_directory_sync_request(const struct js_request *request)
 {
     js_await_directory_read(request, respond_directory_synced);
 }
 
-void js_state_query_select_all(struct js_state_query *query)
+void js_state_query_select_all(struct js_stream_states_query *query)
 {
     const struct map *streams = &query->edge->directory.by_id;
     query->states = mem_alloc_array(streams->count, sizeof(*query->states));
     query->count = 0;
     MAP_FOREACH (node, streams) {
-        const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
+        const struct js_cached_stream *stream = CONTAINER_OF(node, struct js_cached_stream, by_id);
         if (!stream->deleting) {
             query->states[query->count++].id = stream->id;
         }
     }
 }
 
-void js_state_query_cancel(struct js_state_query *query)
+void js_state_query_cancel(struct js_stream_states_query *query)
 {
     unregister_state_query(query);
     buf_done(&query->lists);
@@ -364,18 +368,18 @@ void js_state_query_cancel(struct js_state_query *query)
 
 void js_state_queries_close(struct js_thread_state *edge)
 {
-    LIST_DRAIN (struct js_state_query, query, &edge->state_queries.entries, request.link) {
+    LIST_DRAIN (struct js_stream_states_query, query, &edge->state_queries.entries, request.link) {
         finish_state_query(&query->timer);
     }
     request_table_clear(&edge->state_queries);
 }
 
-struct js_stream_totals js_state_query_totals(const struct js_state_query *query)
+struct js_stream_totals js_state_query_totals(const struct js_stream_states_query *query)
 {
     struct js_stream_totals totals = {.memory = 0};
     for (size_t i = 0; i < query->count; i++) {
-        const struct js_stream_state *state = &query->states[i];
-        const struct js_stream *stream = js_stream_by_id(query->edge, state->id);
+        const struct js_stream_stats *state = &query->states[i];
+        const struct js_cached_stream *stream = js_stream_by_id(query->edge, state->id);
         *(stream != NULL && stream->config.in_memory ? &totals.memory : &totals.storage) +=
             state->bytes;
         totals.messages += state->messages;

@@ -4,7 +4,7 @@
  * linearizable read. If a home does not respond in time, the states of its streams stay unknown.
  *
  *   request:  {index u32 | stream ID u64} ...
- *   response: {index u32 | the numeric fields of a js_stream_state} ... */
+ *   response: {index u32 | the numeric fields of a js_stream_stats} ... */
 #ifndef JETSTREAM_RUNTIME_JS_STATE_QUERY_H
 #define JETSTREAM_RUNTIME_JS_STATE_QUERY_H
 
@@ -29,7 +29,7 @@ struct js_backlog {
     int64_t oldest_ms; /* age of the oldest waiting message; -1 if no consumer reported one */
 };
 
-struct js_stream_state {
+struct js_stream_stats {
     uint64_t id;
     uint64_t messages;
     uint64_t bytes;
@@ -52,16 +52,16 @@ struct js_stream_state {
  * failure. */
 ERR_CHECKED enum err js_stream_state_read(const struct js_request *request, uint64_t id,
                                           struct stream *ret_stream,
-                                          struct js_stream_state *ret_state);
+                                          struct js_stream_stats *ret_state);
 
 /* One state query in progress. The caller owns this struct. */
-struct js_state_query {
+struct js_stream_states_query {
     /* Called from the event loop when the query ends, and also when the frontend closes. It may
      * free the query. `states` is freed after it returns. */
-    void (*done)(struct js_state_query *query);
+    void (*done)(struct js_stream_states_query *query);
     struct js_thread_state *edge;
     /* allocated with mem_alloc and with the IDs filled in; the query takes ownership */
-    struct js_stream_state *states;
+    struct js_stream_stats *states;
     size_t count;
     /* also fetch the first page of each stream's consumers, as memory allows */
     bool with_consumers;
@@ -76,11 +76,11 @@ struct js_state_query {
 
 /* Starts the query. Returns false if too many are in progress; `states` is then freed and done()
  * is not called. */
-bool js_state_query_start(struct js_state_query *query);
+bool js_state_query_start(struct js_stream_states_query *query);
 /* Fills query->states with all streams in the edge's directory. */
-void js_state_query_select_all(struct js_state_query *query);
+void js_state_query_select_all(struct js_stream_states_query *query);
 /* Cancels the query and frees its states. done() is not called. */
-void js_state_query_cancel(struct js_state_query *query);
+void js_state_query_cancel(struct js_stream_states_query *query);
 void js_state_queries_close(struct js_thread_state *edge);
 
 /* Totals over the streams whose state is known. */
@@ -91,7 +91,7 @@ struct js_stream_totals {
     uint64_t consumers;
 };
 
-struct js_stream_totals js_state_query_totals(const struct js_state_query *query);
+struct js_stream_totals js_state_query_totals(const struct js_stream_states_query *query);
 
 /* Calls `next` with a copy of the request once all other edge threads of the live nodes have the
  * current stream directory, or after one second. This ensures that a stream accepts messages on
@@ -101,8 +101,8 @@ void js_await_directory_sync(const struct js_request *request, js_resume_fn *nex
 
 /* Handlers of the two internal query requests. js_state_query_on_response consumes their responses,
  * and returns false if `to` is not a query's reply subject. */
-void js_on_directory_sync(const struct js_request *request);
-void js_on_stream_states(const struct js_request *request);
+void js_handle_directory_sync_request(const struct js_request *request);
+void js_handle_stream_states_request(const struct js_request *request);
 bool js_state_query_on_response(struct js_thread_state *edge, struct bytes to, struct bytes data);
 
 #endif

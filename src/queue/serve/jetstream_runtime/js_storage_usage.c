@@ -35,7 +35,7 @@ struct stream_size {
 
 /* An edge thread's measurement of the space that all streams use. */
 struct js_storage_usage {
-    struct js_state_query query;
+    struct js_stream_states_query query;
     bool is_measuring;
     struct store_usage stores[2]; /* indexed by stream_config.in_memory */
     struct stream_size *sizes;    /* the last known size of each stream of the last query */
@@ -52,8 +52,8 @@ static bool is_over_limit(const struct store_usage *store)
 
 /* True if the edge's unmeasured messages exceed its share of the free space. Other nodes are
  * assumed to have as many edges as this node. */
-static bool has_used_space_share(const struct js_thread_state *edge,
-                                 const struct store_usage *store)
+static bool exceeds_share_of_free_space(const struct js_thread_state *edge,
+                                        const struct store_usage *store)
 {
     uint64_t edges = max_u64(edge->directory.members, 1) * node_edge_count(edge->node);
     return store->max != 0 && !is_over_limit(store) &&
@@ -74,7 +74,7 @@ static void schedule_measurement(struct js_storage_usage *usage)
     }
     for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
         const struct store_usage *store = &usage->stores[i];
-        is_urgent = is_urgent || (store->added > 0 && has_used_space_share(edge, store));
+        is_urgent = is_urgent || (store->added > 0 && exceeds_share_of_free_space(edge, store));
         is_due = is_due || store->added > 0 || is_over_limit(store);
     }
     if (is_urgent) {
@@ -94,11 +94,11 @@ static int compare_sizes_by_id(const void *a, const void *b)
 /* Gives each stream whose group did not respond its last known size, and remembers all sizes. */
 static void fill_in_last_known_sizes(struct js_storage_usage *usage)
 {
-    struct js_state_query *query = &usage->query;
+    struct js_stream_states_query *query = &usage->query;
     struct stream_size *sizes = mem_alloc_array(query->count, sizeof(*sizes));
     bool is_sorted = false;
     for (size_t i = 0; i < query->count; i++) {
-        struct js_stream_state *state = &query->states[i];
+        struct js_stream_stats *state = &query->states[i];
         sizes[i].id = state->id;
         if (js_stream_by_id(query->edge, state->id) == NULL) {
             state->bytes = 0; /* deleted during the query */
@@ -118,7 +118,7 @@ static void fill_in_last_known_sizes(struct js_storage_usage *usage)
     usage->size_count = query->count;
 }
 
-static void on_usage_measured(struct js_state_query *query)
+static void on_usage_measured(struct js_stream_states_query *query)
 {
     struct js_storage_usage *usage = CONTAINER_OF(query, struct js_storage_usage, query);
     fill_in_last_known_sizes(usage);
@@ -186,23 +186,23 @@ void js_usage_end_publish(struct js_thread_state *edge, bool in_memory, uint64_t
     }
 }
 
-void js_usage_apply_backpressure(const struct js_stream *stream)
+void js_usage_apply_backpressure(const struct js_cached_stream *stream)
 {
     struct js_thread_state *edge = stream->group_state->edge;
-    if (has_used_space_share(edge, &edge->usage->stores[stream->config.in_memory])) {
+    if (exceeds_share_of_free_space(edge, &edge->usage->stores[stream->config.in_memory])) {
         broker_pause_publisher(edge->broker, &edge->usage->gate);
         schedule_measurement(edge->usage);
     }
 }
 
-bool js_usage_is_exceeded(const struct js_stream *stream)
+bool js_usage_is_exceeded(const struct js_cached_stream *stream)
 {
     return is_over_limit(&stream->group_state->edge->usage->stores[stream->config.in_memory]);
 }
 
 /* ---- reservations ---------------------------------------------------------------------------- */
 
-static uint64_t bytes_for_storage_type(struct js_store_bytes bytes,
+static uint64_t bytes_for_storage_type(struct js_file_and_memory_bytes bytes,
                                        const struct stream_config *config)
 {
     return config->in_memory ? bytes.memory : bytes.storage;
@@ -214,11 +214,11 @@ static uint64_t add_sizes_saturating(uint64_t a, uint64_t b)
     return a < INT64_MAX && b < INT64_MAX - a ? a + b : INT64_MAX;
 }
 
-struct js_store_bytes js_usage_reserved_bytes(const struct js_thread_state *edge)
+struct js_file_and_memory_bytes js_usage_reserved_bytes(const struct js_thread_state *edge)
 {
-    struct js_store_bytes reserved = {.storage = 0};
+    struct js_file_and_memory_bytes reserved = {.storage = 0};
     MAP_FOREACH (node, &edge->directory.by_id) {
-        const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
+        const struct js_cached_stream *stream = CONTAINER_OF(node, struct js_cached_stream, by_id);
         uint64_t *sum = stream->config.in_memory ? &reserved.memory : &reserved.storage;
         *sum = add_sizes_saturating(*sum, stream->deleting ? 0 : stream->config.max_bytes);
     }
@@ -227,7 +227,7 @@ struct js_store_bytes js_usage_reserved_bytes(const struct js_thread_state *edge
 
 bool js_usage_can_reserve(struct js_thread_state *edge, const struct stream_config *config)
 {
-    const struct js_stream *old = js_stream_by_name(edge, config->name);
+    const struct js_cached_stream *old = js_stream_by_name(edge, config->name);
     const uint64_t reserved = old != NULL ? old->config.max_bytes : 0;
     const uint64_t max = bytes_for_storage_type(edge->store_max, config);
     return max == 0 || config->max_bytes <= reserved ||

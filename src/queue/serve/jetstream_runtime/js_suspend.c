@@ -108,7 +108,7 @@ static void on_queued_ops_done(struct js_thread_state *edge, const struct js_op_
     js_suspended_free(suspended);
 }
 
-void js_await_queued_ops(const struct js_request *request, struct js_group *group,
+void js_await_queued_ops(const struct js_request *request, struct js_raft_group_state *group,
                          js_resume_fn *next)
 {
     if (list_empty(&group->queue.entries)) {
@@ -118,7 +118,8 @@ void js_await_queued_ops(const struct js_request *request, struct js_group *grou
     struct js_suspended_request *suspended = js_suspended_new(request);
     if (suspended != NULL) {
         suspended->next = next;
-        js_queue_add_marker(group, on_queued_ops_done, bytes_of(&suspended, sizeof(void *)));
+        js_queue_add_barrier_callback(group, on_queued_ops_done,
+                                      bytes_of(&suspended, sizeof(void *)));
     }
 }
 
@@ -145,14 +146,14 @@ bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next)
     return true;
 }
 
-struct pending_response {
+struct op_response_context {
     struct js_suspended_request *suspended;
     const struct stream_result *result;
 };
 
-static enum err respond_with_snapshot(void *context, struct table_txn *txn)
+static enum err respond_in_read_txn(void *context, struct table_txn *txn)
 {
-    const struct pending_response *call = context;
+    const struct op_response_context *call = context;
     call->suspended->request->txn = txn;
     call->suspended->respond(call->suspended->request, call->result);
     return ERR_OK;
@@ -162,7 +163,7 @@ static void on_awaited_op(struct js_thread_state *edge, const struct js_op_outco
 {
     struct js_suspended_request *suspended = suspended_from_outcome(outcome);
     struct js_request *request = suspended->request;
-    struct pending_response call = {suspended, outcome->result};
+    struct op_response_context call = {suspended, outcome->result};
     if (outcome->err != ERR_OK) {
         js_reject_err(request, outcome->err);
     } else if ((request->route->flags & JS_AT_HOME) == 0) {
@@ -170,7 +171,7 @@ static void on_awaited_op(struct js_thread_state *edge, const struct js_op_outco
     } else if (js_stream_by_name(edge, request->stream_name) == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (!js_request_resolve_home(request) ||
-               js_home_read_tables(request->home, respond_with_snapshot, &call) != ERR_OK) {
+               js_home_read_tables(request->home, respond_in_read_txn, &call) != ERR_OK) {
         /* the operation was applied, but its result cannot be read here */
         js_reject_err(request, ERR_UNKNOWN);
     }
@@ -264,7 +265,7 @@ void js_await_command(const struct js_request *request, uint16_t kind, enum err 
     }
 }
 
-void js_command_end(struct js_thread_state *edge, uint16_t kind, enum err encoded)
+void js_command_propose_no_wait(struct js_thread_state *edge, uint16_t kind, enum err encoded)
 {
     struct js_suspended_request *suspended = alloc_suspended(edge, edge->scratch.len);
     if (suspended != NULL) {

@@ -40,14 +40,14 @@ void js_await_directory_read(const struct js_request *request, js_resume_fn *nex
 void js_await_group_read(const struct js_request *request, raft_group_id group, js_resume_fn *next);
 /* Calls `next` once all operations that this edge has queued for `group` have completed, which may
  * be immediately. */
-void js_await_queued_ops(const struct js_request *request, struct js_group *group,
+void js_await_queued_ops(const struct js_request *request, struct js_raft_group_state *group,
                          js_resume_fn *next);
 /* Calls `next` after a short delay. Returns false, without doing anything, if the request's
  * deadline has passed. */
 bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next);
 
 /* Returns the buffer in which to encode a command for the replicated state. Call js_await_command
- * or js_command_end next. */
+ * or js_command_propose_no_wait next. */
 struct buf *js_command_begin(struct js_thread_state *edge);
 /* Proposes the encoded stream directory command and calls `respond` on success. If the command is
  * rejected, this function sends the error response. */
@@ -55,7 +55,7 @@ void js_await_command(const struct js_request *request, uint16_t kind, enum err 
                       js_respond_fn *respond);
 /* Proposes the encoded command without reporting its result. A caller that depends on it checks the
  * state again later. */
-void js_command_end(struct js_thread_state *edge, uint16_t kind, enum err encoded);
+void js_command_propose_no_wait(struct js_thread_state *edge, uint16_t kind, enum err encoded);
 
 void js_suspend_close(struct js_thread_state *edge);
 

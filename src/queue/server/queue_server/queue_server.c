@@ -286,9 +286,9 @@ static bool has_nats_users(const void *nats, uint32_t edge)
 static void mount_queue_http_api(const struct frontend_instance *at)
 {
     const struct queue_server *self = at->self;
-    const struct jetstream_port_settings port = {.payload_max = self->cfg->limits.payload_max,
-                                                 .has_users = has_nats_users,
-                                                 .self = self->nats};
+    const struct jetstream_http_nats_settings port = {.payload_max = self->cfg->limits.payload_max,
+                                                      .has_users = has_nats_users,
+                                                      .self = self->nats};
     jetstream_mount_queues_http_api(self->jetstream, at->web, &port);
 }
 

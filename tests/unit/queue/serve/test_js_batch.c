@@ -9,7 +9,7 @@ enum {
 
 static struct batch_fixture {
     struct js_thread_state edge;
-    struct js_group group;
+    struct js_raft_group_state group;
     bool is_available;
     enum err propose_result; /* what node_propose returns */
     raft_node_id via;
@@ -49,14 +49,14 @@ raft_node_id node_group_forward_target(struct node_edge *edge, const struct grou
     return fixture.via;
 }
 
-struct js_group *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id)
+struct js_raft_group_state *js_group_find_or_add(struct js_thread_state *edge, raft_group_id id)
 {
     (void)edge;
     (void)id;
     return &fixture.group;
 }
 
-bool js_group_is_available(const struct js_thread_state *edge, const struct group *row)
+bool js_group_has_reachable_quorum(const struct js_thread_state *edge, const struct group *row)
 {
     (void)edge;
     (void)row;
