@@ -178,7 +178,7 @@ static void check_still_serving(const struct net_addr *addr)
 /* ---- the server ------------------------------------------------------------------------------ */
 
 /* Defines the user "u" with the password "p", who may not use the subjects "secret.>". */
-static enum err read_users(struct nats_users_source *source, struct nats_users **ret_users,
+static enum err read_users(struct nats_users_loader *source, struct nats_users **ret_users,
                            struct err_note *note)
 {
     static struct nats_permission_rule secrets;
@@ -197,7 +197,7 @@ static enum err read_users(struct nats_users_source *source, struct nats_users *
 
 static struct nats_frontend *start_server(bool has_users, struct net_addr *ret_addr)
 {
-    static struct nats_users_source users = {.read = read_users};
+    static struct nats_users_loader users = {.read = read_users};
     const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .seed = 1};
     struct nats_cfg cfg = {.limits = NATS_LIMITS_DEFAULT, .users = has_users ? &users : NULL};
     struct err_note note = {{0}};

@@ -17,7 +17,7 @@
 struct nats_server_command {
     struct nats_conf conf;
     const struct cli_call *call;
-    struct nats_users_source users;
+    struct nats_users_loader users;
     /* The users from the configuration file, read before the server switches to the owner of its
      * data directory. That account may not be allowed to read the file. */
     struct nats_users *early;
@@ -69,7 +69,7 @@ static int send_named_signal(const struct cli_call *call, const char *order)
 
 /* ---- running the server ---------------------------------------------------------------------- */
 
-static enum err read_configured_users(struct nats_users_source *source,
+static enum err read_configured_users(struct nats_users_loader *source,
                                       struct nats_users **ret_users, struct err_note *note)
 {
     struct nats_server_command *command = CONTAINER_OF(source, struct nats_server_command, users);

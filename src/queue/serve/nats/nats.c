@@ -181,7 +181,7 @@ enum err nats_start(struct node *node, const struct nats_cfg *cfg,
     return ERR_OK;
 }
 
-static void check_announced(void *self)
+static void collect_edge_announced_flag(void *self)
 {
     struct nats_thread_state *edge = self;
     edge->nats->is_announced = edge->nats->is_announced && edge->is_announced;
@@ -195,14 +195,14 @@ static void listen_on_edge(void *self)
     signal_edge_done(edge->nats);
 }
 
-enum err nats_listen_late(struct nats_frontend *nats, struct err_note *note)
+enum err nats_open_deferred_listeners(struct nats_frontend *nats, struct err_note *note)
 {
     CHECK(nats->cfg.listens_late);
     clk_ns until = loop_clock() + ANNOUNCE_WAIT;
     while (!nats->is_announced && loop_clock() < until) {
         (void)poll(NULL, 0, ANNOUNCE_PAUSE_MS);
         nats->is_announced = true;
-        run_on_edges(nats, check_announced);
+        run_on_edges(nats, collect_edge_announced_flag);
     }
     run_on_edges(nats, listen_on_edge);
     if (nats->err != ERR_OK) {
@@ -225,9 +225,9 @@ static void apply_reloaded_users(void *self)
     signal_edge_done(edge->nats);
 }
 
-enum err nats_reload(struct nats_frontend *nats, struct err_note *note)
+enum err nats_reload_users(struct nats_frontend *nats, struct err_note *note)
 {
-    struct nats_users_source *source = nats->cfg.users;
+    struct nats_users_loader *source = nats->cfg.users;
     struct nats_users *before = nats->users;
     enum err err = source == NULL ? ERR_OK : source->read(source, &nats->users, note);
     if (nats->users != before) {

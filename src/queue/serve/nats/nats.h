@@ -36,10 +36,11 @@ ERR_CHECKED enum err nats_start(struct node *node, const struct nats_cfg *cfg,
 /* Opens the client ports; cfg.listens_late must be set. Waits up to a second for this node to
  * appear in the connect_urls of its cluster, so the members controller must be running. Blocks and
  * fails like nats_start, but the caller must stop the frontend after a failure. */
-ERR_CHECKED enum err nats_listen_late(struct nats_frontend *nats, struct err_note *note);
+ERR_CHECKED enum err nats_open_deferred_listeners(struct nats_frontend *nats,
+                                                  struct err_note *note);
 /* Reloads the users and reauthorizes the open connections. On failure nothing changes. Blocks like
  * nats_start. */
-ERR_CHECKED enum err nats_reload(struct nats_frontend *nats, struct err_note *note);
+ERR_CHECKED enum err nats_reload_users(struct nats_frontend *nats, struct err_note *note);
 /* True if users from a configuration file are defined. Call it on the thread of edge number `edge`,
  * before nats_free. */
 bool nats_has_users(const struct nats_frontend *nats, uint32_t edge);

@@ -24,7 +24,7 @@ static const struct nats_user *find_user_by_name(const struct nats_users *users,
     return user;
 }
 
-struct certificate_lookup {
+struct user_by_certificate_lookup {
     const struct nats_conn *conn;
     const struct access_table *table; /* tokens to search; if NULL, the file's users are searched */
     const struct nats_user *user;
@@ -33,7 +33,7 @@ struct certificate_lookup {
 
 static void on_certificate_name(void *self, enum tls_name kind, struct bytes name)
 {
-    struct certificate_lookup *found = self;
+    struct user_by_certificate_lookup *found = self;
     const struct nats_thread_state *edge = found->conn->edge;
     uint8_t hash[ACCESS_HASH_BYTES];
     (void)kind;
@@ -45,10 +45,10 @@ static void on_certificate_name(void *self, enum tls_name kind, struct bytes nam
     }
 }
 
-static struct certificate_lookup identify_by_certificate(const struct nats_conn *conn,
-                                                         const struct access_table *table)
+static struct user_by_certificate_lookup identify_by_certificate(const struct nats_conn *conn,
+                                                                 const struct access_table *table)
 {
-    struct certificate_lookup found = {.conn = conn, .table = table};
+    struct user_by_certificate_lookup found = {.conn = conn, .table = table};
     if (conn_tls(&conn->net) != NULL) {
         tls_names(conn_tls(&conn->net), on_certificate_name, &found);
     }
@@ -297,7 +297,7 @@ static void reauthorize_subscriptions(struct nats_conn *conn)
     LIST_FOREACH_ENTRY_SAFE (struct nats_sub, sub, &conn->subs, link) {
         struct bytes filter = broker_sub_filter(&sub->sub);
         struct bytes queue = broker_sub_queue(&sub->sub);
-        enum nats_subject_access access = nats_may_subscribe(conn, filter, queue);
+        enum nats_subscribe_access_extent access = nats_may_subscribe(conn, filter, queue);
         sub->checks_each_message = access == NATS_ACCESS_SOME;
         if (access == NATS_ACCESS_NONE) {
             nats_reject_subscription(conn, filter, queue, bytes_of(sub->sid, sub->sid_len));
@@ -346,7 +346,7 @@ void nats_reauthorize(struct nats_conn *conn)
     reauthorize_subscriptions(conn);
 }
 
-void nats_auth_end(struct nats_conn *conn)
+void nats_auth_free_conn_state(struct nats_conn *conn)
 {
     token_cache_cancel(&conn->wait);
     nats_bcrypt_request_free(conn);

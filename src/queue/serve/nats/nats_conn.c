@@ -27,7 +27,7 @@ enum {
     TLS_HANDSHAKE = 0x16 /* first byte of a TLS handshake record (RFC 8446, section 5.1) */
 };
 
-enum close_metric {
+enum close_reason_category {
     CLOSE_NORMAL,
     CLOSE_SLOW_CONSUMER,
     CLOSE_REJECTED
@@ -37,7 +37,7 @@ enum close_metric {
  * after an -ERR that they do not know, so an -ERR is sent only where nats-server sends it too. */
 static const struct {
     const char *code;
-    enum close_metric metric;
+    enum close_reason_category metric;
     const char *text;
     const char *error;
 } ENDS[] = {
@@ -129,7 +129,7 @@ static void on_client_closed(struct conn *net)
     CHECK(conn->out.sending == 0 && conn->memory == 0);
     nats_unsubscribe_all(conn);
     broker_remove_from_wait_list(&conn->client);
-    nats_auth_end(conn);
+    nats_auth_free_conn_state(conn);
     loop_call_cancel(&conn->resume);
     list_remove(&conn->dirty);
     list_remove(&conn->link);
@@ -374,7 +374,7 @@ static void on_client_bytes(struct conn *net, enum err err, struct bytes data)
     }
 }
 
-void nats_conn_end_turn(struct nats_conn *conn)
+void nats_conn_flush_at_turn_end(struct nats_conn *conn)
 {
     if (conn->state == NATS_CLOSING) {
         return;
@@ -448,7 +448,7 @@ void nats_conn_set_timer(struct nats_conn *conn)
 
 /* ---- accepting a connection ------------------------------------------------------------------ */
 
-static void greet_client(struct nats_conn *conn)
+static void open_conn_and_send_info(struct nats_conn *conn)
 {
     struct nats_thread_state *edge = conn->edge;
     conn->state = NATS_OPEN;
@@ -459,11 +459,11 @@ static void greet_client(struct nats_conn *conn)
     set_receiving(conn, !conn->may_start_tls);
 }
 
-static void on_greeting_due(struct loop_timer *timer)
+static void on_token_load_wait_timeout(struct loop_timer *timer)
 {
     struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, timer);
     conn->is_early = true;
-    greet_client(conn);
+    open_conn_and_send_info(conn);
 }
 
 static void on_tokens_loaded(struct token_cache_wait *wait, enum err err)
@@ -477,7 +477,7 @@ static void on_tokens_loaded(struct token_cache_wait *wait, enum err err)
     } else if (conn->is_early) {
         nats_auth_on_tokens_loaded(conn);
     } else {
-        greet_client(conn);
+        open_conn_and_send_info(conn);
     }
 }
 
@@ -489,10 +489,10 @@ static void admit_client(struct nats_conn *conn)
         nats_send_info(conn);
         nats_conn_close(conn, NATS_END_CLIENTS);
     } else if (token_cache_table(edge->node) == NULL) {
-        loop_timer_after(edge->loop, &conn->timer, GREET_EARLY, on_greeting_due);
+        loop_timer_after(edge->loop, &conn->timer, GREET_EARLY, on_token_load_wait_timeout);
         token_cache_catch_up(edge->node, &conn->wait);
     } else {
-        greet_client(conn);
+        open_conn_and_send_info(conn);
     }
 }
 

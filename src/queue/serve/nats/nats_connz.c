@@ -18,7 +18,7 @@ enum {
     PAGE_DEFAULT = 1024
 };
 
-enum subscription_detail {
+enum subscription_listing_level {
     LISTS_NONE,
     LISTS_SUBJECTS,
     LISTS_DETAILS
@@ -35,12 +35,12 @@ struct connz_row {
 };
 
 /* The rows collected for one request. Only the thread being visited adds to them. */
-struct thread_scan {
+struct connz_subsz_collector {
     struct nats_frontend *nats;
-    struct monitor_request *pending; /* the waiting HTTP request; NULL if it was cancelled */
-    uint32_t next;                   /* index of the next edge thread to visit */
-    void (*visit)(struct thread_scan *scan, struct nats_thread_state *edge);
-    void (*on_complete)(struct thread_scan *scan);
+    struct connz_subsz_request *pending; /* the waiting HTTP request; NULL if it was cancelled */
+    uint32_t next;                       /* index of the next edge thread to visit */
+    void (*visit)(struct connz_subsz_collector *scan, struct nats_thread_state *edge);
+    void (*on_complete)(struct connz_subsz_collector *scan);
     enum err err;
     /* The request's parameters. */
     uint64_t offset;
@@ -50,7 +50,7 @@ struct thread_scan {
     bool open;
     bool closed;
     bool with_user;
-    enum subscription_detail listed;
+    enum subscription_listing_level listed;
     char *match; /* filter: a user for /connz, a subject for /subsz; NULL for all */
     /* The data collected for the response. */
     struct buf rows;
@@ -62,10 +62,10 @@ struct thread_scan {
     uint64_t all_subs;
 };
 
-struct monitor_request {
+struct connz_subsz_request {
     struct web_op op; /* must be the first field */
     struct web_ask request;
-    struct thread_scan *scan;
+    struct connz_subsz_collector *scan;
 };
 
 /* The sort orders of /connz. Descending order applies to the counters and to most
@@ -98,16 +98,16 @@ enum {
 
 /* ---- visiting the edge threads --------------------------------------------------------------- */
 
-static void scan_next_thread(struct thread_scan *scan);
+static void scan_next_thread(struct connz_subsz_collector *scan);
 
 static void visit_edge(void *self)
 {
-    struct thread_scan *scan = self;
+    struct connz_subsz_collector *scan = self;
     scan->visit(scan, &scan->nats->edges[scan->next++]);
     scan_next_thread(scan);
 }
 
-static void free_thread_scan(struct thread_scan *scan)
+static void free_thread_scan(struct connz_subsz_collector *scan)
 {
     struct nats_frontend *nats = scan->nats;
     buf_done(&scan->rows);
@@ -121,8 +121,8 @@ static void free_thread_scan(struct thread_scan *scan)
 
 static void on_thread_scan_complete(void *self)
 {
-    struct thread_scan *scan = self;
-    struct monitor_request *pending = scan->pending;
+    struct connz_subsz_collector *scan = self;
+    struct connz_subsz_request *pending = scan->pending;
     if (pending != NULL && scan->err == ERR_OK) {
         scan->on_complete(scan);
         return;
@@ -135,7 +135,7 @@ static void on_thread_scan_complete(void *self)
     free_thread_scan(scan);
 }
 
-static void scan_next_thread(struct thread_scan *scan)
+static void scan_next_thread(struct connz_subsz_collector *scan)
 {
     struct nats_frontend *nats = scan->nats;
     /* Cannot fail: an edge thread's call queue is unbounded. THREAD_SCANS_MAX limits the calls that
@@ -145,7 +145,7 @@ static void scan_next_thread(struct thread_scan *scan)
                  : node_edge_post(nats->edges[0].node, on_thread_scan_complete, scan));
 }
 
-static void finish_scan_response(struct thread_scan *scan, struct json_out *out)
+static void finish_scan_response(struct connz_subsz_collector *scan, struct json_out *out)
 {
     struct web_ask request = scan->pending->request;
     json_out_object_end(out);
@@ -156,7 +156,7 @@ static void finish_scan_response(struct thread_scan *scan, struct json_out *out)
 
 static void cancel_thread_scan(struct web_op *op)
 {
-    CONTAINER_OF(op, struct monitor_request, op)->scan->pending = NULL;
+    CONTAINER_OF(op, struct connz_subsz_request, op)->scan->pending = NULL;
 }
 
 /* Parses an optional numeric query parameter. Returns false after sending an error response. */
@@ -173,7 +173,7 @@ static bool read_number_param(const struct web_ask *request, const char *name, u
 
 /* Starts collecting rows from all edge threads. `options` is copied. `match` names the query
  * parameter that filters the rows. */
-static void start_thread_scan(const struct web_ask *request, struct thread_scan *options,
+static void start_thread_scan(const struct web_ask *request, struct connz_subsz_collector *options,
                               const char *match)
 {
     struct nats_frontend *nats =
@@ -188,12 +188,12 @@ static void start_thread_scan(const struct web_ask *request, struct thread_scan 
         web_refuse(request->frontend, request->http, ERR_FULL, NULL);
         return;
     }
-    struct monitor_request *pending =
+    struct connz_subsz_request *pending =
         web_op_new(request->frontend, request->http, sizeof(*pending));
     if (pending == NULL) {
         return;
     }
-    struct thread_scan *scan = pending->scan = mem_alloc(sizeof(*scan));
+    struct connz_subsz_collector *scan = pending->scan = mem_alloc(sizeof(*scan));
     *scan = *options;
     scan->nats = nats;
     scan->pending = pending;
@@ -215,7 +215,7 @@ static void start_thread_scan(const struct web_ask *request, struct thread_scan 
 
 /* ---- subscriptions --------------------------------------------------------------------------- */
 
-static void add_sub_row(struct thread_scan *scan, const struct nats_conn *conn,
+static void add_sub_row(struct connz_subsz_collector *scan, const struct nats_conn *conn,
                         const struct nats_sub *sub)
 {
     struct writer w = {&scan->subs, scan->err};
@@ -228,7 +228,8 @@ static void add_sub_row(struct thread_scan *scan, const struct nats_conn *conn,
     scan->err = w.err;
 }
 
-static void write_sub_rows(struct json_out *out, struct bytes rows, enum subscription_detail listed)
+static void write_sub_rows(struct json_out *out, struct bytes rows,
+                           enum subscription_listing_level listed)
 {
     json_out_array(out);
     for (struct reader r = reader_of(rows); reader_left(&r) > 0;) {
@@ -258,7 +259,7 @@ static void write_sub_rows(struct json_out *out, struct bytes rows, enum subscri
     json_out_array_end(out);
 }
 
-static void collect_subs(struct thread_scan *scan, struct nats_thread_state *edge)
+static void collect_subs(struct connz_subsz_collector *scan, struct nats_thread_state *edge)
 {
     scan->all_subs += edge->sub_count;
     for (struct list *link = edge->conns.next; scan->listed != LISTS_NONE && link != &edge->conns;
@@ -275,7 +276,7 @@ static void collect_subs(struct thread_scan *scan, struct nats_thread_state *edg
     }
 }
 
-static void write_subsz(struct thread_scan *scan)
+static void write_subsz(struct connz_subsz_collector *scan)
 {
     struct json_out out;
     nats_monitor_response_begin(&scan->pending->request, &out);
@@ -292,7 +293,7 @@ static void write_subsz(struct thread_scan *scan)
 
 void nats_handle_subsz(const struct web_ask *request)
 {
-    struct thread_scan options = {.visit = collect_subs, .on_complete = write_subsz};
+    struct connz_subsz_collector options = {.visit = collect_subs, .on_complete = write_subsz};
     struct bytes subject;
     if (web_param(request, "test", &subject) && subject.len > 0 && !subject_is_literal(subject)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
@@ -304,7 +305,8 @@ void nats_handle_subsz(const struct web_ask *request)
 
 /* ---- connections ----------------------------------------------------------------------------- */
 
-static void add_conn_row(struct thread_scan *scan, struct connz_row *row, struct bytes user)
+static void add_conn_row(struct connz_subsz_collector *scan, struct connz_row *row,
+                         struct bytes user)
 {
     if ((scan->cid != 0 && row->stats.cid != scan->cid) ||
         (scan->match != NULL && !bytes_eq_str(user, scan->match))) {
@@ -324,7 +326,7 @@ static void add_conn_row(struct thread_scan *scan, struct connz_row *row, struct
     }
 }
 
-static void collect_conns(struct thread_scan *scan, struct nats_thread_state *edge)
+static void collect_conns(struct connz_subsz_collector *scan, struct nats_thread_state *edge)
 {
     LIST_FOREACH_ENTRY (const struct nats_conn, conn, &edge->conns, link) {
         struct connz_row row = {.stats = conn->stats, .is_secure = conn_tls(&conn->net) != NULL};
@@ -358,7 +360,7 @@ static int compare_rows_by_cid(const void *left, const void *right)
     return a < b ? -1 : a > b ? 1 : 0;
 }
 
-static void collect_page_subs(struct thread_scan *scan, struct nats_thread_state *edge)
+static void collect_page_subs(struct connz_subsz_collector *scan, struct nats_thread_state *edge)
 {
     struct connz_row **by_cid = mem_alloc_array(scan->page_len, sizeof(struct connz_row *));
     for (size_t i = 0; i < scan->page_len; i++) {
@@ -401,7 +403,7 @@ static void write_conn_times(struct json_out *out, const struct nats_conn_stats 
     nats_write_duration_field(out, "idle", stats->active_ms, until);
 }
 
-static void write_conn_row(const struct thread_scan *scan, const struct connz_row *row,
+static void write_conn_row(const struct connz_subsz_collector *scan, const struct connz_row *row,
                            struct json_out *out)
 {
     static const char *const TEXTS[] = {"name", "lang", "version", "authorized_user"};
@@ -435,7 +437,7 @@ static void write_conn_row(const struct thread_scan *scan, const struct connz_ro
     json_out_object_end(out);
 }
 
-static void write_connz(struct thread_scan *scan)
+static void write_connz(struct connz_subsz_collector *scan)
 {
     struct json_out out;
     nats_monitor_response_begin(&scan->pending->request, &out);
@@ -451,7 +453,7 @@ static void write_connz(struct thread_scan *scan)
     finish_scan_response(scan, &out);
 }
 
-static void sort_and_select_page(struct thread_scan *scan)
+static void sort_and_select_page(struct connz_subsz_collector *scan)
 {
     struct connz_row *rows = (void *)scan->rows.data;
     scan->total = scan->rows.len / sizeof(*rows);
@@ -473,7 +475,8 @@ static void sort_and_select_page(struct thread_scan *scan)
 
 void nats_handle_connz(const struct web_ask *request)
 {
-    struct thread_scan options = {.visit = collect_conns, .on_complete = sort_and_select_page};
+    struct connz_subsz_collector options = {.visit = collect_conns,
+                                            .on_complete = sort_and_select_page};
     struct bytes sort = BYTES_LITERAL("");
     struct bytes state = BYTES_LITERAL("");
     (void)web_param(request, "sort", &sort);

@@ -17,7 +17,7 @@ enum {
     URLS_BYTES_MAX = MEMBER_COUNT_MAX * (MEMBER_ADDRESS_MAX + 3) + 2
 };
 
-static void broadcast_info(struct nats_thread_state *edge)
+static void send_info_to_all_clients(struct nats_thread_state *edge)
 {
     edge->info_version++;
     LIST_FOREACH (link, &edge->conns) {
@@ -97,7 +97,7 @@ static void on_url_refresh_timer(struct loop_timer *timer)
     struct nats_thread_state *edge =
         CONTAINER_OF(timer, struct nats_thread_state, refresh_urls_timer);
     if (rebuild_connect_urls(edge)) {
-        broadcast_info(edge);
+        send_info_to_all_clients(edge);
     }
 }
 
@@ -160,7 +160,7 @@ static void on_loop_turn_end(struct loop_hook *hook)
         }
     }
     while ((link = list_pop_front(&edge->dirty)) != NULL) {
-        nats_conn_end_turn(CONTAINER_OF(link, struct nats_conn, dirty));
+        nats_conn_flush_at_turn_end(CONTAINER_OF(link, struct nats_conn, dirty));
     }
     loop_call_cancel(&edge->awake);
     metric_gauge_set(&edge->metrics.connections, (int64_t)edge->conn_count);
@@ -304,7 +304,7 @@ void nats_edge_drain(struct nats_thread_state *edge, clk_ns within)
     if (!edge->is_lame) {
         edge->is_lame = true;
         (void)rebuild_connect_urls(edge);
-        broadcast_info(edge);
+        send_info_to_all_clients(edge);
         for (size_t i = edge->listening; i > 0; i--) {
             tcp_listener_close(&edge->listeners[i - 1].tcp, on_nats_listener_closed);
         }

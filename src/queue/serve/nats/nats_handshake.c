@@ -124,7 +124,7 @@ static struct bytes read_string_option(struct connect_options *options, const ch
     return json_in_text(value);
 }
 
-static void store_client_names(struct nats_conn *conn, struct connect_options *options)
+static void store_client_name_lang_version(struct nats_conn *conn, struct connect_options *options)
 {
     static const char *const NAMES[] = {"name", "lang", "version"};
     buf_done(&conn->stats.texts);
@@ -146,7 +146,7 @@ static enum nats_close_reason apply_connect_options(struct nats_conn *conn,
     conn->has_headers = read_bool_option(options, "headers", conn->has_headers);
     conn->no_responders = read_bool_option(options, "no_responders", conn->no_responders);
     conn->accepts_info = json_integer_value(protocol) == 1;
-    store_client_names(conn, options);
+    store_client_name_lang_version(conn, options);
     *ret_credentials = (struct nats_credentials){.user = read_string_option(options, "user"),
                                                  .password = read_string_option(options, "pass"),
                                                  .token = read_string_option(options, "auth_token"),

@@ -46,7 +46,7 @@ struct routez_listing {
     uint64_t count;
 };
 
-static enum err add_route(void *context, const struct member *member)
+static enum err write_routez_entry(void *context, const struct member *member)
 {
     struct routez_listing *routing = context;
     char host[MEMBER_ADDRESS_MAX + 1];
@@ -68,15 +68,15 @@ static enum err add_route(void *context, const struct member *member)
     return ERR_OK;
 }
 
-static enum err add_routes(void *context, struct table_txn *txn)
+static enum err write_routez_entries(void *context, struct table_txn *txn)
 {
-    return member_each(txn, add_route, context);
+    return member_each(txn, write_routez_entry, context);
 }
 
-static uint64_t count_routes(const struct web_ask *request, struct json_out *out)
+static uint64_t count_and_write_routes(const struct web_ask *request, struct json_out *out)
 {
     struct routez_listing routing = {.node = request->frontend->web->node, .out = out};
-    return node_peek(request->frontend->web->edge, 0, add_routes, &routing) == ERR_OK
+    return node_peek(request->frontend->web->edge, 0, write_routez_entries, &routing) == ERR_OK
                ? routing.count
                : 0;
 }
@@ -86,7 +86,7 @@ static void handle_routez(const struct web_ask *request)
     struct json_out out;
     nats_monitor_response_begin(request, &out);
     json_out_field_array(&out, "routes");
-    uint64_t count = count_routes(request, &out);
+    uint64_t count = count_and_write_routes(request, &out);
     json_out_array_end(&out);
     json_out_field_u64(&out, "num_routes", count);
     web_answer_object(request, &out);
@@ -189,7 +189,7 @@ static void handle_varz(const struct web_ask *request)
 {
     struct nats_frontend *nats = nats_from_request(request);
     struct loop *loop = request->frontend->web->loop;
-    uint64_t routes = count_routes(request, NULL);
+    uint64_t routes = count_and_write_routes(request, NULL);
     struct json_out out;
     nats_monitor_response_begin(request, &out);
     nats_write_server_info(&nats->edges[0], NULL, &out);

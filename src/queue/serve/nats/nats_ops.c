@@ -82,8 +82,8 @@ void nats_unsubscribe_all(struct nats_conn *conn)
     }
 }
 
-static void classify_subscription(struct nats_conn *conn, struct nats_sub *sub,
-                                  const struct broker_msg *msg)
+static void detect_push_consumer_subscription(struct nats_conn *conn, struct nats_sub *sub,
+                                              const struct broker_msg *msg)
 {
     if (!msg->is_pulled && bytes_has_prefix(msg->reply, RESERVED_REPLY)) {
         sub->use = NATS_USE_PUSH;
@@ -122,7 +122,7 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
         nats_grant_reply(conn, msg->reply);
     }
     if (sub->use != NATS_USE_OTHER) {
-        classify_subscription(conn, sub, msg);
+        detect_push_consumer_subscription(conn, sub, msg);
     }
     if (++sub->delivered == sub->max) {
         nats_sub_free(conn, sub);
@@ -173,7 +173,7 @@ static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op,
 
 static void subscribe_client(struct nats_conn *conn, const struct natsmsg_op *op)
 {
-    enum nats_subject_access access = nats_may_subscribe(conn, op->subject, op->queue);
+    enum nats_subscribe_access_extent access = nats_may_subscribe(conn, op->subject, op->queue);
     if (access == NATS_ACCESS_NONE) {
         nats_reject_subscription(conn, op->subject, op->queue, bytes_of(NULL, 0));
         return;
@@ -324,7 +324,8 @@ static void close_on_parse_error(struct nats_conn *conn, enum natsmsg_result res
 
 /* Returns the subject of the subscription that `op` ends or publishes to, if a push consumer may
  * deliver to that subscription. Otherwise returns an empty string. */
-static struct bytes affected_push_subject(const struct nats_conn *conn, const struct natsmsg_op *op)
+static struct bytes push_consumer_subject_of_op(const struct nats_conn *conn,
+                                                const struct natsmsg_op *op)
 {
     if (op->verb == NATSMSG_PUB) {
         bool is_to_push = bytes_eq(op->subject, broker_sub_filter(&conn->pushed->sub));
@@ -338,13 +339,13 @@ static struct bytes affected_push_subject(const struct nats_conn *conn, const st
 
 /* True if `op` would overtake deliveries that the client has caused, and has to wait for them. A
  * delivery is synced to disk after the response to the request that caused it (ADR 0097). */
-static bool waits_for_deliveries(struct nats_conn *conn, const struct natsmsg_op *op)
+static bool must_wait_for_push_deliveries(struct nats_conn *conn, const struct natsmsg_op *op)
 {
     struct broker *broker = conn->edge->broker;
     if (!broker_client_barrier_is_armed(broker, &conn->client)) {
         return false;
     }
-    struct bytes subject = affected_push_subject(conn, op);
+    struct bytes subject = push_consumer_subject_of_op(conn, op);
     if (subject.len == 0) {
         return false;
     }
@@ -366,7 +367,7 @@ static inline bool operation_must_wait(struct nats_conn *conn, const struct nats
         return conn->at_barrier;
     }
     if ((verb == NATSMSG_UNSUB || (verb == NATSMSG_PUB && conn->pushed != NULL)) &&
-        waits_for_deliveries(conn, op)) {
+        must_wait_for_push_deliveries(conn, op)) {
         return true;
     }
     if (verb == NATSMSG_PING) {

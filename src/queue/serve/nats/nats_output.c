@@ -50,7 +50,7 @@ void nats_output_init_edge(struct nats_thread_state *edge)
     }
 }
 
-static size_t initial_pause_threshold(const struct nats_conn *conn)
+static size_t publisher_pause_threshold_bytes(const struct nats_conn *conn)
 {
     size_t half = conn->edge->limits->pending_max / 2;
     return half < HOLD_ABOVE ? half : HOLD_ABOVE;
@@ -59,7 +59,7 @@ static size_t initial_pause_threshold(const struct nats_conn *conn)
 void nats_output_init_conn(struct nats_conn *conn)
 {
     list_init(&conn->out.blocks);
-    conn->out.hold_above = initial_pause_threshold(conn);
+    conn->out.hold_above = publisher_pause_threshold_bytes(conn);
 }
 
 /* ---- memory ---------------------------------------------------------------------------------- */
@@ -102,18 +102,18 @@ static void free_block(struct nats_output_block *block)
     mem_free(block);
 }
 
-static struct nats_output_block *last_block(const struct nats_output *out)
+static struct nats_output_block *last_block(const struct nats_conn_output_buffer *out)
 {
     return CONTAINER_OF(out->blocks.prev, struct nats_output_block, link);
 }
 
 size_t nats_output_pending_bytes(const struct nats_conn *conn)
 {
-    const struct nats_output *out = &conn->out;
+    const struct nats_conn_output_buffer *out = &conn->out;
     return out->queued + (out->at == NULL ? 0 : (size_t)(out->at - last_block(out)->data));
 }
 
-static void close_last_block(struct nats_output *out)
+static void close_last_block(struct nats_conn_output_buffer *out)
 {
     if (out->at != NULL) {
         struct nats_output_block *block = last_block(out);
@@ -171,7 +171,7 @@ static void pause_publisher(struct nats_conn *conn)
 uint8_t *nats_output_grow(struct nats_conn *conn, size_t len)
 {
     struct nats_thread_state *edge = conn->edge;
-    struct nats_output *out = &conn->out;
+    struct nats_conn_output_buffer *out = &conn->out;
     if (conn->state >= NATS_LEAVING) {
         return NULL;
     }
@@ -213,7 +213,7 @@ void nats_send(struct nats_conn *conn, struct bytes text)
     }
 }
 
-void nats_send_unframed(struct nats_conn *conn, struct bytes text)
+void nats_send_without_ws_framing(struct nats_conn *conn, struct bytes text)
 {
     uint8_t *at = nats_output_grow(conn, text.len);
     if (at != NULL) {
@@ -257,7 +257,7 @@ static void on_block_sent(struct tcp_send_req *req, enum err err)
 {
     struct nats_output_block *block = CONTAINER_OF(req, struct nats_output_block, req);
     struct nats_conn *conn = block->conn;
-    struct nats_output *out = &conn->out;
+    struct nats_conn_output_buffer *out = &conn->out;
     free_block(block);
     out->sending--;
     if (err != ERR_OK) {
@@ -267,7 +267,7 @@ static void on_block_sent(struct tcp_send_req *req, enum err err)
         return;
     }
     out->moved_at = loop_now(conn->edge->loop);
-    size_t first = initial_pause_threshold(conn);
+    size_t first = publisher_pause_threshold_bytes(conn);
     if (out->queued + first / 2 <= out->hold_above) {
         resume_publishers(conn);
     }
@@ -284,7 +284,7 @@ static void on_block_sent(struct tcp_send_req *req, enum err err)
 void nats_output_flush(struct nats_conn *conn)
 {
     struct loop *loop = conn->edge->loop;
-    struct nats_output *out = &conn->out;
+    struct nats_conn_output_buffer *out = &conn->out;
     if (out->sending > 0 || list_empty(&out->blocks)) {
         return;
     }

@@ -16,7 +16,7 @@ enum {
 
 /* A temporary permission to publish to a reply subject, identified by a keyed hash of the
  * subject. */
-struct reply_grant {
+struct reply_subject_permission {
     struct map_node by_subject;
     struct list link;
     clk_ns until;
@@ -59,8 +59,8 @@ static bool is_allowed_by_rules(const struct nats_permission_rule *rule, struct 
     return by_plain && (queue.len == 0 || !names_queues);
 }
 
-static enum nats_subject_access access_by_user_rules(const struct nats_permissions *rights,
-                                                     struct bytes filter, struct bytes queue)
+static enum nats_subscribe_access_extent
+access_by_user_rules(const struct nats_permissions *rights, struct bytes filter, struct bytes queue)
 {
     if ((rights->is_listed && !is_allowed_by_rules(rights->allow, filter, queue)) ||
         any_rule_matches(rights->deny, filter, queue, subject_is_subset)) {
@@ -84,8 +84,8 @@ static struct bytes literal_prefix(struct bytes filter)
     return filter;
 }
 
-static enum nats_subject_access access_by_token_rules(const struct access_holder *holder,
-                                                      struct bytes filter)
+static enum nats_subscribe_access_extent access_by_token_rules(const struct access_holder *holder,
+                                                               struct bytes filter)
 {
     struct bytes fixed = literal_prefix(filter);
     if (holder == NULL || !access_may(holder, ACCESS_SUBJECT, ACCESS_READ, filter)) {
@@ -99,13 +99,14 @@ static enum nats_subject_access access_by_token_rules(const struct access_holder
 
 /* ---- temporary reply permissions ------------------------------------------------------------- */
 
-static struct reply_grant *find_reply_grant(const struct nats_conn *conn, uint64_t hash)
+static struct reply_subject_permission *find_reply_grant(const struct nats_conn *conn,
+                                                         uint64_t hash)
 {
     struct map_node *node = map_find_by_hash_only(&conn->identity.reply_grants, hash);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct reply_grant, by_subject);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct reply_subject_permission, by_subject);
 }
 
-static void drop_reply_grant(struct nats_conn *conn, struct reply_grant *grant)
+static void drop_reply_grant(struct nats_conn *conn, struct reply_subject_permission *grant)
 {
     map_remove(&conn->identity.reply_grants, &grant->by_subject);
     list_remove(&grant->link);
@@ -113,10 +114,11 @@ static void drop_reply_grant(struct nats_conn *conn, struct reply_grant *grant)
     mem_free(grant);
 }
 
-static struct reply_grant *oldest_reply_grant(const struct nats_conn *conn)
+static struct reply_subject_permission *oldest_reply_grant(const struct nats_conn *conn)
 {
     const struct list *grants = &conn->identity.reply_grants_by_age;
-    return list_empty(grants) ? NULL : CONTAINER_OF(grants->next, struct reply_grant, link);
+    return list_empty(grants) ? NULL
+                              : CONTAINER_OF(grants->next, struct reply_subject_permission, link);
 }
 
 void nats_grant_reply(struct nats_conn *conn, struct bytes reply)
@@ -127,7 +129,7 @@ void nats_grant_reply(struct nats_conn *conn, struct bytes reply)
     if (user != NULL ? user->replies_max == 0 : !bytes_has_prefix(reply, INBOX)) {
         return;
     }
-    struct reply_grant *grant = NULL;
+    struct reply_subject_permission *grant = NULL;
     while ((grant = oldest_reply_grant(conn)) != NULL &&
            (grant->until <= now || conn->identity.reply_grants.count >= REPLY_GRANTS_MAX ||
             edge->subs_bytes >= NATS_SUBS_BYTES_MAX / 2)) {
@@ -147,9 +149,10 @@ void nats_grant_reply(struct nats_conn *conn, struct bytes reply)
 
 static bool use_reply_grant(struct nats_conn *conn, struct bytes subject)
 {
-    struct reply_grant *grant = conn->identity.reply_grants.count == 0
-                                    ? NULL
-                                    : find_reply_grant(conn, hash_bytes(conn->edge->seed, subject));
+    struct reply_subject_permission *grant =
+        conn->identity.reply_grants.count == 0
+            ? NULL
+            : find_reply_grant(conn, hash_bytes(conn->edge->seed, subject));
     if (grant == NULL) {
         return false;
     }
@@ -162,7 +165,7 @@ static bool use_reply_grant(struct nats_conn *conn, struct bytes subject)
 
 void nats_clear_reply_grants(struct nats_conn *conn)
 {
-    struct reply_grant *grant = NULL;
+    struct reply_subject_permission *grant = NULL;
     while ((grant = oldest_reply_grant(conn)) != NULL) {
         drop_reply_grant(conn, grant);
     }
@@ -196,8 +199,8 @@ bool nats_may_publish(struct nats_conn *conn, struct bytes subject)
     return holder != NULL && access_may(holder, ACCESS_SUBJECT, ACCESS_WRITE, subject);
 }
 
-enum nats_subject_access nats_may_subscribe(const struct nats_conn *conn, struct bytes filter,
-                                            struct bytes queue)
+enum nats_subscribe_access_extent nats_may_subscribe(const struct nats_conn *conn,
+                                                     struct bytes filter, struct bytes queue)
 {
     if (conn->identity.user != NULL) {
         return access_by_user_rules(&conn->identity.user->subscribe, filter, queue);

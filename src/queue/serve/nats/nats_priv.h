@@ -99,7 +99,7 @@ struct nats_conn_stats {
 };
 
 /* What a subscription is used for, judged by its first message that is not a heartbeat. */
-enum nats_sub_usage {
+enum nats_sub_push_classification {
     NATS_USE_UNKNOWN,
     NATS_USE_PUSH, /* receives the deliveries of a JetStream push consumer */
     NATS_USE_OTHER
@@ -111,7 +111,7 @@ struct nats_sub {
     uint64_t max; /* unsubscribe after this many messages; 0 for no limit */
     /* permissions are checked per message: the client may see only some matching subjects */
     bool checks_each_message;
-    enum nats_sub_usage use;
+    enum nats_sub_push_classification use;
     uint32_t bytes; /* memory charged for this subscription */
     struct map_node by_sid;
     struct list link;
@@ -124,7 +124,7 @@ struct nats_bcrypt_request;
 struct nats_bcrypt_verifier;
 struct nats_websocket;
 
-struct nats_output {
+struct nats_conn_output_buffer {
     /* start of the free space in the last block; `at` and `end` are NULL if there is none */
     uint8_t *at;
     uint8_t *end;
@@ -170,7 +170,7 @@ enum nats_conn_state {
 struct nats_conn {
     struct nats_thread_state *edge;
     struct broker_client client;
-    struct nats_output out;
+    struct nats_conn_output_buffer out;
     enum nats_conn_state state;
     enum nats_tls_mode tls;           /* TLS mode of the port that accepted it */
     struct nats_websocket *websocket; /* NULL unless accepted on the WebSocket port */
@@ -316,7 +316,7 @@ struct nats_frontend {
     _Atomic uint32_t draining; /* number of edge threads that have not finished draining */
     _Atomic uint32_t running;  /* number of edge threads that have not stopped */
     sem_t edge_done;
-    bool is_announced; /* on all edge threads; used only by nats_listen_late */
+    bool is_announced; /* on all edge threads; used only by nats_open_deferred_listeners */
     enum err err;      /* result of startup */
     struct err_note note;
     void (*on_empty)(void *self);
@@ -340,8 +340,8 @@ void nats_edge_stop(struct nats_thread_state *edge);
 /* Completes a drain or stop if nothing is left open. Call it after closing a connection, a listener
  * or anything else that they wait for. */
 void nats_edge_check_drained(struct nats_thread_state *edge);
-/* Marks the connection dirty, so that nats_conn_end_turn runs for it at the end of the loop
- * turn. */
+/* Marks the connection dirty, so that nats_conn_flush_at_turn_end runs for it at the end of the
+ * loop turn. */
 void nats_conn_mark_dirty(struct nats_conn *conn);
 
 /* ---- nats_conn.c ----------------------------------------------------------------------------- */
@@ -358,7 +358,7 @@ void nats_conn_resume(struct nats_conn *conn);
  * `identity.expires_ms` changes. */
 void nats_conn_set_timer(struct nats_conn *conn);
 /* Runs at the end of the loop turn: flushes the output and advances a graceful close. */
-void nats_conn_end_turn(struct nats_conn *conn);
+void nats_conn_flush_at_turn_end(struct nats_conn *conn);
 /* Returns nats-server's text for the close reason. */
 const char *nats_close_reason_text(enum nats_close_reason end);
 
@@ -396,13 +396,13 @@ uint8_t *nats_output_grow(struct nats_conn *conn, size_t len);
  * NULL if the connection is not open, possibly because this call exceeded a limit. */
 static inline uint8_t *nats_output_reserve(struct nats_conn *conn, size_t len)
 {
-    struct nats_output *out = &conn->out;
+    struct nats_conn_output_buffer *out = &conn->out;
     return (uintptr_t)out->end - (uintptr_t)out->at >= len ? out->at : nats_output_grow(conn, len);
 }
 
 void nats_send(struct nats_conn *conn, struct bytes text);
 /* Queues raw bytes on a WebSocket connection, between two data frames. */
-void nats_send_unframed(struct nats_conn *conn, struct bytes text);
+void nats_send_without_ws_framing(struct nats_conn *conn, struct bytes text);
 void nats_send_error(struct nats_conn *conn, struct bytes text);
 size_t nats_output_pending_bytes(const struct nats_conn *conn);
 /* Stops further output and resumes the publishers that this connection paused. If `drop` is true,
@@ -437,7 +437,7 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
 void nats_login_end(struct nats_conn *conn, bool is_admitted);
 /* Reauthorizes the connection after tokens or users have changed, or its token has expired. */
 void nats_reauthorize(struct nats_conn *conn);
-void nats_auth_end(struct nats_conn *conn);
+void nats_auth_free_conn_state(struct nats_conn *conn);
 /* Returns the user's name or the token's ID, valid until the end of the loop turn. */
 struct bytes nats_principal(const struct nats_conn *conn);
 /* Returns the client's token. Returns NULL if authentication is off, if the client is a user from
@@ -462,7 +462,7 @@ bool nats_verify_nkey_signature(struct bytes key, struct bytes nonce, struct byt
 
 /* ---- nats_permissions.c ---------------------------------------------------------------------- */
 
-enum nats_subject_access {
+enum nats_subscribe_access_extent {
     NATS_ACCESS_NONE,
     NATS_ACCESS_SOME,
     NATS_ACCESS_ALL
@@ -472,8 +472,8 @@ bool nats_may_publish_anywhere(const struct nats_conn *conn);
 /* True if the client may publish to `subject`. If a temporary reply permission allows it, the call
  * uses up one permitted reply. */
 bool nats_may_publish(struct nats_conn *conn, struct bytes subject);
-enum nats_subject_access nats_may_subscribe(const struct nats_conn *conn, struct bytes filter,
-                                            struct bytes queue);
+enum nats_subscribe_access_extent nats_may_subscribe(const struct nats_conn *conn,
+                                                     struct bytes filter, struct bytes queue);
 /* Temporarily allows the client to publish to `reply`, the reply subject of a message that it is
  * receiving. */
 void nats_grant_reply(struct nats_conn *conn, struct bytes reply);

@@ -77,10 +77,10 @@ void nats_users_free(struct nats_users *users);
 bool nats_is_user_nkey(struct bytes text);
 
 /* A source of users that only this node knows, in addition to the cluster's tokens. */
-struct nats_users_source {
-    /* Loads the users, at startup and for nats_reload. The caller owns `*ret_users`, which is NULL
-     * if there are no users. */
-    enum err (*read)(struct nats_users_source *source, struct nats_users **ret_users,
+struct nats_users_loader {
+    /* Loads the users, at startup and for nats_reload_users. The caller owns `*ret_users`, which is
+     * NULL if there are no users. */
+    enum err (*read)(struct nats_users_loader *source, struct nats_users **ret_users,
                      struct err_note *note);
 };
 
@@ -90,7 +90,8 @@ struct nats_cfg {
     bool monitor_tls;
     struct net_addr websocket; /* WebSocket port; length 0 disables it */
     bool websocket_tls;
-    bool listens_late; /* nats_listen_late opens the client ports, instead of nats_start */
+    /* nats_open_deferred_listeners opens the client ports, instead of nats_start */
+    bool listens_late;
     /* Origins whose pages may open a WebSocket, in the format of --nats-websocket-origins. NULL
      * allows only pages from this machine. Borrowed. */
     const char *origins;
@@ -104,7 +105,7 @@ struct nats_cfg {
     uint64_t file_store_max;   /* most bytes in all file streams together; 0 for no limit */
     uint64_t memory_store_max; /* the same for memory streams */
     struct nats_limits limits;
-    struct nats_users_source *users; /* NULL if there are no local users. Borrowed. */
+    struct nats_users_loader *users; /* NULL if there are no local users. Borrowed. */
 };
 
 #endif

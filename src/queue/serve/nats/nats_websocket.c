@@ -58,7 +58,7 @@ static void reject_upgrade(struct nats_conn *conn, uint16_t status, const char *
                         "HTTP/1.1 %u %.*s\r\nSec-WebSocket-Version: 13\r\nConnection: close\r\n"
                         "Content-Type: text/plain\r\nContent-Length: %zu\r\n\r\n%s\n",
                         status, BYTES_PRINT(http1_status_phrase(status)), strlen(why) + 1, why));
-    nats_send_unframed(conn, buf_bytes(line));
+    nats_send_without_ws_framing(conn, buf_bytes(line));
     nats_conn_close(conn, status == 403 ? NATS_END_ORIGIN : NATS_END_WEBSOCKET);
 }
 
@@ -67,7 +67,7 @@ static void accept_upgrade(struct nats_conn *conn)
     struct buf *line = &conn->edge->line;
     buf_clear(line);
     CHECK_OK(http_websocket_accept(conn->websocket->head, conn->in.data, line));
-    nats_send_unframed(conn, buf_bytes(line));
+    nats_send_without_ws_framing(conn, buf_bytes(line));
     mem_free(conn->websocket->head);
     conn->websocket->head = NULL;
     buf_clear(&conn->in);
@@ -102,7 +102,7 @@ static void send_control_frame(struct nats_conn *conn, enum websocket_opcode opc
                                struct bytes payload)
 {
     uint8_t frame[WEBSOCKET_CONTROL_FRAME_MAX];
-    nats_send_unframed(conn, websocket_control_frame(opcode, payload, frame));
+    nats_send_without_ws_framing(conn, websocket_control_frame(opcode, payload, frame));
 }
 
 enum nats_close_reason nats_websocket_decode_frames(struct nats_conn *conn, struct bytes data,

@@ -249,7 +249,7 @@ static enum err open_late_ports(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
     if (self->nats != NULL && self->cfg->listens_late) {
-        TRY(nats_listen_late(self->nats, note));
+        TRY(nats_open_deferred_listeners(self->nats, note));
         log_client_ports(self->cfg);
     }
     return ERR_OK;
@@ -259,7 +259,7 @@ static void reload_nats(void *state)
 {
     struct queue_server *self = state;
     struct err_note note = {{0}};
-    if (self->nats != NULL && nats_reload(self->nats, &note) != ERR_OK) {
+    if (self->nats != NULL && nats_reload_users(self->nats, &note) != ERR_OK) {
         log_event(LOG_NATS_USERS_UNUSABLE, "detail=%s", note.text);
     }
 }
