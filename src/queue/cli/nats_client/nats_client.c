@@ -222,7 +222,7 @@ static enum err send_connect_and_subscribe(struct nats_client *c)
 {
     bool has_user = c->cfg.user[0] != '\0';
     const char *secret = has_user || c->cfg.secret[0] != '\0' ? c->cfg.secret
-                         : nats_client_is_flotilla(c)         ? c->cfg.token
+                         : nats_client_server_is_flotilla(c)  ? c->cfg.token
                                                               : NULL;
     char all[INBOX_MAX + 1];
     unsigned long long random_id[2];
@@ -331,22 +331,22 @@ void nats_client_free(struct nats_client *c)
     mem_free(c);
 }
 
-const json_t *nats_client_info(const struct nats_client *c)
+const json_t *nats_client_server_info(const struct nats_client *c)
 {
     return c->info;
 }
 
-enum nats_client_error_cause nats_client_last_cause(const struct nats_client *c)
+enum nats_client_error_cause nats_client_last_error_cause(const struct nats_client *c)
 {
     return c->cause;
 }
 
-void nats_client_set_cause(struct nats_client *c, enum nats_client_error_cause cause)
+void nats_client_set_error_cause(struct nats_client *c, enum nats_client_error_cause cause)
 {
     c->cause = cause;
 }
 
-bool nats_client_is_flotilla(const struct nats_client *c)
+bool nats_client_server_is_flotilla(const struct nats_client *c)
 {
     return strcmp(client_text(c->info, "go"), "flotilla") == 0;
 }

@@ -73,11 +73,11 @@ void nats_client_free(struct nats_client *nats_client);
 ERR_CHECKED enum err nats_client_ensure_connected(struct nats_client *nats_client,
                                                   struct err_note *note);
 /* Returns the server's INFO, valid until the next nats_client_ensure_connected. */
-const json_t *nats_client_info(const struct nats_client *nats_client);
+const json_t *nats_client_server_info(const struct nats_client *nats_client);
 /* True if the server is a Flotilla node rather than nats-server. */
-bool nats_client_is_flotilla(const struct nats_client *nats_client);
+bool nats_client_server_is_flotilla(const struct nats_client *nats_client);
 /* Returns the cause in the server's latest JetStream response or -ERR message. */
-enum nats_client_error_cause nats_client_last_cause(const struct nats_client *nats_client);
+enum nats_client_error_cause nats_client_last_error_cause(const struct nats_client *nats_client);
 /* Sends a request with the subject, headers and data of `message`, without waiting for the
  * response. Requests are numbered from 0 after each nats_client_ensure_connected. Returns
  * ERR_TOO_LARGE if the server would not accept the message. */
@@ -143,7 +143,7 @@ struct nats_client_stream_msg {
     struct bytes data;
 };
 
-struct nats_client_scan {
+struct nats_client_stream_scan_options {
     const char *stream;
     const char *filter; /* subject filter; NULL for all subjects */
     uint64_t from;
@@ -160,7 +160,7 @@ struct nats_client_scan {
  * retention policy. Many messages are requested at once. Returns the errors of nats_client_request
  * and of `visit`. */
 ERR_CHECKED enum err nats_client_scan_stream(struct nats_client *nats_client,
-                                             const struct nats_client_scan *scan,
+                                             const struct nats_client_stream_scan_options *scan,
                                              struct err_note *note);
 
 #endif

@@ -41,8 +41,8 @@ enum err nats_client_parse_response(struct nats_client *c, const struct natsmsg_
     const json_t *error = json_object_get(json, "error");
     const uint64_t number = client_number(error, "err_code");
     const bool is_cause = number == NATS_CLIENT_NO_MESSAGE || number == NATS_CLIENT_NO_STREAM;
-    nats_client_set_cause(c,
-                          is_cause ? (enum nats_client_error_cause)number : NATS_CLIENT_NO_CAUSE);
+    nats_client_set_error_cause(c, is_cause ? (enum nats_client_error_cause)number
+                                            : NATS_CLIENT_NO_CAUSE);
     enum err err = ERR_OK;
     if (json == NULL) {
         err = nats_client_fail(c, note, ERR_BAD_INPUT, "the reply is not a JetStream response");

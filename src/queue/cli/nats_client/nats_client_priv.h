@@ -12,7 +12,8 @@ void nats_client_disconnect(struct nats_client *nats_client);
  * loop_clock time) has reached its timeout. */
 bool nats_client_wait_for_retry(struct nats_client *nats_client, clk_ns began);
 /* Records the value that nats_client_error_cause returns. */
-void nats_client_set_cause(struct nats_client *nats_client, enum nats_client_error_cause cause);
+void nats_client_set_error_cause(struct nats_client *nats_client,
+                                 enum nats_client_error_cause cause);
 /* Parses a JSON object, which the caller owns. Returns NULL if `text` is not a JSON object. */
 json_t *nats_client_parse_json(struct bytes text);
 

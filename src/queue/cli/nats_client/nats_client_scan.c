@@ -21,7 +21,7 @@ enum {
 
 struct scan_state {
     struct nats_client *nats_client;
-    struct nats_client_scan remaining;
+    struct nats_client_stream_scan_options remaining;
     size_t window;
     size_t largest; /* size of the largest recent response */
     bool ended;
@@ -60,7 +60,7 @@ static enum err fetch_message_window(struct scan_state *self, struct err_note *n
             /* Only "no message found" marks the end. A deleted stream must be reported
              * as an error, so that a partial read is not mistaken for the whole stream. */
             bool is_end = err == ERR_NOT_FOUND &&
-                          nats_client_last_cause(self->nats_client) == NATS_CLIENT_NO_MESSAGE;
+                          nats_client_last_error_cause(self->nats_client) == NATS_CLIENT_NO_MESSAGE;
             err = is_end ? ERR_OK : err;
         }
     }
@@ -121,7 +121,8 @@ static void limit_window_size(struct scan_state *self)
     self->largest -= self->largest / 8;
 }
 
-enum err nats_client_scan_stream(struct nats_client *c, const struct nats_client_scan *scan,
+enum err nats_client_scan_stream(struct nats_client *c,
+                                 const struct nats_client_stream_scan_options *scan,
                                  struct err_note *note)
 {
     struct scan_state self = {.nats_client = c, .remaining = *scan, .window = 1};

@@ -179,7 +179,7 @@ static enum err create_consumer_copy(struct consumer_import *self, const json_t 
  * until the first message is acknowledged, wherever the consumer started. */
 struct start_seq_search {
     struct nats_client *source;
-    struct nats_client_scan scan;
+    struct nats_client_stream_scan_options scan;
     /* the consumer's subject filters; NULL if `scan` holds its only filter */
     const json_t *filters;
     uint64_t created_ns; /* creation time of the consumer */
@@ -215,7 +215,7 @@ static enum err count_matching_message(void *context, const struct nats_client_s
 static enum err find_start_by_deliveries(struct start_seq_search *self, uint64_t deliveries,
                                          struct err_note *note)
 {
-    struct nats_client_scan *scan = &self->scan;
+    struct nats_client_stream_scan_options *scan = &self->scan;
     enum err err = ERR_OK;
     scan->visit = count_matching_message;
     for (uint64_t span = deliveries + 1;
@@ -247,13 +247,13 @@ static enum err skip_superseded_message(void *context, const struct nats_client_
 {
     struct start_seq_search *self = context;
     char subject[NATSMSG_LINE_MAX];
-    const struct nats_client_scan next = {.stream = self->scan.stream,
-                                          .filter = subject,
-                                          .from = message->sequence + 1,
-                                          .to = UINT64_MAX,
-                                          .limit = 1,
-                                          .visit = count_if_predates_consumer,
-                                          .context = self};
+    const struct nats_client_stream_scan_options next = {.stream = self->scan.stream,
+                                                         .filter = subject,
+                                                         .from = message->sequence + 1,
+                                                         .to = UINT64_MAX,
+                                                         .limit = 1,
+                                                         .visit = count_if_predates_consumer,
+                                                         .context = self};
     if (!start_search_matches(self, message->subject)) {
         return ERR_OK;
     }
@@ -600,7 +600,7 @@ static enum err check_import_servers(struct nats_import *self, struct err_note *
                    : err_note_wrap(note, err,
                                    "set the source's credentials in the URL or FLOTILLA_NATS_AUTH");
     }
-    const json_t *info = nats_client_info(self->source);
+    const json_t *info = nats_client_server_info(self->source);
     char *rest = NULL;
     unsigned long major = strtoul(client_text(info, "version"), &rest, 10);
     if (major < 2 || (major == 2 && (*rest != '.' || strtoul(rest + 1, NULL, 10) < 9))) {
@@ -611,7 +611,7 @@ static enum err check_import_servers(struct nats_import *self, struct err_note *
     err = nats_client_ensure_connected(self->destination, note);
     if (err == ERR_OK &&
         strcmp(client_text(info, "server_id"),
-               client_text(nats_client_info(self->destination), "server_id")) == 0) {
+               client_text(nats_client_server_info(self->destination), "server_id")) == 0) {
         return nats_client_fail(
             self->source, note, ERR_BAD_INPUT,
             "the source is also the destination; select a destination node with --addr");

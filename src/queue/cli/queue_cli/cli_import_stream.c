@@ -191,13 +191,13 @@ static enum err record_message_checksum(void *context, const struct nats_client_
 static enum err fetch_message_checksum(struct stream_copy *self, struct nats_client *nats_client,
                                        uint64_t sequence, const char *filter, struct err_note *note)
 {
-    const struct nats_client_scan scan = {.stream = self->name,
-                                          .filter = filter,
-                                          .from = sequence,
-                                          .to = sequence,
-                                          .limit = 1,
-                                          .visit = record_message_checksum,
-                                          .context = self};
+    const struct nats_client_stream_scan_options scan = {.stream = self->name,
+                                                         .filter = filter,
+                                                         .from = sequence,
+                                                         .to = sequence,
+                                                         .limit = 1,
+                                                         .visit = record_message_checksum,
+                                                         .context = self};
     self->is_found = false;
     return nats_client_scan_stream(nats_client, &scan, note);
 }
@@ -386,12 +386,12 @@ static enum err copy_message(void *context, const struct nats_client_stream_msg 
 
 static enum err copy_messages(struct stream_copy *self, struct err_note *note)
 {
-    const struct nats_client_scan scan = {.stream = self->name,
-                                          .from = self->destination.last + 1,
-                                          .to = self->source.last,
-                                          .limit = UINT64_MAX,
-                                          .visit = copy_message,
-                                          .context = self};
+    const struct nats_client_stream_scan_options scan = {.stream = self->name,
+                                                         .from = self->destination.last + 1,
+                                                         .to = self->source.last,
+                                                         .limit = UINT64_MAX,
+                                                         .visit = copy_message,
+                                                         .context = self};
     self->reported_at = loop_clock();
     enum err err = nats_client_scan_stream(self->import->source, &scan, note);
     TRY(await_pending_responses(self, &self->import->import.round.copied, note));
@@ -543,11 +543,11 @@ static enum err mark_seq_in_source(void *context, const struct nats_client_strea
 static enum err delete_by_full_comparison(struct stream_copy *self, struct err_note *note)
 {
     struct sequence_diff diff;
-    struct nats_client_scan dest_scan = {.stream = self->name,
-                                         .to = self->sent,
-                                         .limit = DIFF_BATCH_MAX,
-                                         .visit = collect_destination_seq,
-                                         .context = &diff};
+    struct nats_client_stream_scan_options dest_scan = {.stream = self->name,
+                                                        .to = self->sent,
+                                                        .limit = DIFF_BATCH_MAX,
+                                                        .visit = collect_destination_seq,
+                                                        .context = &diff};
     enum err err = ERR_OK;
     do {
         diff.count = diff.at = 0;
@@ -555,12 +555,13 @@ static enum err delete_by_full_comparison(struct stream_copy *self, struct err_n
         if (err != ERR_OK || diff.count == 0) {
             return err;
         }
-        const struct nats_client_scan source_scan = {.stream = self->name,
-                                                     .from = diff.sequences[0],
-                                                     .to = diff.sequences[diff.count - 1],
-                                                     .limit = UINT64_MAX,
-                                                     .visit = mark_seq_in_source,
-                                                     .context = &diff};
+        const struct nats_client_stream_scan_options source_scan = {
+            .stream = self->name,
+            .from = diff.sequences[0],
+            .to = diff.sequences[diff.count - 1],
+            .limit = UINT64_MAX,
+            .visit = mark_seq_in_source,
+            .context = &diff};
         dest_scan.from = source_scan.to + 1;
         err = nats_client_scan_stream(self->import->source, &source_scan, note);
         for (size_t i = 0; i < diff.count && err == ERR_OK; i++) {

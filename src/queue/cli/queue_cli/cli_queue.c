@@ -94,8 +94,8 @@ bool cli_queue_begin(const struct cli_call *call, size_t min, size_t max, bool o
 
 int cli_queue_end(struct cli_queue_command *queue, enum err err, int code)
 {
-    bool is_node = nats_client_is_flotilla(queue->nats_client);
-    const enum nats_client_error_cause cause = nats_client_last_cause(queue->nats_client);
+    bool is_node = nats_client_server_is_flotilla(queue->nats_client);
+    const enum nats_client_error_cause cause = nats_client_last_error_cause(queue->nats_client);
     nats_client_free(queue->nats_client);
     if (err == ERR_OK) {
         return code;

@@ -24,7 +24,7 @@ enum {
 struct read_command {
     struct cli_queue_command queue;
     struct cli_dump dump;
-    struct nats_client_scan scan;
+    struct nats_client_stream_scan_options scan;
     uint64_t count;
     char dead[DEAD_NAME_MAX];
     char filter[2 * DEAD_NAME_MAX + sizeof("$DEAD.")];
@@ -55,12 +55,12 @@ static bool read_command_begin(const struct cli_call *call, size_t max_args,
         return false;
     }
     const struct queue_cli_options *options = queue_options(&self->queue.work);
-    self->scan =
-        (struct nats_client_scan){.stream = self->queue.stream,
-                                  .filter = options->subject,
-                                  .to = UINT64_MAX,
-                                  .limit = options->limit > 0 ? options->limit : SHOWN_DEFAULT,
-                                  .context = self};
+    self->scan = (struct nats_client_stream_scan_options){
+        .stream = self->queue.stream,
+        .filter = options->subject,
+        .to = UINT64_MAX,
+        .limit = options->limit > 0 ? options->limit : SHOWN_DEFAULT,
+        .context = self};
     *ret_code = parse_sequence_arg(self);
     if (*ret_code != CLIENT_OK) {
         (void)cli_queue_end(&self->queue, ERR_OK, *ret_code);
