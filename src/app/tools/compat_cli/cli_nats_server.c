@@ -168,7 +168,7 @@ static void announce_server_ready(struct server_command_callbacks *owner)
 {
     struct nats_server_command *command = CONTAINER_OF(owner, struct nats_server_command, owner);
     char addr[NET_ADDR_TEXT_MAX];
-    nats_conf_mark_store(&command->conf);
+    nats_conf_write_owner_marker(&command->conf);
     if (command->conf.ports_dir != NULL) {
         write_ports_file(command);
     }
@@ -279,7 +279,7 @@ static int execute_command_line(struct nats_server_command *command)
     if (err == ERR_OK && conf->test && conf->file == NULL) {
         err = err_note_set(&note, ERR_BAD_INPUT, "-t requires -c FILE");
     }
-    if (err == ERR_OK && !conf->test && nats_conf_is_temporary(conf)) {
+    if (err == ERR_OK && !conf->test && nats_conf_uses_temp_data_dir(conf)) {
         err = cli_temp_dir_create(command->scratch, &note);
         conf->config.cluster.data = command->scratch;
     }

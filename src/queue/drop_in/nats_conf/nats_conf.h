@@ -90,7 +90,7 @@ ERR_CHECKED enum err nats_conf_read_text(struct nats_conf *conf, struct bytes te
 bool nats_conf_has_users(const struct nats_conf *conf);
 /* Returns whether no data needs to outlive the process, because there is no store directory,
  * JetStream or cluster. */
-bool nats_conf_is_temporary(const struct nats_conf *conf);
+bool nats_conf_uses_temp_data_dir(const struct nats_conf *conf);
 /* Completes conf->config and converts it into a server plan. The caller may set config.data
  * beforehand. Picks a free port wherever the port is -1. Unless conf->test is set, resolves the
  * routes' host names, which can take up to a minute. A new server that must join waits until a
@@ -98,6 +98,6 @@ bool nats_conf_is_temporary(const struct nats_conf *conf);
 ERR_CHECKED enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan,
                                     struct err_note *note);
 /* Records in the default data directory which server uses it. Call it once the server runs. */
-void nats_conf_mark_store(const struct nats_conf *conf);
+void nats_conf_write_owner_marker(const struct nats_conf *conf);
 
 #endif

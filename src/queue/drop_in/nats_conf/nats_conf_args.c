@@ -114,8 +114,8 @@ static enum err parse_next_flag(int argc, char **argv, int *at, const struct ser
     return ERR_OK;
 }
 
-static enum err apply_command_flag(struct nats_conf *conf, const struct conf_value *value,
-                                   struct err_note *note)
+static enum err apply_non_setting_flag(struct nats_conf *conf, const struct conf_value *value,
+                                       struct err_note *note)
 {
     if (conf_name_matches(value, "config|signal")) {
         *(conf_name_matches(value, "config") ? &conf->file : &conf->signal) = value->text;
@@ -176,7 +176,7 @@ enum err nats_conf_read(struct nats_conf *conf, int argc, char **argv, struct er
             struct conf_value value;
             err = parse_next_flag(argc, argv, &at, &flag, &value, note);
             if (flag != NULL && flag->section == NULL && round == 0) {
-                err = apply_command_flag(conf, &value, note);
+                err = apply_non_setting_flag(conf, &value, note);
             } else if (flag != NULL && flag->section != NULL && round == 1) {
                 err = store_flag_as_setting(conf, flag, &value, note);
             }

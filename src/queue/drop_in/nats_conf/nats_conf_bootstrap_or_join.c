@@ -47,7 +47,7 @@ static bool has_majority(const struct route_quorum_wait *wait)
     return (size_t)__builtin_popcountll(wait->agreeing) + 1 > wait->mesh->count / 2;
 }
 
-static bool on_server_query(void *self, uint64_t digest)
+static bool record_matching_server_list(void *self, uint64_t digest)
 {
     struct route_quorum_wait *wait = self;
     for (size_t i = 1; i < wait->mesh->count; i++) {
@@ -76,15 +76,16 @@ static bool should_join_now(const struct route_quorum_wait *wait)
     return joins;
 }
 
-enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_route_servers *mesh,
-                        bool *ret_bootstraps, struct err_note *note)
+enum err conf_await_bootstrap_or_join(const struct nats_conf *conf,
+                                      const struct conf_route_servers *mesh, bool *ret_bootstraps,
+                                      struct err_note *note)
 {
     const struct cluster_settings *cluster = &conf->config.cluster;
     struct route_quorum_wait wait = {.mesh = mesh};
     const struct peers_bootstrap_cfg lobby = {.secret = &wait.ring,
                                               .listen = mesh->listen,
                                               .duration = CLK_MS(LISTEN_MS),
-                                              .on_probe = on_server_query,
+                                              .on_probe = record_matching_server_list,
                                               .self = &wait};
     if (cluster->secret_file != NULL) {
         TRY(secret_file_read(cluster->secret_file, &wait.ring, note));

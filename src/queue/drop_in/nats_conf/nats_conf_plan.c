@@ -334,7 +334,7 @@ static enum err wait_for_routes(const struct nats_conf *conf, const struct clust
     while (!net_addr_eq(&m->all[mesh.own], &m->own)) {
         mesh.own++;
     }
-    TRY(conf_mesh_wait(conf, &mesh, &bootstraps, note));
+    TRY(conf_await_bootstrap_or_join(conf, &mesh, &bootstraps, note));
     *founders = bootstraps ? 1 : 0;
     return ERR_OK;
 }
@@ -401,7 +401,7 @@ static enum err plan_cluster(struct nats_conf *conf, struct err_note *note)
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-bool nats_conf_is_temporary(const struct nats_conf *conf)
+bool nats_conf_uses_temp_data_dir(const struct nats_conf *conf)
 {
     return conf->store_dir == NULL && conf->config.cluster.data == NULL && !conf->jetstream &&
            conf->cluster_port == NULL;
@@ -427,7 +427,7 @@ static enum err plan_data_dir(struct nats_conf *conf, uint16_t port, struct err_
         }
         conf->has_default_store = true;
         if (!conf->test) {
-            TRY(conf_move_foreign_store(conf, path, note));
+            TRY(conf_move_aside_foreign_store(conf, path, note));
         }
     }
     if (conf->config.cluster.data == NULL) {

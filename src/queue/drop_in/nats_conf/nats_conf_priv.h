@@ -71,8 +71,8 @@ ERR_CHECKED enum err conf_apply_users(struct nats_conf *conf, struct err_note *n
 
 /* Renames the default data directory `path` if it belongs to another, stopped server that did not
  * enable JetStream and stored no user data. */
-ERR_CHECKED enum err conf_move_foreign_store(const struct nats_conf *conf, const char *path,
-                                             struct err_note *note);
+ERR_CHECKED enum err conf_move_aside_foreign_store(const struct nats_conf *conf, const char *path,
+                                                   struct err_note *note);
 
 /* A server and the servers of its routes. */
 struct conf_route_servers {
@@ -84,9 +84,9 @@ struct conf_route_servers {
 
 /* Blocks until a route has a cluster to join, or until this server is to bootstrap the cluster
  * alone. Fails if the cluster secret is unreadable or the cluster port is in use. */
-ERR_CHECKED enum err conf_mesh_wait(const struct nats_conf *conf,
-                                    const struct conf_route_servers *mesh, bool *ret_bootstraps,
-                                    struct err_note *note);
+ERR_CHECKED enum err conf_await_bootstrap_or_join(const struct nats_conf *conf,
+                                                  const struct conf_route_servers *mesh,
+                                                  bool *ret_bootstraps, struct err_note *note);
 
 enum conf_rejoin_result {
     CONF_REJOIN_NO_CLUSTER, /* no existing cluster was found, or this server's store is not empty */

@@ -47,7 +47,7 @@ static uint32_t routes_checksum(const struct nats_conf *conf)
     return crc;
 }
 
-void nats_conf_mark_store(const struct nats_conf *conf)
+void nats_conf_write_owner_marker(const struct nats_conf *conf)
 {
     char path[PATH_MAX];
     uint8_t mark[MARK_BYTES];
@@ -79,8 +79,8 @@ static bool belongs_to_another_server(const struct nats_conf *conf, const char *
     return differs;
 }
 
-enum err conf_move_foreign_store(const struct nats_conf *conf, const char *path,
-                                 struct err_note *note)
+enum err conf_move_aside_foreign_store(const struct nats_conf *conf, const char *path,
+                                       struct err_note *note)
 {
     char other[PATH_MAX];
     struct process_lock lock = {.fd = -1};
