@@ -238,7 +238,7 @@ static void read_link(struct link *link)
         if (size > 0 && size <= rest.len && rest.data[0] == 'M') {
             load.received++;
         } else {
-            enum natsmsg_result result = natsmsg_parse(rest, &limits, &op, &size);
+            enum natsmsg_parse_result result = natsmsg_parse(rest, &limits, &op, &size);
             if (result == NATSMSG_MORE) {
                 break;
             }

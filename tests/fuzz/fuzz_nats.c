@@ -113,7 +113,7 @@ static void check_received(struct client *client)
     while (client->parsed < client->received.len) {
         struct natsmsg_op op;
         size_t size = 0;
-        const enum natsmsg_result result = natsmsg_parse(
+        const enum natsmsg_parse_result result = natsmsg_parse(
             bytes_from(buf_bytes(&client->received), client->parsed), &limits, &op, &size);
         if (result == NATSMSG_MORE) {
             return;

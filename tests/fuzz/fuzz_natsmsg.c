@@ -11,14 +11,14 @@ static const struct natsmsg_limits LIMITS = {.line_max = 64, .payload_max = 200}
 static const struct natsmsg_limits WIDER = {.line_max = 128, .payload_max = 200};
 
 /* Each part ends where its memory ends. */
-static void check_parts(struct bytes input, enum natsmsg_result whole, size_t size)
+static void check_parts(struct bytes input, enum natsmsg_parse_result whole, size_t size)
 {
     for (size_t len = 1; len < size; len += 1 + len / 16) {
         struct natsmsg_op op;
         size_t need = 0;
         uint8_t *part = mem_alloc(len);
         memcpy(part, input.data, len);
-        enum natsmsg_result result = natsmsg_parse(bytes_of(part, len), &LIMITS, &op, &need);
+        enum natsmsg_parse_result result = natsmsg_parse(bytes_of(part, len), &LIMITS, &op, &need);
         CHECK(result == NATSMSG_MORE || (result == whole && whole != NATSMSG_WHOLE));
         CHECK(whole != NATSMSG_WHOLE || need == 0 || need == size);
         mem_free(part);
@@ -44,7 +44,7 @@ static size_t count_fields(struct bytes block)
 {
     struct natsmsg_header_pair field;
     size_t count = 0;
-    for (size_t at = 0; natsmsg_next_field(block, &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(block, &at, &field);) {
         count++;
     }
     return count;
@@ -71,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (;;) {
         struct natsmsg_op op;
         size_t used = 0;
-        enum natsmsg_result result = natsmsg_parse(input, &LIMITS, &op, &used);
+        enum natsmsg_parse_result result = natsmsg_parse(input, &LIMITS, &op, &used);
         check_parts(input, result, result == NATSMSG_WHOLE ? used : input.len);
         if (result != NATSMSG_WHOLE) {
             break;

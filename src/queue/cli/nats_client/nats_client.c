@@ -131,7 +131,8 @@ static enum err wait_for_verb(struct nats_client *c, enum natsmsg_verb verb, clk
     enum err err = ERR_OK;
     while (err == ERR_OK) {
         size_t size = 0;
-        enum natsmsg_result result = natsmsg_parse(dialer_unread(c->dialer), &limits, op, &size);
+        enum natsmsg_parse_result result =
+            natsmsg_parse(dialer_unread(c->dialer), &limits, op, &size);
         if (result != NATSMSG_WHOLE) {
             err = result == NATSMSG_MORE            ? dialer_wait(c->dialer, deadline)
                   : result == NATSMSG_LARGE_PAYLOAD ? ERR_TOO_LARGE

@@ -104,7 +104,7 @@ static void print_message(struct cli_dump *dump, const struct nats_client_stream
     text_utc(message->time_ns / CLK_MS(1), time);
     cli_dump_text(dump, "%llu  %s  ", (unsigned long long)message->sequence, time);
     print_escaped_text(dump, message->subject, NULL);
-    for (size_t at = 0; natsmsg_next_field(message->headers, &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(message->headers, &at, &field);) {
         cli_dump_text(dump, "\n  ");
         print_escaped_text(dump, field.name, NULL);
         cli_dump_text(dump, ": ");
@@ -133,7 +133,7 @@ static void print_message_json(struct cli_dump *dump, const struct nats_client_s
     json_out_field_str(out, "time", time);
     json_out_field_bytes(out, "subject", message->subject);
     json_out_field_array(out, "headers");
-    for (size_t at = 0; natsmsg_next_field(message->headers, &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(message->headers, &at, &field);) {
         json_out_array(out);
         json_out_bytes(out, field.name);
         json_out_bytes(out, field.value);
@@ -356,7 +356,7 @@ static enum err replay_dead_letter(void *context, const struct nats_client_strea
     const struct natsmsg_dead_letter dead = {bytes_of_str(self->reading.queue.stream),
                                              letter->sequence, letter->headers};
     struct natsmsg_op message = {.data = letter->data};
-    if (!subject_is_filter(natsmsg_dead_letter_subject(&dead))) {
+    if (!subject_is_filter(natsmsg_dead_letter_orig_subject(&dead))) {
         report_replay_failure(self, letter->sequence, NATSMSG_LETTER_FOREIGN);
         return ERR_OK;
     }

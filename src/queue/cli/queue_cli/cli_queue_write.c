@@ -18,7 +18,7 @@ static int build_publish_headers(const struct cli_work *work, struct buf *to)
     }
     natsmsg_header_begin(&w, 0, "");
     if (options->id != NULL) {
-        natsmsg_header_field(&w, BYTES_LITERAL("Nats-Msg-Id"), bytes_of_str(options->id));
+        natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Msg-Id"), bytes_of_str(options->id));
     }
     for (size_t i = 0; i < options->headers.count; i++) {
         const char *text = options->headers.at[i];
@@ -26,7 +26,8 @@ static int build_publish_headers(const struct cli_work *work, struct buf *to)
         if (len == 0 || text[len] != ':' || strpbrk(text, "\r\n") != NULL) {
             return cli_usage(work->call, "--header must be NAME:VALUE on a single line");
         }
-        natsmsg_header_field(&w, bytes_of(text, len), text_trim(bytes_of_str(text + len + 1)));
+        natsmsg_header_write_field(&w, bytes_of(text, len),
+                                   text_trim(bytes_of_str(text + len + 1)));
     }
     natsmsg_header_end(&w);
     return w.err == ERR_OK

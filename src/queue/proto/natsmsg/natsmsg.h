@@ -59,7 +59,7 @@ struct natsmsg_limits {
     size_t payload_max; /* maximum bytes of headers plus data; must be below 1,000,000,000 */
 };
 
-enum natsmsg_result {
+enum natsmsg_parse_result {
     NATSMSG_WHOLE, /* a complete operation of *ret_size bytes was parsed */
     /* More input is needed. *ret_size is the total size of the operation, or 0 if its control line
      * is still incomplete. */
@@ -73,8 +73,8 @@ enum natsmsg_result {
 /* Parses the first operation in `input`. Accepts both client and server verbs, so the caller must
  * reject the verbs that its peer may not send. *ret_op is valid only after NATSMSG_WHOLE. After a
  * protocol error, the rest of the input cannot be parsed. */
-enum natsmsg_result natsmsg_parse(struct bytes input, const struct natsmsg_limits *limits,
-                                  struct natsmsg_op *ret_op, size_t *ret_size);
+enum natsmsg_parse_result natsmsg_parse(struct bytes input, const struct natsmsg_limits *limits,
+                                        struct natsmsg_op *ret_op, size_t *ret_size);
 
 /* natsmsg_put_msg writes a MSG (or an HMSG if op->headers is not empty) from the subject, sid,
  * reply, headers and data of `op`, and returns the end of the written bytes. natsmsg_msg_max_size

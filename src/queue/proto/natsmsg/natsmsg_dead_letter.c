@@ -13,7 +13,7 @@ static struct bytes dead_letter_header(const struct natsmsg_dead_letter *letter,
     return value;
 }
 
-struct bytes natsmsg_dead_letter_subject(const struct natsmsg_dead_letter *letter)
+struct bytes natsmsg_dead_letter_orig_subject(const struct natsmsg_dead_letter *letter)
 {
     return bytes_eq(dead_letter_header(letter, NATSMSG_LETTER_HEADER "Stream"), letter->stream)
                ? dead_letter_header(letter, NATSMSG_LETTER_HEADER "Subject")
@@ -32,12 +32,12 @@ enum err natsmsg_build_replay(const struct natsmsg_dead_letter *letter, struct b
     write_u8(&w, '.');
     write_raw(&w, text_u64(letter->sequence, digits));
     write_u8(&w, '.');
-    write_raw(&w, natsmsg_dead_letter_subject(letter));
+    write_raw(&w, natsmsg_dead_letter_orig_subject(letter));
     size_t subject_len = scratch->len;
     natsmsg_header_begin(&w, 0, "");
     if (natsmsg_find_field(letter->headers, BYTES_LITERAL(NATSMSG_LETTER_HEADER "Msg-Id"),
                            &field.value)) {
-        natsmsg_header_field(&w, BYTES_LITERAL("Nats-Msg-Id"), field.value);
+        natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Msg-Id"), field.value);
     }
     natsmsg_header_copy(&w, letter->headers, BYTES_LITERAL(NATSMSG_LETTER_HEADER));
     natsmsg_header_end(&w);
@@ -45,7 +45,8 @@ enum err natsmsg_build_replay(const struct natsmsg_dead_letter *letter, struct b
         struct bytes headers = bytes_from(buf_bytes(scratch), subject_len);
         size_t at = 0;
         *ret_subject = bytes_of(scratch->data, subject_len);
-        *ret_headers = natsmsg_next_field(headers, &at, &field) ? headers : bytes_of(NULL, 0);
+        *ret_headers =
+            natsmsg_header_next_field(headers, &at, &field) ? headers : bytes_of(NULL, 0);
     }
     return w.err;
 }

@@ -9,8 +9,8 @@
 #include "bytes/bytes.h"
 
 #define NATSMSG_LETTER_HEADER "Flotilla-Dead-"
-/* Error text for a dead letter that is not replayed because natsmsg_dead_letter_subject returned no
- * subject. */
+/* Error text for a dead letter that is not replayed because natsmsg_dead_letter_orig_subject
+ * returned no subject. */
 #define NATSMSG_LETTER_FOREIGN "its headers do not say that it is of this stream"
 
 struct natsmsg_dead_letter {
@@ -21,7 +21,7 @@ struct natsmsg_dead_letter {
 
 /* Returns the dead letter's original subject, unvalidated and pointing into its headers. Returns an
  * empty slice if the dead letter did not come from letter->stream. */
-struct bytes natsmsg_dead_letter_subject(const struct natsmsg_dead_letter *letter);
+struct bytes natsmsg_dead_letter_orig_subject(const struct natsmsg_dead_letter *letter);
 
 /* Builds the subject and headers of the replay request. The headers are the original message's ID
  * and fields, and are empty if it had none. Both results point into `scratch`, which is cleared

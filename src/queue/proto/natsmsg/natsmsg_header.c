@@ -33,7 +33,8 @@ unsigned natsmsg_header_status(struct bytes block, struct bytes *ret_description
     return (unsigned)code;
 }
 
-bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_header_pair *ret_field)
+bool natsmsg_header_next_field(struct bytes block, size_t *at,
+                               struct natsmsg_header_pair *ret_field)
 {
     if (*at == 0 && block.len > 0) {
         (void)next_header_line(block, at);
@@ -55,7 +56,7 @@ bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_header_pa
 bool natsmsg_find_field(struct bytes block, struct bytes name, struct bytes *ret_value)
 {
     struct natsmsg_header_pair field;
-    for (size_t at = 0; natsmsg_next_field(block, &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(block, &at, &field);) {
         if (bytes_eq(field.name, name)) {
             *ret_value = field.value;
             return true;
@@ -88,7 +89,7 @@ void natsmsg_header_begin(struct writer *w, unsigned code, const char *descripti
     write_raw(w, BYTES_LITERAL("\r\n"));
 }
 
-void natsmsg_header_field(struct writer *w, struct bytes name, struct bytes value)
+void natsmsg_header_write_field(struct writer *w, struct bytes name, struct bytes value)
 {
     write_without_newlines(w, name);
     write_raw(w, BYTES_LITERAL(": "));
@@ -96,18 +97,18 @@ void natsmsg_header_field(struct writer *w, struct bytes name, struct bytes valu
     write_raw(w, BYTES_LITERAL("\r\n"));
 }
 
-void natsmsg_header_number(struct writer *w, struct bytes name, uint64_t value)
+void natsmsg_header_write_number(struct writer *w, struct bytes name, uint64_t value)
 {
     char digits[TEXT_U64_MAX];
-    natsmsg_header_field(w, name, text_u64(value, digits));
+    natsmsg_header_write_field(w, name, text_u64(value, digits));
 }
 
 void natsmsg_header_copy(struct writer *w, struct bytes block, struct bytes except)
 {
     struct natsmsg_header_pair field;
-    for (size_t at = 0; natsmsg_next_field(block, &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(block, &at, &field);) {
         if (except.len == 0 || !bytes_has_prefix(field.name, except)) {
-            natsmsg_header_field(w, field.name, field.value);
+            natsmsg_header_write_field(w, field.name, field.value);
         }
     }
 }

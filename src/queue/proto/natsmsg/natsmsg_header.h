@@ -28,7 +28,8 @@ unsigned natsmsg_header_status(struct bytes block, struct bytes *ret_description
 
 /* Iterates over the header fields in order. Set `*at` to 0 before the first call and do not change
  * it afterwards. Returns false at the end. */
-bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_header_pair *ret_field);
+bool natsmsg_header_next_field(struct bytes block, size_t *at,
+                               struct natsmsg_header_pair *ret_field);
 /* Finds the value of the first field with exactly this name. Returns false if there is no such
  * field. */
 bool natsmsg_find_field(struct bytes block, struct bytes name, struct bytes *ret_value);
@@ -40,8 +41,8 @@ bool natsmsg_find_field(struct bytes block, struct bytes name, struct bytes *ret
 /* Writes the first line of a header block. `code` is 100 to 999, or 0 for a block without a status.
  * `description` may be "". */
 void natsmsg_header_begin(struct writer *w, unsigned code, const char *description);
-void natsmsg_header_field(struct writer *w, struct bytes name, struct bytes value);
-void natsmsg_header_number(struct writer *w, struct bytes name, uint64_t value);
+void natsmsg_header_write_field(struct writer *w, struct bytes name, struct bytes value);
+void natsmsg_header_write_number(struct writer *w, struct bytes name, uint64_t value);
 /* Copies the fields of `block`, except those whose names start with `except`. An empty `except`
  * copies all fields. */
 void natsmsg_header_copy(struct writer *w, struct bytes block, struct bytes except);

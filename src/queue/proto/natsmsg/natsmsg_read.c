@@ -42,7 +42,7 @@ static inline bool is_field_separator(uint8_t byte)
 
 /* Checks whether the input starts with `verb`. Returns NATSMSG_MORE if the input matches so far but
  * is too short to decide. */
-static enum natsmsg_result match_verb(struct bytes input, const struct verb_spec *verb)
+static enum natsmsg_parse_result match_verb(struct bytes input, const struct verb_spec *verb)
 {
     for (size_t i = 0; i < verb->len; i++) {
         if (i == input.len) {
@@ -63,14 +63,15 @@ static enum natsmsg_result match_verb(struct bytes input, const struct verb_spec
     return next == ' ' || next == '\t' ? NATSMSG_WHOLE : NATSMSG_UNKNOWN;
 }
 
-static inline enum natsmsg_result find_verb(struct bytes input, const struct verb_spec **ret_verb)
+static inline enum natsmsg_parse_result find_verb(struct bytes input,
+                                                  const struct verb_spec **ret_verb)
 {
     if (input.len >= 4 && memcmp(input.data, "PUB ", 4) == 0) {
         *ret_verb = &VERBS[0];
         return NATSMSG_WHOLE;
     }
     for (size_t i = 0; i < COUNT_OF(VERBS); i++) {
-        enum natsmsg_result result = match_verb(input, &VERBS[i]);
+        enum natsmsg_parse_result result = match_verb(input, &VERBS[i]);
         if (result != NATSMSG_UNKNOWN) {
             *ret_verb = &VERBS[i];
             return result;
@@ -137,9 +138,9 @@ static inline bool parse_size_field(struct bytes field, size_t *ret_size)
 
 /* Parses a PUB, HPUB, MSG or HMSG from its control line and `rest`, the input after that line.
  * *ret_size does not include the control line. */
-static inline enum natsmsg_result parse_message_op(const struct control_line *line,
-                                                   struct bytes rest, size_t payload_max,
-                                                   struct natsmsg_op *op, size_t *ret_size)
+static inline enum natsmsg_parse_result parse_message_op(const struct control_line *line,
+                                                         struct bytes rest, size_t payload_max,
+                                                         struct natsmsg_op *op, size_t *ret_size)
 {
     size_t names = op->verb == NATSMSG_MSG ? 2 : 1;
     size_t least = names + (op->has_headers ? 2 : 1);
@@ -192,8 +193,8 @@ static struct bytes trimmed_line_text(const uint8_t *at, const struct control_li
     return bytes_of(at, (size_t)(end - at));
 }
 
-static enum natsmsg_result parse_control_op(const uint8_t *at, const struct control_line *line,
-                                            struct natsmsg_op *op)
+static enum natsmsg_parse_result
+parse_control_op(const uint8_t *at, const struct control_line *line, struct natsmsg_op *op)
 {
     size_t max = 0;
     if (op->verb == NATSMSG_SUB) {
@@ -216,13 +217,13 @@ static enum natsmsg_result parse_control_op(const uint8_t *at, const struct cont
     return NATSMSG_WHOLE;
 }
 
-enum natsmsg_result natsmsg_parse(struct bytes input, const struct natsmsg_limits *limits,
-                                  struct natsmsg_op *ret_op, size_t *ret_size)
+enum natsmsg_parse_result natsmsg_parse(struct bytes input, const struct natsmsg_limits *limits,
+                                        struct natsmsg_op *ret_op, size_t *ret_size)
 {
     const struct verb_spec *verb = NULL;
     struct control_line line;
     *ret_size = 0;
-    enum natsmsg_result result = find_verb(input, &verb);
+    enum natsmsg_parse_result result = find_verb(input, &verb);
     if (result != NATSMSG_WHOLE) {
         return result;
     }

@@ -74,17 +74,18 @@ static void respond_direct_get(const struct pending_message_get *get,
     natsmsg_header_begin(&w, 0, "");
     /* A republished message already has these headers, and clients use the first occurrence, so
      * drop the old values. */
-    for (size_t at = 0; natsmsg_next_field(message->headers, &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(message->headers, &at, &field);) {
         if (!bytes_eq_str(field.name, "Nats-Stream") && !bytes_eq_str(field.name, "Nats-Subject") &&
             !bytes_eq_str(field.name, "Nats-Sequence") &&
             !bytes_eq_str(field.name, "Nats-Time-Stamp")) {
-            natsmsg_header_field(&w, field.name, field.value);
+            natsmsg_header_write_field(&w, field.name, field.value);
         }
     }
-    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Stream"), request->stream_name);
-    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Subject"), message->subject);
-    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Sequence"), get->item.seq);
-    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Time-Stamp"), js_format_time(get->time_ns, time));
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Stream"), request->stream_name);
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Subject"), message->subject);
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Sequence"), get->item.seq);
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Time-Stamp"),
+                               js_format_time(get->time_ns, time));
     natsmsg_header_end(&w);
     js_respond_raw(request, buf_bytes(block), message->data);
 }

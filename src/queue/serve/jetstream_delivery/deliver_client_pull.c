@@ -77,8 +77,9 @@ struct writer heartbeat_headers_begin(struct thread_delivery_state *deliver,
                                       struct consumer_position sent_position)
 {
     struct writer w = status_message_begin(deliver, 100, "Idle Heartbeat");
-    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Last-Consumer"), sent_position.consumer_seq);
-    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Last-Stream"), sent_position.seq);
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Last-Consumer"),
+                                sent_position.consumer_seq);
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Last-Stream"), sent_position.seq);
     return w;
 }
 
@@ -117,8 +118,8 @@ static void send_pull_end_status(struct thread_delivery_state *deliver, struct b
     (void)snprintf(text, sizeof(text), "%s%s", ENDS[why].text, amount);
     struct writer w = status_message_begin(deliver, ENDS[why].code, text);
     if (ENDS[why].reports_pending) {
-        natsmsg_header_number(&w, BYTES_LITERAL("Nats-Pending-Messages"), remaining->count);
-        natsmsg_header_number(&w, BYTES_LITERAL("Nats-Pending-Bytes"), remaining->bytes);
+        natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Pending-Messages"), remaining->count);
+        natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Pending-Bytes"), remaining->bytes);
     }
     status_message_send(deliver, &w, to);
 }

@@ -225,34 +225,35 @@ static struct bytes dead_letter_build_headers(const struct consumer_dispatcher *
     buf_recycle(to, DELIVER_SCRATCH_KEEP);
     struct writer w = writer_of(to);
     natsmsg_header_begin(&w, 0, "");
-    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Reason"),
-                         letter->pending.cause == CONSUMER_CAUSE_TERMINATED
-                             ? BYTES_LITERAL("terminated")
-                             : BYTES_LITERAL("max_deliver"));
-    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Stream"),
-                         watcher_stream_name(dispatcher->watcher));
-    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Subject"), message->subject);
-    natsmsg_header_number(&w, BYTES_LITERAL("Flotilla-Dead-Sequence"), letter->pending.seq);
-    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Consumer"), dispatcher_name(dispatcher));
-    natsmsg_header_number(&w, BYTES_LITERAL("Flotilla-Dead-Deliveries"),
-                          letter->pending.deliveries);
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Flotilla-Dead-Reason"),
+                               letter->pending.cause == CONSUMER_CAUSE_TERMINATED
+                                   ? BYTES_LITERAL("terminated")
+                                   : BYTES_LITERAL("max_deliver"));
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Flotilla-Dead-Stream"),
+                               watcher_stream_name(dispatcher->watcher));
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Flotilla-Dead-Subject"), message->subject);
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Flotilla-Dead-Sequence"), letter->pending.seq);
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Flotilla-Dead-Consumer"),
+                               dispatcher_name(dispatcher));
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Flotilla-Dead-Deliveries"),
+                                letter->pending.deliveries);
     if (letter->request != NULL &&
         (value = dead_letter_parse_ack(letter).delivery.reason).len > 0) {
-        natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Detail"), value);
+        natsmsg_header_write_field(&w, BYTES_LITERAL("Flotilla-Dead-Detail"), value);
     }
     if (natsmsg_find_field(message->headers, BYTES_LITERAL("Nats-Msg-Id"), &value) &&
         value.len <= STREAM_MSG_ID_MAX) {
-        natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Msg-Id"), value);
+        natsmsg_header_write_field(&w, BYTES_LITERAL("Flotilla-Dead-Msg-Id"), value);
     }
     if (id.len > 0) {
-        natsmsg_header_field(&w, BYTES_LITERAL("Nats-Msg-Id"), id);
+        natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Msg-Id"), id);
     }
     size_t own = to->len;
     natsmsg_header_copy(&w, message->headers, BYTES_LITERAL("Nats-"));
     if (to->len + 2 > STREAM_HEADERS_MAX) {
         to->len = own;
-        natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Headers"),
-                             BYTES_LITERAL("too large"));
+        natsmsg_header_write_field(&w, BYTES_LITERAL("Flotilla-Dead-Headers"),
+                                   BYTES_LITERAL("too large"));
     }
     natsmsg_header_end(&w);
     CHECK(w.err == ERR_OK);

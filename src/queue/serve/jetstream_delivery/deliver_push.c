@@ -44,8 +44,8 @@ static void push_on_heartbeat_timer(struct loop_timer *timer)
         char subject[ACK_SUBJECT_MAX];
         struct writer w = heartbeat_headers_begin(deliver, dispatcher->sent_position);
         if (push->flow_request_bytes != 0) {
-            natsmsg_header_field(&w, BYTES_LITERAL("Nats-Consumer-Stalled"),
-                                 push_flow_control_subject(push, subject));
+            natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Consumer-Stalled"),
+                                       push_flow_control_subject(push, subject));
         }
         natsmsg_header_end(&w);
         push_send_status(push, buf_bytes(w.to), (struct bytes){0});

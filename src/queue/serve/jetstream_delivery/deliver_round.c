@@ -504,7 +504,7 @@ static struct bytes add_msg_size_header(struct thread_delivery_state *deliver,
     struct writer w = writer_of(&deliver->headers);
     natsmsg_header_begin(&w, 0, "");
     natsmsg_header_copy(&w, message->headers, (struct bytes){0});
-    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Msg-Size"), message->data.len);
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Msg-Size"), message->data.len);
     natsmsg_header_end(&w);
     CHECK(w.err == ERR_OK);
     return buf_bytes(&deliver->headers);

@@ -150,7 +150,7 @@ static void out_peeked_message(struct peek_or_replay_request *scan, const json_t
     json_out_field_bytes(out, "time", json_in_text(json_object_get(message, "time")));
     json_out_field_bytes(out, "subject", json_in_text(json_object_get(message, "subject")));
     json_out_field_array(out, "headers");
-    for (size_t at = 0; natsmsg_next_field(buf_bytes(&scan->call.headers), &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(buf_bytes(&scan->call.headers), &at, &field);) {
         json_out_array(out);
         json_out_bytes(out, field.name);
         json_out_bytes(out, field.value);
@@ -219,7 +219,7 @@ static void replay_dead_letter(struct peek_or_replay_request *scan, const json_t
                                                buf_bytes(&call->headers)};
     struct js_msg msg = {.data = buf_bytes(&call->data)};
     (void)message;
-    if (!subject_is_filter(natsmsg_dead_letter_subject(&letter))) {
+    if (!subject_is_filter(natsmsg_dead_letter_orig_subject(&letter))) {
         out_replay_failure(scan, BYTES_LITERAL(NATSMSG_LETTER_FOREIGN));
     } else if (natsmsg_build_replay(&letter, &call->scratch, &msg.subject, &msg.headers) !=
                    ERR_OK ||
@@ -322,7 +322,7 @@ void js_web_publish(const struct web_ask *request, struct bytes name)
     if (id.len > 0) {
         struct writer w = writer_of(&call->headers);
         natsmsg_header_begin(&w, 0, "");
-        natsmsg_header_field(&w, BYTES_LITERAL("Nats-Msg-Id"), id);
+        natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Msg-Id"), id);
         natsmsg_header_end(&w);
         msg.headers = buf_bytes(&call->headers);
     }

@@ -247,14 +247,14 @@ static struct bytes build_source_headers(struct js_thread_state *edge, struct by
     struct writer w = writer_from_start(&edge->scratch);
     struct natsmsg_header_pair field;
     natsmsg_header_begin(&w, 0, "");
-    for (size_t at = 0; natsmsg_next_field(headers, &at, &field);) {
+    for (size_t at = 0; natsmsg_header_next_field(headers, &at, &field);) {
         if (!bytes_has_prefix(field.name, BYTES_LITERAL("Nats-Expected-")) &&
             !bytes_eq_str(field.name, "Nats-Stream-Source")) {
-            natsmsg_header_field(&w, field.name, field.value);
+            natsmsg_header_write_field(&w, field.name, field.value);
         }
     }
     (void)snprintf(source, sizeof(source), "%.*s %" PRIu64, BYTES_PRINT(name), sequence);
-    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Stream-Source"), bytes_of_str(source));
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Stream-Source"), bytes_of_str(source));
     natsmsg_header_end(&w);
     return w.err == ERR_OK ? buf_bytes(&edge->scratch) : headers;
 }

@@ -147,12 +147,12 @@ static void republish_message(struct js_thread_state *edge, const struct pending
     struct writer w = writer_of(&block);
     natsmsg_header_begin(&w, 0, "");
     natsmsg_header_copy(&w, headers, BYTES_LITERAL("Nats-Expected-"));
-    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Stream"), name);
-    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Subject"), subject);
-    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Sequence"), result->value);
-    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Last-Sequence"), read_u64(&more));
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Stream"), name);
+    natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Subject"), subject);
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Sequence"), result->value);
+    natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Last-Sequence"), read_u64(&more));
     if (note->headers_only) {
-        natsmsg_header_number(&w, BYTES_LITERAL("Nats-Msg-Size"), note->data_len);
+        natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Msg-Size"), note->data_len);
     } else {
         msg.data = read_raw(parts, note->data_len);
     }
@@ -195,7 +195,7 @@ struct stream_publish js_publish_build_op(struct bytes subject, struct bytes hea
 {
     struct stream_publish publish = {.message = {subject, headers, data}};
     struct natsmsg_header_pair field;
-    for (size_t at = 0; headers.len > 0 && natsmsg_next_field(headers, &at, &field);) {
+    for (size_t at = 0; headers.len > 0 && natsmsg_header_next_field(headers, &at, &field);) {
         stream_publish_parse_header(&publish, field.name, field.value);
     }
     return publish;

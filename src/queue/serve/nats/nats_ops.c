@@ -313,7 +313,7 @@ static void execute_non_publish_op(struct nats_conn *conn, const struct natsmsg_
     }
 }
 
-static void close_on_parse_error(struct nats_conn *conn, enum natsmsg_result result)
+static void close_on_parse_error(struct nats_conn *conn, enum natsmsg_parse_result result)
 {
     enum nats_close_reason end = result == NATSMSG_BAD_ARGUMENTS   ? NATS_END_ARGUMENTS
                                  : result == NATSMSG_LONG_LINE     ? NATS_END_LINE
@@ -395,8 +395,8 @@ size_t nats_execute_operations(struct nats_conn *conn, struct bytes input, bool 
             }
             break;
         }
-        enum natsmsg_result result = natsmsg_parse(bytes_of(input.data + done, input.len - done),
-                                                   &edge->parsing, &op, &size);
+        enum natsmsg_parse_result result = natsmsg_parse(
+            bytes_of(input.data + done, input.len - done), &edge->parsing, &op, &size);
         if (result == NATSMSG_MORE) {
             conn->need = size;
             break;

@@ -59,7 +59,7 @@ static void each_protocol_error_is_reported_as_early_as_possible(void **state)
 {
     static const struct {
         const char *text;
-        enum natsmsg_result result;
+        enum natsmsg_parse_result result;
     } cases[] = {
         {"G", NATSMSG_UNKNOWN},
         {"\r", NATSMSG_UNKNOWN},
@@ -119,8 +119,8 @@ static void no_text_makes_a_line_of_its_own_in_a_block(void **state)
     buf_init(&out, 1000);
     struct writer w = writer_of(&out);
     natsmsg_header_begin(&w, 408, "Request\nTimeout");
-    natsmsg_header_field(&w, BYTES_LITERAL("A"), BYTES_LITERAL("1\r\nB: 2"));
-    natsmsg_header_number(&w, BYTES_LITERAL("N"), 12);
+    natsmsg_header_write_field(&w, BYTES_LITERAL("A"), BYTES_LITERAL("1\r\nB: 2"));
+    natsmsg_header_write_number(&w, BYTES_LITERAL("N"), 12);
     natsmsg_header_copy(&w, BYTES_LITERAL("NATS/1.0\r\nNats-X: 1\r\nC:3\r\n\r\n"),
                         BYTES_LITERAL("Nats-"));
     natsmsg_header_end(&w);
