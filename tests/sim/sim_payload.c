@@ -121,8 +121,8 @@ static bool check_blocks_result(struct sim_node *node, enum err err, const struc
 static bool is_message_live(struct sim_node *node, const struct sim_message_copy *kept)
 {
     struct table_txn txn = sim_state_txn(node, kept->key.group - 1, true);
-    struct payloads_live_seq_source rows;
-    payloads_liveness_init(&rows, &txn, &kept->key);
+    struct payloads_needed_seq_iterator rows;
+    payloads_needed_seqs_init(&rows, &txn, &kept->key);
     return payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, kept->seq);
 }
 
@@ -320,10 +320,10 @@ static void compact_stream_blocks(struct sim_node *node, const struct blocks_str
 {
     struct sim_payloads *p = node->payloads;
     struct table_txn txn = sim_state_txn(node, key->group - 1, true);
-    struct payloads_live_seq_source rows;
+    struct payloads_needed_seq_iterator rows;
     struct blocks_seq_mask any;
     struct err_note note = {""};
-    payloads_liveness_init(&rows, &txn, key);
+    payloads_needed_seqs_init(&rows, &txn, key);
     rows.liveness.is_complete = rows.status == PAYLOADS_PRESENT && !p->compares[key->group - 1];
     if (rows.liveness.next(&rows.liveness, 1, &any)) {
         (void)check_blocks_result(node, blocks_compact(p->blocks, key, &rows.liveness, &note),
@@ -483,11 +483,11 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
         const struct sim_stored_message *message = &known->brought[i];
         const struct blocks_stream_key key = {group + 1, message->stream, message->born};
         struct blocks_seq_mask is_incomplete = {message->seq, 1};
-        struct payloads_live_seq_source rows;
+        struct payloads_needed_seq_iterator rows;
         if (message->index < p->had[group].first || message->index > p->had[group].last) {
             continue;
         }
-        payloads_liveness_init(&rows, &txn, &key);
+        payloads_needed_seqs_init(&rows, &txn, &key);
         if (!payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
             continue;
         }

@@ -164,7 +164,7 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
     }
     if (err == ERR_OK) {
         discard_unreplicated_groups(payloads, cfg);
-        err = cfg->lacks_state ? ERR_OK : payloads_truncate_marked(payloads, note);
+        err = cfg->lacks_state ? ERR_OK : payloads_truncate_diverged(payloads, note);
     }
     if (err == ERR_OK) {
         err = schedule_startup_checks(payloads);

@@ -13,7 +13,7 @@ enum {
 
 /* ---- the live messages of a snapshot --------------------------------------------------------- */
 
-struct listed_stream {
+struct backup_stream_entry {
     uint64_t id;
     uint64_t born;
     uint64_t row_generation;
@@ -26,7 +26,7 @@ struct listed_stream {
  * are aligned and never empty. */
 struct live_message_list {
     uint8_t side;
-    struct listed_stream *streams;
+    struct backup_stream_entry *streams;
     size_t stream_count;
     struct blocks_seq_mask *spans;
     size_t span_count;
@@ -46,7 +46,8 @@ static void *grow_array(void *array, size_t count, size_t each)
 }
 
 /* Finds a stream in the list by ID. Returns NULL if the stream is not listed. */
-static struct listed_stream *find_listed_stream(const struct live_message_list *list, uint64_t id)
+static struct backup_stream_entry *find_listed_stream(const struct live_message_list *list,
+                                                      uint64_t id)
 {
     size_t low = 0;
     size_t high = list->stream_count;
@@ -80,11 +81,11 @@ static enum err live_list_add_row(void *context, enum table_id stored, struct by
             return ERR_CORRUPT;
         }
         list->streams = grow_array(list->streams, list->stream_count, sizeof(list->streams[0]));
-        list->streams[list->stream_count++] = (struct listed_stream){
+        list->streams[list->stream_count++] = (struct backup_stream_entry){
             .id = stream.id, .born = stream.born, .row_generation = stream.row_generation};
     }
     bool is_range = table == TABLE_STREAM_PARTS && stream_live_bitmap_decode(key, value, &row);
-    struct listed_stream *listed = is_range ? find_listed_stream(list, row.id) : NULL;
+    struct backup_stream_entry *listed = is_range ? find_listed_stream(list, row.id) : NULL;
     for (size_t i = 0;
          listed != NULL && listed->row_generation == row.row_generation && i < STREAM_RANGE / 64;
          i++) {
@@ -136,7 +137,7 @@ static bool live_list_mask_from(const struct live_message_list *list,
                                 const struct blocks_stream_key *key, uint64_t from,
                                 struct blocks_seq_mask *ret_span)
 {
-    const struct listed_stream *listed = find_listed_stream(list, key->stream);
+    const struct backup_stream_entry *listed = find_listed_stream(list, key->stream);
     if (listed == NULL || listed->born != key->born) {
         return false;
     }
@@ -211,8 +212,8 @@ void payloads_export_free(struct payloads_export *export)
     mem_free(export);
 }
 
-bool payloads_next_backup_live(struct payloads *payloads, const struct blocks_stream_key *key,
-                               uint64_t from, bool any, struct blocks_seq_mask *span)
+bool payloads_next_needed_by_backup(struct payloads *payloads, const struct blocks_stream_key *key,
+                                    uint64_t from, bool any, struct blocks_seq_mask *span)
 {
     mutex_lock(&payloads->lock);
     LIST_FOREACH_ENTRY (const struct payloads_export, export, &payloads->exports, link) {

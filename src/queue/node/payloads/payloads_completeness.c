@@ -102,8 +102,8 @@ void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
     (void)send_to_controller_thread(payloads, to, bytes_of(body, sizeof(body)));
 }
 
-bool payloads_replica_caught_up(struct node_edge *controller_thread, raft_node_id node,
-                                raft_group_id group, raft_index index)
+bool payloads_peer_has_all_messages(struct node_edge *controller_thread, raft_node_id node,
+                                    raft_group_id group, raft_index index)
 {
     struct payloads_thread_state *at = payloads_of_edge(controller_thread);
     struct payloads *payloads = at->payloads;

@@ -150,7 +150,7 @@ static void on_payload_lane_lost(struct lanes_handler *handler, raft_node_id nod
     }
 }
 
-static void on_payload_lane_found(struct lanes_handler *handler, raft_node_id node)
+static void on_payload_lane_connected(struct lanes_handler *handler, raft_node_id node)
 {
     (void)node;
     struct payloads_thread_state *at = CONTAINER_OF(handler, struct payloads_thread_state, lane);
@@ -163,7 +163,7 @@ void payloads_lane_start(struct payloads_thread_state *at)
 {
     at->lane = (struct lanes_handler){.message = on_payload_message,
                                       .lost = on_payload_lane_lost,
-                                      .connected = on_payload_lane_found};
+                                      .connected = on_payload_lane_connected};
     lanes_set_handler(node_lanes(at->edge), LANES_PAYLOAD, &at->lane);
 }
 

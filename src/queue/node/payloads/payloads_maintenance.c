@@ -73,7 +73,7 @@ static void log_blocks_failure(const char *what, enum err err, const struct err_
 
 /* ---- flushing the tail ----------------------------------------------------------------------- */
 
-static void flush_tail_job(struct job *job)
+static void flush_write_buffer_job(struct job *job)
 {
     struct payloads_maintenance *maintenance =
         CONTAINER_OF(job, struct payloads_maintenance, write);
@@ -81,7 +81,7 @@ static void flush_tail_job(struct job *job)
                                                     &maintenance->write_note);
 }
 
-static void flush_tail_if_due(struct payloads_maintenance *maintenance)
+static void flush_write_buffer_if_due(struct payloads_maintenance *maintenance)
 {
     struct payloads *payloads = maintenance->payloads;
     clk_ns now = maintenance_now(maintenance);
@@ -103,7 +103,7 @@ static void flush_tail_if_due(struct payloads_maintenance *maintenance)
                            jobs_run(node_jobs(maintenance->edge), &maintenance->write) == ERR_OK;
 }
 
-static void on_tail_flushed(struct job *job)
+static void on_write_buffer_flushed(struct job *job)
 {
     struct payloads_maintenance *maintenance =
         CONTAINER_OF(job, struct payloads_maintenance, write);
@@ -153,10 +153,10 @@ static enum err compact_stream_files(void *context, struct table_txn *txn)
     struct payloads_maintenance *maintenance = context;
     struct payloads *payloads = maintenance->payloads;
     const struct blocks_stream_key *key = &maintenance->compaction.keys[maintenance->compaction.at];
-    struct payloads_live_seq_source rows;
+    struct payloads_needed_seq_iterator rows;
     struct blocks_seq_mask any;
-    payloads_liveness_init(&rows, txn, key);
-    payloads_include_backups(&rows, payloads);
+    payloads_needed_seqs_init(&rows, txn, key);
+    payloads_retain_for_backups(&rows, payloads);
     maintenance->again = maintenance->again || rows.backups != NULL;
     if (!rows.liveness.next(&rows.liveness, 1, &any)) {
         blocks_discard_stream(payloads->blocks, key);
@@ -279,7 +279,7 @@ static void on_maintenance_tick(struct loop_timer *timer)
     struct payloads_maintenance *maintenance =
         CONTAINER_OF(timer, struct payloads_maintenance, tick);
     payloads_offload_tick(maintenance->payloads);
-    flush_tail_if_due(maintenance);
+    flush_write_buffer_if_due(maintenance);
     compact_if_due(maintenance);
     if (node_config(maintenance->payloads->node)->scrub_bytes_per_s > 0 &&
         maintenance_job_is_due(maintenance, &maintenance->scrub)) {
@@ -296,8 +296,8 @@ void payloads_maintenance_start(struct payloads *payloads)
     struct payloads_maintenance *maintenance = mem_alloc(sizeof(*maintenance));
     maintenance->payloads = payloads;
     maintenance->edge = node_duties(payloads->node);
-    maintenance->write =
-        (struct job){.work = flush_tail_job, .done = on_tail_flushed, .rank = JOB_MESSAGES};
+    maintenance->write = (struct job){
+        .work = flush_write_buffer_job, .done = on_write_buffer_flushed, .rank = JOB_MESSAGES};
     maintenance->compaction.job = (struct job){
         .work = run_compaction_step, .done = on_compaction_step_done, .rank = JOB_BLOCKS};
     maintenance->scrub.job =

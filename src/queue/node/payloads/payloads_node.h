@@ -67,7 +67,7 @@ void payloads_buffer_message(struct payloads *payloads, raft_group_id group,
 ERR_CHECKED enum err payloads_flush_if_full(struct payloads *payloads, struct err_note *note);
 /* Declares that the rows of `group` are being loaded from a snapshot, until the next call. Pass 0
  * when no group is being loaded. */
-void payloads_set_loading_group(struct payloads *payloads, raft_group_id group);
+void payloads_mark_snapshot_loading(struct payloads *payloads, raft_group_id group);
 /* Schedules a comparison of the group's payloads with its rows, which fetches missing payloads
  * (invariant 4). Call it when the rows have been replaced. Callable from any thread. */
 void payloads_schedule_repair(struct payloads *payloads, raft_group_id group);
@@ -100,8 +100,8 @@ bool payloads_group_is_empty(struct node_edge *controller_thread, raft_group_id 
  * response is used by one call only, in the same or the next round (see payloads_expire_queries),
  * and only while its connection lasts. It therefore never applies to a different disk or a
  * restarted process. */
-bool payloads_replica_caught_up(struct node_edge *controller_thread, raft_node_id node,
-                                raft_group_id group, raft_index index);
+bool payloads_peer_has_all_messages(struct node_edge *controller_thread, raft_node_id node,
+                                    raft_group_id group, raft_index index);
 void payloads_expire_queries(struct node_edge *controller_thread);
 
 /* The node's hooks into the payload store, for node_cfg.payloads. */

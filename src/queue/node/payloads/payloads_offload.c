@@ -15,7 +15,7 @@
 
 /* A group that this node offloads. The list, `group` and `confirmed_transaction` are guarded by
  * payloads->lock; the controller thread is their only writer, and owns the other fields. */
-struct offloaded_group {
+struct group_skipping_disk_writes {
     struct list link;
     raft_group_id group;
     uint64_t confirmed_transaction; /* messages of store transactions up to this one are safe */
@@ -28,9 +28,10 @@ struct offloaded_group {
     bool is_current; /* the group qualified in this tick */
 };
 
-static struct offloaded_group *find_offloaded_group(struct payloads *payloads, raft_group_id group)
+static struct group_skipping_disk_writes *find_offloaded_group(struct payloads *payloads,
+                                                               raft_group_id group)
 {
-    LIST_FOREACH_ENTRY (struct offloaded_group, offloaded, &payloads->offloaded, link) {
+    LIST_FOREACH_ENTRY (struct group_skipping_disk_writes, offloaded, &payloads->offloaded, link) {
         if (offloaded->group == group) {
             return offloaded;
         }
@@ -43,17 +44,18 @@ bool payloads_is_offloaded(struct payloads *payloads, raft_group_id group)
     return find_offloaded_group(payloads, group) != NULL;
 }
 
-bool payloads_offload_limit(struct payloads *payloads, raft_group_id group,
-                            uint64_t *ret_transaction)
+bool payloads_offload_confirmed_txn(struct payloads *payloads, raft_group_id group,
+                                    uint64_t *ret_transaction)
 {
-    const struct offloaded_group *offloaded = find_offloaded_group(payloads, group);
+    const struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group);
     if (offloaded != NULL) {
         *ret_transaction = offloaded->confirmed_transaction;
     }
     return offloaded != NULL;
 }
 
-static void accept_index(struct payloads *payloads, struct offloaded_group *offloaded)
+static void mark_index_confirmed_by_peers(struct payloads *payloads,
+                                          struct group_skipping_disk_writes *offloaded)
 {
     mutex_lock(&payloads->lock);
     offloaded->confirmed_transaction = offloaded->transaction;
@@ -65,7 +67,7 @@ static void accept_index(struct payloads *payloads, struct offloaded_group *offl
 void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft_group_id group,
                               raft_index index)
 {
-    struct offloaded_group *offloaded = find_offloaded_group(payloads, group);
+    struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group);
     if (offloaded == NULL || offloaded->index == 0 || index != offloaded->index) {
         return;
     }
@@ -76,12 +78,13 @@ void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft
         }
     }
     if (offloaded->needed == 0) {
-        accept_index(payloads, offloaded);
+        mark_index_confirmed_by_peers(payloads, offloaded);
     }
 }
 
 /* Chooses the next index to be confirmed. If the state cannot be read, the next tick retries. */
-static void read_applied_index(struct payloads *payloads, struct offloaded_group *offloaded)
+static void read_applied_index(struct payloads *payloads,
+                               struct group_skipping_disk_writes *offloaded)
 {
     struct store_reader *view = NULL;
     if (store_reader_new(payloads->store, &view) != ERR_OK) {
@@ -98,13 +101,14 @@ static void read_applied_index(struct payloads *payloads, struct offloaded_group
     store_reader_free(view);
 }
 
-static void request_confirmations(struct payloads *payloads, struct offloaded_group *offloaded)
+static void request_confirmations(struct payloads *payloads,
+                                  struct group_skipping_disk_writes *offloaded)
 {
     if (offloaded->index == 0) {
         read_applied_index(payloads, offloaded);
     }
     if (offloaded->index != 0 && offloaded->index == offloaded->confirmed_index) {
-        accept_index(payloads, offloaded);
+        mark_index_confirmed_by_peers(payloads, offloaded);
     }
     for (uint32_t i = 0; offloaded->index != 0 && i < offloaded->awaited_count; i++) {
         payloads_send_completeness(payloads, offloaded->awaited[i], PAYLOADS_MSG_IS_COMPLETE,
@@ -112,7 +116,7 @@ static void request_confirmations(struct payloads *payloads, struct offloaded_gr
     }
 }
 
-static enum err consider_group(void *context, const struct group *group)
+static enum err offload_group_if_peers_store_it(void *context, const struct group *group)
 {
     struct payloads *payloads = context;
     raft_node_id voters[GROUP_MEMBERS_MAX];
@@ -127,7 +131,7 @@ static enum err consider_group(void *context, const struct group *group)
     if (storing * 2 <= count) {
         return ERR_OK;
     }
-    struct offloaded_group *offloaded = find_offloaded_group(payloads, group->id);
+    struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group->id);
     if (offloaded == NULL) {
         offloaded = mem_alloc(sizeof(*offloaded));
         offloaded->group = group->id;
@@ -142,12 +146,12 @@ static enum err consider_group(void *context, const struct group *group)
     return ERR_OK;
 }
 
-static enum err consider_groups(void *context, struct table_txn *txn)
+static enum err choose_groups_to_offload(void *context, struct table_txn *txn)
 {
-    return group_each(txn, consider_group, context);
+    return group_each(txn, offload_group_if_peers_store_it, context);
 }
 
-static void end_offloading(struct payloads *payloads, struct offloaded_group *offloaded)
+static void end_offloading(struct payloads *payloads, struct group_skipping_disk_writes *offloaded)
 {
     mutex_lock(&payloads->lock);
     list_remove(&offloaded->link);
@@ -159,8 +163,9 @@ void payloads_offload_tick(struct payloads *payloads)
 {
     const bool is_known =
         payloads->is_disk_low && node_level(payloads->node) >= LEVEL_FOURTH &&
-        node_peek(node_duties(payloads->node), 0, consider_groups, payloads) == ERR_OK;
-    LIST_FOREACH_ENTRY_SAFE (struct offloaded_group, offloaded, &payloads->offloaded, link) {
+        node_peek(node_duties(payloads->node), 0, choose_groups_to_offload, payloads) == ERR_OK;
+    LIST_FOREACH_ENTRY_SAFE (struct group_skipping_disk_writes, offloaded, &payloads->offloaded,
+                             link) {
         if (is_known && offloaded->is_current) {
             offloaded->is_current = false;
             request_confirmations(payloads, offloaded);
@@ -172,7 +177,8 @@ void payloads_offload_tick(struct payloads *payloads)
 
 void payloads_offload_stop(struct payloads *payloads)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct offloaded_group, offloaded, &payloads->offloaded, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct group_skipping_disk_writes, offloaded, &payloads->offloaded,
+                             link) {
         end_offloading(payloads, offloaded);
     }
 }

@@ -112,7 +112,7 @@ struct payloads {
     /* The following fields belong to the controller thread. */
     struct payloads_maintenance *maintenance;
     struct payloads_repair *repair;
-    /* requests of payloads_replica_caught_up; at most one per member of each group */
+    /* requests of payloads_peer_has_all_messages; at most one per member of each group */
     struct map queries;
     struct list query_list;
     /* number of incomplete replicas per node; any thread may read it */
@@ -142,8 +142,8 @@ bool payloads_get_buffered(struct payloads *payloads, const struct blocks_stream
                            uint64_t seq, struct arena *to, struct bytes *ret_message);
 /* Clears the bits of all messages that are in the in-memory buffer (the tail), so that only the
  * other messages remain in `spans`. */
-void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
-                                struct blocks_seq_mask *spans, size_t count);
+void payloads_buffer_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
+                                  struct blocks_seq_mask *spans, size_t count);
 /* Flushes messages of `group` (0 means every group) from the in-memory buffer to block files.
  * Covers the committed messages that were added before put_bytes reached `upto`. This call blocks,
  * and returns the errors of blocks_append. In an offloaded group, confirmed messages are discarded
@@ -239,8 +239,8 @@ void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft
 bool payloads_is_offloaded(struct payloads *payloads, raft_group_id group);
 /* Works like payloads_is_offloaded. For an offloaded group, also returns the newest store
  * transaction whose messages need not be written. */
-bool payloads_offload_limit(struct payloads *payloads, raft_group_id group,
-                            uint64_t *ret_transaction);
+bool payloads_offload_confirmed_txn(struct payloads *payloads, raft_group_id group,
+                                    uint64_t *ret_transaction);
 
 /* payloads_repair.c */
 void payloads_repair_start(struct payloads *payloads);
@@ -259,13 +259,13 @@ bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool o
 /* payloads_truncate.c */
 /* Truncates the block files as the "doubted" marker files require, then deletes the markers. Call
  * it before the node's threads start. Returns the errors of blocks_truncate. */
-ERR_CHECKED enum err payloads_truncate_marked(struct payloads *payloads, struct err_note *note);
+ERR_CHECKED enum err payloads_truncate_diverged(struct payloads *payloads, struct err_note *note);
 
 /* payloads_backup.c */
 /* Works like blocks_needed_seq_iterator.next for the messages that running backups need. If `any`
  * is set, merges them with the messages already in *span. */
-bool payloads_next_backup_live(struct payloads *payloads, const struct blocks_stream_key *key,
-                               uint64_t from, bool any, struct blocks_seq_mask *span);
+bool payloads_next_needed_by_backup(struct payloads *payloads, const struct blocks_stream_key *key,
+                                    uint64_t from, bool any, struct blocks_seq_mask *span);
 
 /* payloads_maintenance.c */
 void payloads_maintenance_start(struct payloads *payloads);

@@ -131,9 +131,9 @@ static struct payloads_read_state *finish_read_job(struct job *job)
 static enum err mark_removed_items(void *context, struct table_txn *txn)
 {
     struct payloads_read_state *state = context;
-    struct payloads_live_seq_source rows;
+    struct payloads_needed_seq_iterator rows;
     struct blocks_seq_mask known = {0};
-    payloads_liveness_init(&rows, txn, &state->key);
+    payloads_needed_seqs_init(&rows, txn, &state->key);
     for (uint32_t i = 0; i < state->count; i++) {
         struct payloads_read_item *item = &state->items[i];
         if (item->err == ERR_CORRUPT && !payloads_is_needed(&rows, &known, item->seq)) {

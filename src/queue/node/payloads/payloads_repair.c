@@ -57,8 +57,8 @@ struct payloads_repair {
 
 /* ---- replicas that need checking ------------------------------------------------------------- */
 
-static struct payloads_repair_request *find_pending_check(struct payloads *payloads,
-                                                          raft_group_id group)
+static struct payloads_repair_request *find_repair_request(struct payloads *payloads,
+                                                           raft_group_id group)
 {
     LIST_FOREACH (link, &payloads->pending_checks) {
         if (CONTAINER_OF(link, struct payloads_repair_request, link)->group == group) {
@@ -70,7 +70,7 @@ static struct payloads_repair_request *find_pending_check(struct payloads *paylo
 
 void payloads_schedule_repair_locked(struct payloads *payloads, raft_group_id group)
 {
-    struct payloads_repair_request *check = find_pending_check(payloads, group);
+    struct payloads_repair_request *check = find_repair_request(payloads, group);
     if (check == NULL) {
         check = mem_alloc(sizeof(*check));
         check->group = group;
@@ -90,7 +90,7 @@ void payloads_schedule_repair(struct payloads *payloads, raft_group_id group)
     }
 }
 
-void payloads_set_loading_group(struct payloads *payloads, raft_group_id group)
+void payloads_mark_snapshot_loading(struct payloads *payloads, raft_group_id group)
 {
     payloads_schedule_repair(payloads, payloads->loading);
     payloads->loading = group >= GROUP_FIRST_ID ? group : 0;
@@ -125,7 +125,7 @@ void payloads_cancel_repairs(struct payloads *payloads, raft_group_id group)
 bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool or_unrecoverable)
 {
     mutex_lock(&payloads->lock);
-    const struct payloads_repair_request *check = find_pending_check(payloads, group);
+    const struct payloads_repair_request *check = find_repair_request(payloads, group);
     bool is_complete = payloads->loading != group &&
                        (check == NULL || (or_unrecoverable && check->is_unrecoverable)) &&
                        blocks_stats(payloads->blocks).suspicions == payloads->blocks_suspicions;
@@ -190,7 +190,7 @@ static enum err find_missing_in_window(struct payloads_repair *repair, struct ta
     }
     repair->width *= listed < WINDOW_SPANS / 4 && repair->width < UINT64_MAX / 2 ? 2 : 1;
     repair->below = low > stream->first ? low : 0;
-    payloads_tail_find_missing(repair->payloads, &repair->key, repair->spans, listed);
+    payloads_buffer_find_missing(repair->payloads, &repair->key, repair->spans, listed);
     if (err == ERR_OK) {
         err = blocks_find_missing(repair->payloads->blocks, &repair->key, repair->spans, listed);
     }
@@ -283,7 +283,7 @@ static void repair_finish(struct payloads_repair *repair)
     bool is_complete = !repair->failed && repair->missing == 0;
     bool again = false;
     mutex_lock(&payloads->lock);
-    struct payloads_repair_request *check = find_pending_check(payloads, repair->key.group);
+    struct payloads_repair_request *check = find_repair_request(payloads, repair->key.group);
     if (check != NULL && check->version == repair->version && is_complete) {
         list_remove(&check->link);
         mem_free(check);

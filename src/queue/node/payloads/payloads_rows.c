@@ -17,8 +17,8 @@ static uint64_t mask_sequences_after(uint64_t last, uint64_t first)
 static bool next_needed_mask(struct blocks_needed_seq_iterator *liveness, uint64_t from,
                              struct blocks_seq_mask *ret_span)
 {
-    struct payloads_live_seq_source *rows =
-        CONTAINER_OF(liveness, struct payloads_live_seq_source, liveness);
+    struct payloads_needed_seq_iterator *rows =
+        CONTAINER_OF(liveness, struct payloads_needed_seq_iterator, liveness);
     struct blocks_seq_mask span = {from, UINT64_MAX};
     if (rows->status == PAYLOADS_PRESENT && from <= rows->stream.last) {
         enum err err =
@@ -32,7 +32,7 @@ static bool next_needed_mask(struct blocks_needed_seq_iterator *liveness, uint64
     *ret_span = span;
     bool any = rows->status != PAYLOADS_GONE;
     return rows->backups != NULL
-               ? payloads_next_backup_live(rows->backups, &rows->key, from, any, ret_span)
+               ? payloads_next_needed_by_backup(rows->backups, &rows->key, from, any, ret_span)
                : any;
 }
 
@@ -70,11 +70,11 @@ static enum err find_restored_stream(struct table_txn *txn, const struct blocks_
     return err == ERR_OK && stream.born != key->born ? ERR_NOT_FOUND : err;
 }
 
-void payloads_liveness_init(struct payloads_live_seq_source *rows, struct table_txn *txn,
-                            const struct blocks_stream_key *key)
+void payloads_needed_seqs_init(struct payloads_needed_seq_iterator *rows, struct table_txn *txn,
+                               const struct blocks_stream_key *key)
 {
     uint64_t applied = 0;
-    *rows = (struct payloads_live_seq_source){
+    *rows = (struct payloads_needed_seq_iterator){
         .liveness.next = next_needed_mask, .txn = txn, .status = PAYLOADS_UNKNOWN, .key = *key};
     if (table_applied(txn, &applied) != ERR_OK || applied < key->born) {
         return;
@@ -88,12 +88,13 @@ void payloads_liveness_init(struct payloads_live_seq_source *rows, struct table_
     }
 }
 
-void payloads_include_backups(struct payloads_live_seq_source *rows, struct payloads *payloads)
+void payloads_retain_for_backups(struct payloads_needed_seq_iterator *rows,
+                                 struct payloads *payloads)
 {
     rows->backups = payloads->export_count > 0 ? payloads : NULL;
 }
 
-bool payloads_is_needed(struct payloads_live_seq_source *rows, struct blocks_seq_mask *known,
+bool payloads_is_needed(struct payloads_needed_seq_iterator *rows, struct blocks_seq_mask *known,
                         uint64_t seq)
 {
     if (known->first == 0 || seq < known->first || seq - known->first >= BLOCKS_SPAN) {

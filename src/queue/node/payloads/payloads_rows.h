@@ -10,16 +10,16 @@
 
 struct payloads;
 
-enum payloads_stream_status {
+enum payloads_stream_existence {
     PAYLOADS_UNKNOWN, /* the stream is not in the rows yet, or the rows cannot be read */
     PAYLOADS_PRESENT,
     PAYLOADS_GONE
 };
 
-struct payloads_live_seq_source {
+struct payloads_needed_seq_iterator {
     struct blocks_needed_seq_iterator liveness;
     struct table_txn *txn;
-    enum payloads_stream_status status;
+    enum payloads_stream_existence status;
     struct stream stream;     /* valid only if `status` is PAYLOADS_PRESENT */
     struct payloads *backups; /* NULL if no running backup needs to be considered */
     struct blocks_stream_key key;
@@ -33,14 +33,15 @@ ERR_CHECKED enum err payloads_restore_is_running(struct table_txn *txn);
 ERR_CHECKED enum err payloads_rows_any(struct table_txn *txn);
 /* Initializes `rows` for the stream `key`. `txn` must belong to the key's group, and is
  * borrowed. */
-void payloads_liveness_init(struct payloads_live_seq_source *rows, struct table_txn *txn,
-                            const struct blocks_stream_key *key);
+void payloads_needed_seqs_init(struct payloads_needed_seq_iterator *rows, struct table_txn *txn,
+                               const struct blocks_stream_key *key);
 /* Also counts the messages that running backups have yet to read as needed. Call it after the
  * snapshot of the transaction was taken. */
-void payloads_include_backups(struct payloads_live_seq_source *rows, struct payloads *payloads);
+void payloads_retain_for_backups(struct payloads_needed_seq_iterator *rows,
+                                 struct payloads *payloads);
 /* True if message `seq` is still needed. *known is a cache: zero it at first and keep it between
  * calls, so that ascending sequence numbers share one lookup. */
-bool payloads_is_needed(struct payloads_live_seq_source *rows, struct blocks_seq_mask *known,
+bool payloads_is_needed(struct payloads_needed_seq_iterator *rows, struct blocks_seq_mask *known,
                         uint64_t seq);
 
 #endif

@@ -75,10 +75,10 @@ struct truncate_request {
 static enum err truncate_stream_files(void *context, struct table_txn *txn)
 {
     const struct truncate_request *cut = context;
-    struct payloads_live_seq_source rows;
+    struct payloads_needed_seq_iterator rows;
     uint64_t applied = 0;
     enum err err = table_applied(txn, &applied);
-    payloads_liveness_init(&rows, txn, cut->key);
+    payloads_needed_seqs_init(&rows, txn, cut->key);
     bool is_sound = applied <= cut->trusted_index;
     if (err != ERR_OK ||
         (is_sound && rows.status != PAYLOADS_PRESENT && applied >= cut->key->born)) {
@@ -141,7 +141,7 @@ static void find_marker_file(void *context, const char *name)
     }
 }
 
-enum err payloads_truncate_marked(struct payloads *payloads, struct err_note *note)
+enum err payloads_truncate_diverged(struct payloads *payloads, struct err_note *note)
 {
     for (;;) {
         struct diverged_marker_search search = {0};

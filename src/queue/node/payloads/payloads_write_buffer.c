@@ -147,8 +147,8 @@ bool payloads_get_buffered(struct payloads *payloads, const struct blocks_stream
     return true;
 }
 
-void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
-                                struct blocks_seq_mask *spans, size_t count)
+void payloads_buffer_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
+                                  struct blocks_seq_mask *spans, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         mutex_lock(&payloads->lock);
@@ -185,7 +185,8 @@ static void select_oldest_messages(struct write_buffer_flush *w,
     w->has_skipped = false;
     uint64_t confirmed = 0;
     mutex_lock(&w->payloads->lock);
-    const bool is_offloaded = payloads_offload_limit(w->payloads, tail->key.group, &confirmed);
+    const bool is_offloaded =
+        payloads_offload_confirmed_txn(w->payloads, tail->key.group, &confirmed);
     w->is_confirmed = is_offloaded && tail->messages[tail->begin]->transaction <= confirmed;
     for (size_t i = tail->begin; i < tail->end && w->count < WRITE_MESSAGES; i++) {
         if (tail->messages[i]->at >= w->upto || tail->messages[i]->transaction > w->committed) {
@@ -237,12 +238,12 @@ static enum err write_live_messages(struct write_buffer_flush *w,
                                     const struct blocks_stream_key *key, struct err_note *note)
 {
     struct table_txn txn;
-    struct payloads_live_seq_source rows;
+    struct payloads_needed_seq_iterator rows;
     struct blocks_seq_mask known = {0};
     size_t live = 0;
     store_read_tables(w->payloads->writer_view, key->group, &txn);
-    payloads_liveness_init(&rows, &txn, key);
-    payloads_include_backups(&rows, w->payloads);
+    payloads_needed_seqs_init(&rows, &txn, key);
+    payloads_retain_for_backups(&rows, w->payloads);
     for (size_t i = 0; i < w->count; i++) {
         const struct buffered_message *kept = w->kept[i];
         if (payloads_is_needed(&rows, &known, kept->seq)) {

@@ -508,8 +508,8 @@ static void probe_on_controller_thread(void *self)
 {
     struct completeness_probe *a = self;
     a->none = payloads_group_is_empty(node_duties(a->node), GROUP, a->index);
-    a->whole = payloads_replica_caught_up(node_duties(a->node), a->whom, GROUP, a->index);
-    a->whole_again = payloads_replica_caught_up(node_duties(a->node), a->whom, GROUP, a->index);
+    a->whole = payloads_peer_has_all_messages(node_duties(a->node), a->whom, GROUP, a->index);
+    a->whole_again = payloads_peer_has_all_messages(node_duties(a->node), a->whom, GROUP, a->index);
     (void)sem_post(&a->done);
 }
 
