@@ -148,7 +148,7 @@ static enum err create_consumer_copy(struct consumer_import *self, const json_t 
     struct nats_import *import = self->import;
     const char *name = client_text(source, "name");
     const json_t *dest = json_object_get(self->existing, name);
-    json_t *wanted = nats_import_copy_config(source);
+    json_t *wanted = nats_import_clone_config_json(source);
     json_t *made = NULL;
     enum err err = ERR_OK;
     (void)json_object_del(wanted, "num_replicas"); /* a consumer uses the replicas of its stream */

@@ -41,6 +41,6 @@ ERR_CHECKED enum err nats_import_verify_count(struct nats_import *self, const js
                                               struct err_note *note);
 /* Returns a copy of the configuration in the stream or consumer `info`, without the "_nats."
  * metadata that only the server may set. The caller owns the result. */
-json_t *nats_import_copy_config(const json_t *info);
+json_t *nats_import_clone_config_json(const json_t *info);
 
 #endif

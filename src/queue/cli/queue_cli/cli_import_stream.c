@@ -114,7 +114,7 @@ void nats_import_report_skipped(struct nats_import *self, const char *kind, cons
     self->import.round.skipped += is_loss;
 }
 
-json_t *nats_import_copy_config(const json_t *info)
+json_t *nats_import_clone_config_json(const json_t *info)
 {
     json_t *config = json_deep_copy(json_object_get(info, "config"));
     json_t *metadata = json_object_get(config, "metadata");
@@ -140,7 +140,7 @@ static json_t *build_destination_config(const struct stream_copy *self, const js
         {"placement", "Flotilla places streams automatically"},
         {"sources", "sources are not imported; messages already sourced are copied, but no new "
                     "ones will arrive"}};
-    json_t *config = nats_import_copy_config(source);
+    json_t *config = nats_import_clone_config_json(source);
     for (size_t i = 0; i < COUNT_OF(WITHOUT); i++) {
         if (json_object_del(config, WITHOUT[i][0]) == 0) {
             char kind[32];
@@ -463,8 +463,8 @@ static bool sorted_list_contains(const json_t *list, size_t *at, uint64_t sequen
 /* Deletes the copied messages that precede the source's first message or are in its list of deleted
  * sequences. Messages that reached the destination after it was verified to be a copy are not
  * deleted. */
-static enum err delete_source_gaps(struct stream_copy *self, const json_t *source,
-                                   const json_t *dest, struct err_note *note)
+static enum err delete_messages_gone_at_source(struct stream_copy *self, const json_t *source,
+                                               const json_t *dest, struct err_note *note)
 {
     const json_t *source_gaps = json_object_get(json_object_get(source, "state"), "deleted");
     const json_t *dest_gaps = json_object_get(json_object_get(dest, "state"), "deleted");
@@ -500,7 +500,7 @@ static enum err delete_by_deleted_list(struct stream_copy *self, bool *ret_is_wh
         err = fetch_deleted_sequences(self, self->import->destination, &dest, note);
     }
     if (err == ERR_OK) {
-        err = delete_source_gaps(self, source, dest, note);
+        err = delete_messages_gone_at_source(self, source, dest, note);
     }
     *ret_is_whole = json_array_size(json_object_get(json_object_get(source, "state"), "deleted")) ==
                     count_sequence_gaps(stream_sequence_range(source));
@@ -626,7 +626,7 @@ static bool copy_may_evict_messages(const struct stream_copy *self)
            self->destination.last < self->source.last && count_sequence_gaps(self->source) > 0;
 }
 
-static enum err copy_contents(struct stream_copy *self, struct err_note *note)
+static enum err sync_stream_messages(struct stream_copy *self, struct err_note *note)
 {
     uint64_t below = self->source.first <= self->destination.last ? self->source.first
                                                                   : self->destination.last + 1;
@@ -685,7 +685,7 @@ static enum err copy_stream(struct stream_copy *self, const json_t *source, cons
         self->import->import.round.copied++;
     }
     (void)json_object_set(configs, self->name, wanted);
-    enum err err = copy_contents(self, note);
+    enum err err = sync_stream_messages(self, note);
     if (self->is_unlimited) {
         struct err_note why;
         enum err limited = configure_destination(self, "STREAM.UPDATE", wanted, false, &why);

@@ -21,7 +21,7 @@ enum {
     DEAD_NAME_MAX = STREAM_NAME_MAX + sizeof("-dead")
 };
 
-struct read_command {
+struct stream_read_command_state {
     struct cli_queue_command queue;
     struct cli_dump dump;
     struct nats_client_stream_scan_options scan;
@@ -33,7 +33,7 @@ struct read_command {
 
 /* Parses the optional second argument, a message sequence number, into the range of messages to
  * read. */
-static int parse_sequence_arg(struct read_command *self)
+static int parse_sequence_arg(struct stream_read_command_state *self)
 {
     const struct flag_words *args = &self->queue.work.words;
     if (args->count < 2) {
@@ -48,9 +48,9 @@ static int parse_sequence_arg(struct read_command *self)
 }
 
 static bool read_command_begin(const struct cli_call *call, size_t max_args,
-                               struct read_command *self, int *ret_code)
+                               struct stream_read_command_state *self, int *ret_code)
 {
-    *self = (struct read_command){.count = 0};
+    *self = (struct stream_read_command_state){.count = 0};
     if (!cli_queue_begin(call, 1, max_args, true, &self->queue, ret_code)) {
         return false;
     }
@@ -70,7 +70,7 @@ static bool read_command_begin(const struct cli_call *call, size_t max_args,
     return true;
 }
 
-static int read_command_end(struct read_command *self, enum err err, int code)
+static int read_command_end(struct stream_read_command_state *self, enum err err, int code)
 {
     return cli_queue_end(&self->queue, err, cli_dump_done(&self->dump, code));
 }
@@ -149,7 +149,7 @@ static void print_message_json(struct cli_dump *dump, const struct nats_client_s
 static enum err print_peeked_message(void *context, const struct nats_client_stream_msg *message,
                                      struct err_note *note)
 {
-    struct read_command *self = context;
+    struct stream_read_command_state *self = context;
     self->count++;
     if (self->dump.json) {
         print_message_json(&self->dump, message);
@@ -165,7 +165,7 @@ static enum err print_peeked_message(void *context, const struct nats_client_str
     return self->dump.failed ? err_note_set(note, ERR_CANCELED, "cannot write the output") : ERR_OK;
 }
 
-static enum err peek_find_last(struct read_command *self)
+static enum err peek_find_last(struct stream_read_command_state *self)
 {
     const struct nats_client_api_subject call = {"STREAM.MSG.GET", self->scan.stream, NULL};
     const char *filter = self->scan.filter != NULL ? self->scan.filter : ">";
@@ -181,7 +181,7 @@ static enum err peek_find_last(struct read_command *self)
 
 int cli_queue_peek(const struct cli_call *call)
 {
-    struct read_command self;
+    struct stream_read_command_state self;
     int code = CLIENT_OK;
     if (!read_command_begin(call, 2, &self, &code)) {
         return code;
@@ -220,7 +220,7 @@ static struct bytes dead_letter_header(const struct nats_client_stream_msg *lett
 
 /* Iterates over the dead letters that exist at the time of the call. Replayed messages that become
  * dead letters again during the iteration are not visited. */
-static enum err scan_dead_letters(struct read_command *self, uint64_t *ret_total)
+static enum err scan_dead_letters(struct stream_read_command_state *self, uint64_t *ret_total)
 {
     struct cli_queue_command *queue = &self->queue;
     const char *consumer = queue_options(&queue->work)->consumer;
@@ -258,7 +258,7 @@ static enum err add_dead_letter_row(void *context, const struct nats_client_stre
         NATSMSG_LETTER_HEADER "Consumer", NATSMSG_LETTER_HEADER "Reason",
         NATSMSG_LETTER_HEADER "Deliveries", NATSMSG_LETTER_HEADER "Sequence",
         NATSMSG_LETTER_HEADER "Subject"};
-    struct read_command *self = context;
+    struct stream_read_command_state *self = context;
     if (self->dump.json) {
         return print_peeked_message(context, letter, note);
     }
@@ -285,7 +285,7 @@ int cli_queue_dead_letters(const struct cli_call *call)
 {
     static const char *const HEADINGS[] = {"SEQ",        "FAILED AT",    "CONSUMER", "REASON",
                                            "DELIVERIES", "ORIGINAL SEQ", "SUBJECT",  "DATA"};
-    struct read_command self;
+    struct stream_read_command_state self;
     uint64_t total = 0;
     int code = CLIENT_OK;
     if (!read_command_begin(call, 1, &self, &code)) {
@@ -311,7 +311,7 @@ int cli_queue_dead_letters(const struct cli_call *call)
 /* The state of `flotilla queue replay`. Dead letters are sent over a separate connection, so that
  * many can be in flight while more are read. */
 struct replay_command {
-    struct read_command reading;
+    struct stream_read_command_state reading;
     struct nats_client *sender;
     struct buf scratch;
     uint64_t letters[REPLAY_AHEAD];
@@ -383,7 +383,7 @@ static enum err replay_dead_letter(void *context, const struct nats_client_strea
 int cli_queue_replay(const struct cli_call *call)
 {
     struct replay_command self = {.sender = NULL};
-    struct read_command *reading = &self.reading;
+    struct stream_read_command_state *reading = &self.reading;
     struct cli_queue_command *queue = &reading->queue;
     uint64_t total = 0;
     int code = CLIENT_OK;

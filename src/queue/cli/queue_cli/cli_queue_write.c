@@ -127,8 +127,8 @@ enum {
 /* Fetches the info of the command's stream, or of its `consumer` unless that is NULL, for a prompt
  * or a report. `*ret_info` stays NULL if the info is unavailable, for example to a user who may not
  * read it. That is an error only if the object does not exist or the server is down. */
-static enum err fetch_target_info(struct cli_queue_command *queue, const char *consumer,
-                                  json_t **ret_info)
+static enum err fetch_stream_or_consumer_info(struct cli_queue_command *queue, const char *consumer,
+                                              json_t **ret_info)
 {
     struct err_note note = {{0}};
     const struct nats_client_api_subject call = {consumer != NULL ? "CONSUMER.INFO" : "STREAM.INFO",
@@ -147,8 +147,8 @@ static const char *plural_suffix(uint64_t count)
 }
 
 /* Describes the stream, or its `consumer` unless that is NULL. `info` may be NULL. */
-static void describe_target(const char *stream, const char *consumer, const json_t *info,
-                            char dest[DESCRIPTION_MAX])
+static void describe_stream_or_consumer(const char *stream, const char *consumer,
+                                        const json_t *info, char dest[DESCRIPTION_MAX])
 {
     const json_t *state = json_object_get(info, "state");
     char counts[128] = "";
@@ -172,7 +172,7 @@ static void describe_target(const char *stream, const char *consumer, const json
 static enum err add_stream(struct cli_queue_command *queue, json_t *config, const char *filter)
 {
     json_t *existing = NULL;
-    enum err err = fetch_target_info(queue, NULL, &existing);
+    enum err err = fetch_stream_or_consumer_info(queue, NULL, &existing);
     const bool is_new = existing == NULL;
     json_decref(existing);
     if (err == ERR_REFUSED) {
@@ -225,9 +225,9 @@ static enum err confirm_purge(struct cli_queue_command *queue, int *ret_code)
     char stream[DESCRIPTION_MAX];
     json_t *info = NULL;
     if (cli_needs_confirmation(&queue->work)) {
-        TRY(fetch_target_info(queue, NULL, &info));
+        TRY(fetch_stream_or_consumer_info(queue, NULL, &info));
     }
-    describe_target(queue->stream, NULL, info, stream);
+    describe_stream_or_consumer(queue->stream, NULL, info, stream);
     json_decref(info);
     *ret_code = cli_confirm(&queue->work, "Permanently delete %s messages from %s?",
                             is_partial ? "the selected" : "all", stream);
@@ -287,8 +287,8 @@ int cli_queue_rm(const struct cli_call *call)
     const char *consumer = queue_options(&queue.work)->consumer;
     char what[DESCRIPTION_MAX];
     json_t *info = NULL;
-    enum err err = fetch_target_info(&queue, consumer, &info);
-    describe_target(queue.stream, consumer, info, what);
+    enum err err = fetch_stream_or_consumer_info(&queue, consumer, &info);
+    describe_stream_or_consumer(queue.stream, consumer, info, what);
     json_decref(info);
     if (err == ERR_OK) {
         code = cli_confirm(&queue.work, "Permanently delete %s?", what);
