@@ -46,7 +46,7 @@ struct server_plan {
     struct gateway_plan gateway;
     struct zookeeper_plan zookeeper;
     struct discovery_server_plan discovery;
-    struct queue_plan queue;
+    struct queue_resolved_config queue;
     struct logs_plan logs;
     struct fleet_plan fleet;
 

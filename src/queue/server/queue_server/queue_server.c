@@ -14,7 +14,7 @@
 #define MONITOR_DEFAULT "127.0.0.1:8222"
 #define RANGE(field)    limits->field, NATS_LIMITS_MIN.field, NATS_LIMITS_MAX.field
 #define AT(field)       offsetof(struct queue_settings, field)
-#define PLAN(field)     offsetof(struct queue_plan, field)
+#define PLAN(field)     offsetof(struct queue_resolved_config, field)
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
@@ -118,7 +118,7 @@ static enum err plan_nats_websocket(const struct queue_settings *given, struct n
 static enum err plan_nats_listeners(const void *settings, void *dest, struct planner *p)
 {
     const struct queue_settings *given = settings;
-    struct queue_plan *plan = dest;
+    struct queue_resolved_config *plan = dest;
     struct nats_cfg *cfg = &plan->nats;
     const char *text = given->addr != NULL ? given->addr : NATS_DEFAULT;
     const char *monitor = given->monitor != NULL ? given->monitor : MONITOR_DEFAULT;
@@ -162,7 +162,7 @@ static enum err plan_advertised_address(const void *settings, void *plan, struct
 {
     struct node_cfg *node = &p->cluster->node;
     const struct net_addr *peer = &p->cluster->peer;
-    const struct net_addr *addr = &((struct queue_plan *)plan)->nats.addr;
+    const struct net_addr *addr = &((struct queue_resolved_config *)plan)->nats.addr;
     const char *configured = ((const struct queue_settings *)settings)->advertise;
     char ip[NET_IP_TEXT_MAX];
     if (addr->len == 0) {
@@ -188,9 +188,9 @@ static enum err plan_advertised_address(const void *settings, void *plan, struct
 }
 
 /* Without the NATS listener, disables monitoring and the advertised address too. */
-static void on_nats_probed(void *plan, struct node_cfg *node)
+static void disable_monitor_if_nats_is_off(void *plan, struct node_cfg *node)
 {
-    struct nats_cfg *cfg = &((struct queue_plan *)plan)->nats;
+    struct nats_cfg *cfg = &((struct queue_resolved_config *)plan)->nats;
     if (cfg->addr.len == 0) {
         cfg->monitor.len = 0;
         node->nats_advertised[0] = '\0';
@@ -217,7 +217,7 @@ static void stop_jetstream(void *state)
     jetstream_stop(((struct queue_server *)state)->jetstream);
 }
 
-static void mount_jetstream(void *self, struct web *web, const char *server_id)
+static void mount_jetstream_monitoring(void *self, struct web *web, const char *server_id)
 {
     jetstream_mount_monitoring(self, web, server_id);
 }
@@ -232,7 +232,7 @@ static enum err start_nats(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
     const struct nats_dependencies extras = {.tls = self->cluster->certificates.serving,
-                                             .mount = mount_jetstream,
+                                             .mount = mount_jetstream_monitoring,
                                              .self = self->jetstream};
     if (self->cfg->addr.len == 0) {
         return ERR_OK;
@@ -245,7 +245,7 @@ static enum err start_nats(void *state, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err open_late_ports(void *state, struct err_note *note)
+static enum err open_deferred_nats_listeners(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
     if (self->nats != NULL && self->cfg->listens_late) {
@@ -255,7 +255,7 @@ static enum err open_late_ports(void *state, struct err_note *note)
     return ERR_OK;
 }
 
-static void reload_nats(void *state)
+static void reload_nats_users(void *state)
 {
     struct queue_server *self = state;
     struct err_note note = {{0}};
@@ -328,15 +328,15 @@ static const struct settings_section SECTIONS[] = {
 
 static const struct listener LISTENERS[] = {
     {150, "nats", PLAN(nats.addr), LISTENER_API | LISTENER_YIELDS | LISTENER_PER_EDGE, PLAN(unnamed),
-     offsetof(struct node_cfg, nats_addr), PLAN(has_tls), on_nats_probed},
+     offsetof(struct node_cfg, nats_addr), PLAN(has_tls), disable_monitor_if_nats_is_off},
     {140, "nats-websocket", PLAN(nats.websocket), LISTENER_API, .has_tls = PLAN(nats.websocket_tls)},
     {160, "nats-monitor", PLAN(nats.monitor), LISTENER_YIELDS, PLAN(monitor_unnamed), .has_tls = PLAN(nats.monitor_tls)},
 };
 
 static const struct server_component COMPONENTS[] = {
     {320, "jetstream", COMPONENT_FRONTEND, start_jetstream, stop_jetstream, .release = release_jetstream},
-    {390, "nats", COMPONENT_FRONTEND, start_nats, stop_nats, release_nats, .reload = reload_nats},
-    {910, "nats ports", COMPONENT_FRONTEND, .start = open_late_ports},
+    {390, "nats", COMPONENT_FRONTEND, start_nats, stop_nats, release_nats, .reload = reload_nats_users},
+    {910, "nats ports", COMPONENT_FRONTEND, .start = open_deferred_nats_listeners},
 };
 
 static const struct frontend_spec FRONTENDS[] = {

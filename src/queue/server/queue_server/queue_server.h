@@ -22,7 +22,7 @@ struct queue_settings {
     struct nats_limits limits;
 };
 
-struct queue_plan {
+struct queue_resolved_config {
     struct nats_cfg nats;
     bool has_tls; /* the NATS listener offers TLS */
     bool unnamed; /* see struct listener */
