@@ -28,7 +28,7 @@ struct bench {
     struct store *store;
     struct machine machine;
     struct rnd rnd;
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct buf command;
     uint64_t index;
     uint64_t stream;
@@ -51,13 +51,13 @@ static double cpu_seconds(void)
 }
 
 /* Returns the first result. */
-static struct stream_result apply_batch(struct bench *b)
+static struct stream_op_result apply_batch(struct bench *b)
 {
     struct machine_command command = {.kind = STREAM_CMD_BATCH,
                                       .proposer = {1, 1, ++b->index},
                                       .body = buf_bytes(&b->batch.body)};
     struct machine_result result;
-    struct stream_result first;
+    struct stream_op_result first;
     struct table_txn txn;
     double from = cpu_seconds();
     buf_clear(&b->command);
@@ -88,7 +88,7 @@ static void begin_stream(struct bench *b, const struct load *load)
     struct stream_dir_entry entry = {.id = ++b->stream, .version = 1, .config = load->config};
     entry.config.name = BYTES_LITERAL("S");
     entry.config.duplicate_window_ns = CLK_S(120);
-    CHECK(stream_write_configure(&b->batch, &entry) == ERR_OK);
+    CHECK(stream_batch_add_configure(&b->batch, &entry) == ERR_OK);
 }
 
 static void publish_more(struct bench *b, const struct load *load, uint64_t messages)
@@ -103,7 +103,7 @@ static void publish_more(struct bench *b, const struct load *load, uint64_t mess
         struct stream_publish publish = {
             .message = {.subject = bytes_of_str(subject), .data = bytes_of(data, sizeof(data))},
             .msg_id = bytes_of(&id, load->ids ? sizeof(id) : 0)};
-        CHECK(stream_write_publish(&b->batch, b->stream, &publish) == ERR_OK);
+        CHECK(stream_batch_add_publish(&b->batch, b->stream, &publish) == ERR_OK);
         if (b->batch.count >= load->batch || i == messages) {
             (void)apply_batch(b);
         }
@@ -120,17 +120,17 @@ static void publish_all(struct bench *b, const struct load *load, uint64_t messa
 static void tick_all(struct bench *b)
 {
     do {
-        CHECK(stream_write_tick(&b->batch) == ERR_OK);
+        CHECK(stream_batch_add_maintenance(&b->batch) == ERR_OK);
     } while (apply_batch(b).flag);
 }
 
 /* With the ticks that clear its rows away. */
-static void purge(struct bench *b, const char *what, struct stream_purge which)
+static void purge(struct bench *b, const char *what, struct stream_purge_options which)
 {
-    CHECK(stream_write_purge(&b->batch, b->stream, &which) == ERR_OK);
-    struct stream_result result = apply_batch(b);
+    CHECK(stream_batch_add_purge(&b->batch, b->stream, &which) == ERR_OK);
+    struct stream_op_result result = apply_batch(b);
     while (result.again) {
-        CHECK(stream_write_op(&b->batch, STREAM_OP_PURGE, b->stream, result.more) == ERR_OK);
+        CHECK(stream_batch_add_op(&b->batch, STREAM_OP_PURGE, b->stream, result.more) == ERR_OK);
         result = apply_batch(b);
     }
     tick_all(b);
@@ -237,11 +237,12 @@ static void run(struct bench *b, uint64_t messages)
     for (size_t i = 0; i < sizeof(loads) / sizeof(loads[0]); i++) {
         publish_all(b, &loads[i], messages / loads[i].part + 1);
     }
-    purge(b, "  purge all", (struct stream_purge){.keep = 0});
+    purge(b, "  purge all", (struct stream_purge_options){.keep = 0});
     publish_all(b, &many, 10 * messages);
-    purge(b, "  purge one subject", (struct stream_purge){BYTES_LITERAL("orders.eu.000001"), 0, 0});
-    purge(b, "  purge, keep half", (struct stream_purge){.keep = 5 * messages});
-    purge(b, "  purge all", (struct stream_purge){.keep = 0});
+    purge(b, "  purge one subject",
+          (struct stream_purge_options){BYTES_LITERAL("orders.eu.000001"), 0, 0});
+    purge(b, "  purge, keep half", (struct stream_purge_options){.keep = 5 * messages});
+    purge(b, "  purge all", (struct stream_purge_options){.keep = 0});
 }
 
 int main(int argc, char **argv)

@@ -37,7 +37,7 @@ static struct {
     struct buf body;
     struct buf command;
     struct buf entry; /* of the directory; `stream` borrows from it */
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     uint64_t index;
     struct js_cached_stream stream; /* its id is 0 until it is made */
     struct js_thread_state edge;
@@ -65,22 +65,23 @@ static struct machine_result apply(enum err encoded, uint16_t kind, struct buf *
     return result;
 }
 
-static struct stream_result first_result(struct machine_result result)
+static struct stream_op_result first_result(struct machine_result result)
 {
     struct reader reply = reader_of(result.reply);
-    struct stream_result first;
+    struct stream_op_result first;
     bool has = stream_result_next(&reply, &first);
     CHECK(has);
     return first;
 }
 
 /* Of the one operation that was written. */
-static struct stream_result apply_batch(enum err written)
+static struct stream_op_result apply_batch(enum err written)
 {
     if (written == ERR_OK) {
-        written = stream_write_tick(&world.batch);
+        written = stream_batch_add_maintenance(&world.batch);
     }
-    struct stream_result result = first_result(apply(written, STREAM_CMD_BATCH, &world.batch.body));
+    struct stream_op_result result =
+        first_result(apply(written, STREAM_CMD_BATCH, &world.batch.body));
     stream_batch_clear(&world.batch);
     CHECK(result.error != STREAM_E_BAD_REQUEST);
     return result;
@@ -90,7 +91,7 @@ static enum consumer_result_code apply_to_consumer(struct consumer_op op)
 {
     struct consumer_op_result result = {.verdict = CONSUMER_NOT_FOUND};
     op.name = CONSUMER_NAME;
-    struct stream_result outer =
+    struct stream_op_result outer =
         apply_batch(consumer_write_batch_op(&world.batch, world.stream.id, &op));
     enum err err = outer.error == 0 ? consumer_result_decode(outer.more, &result) : ERR_OK;
     CHECK(err == ERR_OK && result.verdict != CONSUMER_MALFORMED);
@@ -172,7 +173,7 @@ static void keep_stream(struct bytes row)
     world.stream.id = entry.id;
     world.stream.config = entry.config;
     world.stream.extra = js_extra_config_decode(&entry.config);
-    struct stream_result result = apply_batch(stream_write_configure(&world.batch, &entry));
+    struct stream_op_result result = apply_batch(stream_batch_add_configure(&world.batch, &entry));
     struct buf json = config_to_json(&entry.config, NULL);
     const struct js_request request = request_of(buf_bytes(&json));
     sound = js_config_read(&request, &again);
@@ -189,7 +190,7 @@ static void on_stream(struct bytes body)
         bool is_new = world.stream.id == 0;
         enum err err = is_new ? stream_create_encode(&read.config, world.stream.group, &world.body)
                               : stream_update_encode(&read.config, &world.body);
-        struct stream_result result =
+        struct stream_op_result result =
             first_result(apply(err, is_new ? STREAM_CMD_CREATE : STREAM_CMD_UPDATE, &world.body));
         if (result.error == 0) {
             keep_stream(result.more);
@@ -251,7 +252,7 @@ static void on_message(struct bytes subject)
     }
     const struct stream_publish publish = {.message = {.subject = subject, .data = subject},
                                            .msg_id = bytes_of(subject.data, subject.len % 2)};
-    (void)apply_batch(stream_write_publish(&world.batch, world.stream.id, &publish));
+    (void)apply_batch(stream_batch_add_publish(&world.batch, world.stream.id, &publish));
 }
 
 static void on_pull(struct bytes body)

@@ -33,7 +33,7 @@ struct sim_streams {
     uint32_t letters;
     struct proposed_batch *batches; /* number - 1 */
     size_t batch_count;
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct proposed_batch draft; /* what is in the batch */
 };
 
@@ -62,7 +62,7 @@ static void add_publish(struct sim_streams *s, struct batch_step step)
         .move_from_stream = step.other,
         .move_from_seq = step.seq};
     step.op = STREAM_OP_PUBLISH;
-    record_step(s, stream_write_publish(&s->batch, step.stream, &publish), step);
+    record_step(s, stream_batch_add_publish(&s->batch, step.stream, &publish), step);
 }
 
 static void add_set_up(struct sim_streams *s, uint8_t id)
@@ -88,7 +88,7 @@ static void add_set_up(struct sim_streams *s, uint8_t id)
                                                                         : CONSUMER_DEAD_NONE,
                                            .max_deliver = has_dead_letters(id) ? MAX_DELIVER : 0,
                                            .key_tokens = kind == KEYED ? UINT64_MAX : 0};
-    record_step(s, stream_write_configure(&s->batch, &entry),
+    record_step(s, stream_batch_add_configure(&s->batch, &entry),
                 (struct batch_step){.op = STREAM_OP_CONFIGURE, .stream = id});
     if (has_consumer(id)) {
         add_consumer_op(s, (struct batch_step){.stream = id},
@@ -222,7 +222,7 @@ bool sim_stream_told(struct sim_node *node, uint64_t tag, enum err err,
     struct reader reply = reader_of(result != NULL ? result->reply : bytes_of(NULL, 0));
     for (uint32_t i = 0; i < proposed->count; i++) {
         const struct batch_step *step = &proposed->steps[i];
-        struct stream_result one;
+        struct stream_op_result one;
         bool done = stream_result_next(&reply, &one) && one.error == 0;
         if (step->op == STREAM_OP_PUBLISH && sim_chance(sim, done ? 10 : 40)) {
             schedule_follow_up(node, proposed->group, *step, CLK_MS(WINDOW_MS));
@@ -270,7 +270,8 @@ static void add_leader_ops(struct sim_node *node, uint32_t group)
     clk_ms due_ms = 0;
     if (stream_next_tick_time(&txn, &due_ms) == ERR_OK &&
         due_ms <= sim_clock_group_ms(node, group)) {
-        record_step(s, stream_write_tick(&s->batch), (struct batch_step){.op = STREAM_OP_TICK});
+        record_step(s, stream_batch_add_maintenance(&s->batch),
+                    (struct batch_step){.op = STREAM_OP_TICK});
     }
     for (struct stream stream = {.id = 0}; stream_get_next(&txn, stream.id, &stream) == ERR_OK;) {
         if (s->draft.count + HOME_STEPS_MAX > STEPS_MAX || s->batch.body.len > ENOUGH_BYTES) {
@@ -296,10 +297,12 @@ static void add_purge(struct sim *sim, struct batch_step step)
     step.subject = sim_chance(sim, 60) ? (char)('a' + rnd_below(&sim->rnd, SUBJECTS)) : '\0';
     step.seq = step.subject != '\0' && sim_chance(sim, 50) ? step.seq : 0;
     step.keep = step.seq == 0 && sim_chance(sim, 60) ? (uint8_t)rnd_range(&sim->rnd, 1, 20) : 0;
-    const struct stream_purge purge = {.filter = bytes_of(&step.subject, step.subject != '\0'),
-                                       .below = step.seq,
-                                       .keep = step.keep};
-    record_step(sim->streams, stream_write_purge(&sim->streams->batch, step.stream, &purge), step);
+    const struct stream_purge_options purge = {.filter =
+                                                   bytes_of(&step.subject, step.subject != '\0'),
+                                               .below = step.seq,
+                                               .keep = step.keep};
+    record_step(sim->streams, stream_batch_add_purge(&sim->streams->batch, step.stream, &purge),
+                step);
 }
 
 static void add_operator_ops(struct sim_node *node, uint32_t group)
@@ -322,12 +325,12 @@ static void add_operator_ops(struct sim_node *node, uint32_t group)
         add_publish(s, step);
     } else if (what < 6) {
         step.op = STREAM_OP_DELETE_MSG;
-        record_step(s, stream_write_delete_msg(&s->batch, step.stream, step.seq), step);
+        record_step(s, stream_batch_add_delete_msg(&s->batch, step.stream, step.seq), step);
     } else if (what < 9 || step.stream + KINDS > SIM_STREAMS) {
         add_purge(sim, step);
     } else {
         step.op = STREAM_OP_DROP;
-        record_step(s, stream_write_drop(&s->batch, step.stream), step);
+        record_step(s, stream_batch_add_drop(&s->batch, step.stream), step);
     }
 }
 

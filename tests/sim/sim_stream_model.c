@@ -211,7 +211,7 @@ static uint64_t find_duplicate_sequence(const struct model_stream *known, uint32
 }
 
 static void verify_publish(const struct stream_check *t, const struct batch_step *step,
-                           const struct stream_result *result, clk_ms time_ms)
+                           const struct stream_op_result *result, clk_ms time_ms)
 {
     uint64_t before = find_duplicate_sequence(t->known, step->letter, time_ms);
     if (before != 0) {
@@ -229,7 +229,7 @@ static void verify_publish(const struct stream_check *t, const struct batch_step
 }
 
 static void verify_replay(const struct stream_check *t, const struct batch_step *step,
-                          const struct stream_result *result)
+                          const struct stream_op_result *result)
 {
     const struct stream_check dead = stream_check_of(t->sim, t->group, step->other);
     bool moves = dead.known->there && is_live(dead.known, step->seq);
@@ -243,7 +243,7 @@ static void verify_replay(const struct stream_check *t, const struct batch_step 
 }
 
 static void verify_erase(const struct stream_check *t, const struct batch_step *step,
-                         const struct stream_result *result)
+                         const struct stream_op_result *result)
 {
     bool goes = is_live(t->known, step->seq);
     require_invariant(t, goes == (result->error == 0), step->seq,
@@ -255,7 +255,7 @@ static void verify_erase(const struct stream_check *t, const struct batch_step *
 
 /* Nobody goes on with one that is not finished. */
 static void verify_purge(const struct stream_check *t, const struct batch_step *step,
-                         const struct stream_result *result)
+                         const struct stream_op_result *result)
 {
     struct model_stream *known = t->known;
     uint8_t subject = (uint8_t)step->subject;
@@ -446,7 +446,7 @@ uint8_t stream_model_id(const struct sim *sim, uint32_t group, enum stream_kind 
     return (uint8_t)(1 + kind + KINDS * sim->stream_model->groups[group].deletes[kind]);
 }
 
-static void verify_configure(const struct stream_check *t, const struct stream_result *result,
+static void verify_configure(const struct stream_check *t, const struct stream_op_result *result,
                              raft_index index)
 {
     struct model_stream *known = t->known;
@@ -458,7 +458,7 @@ static void verify_configure(const struct stream_check *t, const struct stream_r
     }
 }
 
-static void verify_drop(const struct stream_check *t, const struct stream_result *result)
+static void verify_drop(const struct stream_check *t, const struct stream_op_result *result)
 {
     require_invariant(t, result->error == 0 && result->flag == t->known->there, t->known->last,
                       "is of a stream whose end has a wrong result");
@@ -472,7 +472,7 @@ static void verify_drop(const struct stream_check *t, const struct stream_result
 }
 
 static void verify_step(const struct stream_check *t, const struct batch_step *step,
-                        const struct stream_result *result, const struct engine_entry *entry)
+                        const struct stream_op_result *result, const struct engine_entry *entry)
 {
     if (step->op == STREAM_OP_CONFIGURE) {
         verify_configure(t, result, entry->index);
@@ -516,7 +516,7 @@ void stream_model_apply(struct sim_node *node, uint32_t group, const struct engi
 {
     struct reader results = reader_of(reply);
     for (const struct batch_step *step = steps; step < steps + count; step++) {
-        struct stream_result result;
+        struct stream_op_result result;
         if (!stream_result_next(&results, &result) || (step->stream == 0 && result.error != 0)) {
             sim_violation(node->sim, "group %u: a result lacks, or a tick is refused", group + 1);
         }

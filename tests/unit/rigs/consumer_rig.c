@@ -85,7 +85,7 @@ void rig_publish(struct rig *r, const char *subject, size_t size)
     static const uint8_t data[256];
     struct stream_publish publish = {
         .message = {.subject = bytes_of_str(subject), .data = bytes_of(data, size)}};
-    assert_int_equal(stream_write_publish(&r->batch, RIG_STREAM, &publish), ERR_OK);
+    assert_int_equal(stream_batch_add_publish(&r->batch, RIG_STREAM, &publish), ERR_OK);
 }
 
 void rig_add(struct rig *r, const struct consumer_op *op)
@@ -122,16 +122,16 @@ void rig_run(struct rig *r)
         if (due_ms > r->now_ms) {
             break;
         }
-        assert_int_equal(stream_write_tick(&r->batch), ERR_OK);
+        assert_int_equal(stream_batch_add_maintenance(&r->batch), ERR_OK);
         apply_batch(r, &unread);
     }
     buf_done(&unread);
     rig_cost = cost;
 }
 
-struct stream_result rig_stream_result(struct rig *r)
+struct stream_op_result rig_stream_result(struct rig *r)
 {
-    struct stream_result result;
+    struct stream_op_result result;
     assert_true(stream_result_next(&r->results, &result));
     assert_int_equal(result.error, 0);
     return result;
@@ -152,7 +152,7 @@ void rig_stream(struct rig *r, uint64_t id, struct stream_config config)
     config.duplicate_window_ns = CLK_S(1);
     struct stream_dir_entry entry = {
         .id = id, .group = 2, .version = r->index + 1, .config = config};
-    assert_int_equal(stream_write_configure(&r->batch, &entry), ERR_OK);
+    assert_int_equal(stream_batch_add_configure(&r->batch, &entry), ERR_OK);
     rig_run(r);
     assert_true(rig_stream_result(r).flag);
 }

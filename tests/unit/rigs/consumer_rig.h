@@ -16,7 +16,7 @@ struct rig {
     struct table_txn txn;
     uint64_t index;
     clk_ms now_ms;
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct buf record;
     struct buf reply;
     struct reader results; /* of the last entry, as far as they are not read */
@@ -44,7 +44,7 @@ void rig_publish(struct rig *r, const char *subject, size_t size);
 void rig_add(struct rig *r, const struct consumer_op *op);
 /* The batch is an entry; ticks follow until nothing is due. */
 void rig_run(struct rig *r);
-struct stream_result rig_stream_result(struct rig *r);
+struct stream_op_result rig_stream_result(struct rig *r);
 struct consumer_op_result rig_result(struct rig *r);
 
 /* These are entries of their own. */

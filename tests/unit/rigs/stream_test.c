@@ -6,7 +6,7 @@
 
 #include <stdio.h>
 
-struct reader stream_test_run(struct world *w, struct stream_batch *batch)
+struct reader stream_test_run(struct world *w, struct stream_op_batch *batch)
 {
     assert_int_equal(buf_append(&w->body, buf_bytes(&batch->body)), ERR_OK);
     assert_int_equal(world_run(w, STREAM_CMD_BATCH), ERR_OK);
@@ -14,10 +14,10 @@ struct reader stream_test_run(struct world *w, struct stream_batch *batch)
     return reader_of(w->result.reply);
 }
 
-struct stream_result stream_test_run_one_op(struct world *w, struct stream_batch *batch)
+struct stream_op_result stream_test_run_one_op(struct world *w, struct stream_op_batch *batch)
 {
     struct reader reply = stream_test_run(w, batch);
-    struct stream_result result = {.error = 0};
+    struct stream_op_result result = {.error = 0};
     assert_true(stream_result_next(&reply, &result));
     assert_int_equal(reader_left(&reply), 0);
     stream_batch_done(batch);
@@ -26,35 +26,35 @@ struct stream_result stream_test_run_one_op(struct world *w, struct stream_batch
 
 void stream_test_configure(struct world *w, uint64_t id, struct stream_config config)
 {
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct stream_dir_entry entry = {
         .id = id, .group = 2, .version = w->index + 1, .config = config};
     entry.config.name = BYTES_LITERAL("S");
     entry.config.duplicate_window_ns += config.duplicate_window_ns == 0 ? CLK_S(120) : 0;
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_configure(&batch, &entry), ERR_OK);
+    assert_int_equal(stream_batch_add_configure(&batch, &entry), ERR_OK);
     assert_true(stream_test_run_one_op(w, &batch).flag);
 }
 
-struct stream_result stream_test_publish(struct world *w, uint64_t id,
-                                         const struct stream_publish *publish)
+struct stream_op_result stream_test_publish(struct world *w, uint64_t id,
+                                            const struct stream_publish *publish)
 {
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_publish(&batch, id, publish), ERR_OK);
+    assert_int_equal(stream_batch_add_publish(&batch, id, publish), ERR_OK);
     return stream_test_run_one_op(w, &batch);
 }
 
 void stream_test_fill(struct world *w, uint64_t id, uint32_t count, uint32_t subjects)
 {
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     stream_batch_init(&batch);
     for (uint32_t i = 0; i < count; i++) {
         char subject[16];
         (void)snprintf(subject, sizeof(subject), "s.%u", i % subjects);
         struct stream_publish publish = {
             .message = {.subject = bytes_of_str(subject), .data = BYTES_LITERAL("data")}};
-        assert_int_equal(stream_write_publish(&batch, id, &publish), ERR_OK);
+        assert_int_equal(stream_batch_add_publish(&batch, id, &publish), ERR_OK);
         if (batch.count == STREAM_BATCH_OPS || i + 1 == count) {
             (void)stream_test_run(w, &batch);
         }
@@ -65,7 +65,7 @@ void stream_test_fill(struct world *w, uint64_t id, uint32_t count, uint32_t sub
 uint32_t stream_test_run_ticks(struct world *w)
 {
     for (uint32_t ticks = 0;; ticks++) {
-        struct stream_batch batch;
+        struct stream_op_batch batch;
         clk_ms due_ms = 0;
         assert_int_equal(stream_next_tick_time(&w->txn, &due_ms), ERR_OK);
         if (due_ms > w->time_ms) {
@@ -73,7 +73,7 @@ uint32_t stream_test_run_ticks(struct world *w)
         }
         assert_true(ticks < 10000);
         stream_batch_init(&batch);
-        assert_int_equal(stream_write_tick(&batch), ERR_OK);
+        assert_int_equal(stream_batch_add_maintenance(&batch), ERR_OK);
         assert_int_equal(stream_test_run_one_op(w, &batch).error, 0);
     }
 }

@@ -209,9 +209,9 @@ struct consumer_op {
     struct consumer_dead_letter letter;
 };
 
-/* Appends a consumer operation to the batch, like stream_write_op. Also returns ERR_TOO_LARGE if
- * the name, count or configuration exceeds its limit. */
-ERR_CHECKED enum err consumer_write_batch_op(struct stream_batch *batch, uint64_t stream,
+/* Appends a consumer operation to the batch, like stream_batch_add_op. Also returns ERR_TOO_LARGE
+ * if the name, count or configuration exceeds its limit. */
+ERR_CHECKED enum err consumer_write_batch_op(struct stream_op_batch *batch, uint64_t stream,
                                              const struct consumer_op *op);
 
 enum consumer_result_code {
@@ -280,7 +280,7 @@ struct consumer_op_result {
     struct reader deliveries; /* read with consumer_result_next */
 };
 
-/* Decodes the `more` field of a successful stream_result. The decoded result borrows `bytes`.
+/* Decodes the `more` field of a successful stream_op_result. The decoded result borrows `bytes`.
  * Returns ERR_BAD_INPUT if the bytes are malformed. */
 ERR_CHECKED enum err consumer_result_decode(struct bytes bytes,
                                             struct consumer_op_result *ret_result);

@@ -18,7 +18,7 @@ static enum err finish_pending_message(struct consumer_cache_slot *slot,
     entry->state = CONSUMER_ENDED;
     slot->page.is_dirty = true;
     slot->is_dirty = true;
-    return stream_release_message(slot->handle, entry->seq);
+    return stream_remove_acked_if_unneeded(slot->handle, entry->seq);
 }
 
 static void record_ack_outcome(struct consumer_apply_ctx *ctx, const struct consumer_config *config,
@@ -89,9 +89,9 @@ static enum err store_dead_letter(struct consumer_cache_slot *slot,
                                   const struct consumer_dead_letter *letter, bool *ret_stored)
 {
     struct stream_handle *target;
-    struct stream_result result = {0};
+    struct stream_op_result result = {0};
     struct stream_publish publish = {.message = {letter->subject, letter->headers, letter->data}};
-    enum err err = stream_open_in_group(slot->handle, letter->stream, &target);
+    enum err err = stream_open_sibling_stream(slot->handle, letter->stream, &target);
     if (err == ERR_OK) {
         err = stream_store_message(target, &publish, &result);
     }
@@ -171,7 +171,7 @@ enum err consumer_apply_ack(struct consumer_apply_ctx *ctx, struct consumer_cach
     bool keeps_dead = consumer->config.dead != CONSUMER_DEAD_NONE;
     bool is_dead_letter = op->kind == CONSUMER_OP_DEAD_LETTER;
     if (is_dead_letter || is_ack || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
-        err = stream_prepare_release(slot->handle, op->seq);
+        err = stream_prepare_acked_removal(slot->handle, op->seq);
         ctx->outcome->again = err == ERR_INCOMPLETE;
         if (err != ERR_OK) {
             return ctx->outcome->again ? ERR_OK : err;

@@ -128,7 +128,7 @@ static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx, struct stre
 }
 
 static enum err apply_consumer_op(void *self, struct stream_handle *handle, uint8_t number,
-                                  struct bytes body, struct stream_result *result)
+                                  struct bytes body, struct stream_op_result *result)
 {
     struct consumer_apply_ctx *ctx = self;
     if (ctx->outcome == NULL) {

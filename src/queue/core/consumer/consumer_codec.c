@@ -150,7 +150,7 @@ enum err consumer_op_write(const struct consumer_op *op, struct buf *to)
     return w.err;
 }
 
-enum err consumer_write_batch_op(struct stream_batch *batch, uint64_t stream,
+enum err consumer_write_batch_op(struct stream_op_batch *batch, uint64_t stream,
                                  const struct consumer_op *op)
 {
     if (op->name.len > CONSUMER_NAME_MAX || op->count > CONSUMER_BATCH_MAX) {
@@ -166,7 +166,7 @@ enum err consumer_write_batch_op(struct stream_batch *batch, uint64_t stream,
     }
     uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + op->kind);
     enum err err = consumer_op_write(op, &body) == ERR_OK
-                       ? stream_write_op(batch, number, stream, buf_bytes(&body))
+                       ? stream_batch_add_op(batch, number, stream, buf_bytes(&body))
                        : ERR_TOO_LARGE;
     if (is_large) {
         buf_done(&body);

@@ -82,7 +82,7 @@ static enum err deliver_pending_entry(struct delivery_batch *d,
 {
     struct stream_msg_meta item;
     bool was_held = entry->state == CONSUMER_HELD;
-    enum err err = stream_peek_message(d->slot->handle, entry->seq, &item, NULL);
+    enum err err = stream_peek_message_meta(d->slot->handle, entry->seq, &item, NULL);
     if (err == ERR_NOT_FOUND) {
         entry->state = CONSUMER_ENDED;
         return ERR_OK;
@@ -218,7 +218,7 @@ static enum err deliver_new_messages(struct delivery_batch *d, struct stream_cur
 static void init_delivery_batch(struct delivery_batch *d, struct consumer_apply_ctx *ctx,
                                 struct consumer_cache_slot *slot, const struct consumer_op *op)
 {
-    size_t half = (stream_reply_capacity(slot->handle) / CONSUMER_DELIVERY_BYTES - 1) / 2;
+    size_t half = (stream_result_bytes_left(slot->handle) / CONSUMER_DELIVERY_BYTES - 1) / 2;
     uint32_t most = half < CONSUMER_BATCH_MAX ? (uint32_t)half : CONSUMER_BATCH_MAX;
     d->a = ctx->a;
     d->slot = slot;

@@ -10,7 +10,7 @@
 enum {
     FILTER_PREFIX_MAX = 200,
     FILTER_SUFFIX = 1 + 8 + 2,
-    COST_OF_FILTER = 2, /* this and the next two are costs passed to stream_spend_budget */
+    COST_OF_FILTER = 2, /* this and the next two are costs passed to stream_spend_work_budget */
     COST_OF_STATE = 12,
     COST_OF_PAGE = 20
 };
@@ -182,12 +182,12 @@ static enum err consumer_still_needs(const struct message_still_needed_query *qu
     struct consumer consumer;
     struct consumer_pending_page page;
     page.count = 0;
-    stream_spend_budget(query->handle, COST_OF_STATE);
+    stream_spend_work_budget(query->handle, COST_OF_STATE);
     enum err err = consumer_state_get(a->txn, query->stream->id, name, &consumer);
     if (err != ERR_OK || query->seq > consumer.delivered.seq) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
-    stream_spend_budget(query->handle, query->seq > consumer.floor.seq ? COST_OF_PAGE : 0);
+    stream_spend_work_budget(query->handle, query->seq > consumer.floor.seq ? COST_OF_PAGE : 0);
     return consumer_page_find(a->txn, NULL, &consumer, &page, query->seq, &entry);
 }
 
@@ -196,7 +196,7 @@ static enum err check_filter_row_needs_message(const struct message_still_needed
 {
     struct bytes filter;
     struct bytes name;
-    stream_spend_budget(query->handle, COST_OF_FILTER);
+    stream_spend_work_budget(query->handle, COST_OF_FILTER);
     enum err err = read_filter_row(value, &filter, &name);
     if (err != ERR_OK || !subject_matches(filter, query->subject)) {
         return err;

@@ -73,7 +73,7 @@ struct start_seq_search {
     /* Start position if nothing matches. It is fixed when the search begins, so messages published
      * during the search are not skipped. */
     uint64_t none;
-    struct stream_subject_search last;
+    struct stream_last_message_search last;
 };
 
 static void decode_start_search_progress(struct bytes from, const struct stream *stream,
@@ -109,7 +109,7 @@ static enum err encode_put_continuation(struct consumer_apply_ctx *ctx,
     if (err == ERR_OK) {
         err = consumer_op_write(&op, &ctx->result);
     }
-    if (ctx->result.len > stream_reply_capacity(handle)) {
+    if (ctx->result.len > stream_result_bytes_left(handle)) {
         buf_clear(&ctx->result);
     }
     return err;

@@ -17,7 +17,7 @@
  *      removed).
  *   2. Stream IDs are never reused, and neither are the sequence numbers within a stream.
  *   3. The work per Raft entry is bounded. Remaining work is done by periodic tick operations
- *      (stream_next_tick_time), or by proposing the operation again (stream_result.again).
+ *      (stream_next_tick_time), or by proposing the operation again (stream_op_result.again).
  *   4. A message's timestamp is that of its Raft entry, increased by a microsecond where needed to
  *      keep timestamps rising.
  *
@@ -101,11 +101,11 @@ enum {
 };
 
 /* The result of one stream operation. */
-struct stream_result {
+struct stream_op_result {
     uint16_t error;  /* 0 on success; otherwise a JetStream err_code, and nothing was changed */
     uint16_t status; /* on error, JetStream's matching `code` (400, 404, 500, 503) */
     bool flag;       /* meaning depends on the operation */
-    /* the Raft entry's work budget ran out; continue with stream_write_continuation */
+    /* the Raft entry's work budget ran out; continue with stream_batch_add_continuation */
     bool again;
     uint64_t value; /* meaning depends on the operation */
     /* On error, the description; otherwise data specific to the operation. Points into the
@@ -115,7 +115,7 @@ struct stream_result {
 
 /* Reads the next result from a command's reply (create the reader with reader_of). Results are in
  * the order of the operations. Returns false at the end. */
-bool stream_result_next(struct reader *reply, struct stream_result *ret_result);
+bool stream_result_next(struct reader *reply, struct stream_op_result *ret_result);
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
@@ -195,8 +195,8 @@ struct stream_dir_entry {
  * the result holds the directory entry (see stream_dir_entry_decode). The caller performs these
  * steps:
  *
- *   create, update -> stream_write_configure to the stream's group -> respond to the client
- *   delete -> stream_write_drop to the stream's group -> forget -> respond to the client */
+ *   create, update -> stream_batch_add_configure to the stream's group -> respond to the client
+ *   delete -> stream_batch_add_drop to the stream's group -> forget -> respond to the client */
 
 /* Encodes a create command. The result's `flag` is true if the stream is new, and false if it
  * already existed with this configuration (possibly in another group). The result is
@@ -295,7 +295,7 @@ struct stream_publish {
     uint64_t copy_time_ns;
     /* If move_from_stream is not 0, the publish moves message move_from_seq from that stream, which
      * must be in the same group. The original is deleted if and only if the message is stored here.
-     * The publish is rejected whenever stream_write_delete_msg of the original would be. */
+     * The publish is rejected whenever stream_batch_add_delete_msg of the original would be. */
     uint64_t move_from_stream;
     uint64_t move_from_seq;
 };
@@ -323,24 +323,24 @@ enum stream_op_kind {
 
 /* The body of a STREAM_CMD_BATCH command under construction:
  *   version u8 = 1 | {op u8 | stream id varint | length u32 | body} ... */
-struct stream_batch {
+struct stream_op_batch {
     struct buf body;
     uint32_t count; /* operations so far, and thus the index of the next operation's result */
 };
 
-void stream_batch_init(struct stream_batch *batch);
-void stream_batch_done(struct stream_batch *batch);
+void stream_batch_init(struct stream_op_batch *batch);
+void stream_batch_done(struct stream_op_batch *batch);
 /* Empties the batch so that it can be reused for the next Raft entry. */
-void stream_batch_clear(struct stream_batch *batch);
+void stream_batch_clear(struct stream_op_batch *batch);
 
-/* Each stream_write_op function appends one operation to the batch, or nothing on error. ERR_FULL
- * means: propose this batch and start another. ERR_TOO_LARGE means that the operation fits in no
- * batch. When applied, any operation except configure, drop and tick may be rejected with
+/* Each stream_batch_add_op function appends one operation to the batch, or nothing on error.
+ * ERR_FULL means: propose this batch and start another. ERR_TOO_LARGE means that the operation fits
+ * in no batch. When applied, any operation except configure, drop and tick may be rejected with
  * STREAM_E_NOT_FOUND if the group does not have the stream, or not yet. */
 
 /* Appends an operation of any kind whose body is already encoded. */
-ERR_CHECKED enum err stream_write_op(struct stream_batch *batch, uint8_t op, uint64_t stream,
-                                     struct bytes body);
+ERR_CHECKED enum err stream_batch_add_op(struct stream_op_batch *batch, uint8_t op, uint64_t stream,
+                                         struct bytes body);
 
 struct stream_operation {
     uint8_t op;
@@ -349,28 +349,28 @@ struct stream_operation {
 };
 
 /* Returns a reader positioned at the batch's first operation. The reader borrows the batch. */
-struct reader stream_batch_reader(const struct stream_batch *batch);
+struct reader stream_batch_reader(const struct stream_op_batch *batch);
 struct stream_operation stream_operation_read(struct reader *r);
 /* Appends the continuation of an operation whose result has `again` set. Only purges, message
  * deletions, message moves and consumer operations need continuations. */
-ERR_CHECKED enum err stream_write_continuation(struct stream_batch *batch,
-                                               const struct stream_operation *operation,
-                                               const struct stream_result *result);
+ERR_CHECKED enum err stream_batch_add_continuation(struct stream_op_batch *batch,
+                                                   const struct stream_operation *operation,
+                                                   const struct stream_op_result *result);
 
 /* Appends a publish. The result's `value` is the message's sequence number. If `flag` is set, the
  * message is a duplicate and `value` is the original's sequence number. */
-ERR_CHECKED enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,
-                                          const struct stream_publish *publish);
+ERR_CHECKED enum err stream_batch_add_publish(struct stream_op_batch *batch, uint64_t stream,
+                                              const struct stream_publish *publish);
 /* Appends an operation that creates the stream in its data group, or updates its configuration
  * unless the stream already has this version or a later one. The result's `flag` is true if
  * anything changed. The result is STREAM_E_NOT_FOUND if the stream was dropped. */
-ERR_CHECKED enum err stream_write_configure(struct stream_batch *batch,
-                                            const struct stream_dir_entry *entry);
+ERR_CHECKED enum err stream_batch_add_configure(struct stream_op_batch *batch,
+                                                const struct stream_dir_entry *entry);
 /* Appends an operation that drops a stream and its consumers. The result's `flag` is true if the
  * stream existed. */
-ERR_CHECKED enum err stream_write_drop(struct stream_batch *batch, uint64_t stream);
+ERR_CHECKED enum err stream_batch_add_drop(struct stream_op_batch *batch, uint64_t stream);
 
-struct stream_purge {
+struct stream_purge_options {
     struct bytes filter; /* empty means all subjects */
     uint64_t below;      /* purge only lower sequence numbers; 0 means no limit */
     uint64_t keep;       /* number of newest messages to keep; cannot be combined with `below` */
@@ -378,19 +378,19 @@ struct stream_purge {
 
 /* Appends a purge. The result's `value` is the number of messages removed by all steps of the purge
  * so far. */
-ERR_CHECKED enum err stream_write_purge(struct stream_batch *batch, uint64_t stream,
-                                        const struct stream_purge *purge);
+ERR_CHECKED enum err stream_batch_add_purge(struct stream_op_batch *batch, uint64_t stream,
+                                            const struct stream_purge_options *purge);
 /* Appends an operation that deletes one message. */
-ERR_CHECKED enum err stream_write_delete_msg(struct stream_batch *batch, uint64_t stream,
-                                             uint64_t sequence);
+ERR_CHECKED enum err stream_batch_add_delete_msg(struct stream_op_batch *batch, uint64_t stream,
+                                                 uint64_t sequence);
 /* Appends an operation that raises the stream's last sequence number to at least `last`. It is used
  * when copying a stream from another server, and is rejected in the same cases as a copied message.
  * The result's `value` is the new last sequence number. */
-ERR_CHECKED enum err stream_write_skip_to_seq(struct stream_batch *batch, uint64_t stream,
-                                              uint64_t last);
+ERR_CHECKED enum err stream_batch_add_skip_to_seq(struct stream_op_batch *batch, uint64_t stream,
+                                                  uint64_t last);
 /* Appends a tick, which performs part of the group's due maintenance (expiry, deferred work,
  * garbage collection). The result's `flag` is true if more work is already due. */
-ERR_CHECKED enum err stream_write_tick(struct stream_batch *batch);
+ERR_CHECKED enum err stream_batch_add_maintenance(struct stream_op_batch *batch);
 
 /* Computes when the group needs its next maintenance tick, on the clock of the Raft entries: 0
  * means now and UINT64_MAX never. Costs one or two lookups. The group's home (its delivering edge
@@ -446,7 +446,7 @@ struct stream {
     uint64_t last_ns;
     uint64_t subjects; /* number of subjects that have messages */
     /* Incremented when a message other than the first is removed, unless it is removed because
-     * consumers are done with it (stream_release_message, stream_recheck_interest). */
+     * consumers are done with it (stream_remove_acked_if_unneeded, stream_recheck_interest). */
     uint64_t interior_removals;
     uint64_t front_removals; /* like the previous field, but for removals of the first message */
     /* More than STREAM_MSG_IDS message IDs have recently arrived within one duplicate window.
@@ -497,7 +497,7 @@ enum {
 
 /* State of an incremental search for a filter's last message. Initialize it to zero and set `rows`.
  * The search may be continued in a later transaction. */
-struct stream_subject_search {
+struct stream_last_message_search {
     uint64_t found; /* highest matching sequence number so far; 0 if none */
     uint32_t rows;  /* number of rows that the search may still read */
     uint32_t len;
@@ -509,12 +509,13 @@ struct stream_subject_search {
  * filter. */
 ERR_CHECKED enum err stream_search_last_seq(struct table_txn *txn, const struct stream *stream,
                                             struct bytes filter,
-                                            struct stream_subject_search *search);
+                                            struct stream_last_message_search *search);
 /* Searches like stream_search_last_seq and reads the message found. That message was the filter's
  * last match at some time since the search began. Returns ERR_NOT_FOUND if nothing matches. After
  * ERR_INCOMPLETE, refill search->rows and call again. */
 ERR_CHECKED enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
-                                         struct bytes filter, struct stream_subject_search *search,
+                                         struct bytes filter,
+                                         struct stream_last_message_search *search,
                                          struct stream_msg_meta *ret_item);
 
 struct stream_subject_info {
@@ -538,7 +539,7 @@ ERR_CHECKED enum err stream_subject_each(struct table_txn *txn, const struct str
  * Returns ERR_INCOMPLETE if subjects remain; refill search->rows and call again. */
 ERR_CHECKED enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *stream,
                                               struct bytes filter,
-                                              struct stream_subject_search *search,
+                                              struct stream_last_message_search *search,
                                               stream_subject_fn *visit, void *context);
 
 /* Selects a subset of a stream's live messages. */

@@ -11,7 +11,7 @@ enum {
     DROPPED_MS = 60 * 60 * 1000
 };
 
-size_t stream_reply_capacity(const struct stream_handle *handle)
+size_t stream_result_bytes_left(const struct stream_handle *handle)
 {
     const struct buf *reply = handle->ctx->a->reply;
     size_t kept = (size_t)(STREAM_BATCH_OPS - handle->ctx->ops) * RESULT_BYTES;
@@ -56,7 +56,7 @@ static struct stream_handle *create_stream_in_group(struct stream_apply_ctx *ctx
 }
 
 static enum err configure_stream(struct stream_apply_ctx *ctx, uint64_t id, struct bytes body,
-                                 struct stream_result *result)
+                                 struct stream_op_result *result)
 {
     struct stream_dir_entry entry;
     struct stream_handle *handle = NULL;
@@ -123,7 +123,8 @@ static enum err delete_stream_rows(struct stream_handle *handle)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err drop_stream(struct stream_apply_ctx *ctx, uint64_t id, struct stream_result *result)
+static enum err drop_stream(struct stream_apply_ctx *ctx, uint64_t id,
+                            struct stream_op_result *result)
 {
     struct table_txn *txn = ctx->a->txn;
     struct stream_handle *handle = NULL;
@@ -215,7 +216,7 @@ static bool batch_is_well_formed(struct reader r)
 }
 
 static enum err dispatch_stream_op(struct stream_handle *handle, const struct stream_operation *o,
-                                   struct stream_result *result)
+                                   struct stream_op_result *result)
 {
     const struct stream_apply_ctx *ctx = handle->ctx;
     switch (o->op) {
@@ -239,7 +240,7 @@ static enum err dispatch_stream_op(struct stream_handle *handle, const struct st
 }
 
 static enum err run_operation(struct stream_apply_ctx *ctx, const struct stream_operation *o,
-                              struct stream_result *result)
+                              struct stream_op_result *result)
 {
     struct stream_handle *handle = NULL;
     if (o->op == STREAM_OP_CONFIGURE) {
@@ -265,7 +266,7 @@ static enum err run_batch(struct stream_apply_ctx *ctx, struct reader *r)
     struct writer reply = writer_of(ctx->a->reply);
     for (; reply.err == ERR_OK && reader_left(r) > 0; ctx->ops++) {
         struct stream_operation o = stream_operation_read(r);
-        struct stream_result result = {.error = 0};
+        struct stream_op_result result = {.error = 0};
         reply.err = run_operation(ctx, &o, &result);
         stream_result_write(&reply, &result);
     }

@@ -5,8 +5,8 @@
  *   configure:  directory entry
  *   purge:      filter blob | below | keep | from | purged
  *   erase, skip: sequence
- *   relay:      the numbers of struct stream_relay_op | history | {length u32 | a publish body} ...
- *   epoch:      ID
+ *   relay:      the numbers of struct stream_copy_from_source_op | history | {length u32 | a
+ *   publish body} ... epoch:      ID
  *   drop, tick: empty
  * Result:
  *   flag bits u8 | value | if rejected: error u16, status u16 | `more` blob, if not empty
@@ -43,7 +43,7 @@ enum {
 
 /* ---- results --------------------------------------------------------------------------------- */
 
-void stream_result_write(struct writer *w, const struct stream_result *result)
+void stream_result_write(struct writer *w, const struct stream_op_result *result)
 {
     write_u8(w, (uint8_t)((result->flag ? RESULT_FLAG : 0) | (result->again ? RESULT_AGAIN : 0) |
                           (result->error != 0 ? RESULT_REJECTED : 0) |
@@ -58,12 +58,12 @@ void stream_result_write(struct writer *w, const struct stream_result *result)
     }
 }
 
-bool stream_result_next(struct reader *reply, struct stream_result *ret_result)
+bool stream_result_next(struct reader *reply, struct stream_op_result *ret_result)
 {
     uint8_t bits = read_u8(reply);
-    struct stream_result result = {.flag = (bits & RESULT_FLAG) != 0,
-                                   .again = (bits & RESULT_AGAIN) != 0,
-                                   .value = read_varint(reply)};
+    struct stream_op_result result = {.flag = (bits & RESULT_FLAG) != 0,
+                                      .again = (bits & RESULT_AGAIN) != 0,
+                                      .value = read_varint(reply)};
     if ((bits & RESULT_REJECTED) != 0) {
         result.error = read_u16(reply);
         result.status = read_u16(reply);
@@ -77,42 +77,43 @@ bool stream_result_next(struct reader *reply, struct stream_result *ret_result)
     return reader_ok(reply);
 }
 
-enum err stream_reject(struct stream_result *result, uint16_t status, uint16_t error,
+enum err stream_reject(struct stream_op_result *result, uint16_t status, uint16_t error,
                        const char *text)
 {
-    *result = (struct stream_result){.error = error, .status = status, .more = bytes_of_str(text)};
+    *result =
+        (struct stream_op_result){.error = error, .status = status, .more = bytes_of_str(text)};
     return ERR_OK;
 }
 
-enum err stream_reject_formatted(struct stream_result *result, uint16_t status, uint16_t error,
+enum err stream_reject_formatted(struct stream_op_result *result, uint16_t status, uint16_t error,
                                  const struct buf *text, enum err printed)
 {
-    *result = (struct stream_result){.error = error, .status = status, .more = buf_bytes(text)};
+    *result = (struct stream_op_result){.error = error, .status = status, .more = buf_bytes(text)};
     return printed;
 }
 
-enum err stream_reject_malformed(struct stream_result *result)
+enum err stream_reject_malformed(struct stream_op_result *result)
 {
     return stream_reject(result, 400, STREAM_E_BAD_REQUEST, "bad request");
 }
 
-enum err stream_reject_sealed(struct stream_result *result)
+enum err stream_reject_sealed(struct stream_op_result *result)
 {
     return stream_reject(result, 400, STREAM_E_SEALED, "invalid operation on sealed stream");
 }
 
-enum err stream_reject_copied_msg(struct stream_result *result)
+enum err stream_reject_import_conflict(struct stream_op_result *result)
 {
     return stream_reject(result, 400, STREAM_E_WRONG_SEQUENCE,
                          "the stream has messages of its own");
 }
 
-enum err stream_reject_not_found(struct stream_result *result)
+enum err stream_reject_not_found(struct stream_op_result *result)
 {
     return stream_reject(result, 404, STREAM_E_NOT_FOUND, "stream not found");
 }
 
-enum err stream_reject_busy(struct stream_result *result)
+enum err stream_reject_busy(struct stream_op_result *result)
 {
     return stream_reject(result, 503, STREAM_E_UNAVAILABLE,
                          "JetStream system temporarily unavailable");
@@ -282,31 +283,32 @@ bool stream_purge_progress_decode(struct bytes body, struct stream_purge_progres
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
-void stream_batch_init(struct stream_batch *batch)
+void stream_batch_init(struct stream_op_batch *batch)
 {
     batch->count = 0;
     buf_init(&batch->body, STREAM_BATCH_BYTES);
 }
 
-void stream_batch_done(struct stream_batch *batch)
+void stream_batch_done(struct stream_op_batch *batch)
 {
     buf_done(&batch->body);
 }
 
-void stream_batch_clear(struct stream_batch *batch)
+void stream_batch_clear(struct stream_op_batch *batch)
 {
     batch->count = 0;
     buf_recycle(&batch->body, BATCH_KEEP);
 }
 
 struct op_encoder {
-    struct stream_batch *batch;
+    struct stream_op_batch *batch;
     struct writer w;
     size_t before;
     size_t body_at;
 };
 
-static struct op_encoder op_encoder_begin(struct stream_batch *batch, uint8_t op, uint64_t stream)
+static struct op_encoder op_encoder_begin(struct stream_op_batch *batch, uint8_t op,
+                                          uint64_t stream)
 {
     struct op_encoder encoder = {batch, writer_of(&batch->body), batch->body.len, 0};
     encoder.w.err = batch->count < STREAM_BATCH_OPS ? ERR_OK : ERR_FULL;
@@ -333,7 +335,8 @@ static enum err op_encoder_end(const struct op_encoder *encoder)
     return ERR_OK;
 }
 
-enum err stream_write_op(struct stream_batch *batch, uint8_t op, uint64_t stream, struct bytes body)
+enum err stream_batch_add_op(struct stream_op_batch *batch, uint8_t op, uint64_t stream,
+                             struct bytes body)
 {
     if (body.len > STREAM_BATCH_BYTES - OP_HEAD_MAX) {
         return ERR_TOO_LARGE;
@@ -343,7 +346,7 @@ enum err stream_write_op(struct stream_batch *batch, uint8_t op, uint64_t stream
     return op_encoder_end(&encoder);
 }
 
-struct reader stream_batch_reader(const struct stream_batch *batch)
+struct reader stream_batch_reader(const struct stream_op_batch *batch)
 {
     struct reader r = reader_of(buf_bytes(&batch->body));
     (void)read_u8(&r);
@@ -359,16 +362,16 @@ struct stream_operation stream_operation_read(struct reader *r)
     return o;
 }
 
-enum err stream_write_continuation(struct stream_batch *batch,
-                                   const struct stream_operation *operation,
-                                   const struct stream_result *result)
+enum err stream_batch_add_continuation(struct stream_op_batch *batch,
+                                       const struct stream_operation *operation,
+                                       const struct stream_op_result *result)
 {
-    return stream_write_op(batch, operation->op, operation->stream,
-                           result->more.len > 0 ? result->more : operation->body);
+    return stream_batch_add_op(batch, operation->op, operation->stream,
+                               result->more.len > 0 ? result->more : operation->body);
 }
 
-enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,
-                              const struct stream_publish *publish)
+enum err stream_batch_add_publish(struct stream_op_batch *batch, uint64_t stream,
+                                  const struct stream_publish *publish)
 {
     if (!stream_publish_fits(publish)) {
         return ERR_TOO_LARGE;
@@ -378,7 +381,7 @@ enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,
     return op_encoder_end(&encoder);
 }
 
-void stream_relay_add(struct writer *w, const struct stream_publish *publish)
+void stream_relay_append_message(struct writer *w, const struct stream_publish *publish)
 {
     write_u32(w, 0);
     size_t at = w->to->len;
@@ -388,8 +391,8 @@ void stream_relay_add(struct writer *w, const struct stream_publish *publish)
     }
 }
 
-enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
-                            const struct stream_relay_op *relay)
+enum err stream_batch_add_relay(struct stream_op_batch *batch, uint64_t stream,
+                                const struct stream_copy_from_source_op *relay)
 {
     const uint64_t numbers[] = {relay->version, relay->index, relay->origin,
                                 relay->after,   relay->upto,  relay->lag};
@@ -402,27 +405,28 @@ enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
     return op_encoder_end(&encoder);
 }
 
-enum err stream_write_epoch(struct stream_batch *batch, uint64_t stream, uint64_t epoch)
+enum err stream_batch_add_set_epoch(struct stream_op_batch *batch, uint64_t stream, uint64_t epoch)
 {
     struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_EPOCH, stream);
     write_varint(&encoder.w, epoch);
     return op_encoder_end(&encoder);
 }
 
-enum err stream_write_configure(struct stream_batch *batch, const struct stream_dir_entry *entry)
+enum err stream_batch_add_configure(struct stream_op_batch *batch,
+                                    const struct stream_dir_entry *entry)
 {
     struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_CONFIGURE, entry->id);
     stream_dir_entry_write(&encoder.w, entry);
     return op_encoder_end(&encoder);
 }
 
-enum err stream_write_drop(struct stream_batch *batch, uint64_t stream)
+enum err stream_batch_add_drop(struct stream_op_batch *batch, uint64_t stream)
 {
-    return stream_write_op(batch, STREAM_OP_DROP, stream, bytes_of(NULL, 0));
+    return stream_batch_add_op(batch, STREAM_OP_DROP, stream, bytes_of(NULL, 0));
 }
 
-enum err stream_write_purge(struct stream_batch *batch, uint64_t stream,
-                            const struct stream_purge *purge)
+enum err stream_batch_add_purge(struct stream_op_batch *batch, uint64_t stream,
+                                const struct stream_purge_options *purge)
 {
     if (purge->filter.len > STREAM_SUBJECT_MAX) {
         return ERR_TOO_LARGE;
@@ -432,7 +436,7 @@ enum err stream_write_purge(struct stream_batch *batch, uint64_t stream,
     return op_encoder_end(&encoder);
 }
 
-static enum err write_sequence_op(struct stream_batch *batch, uint8_t op, uint64_t stream,
+static enum err write_sequence_op(struct stream_op_batch *batch, uint8_t op, uint64_t stream,
                                   uint64_t sequence)
 {
     struct op_encoder encoder = op_encoder_begin(batch, op, stream);
@@ -440,17 +444,18 @@ static enum err write_sequence_op(struct stream_batch *batch, uint8_t op, uint64
     return op_encoder_end(&encoder);
 }
 
-enum err stream_write_delete_msg(struct stream_batch *batch, uint64_t stream, uint64_t sequence)
+enum err stream_batch_add_delete_msg(struct stream_op_batch *batch, uint64_t stream,
+                                     uint64_t sequence)
 {
     return write_sequence_op(batch, STREAM_OP_DELETE_MSG, stream, sequence);
 }
 
-enum err stream_write_skip_to_seq(struct stream_batch *batch, uint64_t stream, uint64_t last)
+enum err stream_batch_add_skip_to_seq(struct stream_op_batch *batch, uint64_t stream, uint64_t last)
 {
     return write_sequence_op(batch, STREAM_OP_SKIP, stream, last);
 }
 
-enum err stream_write_tick(struct stream_batch *batch)
+enum err stream_batch_add_maintenance(struct stream_op_batch *batch)
 {
-    return stream_write_op(batch, STREAM_OP_TICK, 0, bytes_of(NULL, 0));
+    return stream_batch_add_op(batch, STREAM_OP_TICK, 0, bytes_of(NULL, 0));
 }

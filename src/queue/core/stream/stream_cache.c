@@ -3,8 +3,8 @@
  *
  * Invariants:
  *   1. A range without live messages has neither a row nor a cache slot, except between
- *      stream_load_append_range and the range's first message. The table therefore lists every
- *      range, except possibly the last.
+ *      stream_load_meta_page_to_append and the range's first message. The table therefore lists
+ *      every range, except possibly the last.
  *   2. A cached subject takes precedence over its row in the table.
  *   3. Numbers are hashed with a bijective function, so the hash itself serves as the map key. */
 #include "map/map_hashed.h"
@@ -21,11 +21,11 @@ enum {
 static struct bytes range_key(struct stream_row_key *key, const struct stream_handle *handle,
                               uint64_t number)
 {
-    stream_key_generation(key, &handle->row.stream, STREAM_GEN_RANGE);
+    stream_key_in_generation(key, &handle->row.stream, STREAM_GEN_RANGE);
     return stream_key_add_u64(key, number);
 }
 
-static enum err flush_range_slot(struct stream_handle *handle, struct stream_range_slot *slot)
+static enum err flush_range_slot(struct stream_handle *handle, struct stream_cached_meta_page *slot)
 {
     if (slot == NULL || slot->used == 0 || !slot->dirty) {
         return ERR_OK;
@@ -33,7 +33,7 @@ static enum err flush_range_slot(struct stream_handle *handle, struct stream_ran
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_row_key key;
     struct writer w = writer_from_start(&ctx->row);
-    stream_range_encode(&slot->range, &w);
+    stream_meta_page_encode(&slot->range, &w);
     slot->dirty = false;
     slot->stored = true;
     ctx->budget -= STREAM_COST_ROW;
@@ -42,10 +42,11 @@ static enum err flush_range_slot(struct stream_handle *handle, struct stream_ran
                      buf_bytes(&ctx->row));
 }
 
-static struct stream_range_slot *find_range_slot(struct stream_handle *handle, uint64_t number)
+static struct stream_cached_meta_page *find_range_slot(struct stream_handle *handle,
+                                                       uint64_t number)
 {
     for (size_t i = 0; i < STREAM_SLOTS; i++) {
-        struct stream_range_slot *slot = handle->slots[i];
+        struct stream_cached_meta_page *slot = handle->slots[i];
         if (slot != NULL && slot->used > 0 && slot->range.number == number) {
             slot->used = ++handle->uses;
             return slot;
@@ -56,9 +57,10 @@ static struct stream_range_slot *find_range_slot(struct stream_handle *handle, u
 
 /* Returns the least recently used cache slot for reuse, after writing its range if that was
  * dirty. */
-static enum err evict_range_slot(struct stream_handle *handle, struct stream_range_slot **ret_slot)
+static enum err evict_range_slot(struct stream_handle *handle,
+                                 struct stream_cached_meta_page **ret_slot)
 {
-    struct stream_range_slot *spare = NULL;
+    struct stream_cached_meta_page *spare = NULL;
     for (size_t i = 0; i < STREAM_SLOTS && (spare == NULL || spare->used > 0); i++) {
         if (handle->slots[i] == NULL) {
             handle->slots[i] = mem_alloc(sizeof(*spare));
@@ -69,10 +71,10 @@ static enum err evict_range_slot(struct stream_handle *handle, struct stream_ran
     return flush_range_slot(handle, spare);
 }
 
-enum err stream_load_range_from(struct stream_handle *handle, uint64_t number,
-                                struct stream_range_slot **ret_slot)
+enum err stream_load_meta_page_from(struct stream_handle *handle, uint64_t number,
+                                    struct stream_cached_meta_page **ret_slot)
 {
-    struct stream_range_slot *slot = find_range_slot(handle, number);
+    struct stream_cached_meta_page *slot = find_range_slot(handle, number);
     if (slot != NULL) {
         *ret_slot = slot;
         return ERR_OK;
@@ -82,21 +84,21 @@ enum err stream_load_range_from(struct stream_handle *handle, uint64_t number,
     handle->ctx->budget -= STREAM_COST_READ;
     enum err err = evict_range_slot(handle, &slot);
     if (err == ERR_OK) {
-        err = stream_range_seek(handle->ctx->a->txn, &handle->row.stream, number, &found, &row);
+        err = stream_meta_page_seek(handle->ctx->a->txn, &handle->row.stream, number, &found, &row);
     }
     for (size_t i = 0; i < STREAM_SLOTS && err == ERR_NOT_FOUND; i++) {
-        const struct stream_range_slot *last = handle->slots[i];
+        const struct stream_cached_meta_page *last = handle->slots[i];
         if (last != NULL && last->used > 0 && last->range.number >= number) {
             *ret_slot = find_range_slot(handle, last->range.number);
             return ERR_OK;
         }
     }
     TRY(err);
-    struct stream_range_slot *kept = find_range_slot(handle, found);
+    struct stream_cached_meta_page *kept = find_range_slot(handle, found);
     if (kept == NULL) {
         slot->used = ++handle->uses;
         slot->stored = true;
-        err = stream_range_decode(found, row, &slot->range) ? ERR_OK : ERR_CORRUPT;
+        err = stream_meta_page_decode(found, row, &slot->range) ? ERR_OK : ERR_CORRUPT;
     }
     *ret_slot = kept != NULL ? kept : slot;
     return err;
@@ -104,8 +106,8 @@ enum err stream_load_range_from(struct stream_handle *handle, uint64_t number,
 
 /* Uses binary search, because tables can only be scanned forwards and any number of ranges may have
  * been removed. */
-enum err stream_load_range_up_to(struct stream_handle *handle, uint64_t number,
-                                 struct stream_range_slot **ret_slot)
+enum err stream_load_meta_page_up_to(struct stream_handle *handle, uint64_t number,
+                                     struct stream_cached_meta_page **ret_slot)
 {
     const struct stream *stream = &handle->row.stream;
     uint64_t there = stream->first / STREAM_RANGE;
@@ -114,8 +116,8 @@ enum err stream_load_range_up_to(struct stream_handle *handle, uint64_t number,
         return ERR_NOT_FOUND;
     }
     for (uint64_t probe = number; beyond - there > 1; probe = there + (beyond - there) / 2) {
-        struct stream_range_slot *slot = NULL;
-        enum err err = stream_load_range_from(handle, probe, &slot);
+        struct stream_cached_meta_page *slot = NULL;
+        enum err err = stream_load_meta_page_from(handle, probe, &slot);
         if (err == ERR_OK && slot->range.number <= number) {
             there = slot->range.number;
         } else if (err == ERR_OK || err == ERR_NOT_FOUND) {
@@ -124,23 +126,23 @@ enum err stream_load_range_up_to(struct stream_handle *handle, uint64_t number,
             return err;
         }
     }
-    return stream_load_range_from(handle, there, ret_slot);
+    return stream_load_meta_page_from(handle, there, ret_slot);
 }
 
-enum err stream_load_append_range(struct stream_handle *handle, uint64_t number,
-                                  struct stream_range_slot **ret_slot)
+enum err stream_load_meta_page_to_append(struct stream_handle *handle, uint64_t number,
+                                         struct stream_cached_meta_page **ret_slot)
 {
-    enum err err = stream_load_range_from(handle, number, ret_slot);
+    enum err err = stream_load_meta_page_from(handle, number, ret_slot);
     if (err != ERR_NOT_FOUND) {
         return err == ERR_OK && (*ret_slot)->range.number != number ? ERR_CORRUPT : err;
     }
     for (size_t i = 0; i < STREAM_SLOTS; i++) {
-        struct stream_range_slot *before = handle->slots[i];
+        struct stream_cached_meta_page *before = handle->slots[i];
         if (before != NULL && !before->stored) {
             TRY(flush_range_slot(handle, before));
         }
     }
-    struct stream_range_slot *slot = NULL;
+    struct stream_cached_meta_page *slot = NULL;
     TRY(evict_range_slot(handle, &slot));
     slot->used = ++handle->uses;
     slot->stored = false;
@@ -155,12 +157,12 @@ enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
 {
     const struct stream *stream = &handle->row.stream;
     while (stream->messages > 0 && from <= stream->last) {
-        struct stream_range_slot *slot = NULL;
-        TRY(stream_load_range_from(handle, from / STREAM_RANGE, &slot));
+        struct stream_cached_meta_page *slot = NULL;
+        TRY(stream_load_meta_page_from(handle, from / STREAM_RANGE, &slot));
         uint64_t begin = slot->range.number * STREAM_RANGE;
-        uint64_t at = stream_range_next_live(&slot->range, max_u64(from, begin) - begin);
+        uint64_t at = stream_meta_page_next_live(&slot->range, max_u64(from, begin) - begin);
         if (at < STREAM_RANGE) {
-            *ret_item = stream_range_msg_meta(&slot->range, at);
+            *ret_item = stream_meta_page_get_msg(&slot->range, at);
             return ERR_OK;
         }
         from = begin + STREAM_RANGE;
@@ -170,11 +172,12 @@ enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
 
 enum err stream_clear_live_bit(struct stream_handle *handle, uint64_t sequence, uint32_t *ret_size)
 {
-    struct stream_range_slot *slot = NULL;
+    struct stream_cached_meta_page *slot = NULL;
     uint64_t number = sequence / STREAM_RANGE;
     uint64_t at = sequence % STREAM_RANGE;
-    enum err err = stream_load_range_from(handle, number, &slot);
-    if (err != ERR_OK || slot->range.number != number || !stream_range_is_live(&slot->range, at)) {
+    enum err err = stream_load_meta_page_from(handle, number, &slot);
+    if (err != ERR_OK || slot->range.number != number ||
+        !stream_meta_page_msg_is_live(&slot->range, at)) {
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
     *ret_size = slot->range.sizes[at];
@@ -203,14 +206,14 @@ static bool cached_subject_has_name(const struct map_node *node, const void *nam
 static struct bytes subject_name_key(struct stream_row_key *key, const struct stream_handle *handle,
                                      uint32_t number)
 {
-    stream_key_generation(key, &handle->row.stream, STREAM_GEN_NAME);
+    stream_key_in_generation(key, &handle->row.stream, STREAM_GEN_NAME);
     return stream_key_add_u32(key, number);
 }
 
 static struct bytes subject_state_key(struct stream_row_key *key,
                                       const struct stream_handle *handle, struct bytes name)
 {
-    stream_key_generation(key, &handle->row.stream, STREAM_GEN_SUBJECT);
+    stream_key_in_generation(key, &handle->row.stream, STREAM_GEN_SUBJECT);
     return stream_key_add_text(key, name);
 }
 
@@ -276,8 +279,8 @@ static enum err find_subject_by_number(struct stream_handle *handle, uint32_t nu
     return (*ret_cached)->state.number != number ? ERR_CORRUPT : ERR_OK;
 }
 
-enum err stream_load_subject_number(struct stream_handle *handle, uint32_t number,
-                                    struct stream_cached_subject **ret_cached)
+enum err stream_load_subject_by_number(struct stream_handle *handle, uint32_t number,
+                                       struct stream_cached_subject **ret_cached)
 {
     enum err err = find_subject_by_number(handle, number, ret_cached);
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
@@ -376,7 +379,7 @@ enum err stream_flush_cache(struct stream_handle *handle)
     return ERR_OK;
 }
 
-enum err stream_limit_cache(struct stream_apply_ctx *ctx)
+enum err stream_evict_cache_if_full(struct stream_apply_ctx *ctx)
 {
     if (ctx->cached_subjects < CACHED_SUBJECTS_MAX) {
         return ERR_OK;
@@ -460,8 +463,8 @@ enum err stream_handle_get(struct stream_apply_ctx *ctx, uint64_t id,
     return ERR_OK;
 }
 
-enum err stream_open_in_group(struct stream_handle *handle, uint64_t id,
-                              struct stream_handle **ret_other)
+enum err stream_open_sibling_stream(struct stream_handle *handle, uint64_t id,
+                                    struct stream_handle **ret_other)
 {
     return stream_handle_get(handle->ctx, id, ret_other);
 }
@@ -476,8 +479,8 @@ const struct stream_config *stream_handle_config(const struct stream_handle *han
     return &handle->config;
 }
 
-enum err stream_peek_message(struct stream_handle *handle, uint64_t sequence,
-                             struct stream_msg_meta *ret_item, struct bytes *ret_subject)
+enum err stream_peek_message_meta(struct stream_handle *handle, uint64_t sequence,
+                                  struct stream_msg_meta *ret_item, struct bytes *ret_subject)
 {
     struct stream_msg_meta item;
     struct stream_cached_subject *cached = NULL;
@@ -493,9 +496,9 @@ enum err stream_peek_message(struct stream_handle *handle, uint64_t sequence,
         return ERR_OK;
     }
     if (!handle->ctx->in_needs_hook) {
-        TRY(stream_limit_cache(handle->ctx));
+        TRY(stream_evict_cache_if_full(handle->ctx));
     }
-    TRY(stream_load_subject_number(handle, item.subject, &cached));
+    TRY(stream_load_subject_by_number(handle, item.subject, &cached));
     *ret_subject = stream_cached_subject_name(cached);
     return ERR_OK;
 }

@@ -67,7 +67,7 @@ uint64_t stream_filters_memory_cost(struct bytes list)
 uint64_t stream_config_memory_cost(const struct stream_config *config)
 {
     uint64_t weight = CONFIG_WEIGHT + config->origins.len;
-    struct stream_origin origin;
+    struct stream_mirror_or_source origin;
     for (struct bytes list = config->origins; stream_origin_next(&list, &origin);) {
         weight += ORIGIN_WEIGHT;
     }
@@ -169,7 +169,7 @@ void stream_config_write(struct writer *w, const struct stream_config *config)
     }
 }
 
-static void read_origins(struct reader *r, struct stream_config *config)
+static void read_mirror_and_sources(struct reader *r, struct stream_config *config)
 {
     config->origins = read_blob(r, STREAM_ORIGINS_BYTES);
     uint8_t kind = read_u8(r);
@@ -198,7 +198,7 @@ struct stream_config stream_config_read(struct reader *r)
         base[config_switches[i]] = (uint8_t)(bits >> i & 1);
     }
     if ((bits & HAS_ORIGINS) != 0) {
-        read_origins(r, &config);
+        read_mirror_and_sources(r, &config);
         bits -= HAS_ORIGINS;
     }
     if (retention > STREAM_WORK_QUEUE || bits >> SWITCH_COUNT != 0) {

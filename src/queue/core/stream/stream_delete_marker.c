@@ -20,12 +20,12 @@ static uint64_t message_lifetime_ns(const struct stream_config *config)
     return config->max_age_ns > 0 ? config->max_age_ns : UINT64_MAX;
 }
 
-static uint64_t shorter_lifetime_ns(const struct stream_config *config)
+static uint64_t min_of_max_age_and_marker_ttl(const struct stream_config *config)
 {
     return min_u64(message_lifetime_ns(config), config->marker_ttl_ns);
 }
 
-static uint64_t longer_lifetime_ns(const struct stream_config *config)
+static uint64_t max_of_max_age_and_marker_ttl(const struct stream_config *config)
 {
     return max_u64(message_lifetime_ns(config), config->marker_ttl_ns);
 }
@@ -35,16 +35,17 @@ static bool is_expired(const struct stream_handle *handle, uint64_t time_ns, uin
     return handle->ctx->now_ns >= clk_add_saturating(time_ns, lifetime_ns);
 }
 
-uint64_t stream_marker_due_ns(const struct stream_handle *handle)
+uint64_t stream_next_expiry_ns(const struct stream_handle *handle)
 {
     const struct stream_row *row = &handle->row;
     if (row->stream.messages == 0) {
         return UINT64_MAX;
     }
-    uint64_t due_ns = clk_add_saturating(row->stream.first_ns, longer_lifetime_ns(&handle->config));
+    uint64_t due_ns =
+        clk_add_saturating(row->stream.first_ns, max_of_max_age_and_marker_ttl(&handle->config));
     return row->aged < row->stream.last
-               ? min_u64(due_ns,
-                         clk_add_saturating(row->aged_ns, shorter_lifetime_ns(&handle->config)))
+               ? min_u64(due_ns, clk_add_saturating(row->aged_ns,
+                                                    min_of_max_age_and_marker_ttl(&handle->config)))
                : due_ns;
 }
 
@@ -90,7 +91,7 @@ static enum err store_marker(struct stream_handle *handle, struct bytes subject)
     CHECK_OK(w.err);
     const struct stream_publish publish = {
         .message = {.subject = subject, .headers = buf_bytes(&headers)}, .is_marker = true};
-    struct stream_result result;
+    struct stream_op_result result;
     handle->ctx->budget -= STREAM_COST_ROW;
     return stream_store_message(handle, &publish, &result);
 }
@@ -107,7 +108,7 @@ static enum err replace_with_marker(struct stream_handle *handle,
     const bool is_tombstone = cached->state.tombstone == item->sequence;
     struct stream_msg_meta earlier;
     memcpy(name, cached->name, cached->name_len);
-    enum err err = stream_peek_message(handle, cached->state.marker, &earlier, NULL);
+    enum err err = stream_peek_message_meta(handle, cached->state.marker, &earlier, NULL);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (err == ERR_OK) {
         TRY(stream_remove_message(handle, &earlier, false));
@@ -120,8 +121,8 @@ static enum err expire_if_due(struct stream_handle *handle, const struct stream_
 {
     struct stream_cached_subject *cached = NULL;
     handle->ctx->budget--;
-    TRY(stream_limit_cache(handle->ctx));
-    TRY(stream_load_subject_number(handle, item->subject, &cached));
+    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     const bool is_marker = cached->state.marker == item->sequence;
     if (!is_expired(handle, item->time_ns,
                     is_marker ? handle->config.marker_ttl_ns
@@ -146,7 +147,7 @@ static enum err expire_at_cursor(struct stream_handle *handle)
             return err_ignore(err, ERR_NOT_FOUND);
         }
         row->aged_ns = item.time_ns;
-        if (!is_expired(handle, item.time_ns, shorter_lifetime_ns(&handle->config))) {
+        if (!is_expired(handle, item.time_ns, min_of_max_age_and_marker_ttl(&handle->config))) {
             break;
         }
         row->aged = item.sequence;
@@ -155,12 +156,12 @@ static enum err expire_at_cursor(struct stream_handle *handle)
     return ERR_OK;
 }
 
-enum err stream_marker_expire(struct stream_handle *handle)
+enum err stream_expire_with_markers(struct stream_handle *handle)
 {
     const struct stream *stream = &handle->row.stream;
     TRY(expire_at_cursor(handle));
     while (handle->ctx->budget > 0 && stream->messages > 0 &&
-           is_expired(handle, stream->first_ns, longer_lifetime_ns(&handle->config))) {
+           is_expired(handle, stream->first_ns, max_of_max_age_and_marker_ttl(&handle->config))) {
         struct stream_msg_meta item;
         enum err err = stream_next_live_msg(handle, stream->first, &item);
         if (err != ERR_OK) {

@@ -12,7 +12,7 @@
 
 /* ---- encoding commands ----------------------------------------------------------------------- */
 
-static enum err finish_config_command(struct writer *w, const struct stream_config *config)
+static enum err write_config_if_within_limits(struct writer *w, const struct stream_config *config)
 {
     if (config->name.len > STREAM_NAME_MAX || config->subjects.len > STREAM_SUBJECTS_BYTES ||
         config->extra.len > STREAM_EXTRA_MAX || config->origins.len > STREAM_ORIGINS_BYTES) {
@@ -26,13 +26,13 @@ enum err stream_create_encode(const struct stream_config *config, uint32_t group
 {
     struct writer w = apply_body_begin(to);
     write_u32(&w, group);
-    return finish_config_command(&w, config);
+    return write_config_if_within_limits(&w, config);
 }
 
 enum err stream_update_encode(const struct stream_config *config, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    return finish_config_command(&w, config);
+    return write_config_if_within_limits(&w, config);
 }
 
 enum err stream_delete_encode(struct bytes name, struct buf *to)
@@ -242,7 +242,7 @@ static enum err set_subject_ownership(struct table_txn *txn, const struct stream
 
 struct directory_change {
     struct apply *a;
-    struct stream_result result;
+    struct stream_op_result result;
     struct buf text;
     struct buf copy; /* copy of the stream's existing directory row */
     bool found;

@@ -11,7 +11,7 @@
 #include "machine/machine.h"
 #include "stream/stream_priv.h"
 
-void stream_history_write(struct writer *w, const struct stream_history *history)
+void stream_history_write(struct writer *w, const struct stream_restore_epoch_list *history)
 {
     write_varint(w, history->count);
     for (size_t i = 0; i < history->count; i++) {
@@ -20,7 +20,7 @@ void stream_history_write(struct writer *w, const struct stream_history *history
     }
 }
 
-void stream_history_read(struct reader *r, struct stream_history *ret_history)
+void stream_history_read(struct reader *r, struct stream_restore_epoch_list *ret_history)
 {
     uint64_t count = read_varint(r);
     if (count > STREAM_EPOCHS_MAX) {
@@ -34,17 +34,18 @@ void stream_history_read(struct reader *r, struct stream_history *ret_history)
     }
 }
 
-uint64_t stream_current_epoch(const struct stream_history *history)
+uint64_t stream_current_epoch(const struct stream_restore_epoch_list *history)
 {
     return history->count > 0 ? history->epochs[history->count - 1].id : 0;
 }
 
-static uint64_t end_of_epoch(const struct stream_history *history, size_t index)
+static uint64_t end_of_epoch(const struct stream_restore_epoch_list *history, size_t index)
 {
     return index + 1 < history->count ? history->epochs[index + 1].start : UINT64_MAX;
 }
 
-uint64_t stream_history_common_seq(const struct stream_history *a, const struct stream_history *b)
+uint64_t stream_history_common_seq(const struct stream_restore_epoch_list *a,
+                                   const struct stream_restore_epoch_list *b)
 {
     for (size_t i = a->count; i-- > 0;) {
         for (size_t j = 0; j < b->count; j++) {
@@ -57,7 +58,7 @@ uint64_t stream_history_common_seq(const struct stream_history *a, const struct 
 }
 
 /* Adds an epoch without an ID, unless the newest epoch has no ID either. */
-static void begin_epoch(struct stream_history *history, uint64_t start)
+static void begin_epoch(struct stream_restore_epoch_list *history, uint64_t start)
 {
     if (history->count > 0 && stream_current_epoch(history) == 0) {
         return;
@@ -66,7 +67,7 @@ static void begin_epoch(struct stream_history *history, uint64_t start)
         history->count--;
         memmove(history->epochs, history->epochs + 1, history->count * sizeof(*history->epochs));
     }
-    history->epochs[history->count++] = (struct stream_epoch){.start = start};
+    history->epochs[history->count++] = (struct stream_restore_epoch){.start = start};
 }
 
 /* ---- the row --------------------------------------------------------------------------------- */
@@ -80,7 +81,7 @@ static enum err last_recovery_index(struct table_txn *txn, uint64_t *ret_index)
 }
 
 static bool history_row_decode(struct bytes value, uint64_t *ret_index,
-                               struct stream_history *ret_history)
+                               struct stream_restore_epoch_list *ret_history)
 {
     struct reader r = reader_of(value);
     *ret_index = read_varint(&r);
@@ -90,7 +91,8 @@ static bool history_row_decode(struct bytes value, uint64_t *ret_index,
 
 /* Reads the history as it is stored. *ret_is_outdated is true if its newest epoch has ended. */
 static enum err history_row_get(struct table_txn *txn, uint64_t id,
-                                struct stream_history *ret_history, bool *ret_is_outdated)
+                                struct stream_restore_epoch_list *ret_history,
+                                bool *ret_is_outdated)
 {
     struct stream_row_key key;
     struct bytes value = {NULL, 0};
@@ -111,7 +113,8 @@ static enum err history_row_get(struct table_txn *txn, uint64_t id,
     return ERR_OK;
 }
 
-static enum err history_row_put(struct stream_handle *handle, const struct stream_history *history)
+static enum err history_row_put(struct stream_handle *handle,
+                                const struct stream_restore_epoch_list *history)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_row_key key;
@@ -126,7 +129,8 @@ static enum err history_row_put(struct stream_handle *handle, const struct strea
                      buf_bytes(&ctx->row));
 }
 
-enum err stream_history_get(struct table_txn *txn, uint64_t id, struct stream_history *ret_history)
+enum err stream_history_get(struct table_txn *txn, uint64_t id,
+                            struct stream_restore_epoch_list *ret_history)
 {
     bool is_outdated = false;
     TRY(history_row_get(txn, id, ret_history, &is_outdated));
@@ -138,7 +142,7 @@ enum err stream_history_get(struct table_txn *txn, uint64_t id, struct stream_hi
 
 enum err stream_end_epoch_if_restored(struct stream_handle *handle)
 {
-    struct stream_history history;
+    struct stream_restore_epoch_list history;
     bool is_outdated = false;
     if (handle->is_history_checked) {
         return ERR_OK;
@@ -154,7 +158,7 @@ enum err stream_end_epoch_if_restored(struct stream_handle *handle)
 
 enum err stream_history_restore(struct stream_handle *handle, struct bytes value)
 {
-    struct stream_history history;
+    struct stream_restore_epoch_list history;
     uint64_t index = 0;
     if (!history_row_decode(value, &index, &history)) {
         return ERR_BAD_INPUT;
@@ -164,9 +168,9 @@ enum err stream_history_restore(struct stream_handle *handle, struct bytes value
 }
 
 enum err stream_epoch_apply(struct stream_handle *handle, struct bytes body,
-                            struct stream_result *result)
+                            struct stream_op_result *result)
 {
-    struct stream_history history;
+    struct stream_restore_epoch_list history;
     bool is_outdated = false;
     struct reader r = reader_of(body);
     uint64_t epoch = read_varint(&r);

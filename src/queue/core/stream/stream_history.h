@@ -18,25 +18,25 @@ enum {
     STREAM_EPOCHS_MAX = 16 /* older epochs are forgotten */
 };
 
-struct stream_epoch {
+struct stream_restore_epoch {
     uint64_t id;    /* 0 until a relay has set it */
     uint64_t start; /* the stream's last sequence number when the epoch began */
 };
 
-struct stream_history {
+struct stream_restore_epoch_list {
     size_t count;
-    struct stream_epoch epochs[STREAM_EPOCHS_MAX];
+    struct stream_restore_epoch epochs[STREAM_EPOCHS_MAX];
 };
 
 /* Returns the ID of the newest epoch, or 0 if there is none. */
-uint64_t stream_current_epoch(const struct stream_history *history);
-/* Reads the history of stream `id`. If its newest epoch is 0, propose stream_write_epoch before
- * relaying messages. */
+uint64_t stream_current_epoch(const struct stream_restore_epoch_list *history);
+/* Reads the history of stream `id`. If its newest epoch is 0, propose stream_batch_add_set_epoch
+ * before relaying messages. */
 ERR_CHECKED enum err stream_history_get(struct table_txn *txn, uint64_t id,
-                                        struct stream_history *ret_history);
+                                        struct stream_restore_epoch_list *ret_history);
 /* Appends an operation that sets the ID of the stream's current epoch, unless the epoch has one.
  * `epoch` is a random number other than 0. The operation needs feature level 3. */
-ERR_CHECKED enum err stream_write_epoch(struct stream_batch *batch, uint64_t stream,
-                                        uint64_t epoch);
+ERR_CHECKED enum err stream_batch_add_set_epoch(struct stream_op_batch *batch, uint64_t stream,
+                                                uint64_t epoch);
 
 #endif

@@ -123,7 +123,7 @@ static clk_ms compute_tick_time(const struct stream_handle *handle)
     }
     clk_ms old_ms = 0;
     if (handle->config.marker_ttl_ns > 0) {
-        uint64_t due_ns = stream_marker_due_ns(handle);
+        uint64_t due_ns = stream_next_expiry_ns(handle);
         old_ms = due_ns != UINT64_MAX ? due_ns / STREAM_NS_PER_MS + 1 : 0;
     } else if (row->stream.messages > 0 && handle->config.max_age_ns > 0) {
         old_ms = row->stream.first_ns / STREAM_NS_PER_MS +
@@ -193,7 +193,7 @@ static enum err tick_stream(struct stream_apply_ctx *ctx, uint64_t id, clk_ms du
     return stream_schedule_tick(handle, true);
 }
 
-enum err stream_tick_apply(struct stream_apply_ctx *ctx, struct stream_result *result)
+enum err stream_tick_apply(struct stream_apply_ctx *ctx, struct stream_op_result *result)
 {
     struct table_txn *txn = ctx->a->txn;
     clk_ms due_ms = 0;

@@ -11,7 +11,7 @@ enum {
 /* ---- positions ------------------------------------------------------------------------------- */
 
 static struct bytes position_key(struct stream_row_key *key, uint64_t id,
-                                 const struct stream_origin *origin)
+                                 const struct stream_mirror_or_source *origin)
 {
     stream_key_per_stream(key, id, STREAM_OWN_POSITION);
     stream_key_add_text(key, origin->name);
@@ -29,7 +29,7 @@ static struct bytes split_at_separator(struct bytes *rest, uint8_t separator)
     return part;
 }
 
-bool stream_position_decode(struct bytes value, struct stream_origin_position *ret_position)
+bool stream_position_decode(struct bytes value, struct stream_source_copy_position *ret_position)
 {
     struct reader r = reader_of(value);
     ret_position->origin = read_varint(&r);
@@ -41,13 +41,14 @@ bool stream_position_decode(struct bytes value, struct stream_origin_position *r
     return apply_body_whole(&r);
 }
 
-enum err stream_position_get(struct table_txn *txn, uint64_t id, const struct stream_origin *origin,
-                             struct stream_origin_position *ret_position)
+enum err stream_position_get(struct table_txn *txn, uint64_t id,
+                             const struct stream_mirror_or_source *origin,
+                             struct stream_source_copy_position *ret_position)
 {
     struct stream_row_key key;
     struct bytes row = {NULL, 0};
     enum err err = table_get(txn, TABLE_STREAM_PARTS, position_key(&key, id, origin), &row);
-    *ret_position = (struct stream_origin_position){.origin = 0};
+    *ret_position = (struct stream_source_copy_position){.origin = 0};
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
@@ -55,7 +56,7 @@ enum err stream_position_get(struct table_txn *txn, uint64_t id, const struct st
 }
 
 static enum err position_put(struct stream_apply_ctx *ctx, struct bytes key,
-                             const struct stream_origin_position *position)
+                             const struct stream_source_copy_position *position)
 {
     struct writer w = writer_from_start(&ctx->row);
     write_varint(&w, position->origin);
@@ -79,7 +80,7 @@ static enum err find_unused_position(void *context, struct bytes key, struct byt
 {
     struct unused_position_search *search = context;
     struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
-    struct stream_origin origin = {.name = split_at_separator(&rest, ' ')};
+    struct stream_mirror_or_source origin = {.name = split_at_separator(&rest, ' ')};
     origin.filter = split_at_separator(&rest, '\n');
     origin.destinations = rest;
     (void)value;
@@ -114,7 +115,8 @@ static bool next_relayed_message(struct reader *messages, struct stream_publish 
 }
 
 /* Decodes the operation and counts its messages. Returns false if the operation is malformed. */
-static bool relay_decode(struct bytes body, struct stream_relay_op *relay, uint64_t *ret_count)
+static bool relay_decode(struct bytes body, struct stream_copy_from_source_op *relay,
+                         uint64_t *ret_count)
 {
     struct reader r = reader_of(body);
     relay->version = read_varint(&r);
@@ -153,8 +155,9 @@ static bool exceeds_size_limits(const struct stream_handle *handle,
 
 /* Adopts the origin's history, and moves the position back to the last sequence number that has the
  * same message in both histories. */
-static void adopt_origin_history(struct stream_origin_position *position,
-                                 const struct stream_history *history, const struct stream *target)
+static void adopt_origin_history(struct stream_source_copy_position *position,
+                                 const struct stream_restore_epoch_list *history,
+                                 const struct stream *target)
 {
     uint64_t shared = stream_history_common_seq(&position->history, history);
     position->is_rewound |= shared < min_u64(position->sequence, target->last);
@@ -164,14 +167,14 @@ static void adopt_origin_history(struct stream_origin_position *position,
 
 /* Stores the messages until the stream rejects one, and advances the position over them. */
 static enum err store_relayed_messages(struct stream_handle *handle,
-                                       const struct stream_relay_op *relay,
-                                       struct stream_origin_position *position,
+                                       const struct stream_copy_from_source_op *relay,
+                                       struct stream_source_copy_position *position,
                                        uint64_t *ret_skipped)
 {
     struct reader r = reader_of(relay->messages);
     for (struct stream_publish publish;
          !position->is_blocked && next_relayed_message(&r, &publish);) {
-        struct stream_result result = {.error = 0};
+        struct stream_op_result result = {.error = 0};
         uint64_t sequence = publish.copy_sequence;
         /* A mirror cannot use a sequence number twice, so it takes the next free one. */
         uint64_t lowest = position->is_rewound ? handle->row.stream.last + 1 : 0;
@@ -194,8 +197,8 @@ static enum err store_relayed_messages(struct stream_handle *handle,
 }
 
 static enum err report_position(struct stream_apply_ctx *ctx,
-                                const struct stream_origin_position *position, uint64_t skipped,
-                                struct stream_result *result)
+                                const struct stream_source_copy_position *position,
+                                uint64_t skipped, struct stream_op_result *result)
 {
     struct writer w = writer_from_start(&ctx->text);
     write_varint(&w, skipped);
@@ -205,13 +208,13 @@ static enum err report_position(struct stream_apply_ctx *ctx,
 }
 
 enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
-                            struct stream_result *result)
+                            struct stream_op_result *result)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
-    struct stream_relay_op relay;
+    struct stream_copy_from_source_op relay;
     struct stream_dir_entry entry;
-    struct stream_origin origin;
-    struct stream_origin_position position;
+    struct stream_mirror_or_source origin;
+    struct stream_source_copy_position position;
     struct stream_row_key key;
     uint64_t count = 0;
     uint64_t skipped = 0;
@@ -229,7 +232,7 @@ enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
     }
     bool is_first = position.origin == 0;
     if (relay.origin > position.origin) {
-        position = (struct stream_origin_position){
+        position = (struct stream_source_copy_position){
             .origin = relay.origin,
             .sequence = entry.config.is_mirror ? handle->row.stream.last : 0,
             .history = relay.history};

@@ -21,7 +21,7 @@ enum {
     CHAIN_LOOKUPS = 8192
 };
 
-void stream_origin_write(struct writer *w, const struct stream_origin *origin)
+void stream_origin_write(struct writer *w, const struct stream_mirror_or_source *origin)
 {
     write_blob(w, origin->name);
     write_blob(w, origin->filter);
@@ -30,10 +30,10 @@ void stream_origin_write(struct writer *w, const struct stream_origin *origin)
     write_varint(w, origin->start_time_ns);
 }
 
-bool stream_origin_next(struct bytes *list, struct stream_origin *ret_origin)
+bool stream_origin_next(struct bytes *list, struct stream_mirror_or_source *ret_origin)
 {
     struct reader r = reader_of(*list);
-    struct stream_origin origin = {.name = read_blob(&r, STREAM_NAME_MAX)};
+    struct stream_mirror_or_source origin = {.name = read_blob(&r, STREAM_NAME_MAX)};
     origin.filter = read_blob(&r, STREAM_ORIGIN_FILTER_MAX);
     origin.destinations = read_blob(&r, STREAM_ORIGIN_DESTINATIONS_MAX);
     origin.start_sequence = read_varint(&r);
@@ -46,7 +46,7 @@ bool stream_origin_next(struct bytes *list, struct stream_origin *ret_origin)
     return true;
 }
 
-bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *ret_origin)
+bool stream_origin_at(struct bytes list, uint64_t index, struct stream_mirror_or_source *ret_origin)
 {
     for (uint64_t i = 0; stream_origin_next(&list, ret_origin); i++) {
         if (i == index) {
@@ -56,9 +56,9 @@ bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *r
     return false;
 }
 
-bool stream_origins_contain(struct bytes list, const struct stream_origin *wanted)
+bool stream_origins_contain(struct bytes list, const struct stream_mirror_or_source *wanted)
 {
-    for (struct stream_origin origin; stream_origin_next(&list, &origin);) {
+    for (struct stream_mirror_or_source origin; stream_origin_next(&list, &origin);) {
         if (bytes_eq(origin.name, wanted->name) && bytes_eq(origin.filter, wanted->filter) &&
             bytes_eq(origin.destinations, wanted->destinations)) {
             return true;
@@ -69,9 +69,9 @@ bool stream_origins_contain(struct bytes list, const struct stream_origin *wante
 
 /* ---- validation (a passing check leaves the result unchanged) -------------------------------- */
 
-static enum err validate_mirror(const struct stream_config *config, struct stream_result *result)
+static enum err validate_mirror(const struct stream_config *config, struct stream_op_result *result)
 {
-    struct stream_origin second;
+    struct stream_mirror_or_source second;
     if (config->first_sequence > 0) {
         return stream_reject(result, 400, E_MIRROR_FIRST,
                              "stream mirrors can not have first sequence configured");
@@ -86,7 +86,7 @@ static enum err validate_mirror(const struct stream_config *config, struct strea
                : ERR_OK;
 }
 
-static bool has_valid_filters(const struct stream_origin *origin)
+static bool has_valid_filters(const struct stream_mirror_or_source *origin)
 {
     if (origin->destinations.len == 0) {
         return origin->filter.len == 0 || subject_is_filter(origin->filter);
@@ -102,7 +102,8 @@ static bool has_valid_filters(const struct stream_origin *origin)
 
 /* Checks one origin, which does not have to exist yet. */
 static enum err validate_origin(struct table_txn *txn, const struct stream_config *config,
-                                const struct stream_origin *origin, struct stream_result *result)
+                                const struct stream_mirror_or_source *origin,
+                                struct stream_op_result *result)
 {
     struct stream_dir_entry entry;
     if (!stream_name_is_valid(origin->name)) {
@@ -133,12 +134,12 @@ static enum err validate_origin(struct table_txn *txn, const struct stream_confi
 
 /* Searches depth first for a chain of origins that leads back to the configured stream. */
 static enum err check_origin_cycles(struct table_txn *txn, const struct stream_config *config,
-                                    struct stream_result *result)
+                                    struct stream_op_result *result)
 {
     struct bytes lists[STREAM_CHAIN_MAX + 1] = {config->origins};
     uint32_t lookups = 0;
     for (size_t depth = 1; depth > 0;) {
-        struct stream_origin origin;
+        struct stream_mirror_or_source origin;
         struct stream_dir_entry entry;
         if (!stream_origin_next(&lists[depth - 1], &origin)) {
             depth--;
@@ -161,7 +162,8 @@ static enum err check_origin_cycles(struct table_txn *txn, const struct stream_c
 }
 
 enum err stream_origins_validate(struct table_txn *txn, const struct stream_config *old,
-                                 const struct stream_config *config, struct stream_result *result)
+                                 const struct stream_config *config,
+                                 struct stream_op_result *result)
 {
     if (old != NULL && (old->is_mirror != config->is_mirror ||
                         (old->is_mirror && !bytes_eq(old->origins, config->origins)))) {
@@ -172,7 +174,7 @@ enum err stream_origins_validate(struct table_txn *txn, const struct stream_conf
         TRY(validate_mirror(config, result));
     }
     struct bytes list = config->origins;
-    struct stream_origin origin;
+    struct stream_mirror_or_source origin;
     for (size_t i = 0;
          result->error == 0 && i < STREAM_ORIGINS_MAX && stream_origin_next(&list, &origin); i++) {
         if (stream_origins_contain(list, &origin)) {

@@ -33,7 +33,7 @@ enum {
 #define STREAM_ORIGIN_NEEDS_LIMITS "the origin of a mirror or source must have limits retention"
 
 /* One origin in a stream's configuration. */
-struct stream_origin {
+struct stream_mirror_or_source {
     struct bytes name;
     struct bytes filter; /* space-separated; empty means all subjects */
     /* With subject transforms: one blob for each filter, which only the frontend interprets. */
@@ -42,48 +42,49 @@ struct stream_origin {
     uint64_t start_time_ns;  /* a date; 0 if not set; ignored if start_sequence is set */
 };
 
-void stream_origin_write(struct writer *w, const struct stream_origin *origin);
+void stream_origin_write(struct writer *w, const struct stream_mirror_or_source *origin);
 /* Removes the first origin from an encoded list. Returns false if the list is empty or
  * malformed. */
-bool stream_origin_next(struct bytes *list, struct stream_origin *ret_origin);
+bool stream_origin_next(struct bytes *list, struct stream_mirror_or_source *ret_origin);
 /* Finds the origin with this index in the list. Returns false if there is none. */
-bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *ret_origin);
+bool stream_origin_at(struct bytes list, uint64_t index,
+                      struct stream_mirror_or_source *ret_origin);
 
 /* How far a stream has copied one origin. */
-struct stream_origin_position {
+struct stream_source_copy_position {
     uint64_t origin; /* ID of the origin stream; 0 if nothing was relayed yet */
     uint64_t sequence;
     uint64_t lag;    /* messages left in the origin when the last operation was proposed */
     bool is_blocked; /* the stream rejected the next message, for example because it is full */
     bool is_rewound; /* the origin has assigned sequence numbers again that this stream has used */
-    struct stream_history history;
+    struct stream_restore_epoch_list history;
 };
 
 /* Reads the position of stream `id` in an origin. A missing row reads as all zeros. */
 ERR_CHECKED enum err stream_position_get(struct table_txn *txn, uint64_t id,
-                                         const struct stream_origin *origin,
-                                         struct stream_origin_position *ret_position);
+                                         const struct stream_mirror_or_source *origin,
+                                         struct stream_source_copy_position *ret_position);
 
 /* A relay operation, which holds all selected messages of the origin in (after, upto]. */
-struct stream_relay_op {
+struct stream_copy_from_source_op {
     uint64_t version; /* version of the receiving stream's configuration */
     uint64_t index;   /* index of the origin in that configuration */
     uint64_t origin;  /* ID of the origin stream */
     uint64_t after;   /* the expected position; UINT64_MAX only asks for the position */
     uint64_t upto;
-    uint64_t lag;                  /* messages in the origin after `upto` */
-    struct stream_history history; /* of the origin, when the messages were selected */
-    struct bytes messages;         /* written by stream_relay_add */
+    uint64_t lag;                             /* messages in the origin after `upto` */
+    struct stream_restore_epoch_list history; /* of the origin, when the messages were selected */
+    struct bytes messages;                    /* written by stream_relay_append_message */
 };
 
 /* Appends a message to a relay operation's `messages`. The message's copy_sequence and copy_time_ns
  * are its sequence number and time in the origin. The message must pass stream_publish_fits. */
-void stream_relay_add(struct writer *w, const struct stream_publish *publish);
+void stream_relay_append_message(struct writer *w, const struct stream_publish *publish);
 /* Appends a relay operation, which needs feature level 3. The result's `value` is the position
  * afterwards, and `flag` is true if the position has reached `upto`. `more` is a varint: the
  * number of messages that were skipped because they can never fit.
  * The result is STREAM_E_UNAVAILABLE if the version or the origin's ID is not current. */
-ERR_CHECKED enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
-                                        const struct stream_relay_op *relay);
+ERR_CHECKED enum err stream_batch_add_relay(struct stream_op_batch *batch, uint64_t stream,
+                                            const struct stream_copy_from_source_op *relay);
 
 #endif

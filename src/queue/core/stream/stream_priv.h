@@ -18,7 +18,7 @@
  *     'x' id                                        -> empty: the stream was dropped recently
  *     'p' id 'c'                                    -> copy of the directory entry
  *     'p' id 'f' origin's name, ' ', filter, LF,
- *                destinations                       -> struct stream_origin_position
+ *                destinations                       -> struct stream_source_copy_position
  *     'p' id 'h'                                    -> the epochs of an origin (stream_history.c)
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
  *     'p' id 'm' generation, Nats-Msg-Id            -> sequence, time in ms
@@ -110,8 +110,8 @@ struct stream_row_key {
  * so far. */
 struct bytes stream_key_begin(struct stream_row_key *key, enum stream_row_kind part);
 struct bytes stream_key_per_stream(struct stream_row_key *key, uint64_t id, uint8_t what);
-struct bytes stream_key_generation(struct stream_row_key *key, const struct stream *stream,
-                                   uint8_t what);
+struct bytes stream_key_in_generation(struct stream_row_key *key, const struct stream *stream,
+                                      uint8_t what);
 struct bytes stream_key_add_u32(struct stream_row_key *key, uint32_t number);
 struct bytes stream_key_add_u64(struct stream_row_key *key, uint64_t number);
 struct bytes stream_key_add_text(struct stream_row_key *key, struct bytes text);
@@ -151,14 +151,14 @@ void stream_row_encode(const struct stream_row *row, struct writer *w);
 bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *ret_row);
 ERR_CHECKED enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *ret_row);
 
-static inline bool stream_range_is_live(const struct stream_meta_page *range, uint64_t at)
+static inline bool stream_meta_page_msg_is_live(const struct stream_meta_page *range, uint64_t at)
 {
     return (range->live[at / 64] >> (at % 64) & 1) != 0;
 }
 
 /* Returns the index of the range's first live message at or after `at`, or STREAM_RANGE if there is
  * none. */
-static inline uint64_t stream_range_next_live(const struct stream_meta_page *range, uint64_t at)
+static inline uint64_t stream_meta_page_next_live(const struct stream_meta_page *range, uint64_t at)
 {
     for (; at < STREAM_RANGE; at = (at / 64 + 1) * 64) {
         uint64_t bits = range->live[at / 64] >> (at % 64);
@@ -169,8 +169,8 @@ static inline uint64_t stream_range_next_live(const struct stream_meta_page *ran
     return STREAM_RANGE;
 }
 
-static inline struct stream_msg_meta stream_range_msg_meta(const struct stream_meta_page *range,
-                                                           uint64_t at)
+static inline struct stream_msg_meta stream_meta_page_get_msg(const struct stream_meta_page *range,
+                                                              uint64_t at)
 {
     return (struct stream_msg_meta){.sequence = range->number * STREAM_RANGE + at,
                                     .time_ns = range->times_ns[at],
@@ -178,23 +178,24 @@ static inline struct stream_msg_meta stream_range_msg_meta(const struct stream_m
                                     .subject = range->subjects[at]};
 }
 
-void stream_range_encode(const struct stream_meta_page *range, struct writer *w);
-bool stream_range_decode(uint64_t number, struct bytes value, struct stream_meta_page *range);
+void stream_meta_page_encode(const struct stream_meta_page *range, struct writer *w);
+bool stream_meta_page_decode(uint64_t number, struct bytes value, struct stream_meta_page *range);
 
 /* A partly decoded range row, used for counting: the index and subject number of each live message,
  * in order. */
-struct stream_page_subjects {
+struct stream_meta_page_subject_ids {
     size_t count;
     uint8_t places[STREAM_RANGE];
     uint64_t subjects[STREAM_RANGE];
 };
 
-bool stream_range_subjects_decode(struct bytes value, struct stream_page_subjects *range);
+bool stream_meta_page_decode_subjects(struct bytes value,
+                                      struct stream_meta_page_subject_ids *range);
 /* Finds the stream's first range row whose number is at least `from`. Returns ERR_NOT_FOUND if
  * there is none. */
-ERR_CHECKED enum err stream_range_seek(struct table_txn *txn, const struct stream *stream,
-                                       uint64_t from, uint64_t *ret_number,
-                                       struct bytes *ret_value);
+ERR_CHECKED enum err stream_meta_page_seek(struct table_txn *txn, const struct stream *stream,
+                                           uint64_t from, uint64_t *ret_number,
+                                           struct bytes *ret_value);
 
 /* A stream's state for one subject. `heads` lists the subject's oldest messages, as many as the
  * per-subject limit requires, so that the next message to evict is found without a search. */
@@ -242,7 +243,7 @@ bool stream_filter_matches_all(const struct stream *stream, struct bytes filter)
 
 /* ---- stream_batch.c, stream_directory.c, stream_restore.c ------------------------------------ */
 
-void stream_result_write(struct writer *w, const struct stream_result *result);
+void stream_result_write(struct writer *w, const struct stream_op_result *result);
 bool stream_publish_decode(struct bytes body, struct stream_publish *ret_publish,
                            struct bytes *ret_stored);
 void stream_message_write(struct writer *w, const struct stream_message *message);
@@ -250,7 +251,7 @@ void stream_message_write(struct writer *w, const struct stream_message *message
 /* The progress of a purge that takes several steps. The purge first lowers `purge.below` until
  * `purge.keep` messages are excluded, and then advances `from` as it removes messages. */
 struct stream_purge_progress {
-    struct stream_purge purge;
+    struct stream_purge_options purge;
     uint64_t from; /* next sequence number to examine; 0 if the purge has not started */
     uint64_t purged;
 };
@@ -300,7 +301,7 @@ struct stream_apply_ctx {
 };
 
 /* A cached range row. */
-struct stream_range_slot {
+struct stream_cached_meta_page {
     uint64_t used; /* LRU stamp; 0 if the slot is free */
     bool dirty;
     bool stored; /* the range has a row in the table; only the last range may lack one */
@@ -337,7 +338,7 @@ struct stream_handle {
     bool is_history_checked;
     struct buf last_id;
     uint64_t uses;
-    struct stream_range_slot *slots[STREAM_SLOTS];
+    struct stream_cached_meta_page *slots[STREAM_SLOTS];
     struct map by_name;
     struct map by_number;
     struct list clean;
@@ -373,19 +374,19 @@ void stream_handle_clear_cache(struct stream_handle *handle);
 void stream_handle_free(struct stream_handle *handle);
 /* Flushes and evicts all cached subjects if there are too many. Call it only where no cached
  * subject is in use. */
-ERR_CHECKED enum err stream_limit_cache(struct stream_apply_ctx *ctx);
+ERR_CHECKED enum err stream_evict_cache_if_full(struct stream_apply_ctx *ctx);
 
 /* These two functions load the first range at or after `number`, and the last range at or before
  * `number`. The returned slot is valid until the next stream_slot_* call. They return ERR_NOT_FOUND
  * if there is no such range. */
-ERR_CHECKED enum err stream_load_range_from(struct stream_handle *handle, uint64_t number,
-                                            struct stream_range_slot **ret_slot);
-ERR_CHECKED enum err stream_load_range_up_to(struct stream_handle *handle, uint64_t number,
-                                             struct stream_range_slot **ret_slot);
+ERR_CHECKED enum err stream_load_meta_page_from(struct stream_handle *handle, uint64_t number,
+                                                struct stream_cached_meta_page **ret_slot);
+ERR_CHECKED enum err stream_load_meta_page_up_to(struct stream_handle *handle, uint64_t number,
+                                                 struct stream_cached_meta_page **ret_slot);
 /* Returns the slot of range `number` for appending a message, and creates an empty range if
  * necessary. */
-ERR_CHECKED enum err stream_load_append_range(struct stream_handle *handle, uint64_t number,
-                                              struct stream_range_slot **ret_slot);
+ERR_CHECKED enum err stream_load_meta_page_to_append(struct stream_handle *handle, uint64_t number,
+                                                     struct stream_cached_meta_page **ret_slot);
 /* Finds the first live message at or after sequence number `from`. Returns ERR_NOT_FOUND if there
  * is none. */
 ERR_CHECKED enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
@@ -399,8 +400,8 @@ ERR_CHECKED enum err stream_clear_live_bit(struct stream_handle *handle, uint64_
  * messages and with number 0. */
 ERR_CHECKED enum err stream_load_subject(struct stream_handle *handle, struct bytes name,
                                          struct stream_cached_subject **ret_cached);
-ERR_CHECKED enum err stream_load_subject_number(struct stream_handle *handle, uint32_t number,
-                                                struct stream_cached_subject **ret_cached);
+ERR_CHECKED enum err stream_load_subject_by_number(struct stream_handle *handle, uint32_t number,
+                                                   struct stream_cached_subject **ret_cached);
 /* Marks a cached subject as dirty; call it before changing the subject. Assigns a subject number if
  * the subject has none. */
 ERR_CHECKED enum err stream_mark_subject_dirty(struct stream_handle *handle,
@@ -412,7 +413,7 @@ ERR_CHECKED enum err stream_mark_subject_dirty(struct stream_handle *handle,
  * stream_meta_page.sizes. */
 uint64_t stream_msg_accounted_bytes(const struct stream_handle *handle, uint32_t size);
 /* Returns how many of a subject's oldest messages to list in stream_subject_state.heads. */
-uint32_t stream_oldest_list_length(const struct stream_handle *handle);
+uint32_t stream_oldest_seqs_per_subject(const struct stream_handle *handle);
 /* Finds the oldest message of a subject, which must have messages. Returns ERR_INCOMPLETE if the
  * Raft entry's search budget runs out; the subject's state keeps the progress. */
 ERR_CHECKED enum err stream_subject_oldest_seq(struct stream_handle *handle,
@@ -449,45 +450,46 @@ ERR_CHECKED enum err stream_run_pending_removals(struct stream_handle *handle);
 
 /* Removes expired messages and markers, and stores new markers, as far as the work budget
  * allows. */
-ERR_CHECKED enum err stream_marker_expire(struct stream_handle *handle);
-/* Returns when stream_marker_expire may next have work, or UINT64_MAX for never. */
-uint64_t stream_marker_due_ns(const struct stream_handle *handle);
+ERR_CHECKED enum err stream_expire_with_markers(struct stream_handle *handle);
+/* Returns when stream_expire_with_markers may next have work, or UINT64_MAX for never. */
+uint64_t stream_next_expiry_ns(const struct stream_handle *handle);
 /* True if a message with these headers already announces that its subject was removed. */
 bool stream_is_tombstone(struct bytes headers);
 
 /* ---- stream_history.c ------------------------------------------------------------------------ */
 
-void stream_history_write(struct writer *w, const struct stream_history *history);
+void stream_history_write(struct writer *w, const struct stream_restore_epoch_list *history);
 /* Decodes a history. Marks the reader as failed if the history has too many epochs. */
-void stream_history_read(struct reader *r, struct stream_history *ret_history);
+void stream_history_read(struct reader *r, struct stream_restore_epoch_list *ret_history);
 /* Returns the highest sequence number up to which both histories have the same messages. The result
  * is UINT64_MAX if their newest epoch is the same, and 0 if they have no epoch in common. */
-uint64_t stream_history_common_seq(const struct stream_history *a, const struct stream_history *b);
+uint64_t stream_history_common_seq(const struct stream_restore_epoch_list *a,
+                                   const struct stream_restore_epoch_list *b);
 /* Ends the stream's epoch if its group was restored or recovered offline. Call it before storing a
  * message. */
 ERR_CHECKED enum err stream_end_epoch_if_restored(struct stream_handle *handle);
 /* Restores the history row and ends its epoch. Returns ERR_BAD_INPUT if the row is malformed. */
 ERR_CHECKED enum err stream_history_restore(struct stream_handle *handle, struct bytes value);
 ERR_CHECKED enum err stream_epoch_apply(struct stream_handle *handle, struct bytes body,
-                                        struct stream_result *result);
+                                        struct stream_op_result *result);
 
 /* ---- stream_origin.c, stream_mirror_relay.c -------------------------------------------------- */
 
 /* True if the encoded list has an origin with the same name, filter and destinations. */
-bool stream_origins_contain(struct bytes list, const struct stream_origin *wanted);
+bool stream_origins_contain(struct bytes list, const struct stream_mirror_or_source *wanted);
 /* Validates the origins of a new or updated configuration against the directory. `old` is NULL for
  * a new stream. Leaves `result` unchanged if the origins are valid. */
 ERR_CHECKED enum err stream_origins_validate(struct table_txn *txn, const struct stream_config *old,
                                              const struct stream_config *config,
-                                             struct stream_result *result);
-bool stream_position_decode(struct bytes value, struct stream_origin_position *ret_position);
+                                             struct stream_op_result *result);
+bool stream_position_decode(struct bytes value, struct stream_source_copy_position *ret_position);
 ERR_CHECKED enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
-                                        struct stream_result *result);
+                                        struct stream_op_result *result);
 
 /* ---- stream_publish.c, stream_purge.c, stream_maintenance.c ---------------------------------- */
 
 ERR_CHECKED enum err stream_publish_apply(struct stream_handle *handle, struct bytes body,
-                                          struct stream_result *result);
+                                          struct stream_op_result *result);
 /* Adds a message's metadata to the stream. No live message may have a higher sequence number.
  * `size` is encoded as in stream_meta_page.sizes. */
 ERR_CHECKED enum err stream_append_meta(struct stream_handle *handle,
@@ -500,17 +502,18 @@ clk_ms stream_msg_ids_expiry(const struct stream_handle *handle);
 ERR_CHECKED enum err stream_rotate_msg_ids(struct stream_handle *handle);
 
 ERR_CHECKED enum err stream_purge_apply(struct stream_handle *handle, struct bytes body,
-                                        struct stream_result *result);
+                                        struct stream_op_result *result);
 /* Checks whether a client may delete this message now. Leaves `result` unchanged if so. */
 ERR_CHECKED enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence,
                                              struct stream_msg_meta *ret_item,
-                                             struct stream_result *result);
+                                             struct stream_op_result *result);
 ERR_CHECKED enum err stream_delete_msg_apply(struct stream_handle *handle, struct bytes body,
-                                             struct stream_result *result);
+                                             struct stream_op_result *result);
 ERR_CHECKED enum err stream_skip_to_seq_apply(struct stream_handle *handle, struct bytes body,
-                                              struct stream_result *result);
+                                              struct stream_op_result *result);
 
-ERR_CHECKED enum err stream_tick_apply(struct stream_apply_ctx *ctx, struct stream_result *result);
+ERR_CHECKED enum err stream_tick_apply(struct stream_apply_ctx *ctx,
+                                       struct stream_op_result *result);
 /* Reschedules the stream's next tick (its 'd' row) if the tick is needed earlier than scheduled.
  * With `exactly`, also moves the tick to a later time. */
 ERR_CHECKED enum err stream_schedule_tick(struct stream_handle *handle, bool exactly);
@@ -522,14 +525,14 @@ ERR_CHECKED enum err stream_garbage_add(struct table_txn *txn, enum table_id tab
 ERR_CHECKED enum err stream_garbage_collect(struct stream_apply_ctx *ctx);
 
 /* Each of these functions stores a common rejection in `result` and returns ERR_OK. */
-enum err stream_reject_malformed(struct stream_result *result);
-enum err stream_reject_sealed(struct stream_result *result);
-enum err stream_reject_copied_msg(struct stream_result *result);
-enum err stream_reject_not_found(struct stream_result *result);
-enum err stream_reject_busy(struct stream_result *result);
+enum err stream_reject_malformed(struct stream_op_result *result);
+enum err stream_reject_sealed(struct stream_op_result *result);
+enum err stream_reject_import_conflict(struct stream_op_result *result);
+enum err stream_reject_not_found(struct stream_op_result *result);
+enum err stream_reject_busy(struct stream_op_result *result);
 /* Stores a rejection in `result`, with a description that buf_printf has just written to `text`.
  * `printed` is the return value of buf_printf. */
-enum err stream_reject_formatted(struct stream_result *result, uint16_t status, uint16_t error,
+enum err stream_reject_formatted(struct stream_op_result *result, uint16_t status, uint16_t error,
                                  const struct buf *text, enum err printed);
 
 #endif

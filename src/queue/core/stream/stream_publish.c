@@ -133,7 +133,7 @@ struct incoming_message {
     struct bytes stored;
     uint32_t size; /* 2 * stored size, plus 1 if the message has headers */
     struct stream_cached_subject *subject;
-    struct stream_result *result;
+    struct stream_op_result *result;
 };
 
 static enum err reject_wrong_last_seq(const struct incoming_message *m, uint64_t last)
@@ -191,7 +191,7 @@ static enum err check_publish_headers(const struct incoming_message *m)
                : ERR_OK;
 }
 
-static enum err check_copied_message(const struct incoming_message *m)
+static enum err check_imported_message_seq(const struct incoming_message *m)
 {
     const struct stream_publish *p = m->publish;
     uint64_t last = m->handle->row.stream.last;
@@ -199,10 +199,10 @@ static enum err check_copied_message(const struct incoming_message *m)
         return stream_reject_malformed(m->result);
     }
     if (m->handle->row.has_own_messages != 0) {
-        return stream_reject_copied_msg(m->result);
+        return stream_reject_import_conflict(m->result);
     }
     if (p->copy_sequence <= last) {
-        *m->result = (struct stream_result){.flag = true, .value = p->copy_sequence};
+        *m->result = (struct stream_op_result){.flag = true, .value = p->copy_sequence};
         return ERR_OK;
     }
     return p->expects_last && p->expected_last != last ? reject_wrong_last_seq(m, last) : ERR_OK;
@@ -211,11 +211,11 @@ static enum err check_copied_message(const struct incoming_message *m)
 static enum err oldest_message_bytes(const struct incoming_message *m, uint64_t *ret_weight)
 {
     uint64_t oldest = 0;
-    struct stream_range_slot *slot = NULL;
+    struct stream_cached_meta_page *slot = NULL;
     stream_mark_dirty(m->handle, 0);
     TRY(stream_mark_subject_dirty(m->handle, m->subject));
     TRY(stream_subject_oldest_seq(m->handle, m->subject, &oldest));
-    TRY(stream_load_range_from(m->handle, oldest / STREAM_RANGE, &slot));
+    TRY(stream_load_meta_page_from(m->handle, oldest / STREAM_RANGE, &slot));
     *ret_weight = stream_msg_accounted_bytes(m->handle, slot->range.sizes[oldest % STREAM_RANGE]);
     return ERR_OK;
 }
@@ -265,7 +265,7 @@ static enum err check_admission(const struct incoming_message *m)
                              "a mirror stores only the messages of its origin");
     }
     enum err err =
-        m->publish->copy_sequence > 0 ? check_copied_message(m) : check_publish_headers(m);
+        m->publish->copy_sequence > 0 ? check_imported_message_seq(m) : check_publish_headers(m);
     if (err != ERR_OK || m->result->error != 0 || m->result->flag) {
         return err;
     }
@@ -298,7 +298,7 @@ static void add_to_subject_state(struct stream_handle *handle, struct stream_cac
         stream->common_len = same;
     }
     if (state->head_count == state->messages) {
-        bool listed = state->head_count < stream_oldest_list_length(handle);
+        bool listed = state->head_count < stream_oldest_seqs_per_subject(handle);
         if (listed) {
             state->heads[state->head_count++] = sequence;
         }
@@ -312,10 +312,10 @@ enum err stream_append_meta(struct stream_handle *handle, struct stream_cached_s
                             uint64_t sequence, uint32_t size, uint64_t time_ns)
 {
     struct stream *stream = &handle->row.stream;
-    struct stream_range_slot *slot = NULL;
+    struct stream_cached_meta_page *slot = NULL;
     uint64_t at = sequence % STREAM_RANGE;
     TRY(stream_mark_subject_dirty(handle, cached));
-    TRY(stream_load_append_range(handle, sequence / STREAM_RANGE, &slot));
+    TRY(stream_load_meta_page_to_append(handle, sequence / STREAM_RANGE, &slot));
     slot->dirty = true;
     slot->range.live[at / 64] |= UINT64_C(1) << at % 64;
     slot->range.subjects[at] = cached->state.number;
@@ -416,7 +416,7 @@ static enum err accept_message(struct incoming_message *m)
 }
 
 static enum err publish_encoded(struct stream_handle *handle, const struct stream_publish *publish,
-                                struct bytes stored, struct stream_result *result)
+                                struct bytes stored, struct stream_op_result *result)
 {
     struct incoming_message m = {
         .handle = handle,
@@ -425,7 +425,7 @@ static enum err publish_encoded(struct stream_handle *handle, const struct strea
         .size = (uint32_t)stored.len * 2 + (publish->message.headers.len > 0 ? 1 : 0),
         .result = result,
     };
-    TRY(stream_limit_cache(handle->ctx));
+    TRY(stream_evict_cache_if_full(handle->ctx));
     TRY(stream_load_subject(handle, publish->message.subject, &m.subject));
     TRY(check_admission(&m));
     if (result->error != 0 || result->flag) {
@@ -441,8 +441,9 @@ static enum err publish_encoded(struct stream_handle *handle, const struct strea
     return ERR_OK;
 }
 
-static enum err move_message(struct stream_handle *handle, const struct stream_publish *publish,
-                             struct bytes stored, struct stream_result *result)
+static enum err move_message_between_streams(struct stream_handle *handle,
+                                             const struct stream_publish *publish,
+                                             struct bytes stored, struct stream_op_result *result)
 {
     struct stream_handle *source = NULL;
     struct stream_msg_meta item;
@@ -461,24 +462,25 @@ static enum err move_message(struct stream_handle *handle, const struct stream_p
 }
 
 enum err stream_publish_apply(struct stream_handle *handle, struct bytes body,
-                              struct stream_result *result)
+                              struct stream_op_result *result)
 {
     struct stream_publish publish;
     struct bytes stored;
     if (!stream_publish_decode(body, &publish, &stored)) {
         return stream_reject_malformed(result);
     }
-    return publish.move_from_stream > 0 ? move_message(handle, &publish, stored, result)
-                                        : publish_encoded(handle, &publish, stored, result);
+    return publish.move_from_stream > 0
+               ? move_message_between_streams(handle, &publish, stored, result)
+               : publish_encoded(handle, &publish, stored, result);
 }
 
 enum err stream_store_message(struct stream_handle *handle, const struct stream_publish *publish,
-                              struct stream_result *ret_result)
+                              struct stream_op_result *ret_result)
 {
     struct buf *letter = &handle->ctx->encoded_message;
     struct stream_publish copy = *publish;
     CHECK(publish->move_from_stream == 0);
-    *ret_result = (struct stream_result){.error = 0};
+    *ret_result = (struct stream_op_result){.error = 0};
     if (!stream_publish_fits(publish)) {
         return stream_reject(ret_result, 400, STREAM_E_MESSAGE_SIZE,
                              "message size exceeds maximum allowed");

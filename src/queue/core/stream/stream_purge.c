@@ -41,8 +41,8 @@ static enum err purge_matches_subject(struct purge_step *step, uint32_t subject,
     }
     ctx->budget--;
     *ret_purged = false;
-    TRY(stream_limit_cache(ctx));
-    TRY(stream_load_subject_number(step->handle, subject, &cached));
+    TRY(stream_evict_cache_if_full(ctx));
+    TRY(stream_load_subject_by_number(step->handle, subject, &cached));
     *ret_purged = subject_matches(step->progress.purge.filter, stream_cached_subject_name(cached));
     return ERR_OK;
 }
@@ -51,9 +51,10 @@ static enum err purge_matches_subject(struct purge_step *step, uint32_t subject,
  * the purge's `keep` option preserves. */
 static enum err skip_kept_messages(struct purge_step *step)
 {
-    struct stream_purge *purge = &step->progress.purge;
-    struct stream_range_slot *slot = NULL;
-    enum err err = stream_load_range_up_to(step->handle, (purge->below - 1) / STREAM_RANGE, &slot);
+    struct stream_purge_options *purge = &step->progress.purge;
+    struct stream_cached_meta_page *slot = NULL;
+    enum err err =
+        stream_load_meta_page_up_to(step->handle, (purge->below - 1) / STREAM_RANGE, &slot);
     if (err != ERR_OK) {
         purge->below = step->progress.from;
         return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -64,7 +65,7 @@ static enum err skip_kept_messages(struct purge_step *step)
     while (err == ERR_OK && purge->below > begin && purge->keep > 0) {
         uint64_t at = --purge->below - begin;
         bool kept = false;
-        err = stream_range_is_live(range, at)
+        err = stream_meta_page_msg_is_live(range, at)
                   ? purge_matches_subject(step, range->subjects[at], &kept)
                   : ERR_OK;
         purge->keep -= kept ? 1 : 0;
@@ -92,7 +93,7 @@ static enum err purge_next_message(struct purge_step *step)
 static enum err narrow_to_subject(struct purge_step *step)
 {
     struct stream_cached_subject *cached = NULL;
-    TRY(stream_limit_cache(step->handle->ctx));
+    TRY(stream_evict_cache_if_full(step->handle->ctx));
     TRY(stream_load_subject(step->handle, step->progress.purge.filter, &cached));
     const struct stream_subject_state *state = &cached->state;
     uint64_t first = state->head_count > 0 ? state->heads[0] : state->rest;
@@ -120,9 +121,9 @@ static enum err run_purge_step(struct purge_step *step)
 }
 
 static enum err validate_purge(struct stream_handle *handle, const struct stream_purge_progress *at,
-                               struct stream_result *result)
+                               struct stream_op_result *result)
 {
-    const struct stream_purge *purge = &at->purge;
+    const struct stream_purge_options *purge = &at->purge;
     if ((at->from == 0 && purge->below > 0 && purge->keep > 0) ||
         (purge->filter.len > 0 && !subject_is_filter(purge->filter))) {
         return stream_reject_malformed(result);
@@ -133,17 +134,17 @@ static enum err validate_purge(struct stream_handle *handle, const struct stream
     if (handle->config.deny_purge) {
         return stream_reject(result, 500, STREAM_E_PURGE_FAILED, "stream purge not permitted");
     }
-    if (purge->filter.len + PURGE_PROGRESS_BYTES > stream_reply_capacity(handle)) {
+    if (purge->filter.len + PURGE_PROGRESS_BYTES > stream_result_bytes_left(handle)) {
         return stream_reject(result, 503, STREAM_E_UNAVAILABLE, "too many purges at once");
     }
     return ERR_OK;
 }
 
 enum err stream_purge_apply(struct stream_handle *handle, struct bytes body,
-                            struct stream_result *result)
+                            struct stream_op_result *result)
 {
     struct purge_step step = {.handle = handle};
-    struct stream_purge *purge = &step.progress.purge;
+    struct stream_purge_options *purge = &step.progress.purge;
     enum err err = stream_purge_progress_decode(body, &step.progress)
                        ? validate_purge(handle, &step.progress, result)
                        : stream_reject_malformed(result);
@@ -169,7 +170,7 @@ enum err stream_purge_apply(struct stream_handle *handle, struct bytes body,
 }
 
 enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence,
-                                 struct stream_msg_meta *ret_item, struct stream_result *result)
+                                 struct stream_msg_meta *ret_item, struct stream_op_result *result)
 {
     const struct stream *stream = &handle->row.stream;
     if (handle->config.sealed) {
@@ -185,7 +186,7 @@ enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence
                              sequence > stream->last ? "stream store EOF" : "no message found");
     }
     enum err err =
-        is_within ? stream_peek_message(handle, sequence, ret_item, NULL) : ERR_NOT_FOUND;
+        is_within ? stream_peek_message_meta(handle, sequence, ret_item, NULL) : ERR_NOT_FOUND;
     if (err != ERR_NOT_FOUND) {
         if (err == ERR_OK) {
             err = stream_prepare_removal(handle, ret_item);
@@ -201,7 +202,7 @@ enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence
 }
 
 enum err stream_delete_msg_apply(struct stream_handle *handle, struct bytes body,
-                                 struct stream_result *result)
+                                 struct stream_op_result *result)
 {
     struct reader r = reader_of(body);
     struct stream_msg_meta item = {.sequence = read_varint(&r)};
@@ -214,7 +215,7 @@ enum err stream_delete_msg_apply(struct stream_handle *handle, struct bytes body
 }
 
 enum err stream_skip_to_seq_apply(struct stream_handle *handle, struct bytes body,
-                                  struct stream_result *result)
+                                  struct stream_op_result *result)
 {
     struct reader r = reader_of(body);
     uint64_t last = read_varint(&r);
@@ -225,7 +226,7 @@ enum err stream_skip_to_seq_apply(struct stream_handle *handle, struct bytes bod
         return stream_reject_sealed(result);
     }
     if (handle->row.has_own_messages != 0) {
-        return stream_reject_copied_msg(result);
+        return stream_reject_import_conflict(result);
     }
     stream_advance_last_seq(handle, last);
     result->value = handle->row.stream.last;

@@ -56,7 +56,7 @@ enum err stream_subject_name(struct table_txn *txn, const struct stream *stream,
                              struct bytes *ret_name)
 {
     struct stream_row_key key;
-    stream_key_generation(&key, stream, STREAM_GEN_NAME);
+    stream_key_in_generation(&key, stream, STREAM_GEN_NAME);
     TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_u32(&key, subject), ret_name));
     return ret_name->len == 0 || ret_name->len > STREAM_SUBJECT_MAX ? ERR_CORRUPT : ERR_OK;
 }
@@ -69,7 +69,7 @@ enum err stream_subject_get(struct table_txn *txn, const struct stream *stream, 
     if (name.len > STREAM_SUBJECT_MAX) {
         return ERR_NOT_FOUND;
     }
-    stream_key_generation(&key, stream, STREAM_GEN_SUBJECT);
+    stream_key_in_generation(&key, stream, STREAM_GEN_SUBJECT);
     TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, name), &row));
     ret_subject->name = name;
     return stream_subject_decode(row, ret_subject) ? ERR_OK : ERR_CORRUPT;
@@ -109,20 +109,20 @@ enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
     }
     struct stream_row_key key;
     struct subject_visitor walk = {filter, visit, context};
-    stream_key_generation(&key, stream, STREAM_GEN_SUBJECT);
+    stream_key_in_generation(&key, stream, STREAM_GEN_SUBJECT);
     return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem), visit_subject_row,
                       &walk);
 }
 
 static enum err record_last_seq(void *context, const struct stream_subject_info *subject)
 {
-    struct stream_subject_search *search = context;
+    struct stream_last_message_search *search = context;
     search->found = max_u64(search->found, subject->last);
     return ERR_OK;
 }
 
 enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *stream,
-                                  struct bytes filter, struct stream_subject_search *search,
+                                  struct bytes filter, struct stream_last_message_search *search,
                                   stream_subject_fn *visit, void *context)
 {
     struct bytes stem = stream_filter_prefix(filter);
@@ -133,8 +133,8 @@ enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *st
     struct stream_row_key from;
     struct table_scan scan;
     struct subject_visitor walk = {filter, visit, context};
-    stream_key_generation(&prefix, stream, STREAM_GEN_SUBJECT);
-    stream_key_generation(&from, stream, STREAM_GEN_SUBJECT);
+    stream_key_in_generation(&prefix, stream, STREAM_GEN_SUBJECT);
+    stream_key_in_generation(&from, stream, STREAM_GEN_SUBJECT);
     struct bytes all = stream_key_add_text(&prefix, stem);
     enum err err =
         search->len == 0
@@ -159,7 +159,7 @@ enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *st
 }
 
 enum err stream_search_last_seq(struct table_txn *txn, const struct stream *stream,
-                                struct bytes filter, struct stream_subject_search *search)
+                                struct bytes filter, struct stream_last_message_search *search)
 {
     struct stream_msg_meta item;
     size_t stem_len = stream_filter_prefix(filter).len;
@@ -177,7 +177,7 @@ enum err stream_search_last_seq(struct table_txn *txn, const struct stream *stre
 }
 
 enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
-                             struct bytes filter, struct stream_subject_search *search,
+                             struct bytes filter, struct stream_last_message_search *search,
                              struct stream_msg_meta *ret_item)
 {
     TRY(stream_search_last_seq(txn, stream, filter, search));
@@ -206,8 +206,8 @@ static enum err read_range_from(struct table_txn *txn, const struct stream *stre
 {
     uint64_t number = 0;
     struct bytes row;
-    TRY(stream_range_seek(txn, stream, from, &number, &row));
-    return stream_range_decode(number, row, range) ? ERR_OK : ERR_CORRUPT;
+    TRY(stream_meta_page_seek(txn, stream, from, &number, &row));
+    return stream_meta_page_decode(number, row, range) ? ERR_OK : ERR_CORRUPT;
 }
 
 enum err stream_msg_meta_get(struct table_txn *txn, const struct stream *stream, uint64_t sequence,
@@ -216,10 +216,10 @@ enum err stream_msg_meta_get(struct table_txn *txn, const struct stream *stream,
     struct stream_meta_page range;
     TRY(read_range_from(txn, stream, sequence / STREAM_RANGE, &range));
     if (range.number != sequence / STREAM_RANGE ||
-        !stream_range_is_live(&range, sequence % STREAM_RANGE)) {
+        !stream_meta_page_msg_is_live(&range, sequence % STREAM_RANGE)) {
         return ERR_NOT_FOUND;
     }
-    *ret_item = stream_range_msg_meta(&range, sequence % STREAM_RANGE);
+    *ret_item = stream_meta_page_get_msg(&range, sequence % STREAM_RANGE);
     return ERR_OK;
 }
 
@@ -234,9 +234,9 @@ enum err stream_first_seq_at_time(struct table_txn *txn, const struct stream *st
         uint64_t middle = low + (high - low) / 2;
         enum err err = read_range_from(txn, stream, middle, &range);
         TRY(err_ignore(err, ERR_NOT_FOUND));
-        uint64_t at = err == ERR_OK ? stream_range_next_live(&range, 0) : STREAM_RANGE;
+        uint64_t at = err == ERR_OK ? stream_meta_page_next_live(&range, 0) : STREAM_RANGE;
         while (at < STREAM_RANGE && range.times_ns[at] < time_ns) {
-            at = stream_range_next_live(&range, at + 1);
+            at = stream_meta_page_next_live(&range, at + 1);
         }
         if (err == ERR_OK && at == STREAM_RANGE) {
             low = range.number + 1;
@@ -260,7 +260,7 @@ static enum err scan_live_bitmap(struct table_txn *txn, const struct stream *str
 {
     struct stream_row_key key;
     struct table_scan scan;
-    struct bytes prefix = stream_key_generation(&key, stream, STREAM_GEN_RANGE);
+    struct bytes prefix = stream_key_in_generation(&key, stream, STREAM_GEN_RANGE);
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
                                    stream_key_add_u64(&key, from / STREAM_RANGE));
     while (err == ERR_OK) {
@@ -361,7 +361,7 @@ struct cursor_bounds {
     uint64_t last;
 };
 
-static enum err bound_by_subject(void *context, struct bytes key, struct bytes value)
+static enum err widen_bounds_to_subject_seqs(void *context, struct bytes key, struct bytes value)
 {
     struct cursor_bounds *bounds = context;
     struct stream_subject_info subject = {.name = bytes_from(key, STREAM_GEN_BYTES)};
@@ -396,10 +396,10 @@ static enum err cursor_narrow_by_filters(struct stream_cursor *cursor)
     while (err == ERR_OK && stream_filters_next(&list, &filter)) {
         struct stream_row_key key;
         struct bytes stem = stream_filter_prefix(filter);
-        stream_key_generation(&key, cursor->stream, STREAM_GEN_SUBJECT);
+        stream_key_in_generation(&key, cursor->stream, STREAM_GEN_SUBJECT);
         if (stem.len <= STREAM_SUBJECT_MAX) {
             err = table_each(cursor->txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem),
-                             bound_by_subject, &bounds);
+                             widen_bounds_to_subject_seqs, &bounds);
         }
     }
     if (err == ERR_OK) {
@@ -479,7 +479,7 @@ static enum err cursor_advance(struct stream_cursor *cursor, bool *ret_there)
         TRY(err);
     }
     uint64_t begin = range->number * STREAM_RANGE;
-    uint64_t at = stream_range_next_live(range, max_u64(cursor->next, begin) - begin);
+    uint64_t at = stream_meta_page_next_live(range, max_u64(cursor->next, begin) - begin);
     cursor->next = min_u64(begin + at, cursor->end + 1);
     *ret_there = at < STREAM_RANGE && cursor->next <= cursor->end;
     return ERR_OK;
@@ -498,7 +498,7 @@ enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_msg_meta
             cursor->next += err == ERR_OK ? 1 : 0;
         }
         if (chosen) {
-            *ret_item = stream_range_msg_meta(&cursor->range, at);
+            *ret_item = stream_meta_page_get_msg(&cursor->range, at);
             return ERR_OK;
         }
     }
@@ -515,14 +515,14 @@ enum {
     MARKS_BYTES = 16 * 1024 * 1024
 };
 
-struct message_count {
+struct filtered_message_counter {
     struct stream_message_filter selection;
     uint64_t count;
 };
 
 static bool count_live_bits(void *context, uint64_t begin, uint64_t bits)
 {
-    struct message_count *c = context;
+    struct filtered_message_counter *c = context;
     if (begin > c->selection.to) {
         return false;
     }
@@ -532,7 +532,7 @@ static bool count_live_bits(void *context, uint64_t begin, uint64_t bits)
 }
 
 static enum err count_live_messages(struct table_txn *txn, const struct stream *stream,
-                                    struct message_count *c)
+                                    struct filtered_message_counter *c)
 {
     uint64_t from = c->selection.from;
     uint64_t span = stream->last - stream->first + 1;
@@ -543,8 +543,8 @@ static enum err count_live_messages(struct table_txn *txn, const struct stream *
     if (c->selection.to - from < span / 2) {
         return scan_live_bitmap(txn, stream, from, count_live_bits, c);
     }
-    struct message_count before = {.selection.to = from - 1};
-    struct message_count after = {.selection.to = stream->last};
+    struct filtered_message_counter before = {.selection.to = from - 1};
+    struct filtered_message_counter after = {.selection.to = stream->last};
     enum err err = scan_live_bitmap(txn, stream, stream->first, count_live_bits, &before);
     if (err == ERR_OK) {
         err = scan_live_bitmap(txn, stream, c->selection.to + 1, count_live_bits, &after);
@@ -554,7 +554,7 @@ static enum err count_live_messages(struct table_txn *txn, const struct stream *
 }
 
 /* The subjects that may have messages both inside and outside the selected sequence interval. */
-struct boundary_subjects {
+struct partly_selected_subjects {
     struct buf numbers; /* subject numbers, as an array of u32 */
     uint32_t lowest;
     uint32_t highest;
@@ -568,15 +568,15 @@ struct per_subject_count {
     const struct stream_message_filter *selection;
     struct bytes earlier; /* the preceding filters, whose subjects are already counted */
     uint64_t count;
-    struct boundary_subjects rest;
-    struct stream_subject_search *search; /* holds the number of rows that may still be read */
+    struct partly_selected_subjects rest;
+    struct stream_last_message_search *search; /* holds the number of rows that may still be read */
 };
 
-static enum err count_subject(void *context, const struct stream_subject_info *subject)
+static enum err add_subject_message_count(void *context, const struct stream_subject_info *subject)
 {
     struct per_subject_count *c = context;
     const struct stream_message_filter *selection = c->selection;
-    struct boundary_subjects *rest = &c->rest;
+    struct partly_selected_subjects *rest = &c->rest;
     bool alone = subject->messages == 1 || selection->lasts_to > 0;
     uint64_t first = alone ? subject->last : max_u64(subject->first, c->stream->first);
     if (subject->last < selection->from || first > selection->to ||
@@ -603,17 +603,18 @@ struct subject_bitmap_count {
 };
 
 /* Adds to c->count the messages in from..to whose subjects are set in c->marks. */
-static enum err count_bitmap_subjects(struct table_txn *txn, const struct stream *stream,
-                                      uint64_t from, uint64_t to, struct subject_bitmap_count *c)
+static enum err count_msgs_of_marked_subjects(struct table_txn *txn, const struct stream *stream,
+                                              uint64_t from, uint64_t to,
+                                              struct subject_bitmap_count *c)
 {
     struct stream_row_key key;
     struct table_scan scan;
-    struct bytes prefix = stream_key_generation(&key, stream, STREAM_GEN_RANGE);
+    struct bytes prefix = stream_key_in_generation(&key, stream, STREAM_GEN_RANGE);
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
                                    stream_key_add_u64(&key, from / STREAM_RANGE));
     while (err == ERR_OK) {
-        struct stream_page_subjects range;
-        if (scan.key.len != key.len || !stream_range_subjects_decode(scan.value, &range)) {
+        struct stream_meta_page_subject_ids range;
+        if (scan.key.len != key.len || !stream_meta_page_decode_subjects(scan.value, &range)) {
             err = ERR_CORRUPT;
             break;
         }
@@ -634,9 +635,9 @@ static enum err count_bitmap_subjects(struct table_txn *txn, const struct stream
 /* Counts the selected messages of the subjects that straddle the selected interval. Scans the
  * interval itself, or the messages outside it and subtracts, whichever is shorter. Returns ERR_FULL
  * if the subject numbers are too far apart for a bitmap. */
-static enum err count_boundary_subjects(struct table_txn *txn, struct per_subject_count *c)
+static enum err count_partly_selected_subjects(struct table_txn *txn, struct per_subject_count *c)
 {
-    const struct boundary_subjects *rest = &c->rest;
+    const struct partly_selected_subjects *rest = &c->rest;
     uint64_t from = max_u64(c->selection->from, rest->first);
     uint64_t to = min_u64(c->selection->to, rest->last);
     struct subject_bitmap_count marked = {.lowest = rest->lowest,
@@ -655,12 +656,12 @@ static enum err count_boundary_subjects(struct table_txn *txn, struct per_subjec
     }
     enum err err = ERR_OK;
     if (to - from <= (rest->last - rest->first) / 2) {
-        err = count_bitmap_subjects(txn, c->stream, from, to, &marked);
+        err = count_msgs_of_marked_subjects(txn, c->stream, from, to, &marked);
         c->count += marked.count;
     } else {
-        err = count_bitmap_subjects(txn, c->stream, rest->first, from - 1, &marked);
+        err = count_msgs_of_marked_subjects(txn, c->stream, rest->first, from - 1, &marked);
         if (err == ERR_OK) {
-            err = count_bitmap_subjects(txn, c->stream, to + 1, rest->last, &marked);
+            err = count_msgs_of_marked_subjects(txn, c->stream, to + 1, rest->last, &marked);
         }
         c->count += rest->messages - marked.count;
     }
@@ -671,7 +672,7 @@ static enum err count_boundary_subjects(struct table_txn *txn, struct per_subjec
 /* Counts the selected messages using the per-subject rows. Returns ERR_FULL if counting with a
  * cursor would be cheaper. */
 static enum err count_by_subjects(struct table_txn *txn, const struct stream *stream,
-                                  struct message_count *counting)
+                                  struct filtered_message_counter *counting)
 {
     const struct stream_message_filter *selection = &counting->selection;
     struct per_subject_count c = {.stream = stream,
@@ -688,11 +689,12 @@ static enum err count_by_subjects(struct table_txn *txn, const struct stream *st
     while (err == ERR_OK && stream_filters_next(&list, &filter)) {
         c.earlier = bytes_of(all.data, (size_t)(filter.data - all.data));
         err = few || subject_is_literal(filter)
-                  ? stream_subject_scan_step(txn, stream, filter, c.search, count_subject, &c)
+                  ? stream_subject_scan_step(txn, stream, filter, c.search,
+                                             add_subject_message_count, &c)
                   : ERR_FULL;
     }
     if (err == ERR_OK && c.rest.messages > 0) {
-        err = count_boundary_subjects(txn, &c);
+        err = count_partly_selected_subjects(txn, &c);
     }
     buf_done(&c.rest.numbers);
     mem_free(c.search);
@@ -701,7 +703,7 @@ static enum err count_by_subjects(struct table_txn *txn, const struct stream *st
 }
 
 static enum err count_by_cursor(struct table_txn *txn, const struct stream *stream,
-                                struct message_count *c)
+                                struct filtered_message_counter *c)
 {
     struct stream_cursor cursor;
     struct stream_msg_meta item;
@@ -719,7 +721,7 @@ static enum err count_by_cursor(struct table_txn *txn, const struct stream *stre
 static enum err count_interval(struct table_txn *txn, const struct stream *stream,
                                struct stream_message_filter selection, uint64_t *count)
 {
-    struct message_count c = {.selection = selection};
+    struct filtered_message_counter c = {.selection = selection};
     if (stream->messages == 0 || selection.from > selection.to) {
         return ERR_OK;
     }

@@ -129,11 +129,11 @@ static enum err restore_stream(struct stream_apply_ctx *ctx, uint64_t id, struct
 static enum err restore_message_meta(struct stream_handle *handle,
                                      const struct stream_meta_page *range, uint64_t at)
 {
-    struct stream_msg_meta item = stream_range_msg_meta(range, at);
+    struct stream_msg_meta item = stream_meta_page_get_msg(range, at);
     struct stream_cached_subject *cached = NULL;
     uint8_t key[STAGING_KEY_BYTES];
     struct bytes name = {NULL, 0};
-    enum err err = stream_limit_cache(handle->ctx);
+    enum err err = stream_evict_cache_if_full(handle->ctx);
     if (err == ERR_OK) {
         err = table_get(handle->ctx->a->txn, TABLE_STREAM_PARTS,
                         staging_row_key(key, handle->row.stream.id, item.subject), &name);
@@ -150,15 +150,15 @@ static enum err restore_message_meta(struct stream_handle *handle,
 static enum err restore_range_row(struct stream_handle *handle, uint64_t number, struct bytes value)
 {
     struct stream_meta_page range;
-    struct stream_range_slot *later = NULL;
-    enum err err = stream_load_range_from(handle, number, &later);
+    struct stream_cached_meta_page *later = NULL;
+    enum err err = stream_load_meta_page_from(handle, number, &later);
     if (err != ERR_NOT_FOUND || number > handle->row.stream.last / STREAM_RANGE ||
-        !stream_range_decode(number, value, &range)) {
+        !stream_meta_page_decode(number, value, &range)) {
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
     }
     err = ERR_OK;
-    for (uint64_t at = stream_range_next_live(&range, 0); at < STREAM_RANGE && err == ERR_OK;
-         at = stream_range_next_live(&range, at + 1)) {
+    for (uint64_t at = stream_meta_page_next_live(&range, 0); at < STREAM_RANGE && err == ERR_OK;
+         at = stream_meta_page_next_live(&range, at + 1)) {
         err = restore_message_meta(handle, &range, at);
     }
     return err;
@@ -226,7 +226,7 @@ static enum err restore_per_stream_row(struct stream_handle *handle, struct byte
         return stream_history_restore(handle, value);
     }
     if (what == STREAM_OWN_POSITION) {
-        struct stream_origin_position position;
+        struct stream_source_copy_position position;
         return rest.len <= STREAM_SUBJECT_MAX && stream_position_decode(value, &position)
                    ? table_put(handle->ctx->a->txn, TABLE_STREAM_PARTS, key, value)
                    : ERR_BAD_INPUT;

@@ -24,7 +24,7 @@ uint64_t stream_msg_accounted_bytes(const struct stream_handle *handle, uint32_t
                : own + WEIGHT_IN_FILES + (uint64_t)(size % 2) * WEIGHT_OF_HEADERS;
 }
 
-uint32_t stream_oldest_list_length(const struct stream_handle *handle)
+uint32_t stream_oldest_seqs_per_subject(const struct stream_handle *handle)
 {
     return (uint32_t)min_u64(handle->config.max_per_subject, STREAM_HEADS - 1) + 1;
 }
@@ -45,7 +45,7 @@ enum err stream_subject_oldest_seq(struct stream_handle *handle,
                                    struct stream_cached_subject *cached, uint64_t *ret_sequence)
 {
     struct stream_subject_state *state = &cached->state;
-    uint64_t wanted = state->head_count > 0 ? 0 : stream_oldest_list_length(handle);
+    uint64_t wanted = state->head_count > 0 ? 0 : stream_oldest_seqs_per_subject(handle);
     int64_t budget = handle->ctx->budget;
     uint32_t ranges = 0;
     while (state->head_count < min_u64(wanted, state->messages) &&
@@ -76,16 +76,16 @@ enum err stream_subject_oldest_seq(struct stream_handle *handle,
 static enum err search_range_backwards(struct stream_handle *handle, uint32_t subject,
                                        uint64_t *below)
 {
-    struct stream_range_slot *slot = NULL;
+    struct stream_cached_meta_page *slot = NULL;
     enum err err = *below == 0
                        ? ERR_NOT_FOUND
-                       : stream_load_range_up_to(handle, (*below - 1) / STREAM_RANGE, &slot);
+                       : stream_load_meta_page_up_to(handle, (*below - 1) / STREAM_RANGE, &slot);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
     uint64_t begin = slot->range.number * STREAM_RANGE;
     for (uint64_t at = min_u64(*below - begin, STREAM_RANGE); at-- > 0;) {
-        if (stream_range_is_live(&slot->range, at) && slot->range.subjects[at] == subject) {
+        if (stream_meta_page_msg_is_live(&slot->range, at) && slot->range.subjects[at] == subject) {
             *below = begin + at;
             return ERR_OK;
         }
@@ -126,8 +126,8 @@ enum err stream_prepare_removal(struct stream_handle *handle, const struct strea
 {
     struct stream_cached_subject *cached = NULL;
     uint64_t before = 0;
-    TRY(stream_limit_cache(handle->ctx));
-    TRY(stream_load_subject_number(handle, item->subject, &cached));
+    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     if (item->sequence != cached->state.last ||
         cached->state.head_count + 1 >= cached->state.messages) {
         return ERR_OK;
@@ -207,8 +207,8 @@ enum err stream_remove_message(struct stream_handle *handle, const struct stream
                                bool by_consumers)
 {
     struct stream_cached_subject *cached = NULL;
-    TRY(stream_limit_cache(handle->ctx));
-    TRY(stream_load_subject_number(handle, item->subject, &cached));
+    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     return remove_subject_message(handle, cached, item->sequence, by_consumers);
 }
 
@@ -314,8 +314,8 @@ static enum err trim_next_subject(struct stream_handle *handle)
     struct bytes rest = {NULL, 0};
     struct bytes name = {NULL, 0};
     struct stream_cached_subject *cached = NULL;
-    enum err err = stream_limit_cache(handle->ctx);
-    stream_key_generation(&key, &handle->row.stream, STREAM_GEN_NAME);
+    enum err err = stream_evict_cache_if_full(handle->ctx);
+    stream_key_in_generation(&key, &handle->row.stream, STREAM_GEN_NAME);
     struct bytes from = stream_key_add_u32(&key, (uint32_t)handle->row.sweep_subject);
     if (err == ERR_OK) {
         err = stream_seek_row(handle->ctx->a->txn, from, STREAM_GEN_BYTES, &rest, &name);
@@ -331,7 +331,7 @@ static enum err trim_next_subject(struct stream_handle *handle)
     }
     uint32_t number = get_u32_be(rest.data);
     handle->row.sweep_subject = (uint32_t)(number + 1);
-    TRY(stream_load_subject_number(handle, number, &cached));
+    TRY(stream_load_subject_by_number(handle, number, &cached));
     return stream_enforce_subject_limit(handle, cached, 0);
 }
 
@@ -347,7 +347,7 @@ static enum err check_consumers_need_message(struct stream_handle *handle, uint6
     return err;
 }
 
-void stream_spend_budget(struct stream_handle *handle, uint32_t cost)
+void stream_spend_work_budget(struct stream_handle *handle, uint32_t cost)
 {
     handle->ctx->budget -= cost;
 }
@@ -386,8 +386,8 @@ static enum err remove_unless_needed(struct stream_handle *handle,
 {
     struct stream_cached_subject *cached = NULL;
     bool needed = false;
-    TRY(stream_limit_cache(handle->ctx));
-    TRY(stream_load_subject_number(handle, item->subject, &cached));
+    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     TRY(check_consumers_need_message(handle, item->sequence, stream_cached_subject_name(cached),
                                      &needed));
     if (needed) {
@@ -397,20 +397,20 @@ static enum err remove_unless_needed(struct stream_handle *handle,
     return stream_remove_message(handle, item, true);
 }
 
-enum err stream_prepare_release(struct stream_handle *handle, uint64_t sequence)
+enum err stream_prepare_acked_removal(struct stream_handle *handle, uint64_t sequence)
 {
     struct stream_msg_meta item;
     if (handle->config.retention != STREAM_WORK_QUEUE) {
         return ERR_OK;
     }
-    enum err err = stream_peek_message(handle, sequence, &item, NULL);
+    enum err err = stream_peek_message_meta(handle, sequence, &item, NULL);
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
     return stream_prepare_removal(handle, &item);
 }
 
-enum err stream_release_message(struct stream_handle *handle, uint64_t sequence)
+enum err stream_remove_acked_if_unneeded(struct stream_handle *handle, uint64_t sequence)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_msg_meta item;
@@ -423,7 +423,7 @@ enum err stream_release_message(struct stream_handle *handle, uint64_t sequence)
         return ERR_OK;
     }
     int64_t before = ctx->budget;
-    enum err err = stream_peek_message(handle, sequence, &item, NULL);
+    enum err err = stream_peek_message_meta(handle, sequence, &item, NULL);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
@@ -481,7 +481,7 @@ enum err stream_run_pending_removals(struct stream_handle *handle)
     }
     TRY(stream_enforce_limits(handle, 0));
     if (handle->config.marker_ttl_ns > 0) {
-        TRY(stream_marker_expire(handle));
+        TRY(stream_expire_with_markers(handle));
     }
     return continue_interest_check(handle);
 }

@@ -42,8 +42,8 @@ struct bytes stream_key_per_stream(struct stream_row_key *key, uint64_t id, uint
     return stream_key_add_text(key, bytes_of(&what, 1));
 }
 
-struct bytes stream_key_generation(struct stream_row_key *key, const struct stream *stream,
-                                   uint8_t what)
+struct bytes stream_key_in_generation(struct stream_row_key *key, const struct stream *stream,
+                                      uint8_t what)
 {
     stream_key_per_stream(key, stream->id, STREAM_OWN_GENERATION);
     stream_key_add_u64(key, stream->row_generation);
@@ -142,7 +142,8 @@ enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *r
 
 /* Stores the indexes of the set bits of `live` in `places`, in ascending order, and returns their
  * count. */
-static size_t set_bit_indexes(const uint64_t live[STREAM_RANGE / 64], uint8_t places[STREAM_RANGE])
+static size_t list_indexes_of_set_bits(const uint64_t live[STREAM_RANGE / 64],
+                                       uint8_t places[STREAM_RANGE])
 {
     size_t count = 0;
     for (unsigned word = 0; word < STREAM_RANGE / 64; word++) {
@@ -153,7 +154,7 @@ static size_t set_bit_indexes(const uint64_t live[STREAM_RANGE / 64], uint8_t pl
     return count;
 }
 
-static void column_write(struct writer *w, const uint64_t *values, size_t count)
+static void write_packed_int_column(struct writer *w, const uint64_t *values, size_t count)
 {
     uint64_t low = UINT64_MAX;
     uint64_t high = 0;
@@ -175,7 +176,7 @@ static void column_write(struct writer *w, const uint64_t *values, size_t count)
     write_raw(w, bytes_of(packed, count * width));
 }
 
-static bool column_read(struct reader *r, uint64_t *values, size_t count)
+static bool read_packed_int_column(struct reader *r, uint64_t *values, size_t count)
 {
     uint64_t low = read_varint(r);
     size_t width = read_u8(r);
@@ -193,11 +194,11 @@ static bool column_read(struct reader *r, uint64_t *values, size_t count)
     return true;
 }
 
-void stream_range_encode(const struct stream_meta_page *range, struct writer *w)
+void stream_meta_page_encode(const struct stream_meta_page *range, struct writer *w)
 {
     uint8_t places[STREAM_RANGE];
     uint64_t columns[3][STREAM_RANGE];
-    size_t count = set_bit_indexes(range->live, places);
+    size_t count = list_indexes_of_set_bits(range->live, places);
     CHECK(count > 0);
     for (size_t i = 0; i < count; i++) {
         columns[0][i] = range->subjects[places[i]];
@@ -207,11 +208,11 @@ void stream_range_encode(const struct stream_meta_page *range, struct writer *w)
     write_u64(w, range->live[0]);
     write_u64(w, range->live[1]);
     for (size_t i = 0; i < 3; i++) {
-        column_write(w, columns[i], count);
+        write_packed_int_column(w, columns[i], count);
     }
 }
 
-bool stream_range_decode(uint64_t number, struct bytes value, struct stream_meta_page *range)
+bool stream_meta_page_decode(uint64_t number, struct bytes value, struct stream_meta_page *range)
 {
     uint8_t places[STREAM_RANGE];
     uint64_t columns[3][STREAM_RANGE];
@@ -219,9 +220,9 @@ bool stream_range_decode(uint64_t number, struct bytes value, struct stream_meta
     range->number = number;
     range->live[0] = read_u64(&r);
     range->live[1] = read_u64(&r);
-    size_t count = set_bit_indexes(range->live, places);
+    size_t count = list_indexes_of_set_bits(range->live, places);
     for (size_t i = 0; i < 3; i++) {
-        if (!column_read(&r, columns[i], count)) {
+        if (!read_packed_int_column(&r, columns[i], count)) {
             return false;
         }
     }
@@ -233,22 +234,23 @@ bool stream_range_decode(uint64_t number, struct bytes value, struct stream_meta
     return count > 0 && apply_body_whole(&r);
 }
 
-bool stream_range_subjects_decode(struct bytes value, struct stream_page_subjects *range)
+bool stream_meta_page_decode_subjects(struct bytes value,
+                                      struct stream_meta_page_subject_ids *range)
 {
     struct reader r = reader_of(value);
     uint64_t live[STREAM_RANGE / 64];
     live[0] = read_u64(&r);
     live[1] = read_u64(&r);
-    range->count = set_bit_indexes(live, range->places);
-    return column_read(&r, range->subjects, range->count);
+    range->count = list_indexes_of_set_bits(live, range->places);
+    return read_packed_int_column(&r, range->subjects, range->count);
 }
 
-enum err stream_range_seek(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                           uint64_t *ret_number, struct bytes *ret_value)
+enum err stream_meta_page_seek(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                               uint64_t *ret_number, struct bytes *ret_value)
 {
     struct stream_row_key key;
     struct bytes rest;
-    stream_key_generation(&key, stream, STREAM_GEN_RANGE);
+    stream_key_in_generation(&key, stream, STREAM_GEN_RANGE);
     TRY(stream_seek_row(txn, stream_key_add_u64(&key, from), STREAM_GEN_BYTES, &rest, ret_value));
     if (rest.len != sizeof(uint64_t)) {
         return ERR_CORRUPT;

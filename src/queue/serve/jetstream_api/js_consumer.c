@@ -313,7 +313,7 @@ static enum js_error js_error_from_verdict(enum consumer_result_code verdict)
 /* True if the operation succeeded. Otherwise rejects the request and returns false; `missing` is
  * the error to use if the consumer does not exist. */
 static bool check_consumer_result(const struct js_request *request,
-                                  const struct stream_result *result, enum js_error missing,
+                                  const struct stream_op_result *result, enum js_error missing,
                                   enum consumer_result_code *ret_verdict)
 {
     struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
@@ -353,7 +353,7 @@ static bool check_consumer_result(const struct js_request *request,
 static void propose_op_for_request(const struct js_request *request, const struct consumer_op *op,
                                    js_respond_fn *respond)
 {
-    struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
+    struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
     js_op_end_for_request(request, consumer_write_batch_op(batch, request->stream->id, op),
                           respond);
 }
@@ -361,7 +361,7 @@ static void propose_op_for_request(const struct js_request *request, const struc
 /* ---- DELETE ---------------------------------------------------------------------------------- */
 
 static void on_consumer_deleted(const struct js_request *request,
-                                const struct stream_result *result)
+                                const struct stream_op_result *result)
 {
     enum consumer_result_code verdict;
     if (check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
@@ -383,7 +383,8 @@ void js_consumer_on_delete(const struct js_request *request)
 
 /* ---- PAUSE (request->memo holds the deadline in the group's time) ---------------------------- */
 
-static void on_consumer_paused(const struct js_request *request, const struct stream_result *result)
+static void on_consumer_paused(const struct js_request *request,
+                               const struct stream_op_result *result)
 {
     enum consumer_result_code verdict;
     if (!check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
@@ -419,7 +420,7 @@ void js_consumer_on_pause(const struct js_request *request)
 
 /* ---- CREATE ---------------------------------------------------------------------------------- */
 
-static void on_consumer_put(const struct js_request *request, const struct stream_result *result)
+static void on_consumer_put(const struct js_request *request, const struct stream_op_result *result)
 {
     enum consumer_result_code verdict;
     if (!check_consumer_result(request, result, JS_ERR_CONSUMER_MISSING, &verdict)) {
@@ -444,7 +445,7 @@ static void on_consumer_put(const struct js_request *request, const struct strea
 /* Completes the creation of a push consumer. If another request created it in the meantime, this
  * request is handled again as an update. */
 static void on_push_consumer_created(const struct js_request *request,
-                                     const struct stream_result *result)
+                                     const struct stream_op_result *result)
 {
     struct consumer_op_result decoded;
     if (result->error == 0 && consumer_result_decode(result->more, &decoded) == ERR_OK &&

@@ -138,7 +138,7 @@ static void on_payload_read(struct payloads_read *read)
  * between. The layout of `progress` is:
  *   stream ID | born | the sequence to resume at, or the highest found so far | the next subject */
 static void decode_search_progress(struct bytes progress, const struct stream *stream,
-                                   struct stream_subject_search *search)
+                                   struct stream_last_message_search *search)
 {
     struct reader r = reader_of(progress);
     bool continues = read_u64(&r) == stream->id && read_u64(&r) == stream->born;
@@ -151,7 +151,7 @@ static void decode_search_progress(struct bytes progress, const struct stream *s
 }
 
 static void continue_message_search(const struct js_request *request, const struct stream *stream,
-                                    const struct stream_subject_search *search)
+                                    const struct stream_last_message_search *search)
 {
     uint8_t buffer[3 * sizeof(uint64_t) + STREAM_SUBJECT_MAX];
     put_u64(buffer, stream->id);
@@ -167,7 +167,7 @@ static void continue_message_search(const struct js_request *request, const stru
  * holds the position to resume at. */
 static enum err find_selected_message(struct table_txn *txn, const struct stream *stream,
                                       const struct message_selector *selector,
-                                      struct stream_subject_search *search,
+                                      struct stream_last_message_search *search,
                                       struct stream_msg_meta *ret_item)
 {
     if (selector->next_of.len > 0) {
@@ -193,7 +193,7 @@ static void fetch_selected_message(const struct js_request *request,
     struct bytes filter = selector->next_of.len > 0 ? selector->next_of : selector->last_of;
     struct stream stream;
     struct stream_msg_meta item;
-    struct stream_subject_search search;
+    struct stream_last_message_search search;
     enum err err =
         filter.len == 0 || (subject_is_filter(filter) && filter.len <= STREAM_SUBJECT_MAX)
             ? stream_get(request->txn, request->stream->id, &stream)

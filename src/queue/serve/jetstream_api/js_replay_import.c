@@ -41,7 +41,7 @@ void js_on_dead_letter_replay(const struct js_request *request)
 }
 
 static void on_consumer_position_set(const struct js_request *request,
-                                     const struct stream_result *result)
+                                     const struct stream_op_result *result)
 {
     struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
@@ -85,7 +85,7 @@ void js_on_consumer_set_position(const struct js_request *request)
                                        .name = request->consumer_name,
                                        .seq = (uint64_t)done + 1,
                                        .consumer_seq = (uint64_t)count};
-        struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
+        struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
         js_op_end_for_request(request, consumer_write_batch_op(batch, request->stream->id, &op),
                               on_consumer_position_set);
     }

@@ -48,7 +48,7 @@ bool js_reject_below_feature_level(const struct js_request *request, uint32_t ne
 /* ---- CREATE and UPDATE ----------------------------------------------------------------------- */
 
 static void on_stream_configured_in_group(const struct js_request *request,
-                                          const struct stream_result *result)
+                                          const struct stream_op_result *result)
 {
     if (result->error != 0) {
         js_reject_result(request, result);
@@ -58,19 +58,20 @@ static void on_stream_configured_in_group(const struct js_request *request,
 }
 
 static void configure_stream_in_group(const struct js_request *request,
-                                      const struct stream_result *result)
+                                      const struct stream_op_result *result)
 {
     struct stream_dir_entry entry;
     if (!stream_dir_entry_decode(result->more, &entry)) {
         js_reject_err(request, ERR_UNKNOWN);
         return;
     }
-    js_op_end_for_request(request,
-                          stream_write_configure(js_op_begin(request->edge, entry.group), &entry),
-                          on_stream_configured_in_group);
+    js_op_end_for_request(
+        request, stream_batch_add_configure(js_op_begin(request->edge, entry.group), &entry),
+        on_stream_configured_in_group);
 }
 
-static void on_stream_created(const struct js_request *request, const struct stream_result *result)
+static void on_stream_created(const struct js_request *request,
+                              const struct stream_op_result *result)
 {
     if (result->flag) {
         advisory_publish_lifecycle_event(request->edge, ADVISORY_CREATED, request->stream_name,
@@ -79,7 +80,8 @@ static void on_stream_created(const struct js_request *request, const struct str
     configure_stream_in_group(request, result);
 }
 
-static void on_stream_updated(const struct js_request *request, const struct stream_result *result)
+static void on_stream_updated(const struct js_request *request,
+                              const struct stream_op_result *result)
 {
     advisory_publish_lifecycle_event(request->edge, ADVISORY_UPDATED, request->stream_name,
                                      (struct bytes){0});
@@ -237,14 +239,14 @@ void js_on_stream_update(const struct js_request *request)
 /* ---- DELETE (request->memo holds the stream's ID) -------------------------------------------- */
 
 static void on_directory_entry_removed(const struct js_request *request,
-                                       const struct stream_result *result)
+                                       const struct stream_op_result *result)
 {
     (void)result;
     js_respond_success(request);
 }
 
 static void remove_directory_entry(const struct js_request *request,
-                                   const struct stream_result *dropped)
+                                   const struct stream_op_result *dropped)
 {
     (void)dropped;
     js_await_command(request, STREAM_CMD_FORGET,
@@ -253,7 +255,8 @@ static void remove_directory_entry(const struct js_request *request,
                      on_directory_entry_removed);
 }
 
-static void on_stream_deleting(const struct js_request *request, const struct stream_result *result)
+static void on_stream_deleting(const struct js_request *request,
+                               const struct stream_op_result *result)
 {
     struct js_thread_state *edge = request->edge;
     struct js_request next = *request;
@@ -271,7 +274,8 @@ static void on_stream_deleting(const struct js_request *request, const struct st
     if (group != NULL && group->row.id == 0) {
         remove_directory_entry(&next, NULL); /* an operator has removed the stream's group */
     } else {
-        js_op_end_for_request(&next, stream_write_drop(js_op_begin(edge, entry.group), entry.id),
+        js_op_end_for_request(&next,
+                              stream_batch_add_drop(js_op_begin(edge, entry.group), entry.id),
                               remove_directory_entry);
     }
 }
@@ -307,7 +311,8 @@ void js_on_stream_delete(const struct js_request *request)
 
 /* ---- requests handled on the home edge ------------------------------------------------------- */
 
-static void on_stream_purged(const struct js_request *request, const struct stream_result *result)
+static void on_stream_purged(const struct js_request *request,
+                             const struct stream_op_result *result)
 {
     if (result->error != 0) {
         js_reject_result(request, result);
@@ -321,7 +326,7 @@ static void on_stream_purged(const struct js_request *request, const struct stre
 
 void js_on_stream_purge(const struct js_request *request)
 {
-    struct stream_purge purge = {.keep = 0};
+    struct stream_purge_options purge = {.keep = 0};
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
     js_read_string_field(root, "filter", &purge.filter, &ok);
@@ -333,14 +338,15 @@ void js_on_stream_purge(const struct js_request *request)
                (purge.filter.len > 0 && !subject_is_filter(purge.filter))) {
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
-        struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for_request(request, stream_write_purge(batch, request->stream->id, &purge),
+        struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
+        js_op_end_for_request(request, stream_batch_add_purge(batch, request->stream->id, &purge),
                               on_stream_purged);
     }
     json_decref(root);
 }
 
-static void on_message_deleted(const struct js_request *request, const struct stream_result *result)
+static void on_message_deleted(const struct js_request *request,
+                               const struct stream_op_result *result)
 {
     if (result->error != 0) {
         js_reject_result(request, result);
@@ -360,9 +366,9 @@ void js_on_message_delete(const struct js_request *request)
     } else if (json_object_size(root) == 0) {
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
-        struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
+        struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
         js_op_end_for_request(request,
-                              stream_write_delete_msg(batch, request->stream->id, sequence),
+                              stream_batch_add_delete_msg(batch, request->stream->id, sequence),
                               on_message_deleted);
     }
     json_decref(root);

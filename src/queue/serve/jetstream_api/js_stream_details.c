@@ -14,7 +14,7 @@ enum {
 
 static enum err read_details_progress(struct js_stream_subjects_and_deleted *details,
                                       struct bytes progress, const struct stream *stream,
-                                      struct stream_subject_search *search)
+                                      struct stream_last_message_search *search)
 {
     struct reader r = reader_of(progress);
     if (read_varint(&r) != stream->id || read_varint(&r) != stream->born) {
@@ -33,7 +33,7 @@ static enum err read_details_progress(struct js_stream_subjects_and_deleted *det
 static void schedule_next_details_step(const struct js_stream_subjects_and_deleted *details,
                                        const struct js_request *request,
                                        const struct stream *stream,
-                                       const struct stream_subject_search *search)
+                                       const struct stream_last_message_search *search)
 {
     struct buf progress;
     buf_init(&progress, PROGRESS_MAX);
@@ -108,7 +108,7 @@ static bool should_list_deleted(const struct js_stream_subjects_and_deleted *det
 bool js_details_collect(struct js_stream_subjects_and_deleted *details,
                         const struct js_request *request, const struct stream *stream)
 {
-    struct stream_subject_search search = {.rows = STREAM_STEP_ROWS};
+    struct stream_last_message_search search = {.rows = STREAM_STEP_ROWS};
     buf_init(&details->subjects, JS_RESPONSE_MAX);
     buf_init(&details->gaps, JS_RESPONSE_MAX);
     enum err err = read_details_progress(details, request->progress, stream, &search);

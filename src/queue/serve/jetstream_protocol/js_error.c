@@ -14,7 +14,7 @@ static const struct js_error_row {
 #undef JS_ERROR_ROW
 };
 
-void js_out_result_error(struct json_out *out, const struct stream_result *result)
+void js_out_result_error(struct json_out *out, const struct stream_op_result *result)
 {
     json_out_field_object(out, "error");
     json_out_field_u64(out, "code", result->status);
@@ -31,7 +31,7 @@ void js_out_error(struct json_out *out, enum js_error error, const char *descrip
         CHECK(row != last);
         row++;
     }
-    const struct stream_result result = {
+    const struct stream_op_result result = {
         .error = (uint16_t)error,
         .status = row->code,
         .more = bytes_of_str(description != NULL ? description : row->description)};

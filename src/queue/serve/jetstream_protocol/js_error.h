@@ -119,8 +119,8 @@ enum js_error {
 void js_out_error(struct json_out *out, enum js_error error, const char *description);
 /* js_out_result_error writes the JSON field "error" for an operation that the state machine
  * rejected. */
-struct stream_result;
-void js_out_result_error(struct json_out *out, const struct stream_result *result);
+struct stream_op_result;
+void js_out_result_error(struct json_out *out, const struct stream_op_result *result);
 /* Returns the API error to report for an operation that certainly failed with `err`. */
 enum js_error js_error_from_err(enum err err);
 

@@ -55,7 +55,7 @@ struct js_batched_log_entry {
     size_t bytes;   /* bytes counted against the queue's limit */
     size_t before;  /* the body's length at js_op_begin */
     uint32_t count; /* number of operations completed with js_op_end */
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct buf ops;
     struct buf reply; /* saved reply, if this entry completed before the entries ahead of it */
     struct node_proposal proposal;
@@ -87,8 +87,8 @@ static bool requeue_unfinished_op(const struct js_batched_log_entry *entry,
                                   struct js_op_outcome *outcome)
 {
     struct js_thread_state *edge = entry->group->edge;
-    enum err encoded =
-        stream_write_continuation(js_op_begin(edge, entry->group->id), operation, outcome->result);
+    enum err encoded = stream_batch_add_continuation(js_op_begin(edge, entry->group->id), operation,
+                                                     outcome->result);
     outcome->err = js_op_end(edge, encoded, done, outcome->note);
     outcome->result = NULL;
     return outcome->err == ERR_OK;
@@ -101,7 +101,7 @@ static void run_op_callbacks(struct js_thread_state *edge, const struct js_batch
     struct reader operations = stream_batch_reader(&entry->batch);
     for (size_t at = 0; at < entry->ops.len;) {
         const struct op_callback *op = (const void *)(entry->ops.data + at);
-        struct stream_result result;
+        struct stream_op_result result;
         struct js_op_outcome outcome = {.err = entry->err, .note = bytes_of(op + 1, op->size)};
         bool continues = false;
         if (entry->err == ERR_OK && !op->is_marker) {
@@ -324,7 +324,7 @@ static struct js_batched_log_entry *new_js_entry(struct js_raft_group_state *gro
     return entry;
 }
 
-struct stream_batch *js_op_begin(struct js_thread_state *edge, raft_group_id group)
+struct stream_op_batch *js_op_begin(struct js_thread_state *edge, raft_group_id group)
 {
     struct js_raft_group_state *js_group = js_group_find_or_add(edge, group);
     struct list *entries = &js_group->queue.entries;

@@ -6,8 +6,8 @@
  * Invariants:
  *   1. Operations are applied in the order in which they were added, even if entries between them
  *      fail, and their callbacks run in that order. An operation that cannot finish within its
- *      entry (stream_result.again; never a client's publish) is added again, and its callback runs
- *      when it has finished.
+ *      entry (stream_op_result.again; never a client's publish) is added again, and its callback
+ *      runs when it has finished.
  *   2. Each operation's callback runs exactly once, and never inside the call that added it. At
  *      the latest it runs when the frontend closes, before the homes do. Operations cannot be
  *      cancelled, so callback data (the "note") refers to objects by ID, or points to memory that
@@ -29,7 +29,7 @@ struct js_op_outcome {
      * have been applied or may still be. Any other error (ERR_NO_LEADER, ERR_FULL, ERR_TOO_LARGE,
      * ERR_STOPPING) means that it was certainly not applied. */
     enum err err;
-    const struct stream_result *result; /* NULL unless `err` is ERR_OK; borrowed */
+    const struct stream_op_result *result; /* NULL unless `err` is ERR_OK; borrowed */
     struct bytes note; /* the caller's data from js_op_end; 8-byte aligned; borrowed */
 };
 
@@ -39,7 +39,7 @@ typedef void js_op_done_fn(struct js_thread_state *edge, const struct js_op_outc
 
 /* Returns the batch to which the caller appends exactly one operation, using an encoder of the
  * stream or consumer module. The caller must call js_op_end immediately afterwards. */
-struct stream_batch *js_op_begin(struct js_thread_state *edge, raft_group_id group);
+struct stream_op_batch *js_op_begin(struct js_thread_state *edge, raft_group_id group);
 /* Finishes adding an operation. `encoded` is the encoder's return value. If it is an error, or the
  * queue is full (ERR_FULL), nothing is added, `done` is not called, and the error is returned.
  * `done` may be NULL. `note` is copied and passed to `done`. */
@@ -56,7 +56,7 @@ void *js_op_end_with_context(struct js_thread_state *edge, enum err encoded, js_
  * are set inside `respond`. If the stream is gone by then, the request is rejected; if the home is
  * gone, no response is sent. */
 struct js_request;
-typedef void js_respond_fn(const struct js_request *request, const struct stream_result *result);
+typedef void js_respond_fn(const struct js_request *request, const struct stream_op_result *result);
 void js_op_end_for_request(const struct js_request *request, enum err encoded,
                            js_respond_fn *respond);
 

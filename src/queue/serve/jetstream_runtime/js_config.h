@@ -95,9 +95,9 @@ struct js_mirror_source_config_error js_parse_mirror_and_sources(struct js_parse
 /* Applies the origin's first matching subject transform. Returns `subject` if there is none or the
  * result is not a usable subject, an empty slice if the result is too long, and otherwise a slice
  * of `dest`. */
-struct stream_origin;
-struct bytes js_origin_transform_subject(const struct stream_origin *origin, struct bytes subject,
-                                         uint8_t dest[JS_MAPPING_MAX]);
+struct stream_mirror_or_source;
+struct bytes js_origin_transform_subject(const struct stream_mirror_or_source *origin,
+                                         struct bytes subject, uint8_t dest[JS_MAPPING_MAX]);
 /* Writes the configuration's JSON field "mirror" or "sources", if the stream has origins. */
 void js_out_mirror_and_sources(struct json_out *out, const struct stream_config *config);
 /* Writes the stream info's JSON field "mirror" or "sources", if the stream has origins.

@@ -87,7 +87,7 @@ static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn
     struct stream_dir_entry entry;
     if (stream->deleting) {
         end_maintenance_op(
-            home, stream_write_drop(js_op_begin(home->edge, home->group), stream->id), stream);
+            home, stream_batch_add_drop(js_op_begin(home->edge, home->group), stream->id), stream);
         return false;
     }
     if (stream_get_dir_entry(txn, stream->id, &entry) == ERR_OK &&
@@ -100,8 +100,8 @@ static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn
                                       .version = stream->version,
                                       .created_ms = stream->created_ms,
                                       .config = stream->config};
-    end_maintenance_op(home, stream_write_configure(js_op_begin(home->edge, home->group), &entry),
-                       NULL);
+    end_maintenance_op(
+        home, stream_batch_add_configure(js_op_begin(home->edge, home->group), &entry), NULL);
     return false;
 }
 
@@ -155,7 +155,8 @@ static enum err propose_expiry_if_due(struct js_group_owner_state *home, struct 
     clk_ms now_ms = js_home_cluster_time_ms(home);
     enum err err = stream_next_tick_time(txn, &due_ms);
     if (err == ERR_OK && due_ms <= now_ms) {
-        end_maintenance_op(home, stream_write_tick(js_op_begin(home->edge, home->group)), NULL);
+        end_maintenance_op(home, stream_batch_add_maintenance(js_op_begin(home->edge, home->group)),
+                           NULL);
     } else if (err == ERR_OK && due_ms != UINT64_MAX) {
         bool is_far = due_ms - now_ms > TICK_WAIT_MAX / CLK_MS(1);
         schedule_pass_by(home, loop_now(loop) + (is_far ? TICK_WAIT_MAX : CLK_MS(due_ms - now_ms)));

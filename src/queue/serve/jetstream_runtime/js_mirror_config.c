@@ -14,7 +14,8 @@ enum {
 
 /* Removes the first transform from *rest. Its `to` is empty if the transform only filters. Returns
  * false if there is none. */
-static bool next_transform(struct stream_origin *rest, struct js_subject_mapping *ret_mapping)
+static bool next_transform(struct stream_mirror_or_source *rest,
+                           struct js_subject_mapping *ret_mapping)
 {
     struct reader r = reader_of(rest->destinations);
     ret_mapping->to = read_blob(&r, STREAM_ORIGIN_DESTINATIONS_MAX);
@@ -25,11 +26,11 @@ static bool next_transform(struct stream_origin *rest, struct js_subject_mapping
     return stream_filters_next(&rest->filter, &ret_mapping->from);
 }
 
-struct bytes js_origin_transform_subject(const struct stream_origin *origin, struct bytes subject,
-                                         uint8_t dest[JS_MAPPING_MAX])
+struct bytes js_origin_transform_subject(const struct stream_mirror_or_source *origin,
+                                         struct bytes subject, uint8_t dest[JS_MAPPING_MAX])
 {
     struct js_subject_mapping mapping;
-    for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
+    for (struct stream_mirror_or_source rest = *origin; next_transform(&rest, &mapping);) {
         if (subject_matches(mapping.from, subject)) {
             struct bytes mapped = js_mapping_apply(&mapping, subject, dest);
             bool is_too_long = mapped.len == 0 && mapping.to.len > 0;
@@ -71,8 +72,8 @@ static struct js_mirror_source_config_error invalid_config_error(const char *tex
 
 /* Appends an origin that has the subject transforms in `list`. */
 static struct js_mirror_source_config_error
-write_origin_with_transforms(struct writer *w, struct stream_origin origin, const json_t *list,
-                             bool is_mirror, bool *ok)
+write_origin_with_transforms(struct writer *w, struct stream_mirror_or_source origin,
+                             const json_t *list, bool is_mirror, bool *ok)
 {
     struct js_mirror_source_config_error fault = {.text = NULL};
     struct buf filters;
@@ -107,11 +108,11 @@ write_origin_with_transforms(struct writer *w, struct stream_origin origin, cons
     return fault;
 }
 
-static void out_transforms(struct json_out *out, const struct stream_origin *origin)
+static void out_transforms(struct json_out *out, const struct stream_mirror_or_source *origin)
 {
     struct js_subject_mapping mapping;
     json_out_field_array(out, "subject_transforms");
-    for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
+    for (struct stream_mirror_or_source rest = *origin; next_transform(&rest, &mapping);) {
         json_out_object(out);
         json_out_field_bytes(out, "src", mapping.from);
         json_out_field_bytes(out, "dest", mapping.to);
@@ -125,7 +126,7 @@ static void out_transforms(struct json_out *out, const struct stream_origin *ori
 static struct js_mirror_source_config_error parse_mirror_or_source(json_t *object, bool is_mirror,
                                                                    struct writer *w, bool *ok)
 {
-    struct stream_origin origin = {.start_sequence = 0};
+    struct stream_mirror_or_source origin = {.start_sequence = 0};
     struct js_mirror_source_config_error fault = {.text = NULL};
     *ok = *ok && json_is_object(object);
     js_read_string_field(object, "name", &origin.name, ok);
@@ -192,7 +193,7 @@ static void out_origins_end(struct json_out *out, const struct stream_config *co
 }
 
 /* Opens an origin's object and writes the fields that identify the origin. */
-static void out_origin_begin(struct json_out *out, const struct stream_origin *origin)
+static void out_origin_begin(struct json_out *out, const struct stream_mirror_or_source *origin)
 {
     json_out_object(out);
     json_out_field_bytes(out, "name", origin->name);
@@ -205,7 +206,7 @@ static void out_origin_begin(struct json_out *out, const struct stream_origin *o
 
 void js_out_mirror_and_sources(struct json_out *out, const struct stream_config *config)
 {
-    struct stream_origin origin;
+    struct stream_mirror_or_source origin;
     if (!out_origins_begin(out, config)) {
         return;
     }
@@ -237,10 +238,10 @@ static int64_t ns_since_origin_leader_contact(const struct js_thread_state *edge
 }
 
 static void out_origin_state(struct json_out *out, const struct js_request *request, uint64_t id,
-                             const struct stream_origin *origin)
+                             const struct stream_mirror_or_source *origin)
 {
     const struct js_cached_stream *stream = js_stream_by_name(request->edge, origin->name);
-    struct stream_origin_position position;
+    struct stream_source_copy_position position;
     enum err err = stream_position_get(request->txn, id, origin, &position);
     bool is_current = err == ERR_OK && stream != NULL && position.origin == stream->id;
     out_origin_begin(out, origin);
@@ -273,7 +274,7 @@ static void out_origin_state(struct json_out *out, const struct js_request *requ
 void js_out_mirror_source_progress(struct json_out *out, const struct js_request *request,
                                    const struct stream_dir_entry *entry)
 {
-    struct stream_origin origin;
+    struct stream_mirror_or_source origin;
     if (!out_origins_begin(out, &entry->config)) {
         return;
     }
@@ -302,7 +303,7 @@ void js_out_stream_alternates(struct json_out *out, const struct js_request *req
         return;
     }
     LIST_FOREACH_ENTRY (struct js_cached_stream, mirror, &edge->directory.mirrors, in_mirrors) {
-        struct stream_origin origin;
+        struct stream_mirror_or_source origin;
         if (!stream_origin_at(mirror->config.origins, 0, &origin) ||
             !bytes_eq(origin.name, request->stream->name)) {
             continue;

@@ -44,7 +44,7 @@ struct relay_batch {
     struct mirror_relay *relay;
     uint64_t upto; /* the last sequence number examined */
     struct stream origin;
-    struct stream_history history;
+    struct stream_restore_epoch_list history;
     struct payloads_read read;
     struct payloads_read_item items[STREAM_RELAY_MESSAGES];
     uint64_t times_ns[STREAM_RELAY_MESSAGES];
@@ -134,7 +134,7 @@ static struct mirror_relay *find_relay(struct js_group_owner_state *home, uint64
 
 /* Returns the relay's target and its settings for the origin, or NULL if the relay is outdated. */
 static const struct js_cached_stream *find_relay_target(const struct mirror_relay *relay,
-                                                        struct stream_origin *ret_origin)
+                                                        struct stream_mirror_or_source *ret_origin)
 {
     const struct js_cached_stream *target = js_stream_by_id(relay->home->edge, relay->key.target);
     return target != NULL && target->version == relay->key.version &&
@@ -148,7 +148,7 @@ static const struct js_cached_stream *find_relay_target(const struct mirror_rela
 static void on_relay_op_done(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     const struct relay_op_context *note = (const void *)outcome->note.data;
-    const struct stream_result *result = outcome->result;
+    const struct stream_op_result *result = outcome->result;
     struct js_group_owner_state *home = js_local_home(edge, note->group);
     struct mirror_relay *relay = home != NULL ? find_relay(home, note->hash) : NULL;
     js_usage_end_publish(edge, note->in_memory, note->size);
@@ -210,14 +210,14 @@ static enum err propose_new_origin_epoch(struct mirror_relay *relay)
     struct js_thread_state *edge = relay->home->edge;
     uint64_t epoch = rnd_u64(loop_rnd(edge->loop)) | 1;
     enum err err =
-        stream_write_epoch(js_op_begin(edge, relay->home->group), relay->key.origin, epoch);
+        stream_batch_add_set_epoch(js_op_begin(edge, relay->home->group), relay->key.origin, epoch);
     return end_relay_op(relay, err, (struct relay_op_context){.size = 0});
 }
 
 /* Completes `op`, of which the caller sets `upto`, `lag`, `history` and `messages`, and proposes
  * it. */
 static enum err propose_relay(struct mirror_relay *relay, const struct js_cached_stream *target,
-                              struct stream_relay_op op)
+                              struct stream_copy_from_source_op op)
 {
     const struct relay_op_context note = {.size = op.messages.len,
                                           .in_memory = target->config.in_memory};
@@ -226,7 +226,7 @@ static enum err propose_relay(struct mirror_relay *relay, const struct js_cached
     op.origin = relay->key.origin;
     op.after = relay->position;
     enum err err =
-        stream_write_relay(js_op_begin(relay->home->edge, target->group), target->id, &op);
+        stream_batch_add_relay(js_op_begin(relay->home->edge, target->group), target->id, &op);
     TRY(end_relay_op(relay, err, note));
     relay->lag = op.lag;
     return ERR_OK;
@@ -275,7 +275,7 @@ static struct bytes transformed_or_original(struct bytes result, struct bytes su
 /* Appends message `i` of the batch to an operation's messages, as the target will store it. */
 static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
                                    const struct js_cached_stream *target,
-                                   const struct stream_origin *origin, struct writer *w)
+                                   const struct stream_mirror_or_source *origin, struct writer *w)
 {
     const struct js_group_owner_state *home = batch->relay->home;
     uint8_t transformed[JS_MAPPING_MAX];
@@ -308,7 +308,7 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
             build_source_headers(home->edge, message.headers, origin->name, publish.copy_sequence);
     }
     /* A message that has no space for another header is copied unchanged. */
-    stream_relay_add(w, stream_publish_fits(&sourced) ? &sourced : &publish);
+    stream_relay_append_message(w, stream_publish_fits(&sourced) ? &sourced : &publish);
 }
 
 /* Returns ERR_CONFLICT if the origin was restored after the batch was selected. The payloads of
@@ -324,7 +324,7 @@ static enum err check_origin_not_restored(void *context, struct table_txn *txn)
 /* Proposes the leading messages of the batch that were read and fit in one operation. */
 static enum err propose_relay_batch(struct relay_batch *batch)
 {
-    struct stream_origin origin;
+    struct stream_mirror_or_source origin;
     const struct js_cached_stream *target = find_relay_target(batch->relay, &origin);
     if (target == NULL) {
         return ERR_NOT_FOUND;
@@ -348,12 +348,12 @@ static enum err propose_relay_batch(struct relay_batch *batch)
     enum err err = taken == 0 ? ERR_CORRUPT : w.err;
     if (err == ERR_OK) {
         uint64_t upto = taken < batch->read.count ? batch->items[taken].seq - 1 : batch->upto;
-        err =
-            propose_relay(batch->relay, target,
-                          (struct stream_relay_op){.upto = upto,
-                                                   .history = batch->history,
-                                                   .lag = lag_after_sequence(&batch->origin, upto),
-                                                   .messages = buf_bytes(&messages)});
+        err = propose_relay(
+            batch->relay, target,
+            (struct stream_copy_from_source_op){.upto = upto,
+                                                .history = batch->history,
+                                                .lag = lag_after_sequence(&batch->origin, upto),
+                                                .messages = buf_bytes(&messages)});
     }
     buf_done(&messages);
     return err;
@@ -380,7 +380,7 @@ static void on_relay_payloads_read(struct payloads_read *read)
 
 struct relay_batch_select_context {
     struct relay_batch *batch;
-    const struct stream_origin *settings;
+    const struct stream_mirror_or_source *settings;
 };
 
 /* Selects the next messages, with a bounded amount of work. Selects none if the position is not
@@ -388,7 +388,7 @@ struct relay_batch_select_context {
 static enum err select_relay_batch(void *context, struct table_txn *txn)
 {
     const struct relay_batch_select_context *selection = context;
-    const struct stream_origin *settings = selection->settings;
+    const struct stream_mirror_or_source *settings = selection->settings;
     struct relay_batch *batch = selection->batch;
     struct mirror_relay *relay = batch->relay;
     struct stream_message_filter choice = {.filters = settings->filter,
@@ -424,7 +424,7 @@ static enum err select_relay_batch(void *context, struct table_txn *txn)
 }
 
 static enum err start_relay_batch(struct mirror_relay *relay, const struct js_cached_stream *target,
-                                  const struct stream_origin *settings)
+                                  const struct stream_mirror_or_source *settings)
 {
     struct js_group_owner_state *home = relay->home;
     struct relay_batch *batch = mem_alloc(sizeof(*batch));
@@ -432,9 +432,10 @@ static enum err start_relay_batch(struct mirror_relay *relay, const struct js_ca
     enum err err = js_home_read_tables(home, select_relay_batch,
                                        &(struct relay_batch_select_context){batch, settings});
     if (err != ERR_OK || batch->read.count == 0) {
-        const struct stream_relay_op op = {.upto = batch->upto,
-                                           .history = batch->history,
-                                           .lag = lag_after_sequence(&batch->origin, batch->upto)};
+        const struct stream_copy_from_source_op op = {
+            .upto = batch->upto,
+            .history = batch->history,
+            .lag = lag_after_sequence(&batch->origin, batch->upto)};
         mem_free(batch);
         TRY(err);
         if (relay->position == NOT_KNOWN) {
@@ -462,7 +463,7 @@ static enum err start_relay_batch(struct mirror_relay *relay, const struct js_ca
 static enum err step_relay(struct mirror_relay *relay)
 {
     struct js_thread_state *edge = relay->home->edge;
-    struct stream_origin settings;
+    struct stream_mirror_or_source settings;
     const struct js_cached_stream *target = find_relay_target(relay, &settings);
     if (!relay->is_watching) {
         uint8_t id[sizeof(uint64_t)];
@@ -525,7 +526,8 @@ static void keep_or_start_relays_to_target(struct js_group_owner_state *home,
 {
     struct bytes list = target->config.origins;
     struct relay_key key = {.target = target->id, .version = target->version};
-    for (struct stream_origin settings; stream_origin_next(&list, &settings); key.index++) {
+    for (struct stream_mirror_or_source settings; stream_origin_next(&list, &settings);
+         key.index++) {
         const struct js_cached_stream *origin = js_stream_by_name(home->edge, settings.name);
         if (origin != NULL && origin->group == home->group &&
             origin->config.retention == STREAM_LIMITS) {

@@ -48,7 +48,7 @@ static void on_full_report_expired(struct loop_timer *timer)
 
 /* Reports a rejection by a limit under the discard policy "new", once a second at most. */
 static void report_full_stream(struct js_thread_state *edge, struct bytes name,
-                               const struct stream_result *result)
+                               const struct stream_op_result *result)
 {
     clk_ns now = loop_now(edge->loop);
     if (result == NULL || result->error != STREAM_E_STORE_FAILED || now < edge->full.quiet_until ||
@@ -96,7 +96,7 @@ static void send_success_puback(struct js_thread_state *edge, struct bytes name,
 /* Sends the PubAck for a publish. If `result` is NULL, the message was not proposed or not
  * accepted, and `error` gives the reason. */
 static void send_puback(struct js_thread_state *edge, struct bytes name, struct bytes reply,
-                        const struct stream_result *result, enum js_error error)
+                        const struct stream_op_result *result, enum js_error error)
 {
     bool is_done = result != NULL && result->error == 0;
     if (!is_done) {
@@ -135,7 +135,7 @@ static void send_puback(struct js_thread_state *edge, struct bytes name, struct 
 
 static void republish_message(struct js_thread_state *edge, const struct pending_publish *note,
                               struct bytes name, struct reader *parts,
-                              const struct stream_result *result)
+                              const struct stream_op_result *result)
 {
     struct reader more = reader_of(result->more);
     struct broker_msg msg = {.subject = read_raw(parts, note->republish_len)};
@@ -169,7 +169,7 @@ static void republish_message(struct js_thread_state *edge, const struct pending
 static void on_publish_done(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
     const struct pending_publish *note = (const void *)outcome->note.data;
-    const struct stream_result *result = outcome->result;
+    const struct stream_op_result *result = outcome->result;
     struct reader parts = reader_of(bytes_from(outcome->note, sizeof(*note)));
     struct bytes name = read_raw(&parts, note->name_len);
     struct bytes reply = read_raw(&parts, note->reply_len);
@@ -220,8 +220,8 @@ bool js_has_disk_space(const struct js_cached_stream *stream)
 static enum err write_publish_op(const struct js_cached_stream *stream,
                                  const struct stream_publish *publish)
 {
-    struct stream_batch *batch = js_op_begin(stream->group_state->edge, stream->group);
-    return js_has_disk_space(stream) ? stream_write_publish(batch, stream->id, publish)
+    struct stream_op_batch *batch = js_op_begin(stream->group_state->edge, stream->group);
+    return js_has_disk_space(stream) ? stream_batch_add_publish(batch, stream->id, publish)
                                      : ERR_NO_SPACE;
 }
 
@@ -241,7 +241,7 @@ static bool is_republish_loop(const struct js_cached_stream *stream)
 /* Rejects a publish, and reports the stream as full with the name of the limit. */
 static void reject_over_store_limit(const struct js_cached_stream *stream, struct bytes reply)
 {
-    const struct stream_result full = {
+    const struct stream_op_result full = {
         .error = STREAM_E_STORE_FAILED,
         .more =
             bytes_of_str(stream->config.in_memory ? "maximum size of all memory streams exceeded"
@@ -258,7 +258,7 @@ static void reject_too_large(const struct js_cached_stream *stream, struct bytes
     (void)snprintf(text, sizeof(text),
                    "message size exceeds maximum allowed: %s can have at most %d bytes", what,
                    limit);
-    const struct stream_result result = {
+    const struct stream_op_result result = {
         .error = STREAM_E_MESSAGE_SIZE, .status = 400, .more = bytes_of_str(text)};
     send_puback(stream->group_state->edge, stream->name, reply, &result, JS_ERR_UNAVAILABLE);
 }
@@ -440,7 +440,7 @@ void js_on_import_message(const struct js_request *request)
     js_queue_apply_backpressure(stream->group_state);
 }
 
-static void on_skip_applied(const struct js_request *request, const struct stream_result *result)
+static void on_skip_applied(const struct js_request *request, const struct stream_op_result *result)
 {
     send_puback(request->edge, request->stream_name, request->msg.reply, result,
                 JS_ERR_UNAVAILABLE);
@@ -452,8 +452,8 @@ void js_on_import_skip_sequences(const struct js_request *request)
     struct bytes rest = request->rest;
     const struct js_cached_stream *stream = parse_import_subject(request, &rest, &last, 1);
     if (stream != NULL) {
-        struct stream_batch *batch = js_op_begin(request->edge, stream->group);
-        js_op_end_for_request(request, stream_write_skip_to_seq(batch, stream->id, last),
+        struct stream_op_batch *batch = js_op_begin(request->edge, stream->group);
+        js_op_end_for_request(request, stream_batch_add_skip_to_seq(batch, stream->id, last),
                               on_skip_applied);
     }
 }

@@ -186,13 +186,13 @@ static const struct error_limit_detail {
     {"the chains of mirrors", STREAM_CHAIN_MAX, "origins in a chain, and 8192 in all chains"},
 };
 
-void js_reject_result(const struct js_request *request, const struct stream_result *result)
+void js_reject_result(const struct js_request *request, const struct stream_op_result *result)
 {
     if (request->route->type == NULL) {
         js_reject(request, JS_ERR_UNAVAILABLE, NULL);
         return;
     }
-    struct stream_result detailed = *result;
+    struct stream_op_result detailed = *result;
     char text[ERROR_TEXT_MAX];
     for (size_t i = 0; i < COUNT_OF(ERROR_LIMIT_DETAILS); i++) {
         const struct error_limit_detail *limit = &ERROR_LIMIT_DETAILS[i];

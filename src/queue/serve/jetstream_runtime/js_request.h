@@ -19,7 +19,7 @@
 struct js_thread_state;
 struct js_group_owner_state;
 struct js_cached_stream;
-struct stream_result;
+struct stream_op_result;
 struct table_txn;
 
 enum {
@@ -112,7 +112,7 @@ void js_reject(const struct js_request *request, enum js_error error, const char
  * because the protocol cannot express an unknown outcome. */
 void js_reject_err(const struct js_request *request, enum err err);
 /* Sends the error with which the state machine rejected the operation, using its text. */
-void js_reject_result(const struct js_request *request, const struct stream_result *result);
+void js_reject_result(const struct js_request *request, const struct stream_op_result *result);
 /* Sends a response with arbitrary headers and data. Does nothing if the request has no reply
  * subject. */
 void js_respond_raw(const struct js_request *request, struct bytes headers, struct bytes data);

@@ -148,7 +148,7 @@ bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next)
 
 struct op_response_context {
     struct js_suspended_request *suspended;
-    const struct stream_result *result;
+    const struct stream_op_result *result;
 };
 
 static enum err respond_in_read_txn(void *context, struct table_txn *txn)
@@ -211,7 +211,7 @@ struct buf *js_command_begin(struct js_thread_state *edge)
 static void respond_to_command(struct js_suspended_request *suspended, enum err err,
                                const struct node_result *result)
 {
-    struct stream_result decoded;
+    struct stream_op_result decoded;
     struct reader reply = reader_of(err == ERR_OK ? result->reply : bytes_of(NULL, 0));
     if (err != ERR_OK) {
         js_reject_err(suspended->request, err);

@@ -44,7 +44,7 @@ struct rig {
     struct test_cluster cluster;
     struct members *members[CLUSTER_MAX];
     struct groups *groups[CLUSTER_MAX];
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     uint64_t last;
     size_t padding; /* behind the data of each message */
     struct fatal_error fatal[CLUSTER_MAX];
@@ -198,7 +198,7 @@ static void rig_init(struct rig *rig, uint32_t nodes, uint32_t replicas, uint64_
     propose(rig, 0, 0, STREAM_CMD_CREATE, &body);
     buf_done(&body);
     stream_batch_init(&rig->batch);
-    assert_int_equal(stream_write_configure(&rig->batch, &entry), ERR_OK);
+    assert_int_equal(stream_batch_add_configure(&rig->batch, &entry), ERR_OK);
     commit(rig);
 }
 
@@ -225,7 +225,7 @@ static void add_message(struct rig *rig, uint64_t seq, struct bytes data)
     const struct stream_publish one = {.message = {.subject = BYTES_LITERAL("s"), .data = data},
                                        .expects_last = true,
                                        .expected_last = seq - 1};
-    assert_int_equal(stream_write_publish(&rig->batch, STREAM, &one), ERR_OK);
+    assert_int_equal(stream_batch_add_publish(&rig->batch, STREAM, &one), ERR_OK);
 }
 
 static void publish(struct rig *rig, uint64_t count)
@@ -695,12 +695,12 @@ static void a_single_node_returns_each_message_or_an_error(void **state)
     corrupt_blocks(&rig, 0, path);
     r = read_all(&rig, 0);
     assert_true(r->right == 3009 && r->unreadable == 1);
-    assert_int_equal(stream_write_delete_msg(&rig.batch, STREAM, 1), ERR_OK);
+    assert_int_equal(stream_batch_add_delete_msg(&rig.batch, STREAM, 1), ERR_OK);
     commit(&rig);
     r = read_all(&rig, 0);
     assert_true(r->right == 3009 && r->removed == 1);
 
-    assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&rig.batch, STREAM), ERR_OK);
     commit(&rig);
     WAIT_UNTIL(bytes_in_blocks(&rig, 0) == 0);
     rig_done(&rig);
@@ -770,7 +770,7 @@ static void a_restore_keeps_its_messages_when_the_group_moves_meanwhile(void **s
     uint32_t to = (from + 1) % 3;
     buf_init(&body, RESTORE_COMMANDS_MAX);
     uint64_t count = fill_restore(&rig, &body);
-    assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&rig.batch, STREAM), ERR_OK);
     commit(&rig);
     request_replica_move(&rig, from, to);
     WAIT_UNTIL(is_settled(&rig, 1) && leader_of(&rig) == to);
@@ -1003,7 +1003,7 @@ static void lagging_rows_do_not_report_a_group_as_empty(void **state)
     struct rig rig;
     struct node_group_status status;
     rig_init(&rig, 1, 1, 0);
-    assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&rig.batch, STREAM), ERR_OK);
     commit(&rig);
     assert_true(test_group(rig.cluster.nodes[0], GROUP, &status));
     WAIT_UNTIL(probe_completeness(&rig, 0, 0, status.commit)->none);

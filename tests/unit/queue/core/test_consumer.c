@@ -288,8 +288,8 @@ static void nothing_is_left_of_deleted_consumers_and_streams(void **state)
     put_worker(r, "c", "");
     publish_many(r, "s.a", 5);
     rig_add(r, &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = 5});
-    assert_int_equal(stream_write_drop(&r->batch, RIG_STREAM), ERR_OK);
-    assert_int_equal(stream_write_tick(&r->batch), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&r->batch, RIG_STREAM), ERR_OK);
+    assert_int_equal(stream_batch_add_maintenance(&r->batch), ERR_OK);
     rig_run(r);
     assert_int_equal(consumer_rows(r), 0);
 }
@@ -299,7 +299,7 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     struct consumer_config config = worker_config("c", "s.a");
-    struct stream_batch whole;
+    struct stream_op_batch whole;
     stream_batch_init(&whole);
     for (unsigned kind = 0; kind <= CONSUMER_OP_ACK_LIVE + 1; kind++) {
         struct consumer_op op = {
@@ -311,7 +311,8 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
         for (size_t len = 0; len < cuts; len++) {
             uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + kind);
             assert_int_equal(
-                stream_write_op(&r->batch, number, RIG_STREAM, bytes_of(body.data, len)), ERR_OK);
+                stream_batch_add_op(&r->batch, number, RIG_STREAM, bytes_of(body.data, len)),
+                ERR_OK);
             rig_run(r);
             assert_int_equal(rig_result(r).verdict, CONSUMER_MALFORMED);
         }

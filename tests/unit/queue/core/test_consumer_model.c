@@ -170,13 +170,13 @@ static void remove_some(struct model_run *s)
     }
     expect_next(s, false);
     if (random_below(s, 8) > 0) {
-        assert_int_equal(stream_write_delete_msg(&s->rig->batch, RIG_STREAM, seq), ERR_OK);
+        assert_int_equal(stream_batch_add_delete_msg(&s->rig->batch, RIG_STREAM, seq), ERR_OK);
         remove_message(s, seq);
         return;
     }
-    struct stream_purge purge = {.filter = bytes_of_str(filters[random_below(s, 4)]),
-                                 .below = seq + 1};
-    assert_int_equal(stream_write_purge(&s->rig->batch, RIG_STREAM, &purge), ERR_OK);
+    struct stream_purge_options purge = {.filter = bytes_of_str(filters[random_below(s, 4)]),
+                                         .below = seq + 1};
+    assert_int_equal(stream_batch_add_purge(&s->rig->batch, RIG_STREAM, &purge), ERR_OK);
     for (; seq > 0; seq--) {
         if (stream_filters_match(purge.filter, bytes_of_str(subjects[s->messages[seq].subject]))) {
             remove_message(s, seq);

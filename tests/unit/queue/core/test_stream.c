@@ -22,7 +22,7 @@ static struct bytes str(const char *text)
     return bytes_of_str(text);
 }
 
-static void assert_refused(struct stream_result result, uint16_t error, const char *text)
+static void assert_refused(struct stream_op_result result, uint16_t error, const char *text)
 {
     char got[300] = "";
     assert_int_equal(bytes_to_cstr(result.more, got, sizeof(got)), ERR_OK);
@@ -32,9 +32,10 @@ static void assert_refused(struct stream_result result, uint16_t error, const ch
 
 /* ---- the directory --------------------------------------------------------------------------- */
 
-static struct stream_result run_directory_command(struct world *w, uint16_t kind, enum err encoded)
+static struct stream_op_result run_directory_command(struct world *w, uint16_t kind,
+                                                     enum err encoded)
 {
-    struct stream_result result = {.error = 0};
+    struct stream_op_result result = {.error = 0};
     assert_int_equal(encoded, ERR_OK);
     assert_int_equal(world_run(w, kind), ERR_OK);
     struct reader reply = reader_of(w->result.reply);
@@ -42,27 +43,27 @@ static struct stream_result run_directory_command(struct world *w, uint16_t kind
     return result;
 }
 
-static struct stream_result create(struct world *w, struct stream_config config)
+static struct stream_op_result create(struct world *w, struct stream_config config)
 {
     return run_directory_command(w, STREAM_CMD_CREATE, stream_create_encode(&config, 2, &w->body));
 }
 
-static struct stream_result create_on(struct world *w, const char *name, const char *subjects)
+static struct stream_op_result create_on(struct world *w, const char *name, const char *subjects)
 {
     return create(w, (struct stream_config){.name = str(name), .subjects = str(subjects)});
 }
 
-static struct stream_result update(struct world *w, struct stream_config config)
+static struct stream_op_result update(struct world *w, struct stream_config config)
 {
     return run_directory_command(w, STREAM_CMD_UPDATE, stream_update_encode(&config, &w->body));
 }
 
-static struct stream_result mark_deleting(struct world *w, const char *name)
+static struct stream_op_result mark_deleting(struct world *w, const char *name)
 {
     return run_directory_command(w, STREAM_CMD_DELETE, stream_delete_encode(str(name), &w->body));
 }
 
-static struct stream_result remove_dir_entry(struct world *w, const char *name, uint64_t id)
+static struct stream_op_result remove_dir_entry(struct world *w, const char *name, uint64_t id)
 {
     return run_directory_command(w, STREAM_CMD_FORGET,
                                  stream_remove_entry_encode(str(name), id, &w->body));
@@ -92,7 +93,7 @@ static void a_stream_is_created_once_and_its_id_never_comes_back(void **state)
     struct stream_dir_entry entry = entry_of(w, "A");
     assert_true(bytes_eq_str(entry.config.subjects, "A"));
     assert_int_equal(entry.config.duplicate_window_ns, CLK_S(120));
-    struct stream_result again = create_on(w, "A", "A");
+    struct stream_op_result again = create_on(w, "A", "A");
     assert_true(again.error == 0 && !again.flag && again.value == entry.id);
     assert_int_equal(create_on(w, "A", "b").error, STREAM_E_NAME_IN_USE);
     assert_int_equal(remove_dir_entry(w, "A", entry.id).error, STREAM_E_GENERAL);
@@ -130,7 +131,8 @@ static void no_two_streams_take_one_subject(void **state)
 }
 
 /* With so many subjects: the name, a number, and the tail; an update if there is such a stream. */
-static struct stream_result put_many(struct world *w, const char *name, int count, const char *tail)
+static struct stream_op_result put_many(struct world *w, const char *name, int count,
+                                        const char *tail)
 {
     struct buf list;
     struct stream_dir_entry entry;
@@ -140,7 +142,7 @@ static struct stream_result put_many(struct world *w, const char *name, int coun
     }
     struct stream_config config = {.name = str(name), .subjects = buf_bytes(&list)};
     bool is_there = stream_directory_get(&w->txn, config.name, &entry) == ERR_OK;
-    struct stream_result result = is_there ? update(w, config) : create(w, config);
+    struct stream_op_result result = is_there ? update(w, config) : create(w, config);
     buf_done(&list);
     return result;
 }
@@ -286,35 +288,36 @@ static struct stream_publish publish_on_subject(const char *subject)
     return (struct stream_publish){.message = {.subject = str(subject), .data = str("data")}};
 }
 
-static struct stream_result publish_with(struct world *w, const char *name, const char *value)
+static struct stream_op_result publish_with(struct world *w, const char *name, const char *value)
 {
     struct stream_publish publish = publish_on_subject("s.0");
     stream_publish_parse_header(&publish, str(name), str(value));
     return stream_test_publish(w, ID, &publish);
 }
 
-static struct stream_result erase(struct world *w, uint64_t sequence)
+static struct stream_op_result erase(struct world *w, uint64_t sequence)
 {
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_delete_msg(&batch, ID, sequence), ERR_OK);
+    assert_int_equal(stream_batch_add_delete_msg(&batch, ID, sequence), ERR_OK);
     return stream_test_run_one_op(w, &batch);
 }
 
 /* To its end; *ret_steps may be NULL. */
-static struct stream_result purge(struct world *w, struct stream_purge what, uint32_t *ret_steps)
+static struct stream_op_result purge(struct world *w, struct stream_purge_options what,
+                                     uint32_t *ret_steps)
 {
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_purge(&batch, ID, &what), ERR_OK);
+    assert_int_equal(stream_batch_add_purge(&batch, ID, &what), ERR_OK);
     for (uint32_t steps = 1;; steps++) {
-        struct stream_result result = stream_test_run_one_op(w, &batch);
+        struct stream_op_result result = stream_test_run_one_op(w, &batch);
         if (!result.again) {
             *(ret_steps != NULL ? ret_steps : &steps) = steps;
             return result;
         }
         stream_batch_init(&batch);
-        assert_int_equal(stream_write_op(&batch, STREAM_OP_PURGE, ID, result.more), ERR_OK);
+        assert_int_equal(stream_batch_add_op(&batch, STREAM_OP_PURGE, ID, result.more), ERR_OK);
     }
 }
 
@@ -356,11 +359,13 @@ static void the_stream_configuration_rejects_forbidden_operations(void **state)
     assert_int_equal(publish_with(w, "", "").value, 1);
     assert_int_equal(stream_test_get(w, ID).bytes, 37);
     assert_int_equal(erase(w, 1).error, STREAM_E_DELETE_FAILED);
-    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).error, STREAM_E_PURGE_FAILED);
+    assert_int_equal(purge(w, (struct stream_purge_options){.keep = 0}, NULL).error,
+                     STREAM_E_PURGE_FAILED);
     stream_test_configure(w, ID, (struct stream_config){.sealed = true});
     assert_int_equal(publish_with(w, "", "").error, STREAM_E_SEALED);
     assert_int_equal(erase(w, 1).error, STREAM_E_SEALED);
-    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).error, STREAM_E_SEALED);
+    assert_int_equal(purge(w, (struct stream_purge_options){.keep = 0}, NULL).error,
+                     STREAM_E_SEALED);
 }
 
 static void late_configurations_change_nothing(void **state)
@@ -368,20 +373,20 @@ static void late_configurations_change_nothing(void **state)
     struct world *w = *state;
     struct stream_dir_entry old = {
         .id = ID, .version = 1, .config = {.name = str("S"), .sealed = true}};
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     stream_test_fill(w, ID, 1, 1);
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_configure(&batch, &old), ERR_OK);
+    assert_int_equal(stream_batch_add_configure(&batch, &old), ERR_OK);
     assert_false(stream_test_run_one_op(w, &batch).flag);
     assert_int_equal(publish_with(w, "", "").value, 1);
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_drop(&batch, ID), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&batch, ID), ERR_OK);
     assert_true(stream_test_run_one_op(w, &batch).flag);
     assert_true(w->change_count == 1 && w->changes[0].deleted);
     (void)stream_test_run_ticks(w);
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_configure(&batch, &old), ERR_OK);
+    assert_int_equal(stream_batch_add_configure(&batch, &old), ERR_OK);
     assert_int_equal(stream_test_run_one_op(w, &batch).error, STREAM_E_NOT_FOUND);
 }
 
@@ -398,17 +403,17 @@ static void a_batch_writes_few_rows_and_reports_once(void **state)
 static void a_full_batch_takes_nothing_more_and_a_broken_one_does_nothing(void **state)
 {
     struct world *w = *state;
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct stream_publish publish = publish_on_subject("a");
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     stream_batch_init(&batch);
     for (uint32_t i = 0; i < STREAM_BATCH_OPS; i++) {
-        assert_int_equal(stream_write_publish(&batch, ID, &publish), ERR_OK);
+        assert_int_equal(stream_batch_add_publish(&batch, ID, &publish), ERR_OK);
     }
     size_t len = batch.body.len;
-    assert_int_equal(stream_write_tick(&batch), ERR_FULL);
+    assert_int_equal(stream_batch_add_maintenance(&batch), ERR_FULL);
     publish.message.data.len = STREAM_MESSAGE_MAX + 1;
-    assert_int_equal(stream_write_publish(&batch, ID, &publish), ERR_TOO_LARGE);
+    assert_int_equal(stream_batch_add_publish(&batch, ID, &publish), ERR_TOO_LARGE);
     assert_int_equal(batch.body.len, len);
     assert_int_equal(buf_append(&w->body, bytes_of(batch.body.data, len - 1)), ERR_OK);
     assert_int_equal(world_run(w, STREAM_CMD_BATCH), ERR_BAD_INPUT);
@@ -424,17 +429,19 @@ static void long_purges_go_in_steps(void **state)
     uint32_t steps = 0;
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     stream_test_fill(w, ID, 3 * MANY, 3);
-    assert_int_equal(purge(w, (struct stream_purge){str("s.1"), 0, 5}, &steps).value, MANY - 5);
+    assert_int_equal(purge(w, (struct stream_purge_options){str("s.1"), 0, 5}, &steps).value,
+                     MANY - 5);
     assert_true(steps > 1);
-    assert_int_equal(purge(w, (struct stream_purge){str("s.*"), 0, MANY}, &steps).value, MANY + 5);
+    assert_int_equal(purge(w, (struct stream_purge_options){str("s.*"), 0, MANY}, &steps).value,
+                     MANY + 5);
     assert_true(steps > 1);
     assert_int_equal(stream_test_get(w, ID).messages, MANY);
-    assert_int_equal(purge(w, (struct stream_purge){str("s.>"), 0, 0}, &steps).value, MANY);
+    assert_int_equal(purge(w, (struct stream_purge_options){str("s.>"), 0, 0}, &steps).value, MANY);
     assert_int_equal(steps, 1);
     assert_int_equal(stream_test_get(w, ID).first, 3 * MANY + 1);
     assert_true(stream_test_run_ticks(w) > 0);
     assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), 1);
-    assert_int_equal(purge(w, (struct stream_purge){.below = 1000000}, NULL).value, 0);
+    assert_int_equal(purge(w, (struct stream_purge_options){.below = 1000000}, NULL).value, 0);
     assert_int_equal(publish_with(w, "", "").value, 1000000);
 }
 
@@ -485,8 +492,9 @@ static void the_longest_subjects_are_kept_apart(void **state)
         assert_int_equal(stream_test_publish(w, ID, &publish).error, 0);
     }
     assert_int_equal(stream_test_get(w, ID).subjects, 20);
-    assert_int_equal(purge(w, (struct stream_purge){.filter = str(subject)}, NULL).value, 1);
-    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).value, 19);
+    assert_int_equal(purge(w, (struct stream_purge_options){.filter = str(subject)}, NULL).value,
+                     1);
+    assert_int_equal(purge(w, (struct stream_purge_options){.keep = 0}, NULL).value, 19);
     (void)stream_test_run_ticks(w);
     assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), 1);
 }
@@ -574,7 +582,7 @@ static bool restore(struct world *w, struct restore_rows *rows)
 /* With gaps, ids, an old row generation, a dropped stream and one that is being deleted. */
 static void fill_streams_for_restore(struct world *w)
 {
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     (void)stream_test_group(w);
     assert_true(create_on(w, "A", "a.*").flag);
     assert_true(create_on(w, "B", "b").flag);
@@ -583,13 +591,13 @@ static void fill_streams_for_restore(struct world *w)
     stream_test_configure(w, OTHER, (struct stream_config){.max_bytes = 0});
     stream_test_fill(w, OTHER, 20, 2);
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_drop(&batch, OTHER), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&batch, OTHER), ERR_OK);
     assert_true(stream_test_run_one_op(w, &batch).flag);
     stream_test_configure(w, ID, (struct stream_config){.max_age_ns = CLK_S(200)});
     stream_test_fill(w, ID, 50, 2);
-    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).value, 50);
+    assert_int_equal(purge(w, (struct stream_purge_options){.keep = 0}, NULL).value, 50);
     stream_test_fill(w, ID, 300, 3);
-    assert_int_equal(purge(w, (struct stream_purge){str("s.1"), 0, 2}, NULL).value, 98);
+    assert_int_equal(purge(w, (struct stream_purge_options){str("s.1"), 0, 2}, NULL).value, 98);
     assert_int_equal(publish_with(w, "Nats-Msg-Id", "one").value, 351);
 }
 
@@ -622,7 +630,7 @@ static void a_restore_brings_streams_with_their_messages(void **state)
     assert_true(is.last == was.last && is.first_ns == was.first_ns && is.subjects == 3);
     assert_true(publish_with(w, "Nats-Msg-Id", "one").flag);
     assert_int_equal(publish_with(w, "Nats-Expected-Last-Msg-Id", "one").value, 352);
-    assert_int_equal(purge(w, (struct stream_purge){.filter = str("s.1")}, NULL).value, 2);
+    assert_int_equal(purge(w, (struct stream_purge_options){.filter = str("s.1")}, NULL).value, 2);
 
     (void)stream_test_group(w);
     assert_int_equal(entries_in(w, 2), 3);
@@ -735,7 +743,7 @@ static void a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams(void 
         rows_of(from, &rows, without);
         refused += restore(w, &rows) ? 0 : 1;
         (void)publish_with(w, "Nats-Expected-Last-Msg-Id", "one");
-        (void)purge(w, (struct stream_purge){str("s.*"), 0, 1}, NULL);
+        (void)purge(w, (struct stream_purge_options){str("s.*"), 0, 1}, NULL);
         w->time_ms += 201000;
         (void)stream_test_run_ticks(w);
         world_free(w);
@@ -745,12 +753,12 @@ static void a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams(void 
 
 static struct consumer_op_result consume(struct world *w, struct consumer_op op)
 {
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct consumer_op_result result = {.verdict = CONSUMER_NOT_FOUND};
     op.name = str("c");
     stream_batch_init(&batch);
     assert_int_equal(consumer_write_batch_op(&batch, ID, &op), ERR_OK);
-    struct stream_result got = stream_test_run_one_op(w, &batch);
+    struct stream_op_result got = stream_test_run_one_op(w, &batch);
     assert_true(got.error != 0 || consumer_result_decode(got.more, &result) == ERR_OK);
     return result;
 }
@@ -831,11 +839,11 @@ static void batches_replies_and_rows_have_golden_bytes(void **state)
     static const uint8_t reply[] = {0, 1};
     struct world *w = *state;
     struct stream_publish publish = publish_on_subject("a");
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     publish.msg_id = str("i");
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_publish(&batch, ID, &publish), ERR_OK);
+    assert_int_equal(stream_batch_add_publish(&batch, ID, &publish), ERR_OK);
     assert_true(bytes_eq(buf_bytes(&batch.body), bytes_of(body, sizeof(body))));
     (void)stream_test_run_one_op(w, &batch);
     assert_true(bytes_eq(w->result.reply, bytes_of(reply, sizeof(reply))));
@@ -852,46 +860,47 @@ static void configure_source(struct world *w, const char *name)
     struct buf origins;
     buf_init(&origins, STREAM_ORIGINS_BYTES);
     struct writer list = writer_of(&origins);
-    stream_origin_write(&list, &(struct stream_origin){.name = str(name)});
+    stream_origin_write(&list, &(struct stream_mirror_or_source){.name = str(name)});
     stream_test_configure(w, ID, (struct stream_config){.origins = buf_bytes(&origins)});
     buf_done(&origins);
 }
 
 /* Relays the message that follows `after` in the origin with this ID and history. */
-static struct stream_result relay_in(struct world *w, uint64_t origin, uint64_t after,
-                                     const struct stream_history *history)
+static struct stream_op_result relay_in(struct world *w, uint64_t origin, uint64_t after,
+                                        const struct stream_restore_epoch_list *history)
 {
     struct stream_dir_entry entry;
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct buf messages;
     assert_int_equal(stream_get_dir_entry(&w->txn, ID, &entry), ERR_OK);
     stream_batch_init(&batch);
     buf_init(&messages, STREAM_BATCH_BYTES);
     struct writer to = writer_of(&messages);
-    stream_relay_add(
+    stream_relay_append_message(
         &to, &(struct stream_publish){.message.subject = str("a"), .copy_sequence = after + 1});
-    const struct stream_relay_op relay = {.version = entry.version,
-                                          .origin = origin,
-                                          .after = after,
-                                          .upto = after + 1,
-                                          .history = *history,
-                                          .messages = buf_bytes(&messages)};
-    assert_int_equal(stream_write_relay(&batch, ID, &relay), ERR_OK);
-    struct stream_result result = stream_test_run_one_op(w, &batch);
+    const struct stream_copy_from_source_op relay = {.version = entry.version,
+                                                     .origin = origin,
+                                                     .after = after,
+                                                     .upto = after + 1,
+                                                     .history = *history,
+                                                     .messages = buf_bytes(&messages)};
+    assert_int_equal(stream_batch_add_relay(&batch, ID, &relay), ERR_OK);
+    struct stream_op_result result = stream_test_run_one_op(w, &batch);
     stream_batch_done(&batch);
     buf_done(&messages);
     return result;
 }
 
-static struct stream_result relay_one(struct world *w, uint64_t origin, uint64_t after)
+static struct stream_op_result relay_one(struct world *w, uint64_t origin, uint64_t after)
 {
-    return relay_in(w, origin, after, &(struct stream_history){.count = 1, .epochs = {{.id = 1}}});
+    return relay_in(w, origin, after,
+                    &(struct stream_restore_epoch_list){.count = 1, .epochs = {{.id = 1}}});
 }
 
 static void a_position_moves_back_to_where_the_histories_diverge(void **state)
 {
     static const struct {
-        struct stream_history history;
+        struct stream_restore_epoch_list history;
         uint64_t position;
     } CASES[] = {
         {{.count = 2, .epochs = {{1, 0}, {2, 5}}}, 9},
@@ -926,16 +935,16 @@ static void recover_offline(struct world *w)
 static void each_recovery_starts_an_epoch_and_the_newest_are_kept(void **state)
 {
     struct world *w = *state;
-    struct stream_history history;
+    struct stream_restore_epoch_list history;
     stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
     for (uint64_t epoch = 1; epoch <= STREAM_EPOCHS_MAX + 2; epoch++) {
-        struct stream_batch batch;
+        struct stream_op_batch batch;
         recover_offline(w);
         assert_int_equal(stream_history_get(&w->txn, ID, &history), ERR_OK);
         assert_int_equal(stream_current_epoch(&history), 0);
         stream_test_fill(w, ID, 1, 1);
         stream_batch_init(&batch);
-        assert_int_equal(stream_write_epoch(&batch, ID, epoch), ERR_OK);
+        assert_int_equal(stream_batch_add_set_epoch(&batch, ID, epoch), ERR_OK);
         assert_int_equal(stream_test_run_one_op(w, &batch).error, 0);
         stream_batch_done(&batch);
     }
@@ -950,7 +959,7 @@ static void repeated_and_late_relay_operations_copy_nothing(void **state)
     struct world *w = *state;
     configure_source(w, "A");
     assert_true(relay_one(w, OTHER, 0).flag);
-    struct stream_result repeated = relay_one(w, OTHER, 0);
+    struct stream_op_result repeated = relay_one(w, OTHER, 0);
     assert_true(!repeated.flag && repeated.value == 1);
     assert_false(relay_one(w, OTHER, 2).flag);
     assert_true(relay_one(w, OTHER + 1, 0).flag); /* the origin was created again */

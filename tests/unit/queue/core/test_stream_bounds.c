@@ -26,16 +26,16 @@ static void add_put(struct rig *r, const struct consumer_config *config)
 /* As rig_run; what is to come again is the next batch. Returns how many that are. */
 static uint32_t run_step(struct rig *r, uint64_t reads_max)
 {
-    struct stream_batch ran = r->batch;
+    struct stream_op_batch ran = r->batch;
     stream_batch_init(&r->batch);
     assert_int_equal(buf_append(&r->batch.body, buf_bytes(&ran.body)), ERR_OK);
     rig_run(r);
     assert_in_range(rig_cost.reads, 1, reads_max);
     for (struct reader all = stream_batch_reader(&ran); reader_left(&all) > 0;) {
         struct stream_operation operation = stream_operation_read(&all);
-        struct stream_result result = rig_stream_result(r);
+        struct stream_op_result result = rig_stream_result(r);
         assert_true(!result.again ||
-                    stream_write_continuation(&r->batch, &operation, &result) == ERR_OK);
+                    stream_batch_add_continuation(&r->batch, &operation, &result) == ERR_OK);
     }
     stream_batch_done(&ran);
     return r->batch.count;
@@ -55,7 +55,7 @@ static void publish_apart(struct rig *r, const char *subject, uint64_t count)
     for (uint64_t i = 1; i <= count; i++) {
         struct stream_publish publish = {.message.subject = bytes_of_str(subject),
                                          .copy_sequence = last + i * STREAM_RANGE};
-        assert_int_equal(stream_write_publish(&r->batch, RIG_STREAM, &publish), ERR_OK);
+        assert_int_equal(stream_batch_add_publish(&r->batch, RIG_STREAM, &publish), ERR_OK);
         if (i % 4000 == 0 || i == count) {
             rig_run(r);
         }
@@ -96,16 +96,17 @@ static void the_message_before_a_deleted_last_is_searched_in_steps_and_once(void
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     uint64_t last = publish_far_last(r);
-    assert_int_equal(stream_write_delete_msg(&r->batch, RIG_STREAM, last), ERR_OK);
+    assert_int_equal(stream_batch_add_delete_msg(&r->batch, RIG_STREAM, last), ERR_OK);
     assert_int_equal(run_step(r, SEARCH_READS), 1);
     assert_int_equal(subject_of(r, "s.a").last, last);
     run_steps(r, SEARCH_READS);
     assert_int_equal(subject_of(r, "s.a").last, 2 * STREAM_RANGE);
 
     publish_apart(r, "s.a", 2);
-    assert_int_equal(stream_write_delete_msg(&r->batch, RIG_STREAM, last + 2 * STREAM_RANGE),
+    assert_int_equal(stream_batch_add_delete_msg(&r->batch, RIG_STREAM, last + 2 * STREAM_RANGE),
                      ERR_OK);
-    assert_int_equal(stream_write_delete_msg(&r->batch, RIG_STREAM, last + STREAM_RANGE), ERR_OK);
+    assert_int_equal(stream_batch_add_delete_msg(&r->batch, RIG_STREAM, last + STREAM_RANGE),
+                     ERR_OK);
     assert_int_equal(run_step(r, 100), 0);
     assert_int_equal(subject_of(r, "s.a").last, 2 * STREAM_RANGE);
 }
@@ -151,11 +152,11 @@ static void the_oldest_of_a_subject_is_searched_by_ticks(void **state)
 static void purges_share_the_time_of_an_entry(void **state)
 {
     struct rig *r = *state;
-    const struct stream_purge purge = {.filter = BYTES_LITERAL("s.*.y")};
+    const struct stream_purge_options purge = {.filter = BYTES_LITERAL("s.*.y")};
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     publish_apart(r, "s.a", 200);
     for (int i = 0; i < 200; i++) {
-        assert_int_equal(stream_write_purge(&r->batch, RIG_STREAM, &purge), ERR_OK);
+        assert_int_equal(stream_batch_add_purge(&r->batch, RIG_STREAM, &purge), ERR_OK);
     }
     run_steps(r, SEARCH_READS);
 }
@@ -183,7 +184,7 @@ static void a_start_at_the_last_is_searched_in_steps_and_misses_nothing(void **s
 static void a_get_of_the_last_ends_though_that_is_replaced_between_all_steps(void **state)
 {
     struct rig *r = *state;
-    struct stream_subject_search search = {.found = 0};
+    struct stream_last_message_search search = {.found = 0};
     struct stream_msg_meta item;
     enum err err = ERR_INCOMPLETE;
     rig_stream(r, RIG_STREAM, (struct stream_config){.max_per_subject = 1});
@@ -315,7 +316,7 @@ static void a_worker_is_compared_with_a_limited_number_of_filters(void **state)
 static void publishes_that_check_every_consumer_are_eventually_rejected(void **state)
 {
     struct rig *r = *state;
-    struct stream_result result = {.error = 0};
+    struct stream_op_result result = {.error = 0};
     rig_stream(r, RIG_STREAM,
                (struct stream_config){.retention = STREAM_INTEREST, .max_messages = 2});
     put_many(r, "c", "s.*", 0, 256);
@@ -354,10 +355,10 @@ static void the_consumers_of_a_group_are_bounded_in_bytes(void **state)
     rig_do(r, &(struct consumer_op){.kind = CONSUMER_OP_DELETE, .name = BYTES_LITERAL("00")});
     assert_int_equal(put_many(r, "c", head, 0, 16), CONSUMER_DONE);
 
-    assert_int_equal(stream_write_drop(&r->batch, RIG_STREAM), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&r->batch, RIG_STREAM), ERR_OK);
     rig_run(r);
     r->now_ms += 2 * 60 * 60 * 1000;
-    assert_int_equal(stream_write_tick(&r->batch), ERR_OK);
+    assert_int_equal(stream_batch_add_maintenance(&r->batch), ERR_OK);
     rig_run(r);
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     assert_int_equal(fill_with_heavy_consumers(r, head), 35);

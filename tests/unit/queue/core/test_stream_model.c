@@ -40,7 +40,7 @@ struct model {
     struct apply_sink sink; /* first */
     struct world *w;
     struct rnd rnd;
-    struct stream_batch batch;
+    struct stream_op_batch batch;
     struct stream_dir_entry entry;
     uint32_t subject_count;
     char subjects[SUBJECTS_MAX][16];
@@ -58,7 +58,7 @@ struct model {
     uint32_t last_id; /* 0: none */
     uint64_t id_sequence[IDS];
     clk_ms id_ms[IDS];
-    struct stream_result wanted[OPS_MAX];
+    struct stream_op_result wanted[OPS_MAX];
     struct model_message kept[SEQUENCES];
 };
 
@@ -164,22 +164,22 @@ static void store_message(struct model *m, uint32_t subject, uint32_t size,
     trim(m);
 }
 
-static struct stream_result apply_publish(struct model *m, const struct stream_publish *p,
-                                          uint32_t subject, uint32_t id)
+static struct stream_op_result apply_publish(struct model *m, const struct stream_publish *p,
+                                             uint32_t subject, uint32_t id)
 {
     uint32_t size = (uint32_t)(STREAM_STORED_HEAD + p->message.subject.len + p->message.data.len);
     if (id > 0 && m->id_sequence[id] > 0 && m->w->time_ms - m->id_ms[id] < WINDOW_MS) {
-        return (struct stream_result){.flag = true, .value = m->id_sequence[id]};
+        return (struct stream_op_result){.flag = true, .value = m->id_sequence[id]};
     }
     if ((p->expects_subject_last && p->expected_subject_last != end_of(m, subject, true)) ||
         (p->expects_last && p->expected_last != m->last)) {
-        return (struct stream_result){.error = STREAM_E_WRONG_SEQUENCE};
+        return (struct stream_op_result){.error = STREAM_E_WRONG_SEQUENCE};
     }
     if (p->expected_msg_id.len > 0 && p->expected_msg_id.len != m->last_id) {
-        return (struct stream_result){.error = STREAM_E_WRONG_MSG_ID};
+        return (struct stream_op_result){.error = STREAM_E_WRONG_MSG_ID};
     }
     if (exceeds_limits(m, subject, size)) {
-        return (struct stream_result){.error = STREAM_E_STORE_FAILED};
+        return (struct stream_op_result){.error = STREAM_E_STORE_FAILED};
     }
     uint64_t now_ns = CLK_MS(m->w->time_ms);
     m->last_ns = m->last_ns + 1000 > now_ns ? m->last_ns + 1000 : now_ns;
@@ -191,7 +191,7 @@ static struct stream_result apply_publish(struct model *m, const struct stream_p
     } else {
         store_message(m, subject, size, p->rollup);
     }
-    return (struct stream_result){.value = m->last};
+    return (struct stream_op_result){.value = m->last};
 }
 
 static bool is_selected(const struct model *m, const struct stream_message_filter *choice,
@@ -211,7 +211,7 @@ static uint64_t random_sequence(struct model *m)
     return one_in(m, 4) ? m->last : first - 1 + random_below(m, m->last + 3 - first);
 }
 
-static struct stream_result random_publish(struct model *m)
+static struct stream_op_result random_publish(struct model *m)
 {
     static const char text[IDS + 10] = "ids differ by their length";
     uint32_t subject =
@@ -231,18 +231,19 @@ static struct stream_result random_publish(struct model *m)
                   : one_in(m, 90) ? STREAM_ROLLUP_SUBJECT
                                   : STREAM_ROLLUP_NONE,
     };
-    assert_int_equal(stream_write_publish(&m->batch, STREAM_TEST_ID, &p), ERR_OK);
+    assert_int_equal(stream_batch_add_publish(&m->batch, STREAM_TEST_ID, &p), ERR_OK);
     return apply_publish(m, &p, subject, id);
 }
 
-static struct stream_result random_purge(struct model *m)
+static struct stream_op_result random_purge(struct model *m)
 {
-    struct stream_purge purge = {.filter = bytes_of_str(FILTERS[random_below(m, SINGLE_FILTERS)])};
+    struct stream_purge_options purge = {
+        .filter = bytes_of_str(FILTERS[random_below(m, SINGLE_FILTERS)])};
     struct stream_message_filter choice = {.filters = purge.filter};
-    struct stream_result result = {.error = 0};
+    struct stream_op_result result = {.error = 0};
     purge.below = one_in(m, 2) ? random_sequence(m) : 0;
     purge.keep = purge.below == 0 ? random_below(m, 1 + m->messages / (1 + random_below(m, 9))) : 0;
-    assert_int_equal(stream_write_purge(&m->batch, STREAM_TEST_ID, &purge), ERR_OK);
+    assert_int_equal(stream_batch_add_purge(&m->batch, STREAM_TEST_ID, &purge), ERR_OK);
     uint64_t end = purge.below > 0 ? purge.below : m->last + 1;
     for (uint64_t left = purge.keep; left > 0 && end > 1;) {
         left -= is_selected(m, &choice, --end) ? 1 : 0;
@@ -256,37 +257,37 @@ static struct stream_result random_purge(struct model *m)
     return result;
 }
 
-static struct stream_result random_erase(struct model *m)
+static struct stream_op_result random_erase(struct model *m)
 {
     uint64_t at = random_sequence(m);
-    assert_int_equal(stream_write_delete_msg(&m->batch, STREAM_TEST_ID, at), ERR_OK);
+    assert_int_equal(stream_batch_add_delete_msg(&m->batch, STREAM_TEST_ID, at), ERR_OK);
     if (is_live(m, at)) {
         remove_message(m, at, false);
-        return (struct stream_result){.error = 0};
+        return (struct stream_op_result){.error = 0};
     }
     bool inside = at >= first_of_all(m) && at <= m->last;
-    return (struct stream_result){.error = inside ? STREAM_E_SEQUENCE_NOT_FOUND
-                                                  : STREAM_E_DELETE_FAILED};
+    return (struct stream_op_result){.error = inside ? STREAM_E_SEQUENCE_NOT_FOUND
+                                                     : STREAM_E_DELETE_FAILED};
 }
 
-static struct stream_result random_acknowledgement(struct model *m)
+static struct stream_op_result random_acknowledgement(struct model *m)
 {
     uint8_t op = one_in(m, 20) ? OP_REVIEW : OP_RELEASE;
     uint64_t ends[2] = {random_sequence(m), 0};
     enum stream_retention retention = m->entry.config.retention;
     ends[1] = ends[0] + (op == OP_REVIEW ? random_below(m, 200) : 0);
-    assert_int_equal(stream_write_op(&m->batch, op, STREAM_TEST_ID, bytes_of(ends, sizeof(ends))),
-                     ERR_OK);
+    assert_int_equal(
+        stream_batch_add_op(&m->batch, op, STREAM_TEST_ID, bytes_of(ends, sizeof(ends))), ERR_OK);
     for (uint64_t at = ends[0]; at <= ends[1] && retention != STREAM_LIMITS; at++) {
         bool unasked = op == OP_RELEASE && retention == STREAM_WORK_QUEUE;
         if (is_live(m, at) && (unasked || !is_needed(m, at))) {
             remove_message(m, at, true);
         }
     }
-    return (struct stream_result){.error = 0};
+    return (struct stream_op_result){.error = 0};
 }
 
-static struct stream_result random_configuration(struct model *m)
+static struct stream_op_result random_configuration(struct model *m)
 {
     static const uint64_t per_subject[] = {0, 0, 0, 1, 2, 5, 64, 70};
     struct stream_config *c = &m->entry.config;
@@ -297,20 +298,20 @@ static struct stream_result random_configuration(struct model *m)
     c->discard_new = one_in(m, 4);
     c->discard_new_per_subject = c->discard_new && c->max_per_subject > 0 && one_in(m, 3);
     m->entry.version++;
-    assert_int_equal(stream_write_configure(&m->batch, &m->entry), ERR_OK);
+    assert_int_equal(stream_batch_add_configure(&m->batch, &m->entry), ERR_OK);
     for (uint32_t i = 0; i < m->subject_count; i++) {
         trim_subject(m, i, c->max_per_subject);
     }
     trim(m);
-    return (struct stream_result){.flag = true};
+    return (struct stream_op_result){.flag = true};
 }
 
-static struct stream_result random_operation(struct model *m)
+static struct stream_op_result random_operation(struct model *m)
 {
     if (one_in(m, 30)) {
-        assert_int_equal(stream_write_tick(&m->batch), ERR_OK);
+        assert_int_equal(stream_batch_add_maintenance(&m->batch), ERR_OK);
         trim(m);
-        return (struct stream_result){.error = 0};
+        return (struct stream_op_result){.error = 0};
     }
     return one_in(m, 8)     ? random_acknowledgement(m)
            : one_in(m, 8)   ? random_erase(m)
@@ -321,14 +322,14 @@ static struct stream_result random_operation(struct model *m)
 /* ---- the real one ---------------------------------------------------------------------------- */
 
 static enum err on_operate(void *self, struct stream_handle *open, uint8_t op, struct bytes body,
-                           struct stream_result *result)
+                           struct stream_op_result *result)
 {
     (void)self;
     (void)result;
     enum err err = get_u64(body.data) % 3 == 0 ? stream_flush_cache(open) : ERR_OK;
     assert_int_equal(err, ERR_OK);
     return op == OP_RELEASE
-               ? stream_release_message(open, get_u64(body.data))
+               ? stream_remove_acked_if_unneeded(open, get_u64(body.data))
                : stream_recheck_interest(open, get_u64(body.data), get_u64(body.data + 8));
 }
 
@@ -381,7 +382,7 @@ static void run_batch(struct model *m)
     assert_true(m->reports <= 1);
     struct reader reply = reader_of(buf_bytes(a.reply));
     for (uint32_t i = 0; i < m->batch.count; i++) {
-        struct stream_result got = {.error = 0};
+        struct stream_op_result got = {.error = 0};
         assert_true(stream_result_next(&reply, &got));
         assert_int_equal(got.error, m->wanted[i].error);
         assert_int_equal(got.value, m->wanted[i].value);
@@ -441,7 +442,7 @@ static void compare_points(struct model *m, const struct stream *stream)
     while (at > 0 && !is_selected(m, &choice, at)) {
         at--;
     }
-    struct stream_subject_search search = {.found = 0};
+    struct stream_last_message_search search = {.found = 0};
     enum err err = ERR_INCOMPLETE;
     while (err == ERR_INCOMPLETE) {
         search.rows = 4;
@@ -531,7 +532,7 @@ static void run_seed(uint64_t seed)
     for (uint32_t i = 0; i < ENTRIES; i++) {
         run_entry(m, i == 0 || one_in(m, 20));
     }
-    assert_int_equal(stream_write_drop(&m->batch, STREAM_TEST_ID), ERR_OK);
+    assert_int_equal(stream_batch_add_drop(&m->batch, STREAM_TEST_ID), ERR_OK);
     assert_true(stream_test_run_one_op(m->w, &m->batch).flag);
     m->w->time_ms += UINT64_C(2) * 60 * 60 * 1000;
     (void)stream_test_run_ticks(m->w);

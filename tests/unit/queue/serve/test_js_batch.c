@@ -111,9 +111,9 @@ static enum err add_op_of_size(char letter, size_t size)
 {
     static uint8_t body[1024 * 1024];
     body[size - 1] = (uint8_t)letter;
-    struct stream_batch *batch = js_op_begin(&fixture.edge, 2);
+    struct stream_op_batch *batch = js_op_begin(&fixture.edge, 2);
     return js_op_end(&fixture.edge,
-                     stream_write_op(batch, STREAM_OP_CONSUMER, 1, bytes_of(body, size)),
+                     stream_batch_add_op(batch, STREAM_OP_CONSUMER, 1, bytes_of(body, size)),
                      record_outcome, bytes_of(&letter, 1));
 }
 
