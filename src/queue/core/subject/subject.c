@@ -30,9 +30,9 @@ static bool is_valid_subject(struct bytes text, bool wildcards)
     }
     struct bytes token;
     while (subject_next_token(&text, &token)) {
-        bool is_rest = subject_token_is(token, '>');
+        bool is_rest = subject_token_is_wildcard(token, '>');
         if ((is_rest && text.len > 0) ||
-            (!wildcards && (is_rest || subject_token_is(token, '*')))) {
+            (!wildcards && (is_rest || subject_token_is_wildcard(token, '*')))) {
             return false;
         }
     }
@@ -60,10 +60,10 @@ bool subject_matches(struct bytes filter, struct bytes subject)
         if (!subject_next_token(&subject, &token)) {
             return false;
         }
-        if (subject_token_is(want, '>')) {
+        if (subject_token_is_wildcard(want, '>')) {
             return true;
         }
-        if (!subject_token_is(want, '*') && !bytes_eq(want, token)) {
+        if (!subject_token_is_wildcard(want, '*') && !bytes_eq(want, token)) {
             return false;
         }
     }
@@ -78,10 +78,11 @@ bool subject_overlaps(struct bytes a, struct bytes b)
         if (!subject_next_token(&b, &other)) {
             return false;
         }
-        if (subject_token_is(one, '>') || subject_token_is(other, '>')) {
+        if (subject_token_is_wildcard(one, '>') || subject_token_is_wildcard(other, '>')) {
             return true;
         }
-        if (!subject_token_is(one, '*') && !subject_token_is(other, '*') && !bytes_eq(one, other)) {
+        if (!subject_token_is_wildcard(one, '*') && !subject_token_is_wildcard(other, '*') &&
+            !bytes_eq(one, other)) {
             return false;
         }
     }
@@ -96,11 +97,11 @@ bool subject_is_subset(struct bytes part, struct bytes whole)
         if (!subject_next_token(&part, &token)) {
             return false;
         }
-        if (subject_token_is(want, '>')) {
+        if (subject_token_is_wildcard(want, '>')) {
             return true;
         }
-        if (subject_token_is(token, '>') ||
-            (!subject_token_is(want, '*') && !bytes_eq(want, token))) {
+        if (subject_token_is_wildcard(token, '>') ||
+            (!subject_token_is_wildcard(want, '*') && !bytes_eq(want, token))) {
             return false;
         }
     }

@@ -4,7 +4,7 @@
 
 #include "bytes/bytes.h"
 
-static inline bool subject_token_is(struct bytes token, uint8_t wildcard)
+static inline bool subject_token_is_wildcard(struct bytes token, uint8_t wildcard)
 {
     return token.len == 1 && token.data[0] == wildcard;
 }

@@ -149,7 +149,7 @@ static struct subject_node *find_literal_child(const struct subject_tree *tree,
 static struct subject_node *get_or_add_child(struct subject_tree *tree, struct subject_node *parent,
                                              struct bytes token)
 {
-    if (subject_token_is(token, '*') || subject_token_is(token, '>')) {
+    if (subject_token_is_wildcard(token, '*') || subject_token_is_wildcard(token, '>')) {
         struct subject_node **place =
             token.data[0] == '*' ? &parent->star_child : &parent->tail_child;
         if (*place == NULL) {
@@ -296,15 +296,16 @@ struct subject_match_list subject_tree_match(struct subject_tree *tree, struct b
     return found;
 }
 
-struct subject_match_list subject_tree_match_filter(struct subject_tree *tree, struct bytes filter)
+struct subject_match_list subject_tree_match_by_wildcard(struct subject_tree *tree,
+                                                         struct bytes filter)
 {
     begin_search(tree);
     size_t level = 0;
     struct bytes token;
     while (subject_next_token(&filter, &token)) {
-        bool is_rest = subject_token_is(token, '>');
+        bool is_rest = subject_token_is_wildcard(token, '>');
         for (size_t end = tree->reached_count; level < end; level++) {
-            if (is_rest || subject_token_is(token, '*')) {
+            if (is_rest || subject_token_is_wildcard(token, '*')) {
                 enqueue_children(tree, tree->reached[level]);
             } else {
                 enqueue_node(tree, find_literal_child(tree, tree->reached[level], token));
