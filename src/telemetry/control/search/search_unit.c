@@ -16,7 +16,7 @@ static bool select_stream_for_hiding(struct part_scan *scan, const struct part_s
     if (!self->inner->stream(self->inner, stream)) {
         return false;
     }
-    if (deletion_filter_select(self->deletions, stream->labels)) {
+    if (deletion_filter_select_stream(self->deletions, stream->labels)) {
         scan->hints.no_text = scan->hints.no_metadata = false;
     }
     return true;
@@ -25,7 +25,7 @@ static bool select_stream_for_hiding(struct part_scan *scan, const struct part_s
 static enum err forward_undeleted_line(struct part_scan *scan, const struct part_line *line)
 {
     struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
-    if (deletion_filter_covers(self->deletions, line->stream, line->labels, &line->line)) {
+    if (deletion_filter_line_is_deleted(self->deletions, line->stream, line->labels, &line->line)) {
         return ERR_OK;
     }
     const enum err err = self->inner->line(self->inner, line);
@@ -37,7 +37,7 @@ static enum err forward_undeleted_line(struct part_scan *scan, const struct part
 static bool select_undeleted_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
-    return !deletion_filter_select(self->deletions, stream->labels) &&
+    return !deletion_filter_select_stream(self->deletions, stream->labels) &&
            self->inner->stream(self->inner, stream);
 }
 

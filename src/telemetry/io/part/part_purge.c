@@ -19,13 +19,13 @@ static bool on_deletion_search_stream(struct part_scan *scan,
                                       const struct part_stream_stats *stream)
 {
     struct deleted_line_search *self = CONTAINER_OF(scan, struct deleted_line_search, scan);
-    return deletion_filter_select(self->filter, stream->labels) && self->matcher->selects;
+    return deletion_filter_select_stream(self->filter, stream->labels) && self->matcher->selects;
 }
 
 static enum err on_deletion_search_line(struct part_scan *scan, const struct part_line *line)
 {
     struct deleted_line_search *self = CONTAINER_OF(scan, struct deleted_line_search, scan);
-    return deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)
+    return deletion_filter_line_is_deleted(self->filter, line->stream, line->labels, &line->line)
                ? ERR_EXISTS
                : ERR_OK;
 }
@@ -83,7 +83,7 @@ static bool on_rebuild_stream(struct part_scan *scan, const struct part_stream_s
 {
     struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
     const struct bytes labels = labels_without_pack_mark(stream->labels);
-    (void)deletion_filter_select(self->filter, labels);
+    (void)deletion_filter_select_stream(self->filter, labels);
     return self->choice == NULL || self->choice->keeps(self->choice, labels);
 }
 
@@ -133,8 +133,8 @@ static enum err rebuild_pack(struct segment_rebuild *self, const struct part_lin
     CHECK(part_parse_pack(&line->line, &pack));
     for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
         entry.text = request_line_render(&cursor.entry, scratch);
-        if (!deletion_filter_covers(self->filter, line->stream,
-                                    labels_without_pack_mark(line->labels), &entry)) {
+        if (!deletion_filter_line_is_deleted(self->filter, line->stream,
+                                             labels_without_pack_mark(line->labels), &entry)) {
             request_packer_add(&packer, &cursor.entry);
         }
     }
@@ -151,7 +151,8 @@ static enum err write_rebuilt_line(struct part_scan *scan, const struct part_lin
         TRY(rebuild_pack(self, line, &text));
     }
     if (is_packed ? text.len == 0
-                  : deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)) {
+                  : deletion_filter_line_is_deleted(self->filter, line->stream, line->labels,
+                                                    &line->line)) {
         return ERR_OK;
     }
     if (line->batch >= self->batches.len / sizeof(struct rebuilt_batch)) {

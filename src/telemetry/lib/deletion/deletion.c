@@ -110,7 +110,7 @@ void deletion_filter_free(struct deletion_filter *filter)
     mem_free(filter);
 }
 
-bool deletion_filter_select(struct deletion_filter *filter, struct bytes labels)
+bool deletion_filter_select_stream(struct deletion_filter *filter, struct bytes labels)
 {
     bool is_selected = false;
     filter->stream = 0;
@@ -126,11 +126,11 @@ bool deletion_filter_select(struct deletion_filter *filter, struct bytes labels)
     return is_selected;
 }
 
-bool deletion_filter_covers(struct deletion_filter *filter, uint32_t stream, struct bytes labels,
-                            const struct log_entry *line)
+bool deletion_filter_line_is_deleted(struct deletion_filter *filter, uint32_t stream,
+                                     struct bytes labels, const struct log_entry *line)
 {
     if (filter->stream != (uint64_t)stream + 1) {
-        (void)deletion_filter_select(filter, labels);
+        (void)deletion_filter_select_stream(filter, labels);
         filter->stream = (uint64_t)stream + 1;
     }
     for (size_t i = 0; i < filter->count; i++) {

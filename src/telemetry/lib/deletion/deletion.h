@@ -61,12 +61,12 @@ ERR_CHECKED enum err deletion_filter_new(struct bytes list, int64_t from, int64_
 /* Frees `filter`, which may be NULL. */
 void deletion_filter_free(struct deletion_filter *filter);
 /* Sets `selects` in each matcher, and returns whether some deletion selects the stream. Call it at
- * least once in each scan, before deletion_filter_covers. */
-bool deletion_filter_select(struct deletion_filter *filter, struct bytes labels);
+ * least once in each scan, before deletion_filter_line_is_deleted. */
+bool deletion_filter_select_stream(struct deletion_filter *filter, struct bytes labels);
 /* Returns whether a line is deleted. Within a scan, equal `stream` numbers must imply equal labels.
  * A deletion does not cover a line on which its query exceeds a limit or sets __error__: such a
  * line passes label filters without having been compared. */
-bool deletion_filter_covers(struct deletion_filter *filter, uint32_t stream, struct bytes labels,
-                            const struct log_entry *line);
+bool deletion_filter_line_is_deleted(struct deletion_filter *filter, uint32_t stream,
+                                     struct bytes labels, const struct log_entry *line);
 
 #endif
