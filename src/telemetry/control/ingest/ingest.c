@@ -127,7 +127,7 @@ static void finish_shutdown(struct ingest *ingest)
     void (*on_stopped)(void *self) = ingest->on_stopped;
     void *self = ingest->on_stopped_self;
     map_done(&ingest->shares);
-    ingest_values_done(&ingest->values);
+    ingest_label_limiter_done(&ingest->values);
     ingest_series_done(&ingest->series);
     (void)pthread_mutex_destroy(&ingest->series_lock);
     (void)pthread_mutex_destroy(&ingest->lock);
@@ -258,15 +258,16 @@ void ingest_cancel(struct ingest_push *push)
 /* ---- rejecting lines and labels -------------------------------------------------------------- */
 
 /* State for filtering one batch down to the lines and labels that this node currently accepts. */
-struct batch_filter {
+struct batch_limit_enforcement {
     struct inflight_push *run;
     int64_t oldest; /* oldest acceptable timestamp, in ns since 1970 */
     int64_t newest;
     clk_ms now_ms;
     clk_ms uptime_ms;
-    struct ingest_label_split split; /* accepted and rejected labels of the current stream */
-    struct arena names;              /* holds the renamed metadata names of the current line */
-    size_t unread;                   /* bytes of the streams after the current stream */
+    /* accepted and rejected labels of the current stream */
+    struct ingest_kept_and_rejected_labels split;
+    struct arena names; /* holds the renamed metadata names of the current line */
+    size_t unread;      /* bytes of the streams after the current stream */
     /* number of lines older than `oldest` that were still written to the record */
     uint32_t expired;
 };
@@ -278,7 +279,8 @@ static bool is_metric_series(struct bytes labels)
 
 /* Counts a line as rejected because its timestamp is too old or too new. The error message starts
  * like Loki's (pkg/validation/validate.go). */
-static void reject_line_time(const struct batch_filter *filter, struct bytes labels, int64_t time)
+static void reject_line_time(const struct batch_limit_enforcement *filter, struct bytes labels,
+                             int64_t time)
 {
     struct batch_writer *writer = &filter->run->push->writer;
     struct err_note why = {""};
@@ -305,18 +307,18 @@ static void reject_line_time(const struct batch_filter *filter, struct bytes lab
 
 /* Checks a stream's labels against the cardinality limits. Returns whether any label is
  * rejected. */
-static bool stream_has_rejected_labels(struct batch_filter *filter, struct bytes labels)
+static bool stream_has_rejected_labels(struct batch_limit_enforcement *filter, struct bytes labels)
 {
     struct ingest *ingest = filter->run->ingest;
     mutex_lock(&ingest->lock);
-    ingest_values_admit(&ingest->values, filter->run->sender, labels, filter->now_ms,
-                        &filter->split);
+    ingest_label_limiter_admit(&ingest->values, filter->run->sender, labels, filter->now_ms,
+                               &filter->split);
     mutex_unlock(&ingest->lock);
     return filter->split.refused_count > 0;
 }
 
 /* Checks a metric series against the limits on active series. `why` may be NULL. */
-static bool admit_series(const struct batch_filter *filter, struct bytes labels,
+static bool admit_series(const struct batch_limit_enforcement *filter, struct bytes labels,
                          struct err_note *why)
 {
     struct ingest *ingest = filter->run->ingest;
@@ -327,7 +329,7 @@ static bool admit_series(const struct batch_filter *filter, struct bytes labels,
     return err == ERR_OK;
 }
 
-static bool batch_passes_unchanged(struct batch_filter *filter)
+static bool batch_passes_unchanged(struct batch_limit_enforcement *filter)
 {
     struct segment_record record;
     CHECK_OK(segment_head_read(buf_bytes(&filter->run->record), &record));
@@ -344,7 +346,8 @@ static bool batch_passes_unchanged(struct batch_filter *filter)
 
 /* Returns the name to use for a metadata field. A name that equals a rejected label's name gets the
  * suffix "_extracted", which is also how a search renames metadata that collides with a label. */
-static struct bytes rename_colliding_metadata(struct batch_filter *filter, struct bytes name)
+static struct bytes rename_colliding_metadata(struct batch_limit_enforcement *filter,
+                                              struct bytes name)
 {
     const struct bytes ending = BYTES_LITERAL("_extracted");
     for (size_t i = 0; i < filter->split.refused_count; i++) {
@@ -361,13 +364,14 @@ static struct bytes rename_colliding_metadata(struct batch_filter *filter, struc
 
 /* Writes a line, with the rejected labels of its stream turned into metadata. Rejects the line if
  * this growth could take the space that the following streams need. */
-static void filter_line(struct batch_filter *filter, struct bytes labels, struct log_entry line,
-                        struct batch_writer *to)
+static void move_rejected_labels_to_metadata(struct batch_limit_enforcement *filter,
+                                             struct bytes labels, struct log_entry line,
+                                             struct batch_writer *to)
 {
     static const struct err_note NO_SPACE = {
         "a label has too many values, and storing it as structured metadata makes the push exceed "
         "16 MiB: send smaller batches, and put high-cardinality values in the log line"};
-    const struct ingest_label_split *split = &filter->split;
+    const struct ingest_kept_and_rejected_labels *split = &filter->split;
     const size_t most = line.text.len + line.metadata.len + 2 * labels.len + LINE_GROWTH_BYTES;
     if (split->refused_count > 0 && to->to->len + most + filter->unread > SEGMENT_RECORD_MAX) {
         batch_reject_lines(to, 1, &NO_SPACE);
@@ -386,8 +390,9 @@ static void filter_line(struct batch_filter *filter, struct bytes labels, struct
 }
 
 /* Keeps all labels of a metric series and returns true, or rejects all of its samples. */
-static bool filter_series(struct batch_filter *filter, struct bytes labels, struct bytes lines,
-                          struct batch_writer *to)
+static bool keep_or_reject_metric_series(struct batch_limit_enforcement *filter,
+                                         struct bytes labels, struct bytes lines,
+                                         struct batch_writer *to)
 {
     struct err_note why = {""};
     if (!admit_series(filter, labels, to->refused == 0 ? &why : NULL)) {
@@ -396,7 +401,7 @@ static bool filter_series(struct batch_filter *filter, struct bytes labels, stru
         }
         return false;
     }
-    struct ingest_label_split *split = &filter->split;
+    struct ingest_kept_and_rejected_labels *split = &filter->split;
     split->kept_count = split->refused_count = 0;
     for (struct label label; labels_next(&labels, &label);) {
         CHECK(split->kept_count < COUNT_OF(split->kept));
@@ -408,12 +413,12 @@ static bool filter_series(struct batch_filter *filter, struct bytes labels, stru
 /* Filters one stream into the rewritten record. A line that is too old is reported as rejected but
  * stays in the record, where searches on this node do not show it. It stays because another node
  * may have a longer retention, and a search may use any copy of a batch with the same id. */
-static void filter_stream(struct batch_filter *filter, struct bytes labels, struct bytes lines,
-                          struct batch_writer *to)
+static void filter_stream(struct batch_limit_enforcement *filter, struct bytes labels,
+                          struct bytes lines, struct batch_writer *to)
 {
-    struct ingest_label_split *split = &filter->split;
+    struct ingest_kept_and_rejected_labels *split = &filter->split;
     if (is_metric_series(labels)) {
-        if (!filter_series(filter, labels, lines, to)) {
+        if (!keep_or_reject_metric_series(filter, labels, lines, to)) {
             return;
         }
     } else if (stream_has_rejected_labels(filter, labels) && to->why.text[0] == '\0') {
@@ -426,7 +431,7 @@ static void filter_stream(struct batch_filter *filter, struct bytes labels, stru
             continue;
         }
         const uint32_t written = to->lines;
-        filter_line(filter, labels, line, to);
+        move_rejected_labels_to_metadata(filter, labels, line, to);
         if (line.time < filter->oldest && to->lines > written) {
             reject_line_time(filter, labels, line.time);
             filter->expired++;
@@ -436,7 +441,7 @@ static void filter_stream(struct batch_filter *filter, struct bytes labels, stru
 
 /* Rebuilds the record with the rejections applied. The record keeps the id of the push as it was
  * sent, so a resent push counts once, whichever lines each node rejects. */
-static void rewrite_record(struct batch_filter *filter)
+static void rebuild_record_with_rejections(struct batch_limit_enforcement *filter)
 {
     struct inflight_push *run = filter->run;
     struct batch_writer *writer = &run->push->writer;
@@ -471,19 +476,19 @@ static void rewrite_record(struct batch_filter *filter)
 /* Applies the timestamp and label limits to a record. Age is measured by the clocks of a majority
  * of the nodes. As in a search, a forward jump of the wall clock does not make lines count as
  * old. */
-static void filter_record(struct inflight_push *run)
+static void apply_time_and_label_limits(struct inflight_push *run)
 {
     const clk_ms now_ms = clk_wall_ms();
     const clk_ms aged_ms = clk_cluster_offset_ms() > 0 ? clk_cluster_ms() : now_ms;
     const uint64_t retention_ms = logstore_controller_config(run->ingest->logs)->retention_ms;
-    struct batch_filter filter = {
+    struct batch_limit_enforcement filter = {
         .run = run,
         .oldest = aged_ms > retention_ms ? (int64_t)(aged_ms - retention_ms) * NS_PER_MS : 0,
         .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS,
         .now_ms = now_ms,
         .uptime_ms = (clk_ms)clk_uptime_us() / 1000};
     if (!batch_passes_unchanged(&filter)) {
-        rewrite_record(&filter);
+        rebuild_record_with_rejections(&filter);
     }
 }
 
@@ -532,7 +537,7 @@ void ingest_validate(struct ingest_push *push)
     if (!run->is_checked && push->writer.lines > 0) {
         finish_record(run);
         if (!run->is_own) {
-            filter_record(run);
+            apply_time_and_label_limits(run);
         }
     }
     run->is_checked = true;

@@ -11,7 +11,7 @@ enum {
 };
 
 /* A hash table slot for either a label name of a service, or a value of such a label. */
-struct ingest_value_slot {
+struct label_cardinality_slot {
     uint64_t hash; /* 0 if the slot is free */
     /* number of distinct values: of this label or, in the slot of a service name, of all labels of
      * that service */
@@ -20,12 +20,12 @@ struct ingest_value_slot {
 
 /* What one sender of spans has added in the current hour. Senders whose hashes collide count as
  * one. */
-struct ingest_sender_usage {
+struct span_sender_cardinality_usage {
     uint32_t slots;
     uint32_t services;
 };
 
-void ingest_values_done(struct ingest_label_limiter *values)
+void ingest_label_limiter_done(struct ingest_label_limiter *values)
 {
     mem_free(values->senders);
     mem_free(values->slots);
@@ -33,8 +33,8 @@ void ingest_values_done(struct ingest_label_limiter *values)
 }
 
 /* Returns the slot that holds `hash`, or else the free slot in which to insert it. */
-static struct ingest_value_slot *find_value_slot(const struct ingest_label_limiter *values,
-                                                 uint64_t hash)
+static struct label_cardinality_slot *find_value_slot(const struct ingest_label_limiter *values,
+                                                      uint64_t hash)
 {
     size_t at = (hash >> 1) & (values->slot_count - 1);
     while (values->slots[at].hash != 0 && values->slots[at].hash != hash) {
@@ -43,12 +43,12 @@ static struct ingest_value_slot *find_value_slot(const struct ingest_label_limit
     return &values->slots[at];
 }
 
-static void reserve_two_slots(struct ingest_label_limiter *values)
+static void grow_table_for_name_and_value(struct ingest_label_limiter *values)
 {
     if (values->used >= INGEST_KNOWN_MAX - 1 || 4 * (values->used + 2) <= 3 * values->slot_count) {
         return;
     }
-    struct ingest_value_slot *old = values->slots;
+    struct label_cardinality_slot *old = values->slots;
     const size_t old_count = values->slot_count;
     values->slot_count = old_count > 0 ? 2 * old_count : SLOTS_FIRST;
     values->slots = mem_alloc_array(values->slot_count, sizeof(*old));
@@ -72,17 +72,18 @@ static uint64_t hash_in_scope(const struct ingest_label_limiter *values, uint64_
  * label value, or 0 when the service name itself is being recorded. Returns ERR_TOO_LARGE if the
  * label already has `max` other values, ERR_FULL if the service or the whole table has reached its
  * limit, and ERR_REFUSED if the sender has used its share. `sender` is NULL for log lines. */
-static enum err admit_value(struct ingest_label_limiter *values, struct ingest_sender_usage *sender,
-                            uint64_t service, const struct label *label, uint32_t max)
+static enum err admit_value(struct ingest_label_limiter *values,
+                            struct span_sender_cardinality_usage *sender, uint64_t service,
+                            const struct label *label, uint32_t max)
 {
     const uint64_t name = hash_in_scope(values, service, label->name);
     const uint64_t value = hash_in_scope(values, name, label->value);
-    reserve_two_slots(values);
+    grow_table_for_name_and_value(values);
     if (find_value_slot(values, value)->hash != 0) {
         return ERR_OK;
     }
-    struct ingest_value_slot *known = find_value_slot(values, name);
-    struct ingest_value_slot *owner = service != 0 ? find_value_slot(values, service) : NULL;
+    struct label_cardinality_slot *known = find_value_slot(values, name);
+    struct label_cardinality_slot *owner = service != 0 ? find_value_slot(values, service) : NULL;
     if (known->values == max) {
         return ERR_TOO_LARGE;
     }
@@ -103,12 +104,12 @@ static enum err admit_value(struct ingest_label_limiter *values, struct ingest_s
         owner->values++;
     }
     values->used += added;
-    *known = (struct ingest_value_slot){name, known->values + 1};
+    *known = (struct label_cardinality_slot){name, known->values + 1};
     find_value_slot(values, value)->hash = value;
     return ERR_OK;
 }
 
-static int truncated_length(struct bytes text)
+static int length_shown_in_error(struct bytes text)
 {
     return text.len < SHOWN_MAX ? (int)text.len : SHOWN_MAX;
 }
@@ -123,41 +124,44 @@ static void describe_label_limit(enum err err, struct bytes name, struct bytes s
                            "the labels of service %.*s, or of all services, had too many values "
                            "this hour, so new values are stored as structured metadata: send "
                            "high-cardinality values as structured metadata",
-                           truncated_length(service), (const char *)service.data);
+                           length_shown_in_error(service), (const char *)service.data);
     } else {
         (void)err_note_set(
             why, err,
             "the label %.*s of service %.*s reached %d values this hour, so new values are stored "
             "as structured metadata: send this label as structured metadata",
-            truncated_length(name), (const char *)name.data, truncated_length(service),
+            length_shown_in_error(name), (const char *)name.data, length_shown_in_error(service),
             (const char *)service.data, INGEST_VALUES_MAX);
     }
 }
 
 /* Writes the message for a sender that has used its share. */
 static void describe_sender_limit(const struct ingest_label_limiter *values,
-                                  const struct ingest_sender_usage *sender, struct bytes service,
-                                  struct err_note *why)
+                                  const struct span_sender_cardinality_usage *sender,
+                                  struct bytes service, struct err_note *why)
 {
     if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX) {
         (void)err_note_set(why, ERR_REFUSED,
                            "this sender reached its limit of %u label values this hour, so new "
                            "values of service %.*s are stored as structured metadata: send "
                            "high-cardinality values as structured metadata",
-                           sender->slots, truncated_length(service), (const char *)service.data);
+                           sender->slots, length_shown_in_error(service),
+                           (const char *)service.data);
     } else {
         (void)err_note_set(why, ERR_REFUSED,
                            "this sender reached its limit of %u service names this hour, so %.*s "
                            "is stored as unknown_service: remove IDs from service names",
-                           sender->services, truncated_length(service), (const char *)service.data);
+                           sender->services, length_shown_in_error(service),
+                           (const char *)service.data);
     }
 }
 
-void ingest_values_admit(struct ingest_label_limiter *values, uint64_t sender, struct bytes labels,
-                         clk_ms now_ms, struct ingest_label_split *ret_split)
+void ingest_label_limiter_admit(struct ingest_label_limiter *values, uint64_t sender,
+                                struct bytes labels, clk_ms now_ms,
+                                struct ingest_kept_and_rejected_labels *ret_split)
 {
     if (values->hour != now_ms / INGEST_VALUES_TIME_MS) {
-        ingest_values_done(values);
+        ingest_label_limiter_done(values);
         values->hour = now_ms / INGEST_VALUES_TIME_MS;
     }
     const struct bytes service = labels_get(labels, LABEL_SERVICE);
@@ -166,7 +170,8 @@ void ingest_values_admit(struct ingest_label_limiter *values, uint64_t sender, s
     if (of_spans && values->senders == NULL) {
         values->senders = mem_alloc_array(SENDER_SLOTS, sizeof(*values->senders));
     }
-    struct ingest_sender_usage *usage = of_spans ? &values->senders[sender % SENDER_SLOTS] : NULL;
+    struct span_sender_cardinality_usage *usage =
+        of_spans ? &values->senders[sender % SENDER_SLOTS] : NULL;
     struct label label = {of_spans ? LABEL_SPAN : LABEL_SERVICE, service};
     const uint64_t scope = hash_in_scope(values, hash_in_scope(values, 0, label.name), service);
     const enum err of_service = admit_value(values, usage, 0, &label, INGEST_SERVICES_MAX);

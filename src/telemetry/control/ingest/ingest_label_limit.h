@@ -29,17 +29,18 @@ enum {
 struct ingest_label_limiter {
     struct hash_seed seed;
     clk_ms hour;
-    struct ingest_sender_usage *senders; /* indexed by the low bits of the sender's hash */
-    struct ingest_value_slot *slots;
+    /* indexed by the low bits of the sender's hash */
+    struct span_sender_cardinality_usage *senders;
+    struct label_cardinality_slot *slots;
     size_t slot_count; /* always a power of two */
     size_t used;
 };
 
-void ingest_values_done(struct ingest_label_limiter *values);
+void ingest_label_limiter_done(struct ingest_label_limiter *values);
 
 /* A stream's labels, divided into the accepted and the rejected labels. The label bytes are
  * borrowed. */
-struct ingest_label_split {
+struct ingest_kept_and_rejected_labels {
     struct label kept[BATCH_LABELS_MAX + 1];
     size_t kept_count;
     struct label refused[BATCH_LABELS_MAX + 1];
@@ -50,7 +51,8 @@ struct ingest_label_split {
 /* Counts the label values of one stream of a batch, and decides which labels are accepted. If the
  * stream's service would exceed the limit on the number of services, all its labels are
  * rejected. `sender` is the hash of the sender's name. */
-void ingest_values_admit(struct ingest_label_limiter *values, uint64_t sender, struct bytes labels,
-                         clk_ms now_ms, struct ingest_label_split *ret_split);
+void ingest_label_limiter_admit(struct ingest_label_limiter *values, uint64_t sender,
+                                struct bytes labels, clk_ms now_ms,
+                                struct ingest_kept_and_rejected_labels *ret_split);
 
 #endif

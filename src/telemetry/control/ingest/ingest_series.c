@@ -19,7 +19,7 @@ struct ingest_series_slot {
     unsigned is_recent : 1; /* the series had a sample in the current period */
 };
 
-struct ingest_series_counts {
+struct series_count_per_job_and_sender {
     uint32_t of_job[1 << 16];
     uint32_t of_sender[1 << SENDER_BITS];
 };

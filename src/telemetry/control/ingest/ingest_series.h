@@ -27,7 +27,7 @@ enum {
 struct ingest_series_limiter {
     struct hash_seed seed;
     clk_ms period;
-    struct ingest_series_counts *counts;
+    struct series_count_per_job_and_sender *counts;
     struct ingest_series_slot *slots;
     size_t slot_count; /* always a power of two */
     size_t used;

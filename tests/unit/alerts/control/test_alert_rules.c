@@ -13,8 +13,8 @@
 static enum err admit_label_set(struct ingest_label_limiter *values, struct bytes labels,
                                 clk_ms now_ms, struct err_note *note)
 {
-    struct ingest_label_split verdict;
-    ingest_values_admit(values, 0, labels, now_ms, &verdict);
+    struct ingest_kept_and_rejected_labels verdict;
+    ingest_label_limiter_admit(values, 0, labels, now_ms, &verdict);
     assert_int_equal(verdict.kept_count + verdict.refused_count,
                      2 + (bytes_eq(verdict.kept[0].value, BATCH_NO_SERVICE) ? 1 : 0));
     return verdict.refused_count == 0 ? ERR_OK
@@ -54,7 +54,7 @@ static void a_label_with_too_many_values_gets_no_new_ones_for_an_hour(void **sta
     assert_int_equal(
         admit_service_and_user(&values, 1, INGEST_VALUES_MAX, NOON + INGEST_VALUES_TIME_MS, &note),
         ERR_OK);
-    ingest_values_done(&values);
+    ingest_label_limiter_done(&values);
 }
 
 static void the_table_of_values_is_bounded(void **state)
@@ -69,7 +69,7 @@ static void the_table_of_values_is_bounded(void **state)
     assert_in_range(count, INGEST_KNOWN_MAX - 1000, INGEST_KNOWN_MAX);
     assert_non_null(strstr(note.text, "or of all services, had too many values"));
     assert_int_equal(admit_service_and_user(&values, 0, 0, NOON, &note), ERR_OK);
-    ingest_values_done(&values);
+    ingest_label_limiter_done(&values);
 }
 
 static void a_service_with_many_label_names_does_not_block_others(void **state)
@@ -84,7 +84,7 @@ static void a_service_with_many_label_names_does_not_block_others(void **state)
     } while (admit_label_set(&values, bytes_of_str(set), NOON, &note) == ERR_OK);
     assert_int_equal(admit_service_and_user(&values, 2, 1, NOON, &note), ERR_OK);
     assert_int_equal(count, INGEST_OF_SERVICE_MAX + 1);
-    ingest_values_done(&values);
+    ingest_label_limiter_done(&values);
 }
 
 /* ---- alerts ---------------------------------------------------------------------------------- */

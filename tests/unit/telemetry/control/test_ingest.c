@@ -327,7 +327,7 @@ static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void *
 {
     (void)state;
     struct ingest_label_limiter values = {0};
-    struct ingest_label_split verdict;
+    struct ingest_kept_and_rejected_labels verdict;
     struct buf labels;
     buf_init(&labels, BATCH_LABELS_BYTES_MAX);
     for (uint32_t i = 0; i <= INGEST_SERVICES_MAX; i++) {
@@ -335,16 +335,16 @@ static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void *
                                {LABEL_SERVICE, bytes_of(&i, sizeof(i))}};
         buf_clear(&labels);
         assert_int_equal(labels_encode(list, COUNT_OF(list), &labels), ERR_OK);
-        ingest_values_admit(&values, 0, buf_bytes(&labels), 0, &verdict);
+        ingest_label_limiter_admit(&values, 0, buf_bytes(&labels), 0, &verdict);
     }
     assert_true(verdict.refused_count == 1 && bytes_eq(verdict.refused[0].name, LABEL_SERVICE));
     assert_true(verdict.kept_count == 2 && bytes_eq(verdict.kept[1].name, LABEL_SPAN));
     struct label of_logs = {LABEL_SERVICE, BYTES_LITERAL("web")};
     buf_clear(&labels);
     assert_int_equal(labels_encode(&of_logs, 1, &labels), ERR_OK);
-    ingest_values_admit(&values, 0, buf_bytes(&labels), 0, &verdict);
+    ingest_label_limiter_admit(&values, 0, buf_bytes(&labels), 0, &verdict);
     assert_int_equal(verdict.refused_count, 0);
-    ingest_values_done(&values);
+    ingest_label_limiter_done(&values);
     buf_done(&labels);
 }
 
