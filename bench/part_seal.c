@@ -95,7 +95,7 @@ static void write_samples(void)
         struct label labels[] = {{LABEL_METRIC, bytes_of_str(name)},
                                  {BYTES_LITERAL("instance"), bytes_of_str(instance)},
                                  {BYTES_LITERAL("job"), BYTES_LITERAL("shop")}};
-        batch_begin_stream_as_is(&bench.writer, labels, 3);
+        batch_begin_stream_unsanitized(&bench.writer, labels, 3);
         batch_add_line(&bench.writer, START_NS + i / 500 * INT64_C(375000000), bytes_of_str(value),
                        NULL, 0);
         if (i % 500 == 499) {

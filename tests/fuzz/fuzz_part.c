@@ -60,8 +60,8 @@ static void write_segment(struct buf *to)
         }
         for (size_t i = 1; i < 4; i++) {
             uint8_t sample[SAMPLE_BYTES];
-            batch_begin_stream_as_is(&writer, &(struct label){LABEL_METRIC, bytes_of("m_up", i)},
-                                     1);
+            batch_begin_stream_unsanitized(&writer,
+                                           &(struct label){LABEL_METRIC, bytes_of("m_up", i)}, 1);
             batch_add_line(&writer, INT64_C(1000) * batch, sample_encode(batch / (double)i, sample),
                            NULL, 0);
         }

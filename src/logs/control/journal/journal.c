@@ -76,7 +76,8 @@ static void begin_stream(struct journal *journal, struct bytes service, bool is_
         {LABEL_SERVICE, service},
         {BYTES_LITERAL("node"), bytes_of_str(node_config(journal->node)->name)},
         LABEL_PACKED};
-    batch_begin_stream_as_is(&journal->push.writer, labels, COUNT_OF(labels) - (is_packed ? 0 : 1));
+    batch_begin_stream_unsanitized(&journal->push.writer, labels,
+                                   COUNT_OF(labels) - (is_packed ? 0 : 1));
 }
 
 static void write_events(struct journal *journal, struct bytes lines)

@@ -194,7 +194,7 @@ static void begin_series_stream(struct batch_writer *to, struct bytes labels)
     while (count < COUNT_OF(list) && labels_next(&labels, &list[count])) {
         count++;
     }
-    batch_begin_stream_as_is(to, list, count);
+    batch_begin_stream_unsanitized(to, list, count);
 }
 
 /* Records a sample, and returns whether it is new. `series` may be NULL. */

@@ -424,7 +424,7 @@ static void filter_stream(struct batch_limit_enforcement *filter, struct bytes l
     } else if (stream_has_rejected_labels(filter, labels) && to->why.text[0] == '\0') {
         to->why = split->why;
     }
-    batch_begin_stream_as_is(to, split->kept, split->kept_count);
+    batch_begin_stream_unsanitized(to, split->kept, split->kept_count);
     for (struct log_entry line; batch_next_line(&lines, &line);) {
         if (line.time > filter->newest) {
             reject_line_time(filter, labels, line.time);

@@ -145,7 +145,7 @@ static enum err rebuild_pack(struct segment_rebuild *self, const struct part_lin
 static enum err write_rebuilt_line(struct part_scan *scan, const struct part_line *line)
 {
     struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
-    const bool is_packed = labels_have_pack_mark(line->labels);
+    const bool is_packed = labels_mark_packed_access_log(line->labels);
     struct bytes text = line->line.text;
     if (is_packed) {
         TRY(rebuild_pack(self, line, &text));

@@ -139,7 +139,7 @@ struct segment_scan {
 static enum err scan_run_templates(struct segment_scan *self, const struct part_line_run *run)
 {
     struct part_templates *templates = &self->reader->templates;
-    const bool is_packed = labels_have_pack_mark(run->stream.labels);
+    const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
     part_templates_begin(templates, part_visible_labels(self->scan, run->stream.labels));
     struct bytes rest = run->lines;
     struct log_entry line;
@@ -161,7 +161,7 @@ static enum err scan_run_templates(struct segment_scan *self, const struct part_
 
 static enum err scan_run_lines(struct segment_scan *self, const struct part_line_run *run)
 {
-    const bool is_packed = labels_have_pack_mark(run->stream.labels);
+    const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
     struct part_substring_matcher matcher = {.scan = self->scan};
     if (!is_packed && !part_matcher_init(&matcher, self->scan, run->lines)) {
         return ERR_OK;

@@ -162,7 +162,7 @@ static enum err seal_stream(struct segment_seal_state *self, const struct gather
 {
     struct part_stream_stats stream =
         part_stream_stats_empty(part_set_key(&self->streams, gathered->number));
-    const bool is_packed = labels_have_pack_mark(stream.labels);
+    const bool is_packed = labels_mark_packed_access_log(stream.labels);
     struct part_bloom_keys *values = part_blocks_begin_stream(self->blocks, is_packed);
     self->pack_ids = is_packed ? values : NULL;
     self->packs = 0;

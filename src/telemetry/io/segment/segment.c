@@ -80,7 +80,7 @@ void segment_record_restore(uint8_t *record, size_t size, const struct batch_id 
 
 void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp)
 {
-    batch_id_set_mark((struct batch_id *)(record + AT_ID), merges, stamp);
+    batch_id_set_dedup_and_stamp((struct batch_id *)(record + AT_ID), merges, stamp);
     put_u32(record + AT_HEAD_CRC, segment_head_crc(record));
 }
 

@@ -171,7 +171,7 @@ static void adopt_evictions(struct logstore *store, const struct logstore_evicti
             (before != NULL && list->senders[i].at_ms <= before->at_ms + EVENT_PAUSE_MS)) {
             continue;
         }
-        const struct sender sender = sender_of(labels);
+        const struct sender_service_and_signal sender = sender_of(labels);
         log_event(LOG_LOGS_EVICTED, "signal=%s used_mib=%llu limit_mib=%llu sender=%.*s",
                   sender.signal, (unsigned long long)(usage->bytes >> 20),
                   (unsigned long long)(store->limit >> 20), BYTES_PRINT(sender.name.value));

@@ -171,7 +171,7 @@ void batch_begin_stream(struct batch_writer *writer, struct label *labels, size_
     open_batch_stream(writer, list, count + 1);
 }
 
-void batch_begin_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count)
+void batch_begin_stream_unsanitized(struct batch_writer *writer, struct label *labels, size_t count)
 {
     if (!reject_excess_labels(writer, count > 0 ? count - 1 : 0)) {
         open_batch_stream(writer, labels, count);

@@ -67,7 +67,8 @@ void batch_begin_stream(struct batch_writer *writer, struct label *labels, size_
 /* Starts a stream like batch_begin_stream, but uses the labels unchanged. Intended for rewriting an
  * existing batch. The labels include LABEL_METRIC or LABEL_SERVICE, which does not
  * count against BATCH_LABELS_MAX. */
-void batch_begin_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count);
+void batch_begin_stream_unsanitized(struct batch_writer *writer, struct label *labels,
+                                    size_t count);
 /* Starts the stream of a metric series. Changing a label could merge two series, so the samples are
  * rejected if LABEL_METRIC is missing, or if a name is invalid or occurs twice. May modify
  * `labels`. If `count` exceeds BATCH_LABELS_MAX + 1, `labels` is not read. */

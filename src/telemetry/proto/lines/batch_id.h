@@ -18,12 +18,12 @@ enum {
     BATCH_MARK_DEDUP = 0x5ac3f1 /* stamped, and equal entries count once */
 };
 
-static inline uint32_t batch_id_mark(const struct batch_id *id)
+static inline uint32_t batch_id_dedup_marker(const struct batch_id *id)
 {
     return get_u32(id->bytes + BATCH_HASH_BYTES - 1) >> 8;
 }
 
-static inline void batch_id_set_mark(struct batch_id *id, bool merges, uint32_t stamp)
+static inline void batch_id_set_dedup_and_stamp(struct batch_id *id, bool merges, uint32_t stamp)
 {
     const uint32_t mark = merges ? BATCH_MARK_DEDUP : BATCH_MARK_STAMPED;
     put_u32(id->bytes + BATCH_HASH_BYTES - 1, mark << 8 | id->bytes[BATCH_HASH_BYTES - 1]);
@@ -34,14 +34,14 @@ static inline void batch_id_set_mark(struct batch_id *id, bool merges, uint32_t 
  * batches. */
 static inline bool batch_id_dedups_entries(const struct batch_id *id)
 {
-    return batch_id_mark(id) == BATCH_MARK_DEDUP;
+    return batch_id_dedup_marker(id) == BATCH_MARK_DEDUP;
 }
 
 /* Returns a key that sorts the batches that have a line at `time` by their arrival. The key is
  * relative to `time`, so it wraps only for lines that arrive 39 hours late. */
 static inline int32_t batch_id_arrival_order(const struct batch_id *id, int64_t time)
 {
-    if (batch_id_mark(id) != BATCH_MARK_STAMPED && !batch_id_dedups_entries(id)) {
+    if (batch_id_dedup_marker(id) != BATCH_MARK_STAMPED && !batch_id_dedups_entries(id)) {
         return INT32_MIN;
     }
     return (int32_t)(get_u32(id->bytes + BATCH_STAMP_AT) -

@@ -10,9 +10,10 @@ enum {
     OTHER_LABELS_BYTES = 80
 };
 
-struct sender sender_of(struct bytes labels)
+struct sender_service_and_signal sender_of(struct bytes labels)
 {
-    struct sender sender = {"logs", {LABEL_SERVICE, labels_get(labels, LABEL_SERVICE)}};
+    struct sender_service_and_signal sender = {"logs",
+                                               {LABEL_SERVICE, labels_get(labels, LABEL_SERVICE)}};
     if (labels_get(labels, LABEL_METRIC).len > 0) {
         sender.signal = "metrics";
     } else if (labels_get(labels, LABEL_SPAN).len > 0) {
@@ -28,7 +29,7 @@ struct sender sender_of(struct bytes labels)
 
 uint32_t sender_id(struct bytes labels)
 {
-    const struct sender sender = sender_of(labels);
+    const struct sender_service_and_signal sender = sender_of(labels);
     uint32_t id = crc32c(0, sender.signal, 1);
     if (sender.name.value.len > 0) {
         id = crc32c(id, sender.name.value.data, sender.name.value.len);

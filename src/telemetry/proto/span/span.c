@@ -22,7 +22,7 @@ void span_begin_stream(struct batch_writer *writer, struct bytes service,
     for (size_t i = 0; i < count; i++) {
         labels[2 + i] = process[i];
     }
-    batch_begin_stream_as_is(writer, labels, 2 + count);
+    batch_begin_stream_unsanitized(writer, labels, 2 + count);
 }
 
 struct bytes span_attribute_key(struct bytes key)

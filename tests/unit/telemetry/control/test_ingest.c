@@ -306,7 +306,7 @@ static struct err_note push_span_services(const char *sender, unsigned count)
         (void)snprintf(name, sizeof(name), "%s%u", sender, i);
         struct label list[] = {{LABEL_SPAN, BYTES_LITERAL("1")},
                                {LABEL_SERVICE, bytes_of_str(name)}};
-        batch_begin_stream_as_is(&push.writer, list, COUNT_OF(list));
+        batch_begin_stream_unsanitized(&push.writer, list, COUNT_OF(list));
         batch_add_line(&push.writer, now, BYTES_LITERAL("{}"), NULL, 0);
     }
     ingest_validate(&push);

@@ -452,7 +452,8 @@ static void any_number_of_streams_is_kept(void **state)
     for (int i = 0; i < count + 50; i++) {
         char name[16];
         (void)snprintf(name, sizeof(name), "m%d", i % count);
-        batch_begin_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
+        batch_begin_stream_unsanitized(&w->writer,
+                                       &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
         add_line(w, T0, name + 1, "");
     }
     end_batch(w);
@@ -520,7 +521,8 @@ static void templates_keep_the_event_text(void **state)
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
         add_line(w, T0, lines[i], "");
     }
-    batch_begin_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, BYTES_LITERAL("up")}, 1);
+    batch_begin_stream_unsanitized(&w->writer, &(struct label){LABEL_METRIC, BYTES_LITERAL("up")},
+                                   1);
     add_line(w, T0, "1", "");
     end_batch(w);
     seal(w);
@@ -716,7 +718,8 @@ static void add_series(struct world *w, const char *prefix, int number)
 {
     char name[32];
     (void)snprintf(name, sizeof(name), "%s%06d", prefix, number);
-    batch_begin_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
+    batch_begin_stream_unsanitized(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)},
+                                   1);
 }
 
 static void add_sample(struct world *w, int64_t time, double value)
@@ -908,12 +911,12 @@ static void a_purge_keeps_samples_and_spans_that_are_not_selected(void **state)
             (void)snprintf(name, sizeof(name), "m%02d", i);
             struct label series[] = {{LABEL_METRIC, bytes_of_str(name)},
                                      {LABEL_SERVICE, BYTES_LITERAL("shop")}};
-            batch_begin_stream_as_is(&w->writer, series, COUNT_OF(series));
+            batch_begin_stream_unsanitized(&w->writer, series, COUNT_OF(series));
             add_sample(w, T0 + batch, i / 3.0);
         }
         struct label spans[] = {{LABEL_SPAN, BYTES_LITERAL("1")},
                                 {LABEL_SERVICE, BYTES_LITERAL("shop")}};
-        batch_begin_stream_as_is(&w->writer, spans, COUNT_OF(spans));
+        batch_begin_stream_unsanitized(&w->writer, spans, COUNT_OF(spans));
         add_line(w, T0, "span", "t");
         end_batch(w);
     }

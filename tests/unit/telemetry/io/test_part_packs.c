@@ -83,7 +83,7 @@ static void add_record(struct buf *to, enum form form, struct bytes packs, uint6
     batch_begin_stream(&writer, &(struct label){BYTES_LITERAL("a"), BYTES_LITERAL("b")}, 1);
     batch_add_line(&writer, T0_MS * NS_PER_MS, BYTES_LITERAL("before"), NULL, 0);
     struct label labels[] = {{LABEL_SERVICE, BYTES_LITERAL("gateway")}, LABEL_PACKED};
-    batch_begin_stream_as_is(&writer, labels, form == AS_PACKS ? 2 : 1);
+    batch_begin_stream_unsanitized(&writer, labels, form == AS_PACKS ? 2 : 1);
     for (struct request_pack pack; request_pack_next(&packs, &pack);) {
         const int64_t time = (int64_t)pack.time_ms * NS_PER_MS;
         struct request_cursor cursor;
@@ -376,7 +376,7 @@ static void a_sender_cannot_mark_a_stream_as_packed(void **state)
     struct bytes stored;
     struct bytes lines;
     assert_true(batch_next_stream(&rest, &stored, &lines));
-    assert_false(labels_have_pack_mark(stored));
+    assert_false(labels_mark_packed_access_log(stored));
     buf_done(&batch);
 }
 

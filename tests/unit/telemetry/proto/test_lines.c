@@ -122,7 +122,7 @@ static void what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on(void **state
     batch_add_line(&writer, 1, BYTES_LITERAL("wide stream"), NULL, 0);
     batch_begin_stream(&writer, many, BATCH_LABELS_MAX + 1);
     batch_add_line(&writer, 1, BYTES_LITERAL("many labels"), NULL, 0);
-    batch_begin_stream_as_is(&writer, reserved, 1);
+    batch_begin_stream_unsanitized(&writer, reserved, 1);
     batch_add_line(&writer, 2, BYTES_LITERAL("1"), NULL, 0);
     assert_batch(&batch, "{service_name=\"a\"} 1 good {};{__name__=\"up\"} 2 1 {};");
     assert_int_equal(writer.err, ERR_OK);
