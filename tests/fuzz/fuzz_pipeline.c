@@ -60,7 +60,7 @@ static void run_and_check_pipeline(const struct ql_log_query *log, const struct 
         check_label_set(out.stream);
         check_label_set(out.metadata);
         check_label_set(out.parsed);
-        check_hints(logql_pipeline_hints(pipeline), line->text);
+        check_hints(logql_pipeline_scan_hints(pipeline), line->text);
         bool is_sound = labels_get(out.parsed, BYTES_LITERAL("__error__")).len == 0;
         struct label label;
         for (int i = 0; is_sound && i < 4 && labels_next(&out.parsed, &label); i++) {

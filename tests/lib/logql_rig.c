@@ -40,7 +40,7 @@ static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pi
         const struct logql_rig_line *line = &rig->lines[rig->is_backward ? rig->count - 1 - i : i];
         int64_t slice = metric_eval_cell_slice(leaf, line->line.time);
         struct logql_pipeline_result out = {0};
-        if (slice != -1 && logql_pipeline_selects(pipeline, line->labels)) {
+        if (slice != -1 && logql_pipeline_selects_stream(pipeline, line->labels)) {
             err = logql_pipeline_run(pipeline, line->labels, &line->line, &out, note);
         }
         if (err != ERR_OK || !out.passes) {

@@ -93,7 +93,7 @@ static bool is_stream_subscribed(struct tails_forwarder *forwarder, struct bytes
     }
     for (size_t i = 0; i < forwarder->count; i++) {
         if (forwarder->selectors[i] == NULL ||
-            logql_pipeline_selects(forwarder->selectors[i], labels)) {
+            logql_pipeline_selects_stream(forwarder->selectors[i], labels)) {
             return true;
         }
     }
@@ -274,7 +274,8 @@ static void filter_batch_for_query(struct tail_encoder *encoder,
     logql_pipeline_watch_cancel(encoder->query->pipeline, &encoder->tails->filter->job.progress);
     for (struct bytes rest = batch_of_message(message);
          batch_next_stream(&rest, &labels, &lines) && query_may_continue(encoder, &note);) {
-        if (logql_pipeline_selects(encoder->query->pipeline, labels_without_pack_mark(labels)) &&
+        if (logql_pipeline_selects_stream(encoder->query->pipeline,
+                                          labels_without_pack_mark(labels)) &&
             !is_duplicate_batch(encoder->tails->filter, message)) {
             filter_stream_lines(encoder, labels, lines, &note);
         }

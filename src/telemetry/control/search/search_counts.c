@@ -104,7 +104,7 @@ enum err tallies_scan(struct log_file_search *search)
         .scan = {.stream = tallies_scan_stream,
                  .template = search->query->of_templates ? tally_scanned_lines : NULL},
         .search = search};
-    const struct part_search_hints first = logql_pipeline_hints(search->query->pipelines[0]);
+    const struct part_search_hints first = logql_pipeline_scan_hints(search->query->pipelines[0]);
     self.scan.hints.no_samples = first.no_samples;
     if (search->query->pipeline_count == 1) {
         self.scan.hints.stream_values = first.stream_values;

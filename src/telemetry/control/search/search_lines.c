@@ -215,8 +215,8 @@ static bool merge_with_equal_line(struct lines_scan *self, const struct ranked_l
 
 static bool lines_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    return logql_pipeline_selects(CONTAINER_OF(scan, struct lines_scan, scan)->pipeline,
-                                  stream->labels);
+    return logql_pipeline_selects_stream(CONTAINER_OF(scan, struct lines_scan, scan)->pipeline,
+                                         stream->labels);
 }
 
 /* Adds a line to the heap, evicting the lowest-ranked lines to stay within the limits. Returns
@@ -276,7 +276,7 @@ static enum err lines_scan_line(struct part_scan *scan, const struct part_line *
 enum err top_lines_scan(struct log_file_search *search)
 {
     const struct prepared_query *query = search->query;
-    struct lines_scan self = {.scan = {.hints = logql_pipeline_hints(query->pipelines[0]),
+    struct lines_scan self = {.scan = {.hints = logql_pipeline_scan_hints(query->pipelines[0]),
                                        .stream = lines_scan_stream,
                                        .line = lines_scan_line},
                               .search = search,

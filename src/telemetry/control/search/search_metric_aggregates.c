@@ -201,8 +201,8 @@ static enum err pipeline_error_of_line(struct metric_aggregate_scan *self, struc
 
 static bool cells_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    return logql_pipeline_selects(CONTAINER_OF(scan, struct metric_aggregate_scan, scan)->pipeline,
-                                  stream->labels);
+    return logql_pipeline_selects_stream(
+        CONTAINER_OF(scan, struct metric_aggregate_scan, scan)->pipeline, stream->labels);
 }
 
 static enum err cells_scan_line(struct part_scan *scan, const struct part_line *line)
@@ -255,7 +255,7 @@ static enum err cells_scan_leaf(struct log_file_search *search, size_t number,
                                 struct logql_pipeline *pipeline)
 {
     struct metric_aggregate_scan *self = mem_alloc(sizeof(*self));
-    self->scan = (struct part_scan){.hints = logql_pipeline_hints(pipeline),
+    self->scan = (struct part_scan){.hints = logql_pipeline_scan_hints(pipeline),
                                     .stream = cells_scan_stream,
                                     .line = cells_scan_line};
     if (search->query->dedup.overlaps.len > 0) {

@@ -41,7 +41,7 @@ enum err part_has_deleted_lines(const struct part_file *file, struct deletion_fi
         struct deleted_line_search self = {
             .scan = {.from = matcher->from,
                      .to = matcher->to,
-                     .hints = logql_pipeline_hints(matcher->pipeline),
+                     .hints = logql_pipeline_scan_hints(matcher->pipeline),
                      .progress = progress,
                      .stream = on_deletion_search_stream,
                      .line = on_deletion_search_line},

@@ -116,8 +116,8 @@ static bool has_extracted_suffix(struct bytes name)
            bytes_eq(bytes_from(name, name.len - EXTRACTED.len), EXTRACTED);
 }
 
-enum err fields_declare(struct line_fields *fields, struct bytes name, uint16_t *ret_field,
-                        struct err_note *note)
+enum err fields_declare_query_label(struct line_fields *fields, struct bytes name,
+                                    uint16_t *ret_field, struct err_note *note)
 {
     for (struct bytes each = name;; each.len -= EXTRACTED.len) {
         if (fields_find(fields, each) == FIELD_NONE) {
@@ -212,7 +212,7 @@ static bool is_stream_label(const struct line_fields *fields, uint16_t field)
 
 /* Returns the field NAME_extracted for `field`. Appends the suffix again as long as the result is
  * also a stream label. */
-static uint16_t find_or_add_extracted(struct line_fields *fields, uint16_t field)
+static uint16_t field_with_extracted_suffix(struct line_fields *fields, uint16_t field)
 {
     do {
         struct bytes name = fields->list[field].name;
@@ -232,7 +232,7 @@ static void load_metadata_labels(struct line_fields *fields, struct bytes metada
     for (struct label label; labels_next(&metadata, &label);) {
         uint16_t field = fields_find_or_add(fields, label.name);
         if (field != FIELD_NONE && is_stream_label(fields, field)) {
-            field = find_or_add_extracted(fields, field);
+            field = field_with_extracted_suffix(fields, field);
         }
         if (field != FIELD_NONE) {
             fields->list[field].value = label.value;
@@ -293,7 +293,7 @@ uint16_t fields_resolve_conflict(struct line_fields *fields, uint16_t field)
 {
     bool is_taken = field != FIELD_NONE && (is_stream_label(fields, field) ||
                                             fields->list[field].source == FIELD_OF_METADATA);
-    return is_taken ? find_or_add_extracted(fields, field) : field;
+    return is_taken ? field_with_extracted_suffix(fields, field) : field;
 }
 
 static bool is_label_name_byte(uint8_t c)
@@ -321,7 +321,7 @@ size_t fields_sanitize_key(struct bytes key, uint8_t name[FIELD_NAME_MAX], size_
 }
 
 /* True if sanitizing `key` is certain to keep its length and its first character. */
-static bool sanitizing_keeps_prefilter(struct bytes key)
+static bool sanitizing_keeps_len_and_first_char(struct bytes key)
 {
     uint8_t all = 0;
     size_t at = 0;
@@ -354,7 +354,8 @@ find_or_add_sanitized(struct line_fields *fields, struct bytes prefix, struct by
 uint16_t fields_for_key(struct line_fields *fields, struct bytes prefix, struct bytes key)
 {
     bool may_be_named = (fields->initials & name_prefilter_bit(key)) != 0;
-    if (!fields->wants_all && prefix.len == 0 && !may_be_named && sanitizing_keeps_prefilter(key)) {
+    if (!fields->wants_all && prefix.len == 0 && !may_be_named &&
+        sanitizing_keeps_len_and_first_char(key)) {
         return FIELD_NONE;
     }
     /* A key that equals the name of a permanent field needs no sanitizing. */

@@ -86,8 +86,8 @@ void fields_init(struct line_fields *fields);
 void fields_done(struct line_fields *fields);
 /* Finds or creates the permanent field for `name`. Call this before the first line. `name` must
  * outlive `fields`. Returns ERR_TOO_LARGE and sets `note` if there are too many names. */
-ERR_CHECKED enum err fields_declare(struct line_fields *fields, struct bytes name,
-                                    uint16_t *ret_field, struct err_note *note);
+ERR_CHECKED enum err fields_declare_query_label(struct line_fields *fields, struct bytes name,
+                                                uint16_t *ret_field, struct err_note *note);
 uint16_t fields_find(const struct line_fields *fields, struct bytes name);
 /* Discards the previous line's state and starts a new line. The data of `line` must stay valid
  * until the next call. */
@@ -134,7 +134,7 @@ void fields_set_error(struct line_fields *fields, const char *error, const char 
 
 /* Returns false if the line has been aborted or the query canceled. Call this before any work whose
  * cost grows with the length of the line. */
-static inline bool fields_may_continue(struct line_fields *fields)
+static inline bool fields_not_aborted_or_canceled(struct line_fields *fields)
 {
     if (fields->progress != NULL && progress_is_canceled(fields->progress)) {
         fields->err = ERR_CANCELED;
@@ -148,7 +148,7 @@ static inline bool fields_have_error(const struct line_fields *fields)
 }
 
 /* True if every label that the query needs has been parsed, so a parser can stop early. */
-static inline bool fields_are_complete(const struct line_fields *fields)
+static inline bool fields_all_needed_are_parsed(const struct line_fields *fields)
 {
     return fields->missing == 0 && !fields->wants_all;
 }

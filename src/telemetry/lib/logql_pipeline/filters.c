@@ -11,14 +11,14 @@ static bool regex_matches_text(struct regex_go *regex, struct bytes text,
                                struct line_fields *fields)
 {
     bool found = false;
-    if (fields_may_continue(fields)) {
+    if (fields_not_aborted_or_canceled(fields)) {
         fields->err = regex_go_matches(regex, text, &found, fields->note);
     }
     return found;
 }
 
-struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum ql_compare_op op,
-                                             struct bytes text)
+struct string_matcher string_matcher_compile(struct pipeline_compile_context *plan,
+                                             enum ql_compare_op op, struct bytes text)
 {
     struct string_matcher test = {.text = text, .is_negated = op == QL_NE || op == QL_NRE};
     if (op == QL_RE || op == QL_NRE) {
@@ -51,7 +51,7 @@ static bool run_line_filter(const struct pipeline_step *step, struct line_fields
     const struct line_filter_operand *each = step->data;
     bool found = false;
     for (const struct line_filter_operand *end = each + step->count;
-         each < end && !found && fields_may_continue(fields); each++) {
+         each < end && !found && fields_not_aborted_or_canceled(fields); each++) {
         if (each->addresses != NULL) {
             found = address_range_occurs_in(each->addresses, fields->text);
         } else if (each->regex != NULL) {
@@ -65,7 +65,7 @@ static bool run_line_filter(const struct pipeline_step *step, struct line_fields
     return found != step->stage->is_negated;
 }
 
-void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_line_filter_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     const struct logql_stage *stage = step->stage;
     for (const struct ql_string_operand *one = stage->operands; one != NULL; one = one->next) {
@@ -91,7 +91,7 @@ void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *
             needle_count = 1;
         }
         for (size_t i = 0; is_needed && i < needle_count; i++) {
-            plan_add_needle_hint(plan, needles[i]);
+            plan_add_substring_hint(plan, needles[i]);
         }
     }
 }
@@ -152,7 +152,7 @@ static bool label_filter_matches(const struct compiled_label_filter *test,
          * __error__. */
         return label_filter_matches(test->right, fields) && (left || cond->is_or);
     }
-    if (!fields_may_continue(fields)) {
+    if (!fields_not_aborted_or_canceled(fields)) {
         return false;
     }
     const struct line_field *field = &fields->list[test->field];
@@ -176,7 +176,7 @@ static bool run_label_filter(const struct pipeline_step *step, struct line_field
     return label_filter_matches(step->data, fields);
 }
 
-static struct compiled_label_filter *compile_label_filter(struct pipeline_plan *plan,
+static struct compiled_label_filter *compile_label_filter(struct pipeline_compile_context *plan,
                                                           const struct logql_label_filter *cond,
                                                           bool is_needed)
 {
@@ -201,7 +201,7 @@ static struct compiled_label_filter *compile_label_filter(struct pipeline_plan *
     return test;
 }
 
-void prepare_label_filter_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_label_filter_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->data = compile_label_filter(plan, step->stage->cond, !plan->labels_are_made);
     step->run = run_label_filter;
@@ -247,7 +247,7 @@ static bool run_keep(const struct pipeline_step *step, struct line_fields *field
     return true;
 }
 
-void prepare_drop_or_keep_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_drop_or_keep_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     const struct ql_matcher *matchers = step->stage->matchers;
     step->count = count_of_matchers(matchers);

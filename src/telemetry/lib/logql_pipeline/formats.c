@@ -8,7 +8,7 @@ static bool run_line_format(const struct pipeline_step *step, struct line_fields
     return true;
 }
 
-void prepare_line_format_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_line_format_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->data = template_compile(plan, step->stage->text);
     step->run = run_line_format;
@@ -47,7 +47,7 @@ static bool run_label_format(const struct pipeline_step *step, struct line_field
     return true;
 }
 
-void prepare_label_format_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_label_format_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->count = step_count_assignments(plan, step);
     struct label_format *format = step->data = plan_alloc(plan, step->count * sizeof(*format));
@@ -106,7 +106,7 @@ static bool run_decolorize(const struct pipeline_step *step, struct line_fields 
     return true;
 }
 
-void prepare_decolorize_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_decolorize_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->run = run_decolorize;
     plan->text_is_changed = true;

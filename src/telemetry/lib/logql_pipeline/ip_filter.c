@@ -66,7 +66,8 @@ static bool read_address_range(struct bytes text, struct address_range *range)
     return true;
 }
 
-const struct address_range *address_range_compile(struct pipeline_plan *plan, struct bytes text)
+const struct address_range *address_range_compile(struct pipeline_compile_context *plan,
+                                                  struct bytes text)
 {
     struct address_range *range = plan_alloc(plan, sizeof(*range));
     if (!read_address_range(text, range)) {
@@ -76,7 +77,7 @@ const struct address_range *address_range_compile(struct pipeline_plan *plan, st
     return range;
 }
 
-static bool range_contains_token(const struct address_range *range, struct bytes word)
+static bool token_is_address_in_range(const struct address_range *range, struct bytes word)
 {
     /* A trailing '.' or single ':' is punctuation, not part of the address. */
     while (word.len > 1 && (word.data[word.len - 1] == '.' ||
@@ -102,7 +103,8 @@ bool address_range_occurs_in(const struct address_range *range, struct bytes tex
         if (c == '.' || isdigit(c) || (is_v6 && (c == ':' || isxdigit(c)))) {
             continue;
         }
-        if (at > start && range_contains_token(range, bytes_of(text.data + start, at - start))) {
+        if (at > start &&
+            token_is_address_in_range(range, bytes_of(text.data + start, at - start))) {
             return true;
         }
         start = at + 1;

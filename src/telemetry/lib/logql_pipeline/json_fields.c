@@ -25,7 +25,7 @@ static void set_json_parser_error(struct line_fields *fields, const struct json_
 static bool run_json(const struct pipeline_step *step, struct line_fields *fields)
 {
     (void)step;
-    if (fields_are_complete(fields)) {
+    if (fields_all_needed_are_parsed(fields)) {
         return true;
     }
     uint8_t prefix[FIELD_NAME_MAX];
@@ -33,7 +33,7 @@ static bool run_json(const struct pipeline_step *step, struct line_fields *field
     struct json_scan scan = json_scanner_for_line(fields);
     json_scan_object(&scan);
     prefix_len[1] = 0;
-    while (scan.depth > 0 && !scan.failed && !fields_are_complete(fields)) {
+    while (scan.depth > 0 && !scan.failed && !fields_all_needed_are_parsed(fields)) {
         struct bytes key;
         if (!json_scan_key(&scan, &key)) {
             continue;
@@ -158,7 +158,8 @@ static bool parse_json_path_step(struct bytes *path, bool is_first,
     return len > 0;
 }
 
-static struct json_path_step *read_json_path(struct pipeline_plan *plan, struct bytes text)
+static struct json_path_step *read_json_path(struct pipeline_compile_context *plan,
+                                             struct bytes text)
 {
     struct json_path_step before = {.next = NULL};
     struct json_path_step *last = &before;
@@ -176,7 +177,7 @@ static struct json_path_step *read_json_path(struct pipeline_plan *plan, struct 
     return before.next;
 }
 
-void prepare_json_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_json_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->count = step_count_assignments(plan, step);
     struct json_extraction *wanted = step->data = plan_alloc(plan, step->count * sizeof(*wanted));
@@ -229,7 +230,7 @@ static bool run_unpack(const struct pipeline_step *step, struct line_fields *fie
     return true;
 }
 
-void prepare_unpack_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_unpack_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->run = run_unpack;
     plan->labels_are_made = true;

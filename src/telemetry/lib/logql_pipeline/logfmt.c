@@ -144,7 +144,7 @@ static inline bool next_valid_pair(const struct pipeline_step *step, struct logf
 static bool run_logfmt(const struct pipeline_step *step, struct line_fields *fields)
 {
     struct logfmt_scan scan = {.text = fields->text};
-    while (!fields_are_complete(fields) && next_valid_pair(step, &scan, fields)) {
+    while (!fields_all_needed_are_parsed(fields) && next_valid_pair(step, &scan, fields)) {
         uint16_t field = scan.value.len > 0 || step->stage->keeps_empty
                              ? fields_for_key(fields, bytes_of(NULL, 0), scan.key)
                              : FIELD_NONE;
@@ -185,7 +185,7 @@ static bool run_logfmt_by_name(const struct pipeline_step *step, struct line_fie
     return true;
 }
 
-void prepare_logfmt_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_logfmt_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->count = step_count_assignments(plan, step);
     struct logfmt_extraction *wanted = step->data = plan_alloc(plan, step->count * sizeof(*wanted));

@@ -18,7 +18,7 @@ struct selector_matcher {
 };
 
 struct logql_pipeline {
-    struct pipeline_plan plan;
+    struct pipeline_compile_context plan;
     enum logql_pipeline_output_kind goal;
     bool is_promql;
     bool is_of_spans;    /* the selector requires LABEL_SPAN */
@@ -50,7 +50,7 @@ struct logql_pipeline {
 
 static void plan_selector(struct logql_pipeline *pipeline, const struct ql_matcher *matchers)
 {
-    struct pipeline_plan *plan = &pipeline->plan;
+    struct pipeline_compile_context *plan = &pipeline->plan;
     pipeline->selector =
         plan_alloc(plan, count_of_matchers(matchers) * sizeof(struct selector_matcher));
     pipeline->stream_values = plan_alloc(plan, count_of_matchers(matchers) * sizeof(struct bytes));
@@ -86,7 +86,7 @@ static bool run_unwrap(const struct pipeline_step *step, struct line_fields *fie
 
 static void plan_steps(struct logql_pipeline *pipeline, const struct logql_stage *stages)
 {
-    static void (*const prepare[])(struct pipeline_plan *, struct pipeline_step *) = {
+    static void (*const prepare[])(struct pipeline_compile_context *, struct pipeline_step *) = {
         [LOGQL_CONTAINS] = prepare_line_filter_step,
         [LOGQL_MATCHES] = prepare_line_filter_step,
         [LOGQL_PATTERN_FILTER] = prepare_line_filter_step,
@@ -102,7 +102,7 @@ static void plan_steps(struct logql_pipeline *pipeline, const struct logql_stage
         [LOGQL_DROP] = prepare_drop_or_keep_step,
         [LOGQL_KEEP] = prepare_drop_or_keep_step,
     };
-    struct pipeline_plan *plan = &pipeline->plan;
+    struct pipeline_compile_context *plan = &pipeline->plan;
     size_t count = 0;
     for (const struct logql_stage *stage = stages; stage != NULL; stage = stage->next) {
         count++;
@@ -192,7 +192,7 @@ enum err logql_pipeline_new(const struct ql_log_query *log, enum logql_pipeline_
                             struct logql_pipeline **ret_pipeline, struct err_note *note)
 {
     struct logql_pipeline *pipeline = mem_alloc(sizeof(*pipeline));
-    struct pipeline_plan *plan = &pipeline->plan;
+    struct pipeline_compile_context *plan = &pipeline->plan;
     arena_init(&plan->arena, PLAN_CHUNK, SIZE_MAX / 4);
     fields_init(&plan->fields);
     plan->fields.host = log->host;
@@ -236,7 +236,7 @@ void logql_pipeline_watch_cancel(struct logql_pipeline *pipeline, const struct p
     pipeline->plan.fields.progress = progress;
 }
 
-static bool signal_matches(const struct logql_pipeline *pipeline, struct bytes labels)
+static bool stream_signal_type_matches(const struct logql_pipeline *pipeline, struct bytes labels)
 {
     return (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_promql &&
            (pipeline->is_promql || pipeline->is_of_spans ||
@@ -245,7 +245,7 @@ static bool signal_matches(const struct logql_pipeline *pipeline, struct bytes l
 
 static bool selector_matches(struct logql_pipeline *pipeline, struct bytes labels)
 {
-    bool matches = signal_matches(pipeline, labels);
+    bool matches = stream_signal_type_matches(pipeline, labels);
     for (size_t i = 0; matches && i < pipeline->selector_count; i++) {
         const struct selector_matcher *each = &pipeline->selector[i];
         matches = string_matcher_matches(&each->test, labels_get(labels, each->name),
@@ -267,7 +267,7 @@ enum err logql_pipeline_match_stream(struct logql_pipeline *pipeline, struct byt
     return fields->err;
 }
 
-bool logql_pipeline_selects(struct logql_pipeline *pipeline, struct bytes labels)
+bool logql_pipeline_selects_stream(struct logql_pipeline *pipeline, struct bytes labels)
 {
     bool matches = true;
     pipeline->is_undecided |=
@@ -279,7 +279,7 @@ bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes
 {
     const struct label name = sender_of(labels).name;
     bool is_named = false;
-    bool matches = signal_matches(pipeline, labels) &&
+    bool matches = stream_signal_type_matches(pipeline, labels) &&
                    pipeline->is_of_spans == (labels_get(labels, LABEL_SPAN).len > 0);
     pipeline->plan.fields.note = NULL;
     pipeline->plan.fields.err = ERR_OK;
@@ -293,7 +293,7 @@ bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes
     return matches && (is_named || pipeline->is_promql || selector_matches(pipeline, labels));
 }
 
-struct part_search_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)
+struct part_search_hints logql_pipeline_scan_hints(const struct logql_pipeline *pipeline)
 {
     return (struct part_search_hints){.needles = pipeline->plan.needles,
                                       .needle_count = pipeline->plan.needle_count,
@@ -313,15 +313,15 @@ static bool run_steps(struct logql_pipeline *pipeline, size_t from, size_t to)
     struct line_fields *fields = &pipeline->plan.fields;
     for (const struct pipeline_step *step = pipeline->steps + from; step < pipeline->steps + to;
          step++) {
-        if (!fields_may_continue(fields) || !step->run(step, fields)) {
+        if (!fields_not_aborted_or_canceled(fields) || !step->run(step, fields)) {
             return false;
         }
     }
     return true;
 }
 
-static bool run_label_steps(struct logql_pipeline *pipeline, struct bytes labels,
-                            const struct log_entry *line, bool wants_all)
+static bool load_labels_and_run_steps(struct logql_pipeline *pipeline, struct bytes labels,
+                                      const struct log_entry *line, bool wants_all)
 {
     struct line_fields *fields = &pipeline->plan.fields;
     fields_begin_line(fields, labels, line, wants_all);
@@ -395,7 +395,7 @@ static void write_grouped_labels(struct logql_pipeline *pipeline, struct logql_p
     out->series = buf_bytes(&pipeline->out);
 }
 
-static bool line_has_failed(const struct logql_pipeline *pipeline)
+static bool line_has_uncounted_error(const struct logql_pipeline *pipeline)
 {
     return fields_have_error(&pipeline->plan.fields) && !pipeline->counts_errors;
 }
@@ -420,11 +420,11 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
         return true;
     }
     if (fields->err != ERR_OK || !run_steps(pipeline, 0, pipeline->plain_count) ||
-        !run_label_steps(pipeline, labels, &line, pipeline->wants_all)) {
+        !load_labels_and_run_steps(pipeline, labels, &line, pipeline->wants_all)) {
         return false;
     }
-    return fields->wants_all || !line_has_failed(pipeline) ||
-           run_label_steps(pipeline, labels, &line, true);
+    return fields->wants_all || !line_has_uncounted_error(pipeline) ||
+           load_labels_and_run_steps(pipeline, labels, &line, true);
 }
 
 enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels,
@@ -439,7 +439,7 @@ enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels
         return fields->err;
     }
     *ret_out = (struct logql_pipeline_result){
-        .passes = true, .has_error = !pipeline->keeps_labels && line_has_failed(pipeline)};
+        .passes = true, .has_error = !pipeline->keeps_labels && line_has_uncounted_error(pipeline)};
     ret_out->value = pipeline->goal == LOGQL_PIPELINE_VALUE   ? pipeline->value
                      : pipeline->goal == LOGQL_PIPELINE_BYTES ? (double)fields->text.len
                                                               : 1;

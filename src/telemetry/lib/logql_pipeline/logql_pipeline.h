@@ -63,14 +63,14 @@ ERR_CHECKED enum err logql_pipeline_match_stream(struct logql_pipeline *pipeline
 /* Like logql_pipeline_match_stream, for callers that then read the stream's lines. If matching
  * fails with an error, returns true, and logql_pipeline_run reports the error on the stream's first
  * line. */
-bool logql_pipeline_selects(struct logql_pipeline *pipeline, struct bytes labels);
+bool logql_pipeline_selects_stream(struct logql_pipeline *pipeline, struct bytes labels);
 /* Returns whether the selector may match a stream of the sender (sender.h) that has a stream with
  * these abridged labels. Matchers on the sender's name decide. Without such a matcher, a PromQL
  * selector matches every sender, and a LogQL selector is compared with `labels`. */
 bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes labels);
 /* Returns hints that let a scan skip lines that cannot match. They are valid until the pipeline is
  * freed. */
-struct part_search_hints logql_pipeline_hints(const struct logql_pipeline *pipeline);
+struct part_search_hints logql_pipeline_scan_hints(const struct logql_pipeline *pipeline);
 /* Runs the stages on one line of a selected stream. Returns ERR_TOO_LARGE and sets `note` if the
  * line exceeds a limit on work or memory, or ERR_CANCELED. */
 ERR_CHECKED enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels,

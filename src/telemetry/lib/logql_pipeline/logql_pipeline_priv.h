@@ -20,7 +20,7 @@ enum {
 /* Context for preparing the stages. After the first error nothing that was prepared is used. The
  * helper functions therefore return harmless values on error, and `err` only needs to be checked
  * once, at the end. */
-struct pipeline_plan {
+struct pipeline_compile_context {
     struct arena arena;
     struct line_fields fields;
     struct regex_go *regexes[PLAN_REGEXES_MAX];
@@ -36,17 +36,18 @@ struct pipeline_plan {
 };
 
 /* Allocates zeroed memory that lives as long as the pipeline. */
-void *plan_alloc(struct pipeline_plan *plan, size_t size) __attribute__((returns_nonnull));
-void plan_fail(struct pipeline_plan *plan, const char *format, ...)
+void *plan_alloc(struct pipeline_compile_context *plan, size_t size)
+    __attribute__((returns_nonnull));
+void plan_fail(struct pipeline_compile_context *plan, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-uint16_t plan_declare_field(struct pipeline_plan *plan, struct bytes name);
+uint16_t plan_declare_field(struct pipeline_compile_context *plan, struct bytes name);
 /* Compiles a regular expression owned by the plan. Returns NULL if this or an earlier preparation
  * step failed. */
-struct regex_go *plan_compile_regex(struct pipeline_plan *plan, struct bytes pattern,
+struct regex_go *plan_compile_regex(struct pipeline_compile_context *plan, struct bytes pattern,
                                     enum regex_go_mode mode);
 /* Records, as a scan hint, that every passing line contains `needle` at this point of the pipeline.
  * Ignored if an earlier stage modifies the text. */
-void plan_add_needle_hint(struct pipeline_plan *plan, struct bytes needle);
+void plan_add_substring_hint(struct pipeline_compile_context *plan, struct bytes needle);
 
 struct pipeline_step {
     const struct logql_stage *stage;
@@ -59,20 +60,21 @@ struct pipeline_step {
 
 /* Each of these functions prepares `step` for running. `step->stage` must be of the kind that the
  * function is named after. */
-void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_label_filter_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_drop_or_keep_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_json_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_unpack_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_logfmt_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_pattern_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_regexp_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_line_format_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_label_format_step(struct pipeline_plan *plan, struct pipeline_step *step);
-void prepare_decolorize_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_line_filter_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_label_filter_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_drop_or_keep_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_json_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_unpack_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_logfmt_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_pattern_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_regexp_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_line_format_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_label_format_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
+void prepare_decolorize_step(struct pipeline_compile_context *plan, struct pipeline_step *step);
 /* Returns the number of label assignments in the step's stage. Fails the plan if there are more
  * than PLAN_ASSIGNS_MAX. */
-size_t step_count_assignments(struct pipeline_plan *plan, const struct pipeline_step *step);
+size_t step_count_assignments(struct pipeline_compile_context *plan,
+                              const struct pipeline_step *step);
 size_t count_of_matchers(const struct ql_matcher *matcher);
 
 /* Returns the offset of the first occurrence of `part` in `text`, or SIZE_MAX if there is none. */
@@ -94,8 +96,8 @@ struct string_matcher {
     bool is_negated;
 };
 
-struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum ql_compare_op op,
-                                             struct bytes text);
+struct string_matcher string_matcher_compile(struct pipeline_compile_context *plan,
+                                             enum ql_compare_op op, struct bytes text);
 bool string_matcher_matches(const struct string_matcher *test, struct bytes value,
                             struct line_fields *fields);
 /* Parses a label's value as a number of the given unit. On failure, returns false and sets the
@@ -109,7 +111,8 @@ struct address_range;
 
 /* Parses an IP address range: "10.0.0.1", "10.0.0.0/8", "10.0.0.1-10.0.0.9", or the IPv6
  * equivalents. */
-const struct address_range *address_range_compile(struct pipeline_plan *plan, struct bytes text);
+const struct address_range *address_range_compile(struct pipeline_compile_context *plan,
+                                                  struct bytes text);
 /* True if `text` contains an IP address that is within the range. */
 bool address_range_occurs_in(const struct address_range *range, struct bytes text);
 
@@ -119,8 +122,8 @@ struct pattern_piece;
 
 /* Compiles the pattern of a line filter, which must not have named captures. Returns NULL for an
  * empty pattern. If `is_needed`, the pattern's literal texts become scan hints. */
-const struct pattern_piece *pattern_compile_filter(struct pipeline_plan *plan, struct bytes text,
-                                                   bool is_needed);
+const struct pattern_piece *pattern_compile_filter(struct pipeline_compile_context *plan,
+                                                   struct bytes text, bool is_needed);
 bool pattern_matches(const struct pattern_piece *pattern, struct bytes text);
 
 /* ---- logfmt.c -------------------------------------------------------------------------------- */

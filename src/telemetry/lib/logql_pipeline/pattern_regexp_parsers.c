@@ -26,7 +26,7 @@ static struct bytes peek_capture_name(struct bytes text)
 
 /* Splits a pattern into literal texts and captures. Sets `*ret_names` to the number of named
  * captures. */
-static struct pattern_piece *parse_pattern(struct pipeline_plan *plan, struct bytes text,
+static struct pattern_piece *parse_pattern(struct pipeline_compile_context *plan, struct bytes text,
                                            size_t *ret_names)
 {
     struct pattern_piece before = {.text = BYTES_LITERAL("<")};
@@ -56,8 +56,8 @@ static struct pattern_piece *parse_pattern(struct pipeline_plan *plan, struct by
     return before.next;
 }
 
-const struct pattern_piece *pattern_compile_filter(struct pipeline_plan *plan, struct bytes text,
-                                                   bool is_needed)
+const struct pattern_piece *pattern_compile_filter(struct pipeline_compile_context *plan,
+                                                   struct bytes text, bool is_needed)
 {
     size_t names = 0;
     const struct pattern_piece *pattern = parse_pattern(plan, text, &names);
@@ -66,7 +66,7 @@ const struct pattern_piece *pattern_compile_filter(struct pipeline_plan *plan, s
                   "a line filter pattern can only use <_>; use `| pattern` for named captures");
     }
     for (const struct pattern_piece *each = pattern; is_needed && each != NULL; each = each->next) {
-        plan_add_needle_hint(plan, each->text);
+        plan_add_substring_hint(plan, each->text);
     }
     return pattern;
 }
@@ -116,7 +116,7 @@ static bool run_pattern(const struct pipeline_step *step, struct line_fields *fi
     return true;
 }
 
-void prepare_pattern_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_pattern_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     size_t names = 0;
     step->data = parse_pattern(plan, step->stage->text, &names);
@@ -143,7 +143,7 @@ static bool run_regexp(const struct pipeline_step *step, struct line_fields *fie
     return true;
 }
 
-void prepare_regexp_step(struct pipeline_plan *plan, struct pipeline_step *step)
+void prepare_regexp_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     struct regex_go *regex = plan_compile_regex(plan, step->stage->text, REGEX_GO_PLAIN);
     step->count = regex == NULL ? 0 : regex_go_group_count(regex);

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-void *plan_alloc(struct pipeline_plan *plan, size_t size)
+void *plan_alloc(struct pipeline_compile_context *plan, size_t size)
 {
     /* The arena needs no limit, because its size depends on the query, whose length is limited. */
     void *memory = arena_alloc(&plan->arena, size);
@@ -13,7 +13,7 @@ void *plan_alloc(struct pipeline_plan *plan, size_t size)
     return memset(memory, 0, size);
 }
 
-void plan_fail(struct pipeline_plan *plan, const char *format, ...)
+void plan_fail(struct pipeline_compile_context *plan, const char *format, ...)
 {
     if (plan->err != ERR_OK) {
         return;
@@ -26,16 +26,16 @@ void plan_fail(struct pipeline_plan *plan, const char *format, ...)
     plan->err = err_note_set(plan->note, ERR_BAD_INPUT, "%s", why);
 }
 
-uint16_t plan_declare_field(struct pipeline_plan *plan, struct bytes name)
+uint16_t plan_declare_field(struct pipeline_compile_context *plan, struct bytes name)
 {
     uint16_t field = FIELD_ERROR;
     if (plan->err == ERR_OK) {
-        plan->err = fields_declare(&plan->fields, name, &field, plan->note);
+        plan->err = fields_declare_query_label(&plan->fields, name, &field, plan->note);
     }
     return field;
 }
 
-struct regex_go *plan_compile_regex(struct pipeline_plan *plan, struct bytes pattern,
+struct regex_go *plan_compile_regex(struct pipeline_compile_context *plan, struct bytes pattern,
                                     enum regex_go_mode mode)
 {
     struct regex_go *regex = NULL;
@@ -49,14 +49,15 @@ struct regex_go *plan_compile_regex(struct pipeline_plan *plan, struct bytes pat
     return regex;
 }
 
-void plan_add_needle_hint(struct pipeline_plan *plan, struct bytes needle)
+void plan_add_substring_hint(struct pipeline_compile_context *plan, struct bytes needle)
 {
     if (!plan->text_is_changed && needle.len > 0 && plan->needle_count < PLAN_HINTS_MAX) {
         plan->needles[plan->needle_count++] = needle;
     }
 }
 
-size_t step_count_assignments(struct pipeline_plan *plan, const struct pipeline_step *step)
+size_t step_count_assignments(struct pipeline_compile_context *plan,
+                              const struct pipeline_step *step)
 {
     size_t count = 0;
     for (const struct logql_assignment *each = step->stage->assigns; each != NULL;

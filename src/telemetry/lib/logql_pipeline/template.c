@@ -51,7 +51,7 @@ struct template
 /* ---- parsing --------------------------------------------------------------------------------- */
 
 struct template_parser {
-    struct pipeline_plan *plan;
+    struct pipeline_compile_context *plan;
     struct bytes rest;
     unsigned depth;
     /* variable names; a name is cleared when it goes out of scope */
@@ -285,8 +285,8 @@ static void read_function_or_bool(struct template_parser *source, struct templat
 static struct template_node *read_pipeline(struct template_parser *source);
 
 /* Parses the member accesses, such as .a.b, that follow `term`. */
-static struct template_node *read_members(struct template_parser *source,
-                                          struct template_node *term)
+static struct template_node *parse_member_accesses(struct template_parser *source,
+                                                   struct template_node *term)
 {
     while (bytes_has_prefix(source->rest, BYTES_LITERAL("."))) {
         const struct bytes word = scan_template_word(source, 1);
@@ -341,7 +341,7 @@ static struct template_node *read_operand(struct template_parser *source, bool *
     if (c != '(' && bytes_has_prefix(source->rest, BYTES_LITERAL("."))) {
         validate_call(source, term);
     }
-    term = read_members(source, term);
+    term = parse_member_accesses(source, term);
     *ret_is_open = c != '(' && term->kind == TERM_CALL;
     return term;
 }
@@ -409,7 +409,7 @@ static enum node_list_terminator read_node_list(struct template_parser *source,
 
 /* Parses a conditional, from after the keyword "if" or "with" up to and including its "end". */
 
-static struct template_node *read_branches(struct template_parser *source, bool is_with)
+static struct template_node *parse_if_or_with_branches(struct template_parser *source, bool is_with)
 {
     if (++source->depth > TEMPLATE_DEPTH_MAX) {
         template_fail_expected(source, "less nesting");
@@ -458,7 +458,7 @@ static void read_loop_variables(struct template_parser *source, struct bytes nam
 }
 
 /* Parses a loop, from after the keyword "range" up to and including its "end". */
-static struct template_node *read_loop(struct template_parser *source)
+static struct template_node *parse_range_loop(struct template_parser *source)
 {
     if (++source->depth > TEMPLATE_DEPTH_MAX) {
         template_fail_expected(source, "less nesting");
@@ -496,11 +496,11 @@ static struct template_node *read_action(struct template_parser *source)
         return NULL;
     }
     if (accept_keyword(source, "range")) {
-        return read_loop(source);
+        return parse_range_loop(source);
     }
     bool is_with = accept_keyword(source, "with");
     if (is_with || accept_keyword(source, "if")) {
-        return read_branches(source, is_with);
+        return parse_if_or_with_branches(source, is_with);
     }
     struct bytes before = source->rest;
     struct bytes name = scan_template_word(source, peek_char(source) == '$');
@@ -542,7 +542,7 @@ static enum node_list_terminator read_node_list(struct template_parser *source,
     }
 }
 
-struct template *template_compile(struct pipeline_plan *plan, struct bytes text)
+struct template *template_compile(struct pipeline_compile_context *plan, struct bytes text)
 {
     struct template_parser source = {.plan = plan, .rest = text};
     struct template_node *terms = NULL;
@@ -590,7 +590,7 @@ static struct template_value evaluate_node(struct template_run_state *state,
             return operand;
         }
     }
-    if (state->has_failed || !fields_may_continue(fields) || function->call == NULL) {
+    if (state->has_failed || !fields_not_aborted_or_canceled(fields) || function->call == NULL) {
         return term->constant;
     }
     struct template_value value = function->call(&call);
@@ -612,7 +612,7 @@ static void run_loop(struct template_run_state *state, const struct template_nod
     const char *error = all.kind != DATUM_JSON && datum_is_true(&all)
                             ? "expected an array or an object from fromJson"
                             : NULL;
-    while (error == NULL && !state->has_failed && fields_may_continue(fields) &&
+    while (error == NULL && !state->has_failed && fields_not_aborted_or_canceled(fields) &&
            json_members_next(&members, &variables[1], &variables[2])) {
         variables[0] = variables[2];
         error = ++state->iterations > TEMPLATE_ITERATIONS_MAX ? "more than 10000 iterations" : NULL;

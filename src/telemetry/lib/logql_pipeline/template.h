@@ -25,7 +25,7 @@ enum {
 
 struct template;
 
-struct template *template_compile(struct pipeline_plan *plan, struct bytes text);
+struct template *template_compile(struct pipeline_compile_context *plan, struct bytes text);
 /* Runs the template on the current line. `*ret_text` is valid until the next line. Returns false if
  * a template function failed, which also sets the line's __error__. */
 bool template_run(const struct template *template, struct line_fields *fields,

@@ -22,13 +22,13 @@ static struct bytes text_operand(struct template_call *call, size_t index)
 }
 
 /* Returns the string that the function operates on: the first or the last operand, depending on the
- * variant. non_subject_operand returns the remaining operands. */
-static struct bytes subject_operand(struct template_call *call)
+ * variant. other_string_operand returns the remaining operands. */
+static struct bytes main_string_operand(struct template_call *call)
 {
     return text_operand(call, (call->variant & TEXT_FIRST) != 0 ? 0 : call->count - 1);
 }
 
-static struct bytes non_subject_operand(struct template_call *call, size_t index)
+static struct bytes other_string_operand(struct template_call *call, size_t index)
 {
     return text_operand(call, index + ((call->variant & TEXT_FIRST) != 0));
 }
@@ -45,7 +45,7 @@ static struct template_value datum_of_real(double real)
 
 /* ---- strings --------------------------------------------------------------------------------- */
 
-static struct template_value call_line(struct template_call *call)
+static struct template_value call_current_log_line(struct template_call *call)
 {
     return datum_of_text(call->fields->text);
 }
@@ -94,9 +94,9 @@ static struct template_value call_change_case(struct template_call *call)
 
 static struct template_value call_trim(struct template_call *call)
 {
-    struct bytes text = subject_operand(call);
+    struct bytes text = main_string_operand(call);
     struct bytes set =
-        call->count > 1 ? non_subject_operand(call, 0) : BYTES_LITERAL(" \t\n\r\v\f");
+        call->count > 1 ? other_string_operand(call, 0) : BYTES_LITERAL(" \t\n\r\v\f");
     /* limit the set, so that the cost depends only on the length of the text */
     set.len = utf8_prefix_bytes(set, 256);
     size_t start = (call->variant & AT_LEFT) != 0 ? text.len : 0;
@@ -121,8 +121,8 @@ static bool has_affix(struct bytes text, struct bytes affix, int variant)
 
 static struct template_value call_trim_affix(struct template_call *call)
 {
-    struct bytes text = subject_operand(call);
-    struct bytes affix = non_subject_operand(call, 0);
+    struct bytes text = main_string_operand(call);
+    struct bytes affix = other_string_operand(call, 0);
     if (has_affix(text, affix, call->variant)) {
         text = (call->variant & AT_LEFT) != 0 ? bytes_from(text, affix.len)
                                               : bytes_of(text.data, text.len - affix.len);
@@ -162,8 +162,8 @@ static void append_with_replacements(struct text_builder *out, struct bytes text
 static struct template_value call_replace(struct template_call *call)
 {
     struct text_builder out = {.fields = call->fields};
-    append_with_replacements(&out, subject_operand(call), non_subject_operand(call, 0),
-                             non_subject_operand(call, 1),
+    append_with_replacements(&out, main_string_operand(call), other_string_operand(call, 0),
+                             other_string_operand(call, 1),
                              call->count > 3 ? datum_to_integer(&call->operands[3]) : -1);
     return datum_of_text(text_builder_bytes(&out));
 }
@@ -413,7 +413,7 @@ static struct template_value call_parse_with_unit(struct template_call *call)
 
 /* ---- times ----------------------------------------------------------------------------------- */
 
-static struct template_value call_timestamp(struct template_call *call)
+static struct template_value call_log_line_timestamp(struct template_call *call)
 {
     return datum_of_integer(DATUM_TIME, call->fields->time);
 }
@@ -485,7 +485,7 @@ static struct template_value call_unix_to_time(struct template_call *call)
 #define ONE(name, call, least, most, variant) {name, call, least, most, variant, false}
 
 static const struct template_function TEMPLATE_FUNCTIONS[] = {
-    ONE("__line__", call_line, 0, 0, 0),        ONE("__timestamp__", call_timestamp, 0, 0, 0),
+    ONE("__line__", call_current_log_line, 0, 0, 0),        ONE("__timestamp__", call_log_line_timestamp, 0, 0, 0),
     ONE("lower", call_change_case, 1, 1, 'l'),         ONE("ToLower", call_change_case, 1, 1, 'l'),
     ONE("upper", call_change_case, 1, 1, 'u'),         ONE("ToUpper", call_change_case, 1, 1, 'u'),
     ONE("title", call_change_case, 1, 1, 't'),         ONE("len", call_len, 1, 1, 0),

@@ -38,7 +38,7 @@ struct template_value template_from_json(struct template_call *call)
 struct json_member_iterator json_members_of(const struct template_value *datum,
                                             struct line_fields *fields)
 {
-    const bool is_json = datum->kind == DATUM_JSON && fields_may_continue(fields);
+    const bool is_json = datum->kind == DATUM_JSON && fields_not_aborted_or_canceled(fields);
     struct json_member_iterator members = {
         .scan = json_scanner_for_text(is_json ? datum->text : BYTES_LITERAL(""), fields)};
     members.is_array = json_scan_peek(&members.scan) == JSON_SCAN_ARRAY;

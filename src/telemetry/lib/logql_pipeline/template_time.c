@@ -22,7 +22,7 @@ enum {
     ZONE_NAME_MAX = 128
 };
 
-enum layout_kind {
+enum go_time_layout_element_kind {
     LAYOUT_LETTER,
     LAYOUT_DIGITS,
     LAYOUT_SHORT, /* digits without a leading zero */
@@ -34,9 +34,9 @@ enum layout_kind {
     LAYOUT_ZONE
 };
 
-struct layout_part {
+struct go_time_layout_element {
     const char *text;
-    enum layout_kind kind;
+    enum go_time_layout_element_kind kind;
     size_t at; /* offset of the digits in TIME_FORM */
     size_t len;
     bool is_of_twelve;
@@ -44,7 +44,7 @@ struct layout_part {
 };
 
 /* clang-format off */
-static const struct layout_part LAYOUT_PARTS[] = {
+static const struct go_time_layout_element LAYOUT_PARTS[] = {
     {"2006", LAYOUT_DIGITS, .at = 0, .len = 4},  {"06", LAYOUT_DIGITS, .at = 2, .len = 2},
     {"01", LAYOUT_DIGITS, .at = 5, .len = 2},    {"02", LAYOUT_DIGITS, .at = 8, .len = 2},
     {"15", LAYOUT_DIGITS, .at = 11, .len = 2},   {"03", LAYOUT_DIGITS, 11, 2, true, NULL},
@@ -78,15 +78,15 @@ static size_t count_digits_at(struct bytes text, size_t at, size_t most)
 }
 
 /* Removes and returns the next element of `*layout`, which must not be empty. */
-static struct layout_part next_layout_part(struct bytes *layout)
+static struct go_time_layout_element next_layout_part(struct bytes *layout)
 {
-    struct layout_part part = {.kind = LAYOUT_LETTER, .len = 1};
+    struct go_time_layout_element part = {.kind = LAYOUT_LETTER, .len = 1};
     size_t digits = count_digits_at(*layout, 1, FRACTION_DIGITS + 1);
     if ((layout->data[0] == '.' || layout->data[0] == ',') && digits > 0 &&
         digits <= FRACTION_DIGITS &&
         (memcmp(layout->data + 1, "000000000", digits) == 0 ||
          memcmp(layout->data + 1, "999999999", digits) == 0)) {
-        part = (struct layout_part){.kind = LAYOUT_FRACTION, .len = digits};
+        part = (struct go_time_layout_element){.kind = LAYOUT_FRACTION, .len = digits};
     }
     size_t len = part.kind == LAYOUT_FRACTION ? 1 + digits : 1;
     for (size_t i = 0; i < COUNT_OF(LAYOUT_PARTS); i++) {
@@ -117,7 +117,7 @@ static struct bytes truncate_name(const char *name, size_t len)
     return bytes_of(name, strnlen(name, len));
 }
 
-static void write_layout_part(struct text_builder *out, const struct layout_part *part,
+static void write_layout_part(struct text_builder *out, const struct go_time_layout_element *part,
                               const char *form, int64_t days)
 {
     char scratch[2];
@@ -158,7 +158,7 @@ struct bytes time_format_layout(int64_t time, struct bytes layout, struct line_f
     (void)snprintf(form + AT_FRACTION, sizeof(form) - AT_FRACTION, "%09d", (int)(time % NS_IN_S));
     struct text_builder out = {.fields = fields};
     while (layout.len > 0) {
-        struct layout_part part = next_layout_part(&layout);
+        struct go_time_layout_element part = next_layout_part(&layout);
         write_layout_part(&out, &part, form, time / NS_IN_S / S_IN_DAY);
     }
     return text_builder_bytes(&out);
@@ -166,7 +166,8 @@ struct bytes time_format_layout(int64_t time, struct bytes layout, struct line_f
 
 /* ---- parsing (each function returns the bytes consumed, or SIZE_MAX on error) ---------------- */
 
-static size_t read_time_name(struct bytes text, const struct layout_part *part, char *form)
+static size_t read_month_or_weekday_name(struct bytes text,
+                                         const struct go_time_layout_element *part, char *form)
 {
     const char *const *names = part->kind == LAYOUT_MONTH ? MONTH_NAMES : WEEKDAY_NAMES;
     for (int i = 0; names[i] != NULL; i++) {
@@ -210,14 +211,15 @@ static size_t read_time_fraction(struct bytes text, char *form)
     return len + (len > 0);
 }
 
-static size_t read_layout_part(struct bytes text, const struct layout_part *part, char *form)
+static size_t read_layout_part(struct bytes text, const struct go_time_layout_element *part,
+                               char *form)
 {
     switch (part->kind) {
     case LAYOUT_LETTER:
         return bytes_has_prefix(text, bytes_of(part->text, 1)) ? 1 : SIZE_MAX;
     case LAYOUT_MONTH:
     case LAYOUT_WEEKDAY:
-        return read_time_name(text, part, form);
+        return read_month_or_weekday_name(text, part, form);
     case LAYOUT_NOON:
         if (text.len < 2 || (text.data[1] | 0x20) != 'm') {
             return SIZE_MAX;
@@ -264,7 +266,7 @@ bool time_parse_layout(struct bytes text, struct bytes layout, struct bytes zone
 {
     char form[] = TIME_FORM;
     while (layout.len > 0) {
-        struct layout_part part = next_layout_part(&layout);
+        struct go_time_layout_element part = next_layout_part(&layout);
         size_t len = read_layout_part(text, &part, form);
         if (len == SIZE_MAX) {
             return false;

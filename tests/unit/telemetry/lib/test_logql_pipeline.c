@@ -455,7 +455,7 @@ static void hints_say_only_what_every_line_has(void **state)
     struct rig *rig = *state;
     for (size_t i = 0; i < COUNT(rows); i++) {
         assert_int_equal(prepare(rig, rows[i][0], LOGQL_PIPELINE_COUNT, rows[i][2]), ERR_OK);
-        struct part_search_hints hints = logql_pipeline_hints(rig->pipeline);
+        struct part_search_hints hints = logql_pipeline_scan_hints(rig->pipeline);
         buf_clear(&rig->shown);
         for (size_t k = 0; k < hints.needle_count; k++) {
             show(rig, " '", hints.needles[k]);
@@ -474,18 +474,18 @@ static void a_selector_takes_lines_or_samples(void **state)
 {
     struct rig *rig = *state;
     assert_int_equal(prepare(rig, "{a=~`x|y`, b!=`1`, c=``}", LOGQL_PIPELINE_LINES, NULL), ERR_OK);
-    assert_true(logql_pipeline_selects(rig->pipeline, set_of("a=y,b=2", &rig->labels)));
+    assert_true(logql_pipeline_selects_stream(rig->pipeline, set_of("a=y,b=2", &rig->labels)));
     static const char *const others[] = {"a=xy", "a=x,b=1", "a=x,c=1", "b=2", "a=x,__name__=up"};
     for (size_t i = 0; i < COUNT(others); i++) {
-        assert_false(logql_pipeline_selects(rig->pipeline, set_of(others[i], &rig->labels)));
+        assert_false(logql_pipeline_selects_stream(rig->pipeline, set_of(others[i], &rig->labels)));
     }
     logql_pipeline_free(rig->pipeline);
     const struct ql_log_query all = {.dialect = QL_DIALECT_PROMQL};
     assert_int_equal(logql_pipeline_new(&all, LOGQL_PIPELINE_VALUE, NULL, &rig->pipeline, NULL),
                      ERR_OK);
-    assert_false(logql_pipeline_selects(rig->pipeline, set_of("a=x", &rig->labels)));
-    assert_true(logql_pipeline_selects(rig->pipeline, set_of("__name__=up", &rig->labels)));
-    assert_false(logql_pipeline_hints(rig->pipeline).no_text);
+    assert_false(logql_pipeline_selects_stream(rig->pipeline, set_of("a=x", &rig->labels)));
+    assert_true(logql_pipeline_selects_stream(rig->pipeline, set_of("__name__=up", &rig->labels)));
+    assert_false(logql_pipeline_scan_hints(rig->pipeline).no_text);
     assert_string_equal(outcome(rig, "__name__=up,a=x", BYTES_LITERAL("2.5"), NULL, SERIES),
                         "__name__=up,a=x 2.5");
 }
@@ -523,7 +523,7 @@ static void a_cancel_ends_a_line_and_a_selector(void **state)
     assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("a=1"), NULL, PASSES), "yes");
     progress_cancel(&progress);
     assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("a=1"), NULL, PASSES), "canceled");
-    assert_true(logql_pipeline_selects(rig->pipeline, set_of("app=b", &rig->labels)));
+    assert_true(logql_pipeline_selects_stream(rig->pipeline, set_of("app=b", &rig->labels)));
 }
 
 static void expressions_mean_what_they_do_in_go(void **state)
