@@ -1,6 +1,6 @@
 /* Fuzz target of queries: any text, in either language, is refused with a sentence or is evaluated,
  * whatever cells other nodes send. The input: a query; behind a zero byte cells, each a byte for
- * its leaf and series, one for its time, and what cell_read takes. */
+ * its leaf and series, one for its time, and what slice_aggregate_decode takes. */
 #include "logql_promql_eval/metric_eval.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -20,9 +20,9 @@ static void put_plain_cells(struct metric_evaluation *evaluation)
     for (size_t number = 0; (leaf = metric_eval_leaf(evaluation, number)) != NULL; number++) {
         for (int64_t i = 0; i < 24; i++) {
             int64_t time = i * 7 % 24 * 5 * SECOND;
-            int64_t slice = metric_eval_cell_slice(leaf, time);
+            int64_t slice = metric_eval_slice_for_aggregate(leaf, time);
             struct time_slice_aggregate cell = {0};
-            cell_add_value(&cell, time, (double)(i % 5));
+            slice_aggregate_add_value(&cell, time, (double)(i % 5));
             CHECK(slice == -1 || metric_eval_add_cell(evaluation, number, bytes_of_str(sets[i % 3]),
                                                       slice, &cell) != ERR_BAD_INPUT);
         }
@@ -40,7 +40,7 @@ static void put_any_cells(struct metric_evaluation *evaluation, struct bytes cel
         int64_t slice = (int64_t)read_u8(&from) + METRIC_EVAL_OWN_CELL;
         struct bytes set = choice < 128 ? bytes_of_str(sets[choice / 4 % 4]) : read_blob(&from, 64);
         struct time_slice_aggregate cell;
-        cell_read(leaf, &from, &cell);
+        slice_aggregate_decode(leaf, &from, &cell);
         enum err err = metric_eval_add_cell(evaluation, choice & 3, set, slice, &cell);
         CHECK(err == ERR_OK || err == ERR_BAD_INPUT || err == ERR_FULL);
     }

@@ -20,10 +20,10 @@ static enum err put_cell(struct open_cell *open)
     struct buf wire;
     buf_init(&wire, 128);
     struct writer to = writer_of(&wire);
-    cell_write(leaf, &open->cell, &to);
+    slice_aggregate_encode(leaf, &open->cell, &to);
     struct reader from = reader_of(buf_bytes(&wire));
     struct time_slice_aggregate cell;
-    cell_read(leaf, &from, &cell);
+    slice_aggregate_decode(leaf, &from, &cell);
     CHECK(to.err == ERR_OK && reader_ok(&from) && reader_left(&from) == 0);
     buf_done(&wire);
     open->cell = (struct time_slice_aggregate){0};
@@ -38,7 +38,7 @@ static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pi
     enum err err = ERR_OK;
     for (size_t i = 0; i < rig->count && err == ERR_OK; i++) {
         const struct logql_rig_line *line = &rig->lines[rig->is_backward ? rig->count - 1 - i : i];
-        int64_t slice = metric_eval_cell_slice(leaf, line->line.time);
+        int64_t slice = metric_eval_slice_for_aggregate(leaf, line->line.time);
         struct logql_pipeline_result out = {0};
         if (slice != -1 && logql_pipeline_selects_stream(pipeline, line->labels)) {
             err = logql_pipeline_run(pipeline, line->labels, &line->line, &out, note);
@@ -57,7 +57,7 @@ static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pi
             buf_clear(&open->series);
             CHECK(buf_append(&open->series, out.series) == ERR_OK);
         }
-        cell_add_value(&open->cell, line->line.time, out.value);
+        slice_aggregate_add_value(&open->cell, line->line.time, out.value);
     }
     TRY(err);
     return put_cell(open);

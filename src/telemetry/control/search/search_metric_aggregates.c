@@ -129,7 +129,7 @@ static enum err cells_flush_cell(struct metric_aggregate_scan *self,
     write_varint(&self->to, get_u32(self->batches.data + open->batch * sizeof(uint32_t)) - 1);
     write_varint(&self->to, open->series);
     write_varint(&self->to, (uint64_t)open->slice - (uint64_t)METRIC_EVAL_OWN_CELL);
-    cell_write(self->leaf, &open->cell, &self->to);
+    slice_aggregate_encode(self->leaf, &open->cell, &self->to);
     return cells_end_record(self);
 }
 
@@ -173,7 +173,7 @@ static enum err cells_write_entry(struct metric_aggregate_scan *self, const stru
                                   uint32_t series, int64_t slice, double value)
 {
     struct time_slice_aggregate cell = {0};
-    cell_add_value(&cell, line->line.time, value);
+    slice_aggregate_add_value(&cell, line->line.time, value);
     write_u8(&self->to, CELLS_BATCH);
     write_u64(&self->to,
               entry_fingerprint(self->search->query->dedup.seed, line->labels, &line->line));
@@ -183,7 +183,7 @@ static enum err cells_write_entry(struct metric_aggregate_scan *self, const stru
     write_varint(&self->to, self->batch_count++);
     write_varint(&self->to, series);
     write_varint(&self->to, (uint64_t)slice - (uint64_t)METRIC_EVAL_OWN_CELL);
-    cell_write(self->leaf, &cell, &self->to);
+    slice_aggregate_encode(self->leaf, &cell, &self->to);
     return cells_end_record(self);
 }
 
@@ -208,7 +208,7 @@ static bool cells_scan_stream(struct part_scan *scan, const struct part_stream_s
 static enum err cells_scan_line(struct part_scan *scan, const struct part_line *line)
 {
     struct metric_aggregate_scan *self = CONTAINER_OF(scan, struct metric_aggregate_scan, scan);
-    int64_t slice = metric_eval_cell_slice(self->leaf, line->line.time);
+    int64_t slice = metric_eval_slice_for_aggregate(self->leaf, line->line.time);
     if (slice == -1) {
         return ERR_OK;
     }
@@ -247,7 +247,7 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
         *open = (struct pending_aggregate){
             .batch = line->batch, .series = series->number, .slice = slice};
     }
-    cell_add_value(&open->cell, line->line.time, out.value);
+    slice_aggregate_add_value(&open->cell, line->line.time, out.value);
     return ERR_OK;
 }
 
@@ -358,7 +358,7 @@ static enum err cells_read_cell(struct cells_decoder *self)
         return ERR_MISMATCH;
     }
     struct time_slice_aggregate cell;
-    cell_read(self->leaf, &self->from, &cell);
+    slice_aggregate_decode(self->leaf, &self->from, &cell);
     if (self->batches.data[batch] == 0) {
         return ERR_OK;
     }

@@ -15,7 +15,7 @@ enum {
 
 /* ---- the plan -------------------------------------------------------------------------------- */
 
-static enum metric_eval_statistic statistic_of_window(const struct ql_expr *expr)
+static enum metric_eval_statistic statistic_for_range_function(const struct ql_expr *expr)
 {
     static const uint8_t needs[] = {
         [QL_RANGE_COUNT] = METRIC_EVAL_COUNT,     [QL_RANGE_BYTES] = METRIC_EVAL_SUM,
@@ -33,7 +33,8 @@ static enum metric_eval_statistic statistic_of_window(const struct ql_expr *expr
                                         : METRIC_EVAL_POINTS;
 }
 
-static enum logql_pipeline_output_kind pipeline_output_of_window(const struct ql_expr *expr)
+static enum logql_pipeline_output_kind
+pipeline_output_for_range_function(const struct ql_expr *expr)
 {
     if (expr->is_selector || expr->window == QL_RANGE_LAST_TIME) {
         return LOGQL_PIPELINE_LATEST;
@@ -60,8 +61,8 @@ static bool groups_by_unwrapped_label(const struct ql_grouping *grouping,
 /* Returns the grouping to apply at a leaf, or NULL to keep all labels. The grouping of an enclosing
  * sum, min or max can be pushed down to the leaf, because a sum of sums is the total sum, and
  * likewise for min and max. */
-static const struct ql_grouping *grouping_of_window(const struct ql_expr *expr,
-                                                    const struct ql_expr *parent)
+static const struct ql_grouping *grouping_pushed_down_to_leaf(const struct ql_expr *expr,
+                                                              const struct ql_expr *parent)
 {
     static const struct ql_grouping one_series = {.is_without = false};
     if (expr->window == QL_RANGE_ABSENT) {
@@ -81,8 +82,8 @@ static const struct ql_grouping *grouping_of_window(const struct ql_expr *expr,
 }
 
 /* Returns the times at which a range function's windows end, before its offset is applied. */
-static struct metric_eval_step_times grid_of_window(const struct metric_evaluation *evaluation,
-                                                    const struct ql_expr *expr)
+static struct metric_eval_step_times window_end_times(const struct metric_evaluation *evaluation,
+                                                      const struct ql_expr *expr)
 {
     const int64_t time = expr->at_modifier == QL_AT_START ? evaluation->whole_grid.start
                          : expr->at_modifier == QL_AT_END ? evaluation->whole_grid.end
@@ -91,22 +92,22 @@ static struct metric_eval_step_times grid_of_window(const struct metric_evaluati
                                            : (struct metric_eval_step_times){time, time, 1};
 }
 
-static enum err plan_window(const struct metric_evaluation *evaluation, const struct ql_expr *expr,
-                            const struct ql_expr *parent, struct series_table *ret_table,
-                            struct err_note *note)
+static enum err plan_range_function(const struct metric_evaluation *evaluation,
+                                    const struct ql_expr *expr, const struct ql_expr *parent,
+                                    struct series_table *ret_table, struct err_note *note)
 {
     if (expr->window == QL_RANGE_RAW && evaluation->grid.start != evaluation->grid.end) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "a range needs a function like rate() around it, or an instant query");
     }
-    const struct metric_eval_step_times grid = grid_of_window(evaluation, expr);
+    const struct metric_eval_step_times grid = window_end_times(evaluation, expr);
     struct metric_eval_leaf leaf = {.log = &expr->log,
-                                    .goal = pipeline_output_of_window(expr),
-                                    .grouping = grouping_of_window(expr, parent),
+                                    .goal = pipeline_output_for_range_function(expr),
+                                    .grouping = grouping_pushed_down_to_leaf(expr, parent),
                                     .range = expr->range,
                                     .step = grid.step,
                                     .steps = (grid.end - grid.start) / grid.step + 1,
-                                    .needs = statistic_of_window(expr)};
+                                    .needs = statistic_for_range_function(expr)};
     int64_t last = grid.start + (leaf.steps - 1) * grid.step;
     int64_t span = 0;
     if (__builtin_sub_overflow(last, expr->offset, &leaf.to) ||
@@ -127,7 +128,8 @@ static enum err plan_leaf(struct metric_evaluation *evaluation, const struct ql_
         return err_note_set(note, ERR_TOO_LARGE, "a query can have at most %d selectors: split it",
                             METRIC_EVAL_LEAVES_MAX);
     }
-    TRY(plan_window(evaluation, expr, parent, &evaluation->leaves[evaluation->leaf_count], note));
+    TRY(plan_range_function(evaluation, expr, parent, &evaluation->leaves[evaluation->leaf_count],
+                            note));
     evaluation->leaf_count++;
     return ERR_OK;
 }
@@ -140,11 +142,11 @@ static enum err plan_subquery(struct metric_evaluation *evaluation, const struct
 {
     const struct metric_eval_step_times outer = evaluation->grid;
     struct subquery subquery = {.grid = outer, .first_leaf = evaluation->leaf_count};
-    TRY(plan_window(evaluation, expr, NULL, &subquery.table, note));
+    TRY(plan_range_function(evaluation, expr, NULL, &subquery.table, note));
     TRY(metric_eval_subquery_grid(&subquery.table.leaf, expr->interval, &subquery.grid, note));
-    metric_eval_use_grid(evaluation, subquery.grid);
+    metric_eval_set_step_times(evaluation, subquery.grid);
     TRY(plan_expr(evaluation, expr->input, expr, note));
-    metric_eval_use_grid(evaluation, outer);
+    metric_eval_set_step_times(evaluation, outer);
     if (evaluation->subquery_count == METRIC_EVAL_SUBQUERIES_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "a query can have at most %d subqueries: split it",
                             METRIC_EVAL_SUBQUERIES_MAX);
@@ -200,7 +202,7 @@ enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_step_tim
     struct metric_evaluation *evaluation = mem_alloc(sizeof(*evaluation));
     evaluation->root = expr;
     evaluation->whole_grid = grid;
-    metric_eval_use_grid(evaluation, grid);
+    metric_eval_set_step_times(evaluation, grid);
     evaluation->memory_max = memory_max;
     evaluation->seed = seed;
     arena_init(&evaluation->arena, CHUNK_BYTES, memory_max);
@@ -219,7 +221,7 @@ enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_step_tim
 static void free_series_table(struct series_table *table)
 {
     MAP_FOREACH (node, &table->by_set) {
-        struct leaf_series *series = CONTAINER_OF(node, struct leaf_series, node);
+        struct selector_series_data *series = CONTAINER_OF(node, struct selector_series_data, node);
         mem_free(series->elements);
         buf_done(series->pack != NULL ? &series->pack->bytes : NULL);
     }
@@ -361,8 +363,8 @@ void metric_eval_push(struct metric_evaluation *evaluation, struct interned_labe
     }
 }
 
-struct instant_vector metric_eval_stack_from(const struct metric_evaluation *evaluation,
-                                             size_t base)
+struct instant_vector metric_eval_vector_on_stack(const struct metric_evaluation *evaluation,
+                                                  size_t base)
 {
     return (struct instant_vector){evaluation->stack + base, evaluation->top - base};
 }
@@ -402,8 +404,8 @@ double metric_eval_scalar(struct metric_evaluation *evaluation, const struct ql_
     return evaluation->err == ERR_OK ? evaluation->stack[--evaluation->top].value : 0;
 }
 
-void metric_eval_check_unique(struct metric_evaluation *evaluation, struct instant_vector vector,
-                              const char *message)
+void metric_eval_check_unique_labels(struct metric_evaluation *evaluation,
+                                     struct instant_vector vector, const char *message)
 {
     uint64_t stamp = ++evaluation->stamp;
     for (size_t i = 0; i < vector.count; i++) {
@@ -419,10 +421,11 @@ struct instant_vector metric_eval_step_result(struct metric_evaluation *evaluati
 {
     evaluation->top = 0;
     metric_eval_vector(evaluation, expr);
-    struct instant_vector vector = metric_eval_stack_from(evaluation, 0);
-    metric_eval_check_unique(evaluation, vector,
-                             "two series in the result have the same labels; wrap them in sum "
-                             "by (...), or keep a label that distinguishes them");
+    struct instant_vector vector = metric_eval_vector_on_stack(evaluation, 0);
+    metric_eval_check_unique_labels(
+        evaluation, vector,
+        "two series in the result have the same labels; wrap them in sum "
+        "by (...), or keep a label that distinguishes them");
     return vector;
 }
 
@@ -476,14 +479,14 @@ static void collect_raw_samples(struct metric_evaluation *evaluation)
 {
     const struct series_table *leaf = metric_eval_series_table(evaluation, evaluation->root);
     for (size_t i = 0; i < leaf->by_set.count && metric_eval_may_continue(evaluation); i++) {
-        const struct leaf_series *series = leaf->sorted[i].series;
+        const struct selector_series_data *series = leaf->sorted[i].series;
         for (size_t left = series->pack->count; left > 0; left--) {
             add_result_point(evaluation, series->set, metric_eval_unpack_point(series->pack), left);
         }
     }
 }
 
-static void collect_steps(struct metric_evaluation *evaluation)
+static void evaluate_all_steps(struct metric_evaluation *evaluation)
 {
     for (; evaluation->step < evaluation->steps && evaluation->err == ERR_OK; evaluation->step++) {
         struct instant_vector vector = metric_eval_step_result(evaluation, evaluation->root);
@@ -515,7 +518,7 @@ enum err metric_eval_finish(struct metric_evaluation *evaluation, struct progres
     }
     evaluation->is_full = false;
     metric_eval_subqueries(evaluation);
-    (is_raw ? collect_raw_samples : collect_steps)(evaluation);
+    (is_raw ? collect_raw_samples : evaluate_all_steps)(evaluation);
     if (evaluation->err != ERR_OK) {
         return err_note_set(note, evaluation->err, "%s", evaluation->note.text);
     }
@@ -532,6 +535,7 @@ enum err metric_eval_finish(struct metric_evaluation *evaluation, struct progres
 
 struct bytes metric_eval_format_number(double value, char dest[METRIC_EVAL_NUMBER_MAX])
 {
-    bool is_count = !signbit(value) && value < 0x1p64 && metric_eval_equal(value, trunc(value));
+    bool is_count =
+        !signbit(value) && value < 0x1p64 && metric_eval_doubles_equal(value, trunc(value));
     return is_count ? text_u64((uint64_t)value, dest) : real_format(value, dest);
 }

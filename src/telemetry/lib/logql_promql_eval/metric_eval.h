@@ -5,8 +5,8 @@
  * *cells*, one per series and time slice. This module merges the cells from all nodes, in any
  * order, and computes the rest of the query.
  *
- *   lines --> pipeline --> metric_eval_cell_slice, cell_add_value ... metric_eval_add_cell -->
- *   metric_eval_finish
+ *   lines --> pipeline --> metric_eval_slice_for_aggregate, slice_aggregate_add_value ...
+ *   metric_eval_add_cell --> metric_eval_finish
  *
  * This module makes no system calls. Only one thread may use an evaluation at a time, but any
  * thread may read its leaves. */
@@ -66,17 +66,17 @@ struct time_slice_aggregate {
     int64_t last_time;
 };
 
-/* metric_eval_cell_slice returns the number (>= 0) of the time slice that contains `time`, or -1 if
- * no step's window contains it. It returns METRIC_EVAL_OWN_CELL if the leaf needs each value in a
- * separate cell. */
+/* metric_eval_slice_for_aggregate returns the number (>= 0) of the time slice that contains `time`,
+ * or -1 if no step's window contains it. It returns METRIC_EVAL_OWN_CELL if the leaf needs each
+ * value in a separate cell. */
 #define METRIC_EVAL_OWN_CELL INT64_C(-2)
-int64_t metric_eval_cell_slice(const struct metric_eval_leaf *leaf, int64_t time);
-void cell_add_value(struct time_slice_aggregate *cell, int64_t time, double value);
+int64_t metric_eval_slice_for_aggregate(const struct metric_eval_leaf *leaf, int64_t time);
+void slice_aggregate_add_value(struct time_slice_aggregate *cell, int64_t time, double value);
 /* These two serialize and deserialize a cell. Only the fields that the leaf needs are included. */
-void cell_write(const struct metric_eval_leaf *leaf, const struct time_slice_aggregate *cell,
-                struct writer *to);
-void cell_read(const struct metric_eval_leaf *leaf, struct reader *from,
-               struct time_slice_aggregate *ret_cell);
+void slice_aggregate_encode(const struct metric_eval_leaf *leaf,
+                            const struct time_slice_aggregate *cell, struct writer *to);
+void slice_aggregate_decode(const struct metric_eval_leaf *leaf, struct reader *from,
+                            struct time_slice_aggregate *ret_cell);
 
 struct metric_eval_point {
     int64_t time;
@@ -112,10 +112,10 @@ size_t metric_eval_memory(const struct metric_evaluation *evaluation);
  * grid produce the same leaves on every node. */
 const struct metric_eval_leaf *metric_eval_leaf(const struct metric_evaluation *evaluation,
                                                 size_t number);
-/* Adds a cell to a leaf. `series` is copied, and `slice` is the value that metric_eval_cell_slice
- * returned. Returns ERR_FULL once half of the memory limit is used; the evaluation can still be
- * finished with the cells added so far. Returns ERR_BAD_INPUT if the slice does not exist or
- * `series` is not a valid label set. */
+/* Adds a cell to a leaf. `series` is copied, and `slice` is the value that
+ * metric_eval_slice_for_aggregate returned. Returns ERR_FULL once half of the memory limit is used;
+ * the evaluation can still be finished with the cells added so far. Returns ERR_BAD_INPUT if the
+ * slice does not exist or `series` is not a valid label set. */
 ERR_CHECKED enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
                                           struct bytes series, int64_t slice,
                                           const struct time_slice_aggregate *cell);

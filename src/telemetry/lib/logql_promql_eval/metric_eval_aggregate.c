@@ -14,7 +14,7 @@ static struct instant_vector order_by_group(struct metric_evaluation *evaluation
     if (!metric_eval_reserve_stack(evaluation, evaluation->top - base)) {
         evaluation->top = base;
     }
-    struct instant_vector vector = metric_eval_stack_from(evaluation, base);
+    struct instant_vector vector = metric_eval_vector_on_stack(evaluation, base);
     struct vector_item *gathered = vector.at + vector.count;
     uint64_t counted = ++evaluation->stamp;
     uint64_t placed = ++evaluation->stamp;
@@ -54,7 +54,7 @@ static int compare_items_by_value(const void *a, const void *b, void *context)
 {
     const struct vector_item *one = a;
     const struct vector_item *other = b;
-    int order = metric_eval_compare(one->value, other->value);
+    int order = metric_eval_compare_doubles(one->value, other->value);
     if (order == 0) {
         return metric_eval_compare_labels(one->set->labels, other->set->labels);
     }
@@ -233,7 +233,7 @@ static struct interned_labels *group_by_value(struct metric_evaluation *evaluati
     char text[DECIMAL_TEXT_MAX];
     struct label label = {expr->texts->text, format_plain_decimal(item->value, text)};
     buf_clear(&evaluation->encoded);
-    metric_eval_check_labels(evaluation, labels_encode(&label, 1, &evaluation->encoded));
+    metric_eval_fail_if_labels_too_long(evaluation, labels_encode(&label, 1, &evaluation->encoded));
     struct interned_labels *value =
         metric_eval_find_labels(evaluation, buf_bytes(&evaluation->encoded));
     value = value != NULL ? value
@@ -252,7 +252,7 @@ void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql
                                        "topk and bottomk take a number of series, not NaN");
     }
     metric_eval_vector(evaluation, expr->input);
-    struct instant_vector rest = metric_eval_stack_from(evaluation, base);
+    struct instant_vector rest = metric_eval_vector_on_stack(evaluation, base);
     for (size_t i = 0; i < rest.count; i++) {
         rest.at[i].group = metric_eval_group_of(evaluation, expr, rest.at[i].set);
         if (expr->aggregation == QL_AGGREGATE_COUNT_VALUES) {
@@ -280,7 +280,7 @@ static double bound_of_bucket(const struct vector_item *item)
 
 static int compare_bucket_bounds(const void *a, const void *b)
 {
-    return metric_eval_compare(bound_of_bucket(a), bound_of_bucket(b));
+    return metric_eval_compare_doubles(bound_of_bucket(a), bound_of_bucket(b));
 }
 
 /* Sorts histogram buckets by bound and merges buckets with equal bounds. A count that is below the
@@ -316,7 +316,7 @@ static double quantile_of_buckets(struct instant_vector buckets, double q)
     buckets = normalize_buckets(buckets);
     const struct vector_item *last = &buckets.at[buckets.count - 1];
     if (buckets.count < 2 || bound_of_bucket(last) < HUGE_VAL ||
-        metric_eval_equal(last->value, 0)) {
+        metric_eval_doubles_equal(last->value, 0)) {
         return (double)NAN;
     }
     double rank = q * last->value;
@@ -348,7 +348,7 @@ static void derive_labels_without_le(struct metric_evaluation *evaluation,
 
 void metric_eval_bucket_quantiles(struct metric_evaluation *evaluation, size_t base, double q)
 {
-    struct instant_vector rest = metric_eval_stack_from(evaluation, base);
+    struct instant_vector rest = metric_eval_vector_on_stack(evaluation, base);
     evaluation->top = base;
     for (size_t i = 0; i < rest.count; i++) {
         if (!isnan(bound_of_bucket(&rest.at[i]))) {

@@ -6,12 +6,12 @@
  * gives NaN. */
 static double apply_operator(const struct ql_expr *expr, double left, double right)
 {
-    bool divides = expr->dialect == QL_DIALECT_PROMQL || !metric_eval_equal(right, 0);
+    bool divides = expr->dialect == QL_DIALECT_PROMQL || !metric_eval_doubles_equal(right, 0);
     switch (expr->binary) {
     case QL_BINARY_EQ:
-        return metric_eval_equal(left, right);
+        return metric_eval_doubles_equal(left, right);
     case QL_BINARY_NE:
-        return !metric_eval_equal(left, right);
+        return !metric_eval_doubles_equal(left, right);
     case QL_BINARY_GT:
         return left > right;
     case QL_BINARY_GE:
@@ -51,7 +51,7 @@ static void apply_scalar_operator(struct metric_evaluation *evaluation, const st
     bool is_right = expr->right->is_scalar;
     double scalar = metric_eval_scalar(evaluation, is_right ? expr->right : expr->input);
     metric_eval_vector(evaluation, is_right ? expr->input : expr->right);
-    struct instant_vector vector = metric_eval_stack_from(evaluation, base);
+    struct instant_vector vector = metric_eval_vector_on_stack(evaluation, base);
     evaluation->top = base;
     for (size_t i = 0; i < vector.count; i++) {
         struct vector_item item = vector.at[i];
@@ -63,7 +63,8 @@ static void apply_scalar_operator(struct metric_evaluation *evaluation, const st
         }
     }
     if (!is_filtering_comparison(expr)) {
-        metric_eval_drop_names(evaluation, expr, metric_eval_stack_from(evaluation, base));
+        metric_eval_drop_metric_names(evaluation, expr,
+                                      metric_eval_vector_on_stack(evaluation, base));
     }
 }
 
@@ -158,9 +159,10 @@ static void apply_vector_matching(struct metric_evaluation *evaluation, const st
             .group = !is_filtering_comparison(expr) || value > 0 ? item.group : NULL,
             .value = is_filtering_comparison(expr) ? first : value};
     }
-    metric_eval_check_unique(evaluation, pairs,
-                             "two matches have the same labels; group_left or group_right must not "
-                             "overwrite a label that distinguishes them");
+    metric_eval_check_unique_labels(
+        evaluation, pairs,
+        "two matches have the same labels; group_left or group_right must not "
+        "overwrite a label that distinguishes them");
     for (size_t i = 0; i < pairs.count; i++) {
         if (pairs.at[i].group != NULL) {
             evaluation->stack[evaluation->top++] = pairs.at[i];
@@ -178,12 +180,12 @@ void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_ex
     metric_eval_vector(evaluation, expr->input);
     size_t middle = evaluation->top;
     metric_eval_vector(evaluation, expr->right);
-    struct instant_vector both = metric_eval_stack_from(evaluation, base);
+    struct instant_vector both = metric_eval_vector_on_stack(evaluation, base);
     for (size_t i = 0; i < both.count; i++) {
         both.at[i].group = metric_eval_group_of(evaluation, expr, both.at[i].set);
     }
     struct instant_vector left = {both.at, middle - base};
-    struct instant_vector right = metric_eval_stack_from(evaluation, middle);
+    struct instant_vector right = metric_eval_vector_on_stack(evaluation, middle);
     evaluation->top = base;
     if (ql_is_set_operator(expr->binary)) {
         apply_set_operator(evaluation, expr->binary, left, right);

@@ -17,13 +17,13 @@ int64_t metric_eval_time_slice(const struct metric_eval_leaf *leaf, int64_t time
     return begun > ended ? begun + ended : -1;
 }
 
-int64_t metric_eval_cell_slice(const struct metric_eval_leaf *leaf, int64_t time)
+int64_t metric_eval_slice_for_aggregate(const struct metric_eval_leaf *leaf, int64_t time)
 {
     int64_t slice = metric_eval_time_slice(leaf, time);
     return slice >= 0 && leaf->needs >= METRIC_EVAL_VALUES ? METRIC_EVAL_OWN_CELL : slice;
 }
 
-void cell_add_value(struct time_slice_aggregate *cell, int64_t time, double value)
+void slice_aggregate_add_value(struct time_slice_aggregate *cell, int64_t time, double value)
 {
     if (cell->count == 0) {
         *cell = (struct time_slice_aggregate){.count = 1,
@@ -81,8 +81,8 @@ static const uint8_t cell_fields[][5] = {
 
 _Static_assert(offsetof(struct time_slice_aggregate, count) == 0, "0 ends a list of fields");
 
-void cell_write(const struct metric_eval_leaf *leaf, const struct time_slice_aggregate *cell,
-                struct writer *to)
+void slice_aggregate_encode(const struct metric_eval_leaf *leaf,
+                            const struct time_slice_aggregate *cell, struct writer *to)
 {
     write_varint(to, cell->count);
     for (const uint8_t *field = cell_fields[leaf->needs]; *field != 0; field++) {
@@ -90,8 +90,8 @@ void cell_write(const struct metric_eval_leaf *leaf, const struct time_slice_agg
     }
 }
 
-void cell_read(const struct metric_eval_leaf *leaf, struct reader *from,
-               struct time_slice_aggregate *ret_cell)
+void slice_aggregate_decode(const struct metric_eval_leaf *leaf, struct reader *from,
+                            struct time_slice_aggregate *ret_cell)
 {
     *ret_cell = (struct time_slice_aggregate){.count = read_varint(from)};
     for (const uint8_t *field = cell_fields[leaf->needs]; *field != 0; field++) {

@@ -91,7 +91,7 @@ void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr
     }
     size_t base = evaluation->top;
     metric_eval_vector(evaluation, expr->input);
-    struct instant_vector vector = metric_eval_stack_from(evaluation, base);
+    struct instant_vector vector = metric_eval_vector_on_stack(evaluation, base);
     if (call == QL_CALL_SCALAR) {
         evaluation->top = base;
         metric_eval_push(evaluation, &evaluation->no_labels,
@@ -100,7 +100,8 @@ void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr
         metric_eval_absent(evaluation, expr->input->is_selector ? expr->input : expr, base);
     } else if (call == QL_CALL_HISTOGRAM_QUANTILE) {
         metric_eval_bucket_quantiles(evaluation, base, parameters[0]);
-        metric_eval_drop_names(evaluation, expr, metric_eval_stack_from(evaluation, base));
+        metric_eval_drop_metric_names(evaluation, expr,
+                                      metric_eval_vector_on_stack(evaluation, base));
     } else if (expr->texts != NULL) {
         metric_eval_relabel(evaluation, expr, vector);
     } else if (call == QL_CALL_SORT || call == QL_CALL_SORT_DESC) {
@@ -112,6 +113,6 @@ void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr
             vector.at[i].value = apply_instant_function(call, vector.at[i].value, parameters,
                                                         metric_eval_step_time(evaluation));
         }
-        metric_eval_drop_names(evaluation, expr, vector);
+        metric_eval_drop_metric_names(evaluation, expr, vector);
     }
 }

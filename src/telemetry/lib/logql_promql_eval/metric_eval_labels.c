@@ -1,16 +1,16 @@
 /* Interns label sets, and computes and caches the sets that query operations derive from them. */
 #include "logql_promql_eval/metric_eval_priv.h"
 
-struct label_derivation {
+struct derived_labels_cache_key {
     metric_eval_labels_fn *make;
     const struct ql_expr *expr;
     const struct interned_labels *set;
     const struct interned_labels *other;
 };
 
-struct derived_label_set {
+struct derived_labels_cache_entry {
     struct map_node node;
-    struct label_derivation from;
+    struct derived_labels_cache_key from;
     struct interned_labels *set;
 };
 
@@ -43,7 +43,7 @@ struct interned_labels *metric_eval_intern_labels(struct metric_evaluation *eval
     return set;
 }
 
-void metric_eval_check_labels(struct metric_evaluation *evaluation, enum err err)
+void metric_eval_fail_if_labels_too_long(struct metric_evaluation *evaluation, enum err err)
 {
     if (err != ERR_OK && evaluation->err == ERR_OK) {
         evaluation->err = err_note_set(&evaluation->note, ERR_FULL,
@@ -55,12 +55,12 @@ void metric_eval_add_label(struct metric_evaluation *evaluation, struct bytes na
                            struct bytes value)
 {
     const struct label label = {name, value};
-    metric_eval_check_labels(evaluation,
-                             buf_append(&evaluation->list, bytes_of(&label, sizeof(label))));
+    metric_eval_fail_if_labels_too_long(
+        evaluation, buf_append(&evaluation->list, bytes_of(&label, sizeof(label))));
 }
 
 static struct interned_labels *make_derived_set(struct metric_evaluation *evaluation,
-                                                const struct label_derivation *from)
+                                                const struct derived_labels_cache_key *from)
 {
     buf_clear(&evaluation->list);
     buf_clear(&evaluation->value);
@@ -68,7 +68,7 @@ static struct interned_labels *make_derived_set(struct metric_evaluation *evalua
     from->make(evaluation, from->expr, from->set->labels, from->other->labels);
     size_t count = evaluation->list.len / sizeof(struct label);
     if (count > 0) {
-        metric_eval_check_labels(
+        metric_eval_fail_if_labels_too_long(
             evaluation, labels_encode((void *)evaluation->list.data, count, &evaluation->encoded));
     }
     struct interned_labels *set =
@@ -77,11 +77,11 @@ static struct interned_labels *make_derived_set(struct metric_evaluation *evalua
                        : metric_eval_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
 }
 
-static bool is_derived_from(const struct map_node *node, const void *key)
+static bool derivation_key_equals(const struct map_node *node, const void *key)
 {
-    const struct label_derivation *a =
-        &CONTAINER_OF_CONST(node, struct derived_label_set, node)->from;
-    const struct label_derivation *b = key;
+    const struct derived_labels_cache_key *a =
+        &CONTAINER_OF_CONST(node, struct derived_labels_cache_entry, node)->from;
+    const struct derived_labels_cache_key *b = key;
     return a->make == b->make && a->expr == b->expr && a->set == b->set && a->other == b->other;
 }
 
@@ -91,15 +91,15 @@ struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *eval
                                                   const struct interned_labels *set,
                                                   const struct interned_labels *other)
 {
-    const struct label_derivation from = {make, expr, set, other != NULL ? other : set};
+    const struct derived_labels_cache_key from = {make, expr, set, other != NULL ? other : set};
     uint64_t hash = hash_u64(set->node.hash + 2 * from.other->node.hash + (uintptr_t)expr);
-    struct map_node *node = map_find(&evaluation->derived, hash, is_derived_from, &from);
+    struct map_node *node = map_find(&evaluation->derived, hash, derivation_key_equals, &from);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct derived_label_set, node)->set;
+        return CONTAINER_OF(node, struct derived_labels_cache_entry, node)->set;
     }
-    struct derived_label_set *derived = metric_eval_may_continue(evaluation)
-                                            ? metric_eval_alloc(evaluation, sizeof(*derived))
-                                            : NULL;
+    struct derived_labels_cache_entry *derived =
+        metric_eval_may_continue(evaluation) ? metric_eval_alloc(evaluation, sizeof(*derived))
+                                             : NULL;
     if (derived == NULL) {
         return &evaluation->no_labels;
     }
@@ -157,8 +157,8 @@ struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluatio
     return metric_eval_derive_labels(evaluation, derive_group_labels, expr, set, NULL);
 }
 
-void metric_eval_drop_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
-                            struct instant_vector vector)
+void metric_eval_drop_metric_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                                   struct instant_vector vector)
 {
     static const struct ql_grouping nothing_else = {.is_without = true};
     static const struct ql_expr nameless = {.grouping = &nothing_else};

@@ -52,7 +52,7 @@ static bool unpack_number(struct reader *from, struct linear_predictor *predicto
     return true;
 }
 
-size_t metric_eval_pack_growth(const struct compressed_points *pack)
+size_t metric_eval_pack_extra_bytes_needed(const struct compressed_points *pack)
 {
     const struct buf *bytes = &pack->bytes;
     return bytes->cap - bytes->len < POINT_BYTES_MAX ? bytes->cap / 16 + POINT_BYTES_MAX : 0;
@@ -63,7 +63,7 @@ void metric_eval_pack_point(struct metric_evaluation *evaluation, struct compres
 {
     size_t cap = pack->bytes.cap;
     /* limit the growth; by default the buffer would double */
-    pack->bytes.max = cap + metric_eval_pack_growth(pack);
+    pack->bytes.max = cap + metric_eval_pack_extra_bytes_needed(pack);
     CHECK_OK(buf_reserve(&pack->bytes, POINT_BYTES_MAX));
     evaluation->arrays_bytes += pack->bytes.cap - cap;
     struct writer to = writer_of(&pack->bytes);
@@ -73,7 +73,7 @@ void metric_eval_pack_point(struct metric_evaluation *evaluation, struct compres
         pack_raw(&to, &point.time);
     }
     if (fabs(point.value) < 0x1p53 &&
-        metric_eval_compare((double)(int64_t)point.value, point.value) == 0) {
+        metric_eval_compare_doubles((double)(int64_t)point.value, point.value) == 0) {
         pack_integer(&to, &pack->value, (int64_t)point.value);
     } else {
         pack_raw(&to, &point.value);

@@ -66,7 +66,7 @@ struct compensated_sum {
 
 /* One element of a series' data. Depending on the leaf, it holds the merged cells of one time
  * slice, one distinct value within a slice, or one point. */
-struct series_element {
+struct series_point_or_aggregate {
     int64_t key; /* the slice number, or the timestamp of a point */
 
     union {
@@ -118,24 +118,24 @@ struct compressed_points {
  * merge of the elements from `middle` on. The window therefore slides in constant time per element,
  * without ever subtracting. Points stay compressed in `pack`, and exist as elements only from just
  * before they enter the window until soon after they leave it. */
-struct leaf_series {
+struct selector_series_data {
     struct map_node node;
     struct interned_labels *set;
     /* compressed points; NULL unless the leaf needs individual points */
     struct compressed_points *pack;
-    struct series_element *elements;
+    struct series_point_or_aggregate *elements;
     uint32_t count;
     uint32_t capacity;
     uint32_t low;
     uint32_t middle;
     uint32_t high;
-    struct series_element back;
+    struct series_point_or_aggregate back;
 };
 
 /* An entry in a leaf's list of series. Most series have data in only a few windows, and `next_key`
  * lets a step skip a series without reading its data. */
 struct series_list_entry {
-    struct leaf_series *series;
+    struct selector_series_data *series;
     int64_t next_key; /* a window that ends before this key has no data for the series */
 };
 
@@ -144,7 +144,8 @@ struct series_table {
     struct metric_eval_leaf leaf;
     const struct ql_expr *expr;
     struct map by_set;
-    struct leaf_series *last_put;     /* the samples of one series usually arrive in a row */
+    /* the samples of one series usually arrive in a row */
+    struct selector_series_data *last_put;
     struct series_list_entry *sorted; /* sorted by labels after the last metric_eval_add_cell */
 };
 
@@ -216,8 +217,8 @@ static inline int64_t metric_eval_step_time(const struct metric_evaluation *eval
     return evaluation->grid.start + evaluation->step * evaluation->grid.step;
 }
 
-static inline void metric_eval_use_grid(struct metric_evaluation *evaluation,
-                                        struct metric_eval_step_times grid)
+static inline void metric_eval_set_step_times(struct metric_evaluation *evaluation,
+                                              struct metric_eval_step_times grid)
 {
     evaluation->grid = grid;
     evaluation->steps = (grid.end - grid.start) / grid.step + 1;
@@ -225,13 +226,13 @@ static inline void metric_eval_use_grid(struct metric_evaluation *evaluation,
 }
 
 /* True if a == b for doubles, so false if either is NaN. */
-static inline bool metric_eval_equal(double a, double b)
+static inline bool metric_eval_doubles_equal(double a, double b)
 {
     return a <= b && a >= b;
 }
 
 /* Compares two doubles in a total order, in which NaN is the smallest and -0 is less than 0. */
-static inline int metric_eval_compare(double a, double b)
+static inline int metric_eval_compare_doubles(double a, double b)
 {
     if (isnan(a) || isnan(b)) {
         return (isnan(b) != 0) - (isnan(a) != 0);
@@ -242,24 +243,26 @@ static inline int metric_eval_compare(double a, double b)
 static inline int metric_eval_compare_points(int64_t time, double value, int64_t other_time,
                                              double other)
 {
-    return time != other_time ? (time < other_time ? -1 : 1) : metric_eval_compare(value, other);
+    return time != other_time ? (time < other_time ? -1 : 1)
+                              : metric_eval_compare_doubles(value, other);
 }
 
 /* Returns the mean of the cell's values. The result is exact if all values are equal. */
 static inline double metric_eval_cell_mean(const struct time_slice_aggregate *cell)
 {
-    return metric_eval_equal(cell->min, cell->max) ? cell->min : cell->sum / (double)cell->count;
+    return metric_eval_doubles_equal(cell->min, cell->max) ? cell->min
+                                                           : cell->sum / (double)cell->count;
 }
 
 /* metric_eval_min and metric_eval_max ignore a NaN argument, unless both arguments are NaN. */
 static inline double metric_eval_min(double a, double b)
 {
-    return isnan(a) || (!isnan(b) && metric_eval_compare(b, a) < 0) ? b : a;
+    return isnan(a) || (!isnan(b) && metric_eval_compare_doubles(b, a) < 0) ? b : a;
 }
 
 static inline double metric_eval_max(double a, double b)
 {
-    return metric_eval_compare(b, a) > 0 ? b : a;
+    return metric_eval_compare_doubles(b, a) > 0 ? b : a;
 }
 
 /* Adds `value` to the sum using Neumaier's compensated summation. */
@@ -300,8 +303,8 @@ bool metric_eval_reserve_stack(struct metric_evaluation *evaluation, size_t coun
 void metric_eval_push(struct metric_evaluation *evaluation, struct interned_labels *set,
                       double value);
 /* Returns the stack items from index `base` to the top, as a vector. */
-struct instant_vector metric_eval_stack_from(const struct metric_evaluation *evaluation,
-                                             size_t base);
+struct instant_vector metric_eval_vector_on_stack(const struct metric_evaluation *evaluation,
+                                                  size_t base);
 /* Evaluates `expr` at the current step and pushes the resulting vector. A scalar is pushed as one
  * item. */
 void metric_eval_vector(struct metric_evaluation *evaluation, const struct ql_expr *expr);
@@ -316,8 +319,8 @@ const struct series_table *metric_eval_series_table(const struct metric_evaluati
                                                     const struct ql_expr *expr);
 /* Fails the evaluation with `message` if two items of the vector have the same label
  * set. */
-void metric_eval_check_unique(struct metric_evaluation *evaluation, struct instant_vector vector,
-                              const char *message);
+void metric_eval_check_unique_labels(struct metric_evaluation *evaluation,
+                                     struct instant_vector vector, const char *message);
 
 /* ---- metric_eval_labels.c -------------------------------------------------------------------- */
 
@@ -339,7 +342,7 @@ void metric_eval_add_label(struct metric_evaluation *evaluation, struct bytes na
                            struct bytes value);
 /* Fails the evaluation if `err`, the result of writing to one of the buffers used to build a label
  * set, is an error. */
-void metric_eval_check_labels(struct metric_evaluation *evaluation, enum err err);
+void metric_eval_fail_if_labels_too_long(struct metric_evaluation *evaluation, enum err err);
 bool metric_eval_names_include(const struct ql_matcher *names, struct bytes name);
 /* Compares two label sets label by label, first by name and then by value. */
 int metric_eval_compare_labels(struct bytes a, struct bytes b);
@@ -349,8 +352,8 @@ struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluatio
                                              const struct interned_labels *set);
 /* Removes the metric name from each item of `vector`, the result of `expr`, if the query is
  * PromQL. */
-void metric_eval_drop_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
-                            struct instant_vector vector);
+void metric_eval_drop_metric_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                                   struct instant_vector vector);
 /* Implements absent() on the vector at stack index `base`. An empty vector is replaced with one
  * item of value 1, labeled from the selector's equality matchers. Any other vector becomes
  * empty. */
@@ -368,16 +371,19 @@ void metric_eval_relabel(struct metric_evaluation *evaluation, const struct ql_e
 
 /* ---- metric_eval_cell.c ---------------------------------------------------------------------- */
 
-/* Returns the time slice like metric_eval_cell_slice, but never returns METRIC_EVAL_OWN_CELL. */
+/* Returns the time slice like metric_eval_slice_for_aggregate, but never returns
+ * METRIC_EVAL_OWN_CELL. */
 int64_t metric_eval_time_slice(const struct metric_eval_leaf *leaf, int64_t time);
 
 /* ---- metric_eval_series.c -------------------------------------------------------------------- */
 
 /* Merges the element `other` into `to`. The key of `to` is unchanged. */
-void metric_eval_merge_elements(enum metric_eval_statistic needs, struct series_element *to,
-                                const struct series_element *other);
+void metric_eval_merge_elements(enum metric_eval_statistic needs,
+                                struct series_point_or_aggregate *to,
+                                const struct series_point_or_aggregate *other);
 /* Sorts the series' elements, and merges elements with the same key where the leaf allows it. */
-void metric_eval_compact_series(const struct series_table *leaf, struct leaf_series *series);
+void metric_eval_compact_series(const struct series_table *leaf,
+                                struct selector_series_data *series);
 
 /* Like metric_eval_add_cell, for a leaf or a subquery. */
 ERR_CHECKED enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation,
@@ -386,14 +392,14 @@ ERR_CHECKED enum err metric_eval_add_cell_to(struct metric_evaluation *evaluatio
                                              const struct time_slice_aggregate *cell);
 /* Resizes the series' array to `capacity` elements. The caller must check the memory limit
  * first. */
-void metric_eval_resize_series(struct metric_evaluation *evaluation, struct leaf_series *series,
-                               size_t capacity);
+void metric_eval_resize_series(struct metric_evaluation *evaluation,
+                               struct selector_series_data *series, size_t capacity);
 
 /* ---- metric_eval_points.c -------------------------------------------------------------------- */
 
 /* Returns how many bytes the pack will grow by when the next point is added. The caller must check
  * that amount against the memory limit. */
-size_t metric_eval_pack_growth(const struct compressed_points *pack);
+size_t metric_eval_pack_extra_bytes_needed(const struct compressed_points *pack);
 void metric_eval_pack_point(struct metric_evaluation *evaluation, struct compressed_points *pack,
                             struct metric_eval_point point);
 void metric_eval_pack_rewind(struct compressed_points *pack);

@@ -32,12 +32,12 @@ static int compare_series_by_labels(const void *a, const void *b)
 
 static int compare_elements_by_value(const void *a, const void *b, void *context)
 {
-    const struct series_element *elements = context;
-    return metric_eval_compare(elements[*(const uint32_t *)a].value,
-                               elements[*(const uint32_t *)b].value);
+    const struct series_point_or_aggregate *elements = context;
+    return metric_eval_compare_doubles(elements[*(const uint32_t *)a].value,
+                                       elements[*(const uint32_t *)b].value);
 }
 
-static void rank_elements(struct leaf_series *series)
+static void rank_elements_by_value(struct selector_series_data *series)
 {
     uint32_t *order = mem_alloc_array(series->count, sizeof(*order));
     for (uint32_t i = 0; i < series->count; i++) {
@@ -54,7 +54,7 @@ static void rank_elements(struct leaf_series *series)
 /* Sorts a series' points by unpacking, sorting and repacking them, so that only one series at a
  * time is uncompressed. */
 static void sort_points(struct metric_evaluation *evaluation, const struct series_table *leaf,
-                        struct leaf_series *series)
+                        struct selector_series_data *series)
 {
     struct compressed_points *pack = series->pack;
     if (pack->count == 0 ||
@@ -66,13 +66,14 @@ static void sort_points(struct metric_evaluation *evaluation, const struct serie
     while (pack->count > 0) {
         struct metric_eval_point point = metric_eval_unpack_point(pack);
         series->elements[series->count++] =
-            (struct series_element){.key = point.time, .value = point.value};
+            (struct series_point_or_aggregate){.key = point.time, .value = point.value};
     }
     metric_eval_compact_series(leaf, series);
     for (uint32_t i = 0;
-         i < series->count && metric_eval_check_memory(evaluation, metric_eval_pack_growth(pack));
+         i < series->count &&
+         metric_eval_check_memory(evaluation, metric_eval_pack_extra_bytes_needed(pack));
          i++) {
-        const struct series_element *element = &series->elements[i];
+        const struct series_point_or_aggregate *element = &series->elements[i];
         metric_eval_pack_point(evaluation, pack,
                                (struct metric_eval_point){element->key, element->value});
     }
@@ -89,11 +90,11 @@ void metric_eval_prepare_leaf(struct metric_evaluation *evaluation, struct serie
         if (!metric_eval_may_continue(evaluation)) {
             return;
         }
-        struct leaf_series *series = CONTAINER_OF(node, struct leaf_series, node);
+        struct selector_series_data *series = CONTAINER_OF(node, struct selector_series_data, node);
         leaf->sorted[count++] = (struct series_list_entry){series, INT64_MIN};
         metric_eval_compact_series(leaf, series);
         if (leaf->leaf.needs == METRIC_EVAL_VALUES) {
-            rank_elements(series);
+            rank_elements_by_value(series);
         } else if (leaf->leaf.needs == METRIC_EVAL_POINTS) {
             sort_points(evaluation, leaf, series);
         }
@@ -107,19 +108,19 @@ void metric_eval_prepare_leaf(struct metric_evaluation *evaluation, struct serie
 
 /* Adds `weight` at `rank` in the series' Fenwick tree. The addition is modulo 2^32, so a negated
  * weight subtracts. */
-static void fenwick_add(struct leaf_series *series, uint32_t rank, uint32_t weight)
+static void fenwick_add(struct selector_series_data *series, uint32_t rank, uint32_t weight)
 {
     for (; rank < series->count; rank |= rank + 1) {
         series->elements[rank].tree += weight;
     }
 }
 
-static void slide_window(struct leaf_series *series, const struct range_window *step)
+static void slide_window(struct selector_series_data *series, const struct range_window *step)
 {
-    struct series_element *elements = series->elements;
+    struct series_point_or_aggregate *elements = series->elements;
     for (; series->high < series->count && elements[series->high].key <= step->last_key;
          series->high++) {
-        const struct series_element *element = &elements[series->high];
+        const struct series_point_or_aggregate *element = &elements[series->high];
         if (step->needs == METRIC_EVAL_VALUES) {
             fenwick_add(series, element->rank, element->weight);
         }
@@ -140,8 +141,9 @@ static void slide_window(struct leaf_series *series, const struct range_window *
 
 /* Returns the merge of the window's elements from index `from` on. `from` must never decrease
  * between calls. */
-static struct series_element merge_window(struct leaf_series *series,
-                                          enum metric_eval_statistic needs, uint32_t from)
+static struct series_point_or_aggregate
+aggregate_window_elements(struct selector_series_data *series, enum metric_eval_statistic needs,
+                          uint32_t from)
 {
     if (from > series->middle) {
         for (uint32_t i = series->high - 1; i > from; i--) {
@@ -152,7 +154,7 @@ static struct series_element merge_window(struct leaf_series *series,
     if (from == series->middle) {
         return series->back;
     }
-    struct series_element all = series->elements[from];
+    struct series_point_or_aggregate all = series->elements[from];
     if (series->middle < series->high) {
         metric_eval_merge_elements(needs, &all, &series->back);
     }
@@ -163,7 +165,7 @@ static struct series_element merge_window(struct leaf_series *series,
 
 /* Returns the value at the 0-based position `before` among the window's values in ascending
  * order. */
-static double nth_smallest_value(const struct leaf_series *series, size_t before)
+static double nth_smallest_value(const struct selector_series_data *series, size_t before)
 {
     uint32_t rank = 0;
     for (uint32_t bit = 1U << (31 - __builtin_clz(series->count)); bit > 0; bit /= 2) {
@@ -175,7 +177,7 @@ static double nth_smallest_value(const struct leaf_series *series, size_t before
     return series->elements[series->elements[rank].ranked].value;
 }
 
-static double quantile_of_window(const struct leaf_series *series, double q)
+static double quantile_of_window(const struct selector_series_data *series, double q)
 {
     size_t index = 0;
     double share = 0;
@@ -193,7 +195,7 @@ static double quantile_of_window(const struct leaf_series *series, double q)
 static double change_or_reset_amount(enum ql_range_function window, double before, double value)
 {
     if (window == QL_RANGE_CHANGES) {
-        return !metric_eval_equal(before, value) && !(isnan(before) && isnan(value));
+        return !metric_eval_doubles_equal(before, value) && !(isnan(before) && isnan(value));
     }
     if (window == QL_RANGE_DELTA || !(value < before)) {
         return 0;
@@ -203,8 +205,8 @@ static double change_or_reset_amount(enum ql_range_function window, double befor
 
 /* Discards the elements before index `from`, and resizes the array so that a few more fit. Returns
  * false if the evaluation has failed. */
-static bool discard_points_before(struct metric_evaluation *evaluation, struct leaf_series *series,
-                                  uint32_t from)
+static bool discard_points_before(struct metric_evaluation *evaluation,
+                                  struct selector_series_data *series, uint32_t from)
 {
     const size_t size = sizeof(*series->elements);
     series->count -= from;
@@ -224,7 +226,7 @@ static bool discard_points_before(struct metric_evaluation *evaluation, struct l
 
 /* Unpacks the points up to the end of this step's window, plus one more, which shows when the
  * series has data again. */
-static void unpack_points(struct metric_evaluation *evaluation, struct leaf_series *series,
+static void unpack_points(struct metric_evaluation *evaluation, struct selector_series_data *series,
                           const struct range_window *step)
 {
     while (series->pack->count > 0 &&
@@ -234,8 +236,8 @@ static void unpack_points(struct metric_evaluation *evaluation, struct leaf_seri
             return;
         }
         struct metric_eval_point point = metric_eval_unpack_point(series->pack);
-        struct series_element *element = &series->elements[series->count++];
-        *element = (struct series_element){.key = point.time, .value = point.value};
+        struct series_point_or_aggregate *element = &series->elements[series->count++];
+        *element = (struct series_point_or_aggregate){.key = point.time, .value = point.value};
         if (element > series->elements) {
             element->total.sum =
                 change_or_reset_amount(step->expr->window, element[-1].value, point.value);
@@ -246,15 +248,16 @@ static void unpack_points(struct metric_evaluation *evaluation, struct leaf_seri
 /* Computes rate, increase or delta: the rise from the first to the last point, extrapolated to the
  * edges of the window. Where the series appears to begin or end, extrapolates by only half the
  * average interval between points. A counter is never extrapolated below 0. */
-static double extrapolate_rise(struct leaf_series *series, const struct range_window *step)
+static double extrapolated_rate_or_delta(struct selector_series_data *series,
+                                         const struct range_window *step)
 {
-    const struct series_element *first = &series->elements[series->low];
-    const struct series_element *last = &series->elements[series->high - 1];
+    const struct series_point_or_aggregate *first = &series->elements[series->low];
+    const struct series_point_or_aggregate *last = &series->elements[series->high - 1];
     double covered = ql_ns_to_seconds(last->key - first->key);
     double range = ql_ns_to_seconds(step->expr->range);
-    double rise =
-        last->value - first->value +
-        compensated_total(merge_window(series, METRIC_EVAL_POINTS, series->low + 1).total);
+    double rise = last->value - first->value +
+                  compensated_total(
+                      aggregate_window_elements(series, METRIC_EVAL_POINTS, series->low + 1).total);
     double distance = covered / (double)(last - first);
     double before = ql_ns_to_seconds(step->expr->range - (step->end - first->key));
     double behind = ql_ns_to_seconds(step->end - last->key);
@@ -268,16 +271,17 @@ static double extrapolate_rise(struct leaf_series *series, const struct range_wi
 }
 
 /* Computes deriv or predict_linear by least-squares linear regression over the window's points. */
-static double regress_points(const struct leaf_series *series, const struct range_window *step)
+static double regress_points(const struct selector_series_data *series,
+                             const struct range_window *step)
 {
-    const struct series_element *first = &series->elements[series->low];
+    const struct series_point_or_aggregate *first = &series->elements[series->low];
     double count = 0;
     double mean_time = 0;
     double mean_value = 0;
     double spread = 0;
     double together = 0;
-    for (const struct series_element *point = first; point < &series->elements[series->high];
-         point++) {
+    for (const struct series_point_or_aggregate *point = first;
+         point < &series->elements[series->high]; point++) {
         double time = ql_ns_to_seconds(point->key - step->end);
         double distance = time - mean_time;
         count++;
@@ -293,11 +297,11 @@ static double regress_points(const struct leaf_series *series, const struct rang
 
 /* Computes a range function that needs individual points. Returns false if the window has too few
  * points for a result. */
-static bool compute_from_points(struct leaf_series *series, const struct range_window *step,
-                                double *ret_value)
+static bool compute_from_points(struct selector_series_data *series,
+                                const struct range_window *step, double *ret_value)
 {
     enum ql_range_function window = step->expr->window;
-    const struct series_element *last = &series->elements[series->high - 1];
+    const struct series_point_or_aggregate *last = &series->elements[series->high - 1];
     bool counts = window == QL_RANGE_CHANGES || window == QL_RANGE_RESETS;
     if (last->key == series->elements[series->low].key) {
         *ret_value = 0;
@@ -305,7 +309,8 @@ static bool compute_from_points(struct leaf_series *series, const struct range_w
     }
     double rise = last->value - last[-1].value;
     if (counts) {
-        *ret_value = merge_window(series, METRIC_EVAL_POINTS, series->low + 1).total.sum;
+        *ret_value =
+            aggregate_window_elements(series, METRIC_EVAL_POINTS, series->low + 1).total.sum;
     } else if (window == QL_RANGE_IDELTA) {
         *ret_value = rise;
     } else if (window == QL_RANGE_IRATE) {
@@ -313,15 +318,16 @@ static bool compute_from_points(struct leaf_series *series, const struct range_w
     } else if (window == QL_RANGE_DERIV || window == QL_RANGE_PREDICT) {
         *ret_value = regress_points(series, step);
     } else {
-        *ret_value = extrapolate_rise(series, step);
+        *ret_value = extrapolated_rate_or_delta(series, step);
     }
     return true;
 }
 
 /* Pushes the range function's value for one series. If the next window shares no points with this
  * window, frees the points at once, so an instant query has only one series unpacked at a time. */
-static void push_point_function(struct metric_evaluation *evaluation, struct leaf_series *series,
-                                const struct range_window *step)
+static void push_range_result_from_points(struct metric_evaluation *evaluation,
+                                          struct selector_series_data *series,
+                                          const struct range_window *step)
 {
     double value = 0;
     if (compute_from_points(series, step, &value)) {
@@ -334,10 +340,12 @@ static void push_point_function(struct metric_evaluation *evaluation, struct lea
 
 /* ---- evaluating a step ----------------------------------------------------------------------- */
 
-static double compute_from_slices(struct leaf_series *series, const struct range_window *step)
+static double compute_from_slices(struct selector_series_data *series,
+                                  const struct range_window *step)
 {
     enum ql_range_function window = step->expr->window;
-    struct series_element all = merge_window(series, step->needs, series->low);
+    struct series_point_or_aggregate all =
+        aggregate_window_elements(series, step->needs, series->low);
     if (step->needs == METRIC_EVAL_VARIANCE) {
         double variance = all.squares / all.count;
         return window == QL_RANGE_STDDEV ? sqrt(variance) : variance;
@@ -354,10 +362,10 @@ static double compute_from_slices(struct leaf_series *series, const struct range
 
 /* True if the last value in the window is a staleness marker. Only selectors without a range get
  * markers. A marker is a NaN, so a number with the same timestamp counts as later. */
-static bool series_is_stale(struct leaf_series *series, const struct range_window *step)
+static bool series_is_stale(struct selector_series_data *series, const struct range_window *step)
 {
     return step->needs == METRIC_EVAL_LAST &&
-           sample_is_stale(merge_window(series, step->needs, series->low).value);
+           sample_is_stale(aggregate_window_elements(series, step->needs, series->low).value);
 }
 
 static struct range_window current_window_of_leaf(struct metric_evaluation *evaluation,
@@ -394,7 +402,7 @@ void metric_eval_range_function(struct metric_evaluation *evaluation, const stru
         if (listed->next_key > step.last_key || !metric_eval_may_continue(evaluation)) {
             continue;
         }
-        struct leaf_series *series = listed->series;
+        struct selector_series_data *series = listed->series;
         if (step.needs == METRIC_EVAL_POINTS) {
             unpack_points(evaluation, series, &step);
         }
@@ -407,7 +415,7 @@ void metric_eval_range_function(struct metric_evaluation *evaluation, const stru
         if (step.needs == METRIC_EVAL_VALUES) {
             metric_eval_push(evaluation, series->set, quantile_of_window(series, step.parameter));
         } else if (step.needs == METRIC_EVAL_POINTS) {
-            push_point_function(evaluation, series, &step);
+            push_range_result_from_points(evaluation, series, &step);
         } else if (!series_is_stale(series, &step)) {
             metric_eval_push(evaluation, series->set, compute_from_slices(series, &step));
         }
@@ -415,6 +423,7 @@ void metric_eval_range_function(struct metric_evaluation *evaluation, const stru
     if (expr->window == QL_RANGE_ABSENT) {
         metric_eval_absent(evaluation, expr, base);
     } else if (expr->window != QL_RANGE_FIRST && expr->window != QL_RANGE_LAST) {
-        metric_eval_drop_names(evaluation, expr, metric_eval_stack_from(evaluation, base));
+        metric_eval_drop_metric_names(evaluation, expr,
+                                      metric_eval_vector_on_stack(evaluation, base));
     }
 }

@@ -72,7 +72,7 @@ static void derive_relabeled_labels(struct metric_evaluation *evaluation,
     } else {
         is_set = write_replaced_label(evaluation, expr, labels, &to);
     }
-    metric_eval_check_labels(evaluation, to.err);
+    metric_eval_fail_if_labels_too_long(evaluation, to.err);
     metric_eval_add_label(evaluation, expr->texts->text, buf_bytes(&evaluation->value));
     for (struct label label; labels_next(&labels, &label);) {
         if (!is_set || !bytes_eq(label.name, expr->texts->text)) {

@@ -14,7 +14,8 @@ enum {
 
 /* Merges the count, mean and sum of squared deviations of `other` into `to`. Source: Chan, Golub
  * and LeVeque, "Updating formulae and a pairwise algorithm", 1979. */
-static void merge_variances(struct series_element *to, const struct series_element *other)
+static void merge_variances(struct series_point_or_aggregate *to,
+                            const struct series_point_or_aggregate *other)
 {
     double count = to->count + other->count;
     double distance = other->mean - to->mean;
@@ -23,8 +24,9 @@ static void merge_variances(struct series_element *to, const struct series_eleme
     to->count = count;
 }
 
-void metric_eval_merge_elements(enum metric_eval_statistic needs, struct series_element *to,
-                                const struct series_element *other)
+void metric_eval_merge_elements(enum metric_eval_statistic needs,
+                                struct series_point_or_aggregate *to,
+                                const struct series_point_or_aggregate *other)
 {
     switch (needs) {
     case METRIC_EVAL_COUNT:
@@ -61,20 +63,21 @@ void metric_eval_merge_elements(enum metric_eval_statistic needs, struct series_
 
 static int compare_elements_by_key(const void *a, const void *b)
 {
-    const struct series_element *one = a;
-    const struct series_element *other = b;
+    const struct series_point_or_aggregate *one = a;
+    const struct series_point_or_aggregate *other = b;
     return metric_eval_compare_points(one->key, one->value, other->key, other->value);
 }
 
 /* Merges `other` into `to` and returns true, or returns false if the elements must stay separate.
  * Only elements with the same key are merged. Points with the same timestamp are merged for a
  * metric, which has one sample per timestamp, but not for log lines. */
-static bool try_merge_element(const struct series_table *leaf, struct series_element *to,
-                              const struct series_element *other)
+static bool try_merge_element(const struct series_table *leaf, struct series_point_or_aggregate *to,
+                              const struct series_point_or_aggregate *other)
 {
     enum metric_eval_statistic needs = leaf->leaf.needs;
     if (to->key != other->key ||
-        (needs == METRIC_EVAL_VALUES && metric_eval_compare(to->value, other->value) != 0) ||
+        (needs == METRIC_EVAL_VALUES &&
+         metric_eval_compare_doubles(to->value, other->value) != 0) ||
         (needs == METRIC_EVAL_POINTS && leaf->expr->dialect == QL_DIALECT_LOGQL)) {
         return false;
     }
@@ -86,9 +89,10 @@ static bool try_merge_element(const struct series_table *leaf, struct series_ele
     return true;
 }
 
-void metric_eval_compact_series(const struct series_table *leaf, struct leaf_series *series)
+void metric_eval_compact_series(const struct series_table *leaf,
+                                struct selector_series_data *series)
 {
-    struct series_element *elements = series->elements;
+    struct series_point_or_aggregate *elements = series->elements;
     uint32_t sorted = 1;
     while (sorted < series->count &&
            compare_elements_by_key(&elements[sorted - 1], &elements[sorted]) <= 0) {
@@ -110,9 +114,9 @@ void metric_eval_compact_series(const struct series_table *leaf, struct leaf_ser
  * leaf. */
 static bool element_from_cell(const struct metric_eval_leaf *leaf, int64_t slice,
                               const struct time_slice_aggregate *cell,
-                              struct series_element *ret_element)
+                              struct series_point_or_aggregate *ret_element)
 {
-    struct series_element element = {.key = slice, .count = (double)cell->count};
+    struct series_point_or_aggregate element = {.key = slice, .count = (double)cell->count};
     switch ((enum metric_eval_statistic)leaf->needs) {
     case METRIC_EVAL_COUNT:
         element.total.sum = element.count;
@@ -171,7 +175,7 @@ static bool is_valid_label_set(struct bytes labels)
 
 /* The leaves may use half of the memory. The results of subqueries, which are added once the stack
  * exists, may use another quarter. */
-static bool fits_input_budget(const struct metric_evaluation *evaluation, size_t bytes)
+static bool fits_input_memory_budget(const struct metric_evaluation *evaluation, size_t bytes)
 {
     const size_t quarters = evaluation->stack == NULL ? 2 : 3;
     return metric_eval_memory(evaluation) + bytes <= evaluation->memory_max / 4 * quarters;
@@ -179,11 +183,11 @@ static bool fits_input_budget(const struct metric_evaluation *evaluation, size_t
 
 static bool series_has_label_set(const struct map_node *node, const void *set)
 {
-    return CONTAINER_OF_CONST(node, struct leaf_series, node)->set == set;
+    return CONTAINER_OF_CONST(node, struct selector_series_data, node)->set == set;
 }
 
-void metric_eval_resize_series(struct metric_evaluation *evaluation, struct leaf_series *series,
-                               size_t capacity)
+void metric_eval_resize_series(struct metric_evaluation *evaluation,
+                               struct selector_series_data *series, size_t capacity)
 {
     const size_t size = sizeof(*series->elements);
     series->elements =
@@ -194,13 +198,13 @@ void metric_eval_resize_series(struct metric_evaluation *evaluation, struct leaf
 /* Finds or creates the leaf's data for the series `labels`. A new series has capacity for one
  * element. */
 static enum err find_or_add_series(struct metric_evaluation *evaluation, struct series_table *leaf,
-                                   struct bytes labels, struct leaf_series **ret_series)
+                                   struct bytes labels, struct selector_series_data **ret_series)
 {
     struct interned_labels *set = metric_eval_find_labels(evaluation, labels);
     struct map_node *node =
         set != NULL ? map_find(&leaf->by_set, set->node.hash, series_has_label_set, set) : NULL;
     if (node != NULL) {
-        *ret_series = CONTAINER_OF(node, struct leaf_series, node);
+        *ret_series = CONTAINER_OF(node, struct selector_series_data, node);
         return ERR_OK;
     }
     if (!is_valid_label_set(labels)) {
@@ -208,11 +212,12 @@ static enum err find_or_add_series(struct metric_evaluation *evaluation, struct 
     }
     size_t pack_bytes =
         leaf->leaf.needs == METRIC_EVAL_POINTS ? sizeof(struct compressed_points) : 0;
-    if (!fits_input_budget(evaluation, sizeof(*set) + labels.len + sizeof(struct leaf_series) +
-                                           pack_bytes + SERIES_OVERHEAD)) {
+    if (!fits_input_memory_budget(evaluation, sizeof(*set) + labels.len +
+                                                  sizeof(struct selector_series_data) + pack_bytes +
+                                                  SERIES_OVERHEAD)) {
         return ERR_FULL;
     }
-    struct leaf_series *series = metric_eval_alloc(evaluation, sizeof(*series));
+    struct selector_series_data *series = metric_eval_alloc(evaluation, sizeof(*series));
     CHECK(series != NULL);
     series->set = set != NULL ? set : metric_eval_intern_labels(evaluation, labels);
     series->pack = pack_bytes > 0 ? metric_eval_alloc(evaluation, pack_bytes) : NULL;
@@ -225,7 +230,7 @@ static enum err find_or_add_series(struct metric_evaluation *evaluation, struct 
 /* Makes space for another element by merging elements or growing the array. Returns false if the
  * memory limit does not allow it. */
 static bool reserve_element(struct metric_evaluation *evaluation, const struct series_table *leaf,
-                            struct leaf_series *series)
+                            struct selector_series_data *series)
 {
     const size_t size = sizeof(*series->elements);
     metric_eval_compact_series(leaf, series);
@@ -234,7 +239,7 @@ static bool reserve_element(struct metric_evaluation *evaluation, const struct s
         return true;
     }
     if (capacity > INT32_MAX ||
-        !fits_input_budget(evaluation, (capacity - series->capacity) * size)) {
+        !fits_input_memory_budget(evaluation, (capacity - series->capacity) * size)) {
         return false;
     }
     metric_eval_resize_series(evaluation, series, capacity);
@@ -244,10 +249,10 @@ static bool reserve_element(struct metric_evaluation *evaluation, const struct s
 /* Appends a point to the pack. Also checks that the whole series would fit in memory uncompressed,
  * because it must be unpacked for sorting. */
 static enum err put_point(struct metric_evaluation *evaluation, struct compressed_points *pack,
-                          const struct series_element *element)
+                          const struct series_point_or_aggregate *element)
 {
-    if (!fits_input_budget(evaluation,
-                           metric_eval_pack_growth(pack) + pack->count * sizeof(*element))) {
+    if (!fits_input_memory_budget(evaluation, metric_eval_pack_extra_bytes_needed(pack) +
+                                                  pack->count * sizeof(*element))) {
         return ERR_FULL;
     }
     metric_eval_pack_point(evaluation, pack,
@@ -269,7 +274,7 @@ enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation, struct se
                                  struct bytes series, int64_t slice,
                                  const struct time_slice_aggregate *cell)
 {
-    struct series_element element;
+    struct series_point_or_aggregate element;
     if (!element_from_cell(&table->leaf, slice, cell, &element)) {
         return ERR_BAD_INPUT;
     }
@@ -279,7 +284,7 @@ enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation, struct se
     if (table->last_put == NULL || !bytes_eq(table->last_put->set->labels, series)) {
         TRY(find_or_add_series(evaluation, table, series, &table->last_put));
     }
-    struct leaf_series *data = table->last_put;
+    struct selector_series_data *data = table->last_put;
     if (data->pack != NULL) {
         return put_point(evaluation, data->pack, &element);
     }

@@ -34,10 +34,10 @@ static void store_subquery_step(struct metric_evaluation *evaluation, struct ser
 {
     const int64_t now = metric_eval_step_time(evaluation);
     const int64_t slice =
-        now % table->expr->interval == 0 ? metric_eval_cell_slice(&table->leaf, now) : -1;
+        now % table->expr->interval == 0 ? metric_eval_slice_for_aggregate(&table->leaf, now) : -1;
     for (size_t i = 0; slice != -1 && i < vector.count && evaluation->err == ERR_OK; i++) {
         struct time_slice_aggregate cell = {0};
-        cell_add_value(&cell, now, vector.at[i].value);
+        slice_aggregate_add_value(&cell, now, vector.at[i].value);
         if (metric_eval_add_cell_to(evaluation, table, vector.at[i].set->labels, slice, &cell) !=
             ERR_OK) {
             evaluation->err = err_note_set(&evaluation->note, ERR_FULL,
@@ -61,7 +61,7 @@ void metric_eval_subqueries(struct metric_evaluation *evaluation)
 {
     uint64_t work = 0;
     for (size_t i = 0; i < evaluation->subquery_count; i++) {
-        metric_eval_use_grid(evaluation, evaluation->subqueries[i].grid);
+        metric_eval_set_step_times(evaluation, evaluation->subqueries[i].grid);
         work += (uint64_t)evaluation->steps *
                 count_subquery_series(evaluation, &evaluation->subqueries[i]);
     }
@@ -72,7 +72,7 @@ void metric_eval_subqueries(struct metric_evaluation *evaluation)
     }
     for (size_t i = 0; i < evaluation->subquery_count; i++) {
         struct series_table *table = &evaluation->subqueries[i].table;
-        metric_eval_use_grid(evaluation, evaluation->subqueries[i].grid);
+        metric_eval_set_step_times(evaluation, evaluation->subqueries[i].grid);
         for (; evaluation->step < evaluation->steps && evaluation->err == ERR_OK;
              evaluation->step++) {
             store_subquery_step(evaluation, table,
@@ -80,5 +80,5 @@ void metric_eval_subqueries(struct metric_evaluation *evaluation)
         }
         metric_eval_prepare_leaf(evaluation, table);
     }
-    metric_eval_use_grid(evaluation, evaluation->whole_grid);
+    metric_eval_set_step_times(evaluation, evaluation->whole_grid);
 }

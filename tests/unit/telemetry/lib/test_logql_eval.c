@@ -559,10 +559,10 @@ static enum err put_numbered(struct metric_evaluation *evaluation, uint32_t seri
     uint8_t labels[7] = {1, 'a', 4};
     put_u32(labels + 3, series);
     struct time_slice_aggregate cell = {0};
-    cell_add_value(&cell, time, 1);
-    return metric_eval_add_cell(evaluation, 0, bytes_of(labels, sizeof(labels)),
-                                metric_eval_cell_slice(metric_eval_leaf(evaluation, 0), time),
-                                &cell);
+    slice_aggregate_add_value(&cell, time, 1);
+    return metric_eval_add_cell(
+        evaluation, 0, bytes_of(labels, sizeof(labels)),
+        metric_eval_slice_for_aggregate(metric_eval_leaf(evaluation, 0), time), &cell);
 }
 
 static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
@@ -576,7 +576,7 @@ static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
         assert_int_equal(
             plan(query, (struct metric_eval_step_times){10, 30, 1 + i % 7}, &evaluation), ERR_OK);
         for (int64_t time = 0; time < 40; time++) {
-            if (metric_eval_cell_slice(metric_eval_leaf(evaluation, 0), time) != -1) {
+            if (metric_eval_slice_for_aggregate(metric_eval_leaf(evaluation, 0), time) != -1) {
                 assert_int_equal(put_numbered(evaluation, 0, time), ERR_OK);
             }
         }
@@ -635,7 +635,7 @@ static enum err put_sample(struct metric_evaluation *evaluation, uint8_t series,
 {
     const uint8_t labels[] = {1, 'a', 1, series};
     struct time_slice_aggregate cell = {0};
-    cell_add_value(&cell, time, value);
+    slice_aggregate_add_value(&cell, time, value);
     return metric_eval_add_cell(evaluation, 0, bytes_of(labels, sizeof(labels)),
                                 METRIC_EVAL_OWN_CELL, &cell);
 }
