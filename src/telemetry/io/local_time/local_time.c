@@ -36,4 +36,4 @@ static int64_t local_time_now(void)
     return (int64_t)CLK_MS(clk_wall_ms());
 }
 
-const struct ql_time_source LOCAL_TIME_HOST = {local_time_now, local_time_load_zone};
+const struct ql_clock_and_zone_provider LOCAL_TIME_HOST = {local_time_now, local_time_load_zone};

@@ -4,7 +4,7 @@
 
 #include "logql_promql_parser/ql_parser.h"
 
-extern const struct ql_time_source LOCAL_TIME_HOST;
+extern const struct ql_clock_and_zone_provider LOCAL_TIME_HOST;
 
 /* Appends the rules (timezone/timezone.h) of the time zone with this IANA name. Blocks while it
  * reads one small file. Fails if the zone is unknown. */

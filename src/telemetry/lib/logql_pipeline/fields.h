@@ -69,8 +69,8 @@ struct line_fields {
     bool knows_stream_level;
     struct arena line_arena; /* memory that lives until the next line */
     struct buf escape_scratch;
-    const struct progress *progress;   /* checked for cancellation; may be NULL */
-    const struct ql_time_source *host; /* may be NULL */
+    const struct progress *progress;               /* checked for cancellation; may be NULL */
+    const struct ql_clock_and_zone_provider *host; /* may be NULL */
     /* the time zones that templates have used: { name blob | is known u8 | rules blob } */
     struct buf zones;
     /* State of the current line. */

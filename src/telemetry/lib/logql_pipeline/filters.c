@@ -68,13 +68,14 @@ static bool run_line_filter(const struct pipeline_step *step, struct line_fields
 void prepare_line_filter_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     const struct logql_stage *stage = step->stage;
-    for (const struct ql_string_operand *one = stage->operands; one != NULL; one = one->next) {
+    for (const struct ql_line_filter_alternative *one = stage->operands; one != NULL;
+         one = one->next) {
         step->count++;
     }
     struct line_filter_operand *each = step->data = plan_alloc(plan, step->count * sizeof(*each));
     step->run = run_line_filter;
     bool is_needed = step->count == 1 && !stage->is_negated;
-    for (const struct ql_string_operand *one = stage->operands; one != NULL;
+    for (const struct ql_line_filter_alternative *one = stage->operands; one != NULL;
          one = one->next, each++) {
         const struct bytes *needles = &one->text;
         size_t needle_count = 0;

@@ -41,7 +41,7 @@ static bool write_replaced_label(struct metric_evaluation *evaluation, const str
         number++;
     }
     struct regex_go *regex = evaluation->replaces[number].regex;
-    const struct ql_string_operand *replacement = expr->texts->next;
+    const struct ql_line_filter_alternative *replacement = expr->texts->next;
     struct bytes source = labels_get(labels, replacement->next->text);
     bool fits = false;
     if (regex_go_find_first(regex, source, &fits, NULL) != ERR_OK) {
@@ -63,8 +63,8 @@ static void derive_relabeled_labels(struct metric_evaluation *evaluation,
     struct writer to = writer_of(&evaluation->value);
     bool is_set = expr->call == QL_CALL_LABEL_JOIN;
     if (is_set) {
-        const struct ql_string_operand *separator = expr->texts->next;
-        for (const struct ql_string_operand *name = separator->next; name != NULL;
+        const struct ql_line_filter_alternative *separator = expr->texts->next;
+        for (const struct ql_line_filter_alternative *name = separator->next; name != NULL;
              name = name->next) {
             write_raw(&to, labels_get(labels, name->text));
             write_raw(&to, name->next != NULL ? separator->text : BYTES_LITERAL(""));

@@ -156,7 +156,7 @@ struct ql_expr {
     const struct ql_expr *input;
     const struct ql_expr *right;
     const struct ql_expr *parameters[2]; /* scalar arguments; NULL if absent */
-    const struct ql_string_operand *texts;
+    const struct ql_line_filter_alternative *texts;
     /* The by/without clause. NULL only for a range function without such a clause. In binary
      * operations, on () is stored as by () and ignoring () as without (). */
     const struct ql_grouping *grouping;

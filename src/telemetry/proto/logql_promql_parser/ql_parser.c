@@ -386,7 +386,7 @@ static const struct ql_expr *parse_typed_argument(struct ql_parser *p, struct ql
 
 static void parse_call_arguments(struct ql_parser *p, const char *types, struct ql_expr *expr)
 {
-    const struct ql_string_operand **text_link = &expr->texts;
+    const struct ql_line_filter_alternative **text_link = &expr->texts;
     size_t scalars = 0;
     size_t count = 0;
     ql_expect(p, "(");
@@ -405,7 +405,7 @@ static void parse_call_arguments(struct ql_parser *p, const char *types, struct 
         } else if (*type == 'r') {
             (p->dialect == QL_DIALECT_LOGQL ? parse_logql_range : parse_promql_range)(p, expr);
         } else {
-            struct ql_string_operand *text = QL_NEW_NODE(p, operand);
+            struct ql_line_filter_alternative *text = QL_NEW_NODE(p, operand);
             text->text = ql_parse_string(p);
             *text_link = text;
             text_link = &text->next;
@@ -652,7 +652,7 @@ enum err ql_parse(struct bytes text, enum ql_dialect dialect, struct arena *aren
     return ql_parse_with_time_source(NULL, text, dialect, arena, ret_query, note);
 }
 
-enum err ql_parse_with_time_source(const struct ql_time_source *host, struct bytes text,
+enum err ql_parse_with_time_source(const struct ql_clock_and_zone_provider *host, struct bytes text,
                                    enum ql_dialect dialect, struct arena *arena,
                                    struct ql_query *ret_query, struct err_note *note)
 {

@@ -49,10 +49,10 @@ struct ql_matcher {
 };
 
 /* One alternative of a line filter, such as "a" in |= "a" or "b". */
-struct ql_string_operand {
+struct ql_line_filter_alternative {
     struct bytes text;
     bool is_ip; /* written as ip("...") */
-    const struct ql_string_operand *next;
+    const struct ql_line_filter_alternative *next;
 };
 
 enum ql_value_unit {
@@ -110,7 +110,7 @@ struct logql_stage {
     bool keeps_empty;
     enum ql_value_unit unit;
     struct bytes text;
-    const struct ql_string_operand *operands;
+    const struct ql_line_filter_alternative *operands;
     const struct logql_assignment *assigns;
     const struct logql_label_filter *cond;
     const struct ql_matcher *matchers;
@@ -118,7 +118,7 @@ struct logql_stage {
 };
 
 /* What the template functions `now` and `toDateInZone` need from the machine that runs a query. */
-struct ql_time_source {
+struct ql_clock_and_zone_provider {
     int64_t (*now)(void); /* in ns since 1970 */
     /* appends the rules (timezone/timezone.h) of the time zone with this IANA name */
     enum err (*zone)(struct bytes name, struct buf *to);
@@ -126,7 +126,7 @@ struct ql_time_source {
 
 /* A log query: a stream selector, and the pipeline stages applied to each selected line. */
 struct ql_log_query {
-    const struct ql_time_source *host; /* NULL if the query was parsed without a host */
+    const struct ql_clock_and_zone_provider *host; /* NULL if the query was parsed without a host */
     /* with QL_DIALECT_PROMQL there are no stages, and a line's text is the sample value */
     enum ql_dialect dialect;
     const struct ql_matcher *matchers;
@@ -155,9 +155,10 @@ struct ql_query {
 ERR_CHECKED enum err ql_parse(struct bytes text, enum ql_dialect dialect, struct arena *arena,
                               struct ql_query *ret_query, struct err_note *note);
 /* Like ql_parse, for a query that will run on log lines. `host` must outlive the result. */
-ERR_CHECKED enum err ql_parse_with_time_source(const struct ql_time_source *host, struct bytes text,
-                                               enum ql_dialect dialect, struct arena *arena,
-                                               struct ql_query *ret_query, struct err_note *note);
+ERR_CHECKED enum err ql_parse_with_time_source(const struct ql_clock_and_zone_provider *host,
+                                               struct bytes text, enum ql_dialect dialect,
+                                               struct arena *arena, struct ql_query *ret_query,
+                                               struct err_note *note);
 /* Parses a stream selector without stages; allocation and errors are as in ql_parse. A selector
  * that matches everything is allowed. */
 ERR_CHECKED enum err ql_parse_selector(struct bytes text, enum ql_dialect dialect,

@@ -19,7 +19,7 @@ enum ql_token_kind {
 struct ql_parser {
     struct bytes text;
     enum ql_dialect dialect;
-    const struct ql_time_source *host;
+    const struct ql_clock_and_zone_provider *host;
     struct arena *arena;
     struct err_note *note;
     enum err err;
@@ -37,7 +37,7 @@ struct ql_parser {
         struct logql_stage stage;
         struct logql_label_filter cond;
         struct logql_assignment assign;
-        struct ql_string_operand operand;
+        struct ql_line_filter_alternative operand;
         struct ql_matcher matcher;
     } spare;
 };

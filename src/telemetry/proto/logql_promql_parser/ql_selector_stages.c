@@ -230,9 +230,9 @@ static struct label_filter_tree parse_label_filter(struct ql_parser *p)
 
 static void parse_line_operands(struct ql_parser *p, struct logql_stage *stage)
 {
-    const struct ql_string_operand **link = &stage->operands;
+    const struct ql_line_filter_alternative **link = &stage->operands;
     do {
-        struct ql_string_operand *operand = QL_NEW_NODE(p, operand);
+        struct ql_line_filter_alternative *operand = QL_NEW_NODE(p, operand);
         if (stage->kind != LOGQL_CONTAINS && ql_token_is(p, "ip")) {
             QL_FAIL(p, ERR_BAD_INPUT, p->at, "ip() can only be used with |= and !=");
         }
@@ -243,7 +243,8 @@ static void parse_line_operands(struct ql_parser *p, struct logql_stage *stage)
     } while (ql_accept(p, "or"));
 }
 
-static void reject_invalid_format_label(struct ql_parser *p, const struct logql_assignment *earlier)
+static void reject_bad_label_format_target(struct ql_parser *p,
+                                           const struct logql_assignment *earlier)
 {
     for (; p->err == ERR_OK && earlier != NULL; earlier = earlier->next) {
         if (bytes_eq(earlier->name, p->token)) {
@@ -263,7 +264,7 @@ static void parse_assignments(struct ql_parser *p, struct logql_stage *stage)
     do {
         check_list_length(p, ++count);
         if (is_format) {
-            reject_invalid_format_label(p, stage->assigns);
+            reject_bad_label_format_target(p, stage->assigns);
         }
         struct logql_assignment *assign = QL_NEW_NODE(p, assign);
         assign->name = parse_label_name(p);

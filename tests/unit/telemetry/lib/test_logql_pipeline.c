@@ -70,7 +70,7 @@ static enum err berlin_only(struct bytes name, struct buf *to)
                                         : ERR_NOT_FOUND;
 }
 
-static const struct ql_time_source HOST = {fixed_now, berlin_only};
+static const struct ql_clock_and_zone_provider HOST = {fixed_now, berlin_only};
 
 /* grouping: "by a b", "without a", or NULL. A query that begins with { has its own selector. */
 static enum err prepare(struct rig *rig, const char *stages, enum logql_pipeline_output_kind goal,

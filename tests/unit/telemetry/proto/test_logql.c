@@ -57,7 +57,7 @@ static void print_log(const struct ql_log_query *log)
         if (s->text.len > 0) {
             SAY("%.*s", BYTES_PRINT(s->text));
         }
-        for (const struct ql_string_operand *o = s->operands; o != NULL; o = o->next) {
+        for (const struct ql_line_filter_alternative *o = s->operands; o != NULL; o = o->next) {
             SAY("%s'%.*s'", o->is_ip ? "ip" : "", BYTES_PRINT(o->text));
         }
         for (const struct logql_assignment *a = s->assigns; a != NULL; a = a->next) {
@@ -97,7 +97,7 @@ static void print_expr(const struct ql_expr *e)
             print_expr(children[i]);
         }
     }
-    for (const struct ql_string_operand *o = e->texts; o != NULL; o = o->next) {
+    for (const struct ql_line_filter_alternative *o = e->texts; o != NULL; o = o->next) {
         SAY(" '%.*s'", BYTES_PRINT(o->text));
     }
     if (e->kind == QL_RANGE) {
