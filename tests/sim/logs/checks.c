@@ -21,7 +21,7 @@ enum {
 
 /* A file as a reader finds it. */
 struct found {
-    struct logstore_unit_info unit;
+    struct logstore_file_info unit;
     struct node *node;
     bool fails; /* the reader knows that it is damaged */
     uint8_t lines[BATCHES_MAX];
@@ -76,7 +76,7 @@ static bool wants_stream(struct part_scan *scan, const struct part_stream_stats 
 static enum err count_line(struct part_scan *scan, const struct part_line *line)
 {
     struct reading *reading = CONTAINER_OF(scan, struct reading, scan);
-    const struct logstore_unit_info *unit = &reading->found->unit;
+    const struct logstore_file_info *unit = &reading->found->unit;
     const uint8_t *text = line->line.text.data;
     const uint32_t batch = (uint32_t)((text[0] - '0') * 100 + (text[1] - '0') * 10 + text[2] - '0');
     CHECK(batch < world.batch_count);
@@ -96,8 +96,9 @@ static void list_files(void)
     file_count = 0;
     for (struct node *node = world.nodes; node < world.end; node++) {
         size_t count = 0;
-        struct logstore_unit_info *units =
-            node->store != NULL ? logstore_list_units(node->store, 0, INT64_MAX, &count) : NULL;
+        struct logstore_file_info *units =
+            node->store != NULL ? logstore_list_files_in_range(node->store, 0, INT64_MAX, &count)
+                                : NULL;
         for (size_t i = 0; i < count; i++) {
             files[file_count++] = (struct found){.unit = units[i], .node = node};
         }
@@ -109,7 +110,7 @@ static struct part_file open_found(const struct found *found)
 {
     struct part_file file;
     struct err_note note;
-    if (logstore_open_unit(found->node->store, &found->unit, &file, &note) != ERR_OK) {
+    if (logstore_open_log_file(found->node->store, &found->unit, &file, &note) != ERR_OK) {
         violated("n%u cannot open what it lists: %s", found->node->id, note.text);
     }
     return file;
@@ -142,7 +143,7 @@ static bool answers_for_itself(const struct node *node)
             return false;
         }
     }
-    const bool is_whole = logstore_is_complete(node->store);
+    const bool is_whole = logstore_has_all_own_lines(node->store);
     world.seen->not_whole += !is_whole;
     return is_whole;
 }
@@ -250,7 +251,7 @@ static void count_part(const struct found *found, struct service_summary *servic
 }
 
 /* NULL: nothing. */
-static const char *find_unit_violation(const struct logstore_unit_info *unit, uint32_t members)
+static const char *find_unit_violation(const struct logstore_file_info *unit, uint32_t members)
 {
     struct service_summary service_summary = {.least = UINT64_MAX, .least_damaged = UINT64_MAX};
     bool has_origin = false;
@@ -363,7 +364,7 @@ static void check_statuses(void)
         /* Nobody has waited for units that are about to be too old. */
         const bool is_repaired = is_plain && world.profile->retention_ms > 1000000;
         if ((is_plain && status.damaged > 0) ||
-            (is_repaired && !logstore_is_complete(node->store))) {
+            (is_repaired && !logstore_has_all_own_lines(node->store))) {
             violated("n%u is not whole at rest", node->id);
         }
         if (is_repaired && status.alone_bytes > 0) {

@@ -259,7 +259,7 @@ static void node_start(struct node *node)
         return;
     }
     trace("n%u starts", node->id);
-    logstore_set_limit(node->store, node->limit);
+    logstore_set_disk_limit(node->store, node->limit);
     node->alone_puts = 0;
     /* Until then it drops what comes, as a node does whose part has not begun. */
     node->learns_at = world.now + (one_in(2) ? 0 : draw(0, CLK_MS(400)));

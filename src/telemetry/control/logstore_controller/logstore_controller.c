@@ -101,7 +101,7 @@ static void publish_status(struct logstore_controller *logs)
     publish_metric(logs, METRIC_LOGS_UNITS, status.units);
     publish_metric(logs, METRIC_LOGS_UNREPLICATED, status.alone_bytes);
     publish_metric(logs, METRIC_LOGS_DAMAGED, status.damaged);
-    publish_metric(logs, METRIC_LOGS_WHOLE, logstore_is_complete(logs->store));
+    publish_metric(logs, METRIC_LOGS_WHOLE, logstore_has_all_own_lines(logs->store));
     publish_metric(logs, METRIC_LOGS_FOLLOWER, status.follower);
     publish_metric(logs, METRIC_LOGS_SYNCS, counts.syncs);
     publish_metric(logs, METRIC_LOGS_UNREPLICATED_PUTS, counts.alone_puts);
@@ -263,7 +263,7 @@ static void update_store_limit(struct logstore_controller *logs, const struct no
         const uint64_t available = all > stays ? all - stays : 0;
         limit = available < limit ? available : limit;
     }
-    logstore_set_limit(logs->store, limit);
+    logstore_set_disk_limit(logs->store, limit);
 }
 
 /* The members that are leaving, read from the member table at a single Raft index. Of two nodes
@@ -313,7 +313,7 @@ static bool update_leaving_members(struct logstore_controller *logs,
         leavers.index == 0) {
         return false;
     }
-    logstore_set_leaving(logs->store, leavers.leaves);
+    logstore_set_leaving_nodes(logs->store, leavers.leaves);
     if (!leavers.leaves[status->self]) {
         news_drop(logs->controller.edge, NEWS_LEAVING, no_key);
         return false;
@@ -481,19 +481,19 @@ void logstore_controller_put(struct logstore_controller *logs, struct logstore_p
     logstore_put(logs->store, put);
 }
 
-struct logstore_unit_info *logstore_controller_units(struct logstore_controller *logs, int64_t from,
+struct logstore_file_info *logstore_controller_units(struct logstore_controller *logs, int64_t from,
                                                      int64_t to, size_t *ret_count)
 {
-    return logstore_list_units(logs->store, from, to, ret_count);
+    return logstore_list_files_in_range(logs->store, from, to, ret_count);
 }
 
 bool logstore_controller_is_complete(const struct logstore_controller *logs)
 {
-    return logstore_is_complete(logs->store);
+    return logstore_has_all_own_lines(logs->store);
 }
 
 bool logstore_controller_mark_corrupt(struct logstore_controller *logs,
-                                      const struct logstore_unit_info *unit)
+                                      const struct logstore_file_info *unit)
 {
     return logstore_report_corrupt(logs->store, unit);
 }
@@ -520,8 +520,8 @@ struct logs_status logs_status(struct logstore_controller *logs)
 }
 
 enum err logstore_controller_open(struct logstore_controller *logs,
-                                  const struct logstore_unit_info *unit, struct part_file *ret_file,
+                                  const struct logstore_file_info *unit, struct part_file *ret_file,
                                   struct err_note *note)
 {
-    return logstore_open_unit(logs->store, unit, ret_file, note);
+    return logstore_open_log_file(logs->store, unit, ret_file, note);
 }

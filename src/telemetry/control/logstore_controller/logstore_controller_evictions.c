@@ -16,7 +16,7 @@ struct eviction_visit {
     void *context;
 };
 
-static struct bytes key_of(const struct logstore_eviction *eviction)
+static struct bytes key_of(const struct logstore_sender_eviction *eviction)
 {
     return bytes_of(eviction->labels, eviction->labels_len);
 }
@@ -30,7 +30,7 @@ void evictions_broadcast(struct node_edge *edge, const struct logstore_evictions
         }
     }
     for (uint32_t i = 0; i < list->count; i++) {
-        const struct logstore_eviction *eviction = &list->senders[i];
+        const struct logstore_sender_eviction *eviction = &list->senders[i];
         uint8_t value[VALUE_BYTES];
         put_u64(value, (uint64_t)eviction->until);
         put_u64(value + 8, eviction->at_ms);

@@ -11,7 +11,7 @@
 #include "node/node.h"
 #include "problem/problem_list.h"
 
-/* A struct logstore_eviction of any node. */
+/* A struct logstore_sender_eviction of any node. */
 struct reported_eviction {
     raft_node_id node;
     struct bytes labels; /* borrowed during the call */

@@ -41,7 +41,7 @@ bool call_request_unit_list(struct search_calls *calls, struct search_remote_cal
 }
 
 bool call_request_unit_read(struct search_calls *calls, struct search_remote_call *call,
-                            const struct logstore_unit_info *unit,
+                            const struct logstore_file_info *unit,
                             const struct search_request *request)
 {
     struct writer to = remote_call_begin(calls, call, WIRE_READ);

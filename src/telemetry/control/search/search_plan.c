@@ -8,7 +8,7 @@ enum {
     READ_PLAN_UNIT_BYTES = 41
 };
 
-void search_encode_unit(const struct logstore_unit_info *unit, struct writer *to)
+void search_encode_unit(const struct logstore_file_info *unit, struct writer *to)
 {
     write_u64(to, unit->origin);
     write_u64(to, unit->number);
@@ -18,9 +18,9 @@ void search_encode_unit(const struct logstore_unit_info *unit, struct writer *to
     write_u64(to, unit->size);
 }
 
-struct logstore_unit_info search_decode_unit(struct reader *from)
+struct logstore_file_info search_decode_unit(struct reader *from)
 {
-    struct logstore_unit_info unit = {.origin = read_u64(from)};
+    struct logstore_file_info unit = {.origin = read_u64(from)};
     unit.number = read_u64(from);
     unit.oldest = (int64_t)read_u64(from);
     unit.newest = (int64_t)read_u64(from);
@@ -30,7 +30,7 @@ struct logstore_unit_info search_decode_unit(struct reader *from)
 }
 
 void search_encode_unit_list(uint64_t storage_id, bool is_whole,
-                             const struct logstore_unit_info *units, size_t count,
+                             const struct logstore_file_info *units, size_t count,
                              struct writer *to)
 {
     write_u64(to, storage_id);
@@ -55,7 +55,7 @@ enum err read_plan_add_units(struct read_plan *plan, uint8_t holder, struct byte
     }
     plan->steps = mem_resize(plan->steps, (count + 1) * sizeof(*plan->steps));
     while (plan->count < count) {
-        struct logstore_unit_info unit = search_decode_unit(&from);
+        struct logstore_file_info unit = search_decode_unit(&from);
         plan->steps[plan->count++] = (struct read_step){
             .unit = unit, .holder = holder, .is_origin = is_whole && unit.origin == storage_id};
     }
@@ -85,7 +85,7 @@ static int compare_read_steps(const void *left, const void *right)
 
 /* Returns the widest time range that the unit can have when it is read. The range of a segment is
  * unbounded, because the segment may grow and be sealed into a part before it is opened. */
-static struct search_time_range widest_time_range(const struct logstore_unit_info *unit)
+static struct search_time_range widest_time_range(const struct logstore_file_info *unit)
 {
     return unit->is_sealed ? (struct search_time_range){unit->oldest, unit->newest}
                            : (struct search_time_range){0, INT64_MAX};
@@ -100,7 +100,7 @@ static size_t rank_unit_copies(struct read_plan *plan, size_t first,
     int64_t rank = INT64_MIN;
     size_t count = 0;
     for (; first + count < plan->count && steps_read_same_unit(&steps[0], &steps[count]); count++) {
-        const struct logstore_unit_info *unit = &steps[count].unit;
+        const struct logstore_file_info *unit = &steps[count].unit;
         /* this rank also serves as `merger_input.horizon` */
         int64_t own = query->kind == QUERY_SERIES ? widest_time_range(unit).to
                       : query->backward           ? unit->newest

@@ -28,7 +28,7 @@ enum read_step_state {
 };
 
 struct read_step {
-    struct logstore_unit_info unit;
+    struct logstore_file_info unit;
     int64_t rank; /* sort key, the same for all copies of a unit; the highest rank is read first */
     enum read_step_state state;
     uint8_t holder;
@@ -46,12 +46,12 @@ struct read_plan {
     uint64_t lost;
 };
 
-void search_encode_unit(const struct logstore_unit_info *unit, struct writer *to);
-struct logstore_unit_info search_decode_unit(struct reader *from);
+void search_encode_unit(const struct logstore_file_info *unit, struct writer *to);
+struct logstore_file_info search_decode_unit(struct reader *from);
 /* Encodes a node's list of units. Writes at most READ_PLAN_STEPS_MAX + 1 units, which is enough for
  * the receiver to detect that there are too many. */
 void search_encode_unit_list(uint64_t storage_id, bool is_whole,
-                             const struct logstore_unit_info *units, size_t count,
+                             const struct logstore_file_info *units, size_t count,
                              struct writer *to);
 
 /* Adds a step for each unit in the encoded `list` of node `holder`. Returns ERR_MISMATCH if the

@@ -35,7 +35,7 @@ struct search_reply {
     /* While the job is running, the worker thread owns the following fields. */
     struct job job;
     struct log_file_source source;
-    struct logstore_unit_info unit;
+    struct logstore_file_info unit;
     enum err damage;
     struct buf response; /* empty if the request was malformed */
 };
@@ -79,7 +79,7 @@ static void build_unit_list_reply(struct search_reply *reply)
         struct node_status *status = mem_alloc(sizeof(*status));
         node_status_get(replies->edge, status);
         size_t count = 0;
-        struct logstore_unit_info *units =
+        struct logstore_file_info *units =
             logstore_controller_units(replies->logs, first, last, &count);
         struct writer to = writer_of(&reply->response);
         search_encode_unit_list(status->storage_id, logstore_controller_is_complete(replies->logs),

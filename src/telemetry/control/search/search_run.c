@@ -276,7 +276,7 @@ static void request_unit_lists(struct search_run *run)
 
 /* Returns the overlaps that a request for this unit must carry. */
 static struct bytes overlaps_for_unit(const struct search_run *run,
-                                      const struct logstore_unit_info *unit)
+                                      const struct logstore_file_info *unit)
 {
     const struct search_time_range times = {unit->oldest,
                                             unit->is_sealed ? unit->newest : INT64_MAX};

@@ -102,7 +102,7 @@ struct search_calls {
 bool call_request_unit_list(struct search_calls *calls, struct search_remote_call *call,
                             struct search_time_range times);
 bool call_request_unit_read(struct search_calls *calls, struct search_remote_call *call,
-                            const struct logstore_unit_info *unit,
+                            const struct logstore_file_info *unit,
                             const struct search_request *request);
 /* Releases a call, cancelling it if it has not completed. Must be called exactly once for each
  * call. */

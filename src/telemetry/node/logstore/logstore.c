@@ -52,19 +52,19 @@ bool logstore_send_message(struct logstore *store, raft_node_id to)
     return store->env.send(store->env.self, to, buf_bytes(&store->message));
 }
 
-void logstore_write_key(struct writer *to, struct segment_placement_key key)
+void logstore_encode_file_id(struct writer *to, struct segment_placement_key key)
 {
     write_u64(to, key.number);
     write_u64(to, key.origin);
 }
 
-struct segment_placement_key logstore_read_key(struct reader *from)
+struct segment_placement_key logstore_decode_file_id(struct reader *from)
 {
     uint64_t number = read_u64(from);
     return (struct segment_placement_key){number, read_u64(from)};
 }
 
-void logstore_write_copy(struct writer *to, struct log_file_replica copy)
+void logstore_encode_replica_state(struct writer *to, struct log_file_replica copy)
 {
     write_u8(to, (uint8_t)(copy.is_present | copy.is_sealed << 1 | copy.is_open << 2 |
                            copy.is_damaged << 3));
@@ -72,7 +72,7 @@ void logstore_write_copy(struct writer *to, struct log_file_replica copy)
     write_u64(to, (uint64_t)copy.newest);
 }
 
-struct log_file_replica logstore_read_copy(struct reader *from)
+struct log_file_replica logstore_decode_replica_state(struct reader *from)
 {
     uint8_t flags = read_u8(from);
     struct log_file_replica copy = {.is_present = (flags & 1) != 0,
@@ -133,7 +133,7 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     buf_init(&store->purging.list, DELETION_LIST_BYTES_MAX);
     puts_init(store);
     outgoing_transfers_init(store);
-    enum err err = disk != NULL ? files_load(store, note) : ERR_OK;
+    enum err err = disk != NULL ? files_load_directory(store, note) : ERR_OK;
     if (err != ERR_OK) {
         logstore_free(store);
         return err;
@@ -182,7 +182,7 @@ void logstore_free(struct logstore *store)
     eviction_free(store);
     forwarding_free(store);
     incoming_transfers_free(store);
-    units_free(store);
+    log_files_free(store);
     logstore_peers_free(store);
     buf_done(&store->message);
     mem_free(store);
@@ -204,13 +204,13 @@ clk_ns logstore_process(struct logstore *store)
     }
     if (store->now >= store->sweep_at) {
         store->sweep_at = store->now + SWEEP_EVERY;
-        units_reevaluate_all(store);
+        log_files_recheck_all_placements(store);
     }
     if (store->now >= store->refuses_until) {
         store->refuses = ERR_OK;
     }
     logstore_update_peer_status(store, is_round);
-    units_evict_and_evaluate(store);
+    log_files_evict_and_place(store);
     incoming_transfers_process(store);
     forwarding_process(store);
     puts_process(store);
@@ -224,7 +224,7 @@ clk_ns logstore_process(struct logstore *store)
     return (is_soon ? store->now + WAITING_TURN : store->round_at) + store->paused;
 }
 
-void logstore_set_limit(struct logstore *store, uint64_t bytes)
+void logstore_set_disk_limit(struct logstore *store, uint64_t bytes)
 {
     store->limit = bytes;
     logstore_wake(store);
@@ -278,13 +278,13 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
 /* Returns the description of a unit for readers. The time range of a corrupt unit is widened: the
  * lost lines may have other timestamps than the remaining lines, and a search for those times must
  * also notice the corruption. */
-static struct logstore_unit_info describe_unit(const struct logstore *store,
-                                               const struct stored_log_file *unit)
+static struct logstore_file_info log_file_info_for_readers(const struct logstore *store,
+                                                           const struct stored_log_file *unit)
 {
     const struct log_file_replica local_copy = unit->placement.local;
     const int64_t ended = (int64_t)(CLK_MS(unit->placement.key.number >> LOGSTORE_TIME_SHIFT) +
                                     store->cfg.segment_age);
-    return (struct logstore_unit_info){
+    return (struct logstore_file_info){
         .origin = unit->placement.key.origin,
         .number = unit->placement.key.number,
         .oldest = local_copy.is_damaged ? 0 : unit->oldest,
@@ -296,28 +296,28 @@ static struct logstore_unit_info describe_unit(const struct logstore *store,
 static bool unit_overlaps_range(const struct logstore *store, const struct stored_log_file *unit,
                                 int64_t from, int64_t to)
 {
-    const struct logstore_unit_info listed = describe_unit(store, unit);
+    const struct logstore_file_info listed = log_file_info_for_readers(store, unit);
     return unit->placement.local.is_present && listed.oldest <= to && listed.newest >= from;
 }
 
-struct logstore_unit_info *logstore_list_units(const struct logstore *store, int64_t from,
-                                               int64_t to, size_t *ret_count)
+struct logstore_file_info *logstore_list_files_in_range(const struct logstore *store, int64_t from,
+                                                        int64_t to, size_t *ret_count)
 {
     size_t count = 0;
     for (size_t i = 0; i < store->unit_count; i++) {
         count += unit_overlaps_range(store, store->units[i], from, to);
     }
-    struct logstore_unit_info *found = mem_alloc_array(count, sizeof(*found));
+    struct logstore_file_info *found = mem_alloc_array(count, sizeof(*found));
     *ret_count = count;
     for (size_t i = 0, at = 0; at < count; i++) {
         if (unit_overlaps_range(store, store->units[i], from, to)) {
-            found[at++] = describe_unit(store, store->units[i]);
+            found[at++] = log_file_info_for_readers(store, store->units[i]);
         }
     }
     return found;
 }
 
-bool logstore_is_complete(const struct logstore *store)
+bool logstore_has_all_own_lines(const struct logstore *store)
 {
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
         if (!store->view.peers[i]->is_listed) {
@@ -332,10 +332,10 @@ bool logstore_is_complete(const struct logstore *store)
     return store->knows_members && !store->is_overrun;
 }
 
-bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_info *unit)
+bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_info *unit)
 {
     struct stored_log_file *found =
-        units_find(store, (struct segment_placement_key){unit->number, unit->origin});
+        log_files_find(store, (struct segment_placement_key){unit->number, unit->origin});
     if (found != NULL) {
         unit_suspect_corruption(store, found);
         logstore_wake(store);
@@ -343,8 +343,8 @@ bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_
     return found != NULL && found->placement.local.is_present;
 }
 
-enum err logstore_open_unit(const struct logstore *store, const struct logstore_unit_info *unit,
-                            struct part_file *ret_file, struct err_note *note)
+enum err logstore_open_log_file(const struct logstore *store, const struct logstore_file_info *unit,
+                                struct part_file *ret_file, struct err_note *note)
 {
     const struct segment_placement_key key = {unit->number, unit->origin};
     struct part_file found = {.size = unit->size};
@@ -379,12 +379,12 @@ static uint64_t unreplicated_bytes(const struct logstore *store, const struct st
 
 struct logs_status logstore_status(const struct logstore *store)
 {
-    enum err writable = units_check_writable(store);
+    enum err writable = logstore_check_writable(store);
     const bool accepts =
         writable == ERR_FULL || (writable == ERR_NO_SPACE && forwarding_choose_peer(store) != 0);
     struct logs_status status = {.disk_bytes = store->used,
                                  .units = store->held,
-                                 .follower = open_segment_follower(store),
+                                 .follower = open_segment_replica_node(store),
                                  .refuses = accepts ? ERR_OK : writable};
     for (size_t i = 0; i < store->unit_count; i++) {
         const struct stored_log_file *unit = store->units[i];

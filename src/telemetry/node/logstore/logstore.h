@@ -92,7 +92,7 @@ struct logstore_put_request {
 
 /* A unit: a log segment, or the part sealed from it, stored on this node. A node keeps only one
  * version of each unit, the most complete. */
-struct logstore_unit_info {
+struct logstore_file_info {
     uint64_t origin; /* storage id of the node that ingested the unit's log lines */
     uint64_t number;
     int64_t oldest; /* timestamp of the oldest log line */
@@ -115,7 +115,7 @@ struct logs_status {
 };
 
 /* Records that a node has deleted a sender's oldest data for lack of disk space. */
-struct logstore_eviction {
+struct logstore_sender_eviction {
     int64_t until; /* timestamp of the newest deleted line */
     clk_ms at_ms;  /* cluster time of the last deletion */
     uint8_t labels_len;
@@ -124,7 +124,7 @@ struct logstore_eviction {
 
 struct logstore_evictions {
     uint32_t count;
-    struct logstore_eviction senders[LOGSTORE_EVICTIONS_MAX];
+    struct logstore_sender_eviction senders[LOGSTORE_EVICTIONS_MAX];
 };
 
 /* Counters of the log store since it was started. */
@@ -156,14 +156,14 @@ void logstore_free(struct logstore *store);
 clk_ns logstore_process(struct logstore *store);
 
 /* Sets the list of the other cluster members that store logs. Until the first call,
- * logstore_is_complete returns false. */
+ * logstore_has_all_own_lines returns false. */
 void logstore_set_members(struct logstore *store, const raft_node_id *members, uint32_t count);
 /* Sets which nodes have been asked to leave the cluster or have left it. `leaves` has
  * SEGMENT_PLACEMENT_NODES entries, indexed by node id, and includes this node. Leaving nodes
  * receive no files, and their copies do not count as replicas. */
-void logstore_set_leaving(struct logstore *store, const bool *leaves);
+void logstore_set_leaving_nodes(struct logstore *store, const bool *leaves);
 /* Sets how many bytes of disk space the store's files may use. Initially there is no limit. */
-void logstore_set_limit(struct logstore *store, uint64_t bytes);
+void logstore_set_disk_limit(struct logstore *store, uint64_t bytes);
 /* Sets whether puts go to another node while this node has no disk space. All members must support
  * feature version 4. Initially off. */
 void logstore_allow_forwarding(struct logstore *store, bool is_allowed);
@@ -184,15 +184,15 @@ void logstore_peer_lost(struct logstore *store, raft_node_id node);
 /* The next four functions are documented in logstore_controller.h, as logstore_put_request,
  * logstore_controller_units, logstore_controller_is_complete and logs_damaged. */
 void logstore_put(struct logstore *store, struct logstore_put_request *put);
-struct logstore_unit_info *logstore_list_units(const struct logstore *store, int64_t from,
-                                               int64_t to, size_t *ret_count);
-bool logstore_is_complete(const struct logstore *store);
-bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_info *unit);
+struct logstore_file_info *logstore_list_files_in_range(const struct logstore *store, int64_t from,
+                                                        int64_t to, size_t *ret_count);
+bool logstore_has_all_own_lines(const struct logstore *store);
+bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_info *unit);
 /* Opens the file of a segment or part for reading, as described at logstore_controller_open. May be
  * called on any thread. */
-ERR_CHECKED enum err logstore_open_unit(const struct logstore *store,
-                                        const struct logstore_unit_info *unit,
-                                        struct part_file *ret_file, struct err_note *note);
+ERR_CHECKED enum err logstore_open_log_file(const struct logstore *store,
+                                            const struct logstore_file_info *unit,
+                                            struct part_file *ret_file, struct err_note *note);
 /* Returns the senders whose data this node has evicted. The list survives a restart. */
 const struct logstore_evictions *logstore_evictions(const struct logstore *store);
 struct logs_status logstore_status(const struct logstore *store);

@@ -18,7 +18,7 @@ enum {
 };
 
 /* The disk space that one sender uses in all measured parts. */
-struct sender_usage {
+struct sender_total_disk_usage {
     struct map_node by_id;
     uint32_t id;
     uint64_t bytes; /* never 0 */
@@ -28,20 +28,21 @@ struct sender_usage {
 
 static bool usage_has_id(const struct map_node *node, const void *id)
 {
-    return CONTAINER_OF_CONST(node, struct sender_usage, by_id)->id == *(const uint32_t *)id;
+    return CONTAINER_OF_CONST(node, struct sender_total_disk_usage, by_id)->id ==
+           *(const uint32_t *)id;
 }
 
-static struct sender_usage *find_usage(const struct eviction_state *state, uint32_t id)
+static struct sender_total_disk_usage *find_usage(const struct eviction_state *state, uint32_t id)
 {
     struct map_node *node = map_find(&state->senders, hash_u64(id), usage_has_id, &id);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct sender_usage, by_id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct sender_total_disk_usage, by_id);
 }
 
-static void add_shares(struct eviction_state *state, struct stored_log_file *unit,
-                       struct sender_shares shares)
+static void add_part_usage_to_senders(struct eviction_state *state, struct stored_log_file *unit,
+                                      struct part_disk_usage_by_sender shares)
 {
     for (uint32_t i = 0; i < shares.count; i++) {
-        struct sender_usage *usage = find_usage(state, shares.list[i].id);
+        struct sender_total_disk_usage *usage = find_usage(state, shares.list[i].id);
         if (usage == NULL) {
             usage = mem_alloc(sizeof(*usage));
             usage->id = shares.list[i].id;
@@ -53,10 +54,11 @@ static void add_shares(struct eviction_state *state, struct stored_log_file *uni
     state->unmeasured--;
 }
 
-static void remove_shares(struct eviction_state *state, struct stored_log_file *unit)
+static void subtract_part_usage_from_senders(struct eviction_state *state,
+                                             struct stored_log_file *unit)
 {
     for (uint32_t i = 0; i < unit->shares.count; i++) {
-        struct sender_usage *usage = find_usage(state, unit->shares.list[i].id);
+        struct sender_total_disk_usage *usage = find_usage(state, unit->shares.list[i].id);
         CHECK(usage != NULL);
         usage->bytes -= unit->shares.list[i].bytes;
         if (usage->bytes == 0) {
@@ -66,18 +68,18 @@ static void remove_shares(struct eviction_state *state, struct stored_log_file *
     }
     state->unmeasured += unit->shares.list != NULL ? 1 : 0;
     mem_free(unit->shares.list);
-    unit->shares = (struct sender_shares){0};
+    unit->shares = (struct part_disk_usage_by_sender){0};
 }
 
 void eviction_track_unit(struct logstore *store, struct stored_log_file *unit,
-                         struct unit_file_info info)
+                         struct log_file_content_summary info)
 {
     struct eviction_state *state = &store->eviction;
     const bool was_sealed = unit->placement.local.is_sealed;
     if (was_sealed == info.copy.is_sealed && unit->bytes == info.bytes) {
         return;
     }
-    remove_shares(state, unit);
+    subtract_part_usage_from_senders(state, unit);
     if (was_sealed) {
         state->unmeasured--;
         state->sealed_bytes -= unit->bytes;
@@ -91,7 +93,7 @@ void eviction_track_unit(struct logstore *store, struct stored_log_file *unit,
 void eviction_free(struct logstore *store)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        remove_shares(&store->eviction, store->units[i]);
+        subtract_part_usage_from_senders(&store->eviction, store->units[i]);
     }
     map_done(&store->eviction.senders);
     mem_free(store->task.shares.list);
@@ -124,10 +126,10 @@ static struct stored_log_file *find_oldest_part(const struct logstore *store, ui
 
 /* Senders of at least half the largest size go together, so that a part is not rewritten once for
  * each of many similar senders. No sender loses this part while it has an older one. */
-void eviction_prepare_task(struct logstore *store, struct log_file_task *task)
+void eviction_choose_senders_for_part(struct logstore *store, struct log_file_task *task)
 {
     const struct eviction_state *state = &store->eviction;
-    const struct sender_shares shares = task->unit->shares;
+    const struct part_disk_usage_by_sender shares = task->unit->shares;
     task->evictions = mem_alloc(sizeof(*task->evictions));
     *task->evictions = state->list;
     task->started_ms = store->env.cluster_ms(store->env.self);
@@ -135,37 +137,40 @@ void eviction_prepare_task(struct logstore *store, struct log_file_task *task)
     task->shares.count = shares.count;
     for (uint32_t i = 0; i < shares.count; i++) {
         const uint32_t id = shares.list[i].id;
-        const struct sender_usage *usage = find_usage(state, id);
+        const struct sender_total_disk_usage *usage = find_usage(state, id);
         CHECK(usage != NULL);
         const bool is_evicted = id == state->largest || (usage->bytes >= state->largest_bytes / 2 &&
                                                          find_oldest_part(store, id) == task->unit);
-        task->shares.list[i] = (struct sender_share){id, is_evicted ? 0 : shares.list[i].bytes};
+        task->shares.list[i] =
+            (struct sender_part_disk_usage){id, is_evicted ? 0 : shares.list[i].bytes};
     }
 }
 
-static void finish_measuring(struct logstore *store, struct log_file_task *task)
+static void apply_measured_sender_usage(struct logstore *store, struct log_file_task *task)
 {
     struct stored_log_file *unit = task->unit;
     if (task->shares.count == 0) { /* The part is empty or unreadable. */
         mem_free(task->shares.list);
-        task->shares = (struct sender_shares){mem_alloc(sizeof(struct sender_share)), 1};
+        task->shares =
+            (struct part_disk_usage_by_sender){mem_alloc(sizeof(struct sender_part_disk_usage)), 1};
         task->shares.list[0].bytes = (uint32_t)min_u64(unit->bytes + 1, UINT32_MAX);
     }
-    add_shares(&store->eviction, unit, task->shares);
-    task->shares = (struct sender_shares){0};
-    unit_queue_evaluation(store, unit);
+    add_part_usage_to_senders(&store->eviction, unit, task->shares);
+    task->shares = (struct part_disk_usage_by_sender){0};
+    log_file_queue_placement_check(store, unit);
 }
 
 /* Logs the senders whose eviction has begun. A full list forgets senders, so it would repeat its
  * events for each part: then only the largest sender is logged. */
-static void adopt_evictions(struct logstore *store, const struct logstore_evictions *list)
+static void log_and_store_new_evictions(struct logstore *store,
+                                        const struct logstore_evictions *list)
 {
     struct eviction_state *state = &store->eviction;
     for (uint32_t i = 0; i < list->count; i++) {
         const struct bytes labels = bytes_of(list->senders[i].labels, list->senders[i].labels_len);
         const uint32_t id = sender_id(labels);
-        const struct logstore_eviction *before = evictions_find(&state->list, id);
-        const struct sender_usage *usage = find_usage(state, id);
+        const struct logstore_sender_eviction *before = evictions_find(&state->list, id);
+        const struct sender_total_disk_usage *usage = find_usage(state, id);
         if (usage == NULL ||
             (state->list.count == LOGSTORE_EVICTIONS_MAX && id != state->largest) ||
             (before != NULL && list->senders[i].at_ms <= before->at_ms + EVENT_PAUSE_MS)) {
@@ -192,22 +197,22 @@ void eviction_finish_task(struct logstore *store, struct log_file_task *task)
     if (task->err == ERR_FULL && !task->is_renamed) {
         /* The process has no free file descriptor. The part is intact, so retry later. */
         store->tasks_resume_at = store->now + LOGSTORE_ROUND;
-        unit_queue_evaluation(store, unit);
+        log_file_queue_placement_check(store, unit);
         return;
     }
     if (task->kind == UNIT_TASK_MEASURE) {
-        finish_measuring(store, task);
+        apply_measured_sender_usage(store, task);
         return;
     }
-    adopt_evictions(store, task->evictions);
+    log_and_store_new_evictions(store, task->evictions);
     if (!task->is_renamed) { /* Nothing else is in the part, or it cannot be rewritten. */
-        unit_evict(store, unit);
+        log_file_evict(store, unit);
         return;
     }
     store->counts.evictions++;
-    remove_shares(&store->eviction, unit);
+    subtract_part_usage_from_senders(&store->eviction, unit);
     unit_set_file_info(store, unit, task->info);
-    unit_queue_evaluation(store, unit);
+    log_file_queue_placement_check(store, unit);
 }
 
 /* ---- choosing the next step ------------------------------------------------------------------ */
@@ -219,13 +224,13 @@ static bool is_short_of_space(const struct logstore *store)
 }
 
 /* True if deleting single senders cannot help: there are too many files, or no space at all. */
-static bool must_evict_whole_units(const struct logstore *store)
+static bool must_evict_whole_files(const struct logstore *store)
 {
     return store->held > LOGSTORE_UNITS_MAX || (store->limit == 0 && is_short_of_space(store));
 }
 
 /* Returns false if no unit can be deleted now. */
-static bool evict_oldest_unit(struct logstore *store, size_t *from)
+static bool evict_oldest_log_file(struct logstore *store, size_t *from)
 {
     for (; *from < store->unit_count; ++*from) {
         struct stored_log_file *unit = store->units[*from];
@@ -235,20 +240,21 @@ static bool evict_oldest_unit(struct logstore *store, size_t *from)
         if (unit->task != UNIT_TASK_NONE) {
             return false; /* Wait for this unit's task instead of evicting a newer unit. */
         }
-        unit_evict(store, unit);
+        log_file_evict(store, unit);
         return true;
     }
     return false;
 }
 
 /* Returns false if no part can be measured now. */
-static bool measure_next_part(struct logstore *store)
+static bool measure_senders_of_next_part(struct logstore *store)
 {
     struct eviction_state *state = &store->eviction;
-    const size_t first = units_lower_bound(store, state->cursor);
+    const size_t first = log_files_lower_bound(store, state->cursor);
     for (size_t i = 0; state->unmeasured > 0 && i < store->unit_count; i++) {
         struct stored_log_file *unit = store->units[(first + i) % store->unit_count];
-        if (unit->placement.local.is_sealed && unit->shares.list == NULL && !unit_is_busy(unit)) {
+        if (unit->placement.local.is_sealed && unit->shares.list == NULL &&
+            !log_file_is_busy(unit)) {
             state->cursor = unit->placement.key;
             queue_task(store, unit, UNIT_TASK_MEASURE, is_short_of_space(store));
             return true;
@@ -259,7 +265,7 @@ static bool measure_next_part(struct logstore *store)
 
 /* Turns segments into parts, whose senders are known, even if they are other nodes' segments.
  * Returns false if that is not possible. */
-static bool reduce_unsealed_data(struct logstore *store)
+static bool seal_segments_for_eviction(struct logstore *store)
 {
     if (store->refuses != ERR_OK) {
         return false;
@@ -270,11 +276,11 @@ static bool reduce_unsealed_data(struct logstore *store)
     for (size_t i = 0; i < store->unit_count; i++) {
         struct stored_log_file *unit = store->units[i];
         const struct log_file_replica copy = unit->placement.local;
-        if (!copy.is_present || copy.is_sealed || unit_is_busy(unit)) {
+        if (!copy.is_present || copy.is_sealed || log_file_is_busy(unit)) {
             continue;
         }
         if (copy.is_damaged) {
-            unit_evict(store, unit);
+            log_file_evict(store, unit);
         } else {
             unit_queue_task(store, unit, UNIT_TASK_SEAL);
         }
@@ -289,14 +295,15 @@ static bool evict_largest_sender(struct logstore *store)
     struct eviction_state *state = &store->eviction;
     state->largest_bytes = 0;
     MAP_FOREACH (node, &state->senders) {
-        const struct sender_usage *usage = CONTAINER_OF(node, struct sender_usage, by_id);
+        const struct sender_total_disk_usage *usage =
+            CONTAINER_OF(node, struct sender_total_disk_usage, by_id);
         if (usage->bytes > state->largest_bytes) {
             state->largest = usage->id;
             state->largest_bytes = usage->bytes;
         }
     }
     struct stored_log_file *unit = find_oldest_part(store, state->largest);
-    if (unit != NULL && !unit_is_busy(unit)) {
+    if (unit != NULL && !log_file_is_busy(unit)) {
         queue_task(store, unit, UNIT_TASK_EVICT, true);
     }
     return unit != NULL;
@@ -306,21 +313,21 @@ void eviction_process(struct logstore *store)
 {
     const struct eviction_state *state = &store->eviction;
     size_t from = 0;
-    while (must_evict_whole_units(store)) {
-        if (!evict_oldest_unit(store, &from)) {
+    while (must_evict_whole_files(store)) {
+        if (!evict_oldest_log_file(store, &from)) {
             return;
         }
     }
-    if (state->has_task || store->used <= store->limit / 2 || measure_next_part(store) ||
+    if (state->has_task || store->used <= store->limit / 2 || measure_senders_of_next_part(store) ||
         !is_short_of_space(store)) {
         return;
     }
     /* While most of the space is in segments, the largest sender is not known. */
     const uint64_t unsealed_bytes = store->used - store->leaving - state->sealed_bytes;
-    if (unsealed_bytes > store->limit / 2 && reduce_unsealed_data(store)) {
+    if (unsealed_bytes > store->limit / 2 && seal_segments_for_eviction(store)) {
         return;
     }
     if (!evict_largest_sender(store)) {
-        (void)evict_oldest_unit(store, &from);
+        (void)evict_oldest_log_file(store, &from);
     }
 }

@@ -20,14 +20,14 @@ enum {
 
 static const char *const ENDINGS[FILES_OF_UNIT] = {"seg", "part", "new"};
 
-static void name_unit_file(struct segment_placement_key key, enum unit_file_kind which,
+static void name_unit_file(struct segment_placement_key key, enum log_file_kind which,
                            char name[DISK_NAME_MAX])
 {
     (void)snprintf(name, DISK_NAME_MAX, "%016llx-%016llx.%s", (unsigned long long)key.number,
                    (unsigned long long)key.origin, ENDINGS[which]);
 }
 
-enum err files_open(struct disk *disk, struct segment_placement_key key, enum unit_file_kind which,
+enum err files_open(struct disk *disk, struct segment_placement_key key, enum log_file_kind which,
                     struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
@@ -36,7 +36,7 @@ enum err files_open(struct disk *disk, struct segment_placement_key key, enum un
 }
 
 static enum err remove_unit_file(struct disk *disk, struct segment_placement_key key,
-                                 enum unit_file_kind which, struct err_note *note)
+                                 enum log_file_kind which, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
     name_unit_file(key, which, name);
@@ -47,14 +47,14 @@ static enum err remove_unit_file(struct disk *disk, struct segment_placement_key
 /* Deletes a file of a unit, ignoring errors. If that fails, the file is deleted later together with
  * its unit, or at the next start. */
 static void discard_unit_file(struct disk *disk, struct segment_placement_key key,
-                              enum unit_file_kind which)
+                              enum log_file_kind which)
 {
     struct err_note ignored;
     (void)remove_unit_file(disk, key, which, &ignored);
 }
 
-enum err files_create(struct disk *disk, struct segment_placement_key key,
-                      enum unit_file_kind which, struct disk_file **ret_file, struct err_note *note)
+enum err files_create(struct disk *disk, struct segment_placement_key key, enum log_file_kind which,
+                      struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
     name_unit_file(key, which, name);
@@ -64,7 +64,7 @@ enum err files_create(struct disk *disk, struct segment_placement_key key,
 
 /* ---- examining file contents ----------------------------------------------------------------- */
 
-static enum err read_part_info(struct disk_file *file, struct unit_file_info *info,
+static enum err read_part_info(struct disk_file *file, struct log_file_content_summary *info,
                                struct err_note *note)
 {
     struct part_summary summary;
@@ -79,11 +79,12 @@ static enum err read_part_info(struct disk_file *file, struct unit_file_info *in
     return ERR_OK;
 }
 
-static struct unit_file_info examine_part(struct disk *disk, struct segment_placement_key key)
+static struct log_file_content_summary examine_part(struct disk *disk,
+                                                    struct segment_placement_key key)
 {
     struct err_note note;
     struct disk_file *file = NULL;
-    struct unit_file_info info = {0};
+    struct log_file_content_summary info = {0};
     enum err err = files_open(disk, key, FILE_OF_PART, &file, &note);
     if (err == ERR_OK) {
         err = read_part_info(file, &info, &note);
@@ -137,7 +138,8 @@ static bool is_torn_record(struct bytes all, size_t at)
 
 /* Reads a segment's records to fill in `info`, and sets `*last` to the offset of the last valid
  * record. Returns false if the segment is corrupt. */
-static bool scan_segment_records(struct bytes all, struct unit_file_info *info, size_t *last)
+static bool scan_segment_records(struct bytes all, struct log_file_content_summary *info,
+                                 size_t *last)
 {
     struct log_file_replica *copy = &info->copy;
     while (copy->covers < all.len) {
@@ -170,10 +172,10 @@ static enum err resync_segment_tail(struct disk_file *file, struct bytes sound, 
 /* Reads a segment and fills in `info`. If the segment cannot be read, `info` is still set: it
  * then describes a corrupt segment that may contain log lines of any time. */
 static enum err examine_segment(struct disk *disk, struct segment_placement_key key,
-                                struct unit_file_info *info, struct err_note *note)
+                                struct log_file_content_summary *info, struct err_note *note)
 {
     struct disk_file *file = NULL;
-    *info = (struct unit_file_info){0};
+    *info = (struct log_file_content_summary){0};
     enum err err = files_open(disk, key, FILE_OF_SEGMENT, &file, note);
     if (err == ERR_OK) {
         err = disk_size(file, &info->bytes, note);
@@ -202,7 +204,7 @@ static enum err examine_segment(struct disk *disk, struct segment_placement_key 
 
 struct listed_file {
     struct segment_placement_key key;
-    enum unit_file_kind which;
+    enum log_file_kind which;
 };
 
 static uint64_t parse_hex_in_file_name(const char *digits)
@@ -219,7 +221,7 @@ static void collect_listed_file(void *context, const char *name)
     for (int which = 0; which < FILES_OF_UNIT && strlen(name) > KEY_LETTERS; which++) {
         const struct listed_file file = {
             {parse_hex_in_file_name(name), parse_hex_in_file_name(name + KEY_DIGITS + 1)},
-            (enum unit_file_kind)which};
+            (enum log_file_kind)which};
         char proper[DISK_NAME_MAX];
         name_unit_file(file.key, file.which, proper);
         if (strcmp(name, proper) == 0) {
@@ -238,8 +240,8 @@ static int listed_file_cmp(const void *a, const void *b)
 
 static void load_unit_file(struct logstore *store, struct listed_file file)
 {
-    struct stored_log_file *unit = units_get_or_create(store, file.key);
-    struct unit_file_info info = {0};
+    struct stored_log_file *unit = log_files_get_or_create(store, file.key);
+    struct log_file_content_summary info = {0};
     struct err_note note;
     if (file.which == FILE_OF_PART) {
         info = examine_part(store->disk, file.key);
@@ -263,7 +265,7 @@ static void load_unit_file(struct logstore *store, struct listed_file file)
     }
 }
 
-enum err files_load(struct logstore *store, struct err_note *note)
+enum err files_load_directory(struct logstore *store, struct err_note *note)
 {
     struct buf listed;
     buf_init(&listed, (size_t)FILES_OF_UNIT * 2 * LOGSTORE_UNITS_MAX * sizeof(struct listed_file));
@@ -289,7 +291,7 @@ enum err files_load(struct logstore *store, struct err_note *note)
 
 /* ---- background tasks ------------------------------------------------------------------------ */
 
-static enum err promote_draft_to_part(struct log_file_task *task)
+static enum err rename_temp_file_to_part(struct log_file_task *task)
 {
     char name[DISK_NAME_MAX];
     name_unit_file(task->key, FILE_OF_PART, name);
@@ -301,7 +303,7 @@ static enum err promote_draft_to_part(struct log_file_task *task)
     return ERR_OK;
 }
 
-static enum err seal_unit(struct log_file_task *task)
+static enum err seal_segment_into_part(struct log_file_task *task)
 {
     struct err_note *note = &task->note;
     struct disk_file *segment = NULL;
@@ -326,10 +328,10 @@ static enum err seal_unit(struct log_file_task *task)
     disk_close(segment);
     TRY(err);
     TRY(read_part_info(task->file, &task->info, note));
-    return promote_draft_to_part(task);
+    return rename_temp_file_to_part(task);
 }
 
-static enum err install_part(struct log_file_task *task)
+static enum err verify_and_install_received_part(struct log_file_task *task)
 {
     const struct log_file_replica old = task->info.copy;
     TRY(part_verify(task->file, &task->job.progress, &task->note));
@@ -338,7 +340,7 @@ static enum err install_part(struct log_file_task *task)
         return err_note_set(&task->note, ERR_CORRUPT,
                             "%s does not match the file that the peer offered", task->file->name);
     }
-    return promote_draft_to_part(task);
+    return rename_temp_file_to_part(task);
 }
 
 static enum err verify_stored_part(struct log_file_task *task)
@@ -365,7 +367,7 @@ static enum err purge_open_part(struct log_file_task *task, struct disk_file *pa
     TRY(files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, note));
     TRY(part_purge(part, filter, task->file, &task->job.progress, note));
     TRY(read_part_info(task->file, &task->info, note));
-    return promote_draft_to_part(task);
+    return rename_temp_file_to_part(task);
 }
 
 static enum err purge_part(struct log_file_task *task)
@@ -387,19 +389,20 @@ static enum err measure_or_trim_part(struct log_file_task *task)
 {
     struct disk_file *part = NULL;
     TRY(files_open(task->disk, task->key, FILE_OF_PART, &part, &task->note));
-    enum err err = (task->kind == UNIT_TASK_MEASURE ? senders_measure : senders_evict)(task, part);
+    enum err err = (task->kind == UNIT_TASK_MEASURE ? senders_measure_usage_in_part
+                                                    : senders_evict_from_part)(task, part);
     disk_close(part);
     if (err != ERR_OK || task->file == NULL) {
         return err;
     }
     TRY(read_part_info(task->file, &task->info, &task->note));
-    return promote_draft_to_part(task);
+    return rename_temp_file_to_part(task);
 }
 
 static enum err remove_unit_files(struct log_file_task *task)
 {
     for (int which = 0; which < FILES_OF_UNIT; which++) {
-        TRY(remove_unit_file(task->disk, task->key, (enum unit_file_kind)which, &task->note));
+        TRY(remove_unit_file(task->disk, task->key, (enum log_file_kind)which, &task->note));
     }
     return ERR_OK;
 }
@@ -411,9 +414,9 @@ static enum err dispatch_task(struct log_file_task *task)
     case UNIT_TASK_CREATE_DIR:
         return env->make_disk(env->self, &task->disk, &task->note);
     case UNIT_TASK_SEAL:
-        return seal_unit(task);
+        return seal_segment_into_part(task);
     case UNIT_TASK_INSTALL:
-        return install_part(task);
+        return verify_and_install_received_part(task);
     case UNIT_TASK_CHECK:
         return verify_stored_part(task);
     case UNIT_TASK_PURGE:

@@ -40,7 +40,7 @@ void logstore_allow_forwarding(struct logstore *store, bool is_allowed)
 
 /* ---- storing the records of other nodes ------------------------------------------------------ */
 
-static void free_group(struct forwarded_records *group)
+static void free_forwarded_records(struct forwarded_records *group)
 {
     list_remove(&group->link);
     buf_done(&group->records);
@@ -50,7 +50,7 @@ static void free_group(struct forwarded_records *group)
 void forwarding_free(struct logstore *store)
 {
     LIST_FOREACH_ENTRY_SAFE (struct forwarded_records, group, &store->forwarding.received, link) {
-        free_group(group);
+        free_forwarded_records(group);
     }
 }
 
@@ -79,8 +79,8 @@ static void put_received_records(struct forwarded_records *group)
 }
 
 /* Returns the group with this ticket, which is created if the peer has few enough, or else NULL. */
-static struct forwarded_records *get_group(struct logstore *store, raft_node_id node,
-                                           uint64_t ticket)
+static struct forwarded_records *find_or_add_forwarded_records(struct logstore *store,
+                                                               raft_node_id node, uint64_t ticket)
 {
     uint32_t count = 0;
     LIST_FOREACH_ENTRY (struct forwarded_records, group, &store->forwarding.received, link) {
@@ -108,7 +108,8 @@ void forwarding_on_piece(struct logstore *store, raft_node_id node, struct reade
     const uint32_t total_bytes = read_u32(from);
     const uint32_t offset = read_u32(from);
     const struct bytes piece = read_raw(from, reader_left(from));
-    struct forwarded_records *group = reader_ok(from) ? get_group(store, node, ticket) : NULL;
+    struct forwarded_records *group =
+        reader_ok(from) ? find_or_add_forwarded_records(store, node, ticket) : NULL;
     if (group == NULL || group->is_received) {
         return;
     }
@@ -119,7 +120,7 @@ void forwarding_on_piece(struct logstore *store, raft_node_id node, struct reade
     }
 }
 
-static bool send_result(const struct forwarded_records *group)
+static bool send_forwarding_result(const struct forwarded_records *group)
 {
     struct writer to = logstore_begin_message(group->store, LOGSTORE_FORWARDED);
     write_u64(&to, group->ticket);
@@ -127,12 +128,12 @@ static bool send_result(const struct forwarded_records *group)
     return logstore_send_message(group->store, group->from);
 }
 
-static void finish_received_groups(struct logstore *store)
+static void acknowledge_forwarded_records(struct logstore *store)
 {
     LIST_FOREACH_ENTRY_SAFE (struct forwarded_records, group, &store->forwarding.received, link) {
-        if (group->pending == 0 &&
-            ((group->is_received && send_result(group)) || store->now >= group->deadline)) {
-            free_group(group);
+        if (group->pending == 0 && ((group->is_received && send_forwarding_result(group)) ||
+                                    store->now >= group->deadline)) {
+            free_forwarded_records(group);
         }
     }
 }
@@ -185,7 +186,7 @@ void forwarding_take_queued_puts(struct logstore *store)
     complete_puts(&rejected, ERR_NO_SPACE);
 }
 
-static void send_pieces(struct logstore *store)
+static void send_forwarded_put_pieces(struct logstore *store)
 {
     struct forwarding_state *state = &store->forwarding;
     size_t start = 0;
@@ -241,7 +242,7 @@ void forwarding_on_result(struct logstore *store, raft_node_id node, struct read
 void forwarding_process(struct logstore *store)
 {
     struct forwarding_state *state = &store->forwarding;
-    finish_received_groups(store);
+    acknowledge_forwarded_records(store);
     if (state->to == 0) {
         return;
     }
@@ -254,6 +255,6 @@ void forwarding_process(struct logstore *store)
         state->to = 0;
         complete_puts(&state->puts, ERR_NO_SPACE);
     } else {
-        send_pieces(store);
+        send_forwarded_put_pieces(store);
     }
 }

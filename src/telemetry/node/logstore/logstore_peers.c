@@ -36,7 +36,7 @@ struct logstore_peer *logstore_find_peer(const struct logstore *store, raft_node
     return NULL;
 }
 
-static void restart_inventory(struct logstore *store, struct logstore_peer *peer)
+static void resend_inventory_from_start(struct logstore *store, struct logstore_peer *peer)
 {
     peer->listing = rnd_u64(&store->rnd) | 1;
     peer->sequence = 0;
@@ -46,7 +46,7 @@ static void restart_inventory(struct logstore *store, struct logstore_peer *peer
     buf_done(&peer->updates);
 }
 
-static void forget_peer_copies(struct logstore *store, raft_node_id node)
+static void forget_peer_replicas(struct logstore *store, raft_node_id node)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
         unit_set_remote_replica(store, store->units[i], node, (struct log_file_replica){0});
@@ -77,7 +77,7 @@ static void add_logstore_peer(struct logstore *store, raft_node_id node)
     peer->placement = (struct segment_placement_node){.id = node, .is_counted = true};
     peer->last_contact_at = store->now;
     buf_init(&peer->updates, TRACKED_UNITS_MAX * sizeof(struct inventory_update));
-    restart_inventory(store, peer);
+    resend_inventory_from_start(store, peer);
     view->peers =
         mem_resize(view->peers, (view->peer_count + 1) * sizeof(struct segment_placement_node *));
     view->peers[view->peer_count++] = &peer->placement;
@@ -96,8 +96,8 @@ void logstore_set_members(struct logstore *store, const raft_node_id *members, u
         struct logstore_peer *peer = peer_at_index(store, i);
         if (!belongs[peer->placement.id]) {
             logstore_peer_lost(store, peer->placement.id);
-            forget_peer_copies(store, peer->placement.id);
-            units_reevaluate_all(store);
+            forget_peer_replicas(store, peer->placement.id);
+            log_files_recheck_all_placements(store);
             store->view.peers[i] = store->view.peers[--store->view.peer_count];
             free_logstore_peer(peer);
         }
@@ -106,7 +106,7 @@ void logstore_set_members(struct logstore *store, const raft_node_id *members, u
     logstore_wake(store);
 }
 
-void logstore_set_leaving(struct logstore *store, const bool *leaves)
+void logstore_set_leaving_nodes(struct logstore *store, const bool *leaves)
 {
     if (memcmp(store->leaves, leaves, sizeof(store->leaves)) == 0) {
         return;
@@ -135,7 +135,7 @@ void logstore_peer_lost(struct logstore *store, raft_node_id node)
         return;
     }
     peer->is_reachable = false;
-    restart_inventory(store, peer);
+    resend_inventory_from_start(store, peer);
     incoming_transfers_drop_peer(store, node);
     for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
         if (store->outgoing[i].to == node) {
@@ -150,7 +150,7 @@ void logstore_avoid_peer(struct logstore *store, raft_node_id node)
     struct logstore_peer *peer = logstore_find_peer(store, node);
     peer->avoided_until = store->now + LOGSTORE_PAUSE;
     peer->placement.is_avoided = true;
-    units_reevaluate_all(store);
+    log_files_recheck_all_placements(store);
 }
 
 /* Updates each peer's status: whether it is live, counts as a replica, or is to be avoided. If this
@@ -184,7 +184,7 @@ void logstore_update_peer_status(struct logstore *store, bool is_round)
         peer->is_blocked = peer->is_blocked && !is_round;
     }
     if (has_changed) {
-        units_reevaluate_all(store);
+        log_files_recheck_all_placements(store);
     }
 }
 
@@ -195,7 +195,7 @@ static void queue_inventory_update(struct logstore *store, struct logstore_peer 
 {
     if (peer->sequence > 0 &&
         buf_append(&peer->updates, bytes_of(&update, sizeof(update))) != ERR_OK) {
-        restart_inventory(store, peer);
+        resend_inventory_from_start(store, peer);
     }
 }
 
@@ -210,10 +210,11 @@ void inventory_announce_change(struct logstore *store, struct segment_placement_
 static void write_inventory_entry(const struct logstore *store, struct writer *to,
                                   struct inventory_update update)
 {
-    const struct stored_log_file *unit = units_find(store, update.key);
-    logstore_write_key(to, update.key);
+    const struct stored_log_file *unit = log_files_find(store, update.key);
+    logstore_encode_file_id(to, update.key);
     write_u8(to, update.wants_reply);
-    logstore_write_copy(to, unit != NULL ? unit->placement.local : (struct log_file_replica){0});
+    logstore_encode_replica_state(to, unit != NULL ? unit->placement.local
+                                                   : (struct log_file_replica){0});
 }
 
 static size_t cap_entries_per_message(size_t count)
@@ -227,7 +228,7 @@ static void send_inventory_message(struct logstore *store, struct logstore_peer 
 {
     const struct segment_placement_node *self = &store->view.self;
     const size_t from =
-        peer->is_listing_sent ? store->unit_count : units_lower_bound(store, peer->cursor);
+        peer->is_listing_sent ? store->unit_count : log_files_lower_bound(store, peer->cursor);
     const size_t end =
         from + (peer->sequence > 0 ? cap_entries_per_message(store->unit_count - from) : 0);
     const size_t update_count =
@@ -292,16 +293,16 @@ void inventory_send_pending(struct logstore *store)
 static void apply_inventory_entry(struct logstore *store, struct logstore_peer *peer,
                                   struct reader *from)
 {
-    const struct segment_placement_key key = logstore_read_key(from);
+    const struct segment_placement_key key = logstore_decode_file_id(from);
     const bool wants_reply = read_u8(from) != 0;
-    const struct log_file_replica copy = logstore_read_copy(from);
-    struct stored_log_file *unit = units_find(store, key);
+    const struct log_file_replica copy = logstore_decode_replica_state(from);
+    struct stored_log_file *unit = log_files_find(store, key);
     if (!reader_ok(from)) {
         return;
     }
     if (unit == NULL && copy.is_present && key.origin == store->cfg.storage_id) {
         store->is_overrun = store->is_overrun || store->unit_count >= TRACKED_UNITS_MAX;
-        unit = store->unit_count < TRACKED_UNITS_MAX ? units_get_or_create(store, key) : NULL;
+        unit = store->unit_count < TRACKED_UNITS_MAX ? log_files_get_or_create(store, key) : NULL;
     }
     if (unit != NULL) {
         unit_set_remote_replica(store, unit, peer->placement.id, copy);
@@ -317,7 +318,7 @@ static bool check_inventory_sequence(struct logstore *store, struct logstore_pee
                                      uint64_t listing, uint64_t sequence)
 {
     if (sequence == 0) {
-        forget_peer_copies(store, peer->placement.id);
+        forget_peer_replicas(store, peer->placement.id);
         peer->peer_listing = listing;
         peer->peer_sequence = 0;
     }
@@ -347,14 +348,14 @@ void inventory_receive(struct logstore *store, struct logstore_peer *peer, struc
         return;
     }
     if (broken == peer->listing) {
-        restart_inventory(store, peer);
+        resend_inventory_from_start(store, peer);
     }
     if (!check_inventory_sequence(store, peer, listing, sequence)) {
         return;
     }
     if (floor < placement->floor || (is_complete && !placement->is_listed) ||
         memcmp(placement->live_peers, live_peers.data, live_peers.len) != 0) {
-        units_reevaluate_all(store);
+        log_files_recheck_all_placements(store);
     }
     placement->storage = storage;
     placement->floor = floor;

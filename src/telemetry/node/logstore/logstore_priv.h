@@ -87,7 +87,7 @@ enum log_file_task_kind {
     UNIT_TASK_REMOVE
 };
 
-enum unit_file_kind {
+enum log_file_kind {
     FILE_OF_SEGMENT,
     FILE_OF_PART,
     FILE_OF_DRAFT, /* temporary file of a part that is being written */
@@ -95,20 +95,20 @@ enum unit_file_kind {
 };
 
 /* Summary of the contents of a segment or part file. */
-struct unit_file_info {
+struct log_file_content_summary {
     struct log_file_replica copy;
     int64_t oldest;
     uint64_t bytes;
 };
 
 /* The disk space that one sender uses in one part. */
-struct sender_share {
+struct sender_part_disk_usage {
     uint32_t id; /* from sender_id; 0 stands for all senders that the list does not name */
     uint32_t bytes;
 };
 
-struct sender_shares {
-    struct sender_share *list; /* sorted by id; NULL if the part is not measured */
+struct part_disk_usage_by_sender {
+    struct sender_part_disk_usage *list; /* sorted by id; NULL if the part is not measured */
     uint32_t count;
 };
 
@@ -126,7 +126,7 @@ struct stored_log_file {
     uint32_t offers;              /* number of incoming transfers for this unit */
     /* generation of the deletions against which the part was checked, or the segment was begun */
     uint32_t purged;
-    struct sender_shares shares;
+    struct part_disk_usage_by_sender shares;
     bool is_streamed; /* true if this is the open segment, or an incoming transfer writes to it */
     uint8_t checks_left; /* remaining attempts to reread the part */
     bool has_draft;      /* true if `file` is the temporary file of an incoming part */
@@ -142,12 +142,12 @@ struct log_file_task {
     struct disk *disk;
     struct segment_placement_key key;
     struct disk_file *file;
-    struct unit_file_info info; /* the file's state before the job; the job updates it */
-    struct buf deletions;       /* for UNIT_TASK_PURGE: a copy of the list, and its generation */
+    struct log_file_content_summary info; /* the file's state before the job; the job updates it */
+    struct buf deletions; /* for UNIT_TASK_PURGE: a copy of the list, and its generation */
     uint32_t generation;
     /* UNIT_TASK_MEASURE returns `shares`. UNIT_TASK_EVICT gets a copy, in which the senders to be
      * evicted have 0 bytes, and updates `evictions`, a copy of the store's list. */
-    struct sender_shares shares;
+    struct part_disk_usage_by_sender shares;
     struct logstore_evictions *evictions;
     clk_ms started_ms; /* cluster time */
     bool is_renamed;   /* true once the new part has its final name, even if a later step failed */
@@ -255,9 +255,10 @@ struct purge_state {
 
 /* The disk space of each sender, and the eviction of the largest. */
 struct eviction_state {
-    struct map senders;    /* struct sender_usage by id, summed over the measured parts */
-    size_t unmeasured;     /* number of parts without shares */
-    uint64_t sealed_bytes; /* size of all parts */
+    /* struct sender_total_disk_usage by id, summed over the measured parts */
+    struct map senders;
+    size_t unmeasured;                   /* number of parts without shares */
+    uint64_t sealed_bytes;               /* size of all parts */
     struct segment_placement_key cursor; /* the last unit that was queued for measuring */
     bool has_task;                       /* a UNIT_TASK_MEASURE or UNIT_TASK_EVICT is pending */
     uint32_t largest;                    /* the sender because of which UNIT_TASK_EVICT runs */
@@ -340,55 +341,57 @@ void logstore_suspend_writes(struct logstore *store, enum err err, const struct 
 /* Starts a new message of type `kind`, to be sent with logstore_send_message. */
 struct writer logstore_begin_message(struct logstore *store, enum logstore_message_kind kind);
 bool logstore_send_message(struct logstore *store, raft_node_id to);
-void logstore_write_key(struct writer *to, struct segment_placement_key key);
-struct segment_placement_key logstore_read_key(struct reader *from);
-void logstore_write_copy(struct writer *to, struct log_file_replica copy);
-struct log_file_replica logstore_read_copy(struct reader *from);
+void logstore_encode_file_id(struct writer *to, struct segment_placement_key key);
+struct segment_placement_key logstore_decode_file_id(struct reader *from);
+void logstore_encode_replica_state(struct writer *to, struct log_file_replica copy);
+struct log_file_replica logstore_decode_replica_state(struct reader *from);
 
 /* ---- logstore_units.c ------------------------------------------------------------------------ */
 /* Returns the index of the first unit whose key is greater than or equal to `key`. */
-size_t units_lower_bound(const struct logstore *store, struct segment_placement_key key);
-struct stored_log_file *units_find(const struct logstore *store, struct segment_placement_key key);
+size_t log_files_lower_bound(const struct logstore *store, struct segment_placement_key key);
+struct stored_log_file *log_files_find(const struct logstore *store,
+                                       struct segment_placement_key key);
 /* Returns the unit with this key, creating it if it does not exist. */
-struct stored_log_file *units_get_or_create(struct logstore *store,
-                                            struct segment_placement_key key);
-void units_free(struct logstore *store);
-bool unit_is_busy(const struct stored_log_file *unit);
-struct unit_file_info unit_get_file_info(const struct stored_log_file *unit);
+struct stored_log_file *log_files_get_or_create(struct logstore *store,
+                                                struct segment_placement_key key);
+void log_files_free(struct logstore *store);
+bool log_file_is_busy(const struct stored_log_file *unit);
+struct log_file_content_summary unit_get_file_info(const struct stored_log_file *unit);
 /* Records a change of the unit's local file: updates the store's totals and, where needed, notifies
  * the peers and queues the unit for evaluation. */
 void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
-                        struct unit_file_info info);
-void unit_set_draft_size(struct logstore *store, struct stored_log_file *unit, uint64_t bytes);
+                        struct log_file_content_summary info);
+void log_file_set_partial_bytes(struct logstore *store, struct stored_log_file *unit,
+                                uint64_t bytes);
 void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
                              raft_node_id node, struct log_file_replica copy);
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
 void unit_suspect_corruption(struct logstore *store, struct stored_log_file *unit);
 /* Deletes the unit for lack of disk space, and raises the floor so that it is not sent back. */
-void unit_evict(struct logstore *store, struct stored_log_file *unit);
+void log_file_evict(struct logstore *store, struct stored_log_file *unit);
 /* Releases a unit that is no longer written to, because the open segment was closed or an incoming
  * transfer has ended. */
-void unit_end_writing(struct logstore *store, struct stored_log_file *unit);
-void unit_queue_evaluation(struct logstore *store, struct stored_log_file *unit);
-void units_reevaluate_all(struct logstore *store);
+void log_file_end_writing(struct logstore *store, struct stored_log_file *unit);
+void log_file_queue_placement_check(struct logstore *store, struct stored_log_file *unit);
+void log_files_recheck_all_placements(struct logstore *store);
 /* Raises the floor (the unit number up to which this node has no disk space) as if a unit with this
  * number and size had been evicted. */
 void units_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes);
 /* Returns ERR_OK if the store may write now, ERR_FULL if disk space is expected to be freed soon,
  * or else the error that prevents writing. */
-enum err units_check_writable(const struct logstore *store);
-void units_evict_and_evaluate(struct logstore *store);
+enum err logstore_check_writable(const struct logstore *store);
+void log_files_evict_and_place(struct logstore *store);
 
 /* ---- logstore_files.c ------------------------------------------------------------------------ */
 ERR_CHECKED enum err files_open(struct disk *disk, struct segment_placement_key key,
-                                enum unit_file_kind which, struct disk_file **ret_file,
+                                enum log_file_kind which, struct disk_file **ret_file,
                                 struct err_note *note);
 /* Creates a file of a unit, replacing any file of that name that an earlier failure left behind. */
 ERR_CHECKED enum err files_create(struct disk *disk, struct segment_placement_key key,
-                                  enum unit_file_kind which, struct disk_file **ret_file,
+                                  enum log_file_kind which, struct disk_file **ret_file,
                                   struct err_note *note);
-ERR_CHECKED enum err files_load(struct logstore *store, struct err_note *note);
+ERR_CHECKED enum err files_load_directory(struct logstore *store, struct err_note *note);
 void files_run_task(struct job *job);
 
 /* ---- logstore_tasks.c ------------------------------------------------------------------------ */
@@ -406,25 +409,27 @@ void purge_record_failure(struct logstore *store);
 /* ---- logstore_evict.c ------------------------------------------------------------------------ */
 /* Updates the accounts of the senders. Call it before the unit's file info becomes `info`. */
 void eviction_track_unit(struct logstore *store, struct stored_log_file *unit,
-                         struct unit_file_info info);
+                         struct log_file_content_summary info);
 /* Takes the next step towards keeping the files within the disk limit. */
 void eviction_process(struct logstore *store);
 /* Fill in the input of a UNIT_TASK_EVICT, and apply the result of that or a UNIT_TASK_MEASURE. */
-void eviction_prepare_task(struct logstore *store, struct log_file_task *task);
+void eviction_choose_senders_for_part(struct logstore *store, struct log_file_task *task);
 void eviction_finish_task(struct logstore *store, struct log_file_task *task);
 void eviction_free(struct logstore *store);
 
 /* ---- logstore_senders.c ---------------------------------------------------------------------- */
 /* Returns the share of the sender `id`, or NULL. */
-struct sender_share *sender_shares_find(struct sender_shares shares, uint32_t id);
-struct logstore_eviction *evictions_find(struct logstore_evictions *list, uint32_t id);
+struct sender_part_disk_usage *sender_shares_find(struct part_disk_usage_by_sender shares,
+                                                  uint32_t id);
+struct logstore_sender_eviction *evictions_find(struct logstore_evictions *list, uint32_t id);
 /* Reads the stored list of evictions. A missing or corrupt file yields an empty list. */
 void evictions_load(struct disk *disk, struct logstore_evictions *ret_list);
 /* Sets `task->shares` from the task's part. Returns the errors of part_scan. */
-ERR_CHECKED enum err senders_measure(struct log_file_task *task, struct disk_file *part);
+ERR_CHECKED enum err senders_measure_usage_in_part(struct log_file_task *task,
+                                                   struct disk_file *part);
 /* Adds the senders to be evicted to `task->evictions`, and stores that list. If the part has other
  * senders, writes their lines to a draft, `task->file`. Returns the errors of part_purge. */
-ERR_CHECKED enum err senders_evict(struct log_file_task *task, struct disk_file *part);
+ERR_CHECKED enum err senders_evict_from_part(struct log_file_task *task, struct disk_file *part);
 
 /* ---- logstore_put.c -------------------------------------------------------------------------- */
 void append_init(struct log_file_append *append, struct logstore *store);
@@ -437,7 +442,7 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
 enum err append_finish(struct log_file_append *append, struct stored_log_file *unit);
 void puts_init(struct logstore *store);
 void puts_process(struct logstore *store);
-raft_node_id open_segment_follower(const struct logstore *store);
+raft_node_id open_segment_replica_node(const struct logstore *store);
 
 /* ---- logstore_forward.c ---------------------------------------------------------------------- */
 /* Forwards the queued puts, or fails those that cannot be forwarded with ERR_NO_SPACE. */

@@ -55,7 +55,7 @@ void purge_next_part(struct logstore *store)
     if (purging->list.len == 0 || store->now < purging->pass_at) {
         return;
     }
-    for (size_t at = units_lower_bound(store, purging->cursor); at < store->unit_count; at++) {
+    for (size_t at = log_files_lower_bound(store, purging->cursor); at < store->unit_count; at++) {
         struct stored_log_file *unit = store->units[at];
         if (segment_placement_key_cmp(unit->placement.key, purging->cursor) == 0) {
             continue;
@@ -66,7 +66,7 @@ void purge_next_part(struct logstore *store)
             /* A later segment has only the lines that arrived after the requests. */
             purging->is_incomplete |=
                 unit->placement.key.number >> LOGSTORE_TIME_SHIFT <= purging->newest;
-        } else if (unit_is_busy(unit)) {
+        } else if (log_file_is_busy(unit)) {
             purging->is_incomplete = true;
         } else {
             purging->cursor = unit->placement.key;

@@ -52,7 +52,7 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
                   int count)
 {
     struct logstore *store = append->store;
-    struct unit_file_info info = unit_get_file_info(unit);
+    struct log_file_content_summary info = unit_get_file_info(unit);
     const uint64_t offset = unit->has_draft ? unit->draft_bytes : info.copy.covers;
     append->op = (struct disk_op){.kind = unit->has_draft ? DISK_WRITE : DISK_WRITE_DURABLE,
                                   .file = unit->file,
@@ -63,7 +63,7 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
     append->is_first = !unit->has_draft && offset == 0;
     append->is_in_flight = true;
     if (unit->has_draft) {
-        unit_set_draft_size(store, unit, offset + append->bytes);
+        log_file_set_partial_bytes(store, unit, offset + append->bytes);
     } else if (offset + append->bytes > info.bytes) {
         info.bytes = offset + append->bytes;
         unit_set_file_info(store, unit, info);
@@ -74,7 +74,7 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
 enum err append_finish(struct log_file_append *append, struct stored_log_file *unit)
 {
     struct logstore *store = append->store;
-    struct unit_file_info info = unit_get_file_info(unit);
+    struct log_file_content_summary info = unit_get_file_info(unit);
     struct err_note note;
     enum err err = append->err;
     if (err != ERR_OK) {
@@ -129,7 +129,7 @@ static void fail_puts(struct list *puts, enum err err)
     }
 }
 
-static uint64_t full_segment_bytes(const struct logstore *store)
+static uint64_t segment_size_limit(const struct logstore *store)
 {
     uint64_t share = store->limit / SEGMENTS_IN_LIMIT + 1;
     return share < store->cfg.segment_bytes ? share : store->cfg.segment_bytes;
@@ -138,7 +138,7 @@ static uint64_t full_segment_bytes(const struct logstore *store)
 /* Returns the number for a new segment, made of the time and random bits. A counter would be
  * unsafe: after the directory is wiped or restored from an old backup, it would reuse a number for
  * different data. */
-static uint64_t next_unit_number(struct logstore *store)
+static uint64_t next_segment_number(struct logstore *store)
 {
     uint64_t last = store->open.last_number;
     last = (store->view.self.floor > last ? store->view.self.floor : last) >> LOGSTORE_TIME_SHIFT;
@@ -150,7 +150,7 @@ static uint64_t next_unit_number(struct logstore *store)
 static void begin_own_segment(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    const struct segment_placement_key key = {next_unit_number(store), store->cfg.storage_id};
+    const struct segment_placement_key key = {next_segment_number(store), store->cfg.storage_id};
     struct disk_file *file = NULL;
     struct err_note note;
     enum err err = files_create(store->disk, key, FILE_OF_SEGMENT, &file, &note);
@@ -159,7 +159,7 @@ static void begin_own_segment(struct logstore *store)
         logstore_wake(store);
         return;
     }
-    open->unit = units_get_or_create(store, key);
+    open->unit = log_files_get_or_create(store, key);
     open->unit->file = file;
     open->unit->is_streamed = true;
     open->unit->purged = store->purging.generation;
@@ -186,7 +186,7 @@ static void write_queued_puts(struct logstore *store)
         list_move_back(&open->written, &put->link);
     } while (!list_empty(&open->queued) && count < LOGSTORE_WRITE_PUTS &&
              append->bytes < LOGSTORE_WRITE_BYTES &&
-             offset + append->bytes < full_segment_bytes(store));
+             offset + append->bytes < segment_size_limit(store));
     store->counts.syncs++;
     append_start(append, open->unit, open->iov, count);
 }
@@ -194,7 +194,7 @@ static void write_queued_puts(struct logstore *store)
 static void process_queued_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    enum err writable = units_check_writable(store);
+    enum err writable = logstore_check_writable(store);
     if (writable != ERR_OK) {
         if (writable == ERR_NO_SPACE) {
             forwarding_take_queued_puts(store);
@@ -228,7 +228,7 @@ static void finish_local_write(struct logstore *store)
 
 /* ---- the follower ---------------------------------------------------------------------------- */
 
-raft_node_id open_segment_follower(const struct logstore *store)
+raft_node_id open_segment_replica_node(const struct logstore *store)
 {
     const struct open_segment *open = &store->open;
     const struct segment_placement_file next = {.key = {.number = UINT64_MAX},
@@ -241,7 +241,7 @@ raft_node_id open_segment_follower(const struct logstore *store)
                                            open->salt);
 }
 
-static void choose_follower(struct logstore *store)
+static void choose_segment_replica_node(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     struct outgoing_transfer *transfer = &store->outgoing[0];
@@ -256,7 +256,7 @@ static void choose_follower(struct logstore *store)
         outgoing_transfer_end(transfer);
     }
     raft_node_id to = outgoing_transfer_is_free(transfer) && !store->is_stopping
-                          ? open_segment_follower(store)
+                          ? open_segment_replica_node(store)
                           : 0;
     if (to != 0 && open->unit->placement.local.is_present &&
         !open->unit->placement.local.is_damaged) {
@@ -267,7 +267,7 @@ static void choose_follower(struct logstore *store)
 
 /* Returns whether a follower may become available soon: true if a peer has not finished sending its
  * inventory since this node or that peer started. */
-static bool follower_is_expected(const struct logstore *store)
+static bool replica_node_may_appear_soon(const struct logstore *store)
 {
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
         const struct logstore_peer *peer = logstore_find_peer(store, store->view.peers[i]->id);
@@ -279,7 +279,7 @@ static bool follower_is_expected(const struct logstore *store)
     return false;
 }
 
-static void record_replication_state(struct logstore *store, bool is_alone)
+static void track_unreplicated_puts(struct logstore *store, bool is_alone)
 {
     store->counts.alone_puts += is_alone;
     if (is_alone != store->open.is_alone && store->view.peer_count > 0) {
@@ -298,7 +298,7 @@ static void complete_synced_puts(struct logstore *store)
     for (struct logstore_put_request *put; (put = first_put(&open->synced)) != NULL;) {
         bool is_alone = transfer->to == 0 || put->end > transfer->synced;
         if (is_alone && store->now < put->synced_at + REPLICATION_TIMEOUT &&
-            (open_segment_follower(store) != 0 || follower_is_expected(store))) {
+            (open_segment_replica_node(store) != 0 || replica_node_may_appear_soon(store))) {
             return;
         }
         list_remove(&put->link);
@@ -306,7 +306,7 @@ static void complete_synced_puts(struct logstore *store)
             put->done(put, ERR_STOPPING);
             continue;
         }
-        record_replication_state(store, is_alone);
+        track_unreplicated_puts(store, is_alone);
         open->done = put->end;
         put->done(put, ERR_OK);
     }
@@ -333,7 +333,7 @@ static bool open_segment_must_close(const struct logstore *store)
     }
     return store->is_stopping || placement->local.is_damaged ||
            unit_awaits_purge(store, store->open.unit) ||
-           placement->local.covers >= full_segment_bytes(store) ||
+           placement->local.covers >= segment_size_limit(store) ||
            store->now >= store->open.since + store->cfg.segment_age;
 }
 
@@ -344,12 +344,12 @@ void puts_process(struct logstore *store)
         finish_local_write(store);
     }
     if (open->unit != NULL) {
-        choose_follower(store);
+        choose_segment_replica_node(store);
         complete_synced_puts(store);
         open->is_ending = open->is_ending || open_segment_must_close(store);
         if (open->is_ending && !open->append.is_in_flight && list_empty(&open->synced)) {
             outgoing_transfer_end(&store->outgoing[0]);
-            unit_end_writing(store, open->unit);
+            log_file_end_writing(store, open->unit);
             open->unit = NULL;
             open->salt = rnd_u64(&store->rnd);
         }

@@ -75,8 +75,8 @@ void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, stru
     struct incoming_transfer offer = {.store = store, .from = node, .progress_at = store->now};
     offer.stream = read_u64(from);
     offer.sender_slot = read_u8(from);
-    offer.key = logstore_read_key(from);
-    offer.offered = logstore_read_copy(from);
+    offer.key = logstore_decode_file_id(from);
+    offer.offered = logstore_decode_replica_state(from);
     offer.size = read_u64(from);
     if (!reader_ok(from) || !offer.offered.is_present) {
         return;
@@ -100,7 +100,7 @@ void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, stru
     buf_init(&transfer->written, INCOMING_BYTES_MAX);
     append_init(&transfer->append, store);
     list_push_back(&store->incoming, &transfer->link);
-    struct stored_log_file *unit = units_get_or_create(store, offer.key);
+    struct stored_log_file *unit = log_files_get_or_create(store, offer.key);
     unit->offers++;
     unit_set_remote_replica(store, unit, node, offer.offered);
 }
@@ -165,7 +165,7 @@ static void send_transfer_ack(struct incoming_transfer *transfer,
     write_u64(&to, transfer->stream);
     write_u8(&to, (uint8_t)transfer->status);
     write_u64(&to, transfer->acked);
-    logstore_write_copy(&to, unit->placement.local);
+    logstore_encode_replica_state(&to, unit->placement.local);
     transfer->owes_ack = !logstore_send_message(transfer->store, transfer->from);
 }
 
@@ -175,7 +175,7 @@ static void send_transfer_ack(struct incoming_transfer *transfer,
  * to become possible soon. */
 static bool transfer_may_write(struct incoming_transfer *transfer)
 {
-    enum err writable = units_check_writable(transfer->store);
+    enum err writable = logstore_check_writable(transfer->store);
     if (writable != ERR_OK && writable != ERR_FULL) {
         end_transfer(transfer, TRANSFER_REJECTED);
     }
@@ -210,7 +210,7 @@ static void accept_or_reject_offer(struct incoming_transfer *transfer, struct st
 {
     struct logstore *store = transfer->store;
     const struct log_file_replica local_copy = unit->placement.local;
-    if (unit_is_busy(unit)) {
+    if (log_file_is_busy(unit)) {
         return;
     }
     if (transfer->offered.is_sealed ? !copy_replaces(transfer->offered, local_copy)
@@ -332,7 +332,7 @@ static void advance_incoming_transfer(struct incoming_transfer *transfer,
 void incoming_transfers_process(struct logstore *store)
 {
     LIST_FOREACH_ENTRY_SAFE (struct incoming_transfer, transfer, &store->incoming, link) {
-        struct stored_log_file *unit = units_find(store, transfer->key);
+        struct stored_log_file *unit = log_files_find(store, transfer->key);
         const struct logstore_peer *peer = logstore_find_peer(store, transfer->from);
         const bool is_gone = store->is_stopping || peer == NULL || !peer->is_reachable;
         if (is_gone || transfer_is_abandoned(transfer, unit)) {
@@ -345,7 +345,8 @@ void incoming_transfers_process(struct logstore *store)
         if (transfer->state == INCOMING_ENDING && !transfer->append.is_in_flight &&
             (is_gone || !transfer->owes_ack)) {
             unit->offers--;
-            (transfer->unit != NULL ? unit_end_writing : unit_queue_evaluation)(store, unit);
+            (transfer->unit != NULL ? log_file_end_writing : log_file_queue_placement_check)(store,
+                                                                                             unit);
             free_transfer(transfer);
             logstore_wake(store);
         }

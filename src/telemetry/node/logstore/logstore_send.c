@@ -26,9 +26,9 @@ bool outgoing_transfer_is_free(const struct outgoing_transfer *transfer)
 void outgoing_transfer_end(struct outgoing_transfer *transfer)
 {
     struct stored_log_file *unit =
-        transfer->to != 0 ? units_find(transfer->store, transfer->key) : NULL;
+        transfer->to != 0 ? log_files_find(transfer->store, transfer->key) : NULL;
     if (unit != NULL) {
-        unit_queue_evaluation(transfer->store, unit);
+        log_file_queue_placement_check(transfer->store, unit);
     }
     if (transfer->to != 0 && transfer->is_offered) {
         struct writer to = logstore_begin_message(transfer->store, LOGSTORE_END);
@@ -49,7 +49,7 @@ void outgoing_transfer_end(struct outgoing_transfer *transfer)
  * resent immediately, in an endless loop. */
 static void fail_transfer(struct outgoing_transfer *transfer, bool suspects_file)
 {
-    struct stored_log_file *unit = units_find(transfer->store, transfer->key);
+    struct stored_log_file *unit = log_files_find(transfer->store, transfer->key);
     if (unit != NULL && suspects_file &&
         unit->placement.local.is_sealed == transfer->copy.is_sealed) {
         unit_suspect_corruption(transfer->store, unit);
@@ -126,8 +126,8 @@ static void offer_file(struct outgoing_transfer *transfer, const struct stored_l
     struct writer to = logstore_begin_message(transfer->store, LOGSTORE_OFFER);
     write_u64(&to, transfer->stream);
     write_u8(&to, (uint8_t)(transfer - transfer->store->outgoing));
-    logstore_write_key(&to, transfer->key);
-    logstore_write_copy(&to, unit->placement.local);
+    logstore_encode_file_id(&to, transfer->key);
+    logstore_encode_replica_state(&to, unit->placement.local);
     write_u64(&to, transfer->copy.is_sealed ? transfer->size : 0);
     transfer->is_offered = logstore_send_message(transfer->store, transfer->to);
 }
@@ -135,7 +135,7 @@ static void offer_file(struct outgoing_transfer *transfer, const struct stored_l
 static void advance_outgoing_transfer(struct outgoing_transfer *transfer)
 {
     struct logstore *store = transfer->store;
-    const struct stored_log_file *unit = units_find(store, transfer->key);
+    const struct stored_log_file *unit = log_files_find(store, transfer->key);
     const struct logstore_peer *peer = logstore_find_peer(store, transfer->to);
     if (store->is_stopping || !peer->is_reachable || unit == NULL ||
         !copy_includes(unit->placement.local, transfer->copy) ||
@@ -183,7 +183,7 @@ static void send_next_part(struct logstore *store, struct outgoing_transfer *tra
         struct stored_log_file *unit =
             CONTAINER_OF(list_pop_front(&store->to_send), struct stored_log_file, link);
         struct segment_placement_step step = segment_placement_plan(&store->view, &unit->placement);
-        if (step.action == SEGMENT_PLACEMENT_SEND && !unit_is_busy(unit) &&
+        if (step.action == SEGMENT_PLACEMENT_SEND && !log_file_is_busy(unit) &&
             !is_being_sent(store, unit)) {
             outgoing_transfer_begin(transfer, unit, step.to);
         }
@@ -206,7 +206,7 @@ static void apply_transfer_ack(struct outgoing_transfer *transfer, uint8_t statu
                                struct log_file_replica peer_copy)
 {
     struct logstore *store = transfer->store;
-    struct stored_log_file *unit = units_find(store, transfer->key);
+    struct stored_log_file *unit = log_files_find(store, transfer->key);
     if (unit != NULL) {
         unit_set_remote_replica(store, unit, transfer->to, peer_copy);
         unit->placement.is_fresh = unit->placement.is_fresh && !peer_copy.is_sealed;
@@ -233,7 +233,7 @@ void outgoing_transfers_on_ack(struct logstore *store, raft_node_id node, struct
     const uint64_t stream = read_u64(from);
     const uint8_t status = read_u8(from);
     const uint64_t taken = read_u64(from);
-    const struct log_file_replica peer_copy = logstore_read_copy(from);
+    const struct log_file_replica peer_copy = logstore_decode_replica_state(from);
     for (size_t i = 0; i < LOGSTORE_SEND_SLOTS && reader_ok(from); i++) {
         if (store->outgoing[i].to == node && store->outgoing[i].stream == stream) {
             apply_transfer_ack(&store->outgoing[i], status, taken, peer_copy);

@@ -15,7 +15,7 @@ enum {
     EVICTIONS_FILE_BYTES_MAX = (LOGSTORE_EVICTIONS_MAX * (SENDER_LABELS_BYTES_MAX + 18)) + 4
 };
 
-static uint32_t shares_lower_bound(struct sender_shares shares, uint32_t id)
+static uint32_t shares_lower_bound(struct part_disk_usage_by_sender shares, uint32_t id)
 {
     uint32_t low = 0;
     uint32_t high = shares.count;
@@ -30,7 +30,8 @@ static uint32_t shares_lower_bound(struct sender_shares shares, uint32_t id)
     return low;
 }
 
-struct sender_share *sender_shares_find(struct sender_shares shares, uint32_t id)
+struct sender_part_disk_usage *sender_shares_find(struct part_disk_usage_by_sender shares,
+                                                  uint32_t id)
 {
     const uint32_t at = shares_lower_bound(shares, id);
     return at < shares.count && shares.list[at].id == id ? &shares.list[at] : NULL;
@@ -51,56 +52,60 @@ static enum err scan_part(struct log_file_task *task, struct disk_file *part,
 /* ---- measuring ------------------------------------------------------------------------------- */
 
 /* Collects the uncompressed size of each sender in `shares`. */
-struct measurement {
+struct sender_size_scan {
     struct part_scan scan;
-    struct sender_shares shares;
+    struct part_disk_usage_by_sender shares;
     uint64_t total;
 };
 
-static void add_weight(struct measurement *self, struct bytes labels, uint64_t weight)
+static void add_bytes_to_sender(struct sender_size_scan *self, struct bytes labels, uint64_t weight)
 {
-    struct sender_shares *shares = &self->shares;
+    struct part_disk_usage_by_sender *shares = &self->shares;
     uint32_t id = sender_id(labels);
     id = shares->count < SHARES_MAX || sender_shares_find(*shares, id) != NULL ? id : 0;
     const uint32_t at = shares_lower_bound(*shares, id);
-    struct sender_share *share = &shares->list[at];
+    struct sender_part_disk_usage *share = &shares->list[at];
     if (at == shares->count || share->id != id) {
         memmove(share + 1, share, (shares->count++ - at) * sizeof(*share));
-        *share = (struct sender_share){.id = id};
+        *share = (struct sender_part_disk_usage){.id = id};
     }
     weight = min_u64(weight, UINT32_MAX - share->bytes);
     share->bytes += (uint32_t)weight;
     self->total += weight;
 }
 
-static bool weigh_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool add_stream_size_to_sender(struct part_scan *scan,
+                                      const struct part_stream_stats *stream)
 {
     if (scan->line == NULL) {
-        add_weight(CONTAINER_OF(scan, struct measurement, scan), stream->labels,
-                   stream->labels.len + stream->text_bytes + (stream->lines * LINE_WEIGHT));
+        add_bytes_to_sender(CONTAINER_OF(scan, struct sender_size_scan, scan), stream->labels,
+                            stream->labels.len + stream->text_bytes +
+                                (stream->lines * LINE_WEIGHT));
     }
     return scan->line != NULL;
 }
 
-static enum err weigh_metadata(struct part_scan *scan, const struct part_line *line)
+static enum err add_metadata_size_to_sender(struct part_scan *scan, const struct part_line *line)
 {
-    add_weight(CONTAINER_OF(scan, struct measurement, scan), line->labels, line->line.metadata.len);
+    add_bytes_to_sender(CONTAINER_OF(scan, struct sender_size_scan, scan), line->labels,
+                        line->line.metadata.len);
     return ERR_OK;
 }
 
-enum err senders_measure(struct log_file_task *task, struct disk_file *part)
+enum err senders_measure_usage_in_part(struct log_file_task *task, struct disk_file *part)
 {
-    struct measurement self = {.scan = {.stream = weigh_stream}};
+    struct sender_size_scan self = {.scan = {.stream = add_stream_size_to_sender}};
     self.shares.list = mem_alloc_array(SHARES_MAX + 1, sizeof(*self.shares.list));
     enum err err = scan_part(task, part, &self.scan);
     /* The table of streams omits metadata. Read it if the text cannot explain the file's size. */
     if (err == ERR_OK && self.total < 2 * task->info.bytes) {
-        self.scan = (struct part_scan){
-            .stream = weigh_stream, .line = weigh_metadata, .hints = {.no_text = true}};
+        self.scan = (struct part_scan){.stream = add_stream_size_to_sender,
+                                       .line = add_metadata_size_to_sender,
+                                       .hints = {.no_text = true}};
         err = scan_part(task, part, &self.scan);
     }
     for (uint32_t i = 0; i < self.shares.count; i++) {
-        struct sender_share *share = &self.shares.list[i];
+        struct sender_part_disk_usage *share = &self.shares.list[i];
         share->bytes = 1 + (uint32_t)(task->info.bytes * share->bytes / (self.total + 1));
     }
     task->shares.count = err == ERR_OK ? self.shares.count : 0;
@@ -111,7 +116,7 @@ enum err senders_measure(struct log_file_task *task, struct disk_file *part)
 
 /* ---- the list of evictions ------------------------------------------------------------------- */
 
-struct logstore_eviction *evictions_find(struct logstore_evictions *list, uint32_t id)
+struct logstore_sender_eviction *evictions_find(struct logstore_evictions *list, uint32_t id)
 {
     for (uint32_t i = 0; i < list->count; i++) {
         if (sender_id(bytes_of(list->senders[i].labels, list->senders[i].labels_len)) == id) {
@@ -122,7 +127,8 @@ struct logstore_eviction *evictions_find(struct logstore_evictions *list, uint32
 }
 
 /* Adds the stream's sender. In a full list, it replaces the least recently evicted sender. */
-static struct logstore_eviction *add_eviction(struct logstore_evictions *list, struct bytes labels)
+static struct logstore_sender_eviction *add_eviction(struct logstore_evictions *list,
+                                                     struct bytes labels)
 {
     uint32_t at = 0;
     if (list->count < LOGSTORE_EVICTIONS_MAX) {
@@ -132,8 +138,8 @@ static struct logstore_eviction *add_eviction(struct logstore_evictions *list, s
             at = list->senders[i].at_ms < list->senders[at].at_ms ? i : at;
         }
     }
-    struct logstore_eviction *eviction = &list->senders[at];
-    *eviction = (struct logstore_eviction){0};
+    struct logstore_sender_eviction *eviction = &list->senders[at];
+    *eviction = (struct logstore_sender_eviction){0};
     eviction->labels_len = (uint8_t)sender_abridge_labels(labels, eviction->labels);
     return eviction;
 }
@@ -152,7 +158,7 @@ void evictions_load(struct disk *disk, struct logstore_evictions *ret_list)
         const int64_t until = (int64_t)read_u64(&from);
         const clk_ms at_ms = read_u64(&from);
         const struct bytes labels = read_blob(&from, SENDER_LABELS_BYTES_MAX);
-        struct logstore_eviction *eviction = add_eviction(ret_list, labels);
+        struct logstore_sender_eviction *eviction = add_eviction(ret_list, labels);
         eviction->until = until;
         eviction->at_ms = at_ms;
     }
@@ -181,40 +187,42 @@ static void save_evictions(struct disk *disk, const struct logstore_evictions *l
 
 /* ---- evicting -------------------------------------------------------------------------------- */
 
-struct trimming {
+struct sender_eviction_scan {
     struct part_scan scan;
     struct part_stream_choice choice;
     struct log_file_task *task;
     bool has_others; /* the part has a stream that stays */
 };
 
-static bool keeps_stream(struct part_stream_choice *choice, struct bytes labels)
+static bool stream_survives_eviction(struct part_stream_choice *choice, struct bytes labels)
 {
-    const struct sender_shares shares = CONTAINER_OF(choice, struct trimming, choice)->task->shares;
-    const struct sender_share *share = sender_shares_find(shares, sender_id(labels));
+    const struct part_disk_usage_by_sender shares =
+        CONTAINER_OF(choice, struct sender_eviction_scan, choice)->task->shares;
+    const struct sender_part_disk_usage *share = sender_shares_find(shares, sender_id(labels));
     share = share != NULL ? share : sender_shares_find(shares, 0);
     return share != NULL && share->bytes > 0;
 }
 
 static bool record_evicted_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct trimming *self = CONTAINER_OF(scan, struct trimming, scan);
-    if (keeps_stream(&self->choice, stream->labels)) {
+    struct sender_eviction_scan *self = CONTAINER_OF(scan, struct sender_eviction_scan, scan);
+    if (stream_survives_eviction(&self->choice, stream->labels)) {
         self->has_others = true;
         return false;
     }
     struct logstore_evictions *list = self->task->evictions;
-    struct logstore_eviction *eviction = evictions_find(list, sender_id(stream->labels));
+    struct logstore_sender_eviction *eviction = evictions_find(list, sender_id(stream->labels));
     eviction = eviction != NULL ? eviction : add_eviction(list, stream->labels);
     eviction->until = stream->newest > eviction->until ? stream->newest : eviction->until;
     eviction->at_ms = self->task->started_ms;
     return false;
 }
 
-enum err senders_evict(struct log_file_task *task, struct disk_file *part)
+enum err senders_evict_from_part(struct log_file_task *task, struct disk_file *part)
 {
-    struct trimming self = {
-        .scan = {.stream = record_evicted_stream}, .choice = {keeps_stream}, .task = task};
+    struct sender_eviction_scan self = {.scan = {.stream = record_evicted_stream},
+                                        .choice = {stream_survives_eviction},
+                                        .task = task};
     TRY(scan_part(task, part, &self.scan));
     save_evictions(task->disk, task->evictions);
     if (!self.has_others) {

@@ -22,7 +22,7 @@ static void apply_task_result(struct logstore *store, const struct log_file_task
 {
     if (task->kind == UNIT_TASK_REMOVE) {
         store->leaving -= unit->bytes;
-        unit_set_file_info(store, unit, (struct unit_file_info){0});
+        unit_set_file_info(store, unit, (struct log_file_content_summary){0});
     } else if (task->kind != UNIT_TASK_DISCARD_DRAFT) {
         unit_set_file_info(store, unit, task->info);
     }
@@ -34,7 +34,7 @@ static void apply_task_result(struct logstore *store, const struct log_file_task
         unit->placement.is_fresh = task->kind == UNIT_TASK_SEAL;
     }
     unit->checks_left = task->kind == UNIT_TASK_DISCARD_DRAFT ? unit->checks_left : 0;
-    unit_queue_evaluation(store, unit);
+    log_file_queue_placement_check(store, unit);
 }
 
 /* Applies the result of UNIT_TASK_PURGE. A renamed file has replaced the part even if the task then
@@ -54,13 +54,13 @@ static void apply_purge_result(struct logstore *store, const struct log_file_tas
     if (task->err == ERR_CORRUPT) {
         unit_suspect_corruption(store, unit);
     }
-    unit_queue_evaluation(store, unit);
+    log_file_queue_placement_check(store, unit);
 }
 
 static void handle_task_failure(struct logstore *store, const struct log_file_task *task,
                                 struct stored_log_file *unit)
 {
-    struct unit_file_info info = unit_get_file_info(unit);
+    struct log_file_content_summary info = unit_get_file_info(unit);
     const bool was_damaged = info.copy.is_damaged;
     const bool is_out_of_resources = task->err == ERR_NO_SPACE || task->err == ERR_FULL;
     const bool has_lost_part = task->is_renamed && info.copy.is_sealed;
@@ -86,7 +86,7 @@ static void handle_task_failure(struct logstore *store, const struct log_file_ta
         list_push_back(&store->tasks, &unit->link);
     } else if (is_out_of_resources || !was_damaged) {
         /* Otherwise the periodic sweep evaluates the unit again. */
-        unit_queue_evaluation(store, unit);
+        log_file_queue_placement_check(store, unit);
     }
     if (task->err == ERR_NO_SPACE) {
         logstore_suspend_writes(store, task->err, &task->note);
@@ -108,7 +108,7 @@ static void on_task_done(struct job *job)
     } else {
         unit->task = UNIT_TASK_NONE;
         unit->installed = task->err;
-        unit_set_draft_size(store, unit, 0);
+        log_file_set_partial_bytes(store, unit, 0);
         unit->purged = task->is_renamed ? 0 : unit->purged;
         if (task->kind == UNIT_TASK_MEASURE || task->kind == UNIT_TASK_EVICT) {
             eviction_finish_task(store, task);
@@ -148,7 +148,7 @@ static void start_task(struct logstore *store, struct stored_log_file *unit)
         task->generation = store->purging.generation;
     }
     if (task->kind == UNIT_TASK_EVICT) {
-        eviction_prepare_task(store, task);
+        eviction_choose_senders_for_part(store, task);
     }
     if (store->env.run(store->env.self, &task->job) != ERR_OK) {
         task->kind = UNIT_TASK_NONE; /* A later call of logstore_process retries. */
@@ -162,9 +162,9 @@ static void start_task(struct logstore *store, struct stored_log_file *unit)
 
 static void scrub_next_part(struct logstore *store)
 {
-    for (size_t at = units_lower_bound(store, store->scrubbed); at < store->unit_count; at++) {
+    for (size_t at = log_files_lower_bound(store, store->scrubbed); at < store->unit_count; at++) {
         struct stored_log_file *unit = store->units[at];
-        if (unit->placement.local.is_sealed && !unit_is_busy(unit) &&
+        if (unit->placement.local.is_sealed && !log_file_is_busy(unit) &&
             segment_placement_key_cmp(unit->placement.key, store->scrubbed) > 0) {
             store->scrubbed = unit->placement.key;
             store->scrub_at = store->now +

@@ -11,7 +11,7 @@ enum {
     EVALUATIONS_PER_STEP = 1024
 };
 
-size_t units_lower_bound(const struct logstore *store, struct segment_placement_key key)
+size_t log_files_lower_bound(const struct logstore *store, struct segment_placement_key key)
 {
     size_t low = 0;
     size_t high = store->unit_count;
@@ -26,18 +26,19 @@ size_t units_lower_bound(const struct logstore *store, struct segment_placement_
     return low;
 }
 
-struct stored_log_file *units_find(const struct logstore *store, struct segment_placement_key key)
+struct stored_log_file *log_files_find(const struct logstore *store,
+                                       struct segment_placement_key key)
 {
-    size_t at = units_lower_bound(store, key);
+    size_t at = log_files_lower_bound(store, key);
     bool is_it = at < store->unit_count &&
                  segment_placement_key_cmp(store->units[at]->placement.key, key) == 0;
     return is_it ? store->units[at] : NULL;
 }
 
-struct stored_log_file *units_get_or_create(struct logstore *store,
-                                            struct segment_placement_key key)
+struct stored_log_file *log_files_get_or_create(struct logstore *store,
+                                                struct segment_placement_key key)
 {
-    struct stored_log_file *unit = units_find(store, key);
+    struct stored_log_file *unit = log_files_find(store, key);
     if (unit != NULL) {
         return unit;
     }
@@ -45,7 +46,7 @@ struct stored_log_file *units_get_or_create(struct logstore *store,
         store->unit_cap = store->unit_cap * 2 + 16;
         store->units = mem_resize(store->units, store->unit_cap * sizeof(struct stored_log_file *));
     }
-    size_t at = units_lower_bound(store, key);
+    size_t at = log_files_lower_bound(store, key);
     memmove(store->units + at + 1, store->units + at,
             (store->unit_count++ - at) * sizeof(struct stored_log_file *));
     unit = store->units[at] = mem_alloc(sizeof(*unit));
@@ -62,15 +63,15 @@ static void free_unit(struct stored_log_file *unit)
     mem_free(unit);
 }
 
-static void forget_unit(struct logstore *store, struct stored_log_file *unit)
+static void drop_log_file_from_table(struct logstore *store, struct stored_log_file *unit)
 {
-    size_t at = units_lower_bound(store, unit->placement.key);
+    size_t at = log_files_lower_bound(store, unit->placement.key);
     memmove(store->units + at, store->units + at + 1,
             (--store->unit_count - at) * sizeof(struct stored_log_file *));
     free_unit(unit);
 }
 
-void units_free(struct logstore *store)
+void log_files_free(struct logstore *store)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
         free_unit(store->units[i]);
@@ -80,14 +81,14 @@ void units_free(struct logstore *store)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-bool unit_is_busy(const struct stored_log_file *unit)
+bool log_file_is_busy(const struct stored_log_file *unit)
 {
     return unit->is_streamed || unit->task != UNIT_TASK_NONE;
 }
 
-struct unit_file_info unit_get_file_info(const struct stored_log_file *unit)
+struct log_file_content_summary unit_get_file_info(const struct stored_log_file *unit)
 {
-    return (struct unit_file_info){unit->placement.local, unit->oldest, unit->bytes};
+    return (struct log_file_content_summary){unit->placement.local, unit->oldest, unit->bytes};
 }
 
 static bool is_in_same_state(struct log_file_replica a, struct log_file_replica b)
@@ -104,7 +105,7 @@ static bool waits_for_seal(const struct logstore *store, const struct stored_log
 }
 
 void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
-                        struct unit_file_info info)
+                        struct log_file_content_summary info)
 {
     const struct log_file_replica was = unit->placement.local;
     eviction_track_unit(store, unit, info);
@@ -125,11 +126,12 @@ void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
     if (!is_in_same_state(was, info.copy) ||
         (was.covers != info.copy.covers && info.copy.is_sealed)) {
         inventory_announce_change(store, unit->placement.key);
-        unit_queue_evaluation(store, unit);
+        log_file_queue_placement_check(store, unit);
     }
 }
 
-void unit_set_draft_size(struct logstore *store, struct stored_log_file *unit, uint64_t bytes)
+void log_file_set_partial_bytes(struct logstore *store, struct stored_log_file *unit,
+                                uint64_t bytes)
 {
     store->used = store->used - unit->draft_bytes + bytes;
     unit->draft_bytes = bytes;
@@ -156,44 +158,44 @@ void unit_set_remote_replica(struct logstore *store, struct stored_log_file *uni
     } else if (at < placement->holder_count) {
         placement->holders[at] = placement->holders[--placement->holder_count];
     }
-    unit_queue_evaluation(store, unit);
+    log_file_queue_placement_check(store, unit);
 }
 
 void unit_suspect_corruption(struct logstore *store, struct stored_log_file *unit)
 {
-    struct unit_file_info info = unit_get_file_info(unit);
+    struct log_file_content_summary info = unit_get_file_info(unit);
     if (!info.copy.is_present || info.copy.is_damaged) {
         return;
     }
     if (info.copy.is_sealed) {
         unit->checks_left = 1;
-        unit_queue_evaluation(store, unit);
+        log_file_queue_placement_check(store, unit);
     } else { /* Sealing the segment will show whether it is really corrupt. */
         info.copy.is_damaged = true;
         unit_set_file_info(store, unit, info);
     }
 }
 
-static void remove_unit(struct logstore *store, struct stored_log_file *unit)
+static void queue_log_file_removal(struct logstore *store, struct stored_log_file *unit)
 {
-    unit_set_file_info(store, unit, (struct unit_file_info){.bytes = unit->bytes});
+    unit_set_file_info(store, unit, (struct log_file_content_summary){.bytes = unit->bytes});
     store->leaving += unit->bytes;
     unit_queue_task(store, unit, UNIT_TASK_REMOVE);
 }
 
-void unit_end_writing(struct logstore *store, struct stored_log_file *unit)
+void log_file_end_writing(struct logstore *store, struct stored_log_file *unit)
 {
-    struct unit_file_info info = unit_get_file_info(unit);
+    struct log_file_content_summary info = unit_get_file_info(unit);
     unit->is_streamed = false;
     info.copy.is_open = false;
     unit_set_file_info(store, unit, info);
     inventory_announce_change(store, unit->placement.key);
-    unit_queue_evaluation(store, unit);
+    log_file_queue_placement_check(store, unit);
     if (unit->file == NULL || unit->task != UNIT_TASK_NONE) {
         return;
     }
     if (!info.copy.is_present) {
-        remove_unit(store, unit);
+        queue_log_file_removal(store, unit);
     } else if (unit->has_draft) {
         unit_queue_task(store, unit, UNIT_TASK_DISCARD_DRAFT);
     } else {
@@ -216,14 +218,14 @@ void units_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_
     store->largest_evicted = bytes > store->largest_evicted ? bytes : store->largest_evicted;
 }
 
-void unit_evict(struct logstore *store, struct stored_log_file *unit)
+void log_file_evict(struct logstore *store, struct stored_log_file *unit)
 {
     units_raise_eviction_floor(store, unit->placement.key.number, unit->bytes);
     store->counts.evictions++;
-    remove_unit(store, unit);
+    queue_log_file_removal(store, unit);
 }
 
-static void reset_floor_if_spacious(struct logstore *store)
+static void reset_eviction_floor_if_space(struct logstore *store)
 {
     /* Resetting the floor lets other nodes send evicted units back. Do so only with enough free
      * space that the units are not evicted again immediately. */
@@ -234,7 +236,7 @@ static void reset_floor_if_spacious(struct logstore *store)
     }
 }
 
-enum err units_check_writable(const struct logstore *store)
+enum err logstore_check_writable(const struct logstore *store)
 {
     if (store->is_stopping) {
         return ERR_STOPPING;
@@ -248,7 +250,7 @@ enum err units_check_writable(const struct logstore *store)
 
 /* ---- evaluating units ------------------------------------------------------------------------ */
 
-void unit_queue_evaluation(struct logstore *store, struct stored_log_file *unit)
+void log_file_queue_placement_check(struct logstore *store, struct stored_log_file *unit)
 {
     /* Otherwise the unit is queued when its background job ends. */
     if (unit->task == UNIT_TASK_NONE) {
@@ -256,29 +258,29 @@ void unit_queue_evaluation(struct logstore *store, struct stored_log_file *unit)
     }
 }
 
-void units_reevaluate_all(struct logstore *store)
+void log_files_recheck_all_placements(struct logstore *store)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        unit_queue_evaluation(store, store->units[i]);
+        log_file_queue_placement_check(store, store->units[i]);
     }
 }
 
 static void apply_placement_plan(struct logstore *store, struct stored_log_file *unit)
 {
-    if (unit_is_busy(unit)) {
+    if (log_file_is_busy(unit)) {
         return;
     }
     if (!unit->placement.local.is_present) {
         if (unit->offers == 0 && (unit->placement.key.origin != store->cfg.storage_id ||
                                   unit->placement.holder_count == 0)) {
-            forget_unit(store, unit);
+            drop_log_file_from_table(store, unit);
         }
         return;
     }
     enum segment_placement_action act =
         segment_placement_plan(&store->view, &unit->placement).action;
     if (act == SEGMENT_PLACEMENT_DROP) {
-        remove_unit(store, unit);
+        queue_log_file_removal(store, unit);
     } else if (act == SEGMENT_PLACEMENT_SEAL) {
         unit_queue_task(store, unit, UNIT_TASK_SEAL);
     } else if (unit->checks_left > 0) {
@@ -292,10 +294,10 @@ static void apply_placement_plan(struct logstore *store, struct stored_log_file 
     }
 }
 
-void units_evict_and_evaluate(struct logstore *store)
+void log_files_evict_and_place(struct logstore *store)
 {
     eviction_process(store);
-    reset_floor_if_spacious(store);
+    reset_eviction_floor_if_space(store);
     for (int i = 0; i < EVALUATIONS_PER_STEP && !list_empty(&store->to_evaluate); i++) {
         apply_placement_plan(
             store, CONTAINER_OF(list_pop_front(&store->to_evaluate), struct stored_log_file, link));

@@ -17,7 +17,7 @@ enum {
 };
 
 struct held_unit {
-    struct logstore_unit_info unit;
+    struct logstore_file_info unit;
     uint8_t holder;
     struct disk_file *file;
 };
@@ -130,7 +130,7 @@ static struct held_unit *add_bulk_unit(struct world *w, uint64_t number, int sec
 static void build_read_plan(struct world *w, struct search_time_range times, struct read_plan *plan)
 {
     for (size_t holder = 0; holder < HOLDERS; holder++) {
-        struct logstore_unit_info units[FILES_MAX];
+        struct logstore_file_info units[FILES_MAX];
         size_t count = 0;
         for (const struct held_unit *held = w->files; held < w->files + w->file_count; held++) {
             if (held->holder == holder && held->unit.oldest <= times.to &&

@@ -182,12 +182,13 @@ static int put_and_wait(size_t text_bytes)
     return pushed->outcome;
 }
 
-static struct logstore_unit_info only_unit(void)
+static struct logstore_file_info only_unit(void)
 {
     size_t count;
-    struct logstore_unit_info *units = logstore_list_units(rig.store, 0, INT64_MAX, &count);
+    struct logstore_file_info *units =
+        logstore_list_files_in_range(rig.store, 0, INT64_MAX, &count);
     assert_int_equal(count, 1);
-    const struct logstore_unit_info unit = units[0];
+    const struct logstore_file_info unit = units[0];
     mem_free(units);
     return unit;
 }
@@ -290,8 +291,9 @@ static void opening_a_unit_without_a_directory_is_safe(void **state)
     struct err_note note;
     logstore_free(rig.store);
     start_on(NULL);
-    assert_int_equal(logstore_open_unit(rig.store, &(struct logstore_unit_info){0}, &file, &note),
-                     ERR_NOT_FOUND);
+    assert_int_equal(
+        logstore_open_log_file(rig.store, &(struct logstore_file_info){0}, &file, &note),
+        ERR_NOT_FOUND);
 }
 
 static void a_torn_end_is_no_damage_though_the_start_could_not_read_it(void **state)
@@ -317,10 +319,10 @@ static void a_segment_that_was_sealed_meanwhile_is_opened_as_its_part(void **sta
     struct part_file file;
     struct err_note note;
     assert_int_equal(put_and_wait(10), ERR_OK);
-    const struct logstore_unit_info listed = only_unit();
+    const struct logstore_file_info listed = only_unit();
     restart(MEM_DISK_LOST);
     settle();
-    assert_int_equal(logstore_open_unit(rig.store, &listed, &file, &note), ERR_OK);
+    assert_int_equal(logstore_open_log_file(rig.store, &listed, &file, &note), ERR_OK);
     assert_true(file.is_sealed && !listed.is_sealed);
     disk_close(file.file);
 }
@@ -357,7 +359,7 @@ static void a_failed_sync_costs_the_segment_and_some_seconds(void **state)
 static void the_oldest_units_are_evicted_and_a_full_disk_rejects_puts(void **state)
 {
     (void)state;
-    logstore_set_limit(rig.store, 4000);
+    logstore_set_disk_limit(rig.store, 4000);
     for (int i = 0; i < 40; i++) {
         assert_int_equal(put_and_wait(300), ERR_OK);
         assert_in_range(logstore_used_bytes(rig.store), 1, 4000);
@@ -365,7 +367,7 @@ static void the_oldest_units_are_evicted_and_a_full_disk_rejects_puts(void **sta
     const struct logs_status status = logstore_status(rig.store);
     assert_in_range(status.units, 5, 39);
     assert_int_equal(status.oldest, 41 - status.units);
-    logstore_set_limit(rig.store, 0);
+    logstore_set_disk_limit(rig.store, 0);
     assert_int_equal(put_and_wait(300), ERR_NO_SPACE);
     assert_string_equal(mem_disk_name(rig.disk, 0), "evicted");
     assert_null(mem_disk_name(rig.disk, 1));
@@ -374,7 +376,7 @@ static void the_oldest_units_are_evicted_and_a_full_disk_rejects_puts(void **sta
 static void the_largest_sender_is_evicted_first_and_remembered(void **state)
 {
     (void)state;
-    logstore_set_limit(rig.store, 8000);
+    logstore_set_disk_limit(rig.store, 8000);
     rig.app = "payments";
     assert_int_equal(put_and_wait(10), ERR_OK);
     rig.app = "flood";
@@ -385,7 +387,7 @@ static void the_largest_sender_is_evicted_first_and_remembered(void **state)
     restart(MEM_DISK_LOST);
     assert_int_equal(logstore_status(rig.store).oldest, 1);
     const struct logstore_evictions *evictions = logstore_evictions(rig.store);
-    const struct logstore_eviction *flood = &evictions->senders[0];
+    const struct logstore_sender_eviction *flood = &evictions->senders[0];
     assert_int_equal(evictions->count, 1);
     assert_true(
         bytes_eq_str(sender_of(bytes_of(flood->labels, flood->labels_len)).name.value, "flood"));
@@ -410,7 +412,7 @@ static void set_limit_without_descriptors(uint64_t limit)
     failing = *working;
     failing.open = open_without_descriptors;
     disk->ops = &failing;
-    logstore_set_limit(rig.store, limit);
+    logstore_set_disk_limit(rig.store, limit);
     pass_seconds(2);
     disk->ops = working;
     pass_seconds(2);
@@ -441,7 +443,7 @@ static void the_list_of_evictions_keeps_the_latest_senders(void **state)
     const struct logstore_evictions *evictions = logstore_evictions(rig.store);
     char app[] = {'s', 'A', '\0'};
     rig.app = app;
-    logstore_set_limit(rig.store, 4000);
+    logstore_set_disk_limit(rig.store, 4000);
     while (logstore_counts(rig.store).evictions <= LOGSTORE_EVICTIONS_MAX) {
         app[1]++;
         assert_int_equal(put_and_wait(300), ERR_OK);
@@ -471,7 +473,7 @@ static void deliver_message(struct buf *message)
     settle();
 }
 
-static void deliver_offer(struct buf *message, const struct logstore_unit_info *unit,
+static void deliver_offer(struct buf *message, const struct logstore_file_info *unit,
                           size_t part_bytes)
 {
     struct writer to = writer_of(message);
@@ -505,7 +507,7 @@ static void a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is(void 
     assert_int_equal(put_and_wait(10), ERR_OK);
     struct mem_disk *older = mem_disk_clone(rig.disk, 1);
     assert_int_equal(put_and_wait(10), ERR_OK);
-    const struct logstore_unit_info unit = only_unit();
+    const struct logstore_file_info unit = only_unit();
     restart(MEM_DISK_LOST);
     settle();
     struct mem_disk *newer = rig.disk;
@@ -532,7 +534,7 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
     buf_init(&message, 4096);
     logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
     deliver_offer(&message,
-                  &(struct logstore_unit_info){.origin = STORAGE + 1, .number = 1, .size = 1}, 0);
+                  &(struct logstore_file_info){.origin = STORAGE + 1, .number = 1, .size = 1}, 0);
     uint64_t size = 0;
     for (int i = 0; i < 2; i++) {
         const struct bytes record = make_put(3000)->put.record;
@@ -549,7 +551,7 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
 }
 
 /* A whole inventory: of that part, or (NULL) of nothing. */
-static void deliver_listing(raft_node_id from, const struct logstore_unit_info *part)
+static void deliver_listing(raft_node_id from, const struct logstore_file_info *part)
 {
     struct buf message;
     buf_init(&message, 4096);
@@ -578,17 +580,17 @@ static void a_leaving_node_hands_over_its_unreplicated_units(void **state)
     assert_int_equal(put_and_wait(10), ERR_OK);
     restart(MEM_DISK_LOST);
     settle();
-    const struct logstore_unit_info part = only_unit();
+    const struct logstore_file_info part = only_unit();
     logstore_set_members(rig.store, (raft_node_id[]){PEER, OTHER_PEER}, 2);
     deliver_listing(OTHER_PEER, &part);
     deliver_listing(PEER, NULL);
-    logstore_set_leaving(rig.store, leaves);
+    logstore_set_leaving_nodes(rig.store, leaves);
     settle();
     assert_false(logstore_status(rig.store).is_handing_over);
     assert_int_equal(rig.offers, 0);
 
     leaves[OTHER_PEER] = true;
-    logstore_set_leaving(rig.store, leaves);
+    logstore_set_leaving_nodes(rig.store, leaves);
     assert_true(logstore_status(rig.store).is_handing_over);
     settle();
     assert_int_equal(rig.offers, 1);
@@ -649,9 +651,9 @@ static uint64_t lines_on_disk(void)
     struct part_file file;
     struct part_summary summary;
     struct err_note note;
-    const struct logstore_unit_info unit = only_unit();
+    const struct logstore_file_info unit = only_unit();
     assert_null(mem_disk_name(rig.disk, 1));
-    assert_int_equal(logstore_open_unit(rig.store, &unit, &file, &note), ERR_OK);
+    assert_int_equal(logstore_open_log_file(rig.store, &unit, &file, &note), ERR_OK);
     assert_int_equal(part_verify(file.file, NULL, &note), ERR_OK);
     assert_int_equal(part_summary_read(file.file, &summary, &note), ERR_OK);
     disk_close(file.file);
