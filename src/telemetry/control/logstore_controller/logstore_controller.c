@@ -89,7 +89,7 @@ static void publish_metric(struct logstore_controller *logs, enum metric_id id, 
     }
 }
 
-static void publish_status(struct logstore_controller *logs)
+static void publish_status_and_metrics(struct logstore_controller *logs)
 {
     const struct logs_status status = logstore_status(logs->store);
     const struct logstore_counts counts = logstore_counts(logs->store);
@@ -139,7 +139,7 @@ static void process_store(struct logstore_controller *logs)
     loop_timer_set(loop, &logs->timer, logstore_process(logs->store), on_store_timer);
     if (logs->published.alone_bytes == 0 &&
         logstore_counts(logs->store).alone_puts != logs->published_alone_puts) {
-        publish_status(logs);
+        publish_status_and_metrics(logs);
     }
     if (logstore_counts(logs->store).evictions != logs->broadcast_eviction_count) {
         broadcast_evictions(logs);
@@ -248,7 +248,8 @@ static void update_store_members(struct logstore_controller *logs, const struct 
     }
 }
 
-static void update_store_limit(struct logstore_controller *logs, const struct node_status *status)
+static void update_store_disk_limit(struct logstore_controller *logs,
+                                    const struct node_status *status)
 {
     uint64_t limit = logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX;
     struct statvfs fs;
@@ -276,7 +277,7 @@ struct leaving_members {
     bool has_successor; /* true if another node that stores logs stays in the cluster */
 };
 
-static enum err record_member_state(void *context, const struct member *member)
+static enum err collect_leaving_member(void *context, const struct member *member)
 {
     struct leaving_members *leavers = context;
     if (member->state != MEMBER_LEFT) {
@@ -292,7 +293,8 @@ static void on_member_table_read(struct node_reading *reading, enum err err,
                                  const struct node_snapshot *snapshot)
 {
     struct leaving_members *leavers = CONTAINER_OF(reading, struct leaving_members, reading);
-    if (err != ERR_OK || member_each_row(snapshot->txn, record_member_state, leavers) != ERR_OK ||
+    if (err != ERR_OK ||
+        member_each_row(snapshot->txn, collect_leaving_member, leavers) != ERR_OK ||
         member_index(snapshot->txn, &leavers->index) != ERR_OK) {
         leavers->index = 0;
     }
@@ -350,14 +352,14 @@ static void on_periodic_update(struct loop_timer *timer)
     struct logstore_controller *logs = CONTAINER_OF(timer, struct logstore_controller, round);
     node_status_get(logs->controller.edge, &logs->node_status);
     update_store_members(logs, &logs->node_status);
-    update_store_limit(logs, &logs->node_status);
+    update_store_disk_limit(logs, &logs->node_status);
     logstore_allow_forwarding(logs->store, node_level(logs->controller.node) >= LEVEL_FOURTH);
     update_store_deletions(logs);
     broadcast_evictions(logs);
     clk_ns pause = update_leaving_members(logs, &logs->node_status)
                        ? LOGSTORE_CONTROLLER_ROUND_AWAITED
                        : LOGSTORE_CONTROLLER_ROUND;
-    publish_status(logs);
+    publish_status_and_metrics(logs);
     loop_timer_after(logs->controller.loop, timer, pause, on_periodic_update);
 }
 
@@ -481,13 +483,14 @@ void logstore_controller_put(struct logstore_controller *logs, struct logstore_p
     logstore_put(logs->store, put);
 }
 
-struct logstore_file_info *logstore_controller_units(struct logstore_controller *logs, int64_t from,
-                                                     int64_t to, size_t *ret_count)
+struct logstore_file_info *logstore_controller_list_files(struct logstore_controller *logs,
+                                                          int64_t from, int64_t to,
+                                                          size_t *ret_count)
 {
     return logstore_list_files_in_range(logs->store, from, to, ret_count);
 }
 
-bool logstore_controller_is_complete(const struct logstore_controller *logs)
+bool logstore_controller_has_own_lines(const struct logstore_controller *logs)
 {
     return logstore_has_all_own_lines(logs->store);
 }
@@ -519,9 +522,9 @@ struct logs_status logs_status(struct logstore_controller *logs)
     return status;
 }
 
-enum err logstore_controller_open(struct logstore_controller *logs,
-                                  const struct logstore_file_info *unit, struct part_file *ret_file,
-                                  struct err_note *note)
+enum err logstore_controller_open_file(struct logstore_controller *logs,
+                                       const struct logstore_file_info *unit,
+                                       struct part_file *ret_file, struct err_note *note)
 {
     return logstore_open_log_file(logs->store, unit, ret_file, note);
 }

@@ -42,11 +42,12 @@ void logstore_controller_put(struct logstore_controller *logs, struct logstore_p
 /* Returns the units (segments and parts) that have log lines with timestamps in from..to,
  * inclusive. They include the data of every completed put. A corrupt unit's time range is wider
  * than that of its remaining lines. The caller frees the array with mem_free. */
-struct logstore_file_info *logstore_controller_units(struct logstore_controller *logs, int64_t from,
-                                                     int64_t to, size_t *ret_count);
+struct logstore_file_info *logstore_controller_list_files(struct logstore_controller *logs,
+                                                          int64_t from, int64_t to,
+                                                          size_t *ret_count);
 /* Returns whether this node still has every log line that it ever ingested, except for lines
  * deleted by retention. If so, a search need not read the copies on other nodes. */
-bool logstore_controller_is_complete(const struct logstore_controller *logs);
+bool logstore_controller_has_own_lines(const struct logstore_controller *logs);
 /* Reports that a reader found `unit` corrupt or its file missing. Returns false if this node no
  * longer stores the unit. */
 bool logstore_controller_mark_corrupt(struct logstore_controller *logs,
@@ -62,9 +63,10 @@ struct bytes logstore_controller_deletions(struct logstore_controller *logs);
 /* Opens a unit's file for reading; blocks. If a segment has been sealed since it was listed, the
  * resulting part is opened. The caller closes the file with disk_close. Returns ERR_NOT_FOUND if
  * the file was deleted, by retention or otherwise, and ERR_IO on other errors. */
-ERR_CHECKED enum err logstore_controller_open(struct logstore_controller *logs,
-                                              const struct logstore_file_info *unit,
-                                              struct part_file *ret_file, struct err_note *note);
+ERR_CHECKED enum err logstore_controller_open_file(struct logstore_controller *logs,
+                                                   const struct logstore_file_info *unit,
+                                                   struct part_file *ret_file,
+                                                   struct err_note *note);
 /* Returns the store's status, which is at most one second old. As an exception, `alone_bytes` is
  * nonzero as soon as a put has completed without a copy on another node. */
 struct logs_status logs_status(struct logstore_controller *logs);

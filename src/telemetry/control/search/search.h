@@ -4,7 +4,7 @@
  * There is one instance per node. Worker threads read the lines and compute the results.
  *
  *   coordinating node                            each member, including the coordinator
- *   search_run: search_plan -- list files -->  search_replies: logstore_controller_units
+ *   search_run: search_plan -- list files -->  search_replies: logstore_controller_list_files
  *     search_calls            -- read file --->    a job: search_unit
  *     jobs: search_gather     <-- response ----
  *

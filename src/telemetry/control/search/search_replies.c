@@ -80,10 +80,11 @@ static void build_unit_list_reply(struct search_reply *reply)
         node_status_get(replies->edge, status);
         size_t count = 0;
         struct logstore_file_info *units =
-            logstore_controller_units(replies->logs, first, last, &count);
+            logstore_controller_list_files(replies->logs, first, last, &count);
         struct writer to = writer_of(&reply->response);
-        search_encode_unit_list(status->storage_id, logstore_controller_is_complete(replies->logs),
-                                units, count, &to);
+        search_encode_unit_list(status->storage_id,
+                                logstore_controller_has_own_lines(replies->logs), units, count,
+                                &to);
         CHECK(to.err == ERR_OK);
         mem_free(units);
         mem_free(status);
@@ -103,7 +104,7 @@ static void run_unit_read_job(struct job *job)
     }
     struct err_note note = {{0}};
     enum err err =
-        logstore_controller_open(reply->replies->logs, &reply->unit, &source->file, &note);
+        logstore_controller_open_file(reply->replies->logs, &reply->unit, &source->file, &note);
     if (err != ERR_OK) {
         /* After any other open error the file may still be intact. */
         reply->damage = err == ERR_NOT_FOUND ? err : ERR_OK;

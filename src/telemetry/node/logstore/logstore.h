@@ -182,14 +182,14 @@ void logstore_peer_writable(struct logstore *store, raft_node_id node);
 void logstore_peer_lost(struct logstore *store, raft_node_id node);
 
 /* The next four functions are documented in logstore_controller.h, as logstore_put_request,
- * logstore_controller_units, logstore_controller_is_complete and logs_damaged. */
+ * logstore_controller_list_files, logstore_controller_has_own_lines and logs_damaged. */
 void logstore_put(struct logstore *store, struct logstore_put_request *put);
 struct logstore_file_info *logstore_list_files_in_range(const struct logstore *store, int64_t from,
                                                         int64_t to, size_t *ret_count);
 bool logstore_has_all_own_lines(const struct logstore *store);
 bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_info *unit);
-/* Opens the file of a segment or part for reading, as described at logstore_controller_open. May be
- * called on any thread. */
+/* Opens the file of a segment or part for reading, as described at logstore_controller_open_file.
+ * May be called on any thread. */
 ERR_CHECKED enum err logstore_open_log_file(const struct logstore *store,
                                             const struct logstore_file_info *unit,
                                             struct part_file *ret_file, struct err_note *note);
