@@ -31,7 +31,7 @@ struct bucket_bound_text {
     char text[REAL_TEXT_MAX];
 };
 
-struct metrics_request {
+struct otlp_metrics_decoder {
     struct otlp_request_walker walk;
     int64_t now_ns;
     size_t label_bytes; /* of all series so far */
@@ -58,12 +58,12 @@ struct metrics_request {
     struct bucket_bound_text bound_texts[BOUNDS_MAX];
 };
 
-static struct metrics_request *metrics_request_of(struct otlp_request_walker *walk)
+static struct otlp_metrics_decoder *metrics_request_of(struct otlp_request_walker *walk)
 {
-    return CONTAINER_OF(walk, struct metrics_request, walk);
+    return CONTAINER_OF(walk, struct otlp_metrics_decoder, walk);
 }
 
-static struct protobuf_field find_field(struct metrics_request *request, struct bytes message,
+static struct protobuf_field find_field(struct otlp_metrics_decoder *request, struct bytes message,
                                         uint64_t tag)
 {
     struct protobuf_field field;
@@ -71,7 +71,7 @@ static struct protobuf_field find_field(struct metrics_request *request, struct 
     return field;
 }
 
-static void reject_point(struct metrics_request *request, const char *reason)
+static void reject_point(struct otlp_metrics_decoder *request, const char *reason)
 {
     struct batch_writer *to = request->walk.to;
     struct err_note why = {""};
@@ -87,7 +87,7 @@ static void reject_point(struct metrics_request *request, const char *reason)
 
 /* Converts an attribute to a label. The labels `job` and `instance` come from the resource, so an
  * attribute with such a name is renamed, as in a scrape. */
-static struct label label_of_attribute(struct metrics_request *request, struct bytes pair)
+static struct label label_of_attribute(struct otlp_metrics_decoder *request, struct bytes pair)
 {
     struct otlp_decode_state *state = &request->walk.state;
     struct label label = {otlp_find_bytes(state, pair, OTLP_PAIR_KEY), {NULL, 0}};
@@ -104,19 +104,19 @@ static struct label label_of_attribute(struct metrics_request *request, struct b
         if (err == ERR_OK) {
             err = label_name_sanitize(label.name, &state->generated);
         }
-        label.name = otlp_generated_text(state, start, err);
+        label.name = otlp_scratch_text_since(state, start, err);
     }
     return label;
 }
 
-static void add_label(struct metrics_request *request, struct label label)
+static void add_label(struct otlp_metrics_decoder *request, struct label label)
 {
     if (label.value.len > 0 && request->label_count < POINT_LABELS_MAX - 1) {
         request->labels[request->label_count++] = label;
     }
 }
 
-static void reset_point_labels(struct metrics_request *request)
+static void reset_point_labels(struct otlp_metrics_decoder *request)
 {
     request->is_stale = request->is_rejected = false;
     request->label_count = 1;
@@ -125,7 +125,8 @@ static void reset_point_labels(struct metrics_request *request)
 }
 
 /* Adds an attribute of a data point. The labels from index `first` on stay sorted by key. */
-static void add_point_attribute(struct metrics_request *request, size_t first, struct bytes pair)
+static void add_point_attribute(struct otlp_metrics_decoder *request, size_t first,
+                                struct bytes pair)
 {
     const struct bytes key = otlp_find_bytes(&request->walk.state, pair, OTLP_PAIR_KEY);
     const struct label label = label_of_attribute(request, pair);
@@ -154,12 +155,12 @@ static struct bytes join_texts(struct otlp_decode_state *state, struct bytes fir
     write_raw(&out, first);
     write_u8(&out, (uint8_t)separator);
     write_raw(&out, second);
-    return otlp_generated_text(state, start, out.err);
+    return otlp_scratch_text_since(state, start, out.err);
 }
 
 /* Joins the values of labels that have the same name with ";", as Prometheus does. A full list may
  * have lost attributes, so it stays as it is and the writer rejects it. */
-static void merge_duplicate_labels(struct metrics_request *request, size_t first)
+static void merge_duplicate_labels(struct otlp_metrics_decoder *request, size_t first)
 {
     if (request->label_count == POINT_LABELS_MAX - 1) {
         return;
@@ -210,7 +211,7 @@ static struct bytes format_bucket_bound(struct bucket_bound_text *cache, uint64_
 
 /* Writes one sample of the current point. `extra` is an additional label, or NULL. After a sample
  * has been rejected, the point's other samples are skipped, so the point counts once. */
-static void write_sample(struct metrics_request *request, const char *suffix,
+static void write_sample(struct otlp_metrics_decoder *request, const char *suffix,
                          const struct label *extra, double value)
 {
     struct batch_writer *to = request->walk.to;
@@ -243,7 +244,7 @@ static void write_sample(struct metrics_request *request, const char *suffix,
     }
 }
 
-static void write_number_point(struct metrics_request *request, struct bytes point)
+static void write_number_point(struct otlp_metrics_decoder *request, struct bytes point)
 {
     const struct protobuf_field real = find_field(request, point, OTLP_NUMBER_DOUBLE);
     const struct protobuf_field whole = find_field(request, point, OTLP_NUMBER_INT);
@@ -257,7 +258,7 @@ static void write_number_point(struct metrics_request *request, struct bytes poi
 
 /* Reads a repeated 64-bit field, packed or not. Returns the number of items, of which the first
  * `max` are stored. */
-static size_t read_repeated_fixed64(struct metrics_request *request, struct bytes message,
+static size_t read_repeated_fixed64(struct otlp_metrics_decoder *request, struct bytes message,
                                     uint64_t tag, uint64_t *items, size_t max)
 {
     struct otlp_decode_state *state = &request->walk.state;
@@ -276,7 +277,7 @@ static size_t read_repeated_fixed64(struct metrics_request *request, struct byte
     return count;
 }
 
-static void write_histogram(struct metrics_request *request, struct bytes point)
+static void write_histogram(struct otlp_metrics_decoder *request, struct bytes point)
 {
     const size_t counts = read_repeated_fixed64(request, point, OTLP_HISTOGRAM_COUNTS,
                                                 request->counts, BOUNDS_MAX + 1);
@@ -308,7 +309,7 @@ static void write_histogram(struct metrics_request *request, struct bytes point)
     }
 }
 
-static void write_summary(struct metrics_request *request, struct bytes point)
+static void write_summary(struct otlp_metrics_decoder *request, struct bytes point)
 {
     struct reader from = reader_of(point);
     struct protobuf_field field;
@@ -331,7 +332,7 @@ static void write_summary(struct metrics_request *request, struct bytes point)
 
 static void read_point(struct otlp_request_walker *walk, struct bytes point)
 {
-    struct metrics_request *request = metrics_request_of(walk);
+    struct otlp_metrics_decoder *request = metrics_request_of(walk);
     const bool is_histogram = request->data_tag == OTLP_METRIC_HISTOGRAM;
     uint64_t time = 0;
     reset_point_labels(request);
@@ -367,7 +368,7 @@ static void read_point(struct otlp_request_walker *walk, struct bytes point)
 /* ---- metrics and resources ------------------------------------------------------------------- */
 
 /* Makes the name of the current metric. Returns why the metric is not supported, or NULL. */
-static const char *begin_metric(struct metrics_request *request, struct bytes data,
+static const char *begin_metric(struct otlp_metrics_decoder *request, struct bytes data,
                                 struct bytes unit)
 {
     const uint64_t tag = request->data_tag;
@@ -393,7 +394,7 @@ static const char *begin_metric(struct metrics_request *request, struct bytes da
 
 static void read_metric(struct otlp_request_walker *walk, struct bytes metric)
 {
-    struct metrics_request *request = metrics_request_of(walk);
+    struct otlp_metrics_decoder *request = metrics_request_of(walk);
     struct protobuf_field data = {0};
     struct bytes unit = BYTES_LITERAL("");
     request->metric_name = BYTES_LITERAL("");
@@ -452,7 +453,7 @@ static enum identity_attribute classify_identity_attribute(struct otlp_decode_st
 }
 
 /* Some SDKs send no instance ID. The host and the process then keep two instances apart. */
-static void derive_job_and_instance(struct metrics_request *request, struct bytes resource)
+static void derive_job_and_instance(struct otlp_metrics_decoder *request, struct bytes resource)
 {
     struct otlp_decode_state *state = &request->walk.state;
     struct bytes values[IDENTITIES] = {0};
@@ -472,7 +473,7 @@ static void derive_job_and_instance(struct metrics_request *request, struct byte
                             : join_texts(state, values[HOST_NAME], ':', values[PROCESS_ID]);
 }
 
-static bool is_free_label_name(const struct metrics_request *request, struct bytes name)
+static bool is_unused_label_name(const struct otlp_metrics_decoder *request, struct bytes name)
 {
     for (size_t i = 1; i < request->label_count; i++) {
         if (bytes_eq(request->labels[i].name, name)) {
@@ -483,7 +484,7 @@ static bool is_free_label_name(const struct metrics_request *request, struct byt
 }
 
 /* Writes the series target_info, whose labels are those attributes of the resource that fit. */
-static void write_target_info(struct metrics_request *request, struct bytes resource)
+static void write_target_info(struct otlp_metrics_decoder *request, struct bytes resource)
 {
     struct otlp_decode_state *state = &request->walk.state;
     reset_point_labels(request);
@@ -498,7 +499,8 @@ static void write_target_info(struct metrics_request *request, struct bytes reso
         }
         const struct label label = label_of_attribute(request, pair.bytes);
         const size_t more = label.name.len + label.value.len;
-        if (is_free_label_name(request, label.name) && bytes + more <= BATCH_LABELS_BYTES_MAX / 2) {
+        if (is_unused_label_name(request, label.name) &&
+            bytes + more <= BATCH_LABELS_BYTES_MAX / 2) {
             bytes += more;
             add_label(request, label);
         }
@@ -513,7 +515,7 @@ static void write_target_info(struct metrics_request *request, struct bytes reso
 
 static void read_resource_metrics(struct otlp_request_walker *walk, struct bytes group)
 {
-    struct metrics_request *request = metrics_request_of(walk);
+    struct otlp_metrics_decoder *request = metrics_request_of(walk);
     const struct bytes resource = otlp_find_bytes(&walk->state, group, OTLP_GROUP_HEAD);
     derive_job_and_instance(request, resource);
     request->newest = -1;
@@ -526,7 +528,7 @@ static void read_resource_metrics(struct otlp_request_walker *walk, struct bytes
 enum err otlp_read_metrics(struct bytes body, int64_t now_ns, const struct err_note *why_malformed,
                            struct batch_writer *to, struct err_note *note)
 {
-    struct metrics_request *request = mem_alloc(sizeof(*request));
+    struct otlp_metrics_decoder *request = mem_alloc(sizeof(*request));
     request->walk = (struct otlp_request_walker){.why_malformed = why_malformed, .to = to};
     request->now_ns = now_ns;
     const enum err err = otlp_walk_request(&request->walk, body, read_resource_metrics, note);

@@ -63,13 +63,13 @@ otlp_decoder otlp_read_logs;
 otlp_decoder otlp_read_traces;
 otlp_decoder otlp_read_metrics;
 
-struct otlp_signal_info {
+struct otlp_signal_decoder_info {
     const char *request;  /* the name of the request message */
     const char *rejected; /* the JSON name of the count in a partial success */
     otlp_decoder *read;
 };
 
-extern const struct otlp_signal_info OTLP_SIGNAL_INFO[OTLP_SIGNALS];
+extern const struct otlp_signal_decoder_info OTLP_SIGNAL_INFO[OTLP_SIGNALS];
 
 /* Scratch buffer and error flags used while decoding one request. */
 struct otlp_decode_state {
@@ -95,7 +95,7 @@ void otlp_write_value(struct otlp_decode_state *state, struct json_out *out,
 struct bytes otlp_value_to_text(struct otlp_decode_state *state, struct protobuf_field value);
 /* Returns the text appended to `state->generated` since offset `start`. If `err` is an error, sets
  * `state->is_over_limit` and returns an empty text. */
-struct bytes otlp_generated_text(struct otlp_decode_state *state, size_t start, enum err err);
+struct bytes otlp_scratch_text_since(struct otlp_decode_state *state, size_t start, enum err err);
 
 /* State for walking through the nested lists of a request. The decoder sets the first two
  * fields. */

@@ -31,7 +31,7 @@ static const struct err_note OTLP_OVERSIZED = {
     "a record's body is too long, or it has too many attributes, including resource and scope "
     "attributes: the limits are 256 KiB for the body, and 128 attributes of 64 KiB in total"};
 
-struct otlp_logs_request {
+struct otlp_logs_decoder {
     const struct err_note *why_malformed;
     bool has_malformed; /* a record, scope or resource was malformed */
     struct batch_writer *to;
@@ -45,7 +45,7 @@ struct otlp_logs_request {
 
 /* ---- metadata -------------------------------------------------------------------------------- */
 
-static void push_metadata(struct otlp_logs_request *request, struct bytes name, struct bytes value)
+static void push_metadata(struct otlp_logs_decoder *request, struct bytes name, struct bytes value)
 {
     if (name.len == 0 || value.len == 0) {
         return;
@@ -60,7 +60,7 @@ static void push_metadata(struct otlp_logs_request *request, struct bytes name, 
 
 /* Adds a trace or span ID to the metadata, in hex. An all-zero ID means "not set" and is
  * skipped. */
-static void push_otlp_id(struct otlp_logs_request *request, struct bytes name, struct bytes id)
+static void push_otlp_id(struct otlp_logs_decoder *request, struct bytes name, struct bytes id)
 {
     static const uint8_t digits[] = "0123456789abcdef";
     const size_t start = request->state.generated.len;
@@ -72,13 +72,13 @@ static void push_otlp_id(struct otlp_logs_request *request, struct bytes name, s
         is_set |= id.data[i] != 0;
     }
     if (is_set) {
-        push_metadata(request, name, otlp_generated_text(&request->state, start, out.err));
+        push_metadata(request, name, otlp_scratch_text_since(&request->state, start, out.err));
     }
 }
 
 /* Adds an attribute to the metadata. A map is flattened: each entry becomes a separate attribute
  * named PREFIX_KEY. */
-static void push_attribute(struct otlp_logs_request *request, struct bytes prefix,
+static void push_attribute(struct otlp_logs_decoder *request, struct bytes prefix,
                            struct bytes pair, unsigned depth)
 {
     struct otlp_decode_state *state = &request->state;
@@ -91,7 +91,7 @@ static void push_attribute(struct otlp_logs_request *request, struct bytes prefi
         write_raw(&out, prefix);
         write_u8(&out, '_');
         write_raw(&out, name);
-        name = otlp_generated_text(state, start, out.err);
+        name = otlp_scratch_text_since(state, start, out.err);
     }
     if (value.tag != OTLP_VALUE_MAP || name.len > OTLP_PREFIX_MAX || depth == JSON_DEPTH_MAX) {
         push_metadata(request, name, otlp_value_to_text(state, value));
@@ -108,9 +108,9 @@ static void push_attribute(struct otlp_logs_request *request, struct bytes prefi
 /* Calls `read_item` for each field of `message` that has this tag, and afterwards pops the
  * attributes that the item pushed. A malformed item causes only its own records to be rejected; if
  * it has no readable record, it counts as one rejected record. */
-static void read_otlp_items(struct otlp_logs_request *request, struct bytes message,
+static void read_otlp_items(struct otlp_logs_decoder *request, struct bytes message,
                             enum otlp_protobuf_tag tag,
-                            void (*read_item)(struct otlp_logs_request *request, struct bytes item))
+                            void (*read_item)(struct otlp_logs_decoder *request, struct bytes item))
 {
     const size_t count = request->count;
     const size_t bytes = request->bytes;
@@ -145,7 +145,7 @@ struct otlp_log_record {
     struct bytes body;
 };
 
-static void read_record_field(struct otlp_logs_request *request, struct protobuf_field field,
+static void read_record_field(struct otlp_logs_decoder *request, struct protobuf_field field,
                               struct otlp_log_record *record)
 {
     switch (field.tag) {
@@ -183,7 +183,7 @@ static void read_record_field(struct otlp_logs_request *request, struct protobuf
     }
 }
 
-static void read_otlp_record(struct otlp_logs_request *request, struct bytes message)
+static void read_otlp_record(struct otlp_logs_decoder *request, struct bytes message)
 {
     struct otlp_decode_state *state = &request->state;
     if (state->is_malformed) {
@@ -219,7 +219,7 @@ static void read_otlp_record(struct otlp_logs_request *request, struct bytes mes
                    request->count);
 }
 
-static void read_otlp_scope(struct otlp_logs_request *request, struct bytes group)
+static void read_otlp_scope(struct otlp_logs_decoder *request, struct bytes group)
 {
     struct reader from = reader_of(otlp_find_bytes(&request->state, group, OTLP_GROUP_HEAD));
     for (struct protobuf_field field; otlp_next_field(&request->state, &from, &field);) {
@@ -234,7 +234,7 @@ static void read_otlp_scope(struct otlp_logs_request *request, struct bytes grou
     read_otlp_items(request, group, OTLP_GROUP_ITEMS, read_otlp_record);
 }
 
-static void read_otlp_resource(struct otlp_logs_request *request, struct bytes group)
+static void read_otlp_resource(struct otlp_logs_decoder *request, struct bytes group)
 {
     struct otlp_decode_state *state = &request->state;
     struct label labels[OTLP_LABEL_COUNT] = {0};
@@ -268,7 +268,7 @@ static void read_otlp_resource(struct otlp_logs_request *request, struct bytes g
 enum err otlp_read_logs(struct bytes body, int64_t now_ns, const struct err_note *why_malformed,
                         struct batch_writer *to, struct err_note *note)
 {
-    struct otlp_logs_request request = {.why_malformed = why_malformed, .to = to, .now_ns = now_ns};
+    struct otlp_logs_decoder request = {.why_malformed = why_malformed, .to = to, .now_ns = now_ns};
     buf_init(&request.state.generated, OTLP_GENERATED_MAX);
     CHECK_OK(buf_reserve(&request.state.generated, OTLP_GENERATED_MAX));
     read_otlp_items(&request, body, OTLP_REQUEST_RESOURCES, read_otlp_resource);

@@ -2,7 +2,7 @@
 #include "otlp/otlp_priv.h"
 
 /* clang-format off */
-const struct otlp_signal_info OTLP_SIGNAL_INFO[OTLP_SIGNALS] = {
+const struct otlp_signal_decoder_info OTLP_SIGNAL_INFO[OTLP_SIGNALS] = {
     [OTLP_LOGS] = {"ExportLogsServiceRequest", "rejectedLogRecords", otlp_read_logs},
     [OTLP_TRACES] = {"ExportTraceServiceRequest", "rejectedSpans", otlp_read_traces},
     [OTLP_METRICS] = {"ExportMetricsServiceRequest", "rejectedDataPoints", otlp_read_metrics},
@@ -13,7 +13,7 @@ const struct otlp_signal_info OTLP_SIGNAL_INFO[OTLP_SIGNALS] = {
 enum err otlp_read(struct otlp_format format, struct bytes body, int64_t now_ns,
                    struct batch_writer *to, struct err_note *note)
 {
-    const struct otlp_signal_info *row = &OTLP_SIGNAL_INFO[format.signal];
+    const struct otlp_signal_decoder_info *row = &OTLP_SIGNAL_INFO[format.signal];
     struct err_note fault;
     if (format.encoding == OTLP_PROTOBUF) {
         (void)err_note_set(&fault, ERR_BAD_INPUT,

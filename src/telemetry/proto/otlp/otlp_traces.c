@@ -26,7 +26,7 @@ static const struct err_note SPAN_OVERSIZED = {
     "a span's attributes, events and links exceed 256 KiB: lower "
     "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT or OTEL_SPAN_EVENT_COUNT_LIMIT"};
 
-struct traces_request {
+struct otlp_traces_decoder {
     struct otlp_request_walker walk;
     struct bytes scope; /* the name of the current scope */
 };
@@ -87,8 +87,8 @@ static void write_link(struct otlp_decode_state *state, struct json_out *out, st
 }
 
 /* Writes an array with an object for each event or link of a span. */
-static void write_span_list(struct otlp_decode_state *state, struct json_out *out,
-                            struct bytes span, enum otlp_protobuf_tag tag)
+static void write_span_events_or_links(struct otlp_decode_state *state, struct json_out *out,
+                                       struct bytes span, enum otlp_protobuf_tag tag)
 {
     json_out_field_array(out, tag == OTLP_SPAN_EVENTS ? "events" : "links");
     struct reader from = reader_of(span);
@@ -149,8 +149,8 @@ static void read_span_field(struct protobuf_field field, struct span_fields *fie
 
 /* Replaces the contents of `request->walk.state.generated` with the span's text. Returns ERR_FULL
  * if the text is too long. */
-static enum err make_span_text(struct traces_request *request, struct bytes message,
-                               const struct span_fields *fields)
+static enum err build_stored_span_json(struct otlp_traces_decoder *request, struct bytes message,
+                                       const struct span_fields *fields)
 {
     struct otlp_decode_state *state = &request->walk.state;
     const struct bytes why = otlp_find_bytes(state, fields->status, OTLP_STATUS_MESSAGE);
@@ -160,10 +160,10 @@ static enum err make_span_text(struct traces_request *request, struct bytes mess
     json_out_object(&out);
     write_attributes(state, &out, message, OTLP_SPAN_ATTRIBUTES);
     if (fields->has_events) {
-        write_span_list(state, &out, message, OTLP_SPAN_EVENTS);
+        write_span_events_or_links(state, &out, message, OTLP_SPAN_EVENTS);
     }
     if (fields->has_links) {
-        write_span_list(state, &out, message, OTLP_SPAN_LINKS);
+        write_span_events_or_links(state, &out, message, OTLP_SPAN_LINKS);
     }
     if (why.len > 0) {
         json_out_field_bytes(&out, "message", why);
@@ -177,7 +177,7 @@ static enum err make_span_text(struct traces_request *request, struct bytes mess
 
 static void read_span(struct otlp_request_walker *walk, struct bytes message)
 {
-    struct traces_request *request = CONTAINER_OF(walk, struct traces_request, walk);
+    struct otlp_traces_decoder *request = CONTAINER_OF(walk, struct otlp_traces_decoder, walk);
     struct otlp_decode_state *state = &request->walk.state;
     struct span_fields fields = {0};
     struct reader from = reader_of(message);
@@ -185,7 +185,7 @@ static void read_span(struct otlp_request_walker *walk, struct bytes message)
         read_span_field(field, &fields);
     }
     const uint64_t code = find_number(state, fields.status, OTLP_STATUS_CODE);
-    const enum err err = make_span_text(request, message, &fields);
+    const enum err err = build_stored_span_json(request, message, &fields);
     if (state->is_malformed) {
         return;
     }
@@ -204,7 +204,7 @@ static void read_span(struct otlp_request_walker *walk, struct bytes message)
 
 static void read_scope_spans(struct otlp_request_walker *walk, struct bytes group)
 {
-    struct traces_request *request = CONTAINER_OF(walk, struct traces_request, walk);
+    struct otlp_traces_decoder *request = CONTAINER_OF(walk, struct otlp_traces_decoder, walk);
     struct otlp_decode_state *state = &request->walk.state;
     request->scope =
         otlp_find_bytes(state, otlp_find_bytes(state, group, OTLP_GROUP_HEAD), OTLP_SCOPE_NAME);
@@ -240,6 +240,6 @@ enum err otlp_read_traces(struct bytes body, int64_t now_ns, const struct err_no
                           struct batch_writer *to, struct err_note *note)
 {
     (void)now_ns; /* a span always has its own time */
-    struct traces_request request = {.walk = {.why_malformed = why_malformed, .to = to}};
+    struct otlp_traces_decoder request = {.walk = {.why_malformed = why_malformed, .to = to}};
     return otlp_walk_request(&request.walk, body, read_resource_spans, note);
 }

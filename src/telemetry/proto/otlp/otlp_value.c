@@ -31,7 +31,7 @@ struct protobuf_field otlp_read_any_value(struct otlp_decode_state *state, struc
     return value;
 }
 
-struct bytes otlp_generated_text(struct otlp_decode_state *state, size_t start, enum err err)
+struct bytes otlp_scratch_text_since(struct otlp_decode_state *state, size_t start, enum err err)
 {
     state->is_over_limit |= err != ERR_OK;
     return bytes_from(buf_bytes(&state->generated), err == ERR_OK ? start : state->generated.len);
@@ -109,11 +109,11 @@ struct bytes otlp_value_to_text(struct otlp_decode_state *state, struct protobuf
         return value.bytes;
     }
     if (value.tag == OTLP_VALUE_BYTES) {
-        return otlp_generated_text(state, start,
-                                   text_base64_encode(value.bytes, &state->generated));
+        return otlp_scratch_text_since(state, start,
+                                       text_base64_encode(value.bytes, &state->generated));
     }
     struct json_out out;
     json_out_init(&out, &state->generated, false);
     otlp_write_value(state, &out, value);
-    return otlp_generated_text(state, start, out.err);
+    return otlp_scratch_text_since(state, start, out.err);
 }
