@@ -146,7 +146,7 @@ static enum err pack_line(struct part_scan *scan, const struct part_line *line)
     return err;
 }
 
-static double time_scan(const struct part_file *file, struct part_scan *scan, int rounds)
+static double time_scan(const struct part_or_segment_file *file, struct part_scan *scan, int rounds)
 {
     struct part_reader *reader = part_reader_new();
     double least = 1e18;
@@ -164,7 +164,7 @@ static double time_scan(const struct part_file *file, struct part_scan *scan, in
 }
 
 /* For each byte. */
-static double time_plain_zstd(const struct part_file *part)
+static double time_plain_zstd(const struct part_or_segment_file *part)
 {
     (void)time_scan(part, &(struct part_scan){.line = pack_line}, 1);
     ZSTD_DCtx *zstd = ZSTD_createDCtx();
@@ -187,7 +187,7 @@ static double time_plain_zstd(const struct part_file *part)
     return least;
 }
 
-static void print_scans(const char *name, const struct part_file *file, double bytes)
+static void print_scans(const char *name, const struct part_or_segment_file *file, double bytes)
 {
     struct part_scan all = {.line = drop_line};
     struct part_scan word = {.line = drop_line, .hints = {.needles = &ABSENT, .needle_count = 1}};
@@ -217,9 +217,9 @@ static void seal_and_scan(struct disk_file *part)
            "\"seal\": %.2f, \"seal_per_segment_byte\": %.2f",
            (size_t)summary.lines, bytes, (size_t)size, usage.ru_maxrss / 1024, least / bytes,
            least / (double)bench.size);
-    print_scans("segment", &(struct part_file){bench.segment, false, bench.size}, bytes);
-    print_scans("part", &(struct part_file){part, true, 0}, bytes);
-    const double bare = time_plain_zstd(&(struct part_file){part, true, 0});
+    print_scans("segment", &(struct part_or_segment_file){bench.segment, false, bench.size}, bytes);
+    print_scans("part", &(struct part_or_segment_file){part, true, 0}, bytes);
+    const double bare = time_plain_zstd(&(struct part_or_segment_file){part, true, 0});
     printf(", \"bare\": %.3f, \"bare_bytes\": %zu}\n", bare, bench.packed.len);
 }
 

@@ -184,7 +184,7 @@ static enum err checksum_template(struct part_scan *scan, const struct part_stre
     return ERR_OK;
 }
 
-static enum err scan_once(struct part_file file, unsigned hints, struct bytes needle,
+static enum err scan_once(struct part_or_segment_file file, unsigned hints, struct bytes needle,
                           uint64_t *ret_lines)
 {
     const struct label label = {BYTES_LITERAL("trace"), needle};
@@ -220,9 +220,10 @@ static struct disk_file *create_memory_file(struct mem_disk *disk, const char *n
 static void seal_and_compare(struct mem_disk *disk, struct buf *bytes, unsigned hints,
                              struct bytes needle)
 {
-    const struct part_file segment = {create_memory_file(disk, "segment", buf_bytes(bytes)), false,
-                                      bytes->len};
-    const struct part_file part = {create_memory_file(disk, "part", BYTES_LITERAL("")), true, 0};
+    const struct part_or_segment_file segment = {
+        create_memory_file(disk, "segment", buf_bytes(bytes)), false, bytes->len};
+    const struct part_or_segment_file part = {create_memory_file(disk, "part", BYTES_LITERAL("")),
+                                              true, 0};
     struct part_summary summary;
     CHECK(part_seal(segment.file, segment.size, part.file, NULL, &summary, NULL) == ERR_OK);
     CHECK(part_verify(part.file, NULL, NULL) == ERR_OK);
@@ -241,7 +242,8 @@ static void read_mutated_file(struct mem_disk *disk, struct buf *part, unsigned 
                               struct bytes needle)
 {
     fix_part_checksums(part);
-    const struct part_file file = {create_memory_file(disk, "edited", buf_bytes(part)), true, 0};
+    const struct part_or_segment_file file = {create_memory_file(disk, "edited", buf_bytes(part)),
+                                              true, 0};
     uint64_t lines = 0;
     const enum err err = scan_once(file, hints, needle, &lines);
     CHECK(part_verify(file.file, NULL, NULL) != ERR_OK || err == ERR_OK);

@@ -106,9 +106,9 @@ static void list_files(void)
     }
 }
 
-static struct part_file open_found(const struct found *found)
+static struct part_or_segment_file open_found(const struct found *found)
 {
-    struct part_file file;
+    struct part_or_segment_file file;
     struct err_note note;
     if (logstore_open_log_file(found->node->store, &found->unit, &file, &note) != ERR_OK) {
         violated("n%u cannot open what it lists: %s", found->node->id, note.text);
@@ -124,7 +124,7 @@ static void read_files(void)
     buf_init(&reading.text, 200);
     list_files();
     for (struct found *found = files; found < files + file_count; found++) {
-        const struct part_file file = open_found(found);
+        const struct part_or_segment_file file = open_found(found);
         reading.found = found;
         reading.scan =
             (struct part_scan){.to = INT64_MAX, .stream = wants_stream, .line = count_line};
@@ -228,7 +228,7 @@ struct service_summary {
 
 static void count_part(const struct found *found, struct service_summary *service_summary)
 {
-    const struct part_file file = open_found(found);
+    const struct part_or_segment_file file = open_found(found);
     struct part_summary summary = {0};
     struct err_note note;
     bool is_sound = part_summary_read(file.file, &summary, &note) == ERR_OK &&

@@ -201,7 +201,7 @@ static void on_log_store_file(void *context, const char *name)
     struct log_store_scan *lines = context;
     struct err_note note = {{0}};
     const char *dot = strrchr(name, '.');
-    struct part_file file = {.is_sealed = dot != NULL && strcmp(dot, ".part") == 0};
+    struct part_or_segment_file file = {.is_sealed = dot != NULL && strcmp(dot, ".part") == 0};
     if (lines->use != NULL || dot == NULL || (!file.is_sealed && strcmp(dot, ".seg") != 0)) {
         return;
     }

@@ -524,7 +524,7 @@ struct logs_status logs_status(struct logstore_controller *logs)
 
 enum err logstore_controller_open_file(struct logstore_controller *logs,
                                        const struct logstore_file_info *unit,
-                                       struct part_file *ret_file, struct err_note *note)
+                                       struct part_or_segment_file *ret_file, struct err_note *note)
 {
     return logstore_open_log_file(logs->store, unit, ret_file, note);
 }

@@ -65,7 +65,7 @@ struct bytes logstore_controller_deletions(struct logstore_controller *logs);
  * the file was deleted, by retention or otherwise, and ERR_IO on other errors. */
 ERR_CHECKED enum err logstore_controller_open_file(struct logstore_controller *logs,
                                                    const struct logstore_file_info *unit,
-                                                   struct part_file *ret_file,
+                                                   struct part_or_segment_file *ret_file,
                                                    struct err_note *note);
 /* Returns the store's status, which is at most one second old. As an exception, `alone_bytes` is
  * nonzero as soon as a put has completed without a copy on another node. */

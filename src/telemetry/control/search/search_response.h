@@ -35,7 +35,7 @@ enum file_search_status {
 
 struct log_file_source {
     struct part_reader *reader;
-    struct part_file file;
+    struct part_or_segment_file file;
     struct progress *progress;
     struct hash_seed seed;
 };

@@ -138,7 +138,7 @@ static enum err run_query_on_unit(struct log_file_search *search,
 
 /* Returns whether the file is a part that was sealed from a corrupt segment. Such a file is valid,
  * but some log lines are missing. */
-static bool unit_has_lost_lines(const struct part_file *file)
+static bool unit_has_lost_lines(const struct part_or_segment_file *file)
 {
     struct part_summary summary;
     struct err_note note = {{0}};

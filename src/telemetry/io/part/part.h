@@ -29,7 +29,7 @@ struct part_summary {
     uint64_t damaged_bytes; /* corrupt bytes of the segment that were skipped */
 };
 
-struct part_file {
+struct part_or_segment_file {
     struct disk_file *file;
     bool is_sealed;
     uint64_t size; /* for a segment: the number of bytes to read */
@@ -44,7 +44,8 @@ ERR_CHECKED enum err part_seal(struct disk_file *segment, uint64_t size, struct 
                                struct err_note *note);
 /* Works like part_seal, but reads the segment into `memory`, whose size limit must be
  * SEGMENT_BYTES_MAX. Reusing that buffer for the next segment avoids thousands of page faults. */
-ERR_CHECKED enum err part_seal_with_buffer(struct buf *memory, const struct part_file *segment,
+ERR_CHECKED enum err part_seal_with_buffer(struct buf *memory,
+                                           const struct part_or_segment_file *segment,
                                            struct disk_file *to, struct progress *progress,
                                            struct part_summary *ret_summary, struct err_note *note);
 /* Reads a part's summary with one small read. Returns ERR_CORRUPT, ERR_MISMATCH (a newer format
@@ -123,7 +124,7 @@ void part_reader_free(struct part_reader *reader);
 /* Scans a part or a segment, calling the callbacks in `scan`. ERR_CORRUPT means that some data was
  * corrupt, but all intact data was delivered. May also return ERR_CANCELED, ERR_IO, ERR_MISMATCH,
  * or a callback's error. */
-ERR_CHECKED enum err part_scan(struct part_reader *reader, const struct part_file *file,
+ERR_CHECKED enum err part_scan(struct part_reader *reader, const struct part_or_segment_file *file,
                                struct part_scan *scan, struct err_note *note);
 
 #endif

@@ -26,7 +26,7 @@ static bool find_next_hex_id(struct bytes text, size_t *end, size_t *run, struct
 }
 
 /* Returns whether `piece`, which has no quote, could be part of a rendered time, ID or number. */
-static bool may_be_in_number(struct bytes piece)
+static bool may_be_in_time_id_or_number(struct bytes piece)
 {
     const struct bytes characters = BYTES_LITERAL("0123456789abcdef-:.TZ,}");
     size_t dots = 0;
@@ -64,7 +64,7 @@ struct access_log_search_hints part_pack_hints_of(const struct part_search_hints
         /* Quotes enclose each text, so a piece without quotes is either inside or outside it. */
         while (rest.len > 0) {
             const struct bytes piece = bytes_of(rest.data, bytes_find(rest, '"'));
-            if (piece.len > found.text.len && !may_be_in_number(piece) &&
+            if (piece.len > found.text.len && !may_be_in_time_id_or_number(piece) &&
                 !may_be_in_field_name(piece)) {
                 found.text = piece;
             }
@@ -110,8 +110,9 @@ static void add_entry_ids_to_filter(struct part_bloom_keys *values,
     }
 }
 
-void part_pack_index(const struct log_entry *line, struct part_templates *templates,
-                     struct part_bloom_keys *values)
+void part_pack_index_ids_and_templates(const struct log_entry *line,
+                                       struct part_line_template_counts *templates,
+                                       struct part_bloom_keys *values)
 {
     uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     /* A template hides all strings and numbers, so one line of each shape is enough to find it. */
@@ -125,7 +126,7 @@ void part_pack_index(const struct log_entry *line, struct part_templates *templa
         struct log_entry entry = {.time = line->time};
         if (*counts == NULL) {
             entry.text = request_line_render(&cursor.entry, scratch);
-            *counts = part_templates_add(templates, &entry);
+            *counts = part_templates_count_line(templates, &entry);
         } else {
             entry.text.len = request_line_json_size(&cursor.entry);
             part_stream_count_line(*counts, &entry);
@@ -147,8 +148,8 @@ static bool pack_may_match(struct bytes pack, const struct access_log_search_hin
            contains_bytes(pack, hints->id);
 }
 
-enum err part_pack_deliver(struct part_reader *reader, struct part_scan *scan,
-                           const struct part_line *stored, bool *ret_is_malformed)
+enum err part_pack_expand_to_scan(struct part_reader *reader, struct part_scan *scan,
+                                  const struct part_line *stored, bool *ret_is_malformed)
 {
     uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     struct request_pack pack;

@@ -25,7 +25,8 @@ _Static_assert(PART_BLOCK_FULL_BYTES + BATCH_TEXT_MAX < PART_CHUNK_BYTES_MAX, "a
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct part_block_writer *part_blocks_new(struct part_file_output *output, uint64_t segment_bytes)
+struct part_block_writer *part_block_writer_new(struct part_file_output *output,
+                                                uint64_t segment_bytes)
 {
     struct part_block_writer *blocks = mem_alloc(sizeof(*blocks));
     blocks->output = output;
@@ -41,7 +42,7 @@ struct part_block_writer *part_blocks_new(struct part_file_output *output, uint6
     return blocks;
 }
 
-void part_blocks_free(struct part_block_writer *blocks)
+void part_block_writer_free(struct part_block_writer *blocks)
 {
     buf_done(&blocks->table);
     for (size_t i = 0; i < PART_FILTERS; i++) {
@@ -57,9 +58,9 @@ void part_blocks_free(struct part_block_writer *blocks)
 /* Computes a block's time range and the coarsest unit that represents its timestamp differences
  * exactly. Most senders have millisecond or microsecond clocks, so this avoids storing trailing
  * zeros. */
-static struct part_block describe_block_times(const int64_t *times, uint32_t count)
+static struct part_block_header describe_block_times(const int64_t *times, uint32_t count)
 {
-    struct part_block block = {.oldest = INT64_MAX, .lines = count, .unit_ns = 1000000000};
+    struct part_block_header block = {.oldest = INT64_MAX, .lines = count, .unit_ns = 1000000000};
     for (uint32_t i = 0; i < count; i++) {
         block.oldest = times[i] < block.oldest ? times[i] : block.oldest;
         block.newest = times[i] > block.newest ? times[i] : block.newest;
@@ -72,7 +73,7 @@ static struct part_block describe_block_times(const int64_t *times, uint32_t cou
 
 void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table)
 {
-    const struct part_block block = describe_block_times(times, count);
+    const struct part_block_header block = describe_block_times(times, count);
     struct writer deltas = writer_of(column);
     int64_t before = block.oldest;
     for (uint32_t i = 0; i < count; i++) {
@@ -94,7 +95,7 @@ static void block_flush(struct part_block_writer *blocks)
         part_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
                            buf_bytes(&blocks->columns[PART_TEXT]));
     }
-    for (enum part_filter_kind kind = 0; kind < PART_FILTERS; kind++) {
+    for (enum part_bloom_filter_kind kind = 0; kind < PART_FILTERS; kind++) {
         struct writer filters = writer_of(&blocks->filters[kind]);
         part_keys_build_filter(blocks->keys[kind], kind, &filters);
     }
@@ -115,7 +116,8 @@ struct part_bloom_keys *part_blocks_begin_stream(struct part_block_writer *block
     return blocks->keys[PART_VALUES];
 }
 
-void part_blocks_add(struct part_block_writer *blocks, const struct log_entry *line, uint32_t batch)
+void part_blocks_add_line(struct part_block_writer *blocks, const struct log_entry *line,
+                          uint32_t batch)
 {
     struct writer batches = writer_of(&blocks->columns[PART_BATCHES]);
     struct writer lengths = writer_of(&blocks->columns[PART_LENGTHS]);
@@ -127,7 +129,7 @@ void part_blocks_add(struct part_block_writer *blocks, const struct log_entry *l
     write_blob(&metadata, line->metadata);
     CHECK(batches.err == ERR_OK && lengths.err == ERR_OK);
     CHECK(text.err == ERR_OK && metadata.err == ERR_OK);
-    part_keys_add_values(blocks->keys[PART_VALUES], line->metadata);
+    part_keys_add_metadata_values(blocks->keys[PART_VALUES], line->metadata);
     blocks->batch = batch;
     blocks->times[blocks->lines++] = line->time;
     if (blocks->lines == PART_BLOCK_LINES_MAX ||
@@ -157,9 +159,9 @@ void part_blocks_end_section(struct part_block_writer *blocks, struct bytes temp
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-bool part_block_read(struct reader *table, struct part_block *ret_block)
+bool part_block_read_table_row(struct reader *table, struct part_block_header *ret_block)
 {
-    struct part_block block;
+    struct part_block_header block;
     block.oldest = (int64_t)read_u64(table);
     block.newest = (int64_t)read_u64(table);
     block.lines = read_u32(table);

@@ -228,7 +228,7 @@ void part_keys_add_value(struct part_bloom_keys *values, struct bytes value)
     values->count = dedup_keys_if_due(values, keys_add(values, values->count, value_key(value)));
 }
 
-void part_keys_add_values(struct part_bloom_keys *values, struct bytes metadata)
+void part_keys_add_metadata_values(struct part_bloom_keys *values, struct bytes metadata)
 {
     struct label label;
     while (labels_next(&metadata, &label)) {
@@ -236,7 +236,7 @@ void part_keys_add_values(struct part_bloom_keys *values, struct bytes metadata)
     }
 }
 
-void part_keys_build_filter(struct part_bloom_keys *keys, enum part_filter_kind kind,
+void part_keys_build_filter(struct part_bloom_keys *keys, enum part_bloom_filter_kind kind,
                             struct writer *to)
 {
     keys->count = dedup_keys(keys, keys->count);
@@ -259,7 +259,7 @@ void part_keys_build_filter(struct part_bloom_keys *keys, enum part_filter_kind 
 
 /* ---- querying -------------------------------------------------------------------------------- */
 
-static bool bloom_may_contain(enum part_filter_kind kind, struct bytes filter, uint32_t key)
+static bool bloom_may_contain(enum part_bloom_filter_kind kind, struct bytes filter, uint32_t key)
 {
     for (uint32_t probe = 0; probe < bloom_params[kind].probes; probe++) {
         const size_t bit = bloom_bit_index(key, probe, filter.len);
@@ -270,7 +270,8 @@ static bool bloom_may_contain(enum part_filter_kind kind, struct bytes filter, u
     return true;
 }
 
-bool part_filter_may_have_text(enum part_filter_kind kind, struct bytes filter, struct bytes needle)
+bool part_filter_may_have_text(enum part_bloom_filter_kind kind, struct bytes filter,
+                               struct bytes needle)
 {
     bool may = true;
     for (size_t start = 0, end = 0; may && start < needle.len; start = end + 1) {
@@ -290,7 +291,7 @@ bool part_filter_may_have_text(enum part_filter_kind kind, struct bytes filter, 
     return may;
 }
 
-bool part_filter_can_exclude(enum part_filter_kind kind, struct bytes needle)
+bool part_filter_is_useful_for_text(enum part_bloom_filter_kind kind, struct bytes needle)
 {
     return !part_filter_may_have_text(kind, (struct bytes){0}, needle);
 }

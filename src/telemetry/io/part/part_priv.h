@@ -34,7 +34,7 @@ enum part_column {
     PART_COLUMNS
 };
 
-enum part_filter_kind {
+enum part_bloom_filter_kind {
     PART_TOKENS,
     PART_GRAMS,
     PART_VALUES,
@@ -48,7 +48,7 @@ enum part_table_kind {
     PART_TABLES
 };
 
-enum part_sample_chunk {
+enum part_sample_chunk_kind {
     PART_SAMPLE_FILTER,
     PART_SAMPLE_SERIES,
     PART_SAMPLE_TIMES,
@@ -121,14 +121,14 @@ struct part_string_set {
     size_t ignored_bytes; /* this many bytes at the end of each key are stored but not compared */
 };
 
-void part_set_init(struct part_string_set *set, uint32_t count_max, size_t bytes_max);
+void part_string_set_init(struct part_string_set *set, uint32_t count_max, size_t bytes_max);
 /* Empties the set and frees its memory. The set may be used again afterwards. */
-void part_set_done(struct part_string_set *set);
-void part_set_clear(struct part_string_set *set);
+void part_string_set_done(struct part_string_set *set);
+void part_string_set_clear(struct part_string_set *set);
 /* Sets `*ret_number` to the key's number. A new key is copied and gets the next number. Returns
  * false if the key is new and the set is full. */
-bool part_set_add(struct part_string_set *set, struct bytes key, uint32_t *ret_number);
-struct bytes part_set_key(const struct part_string_set *set, uint32_t number);
+bool part_string_set_intern(struct part_string_set *set, struct bytes key, uint32_t *ret_number);
+struct bytes part_string_set_get(const struct part_string_set *set, uint32_t number);
 
 /* ---- part_chunks.c: the file as a sequence of numbered chunks -------------------------------- */
 
@@ -197,22 +197,22 @@ void part_keys_free(struct part_bloom_keys *keys);
 void part_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *grams,
                         struct bytes text);
 void part_keys_add_value(struct part_bloom_keys *values, struct bytes value);
-void part_keys_add_values(struct part_bloom_keys *values, struct bytes metadata);
+void part_keys_add_metadata_values(struct part_bloom_keys *values, struct bytes metadata);
 /* Builds the Bloom filter, appends it to `to` as a blob, and clears the keys. */
-void part_keys_build_filter(struct part_bloom_keys *keys, enum part_filter_kind kind,
+void part_keys_build_filter(struct part_bloom_keys *keys, enum part_bloom_filter_kind kind,
                             struct writer *to);
 
-/* part_filter_can_exclude returns whether a filter of this kind (PART_TOKENS or PART_GRAMS) can
- * ever exclude `needle`. The other two functions return false if `filter` proves that the block
+/* part_filter_is_useful_for_text returns whether a filter of this kind (PART_TOKENS or PART_GRAMS)
+ * can ever exclude `needle`. The other two functions return false if `filter` proves that the block
  * does not contain the text or value. */
-bool part_filter_can_exclude(enum part_filter_kind kind, struct bytes needle);
-bool part_filter_may_have_text(enum part_filter_kind kind, struct bytes filter,
+bool part_filter_is_useful_for_text(enum part_bloom_filter_kind kind, struct bytes needle);
+bool part_filter_may_have_text(enum part_bloom_filter_kind kind, struct bytes filter,
                                struct bytes needle);
 bool part_filter_may_have_value(struct bytes filter, struct bytes value);
 
 /* ---- part_template.c: the templates of one stream -------------------------------------------- */
 
-struct part_templates {
+struct part_line_template_counts {
     struct part_string_set texts;
     struct part_stream_stats lines[PART_TEMPLATES_MAX + 1];
     uint8_t recent[PART_TEMPLATES_RECENT]; /* by CRC: the probable number of a template */
@@ -220,21 +220,21 @@ struct part_templates {
     struct bytes labels;
 };
 
-void part_templates_init(struct part_templates *templates);
-void part_templates_done(struct part_templates *templates);
+void part_templates_init(struct part_line_template_counts *templates);
+void part_templates_done(struct part_line_template_counts *templates);
 /* Discards the previous stream's templates and starts a new stream. `labels` is not copied and must
  * stay valid. */
-void part_templates_begin(struct part_templates *templates, struct bytes labels);
+void part_templates_begin_stream(struct part_line_template_counts *templates, struct bytes labels);
 /* Counts the line, and returns the counts of its template; NULL in a stream of samples. */
-struct part_stream_stats *part_templates_add(struct part_templates *templates,
-                                             const struct log_entry *line);
+struct part_stream_stats *part_templates_count_line(struct part_line_template_counts *templates,
+                                                    const struct log_entry *line);
 
 /* ---- part_walk.c: iterating over a segment's intact lines, without duplicate batches --------- */
 
 /* Consecutive, well-formed lines of one batch and stream. The data is valid only during the
  * callback. With `part_walk.keeps_all`, `lines` stays valid as long as the window
  * does. */
-struct part_line_run {
+struct part_consecutive_lines {
     struct part_stream_stats stream;
     struct bytes lines;
     const struct batch_id *id;
@@ -251,7 +251,7 @@ struct part_segment_walk {
     /* Keeps all that was read in `window`, at its file offset and without moving it. The window's
      * size limit must be SEGMENT_BYTES_MAX. */
     bool keeps_all;
-    enum err (*run)(struct part_segment_walk *walk, const struct part_line_run *run);
+    enum err (*run)(struct part_segment_walk *walk, const struct part_consecutive_lines *run);
     struct err_note *note;
     /* IDs of the batches delivered so far; must be empty at the start */
     struct part_string_set *ids;
@@ -273,20 +273,21 @@ ERR_CHECKED enum err part_rewalk_segment(struct part_segment_walk *walk);
 /* ---- part_block.c: writing and reading the blocks of a section ------------------------------- */
 
 struct part_block_writer;
-struct part_block_writer *part_blocks_new(struct part_file_output *output, uint64_t segment_bytes);
-void part_blocks_free(struct part_block_writer *blocks);
+struct part_block_writer *part_block_writer_new(struct part_file_output *output,
+                                                uint64_t segment_bytes);
+void part_block_writer_free(struct part_block_writer *blocks);
 /* Starts a stream. Packs and other lines never share a block. Returns the keys of the current
  * block's value filter, which stay valid until the blocks are freed. */
 struct part_bloom_keys *part_blocks_begin_stream(struct part_block_writer *blocks, bool is_packed);
-void part_blocks_add(struct part_block_writer *blocks, const struct log_entry *line,
-                     uint32_t batch);
+void part_blocks_add_line(struct part_block_writer *blocks, const struct log_entry *line,
+                          uint32_t batch);
 /* Flushes the last block, then writes the filters of all blocks, the given template and stream
  * tables, and the block table. */
 void part_blocks_end_section(struct part_block_writer *blocks, struct bytes templates,
                              struct bytes streams);
 
 /* A row of the table of blocks. */
-struct part_block {
+struct part_block_header {
     int64_t oldest;
     int64_t newest;
     uint32_t lines;
@@ -296,11 +297,11 @@ struct part_block {
 /* Appends `count` timestamps to `column`, and the row that describes them to `table`. */
 void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table);
 /* Reads the next row of the block table. Returns false if the row is malformed. */
-bool part_block_read(struct reader *table, struct part_block *ret_block);
+bool part_block_read_table_row(struct reader *table, struct part_block_header *ret_block);
 
 /* An iterator over the lines of a block. */
 struct part_block_cursor {
-    struct part_block block;
+    struct part_block_header block;
     struct reader columns[PART_COLUMNS];
     bool has_text; /* whether the text column was read; `has_metadata` likewise */
     bool has_metadata;
@@ -333,7 +334,7 @@ struct part_reader {
     struct buf window;
     struct part_string_set batches;
     struct part_string_set streams;
-    struct part_templates templates;
+    struct part_line_template_counts templates;
 };
 
 /* Searches a buffer of many lines for the first needle (search string) in one pass, instead of line
@@ -368,15 +369,18 @@ struct access_log_search_hints part_pack_hints_of(const struct part_search_hints
 bool part_parse_pack(const struct log_entry *line, struct request_pack *ret_pack);
 bool part_stream_count_pack(struct part_stream_stats *stream, const struct log_entry *line);
 /* Adds the entries of a pack to `templates`, and their IDs to `values`, which may be NULL. */
-void part_pack_index(const struct log_entry *line, struct part_templates *templates,
-                     struct part_bloom_keys *values);
+void part_pack_index_ids_and_templates(const struct log_entry *line,
+                                       struct part_line_template_counts *templates,
+                                       struct part_bloom_keys *values);
 /* Passes the entries of a pack that match the scan to its line callback, and returns that
  * callback's error. Sets `*ret_is_malformed` if some entries cannot be read. */
-ERR_CHECKED enum err part_pack_deliver(struct part_reader *reader, struct part_scan *scan,
-                                       const struct part_line *stored, bool *ret_is_malformed);
+ERR_CHECKED enum err part_pack_expand_to_scan(struct part_reader *reader, struct part_scan *scan,
+                                              const struct part_line *stored,
+                                              bool *ret_is_malformed);
 
 /* Returns the labels of a stream as the scan's callbacks get them. */
-static inline struct bytes part_visible_labels(const struct part_scan *scan, struct bytes stored)
+static inline struct bytes part_labels_for_scan_callback(const struct part_scan *scan,
+                                                         struct bytes stored)
 {
     return scan->keeps_packs ? stored : labels_without_pack_mark(stored);
 }
@@ -401,14 +405,15 @@ static inline double part_decimal_to_double(int64_t whole, uint8_t digits)
 
 /* True if the run belongs in a sample section: its stream is a metric, and all its lines are binary
  * samples without metadata. */
-bool part_run_has_samples(const struct part_line_run *run);
+bool part_lines_are_metric_samples(const struct part_consecutive_lines *run);
 
 struct part_sample_writer;
 /* Creates a writer for at most `sample_count` samples. Call after the last section of lines. */
-struct part_sample_writer *part_samples_new(struct part_file_output *output, uint64_t sample_count);
-void part_samples_free(struct part_sample_writer *samples);
-/* Adds a run for which part_run_has_samples is true. */
-void part_samples_add(struct part_sample_writer *samples, const struct part_line_run *run);
+struct part_sample_writer *part_sample_writer_new(struct part_file_output *output,
+                                                  uint64_t sample_count);
+void part_sample_writer_free(struct part_sample_writer *samples);
+/* Adds a run for which part_lines_are_metric_samples is true. */
+void part_samples_add(struct part_sample_writer *samples, const struct part_consecutive_lines *run);
 void part_samples_finish(struct part_sample_writer *samples);
 
 /* Reads the table of sample sections of the open part, and finds their first chunk. Returns

@@ -30,8 +30,9 @@ static enum err on_deletion_search_line(struct part_scan *scan, const struct par
                : ERR_OK;
 }
 
-enum err part_has_deleted_lines(const struct part_file *file, struct deletion_filter *filter,
-                                struct progress *progress, bool *ret_has, struct err_note *note)
+enum err part_has_deleted_lines(const struct part_or_segment_file *file,
+                                struct deletion_filter *filter, struct progress *progress,
+                                bool *ret_has, struct err_note *note)
 {
     struct part_reader *reader = part_reader_new();
     enum err err = ERR_OK;
@@ -58,7 +59,7 @@ enum err part_has_deleted_lines(const struct part_file *file, struct deletion_fi
 
 /* ---- rebuilding the segment ------------------------------------------------------------------ */
 
-struct rebuilt_batch {
+struct rebuilt_batch_record_layout {
     struct batch_id id;
     uint32_t at;       /* offset of the record in the segment */
     uint32_t capacity; /* size of the record with all its lines; 0 if it has none */
@@ -72,9 +73,10 @@ struct segment_rebuild {
     struct disk disk; /* `disk` and `file` present `segment` to part_seal */
     struct disk_file file;
     struct deletion_filter *filter;
-    struct part_stream_choice *choice; /* NULL keeps all streams */
-    struct buf batches;                /* array of struct rebuilt_batch, by batch number */
-    uint8_t *pack;                     /* BATCH_TEXT_MAX bytes for the rest of a pack */
+    struct part_stream_keep_predicate *choice; /* NULL keeps all streams */
+    /* array of struct rebuilt_batch_record_layout, by batch number */
+    struct buf batches;
+    uint8_t *pack; /* BATCH_TEXT_MAX bytes for the rest of a pack */
     uint8_t *segment;
     size_t size;
 };
@@ -99,13 +101,14 @@ static size_t encoded_blob_size(size_t len)
 static enum err measure_rebuilt_line(struct part_scan *scan, const struct part_line *line)
 {
     struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
-    while (self->batches.len <= line->batch * sizeof(struct rebuilt_batch)) {
-        const struct rebuilt_batch empty = {0};
+    while (self->batches.len <= line->batch * sizeof(struct rebuilt_batch_record_layout)) {
+        const struct rebuilt_batch_record_layout empty = {0};
         if (buf_append(&self->batches, bytes_of(&empty, sizeof(empty))) != ERR_OK) {
             return ERR_CORRUPT;
         }
     }
-    struct rebuilt_batch *batch = (struct rebuilt_batch *)(void *)self->batches.data + line->batch;
+    struct rebuilt_batch_record_layout *batch =
+        (struct rebuilt_batch_record_layout *)(void *)self->batches.data + line->batch;
     size_t more = sizeof(uint64_t) + encoded_blob_size(line->line.text.len) +
                   encoded_blob_size(line->line.metadata.len);
     more += batch->capacity == 0 ? SEGMENT_HEAD_BYTES : 0;
@@ -122,8 +125,9 @@ static enum err measure_rebuilt_line(struct part_scan *scan, const struct part_l
 
 /* Replaces `*text`, the pack of `line`, by a pack of the entries that are not deleted. That pack is
  * never larger, and is empty if no entry remains. */
-static enum err rebuild_pack(struct segment_rebuild *self, const struct part_line *line,
-                             struct bytes *text)
+static enum err remove_deleted_from_access_log_pack(struct segment_rebuild *self,
+                                                    const struct part_line *line,
+                                                    struct bytes *text)
 {
     uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     struct request_packer packer = request_packer_at(self->pack);
@@ -148,17 +152,18 @@ static enum err write_rebuilt_line(struct part_scan *scan, const struct part_lin
     const bool is_packed = labels_mark_packed_access_log(line->labels);
     struct bytes text = line->line.text;
     if (is_packed) {
-        TRY(rebuild_pack(self, line, &text));
+        TRY(remove_deleted_from_access_log_pack(self, line, &text));
     }
     if (is_packed ? text.len == 0
                   : deletion_filter_line_is_deleted(self->filter, line->stream, line->labels,
                                                     &line->line)) {
         return ERR_OK;
     }
-    if (line->batch >= self->batches.len / sizeof(struct rebuilt_batch)) {
+    if (line->batch >= self->batches.len / sizeof(struct rebuilt_batch_record_layout)) {
         return ERR_CORRUPT;
     }
-    struct rebuilt_batch *batch = (struct rebuilt_batch *)(void *)self->batches.data + line->batch;
+    struct rebuilt_batch_record_layout *batch =
+        (struct rebuilt_batch_record_layout *)(void *)self->batches.data + line->batch;
     struct buf record = {self->segment + batch->at, batch->size, batch->capacity, batch->capacity};
     struct writer to = writer_of(&record);
     if (batch->size == 0) {
@@ -186,7 +191,7 @@ static enum err rebuild_segment(struct segment_rebuild *self, struct part_reader
 {
     self->scan.line = measure_rebuilt_line;
     TRY(part_read(reader, part, &self->scan, false, note));
-    struct rebuilt_batch *batches = (void *)self->batches.data;
+    struct rebuilt_batch_record_layout *batches = (void *)self->batches.data;
     const size_t count = self->batches.len / sizeof(*batches);
     for (size_t i = 1; i < count; i++) {
         batches[i].at = batches[i - 1].at + batches[i - 1].capacity;
@@ -241,7 +246,7 @@ static enum err seal_rebuilt_segment(struct segment_rebuild *self, struct part_s
 }
 
 static enum err rewrite_part(struct disk_file *part, struct deletion_filter *filter,
-                             struct part_stream_choice *choice, struct disk_file *to,
+                             struct part_stream_keep_predicate *choice, struct disk_file *to,
                              struct progress *progress, struct err_note *note)
 {
     struct part_summary summary;
@@ -254,7 +259,8 @@ static enum err rewrite_part(struct disk_file *part, struct deletion_filter *fil
                                    .filter = filter,
                                    .choice = choice,
                                    .pack = mem_resize(NULL, BATCH_TEXT_MAX)};
-    buf_init(&self.batches, SEGMENT_BYTES_MAX / SEGMENT_HEAD_BYTES * sizeof(struct rebuilt_batch));
+    buf_init(&self.batches,
+             SEGMENT_BYTES_MAX / SEGMENT_HEAD_BYTES * sizeof(struct rebuilt_batch_record_layout));
     struct part_reader *reader = part_reader_new();
     enum err err = rebuild_segment(&self, reader, part, note);
     part_reader_free(reader);
@@ -277,7 +283,7 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
     return rewrite_part(part, filter, NULL, to, progress, note);
 }
 
-enum err part_keep_streams(struct disk_file *part, struct part_stream_choice *choice,
+enum err part_keep_streams(struct disk_file *part, struct part_stream_keep_predicate *choice,
                            struct disk_file *to, struct progress *progress, struct err_note *note)
 {
     struct deletion_filter *none = NULL;

@@ -7,7 +7,7 @@
 
 /* Sets `*ret_has` to whether a part or segment has a line that `filter` covers. Returns the errors
  * of part_scan. */
-ERR_CHECKED enum err part_has_deleted_lines(const struct part_file *file,
+ERR_CHECKED enum err part_has_deleted_lines(const struct part_or_segment_file *file,
                                             struct deletion_filter *filter,
                                             struct progress *progress, bool *ret_has,
                                             struct err_note *note);
@@ -19,12 +19,13 @@ ERR_CHECKED enum err part_purge(struct disk_file *part, struct deletion_filter *
                                 struct disk_file *to, struct progress *progress,
                                 struct err_note *note);
 
-struct part_stream_choice {
-    bool (*keeps)(struct part_stream_choice *choice, struct bytes labels);
+struct part_stream_keep_predicate {
+    bool (*keeps)(struct part_stream_keep_predicate *choice, struct bytes labels);
 };
 
 /* Works like part_purge, but leaves out whole streams, whose lines it does not read. */
-ERR_CHECKED enum err part_keep_streams(struct disk_file *part, struct part_stream_choice *choice,
+ERR_CHECKED enum err part_keep_streams(struct disk_file *part,
+                                       struct part_stream_keep_predicate *choice,
                                        struct disk_file *to, struct progress *progress,
                                        struct err_note *note);
 

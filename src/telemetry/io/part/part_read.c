@@ -15,7 +15,7 @@ enum {
 };
 
 /* A stream whose lines the scan will deliver. */
-struct wanted_stream {
+struct stream_selected_for_scan {
     struct bytes labels;
     uint32_t number;
     uint32_t first_line; /* line number within the section */
@@ -23,8 +23,8 @@ struct wanted_stream {
     bool is_packed;
 };
 
-struct wanted_block {
-    struct part_block block;
+struct block_selected_for_scan {
+    struct part_block_header block;
     uint32_t number;
     uint32_t first_line;
     /* [first_stream, end_stream) are the wanted streams with lines in this block */
@@ -48,9 +48,9 @@ struct part_read_state {
     uint32_t first_chunk;
     uint32_t block_count;
     uint32_t line_count;
-    struct wanted_stream *streams;
+    struct stream_selected_for_scan *streams;
     uint32_t stream_count;
-    struct wanted_block *blocks;
+    struct block_selected_for_scan *blocks;
     uint32_t candidate_count;
 };
 
@@ -167,11 +167,11 @@ static enum err choose_streams(struct part_read_state *self)
     for (uint32_t line = 0; err == ERR_OK && read_stream_row(&rows, &row, &stored);
          line += (uint32_t)stored) {
         const bool is_packed = labels_mark_packed_access_log(row.labels);
-        row.labels = part_visible_labels(scan, row.labels);
+        row.labels = part_labels_for_scan_callback(scan, row.labels);
         const bool is_wanted =
             part_scan_overlaps(scan, row.oldest, row.newest) && scan->stream(scan, &row);
         if (is_wanted) {
-            self->streams[self->stream_count++] = (struct wanted_stream){
+            self->streams[self->stream_count++] = (struct stream_selected_for_scan){
                 row.labels, self->streams_wanted++, line, line + (uint32_t)stored, is_packed};
         }
         if (has_templates) {
@@ -187,7 +187,7 @@ static enum err choose_streams(struct part_read_state *self)
 /* ---- filters --------------------------------------------------------------------------------- */
 
 static bool block_may_have_value(const struct part_read_state *self,
-                                 const struct wanted_block *block, struct bytes value)
+                                 const struct block_selected_for_scan *block, struct bytes value)
 {
     bool may = part_filter_may_have_value(buf_bytes(&self->reader->filter), value);
     for (uint32_t i = block->first_stream; !may && i < block->end_stream; i++) {
@@ -196,8 +196,9 @@ static bool block_may_have_value(const struct part_read_state *self,
     return may;
 }
 
-static bool block_uses_filter(const struct part_read_state *self, const struct wanted_block *block,
-                              enum part_filter_kind kind)
+static bool block_uses_filter(const struct part_read_state *self,
+                              const struct block_selected_for_scan *block,
+                              enum part_bloom_filter_kind kind)
 {
     if (!block->is_packed || self->with_filters) {
         return self->uses_filter[kind];
@@ -205,8 +206,9 @@ static bool block_uses_filter(const struct part_read_state *self, const struct w
     return kind == PART_VALUES && (self->uses_filter[kind] || self->reader->packs.id.len > 0);
 }
 
-static bool block_passes_filter(struct part_read_state *self, const struct wanted_block *block,
-                                enum part_filter_kind kind, enum err *ret_err)
+static bool block_passes_filter(struct part_read_state *self,
+                                const struct block_selected_for_scan *block,
+                                enum part_bloom_filter_kind kind, enum err *ret_err)
 {
     const struct part_search_hints *hints = &self->scan->hints;
     struct buf *filter = &self->reader->filter;
@@ -230,9 +232,9 @@ static bool block_passes_filter(struct part_read_state *self, const struct wante
 /* Removes the candidate blocks that the Bloom filters exclude. Handles one kind of filter at a
  * time, as they are grouped in the file, so that the kernel's read-ahead works. The most accurate
  * kind comes first. */
-static enum err filter_blocks(struct part_read_state *self)
+static enum err exclude_blocks_by_bloom_filter(struct part_read_state *self)
 {
-    static const enum part_filter_kind kinds[] = {PART_VALUES, PART_GRAMS, PART_TOKENS};
+    static const enum part_bloom_filter_kind kinds[] = {PART_VALUES, PART_GRAMS, PART_TOKENS};
     enum err err = ERR_OK;
     for (size_t k = 0; k < PART_FILTERS; k++) {
         uint32_t kept = 0;
@@ -254,7 +256,7 @@ static void choose_blocks(struct part_read_state *self)
 {
     uint32_t stream = 0;
     for (uint32_t i = 0; i < self->block_count; i++) {
-        struct wanted_block block = self->blocks[i];
+        struct block_selected_for_scan block = self->blocks[i];
         while (stream < self->stream_count && self->streams[stream].end_line <= block.first_line) {
             stream++;
         }
@@ -273,8 +275,8 @@ static void choose_blocks(struct part_read_state *self)
 
 static int compare_blocks_by_time(const void *left, const void *right, void *scan)
 {
-    const struct wanted_block *a = left;
-    const struct wanted_block *b = right;
+    const struct block_selected_for_scan *a = left;
+    const struct block_selected_for_scan *b = right;
     const bool backward = ((const struct part_scan *)scan)->backward;
     const int64_t ahead =
         backward ? b->block.newest - a->block.newest : a->block.oldest - b->block.oldest;
@@ -286,7 +288,7 @@ static int compare_blocks_by_time(const void *left, const void *right, void *sca
 
 /* Reads the needed columns of a block, and initializes `cursor` and `matcher`. Returns false if the
  * block has no line to deliver or cannot be read. */
-static bool open_block(struct part_read_state *self, const struct wanted_block *block,
+static bool open_block(struct part_read_state *self, const struct block_selected_for_scan *block,
                        struct part_block_cursor *cursor, struct part_substring_matcher *matcher,
                        enum err *ret_err)
 {
@@ -323,10 +325,11 @@ static bool open_block(struct part_read_state *self, const struct wanted_block *
 }
 
 /* Delivers the entries of a pack, and counts the bytes that rendering adds to it as examined. */
-static enum err deliver_pack(struct part_read_state *self, const struct part_line *line)
+static enum err expand_access_log_pack_to_scan(struct part_read_state *self,
+                                               const struct part_line *line)
 {
     bool is_malformed = false;
-    const enum err err = part_pack_deliver(self->reader, self->scan, line, &is_malformed);
+    const enum err err = part_pack_expand_to_scan(self->reader, self->scan, line, &is_malformed);
     if (is_malformed) {
         record_corruption(self, "a pack of access log entries");
     }
@@ -337,7 +340,8 @@ static enum err deliver_pack(struct part_read_state *self, const struct part_lin
     return part_report_progress(self->scan->progress, pack.line_bytes - pack.whole.len);
 }
 
-static enum err deliver_block(struct part_read_state *self, const struct wanted_block *block)
+static enum err pass_block_lines_to_scan(struct part_read_state *self,
+                                         const struct block_selected_for_scan *block)
 {
     struct part_block_cursor cursor;
     struct part_substring_matcher matcher = {.scan = self->scan};
@@ -346,7 +350,7 @@ static enum err deliver_block(struct part_read_state *self, const struct wanted_
         return err;
     }
     const struct bytes ids = buf_bytes(&self->reader->ids);
-    const struct wanted_stream *stream = &self->streams[block->first_stream];
+    const struct stream_selected_for_scan *stream = &self->streams[block->first_stream];
     const uint32_t last_wanted = self->streams[block->end_stream - 1].end_line;
     const uint32_t end = block->first_line + block->block.lines;
     uint64_t unread_bytes = 0;
@@ -369,29 +373,29 @@ static enum err deliver_block(struct part_read_state *self, const struct wanted_
             line.batch = (uint32_t)cursor.batch;
             line.id = (const void *)(ids.data + cursor.batch * BATCH_ID_BYTES);
             line.order = UINT32_MAX - self->lines_behind - self->line_count + i;
-            err =
-                block->is_packed ? deliver_pack(self, &line) : self->scan->line(self->scan, &line);
+            err = block->is_packed ? expand_access_log_pack_to_scan(self, &line)
+                                   : self->scan->line(self->scan, &line);
         }
     }
     TRY(err);
     return part_report_progress(self->scan->progress, unread_bytes);
 }
 
-static enum err deliver_blocks(struct part_read_state *self)
+static enum err scan_selected_blocks(struct part_read_state *self)
 {
     struct part_scan *scan = self->scan;
     choose_blocks(self);
-    enum err err = filter_blocks(self);
+    enum err err = exclude_blocks_by_bloom_filter(self);
     if (!scan->in_file_order) {
         qsort_r(self->blocks, self->candidate_count, sizeof(*self->blocks), compare_blocks_by_time,
                 scan);
     }
     uint32_t read = 0;
     for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
-        const struct wanted_block *block = &self->blocks[i];
+        const struct block_selected_for_scan *block = &self->blocks[i];
         if (part_scan_overlaps(scan, block->block.oldest, block->block.newest)) {
             read++;
-            err = deliver_block(self, block);
+            err = pass_block_lines_to_scan(self, block);
         }
     }
     scan->blocks_read += read;
@@ -415,8 +419,9 @@ static enum err read_block_table(struct part_read_state *self)
     const uint32_t chunks = self->block_count * CHUNKS_PER_BLOCK + PART_TABLES;
     bool is_sound = chunks <= end;
     for (uint32_t i = 0; i < self->block_count && is_sound; i++) {
-        self->blocks[i] = (struct wanted_block){.number = i, .first_line = self->line_count};
-        is_sound = part_block_read(&rows, &self->blocks[i].block);
+        self->blocks[i] =
+            (struct block_selected_for_scan){.number = i, .first_line = self->line_count};
+        is_sound = part_block_read_table_row(&rows, &self->blocks[i].block);
         self->line_count += self->blocks[i].block.lines;
     }
     if (!is_sound) {
@@ -433,7 +438,7 @@ static enum err read_section(struct part_read_state *self)
         err = choose_streams(self);
     }
     if (err == ERR_OK && self->scan->line != NULL) {
-        err = deliver_blocks(self);
+        err = scan_selected_blocks(self);
     }
     self->lines_behind += self->line_count;
     mem_free(self->streams);
@@ -468,8 +473,10 @@ enum err part_read(struct part_reader *reader, struct disk_file *file, struct pa
     self.uses_filter[PART_TOKENS] = self.uses_filter[PART_GRAMS] = with_filters;
     self.uses_filter[PART_VALUES] = with_filters || hints->label_count > 0;
     for (size_t i = 0; i < hints->needle_count; i++) {
-        self.uses_filter[PART_TOKENS] |= part_filter_can_exclude(PART_TOKENS, hints->needles[i]);
-        self.uses_filter[PART_GRAMS] |= part_filter_can_exclude(PART_GRAMS, hints->needles[i]);
+        self.uses_filter[PART_TOKENS] |=
+            part_filter_is_useful_for_text(PART_TOKENS, hints->needles[i]);
+        self.uses_filter[PART_GRAMS] |=
+            part_filter_is_useful_for_text(PART_GRAMS, hints->needles[i]);
     }
     TRY(part_input_open(self.input, file, note));
     if (!part_scan_overlaps(scan, self.input->summary.oldest, self.input->summary.newest)) {

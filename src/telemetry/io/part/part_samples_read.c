@@ -19,7 +19,7 @@ struct sample_read_state {
     uint32_t delivered;
     /* The fields below describe the current section. */
     uint32_t first_chunk;
-    struct part_block block;
+    struct part_block_header block;
     bool has_values;
     int64_t times[PART_BLOCK_LINES_MAX];
     uint32_t batches[PART_BLOCK_LINES_MAX];
@@ -44,7 +44,7 @@ static enum err corrupt_samples_error(const struct sample_read_state *self)
     return ERR_CORRUPT;
 }
 
-static enum err open_chunk(struct sample_read_state *self, enum part_sample_chunk kind,
+static enum err open_chunk(struct sample_read_state *self, enum part_sample_chunk_kind kind,
                            struct reader *ret_chunk)
 {
     struct buf *chunk = &self->reader->columns[kind];
@@ -78,7 +78,7 @@ static bool next_series_row(const struct sample_read_state *self, struct reader 
 
 static enum err read_sample_times(struct sample_read_state *self)
 {
-    const struct part_block *block = &self->block;
+    const struct part_block_header *block = &self->block;
     struct reader from;
     TRY(open_chunk(self, PART_SAMPLE_TIMES, &from));
     uint64_t time = 0;
@@ -132,8 +132,8 @@ static enum err read_sample_values(struct sample_read_state *self)
     return reader_ok(&from) ? ERR_OK : corrupt_samples_error(self);
 }
 
-static enum err deliver_samples(struct sample_read_state *self, const struct series_row *row,
-                                struct bytes labels)
+static enum err pass_series_samples_to_scan(struct sample_read_state *self,
+                                            const struct series_row *row, struct bytes labels)
 {
     if (!self->has_values) {
         TRY(read_batch_numbers(self));
@@ -156,7 +156,7 @@ static enum err deliver_samples(struct sample_read_state *self, const struct ser
     return ERR_OK;
 }
 
-static enum err deliver_series(struct sample_read_state *self)
+static enum err scan_series_of_section(struct sample_read_state *self)
 {
     struct part_scan *scan = self->scan;
     struct reader rows;
@@ -174,7 +174,7 @@ static enum err deliver_series(struct sample_read_state *self)
         }
         if (part_scan_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream) &&
             scan->line != NULL) {
-            TRY(deliver_samples(self, &row, stream.labels));
+            TRY(pass_series_samples_to_scan(self, &row, stream.labels));
             wanted_bytes += stream.text_bytes;
         }
     }
@@ -204,7 +204,7 @@ static enum err read_section(struct sample_read_state *self)
     *(is_wanted ? &scan->blocks_read : &scan->blocks_skipped) += 1;
     self->has_values = false;
     if (is_wanted) {
-        TRY(deliver_series(self));
+        TRY(scan_series_of_section(self));
     }
     return of_filter;
 }
@@ -237,8 +237,9 @@ enum err part_samples_read(struct part_reader *reader, struct part_scan *scan, b
     struct reader table = reader_of(buf_bytes(&reader->sample_table));
     enum err result = ERR_OK;
     while (reader_left(&table) > 0 && (result == ERR_OK || result == ERR_CORRUPT)) {
-        const enum err err = part_block_read(&table, &self->block) ? read_section(self)
-                                                                   : corrupt_samples_error(self);
+        const enum err err = part_block_read_table_row(&table, &self->block)
+                                 ? read_section(self)
+                                 : corrupt_samples_error(self);
         if (err != ERR_OK) {
             result = err;
         }

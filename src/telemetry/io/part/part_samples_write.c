@@ -52,7 +52,7 @@ struct part_sample_writer {
     double values[PART_BLOCK_LINES_MAX];
 };
 
-bool part_run_has_samples(const struct part_line_run *run)
+bool part_lines_are_metric_samples(const struct part_consecutive_lines *run)
 {
     if (run->lines.len != run->stream.lines * SAMPLE_LINE_BYTES ||
         labels_get(run->stream.labels, LABEL_METRIC).len == 0) {
@@ -68,13 +68,14 @@ bool part_run_has_samples(const struct part_line_run *run)
     return true;
 }
 
-struct part_sample_writer *part_samples_new(struct part_file_output *output, uint64_t sample_count)
+struct part_sample_writer *part_sample_writer_new(struct part_file_output *output,
+                                                  uint64_t sample_count)
 {
     struct part_sample_writer *samples = mem_alloc(sizeof(*samples));
     const size_t count = sample_count < SAMPLES_MAX ? sample_count : SAMPLES_MAX;
     samples->output = output;
     buf_init(&samples->table, PART_CHUNK_BYTES_MAX);
-    part_set_init(&samples->labels, SERIES_MAX, LABELS_BYTES_MAX);
+    part_string_set_init(&samples->labels, SERIES_MAX, LABELS_BYTES_MAX);
     samples->series = mem_resize(NULL, count * sizeof(*samples->series));
     samples->held = mem_resize(NULL, count * sizeof(*samples->held));
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
@@ -84,7 +85,7 @@ struct part_sample_writer *part_samples_new(struct part_file_output *output, uin
     return samples;
 }
 
-void part_samples_free(struct part_sample_writer *samples)
+void part_sample_writer_free(struct part_sample_writer *samples)
 {
     part_keys_free(samples->keys);
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
@@ -92,7 +93,7 @@ void part_samples_free(struct part_sample_writer *samples)
     }
     mem_free(samples->held);
     mem_free(samples->series);
-    part_set_done(&samples->labels);
+    part_string_set_done(&samples->labels);
     buf_done(&samples->table);
     mem_free(samples);
 }
@@ -192,7 +193,7 @@ static uint32_t write_series(struct part_sample_writer *samples, struct bytes la
     write_varint(&series, count);
     write_u8(&series, digits);
     CHECK(series.err == ERR_OK && batches.err == ERR_OK && values.err == ERR_OK);
-    part_keys_add_values(samples->keys, labels);
+    part_keys_add_metadata_values(samples->keys, labels);
     samples->last_labels = labels;
     samples->labels_bytes += labels.len;
     if (samples->count == PART_BLOCK_LINES_MAX || samples->labels_bytes >= PART_TABLE_FULL_BYTES) {
@@ -211,7 +212,7 @@ static void flush_buffered_samples(struct part_sample_writer *samples)
 {
     const uint32_t count = samples->labels.count;
     for (uint32_t i = 0; i < count; i++) {
-        samples->series[i].labels = part_set_key(&samples->labels, i);
+        samples->series[i].labels = part_string_set_get(&samples->labels, i);
     }
     qsort(samples->series, count, sizeof(*samples->series), compare_series_labels);
     for (uint32_t i = 0; i < count; i++) {
@@ -222,7 +223,7 @@ static void flush_buffered_samples(struct part_sample_writer *samples)
     if (samples->count > 0) {
         end_section(samples);
     }
-    part_set_clear(&samples->labels);
+    part_string_set_clear(&samples->labels);
     samples->held_count = 0;
 }
 
@@ -234,10 +235,11 @@ static struct buffered_series *get_buffered_series(struct part_sample_writer *sa
 {
     uint32_t known = samples->labels.count;
     uint32_t number = 0;
-    if (samples->held_count == SAMPLES_MAX || !part_set_add(&samples->labels, labels, &number)) {
+    if (samples->held_count == SAMPLES_MAX ||
+        !part_string_set_intern(&samples->labels, labels, &number)) {
         flush_buffered_samples(samples);
         known = 0;
-        CHECK(part_set_add(&samples->labels, labels, &number));
+        CHECK(part_string_set_intern(&samples->labels, labels, &number));
     }
     if (number == known) {
         samples->series[number] = (struct buffered_series){.first = NO_SAMPLE};
@@ -245,7 +247,7 @@ static struct buffered_series *get_buffered_series(struct part_sample_writer *sa
     return &samples->series[number];
 }
 
-void part_samples_add(struct part_sample_writer *samples, const struct part_line_run *run)
+void part_samples_add(struct part_sample_writer *samples, const struct part_consecutive_lines *run)
 {
     struct buffered_series *series = NULL;
     struct log_entry line;

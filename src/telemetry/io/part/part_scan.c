@@ -23,8 +23,8 @@ struct part_reader *part_reader_new(void)
     buf_init(&reader->ids, PART_IDS_BYTES_MAX);
     buf_init(&reader->sample_table, PART_CHUNK_BYTES_MAX);
     buf_init(&reader->window, PART_WINDOW_BYTES);
-    part_set_init(&reader->batches, UINT32_MAX, PART_IDS_BYTES_MAX);
-    part_set_init(&reader->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
+    part_string_set_init(&reader->batches, UINT32_MAX, PART_IDS_BYTES_MAX);
+    part_string_set_init(&reader->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
     part_templates_init(&reader->templates);
     return reader;
 }
@@ -45,8 +45,8 @@ void part_reader_free(struct part_reader *reader)
     buf_done(&reader->ids);
     buf_done(&reader->sample_table);
     buf_done(&reader->window);
-    part_set_done(&reader->batches);
-    part_set_done(&reader->streams);
+    part_string_set_done(&reader->batches);
+    part_string_set_done(&reader->streams);
     part_templates_done(&reader->templates);
     mem_free(reader);
 }
@@ -136,30 +136,32 @@ struct segment_scan {
     bool has_malformed_pack;
 };
 
-static enum err scan_run_templates(struct segment_scan *self, const struct part_line_run *run)
+static enum err scan_run_templates(struct segment_scan *self,
+                                   const struct part_consecutive_lines *run)
 {
-    struct part_templates *templates = &self->reader->templates;
+    struct part_line_template_counts *templates = &self->reader->templates;
     const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
-    part_templates_begin(templates, part_visible_labels(self->scan, run->stream.labels));
+    part_templates_begin_stream(templates,
+                                part_labels_for_scan_callback(self->scan, run->stream.labels));
     struct bytes rest = run->lines;
     struct log_entry line;
     while (batch_next_line(&rest, &line)) {
         if (is_packed) {
-            part_pack_index(&line, templates, NULL);
+            part_pack_index_ids_and_templates(&line, templates, NULL);
         } else {
-            part_templates_add(templates, &line);
+            part_templates_count_line(templates, &line);
         }
     }
     for (uint32_t i = 0; i < templates->texts.count; i++) {
         const struct part_stream_stats *lines = &templates->lines[i];
         if (part_scan_overlaps(self->scan, lines->oldest, lines->newest)) {
-            TRY(self->scan->template(self->scan, lines, part_set_key(&templates->texts, i)));
+            TRY(self->scan->template(self->scan, lines, part_string_set_get(&templates->texts, i)));
         }
     }
     return ERR_OK;
 }
 
-static enum err scan_run_lines(struct segment_scan *self, const struct part_line_run *run)
+static enum err scan_run_lines(struct segment_scan *self, const struct part_consecutive_lines *run)
 {
     const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
     struct part_substring_matcher matcher = {.scan = self->scan};
@@ -168,17 +170,18 @@ static enum err scan_run_lines(struct segment_scan *self, const struct part_line
     }
     struct part_string_set *streams = &self->reader->streams;
     struct part_line line = {.labels = run->stream.labels, .batch = run->batch, .id = run->id};
-    if (!part_set_add(streams, line.labels, &line.stream)) {
+    if (!part_string_set_intern(streams, line.labels, &line.stream)) {
         self->streams_before += streams->count;
-        part_set_clear(streams);
-        CHECK(part_set_add(streams, line.labels, &line.stream));
+        part_string_set_clear(streams);
+        CHECK(part_string_set_intern(streams, line.labels, &line.stream));
     }
     line.stream += self->streams_before;
-    line.labels = part_visible_labels(self->scan, line.labels);
+    line.labels = part_labels_for_scan_callback(self->scan, line.labels);
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line.line);) {
         line.order = self->lines++;
         if (is_packed) {
-            TRY(part_pack_deliver(self->reader, self->scan, &line, &self->has_malformed_pack));
+            TRY(part_pack_expand_to_scan(self->reader, self->scan, &line,
+                                         &self->has_malformed_pack));
         } else if (part_matcher_accepts(&matcher, &line)) {
             TRY(self->scan->line(self->scan, &line));
         }
@@ -186,12 +189,13 @@ static enum err scan_run_lines(struct segment_scan *self, const struct part_line
     return ERR_OK;
 }
 
-static enum err scan_line_run(struct part_segment_walk *walk, const struct part_line_run *run)
+static enum err scan_line_run(struct part_segment_walk *walk,
+                              const struct part_consecutive_lines *run)
 {
     struct segment_scan *self = (void *)walk;
     struct part_scan *scan = self->scan;
     struct part_stream_stats stream = run->stream;
-    stream.labels = part_visible_labels(scan, stream.labels);
+    stream.labels = part_labels_for_scan_callback(scan, stream.labels);
     const bool is_wanted =
         part_scan_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream);
     enum err err = part_report_progress(scan->progress, is_wanted ? run->stream.text_bytes : 0);
@@ -204,8 +208,8 @@ static enum err scan_line_run(struct part_segment_walk *walk, const struct part_
     return err;
 }
 
-enum err part_scan(struct part_reader *reader, const struct part_file *file, struct part_scan *scan,
-                   struct err_note *note)
+enum err part_scan(struct part_reader *reader, const struct part_or_segment_file *file,
+                   struct part_scan *scan, struct err_note *note)
 {
     if (file->is_sealed) {
         return part_read(reader, file->file, scan, false, note);
@@ -222,8 +226,8 @@ enum err part_scan(struct part_reader *reader, const struct part_file *file, str
                                 .scan = scan};
     reader->packs = part_pack_hints_of(&scan->hints);
     const enum err err = part_walk_segment(&self.walk);
-    part_set_clear(&reader->batches);
-    part_set_clear(&reader->streams);
+    part_string_set_clear(&reader->batches);
+    part_string_set_clear(&reader->streams);
     if (err == ERR_OK && (self.walk.damaged_bytes > 0 || self.has_malformed_pack)) {
         return err_note_set(note, ERR_CORRUPT, "%s has corrupt records", file->file->name);
     }

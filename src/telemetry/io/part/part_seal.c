@@ -19,14 +19,14 @@ enum {
     FETCH_AHEAD_BYTES = 2048
 };
 
-struct gathered_stream {
+struct stream_line_run_list {
     /* the stream's number in the set; also its index in `gathered` until that array is sorted */
     uint32_t number;
     uint32_t first_run;
     uint32_t last_run;
 };
 
-struct segment_run_ref {
+struct segment_line_run_location {
     uint32_t at; /* offset in the segment */
     uint32_t size;
     uint32_t batch;
@@ -46,7 +46,7 @@ struct segment_seal_state {
     struct part_stream_stats all;
     struct part_string_set ids;
     struct part_string_set streams;
-    struct part_templates templates;
+    struct part_line_template_counts templates;
     struct part_file_output output;
     struct part_block_writer *blocks;
     uint64_t sample_count;
@@ -57,8 +57,8 @@ struct segment_seal_state {
     struct part_bloom_keys *pack_ids;
     uint64_t packs;
     uint32_t run_count;
-    struct gathered_stream *gathered;
-    struct segment_run_ref *runs;
+    struct stream_line_run_list *gathered;
+    struct segment_line_run_location *runs;
     struct segment_line_ref *lines;
 };
 
@@ -74,24 +74,26 @@ static int compare_lines_by_time(const void *left, const void *right)
 
 static int compare_streams_by_labels(const void *left, const void *right, void *streams)
 {
-    const struct gathered_stream *a = left;
-    const struct gathered_stream *b = right;
-    return bytes_cmp(part_set_key(streams, a->number), part_set_key(streams, b->number));
+    const struct stream_line_run_list *a = left;
+    const struct stream_line_run_list *b = right;
+    return bytes_cmp(part_string_set_get(streams, a->number),
+                     part_string_set_get(streams, b->number));
 }
 
-static void seal_pack(struct segment_seal_state *self, const struct log_entry *line, uint32_t batch,
-                      struct part_stream_stats *stream)
+static void write_and_index_access_log_pack(struct segment_seal_state *self,
+                                            const struct log_entry *line, uint32_t batch,
+                                            struct part_stream_stats *stream)
 {
-    part_pack_index(line, &self->templates, self->pack_ids);
-    part_blocks_add(self->blocks, line, batch);
+    part_pack_index_ids_and_templates(line, &self->templates, self->pack_ids);
+    part_blocks_add_line(self->blocks, line, batch);
     CHECK(part_stream_count_pack(stream, line) && part_stream_count_pack(&self->all, line));
     self->packs++;
 }
 
 /* Sorts the first `count` entries of `self->lines` by time, writes them to blocks, and adds them to
  * the statistics in `stream`. */
-static enum err seal_lines(struct segment_seal_state *self, size_t count,
-                           struct part_stream_stats *stream)
+static enum err sort_and_write_lines_to_blocks(struct segment_seal_state *self, size_t count,
+                                               struct part_stream_stats *stream)
 {
     size_t sorted = 1;
     while (sorted < count && self->lines[sorted - 1].time <= self->lines[sorted].time) {
@@ -106,11 +108,11 @@ static enum err seal_lines(struct segment_seal_state *self, size_t count,
         struct log_entry line;
         CHECK(batch_next_line(&rest, &line));
         if (self->pack_ids != NULL) {
-            seal_pack(self, &line, self->lines[i].batch, stream);
+            write_and_index_access_log_pack(self, &line, self->lines[i].batch, stream);
             continue;
         }
-        part_blocks_add(self->blocks, &line, self->lines[i].batch);
-        part_templates_add(&self->templates, &line);
+        part_blocks_add_line(self->blocks, &line, self->lines[i].batch);
+        part_templates_count_line(&self->templates, &line);
         part_stream_count_line(stream, &line);
         part_stream_count_line(&self->all, &line);
     }
@@ -129,7 +131,7 @@ static void write_table_row(struct writer *to, struct bytes name,
     CHECK(to->err == ERR_OK);
 }
 
-static void seal_section(struct segment_seal_state *self)
+static void write_section_tables(struct segment_seal_state *self)
 {
     if (self->stream_table.len > 0) {
         part_blocks_end_section(self->blocks, buf_bytes(&self->template_table),
@@ -151,31 +153,32 @@ static void write_stream_rows(struct segment_seal_state *self,
     }
     write_varint(&templates, texts->count);
     for (uint32_t i = 0; i < texts->count; i++) {
-        write_table_row(&templates, part_set_key(texts, i), &self->templates.lines[i]);
+        write_table_row(&templates, part_string_set_get(texts, i), &self->templates.lines[i]);
     }
     if (streams.to->len >= PART_TABLE_FULL_BYTES || templates.to->len >= PART_TABLE_FULL_BYTES) {
-        seal_section(self);
+        write_section_tables(self);
     }
 }
 
-static enum err seal_stream(struct segment_seal_state *self, const struct gathered_stream *gathered)
+static enum err seal_stream(struct segment_seal_state *self,
+                            const struct stream_line_run_list *gathered)
 {
     struct part_stream_stats stream =
-        part_stream_stats_empty(part_set_key(&self->streams, gathered->number));
+        part_stream_stats_empty(part_string_set_get(&self->streams, gathered->number));
     const bool is_packed = labels_mark_packed_access_log(stream.labels);
     struct part_bloom_keys *values = part_blocks_begin_stream(self->blocks, is_packed);
     self->pack_ids = is_packed ? values : NULL;
     self->packs = 0;
-    part_templates_begin(&self->templates, stream.labels);
+    part_templates_begin_stream(&self->templates, stream.labels);
     size_t count = 0;
     enum err err = ERR_OK;
     for (uint32_t i = gathered->first_run; i != NO_RUN; i = self->runs[i].next) {
-        const struct segment_run_ref *run = &self->runs[i];
+        const struct segment_line_run_location *run = &self->runs[i];
         struct bytes rest = bytes_of(self->segment.data + run->at, run->size);
         uint32_t fetched = run->at;
         while (rest.len > 0 && err == ERR_OK) {
             if (count == SORTED_MAX) {
-                err = seal_lines(self, count, &stream);
+                err = sort_and_write_lines_to_blocks(self, count, &stream);
                 count = 0;
             }
             const uint32_t at = (uint32_t)(rest.data - self->segment.data);
@@ -191,7 +194,7 @@ static enum err seal_stream(struct segment_seal_state *self, const struct gather
         }
     }
     TRY(err);
-    TRY(seal_lines(self, count, &stream));
+    TRY(sort_and_write_lines_to_blocks(self, count, &stream));
     write_stream_rows(self, &stream);
     return ERR_OK;
 }
@@ -205,30 +208,34 @@ static enum err seal_gathered_streams(struct segment_seal_state *self)
     for (uint32_t i = 0; i < count && err == ERR_OK; i++) {
         err = seal_stream(self, &self->gathered[i]);
     }
-    part_set_clear(&self->streams);
+    part_string_set_clear(&self->streams);
     self->run_count = 0;
     return err;
 }
 
-static enum err gather_line_run(struct part_segment_walk *walk, const struct part_line_run *run)
+static enum err gather_line_run(struct part_segment_walk *walk,
+                                const struct part_consecutive_lines *run)
 {
     struct segment_seal_state *self = (void *)walk;
-    if (part_run_has_samples(run)) {
+    if (part_lines_are_metric_samples(run)) {
         self->sample_count += run->stream.lines;
         return ERR_OK;
     }
     uint32_t known = self->streams.count;
     uint32_t stream = 0;
-    if (self->run_count == RUNS_MAX || !part_set_add(&self->streams, run->stream.labels, &stream)) {
+    if (self->run_count == RUNS_MAX ||
+        !part_string_set_intern(&self->streams, run->stream.labels, &stream)) {
         TRY(seal_gathered_streams(self));
         known = 0;
-        CHECK(part_set_add(&self->streams, run->stream.labels, &stream));
+        CHECK(part_string_set_intern(&self->streams, run->stream.labels, &stream));
     }
     const uint32_t number = self->run_count++;
-    self->runs[number] = (struct segment_run_ref){(uint32_t)(run->lines.data - self->segment.data),
-                                                  (uint32_t)run->lines.len, run->batch, NO_RUN};
+    self->runs[number] =
+        (struct segment_line_run_location){(uint32_t)(run->lines.data - self->segment.data),
+                                           (uint32_t)run->lines.len, run->batch, NO_RUN};
     if (stream == known) {
-        self->gathered[stream] = (struct gathered_stream){.number = stream, .first_run = number};
+        self->gathered[stream] =
+            (struct stream_line_run_list){.number = stream, .first_run = number};
     } else {
         self->runs[self->gathered[stream].last_run].next = number;
     }
@@ -236,10 +243,11 @@ static enum err gather_line_run(struct part_segment_walk *walk, const struct par
     return ERR_OK;
 }
 
-static enum err seal_sample_run(struct part_segment_walk *walk, const struct part_line_run *run)
+static enum err write_metric_sample_run(struct part_segment_walk *walk,
+                                        const struct part_consecutive_lines *run)
 {
     struct segment_seal_state *self = (void *)walk;
-    if (!part_run_has_samples(run)) {
+    if (!part_lines_are_metric_samples(run)) {
         return ERR_OK;
     }
     struct log_entry line;
@@ -252,17 +260,17 @@ static enum err seal_sample_run(struct part_segment_walk *walk, const struct par
 }
 
 /* Walks the segment again. It is still in memory, so the batches get the same numbers. */
-static enum err seal_samples(struct segment_seal_state *self)
+static enum err write_metric_sample_sections(struct segment_seal_state *self)
 {
     const uint64_t damaged_bytes = self->walk.damaged_bytes;
-    self->samples = part_samples_new(&self->output, self->sample_count);
-    self->walk.run = seal_sample_run;
-    part_set_clear(&self->ids);
+    self->samples = part_sample_writer_new(&self->output, self->sample_count);
+    self->walk.run = write_metric_sample_run;
+    part_string_set_clear(&self->ids);
     const enum err err = part_rewalk_segment(&self->walk);
     if (err == ERR_OK) {
         part_samples_finish(self->samples);
     }
-    part_samples_free(self->samples);
+    part_sample_writer_free(self->samples);
     self->walk.damaged_bytes = damaged_bytes;
     return err;
 }
@@ -276,9 +284,9 @@ static enum err seal_whole_segment(struct segment_seal_state *self, uint64_t siz
     CHECK(buf_reserve(&self->ids.keys, bytes / SEGMENT_HEAD_BYTES * BATCH_ID_BYTES) == ERR_OK);
     TRY(part_walk_segment(&self->walk));
     TRY(seal_gathered_streams(self));
-    seal_section(self);
+    write_section_tables(self);
     if (self->sample_count > 0) {
-        TRY(seal_samples(self));
+        TRY(write_metric_sample_sections(self));
     }
     part_output_uncompressed(&self->output, buf_bytes(&self->ids.keys));
     const struct part_summary summary = {.segment_bytes = size,
@@ -300,7 +308,7 @@ static void *alloc_per_line_array(uint64_t segment_bytes, size_t count_max, size
     return mem_resize(NULL, (lines < count_max ? lines : count_max) * size);
 }
 
-enum err part_seal_with_buffer(struct buf *memory, const struct part_file *segment,
+enum err part_seal_with_buffer(struct buf *memory, const struct part_or_segment_file *segment,
                                struct disk_file *to, struct progress *progress,
                                struct part_summary *ret_summary, struct err_note *note)
 {
@@ -320,11 +328,11 @@ enum err part_seal_with_buffer(struct buf *memory, const struct part_file *segme
     self->segment = *memory;
     buf_init(&self->template_table, PART_CHUNK_BYTES_MAX);
     buf_init(&self->stream_table, PART_CHUNK_BYTES_MAX);
-    part_set_init(&self->ids, UINT32_MAX, PART_IDS_BYTES_MAX);
-    part_set_init(&self->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
+    part_string_set_init(&self->ids, UINT32_MAX, PART_IDS_BYTES_MAX);
+    part_string_set_init(&self->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
     part_templates_init(&self->templates);
     part_output_init(&self->output, to, note);
-    self->blocks = part_blocks_new(&self->output, size);
+    self->blocks = part_block_writer_new(&self->output, size);
     self->gathered = alloc_per_line_array(size, PART_STREAMS_MAX, sizeof(*self->gathered));
     self->runs = alloc_per_line_array(size, RUNS_MAX, sizeof(*self->runs));
     self->lines = alloc_per_line_array(size, SORTED_MAX, sizeof(*self->lines));
@@ -334,11 +342,11 @@ enum err part_seal_with_buffer(struct buf *memory, const struct part_file *segme
     mem_free(self->lines);
     mem_free(self->runs);
     mem_free(self->gathered);
-    part_blocks_free(self->blocks);
+    part_block_writer_free(self->blocks);
     part_output_done(&self->output);
     part_templates_done(&self->templates);
-    part_set_done(&self->streams);
-    part_set_done(&self->ids);
+    part_string_set_done(&self->streams);
+    part_string_set_done(&self->ids);
     buf_done(&self->stream_table);
     buf_done(&self->template_table);
     *memory = self->segment;
@@ -352,7 +360,7 @@ enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *t
 {
     struct buf memory;
     buf_init(&memory, SEGMENT_BYTES_MAX);
-    const struct part_file file = {.file = segment, .size = size};
+    const struct part_or_segment_file file = {.file = segment, .size = size};
     const enum err err = part_seal_with_buffer(&memory, &file, to, progress, ret_summary, note);
     buf_done(&memory);
     return err;

@@ -10,14 +10,14 @@ enum {
     SLOTS_MIN = 16
 };
 
-void part_set_init(struct part_string_set *set, uint32_t count_max, size_t bytes_max)
+void part_string_set_init(struct part_string_set *set, uint32_t count_max, size_t bytes_max)
 {
     *set = (struct part_string_set){.count_max = count_max};
     buf_init(&set->keys, bytes_max);
     process_random(&set->seed, sizeof(set->seed));
 }
 
-void part_set_done(struct part_string_set *set)
+void part_string_set_done(struct part_string_set *set)
 {
     buf_done(&set->keys);
     mem_free(set->ends);
@@ -28,10 +28,10 @@ void part_set_done(struct part_string_set *set)
                                     .ignored_bytes = set->ignored_bytes};
 }
 
-void part_set_clear(struct part_string_set *set)
+void part_string_set_clear(struct part_string_set *set)
 {
     if (set->slot_count > SLOTS_MIN) {
-        part_set_done(set);
+        part_string_set_done(set);
     } else if (set->count > 0) {
         memset(set->slots, 0, SLOTS_MIN * sizeof(*set->slots));
         buf_clear(&set->keys);
@@ -39,7 +39,7 @@ void part_set_clear(struct part_string_set *set)
     }
 }
 
-struct bytes part_set_key(const struct part_string_set *set, uint32_t number)
+struct bytes part_string_set_get(const struct part_string_set *set, uint32_t number)
 {
     CHECK(number < set->count);
     const struct bytes until = bytes_of(set->keys.data, set->ends[number]);
@@ -56,7 +56,7 @@ static uint32_t *find_set_slot(const struct part_string_set *set, struct bytes k
         if (*slot == 0) {
             return slot;
         }
-        const struct bytes known = part_set_key(set, *slot - 1);
+        const struct bytes known = part_string_set_get(set, *slot - 1);
         if (known.len == key.len && bytes_has_prefix(known, compared)) {
             return slot;
         }
@@ -70,11 +70,11 @@ static void set_grow(struct part_string_set *set)
     mem_free(set->slots);
     set->slots = mem_alloc_array(set->slot_count, sizeof(*set->slots));
     for (uint32_t number = 0; number < set->count; number++) {
-        *find_set_slot(set, part_set_key(set, number)) = number + 1;
+        *find_set_slot(set, part_string_set_get(set, number)) = number + 1;
     }
 }
 
-bool part_set_add(struct part_string_set *set, struct bytes key, uint32_t *ret_number)
+bool part_string_set_intern(struct part_string_set *set, struct bytes key, uint32_t *ret_number)
 {
     if (set->count == set->slot_count / 2) {
         set_grow(set);

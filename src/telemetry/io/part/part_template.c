@@ -206,7 +206,7 @@ static inline size_t mask_word_with_digit(struct template_builder *builder, size
 
 /* True if the key before the value at offset `at` (as in `key=` or `"key": `) is one that describes
  * the event, such as "msg" or "level". */
-static inline bool key_describes_event(const struct template_builder *builder, size_t at)
+static inline bool key_is_message_or_level(const struct template_builder *builder, size_t at)
 {
     /* The last two letters select the only candidate. The compiler reports a collision. */
 #define ENDING(a, b) (((a)*15 + (b)) % 32)
@@ -265,7 +265,7 @@ static size_t mask_quoted_string(struct template_builder *builder, size_t at)
 {
     const size_t end = find_closing_quote(builder, at);
     const bool is_key = end + 1 < builder->line.len && builder->line.data[end + 1] == ':';
-    if (!is_key && !key_describes_event(builder, at)) {
+    if (!is_key && !key_is_message_or_level(builder, at)) {
         return write_placeholder(builder, at + 1, end) + 1;
     }
     while ((at = find_char_class(builder, at, end, CLASS_DIGIT)) < end) {
@@ -279,7 +279,7 @@ static size_t mask_assigned_value(struct template_builder *builder, size_t at)
     const struct bytes line = builder->line;
     const size_t start = at + 1;
     if (at == 0 || (char_classes[line.data[at - 1]] & GAP) != 0 ||
-        key_describes_event(builder, at)) {
+        key_is_message_or_level(builder, at)) {
         return start;
     }
     if (start < line.len && line.data[start] == '"') {
@@ -311,21 +311,21 @@ struct bytes part_derive_template(struct bytes line, uint8_t scratch[PART_TEMPLA
     return bytes_of(scratch, builder.len);
 }
 
-void part_templates_init(struct part_templates *templates)
+void part_templates_init(struct part_line_template_counts *templates)
 {
-    part_set_init(&templates->texts, PART_TEMPLATES_MAX + 1,
-                  (PART_TEMPLATES_MAX + 1) * PART_TEMPLATE_BYTES_MAX);
+    part_string_set_init(&templates->texts, PART_TEMPLATES_MAX + 1,
+                         (PART_TEMPLATES_MAX + 1) * PART_TEMPLATE_BYTES_MAX);
     memset(templates->recent, 0, sizeof(templates->recent));
 }
 
-void part_templates_done(struct part_templates *templates)
+void part_templates_done(struct part_line_template_counts *templates)
 {
-    part_set_done(&templates->texts);
+    part_string_set_done(&templates->texts);
 }
 
-void part_templates_begin(struct part_templates *templates, struct bytes labels)
+void part_templates_begin_stream(struct part_line_template_counts *templates, struct bytes labels)
 {
-    part_set_clear(&templates->texts);
+    part_string_set_clear(&templates->texts);
     templates->texts.count_max = PART_TEMPLATES_MAX;
     templates->labels = labels;
     templates->is_of_samples = labels_get(labels, LABEL_METRIC).len > 0;
@@ -333,25 +333,25 @@ void part_templates_begin(struct part_templates *templates, struct bytes labels)
 
 /* Returns the number of a template, which is added to the set if it is new. A cache by CRC spares
  * most lines the set's slower keyed hash. A collision only causes a miss. */
-static uint32_t intern_template(struct part_templates *templates, struct bytes text)
+static uint32_t intern_template(struct part_line_template_counts *templates, struct bytes text)
 {
     struct part_string_set *texts = &templates->texts;
     uint8_t *recent = &templates->recent[crc32c(0, text.data, text.len) % PART_TEMPLATES_RECENT];
     uint32_t number = *recent;
-    if (number < texts->count && bytes_eq(part_set_key(texts, number), text)) {
+    if (number < texts->count && bytes_eq(part_string_set_get(texts, number), text)) {
         return number;
     }
-    if (!part_set_add(texts, text, &number)) {
+    if (!part_string_set_intern(texts, text, &number)) {
         texts->count_max++;
-        CHECK(part_set_add(texts, VARIES, &number));
+        CHECK(part_string_set_intern(texts, VARIES, &number));
         texts->count_max = texts->count;
     }
     *recent = (uint8_t)number;
     return number;
 }
 
-struct part_stream_stats *part_templates_add(struct part_templates *templates,
-                                             const struct log_entry *line)
+struct part_stream_stats *part_templates_count_line(struct part_line_template_counts *templates,
+                                                    const struct log_entry *line)
 {
     if (templates->is_of_samples) {
         return NULL;

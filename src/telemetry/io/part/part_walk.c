@@ -67,8 +67,8 @@ static enum err view_file_range(struct part_segment_walk *walk, uint64_t at, uin
 
 /* Passes the lines in the file range [at, end) to the `run` callback, in runs. Malformed bytes are
  * added to `damaged_bytes`. */
-static enum err walk_lines(struct part_segment_walk *walk, struct part_line_run *run, uint64_t at,
-                           uint64_t end)
+static enum err walk_lines(struct part_segment_walk *walk, struct part_consecutive_lines *run,
+                           uint64_t at, uint64_t end)
 {
     const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
     while (at < end) {
@@ -96,8 +96,8 @@ static enum err walk_lines(struct part_segment_walk *walk, struct part_line_run 
     return ERR_OK;
 }
 
-static enum err walk_batch(struct part_segment_walk *walk, struct part_line_run run, uint64_t at,
-                           uint64_t end)
+static enum err walk_batch(struct part_segment_walk *walk, struct part_consecutive_lines run,
+                           uint64_t at, uint64_t end)
 {
     uint8_t labels[BATCH_LABELS_BYTES_MAX]; /* a copy, because the read window may be refilled */
     while (at < end) {
@@ -133,8 +133,9 @@ static enum err walk_record(struct part_segment_walk *walk, const struct segment
         return ERR_OK;
     }
     const uint32_t known = walk->ids->count;
-    struct part_line_run run = {.id = &record->id};
-    CHECK(part_set_add(walk->ids, bytes_of(record->id.bytes, BATCH_ID_BYTES), &run.batch));
+    struct part_consecutive_lines run = {.id = &record->id};
+    CHECK(
+        part_string_set_intern(walk->ids, bytes_of(record->id.bytes, BATCH_ID_BYTES), &run.batch));
     return run.batch < known ? ERR_OK : walk_batch(walk, run, start + SEGMENT_HEAD_BYTES, end);
 }
 

@@ -344,10 +344,10 @@ bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_
 }
 
 enum err logstore_open_log_file(const struct logstore *store, const struct logstore_file_info *unit,
-                                struct part_file *ret_file, struct err_note *note)
+                                struct part_or_segment_file *ret_file, struct err_note *note)
 {
     const struct segment_placement_key key = {unit->number, unit->origin};
-    struct part_file found = {.size = unit->size};
+    struct part_or_segment_file found = {.size = unit->size};
     if (store->disk == NULL) {
         return ERR_NOT_FOUND;
     }

@@ -192,7 +192,8 @@ bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_
  * May be called on any thread. */
 ERR_CHECKED enum err logstore_open_log_file(const struct logstore *store,
                                             const struct logstore_file_info *unit,
-                                            struct part_file *ret_file, struct err_note *note);
+                                            struct part_or_segment_file *ret_file,
+                                            struct err_note *note);
 /* Returns the senders whose data this node has evicted. The list survives a restart. */
 const struct logstore_evictions *logstore_evictions(const struct logstore *store);
 struct logs_status logstore_status(const struct logstore *store);

@@ -321,7 +321,7 @@ static enum err seal_segment_into_part(struct log_file_task *task)
         err = files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, note);
     }
     if (err == ERR_OK) {
-        const struct part_file file = {.file = segment, .size = task->info.copy.covers};
+        const struct part_or_segment_file file = {.file = segment, .size = task->info.copy.covers};
         err = part_seal_with_buffer(&task->store->seal_memory, &file, task->file,
                                     &task->job.progress, &summary, note);
     }
@@ -359,7 +359,7 @@ static enum err purge_open_part(struct log_file_task *task, struct disk_file *pa
 {
     struct err_note *note = &task->note;
     bool has_deleted = false;
-    const struct part_file file = {.file = part, .is_sealed = true};
+    const struct part_or_segment_file file = {.file = part, .is_sealed = true};
     TRY(part_has_deleted_lines(&file, filter, &task->job.progress, &has_deleted, note));
     if (!has_deleted) {
         return ERR_OK;

@@ -40,7 +40,7 @@ struct sender_part_disk_usage *sender_shares_find(struct part_disk_usage_by_send
 static enum err scan_part(struct log_file_task *task, struct disk_file *part,
                           struct part_scan *scan)
 {
-    const struct part_file file = {.file = part, .is_sealed = true};
+    const struct part_or_segment_file file = {.file = part, .is_sealed = true};
     struct part_reader *reader = part_reader_new();
     scan->to = INT64_MAX;
     scan->progress = &task->job.progress;
@@ -189,12 +189,12 @@ static void save_evictions(struct disk *disk, const struct logstore_evictions *l
 
 struct sender_eviction_scan {
     struct part_scan scan;
-    struct part_stream_choice choice;
+    struct part_stream_keep_predicate choice;
     struct log_file_task *task;
     bool has_others; /* the part has a stream that stays */
 };
 
-static bool stream_survives_eviction(struct part_stream_choice *choice, struct bytes labels)
+static bool stream_survives_eviction(struct part_stream_keep_predicate *choice, struct bytes labels)
 {
     const struct part_disk_usage_by_sender shares =
         CONTAINER_OF(choice, struct sender_eviction_scan, choice)->task->shares;

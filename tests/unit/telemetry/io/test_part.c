@@ -189,7 +189,8 @@ static struct scan_totals *everything(void)
 
 static enum err scan_file(struct world *w, const char *name, struct scan_totals *seen)
 {
-    const struct part_file file = {opened(w, name), strcmp(name, "part") == 0, w->segment.len};
+    const struct part_or_segment_file file = {opened(w, name), strcmp(name, "part") == 0,
+                                              w->segment.len};
     seen->lines = seen->sum = seen->stream_lines = 0;
     seen->scan.blocks_read = seen->scan.blocks_skipped = 0;
     memset(seen->streams, 0, sizeof(seen->streams));
@@ -817,7 +818,7 @@ static bool purge(struct world *w, const char *query, int64_t from, int64_t to)
     struct deletion_filter *filter = NULL;
     assert_int_equal(deletion_filter_new(buf_bytes(&list), 0, INT64_MAX, NULL, &filter, &note),
                      ERR_OK);
-    const struct part_file part = {.file = opened(w, "part"), .is_sealed = true};
+    const struct part_or_segment_file part = {.file = opened(w, "part"), .is_sealed = true};
     bool had = false;
     assert_int_equal(part_has_deleted_lines(&part, filter, NULL, &had, &note), ERR_OK);
     struct disk_file *draft = NULL;

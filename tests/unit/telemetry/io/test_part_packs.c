@@ -206,8 +206,9 @@ static enum err on_line(struct part_scan *scan, const struct part_line *line)
 static struct scan_totals scan_file(struct files *files, enum form form, bool is_sealed,
                                     struct part_scan scan, enum err expected)
 {
-    const struct part_file file = {open_file(files, (is_sealed ? PARTS : SEGMENTS)[form]),
-                                   is_sealed, files->segments[form].len};
+    const struct part_or_segment_file file = {
+        open_file(files, (is_sealed ? PARTS : SEGMENTS)[form]), is_sealed,
+        files->segments[form].len};
     struct scan_totals seen = {.scan = scan};
     seen.scan.to = scan.to > 0 ? scan.to : INT64_MAX;
     seen.scan.stream = on_stream;
@@ -309,7 +310,8 @@ static void purge(struct files *files, enum form form, const char *query)
     struct deletion_filter *filter = NULL;
     assert_int_equal(deletion_filter_new(buf_bytes(&list), 0, INT64_MAX, NULL, &filter, &note),
                      ERR_OK);
-    const struct part_file part = {.file = open_file(files, PARTS[form]), .is_sealed = true};
+    const struct part_or_segment_file part = {.file = open_file(files, PARTS[form]),
+                                              .is_sealed = true};
     bool has_deleted = false;
     assert_int_equal(part_has_deleted_lines(&part, filter, NULL, &has_deleted, &note), ERR_OK);
     assert_true(has_deleted);

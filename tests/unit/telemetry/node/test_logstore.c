@@ -287,7 +287,7 @@ static void a_damaged_part_is_listed_for_the_times_of_what_it_has_lost(void **st
 static void opening_a_unit_without_a_directory_is_safe(void **state)
 {
     (void)state;
-    struct part_file file;
+    struct part_or_segment_file file;
     struct err_note note;
     logstore_free(rig.store);
     start_on(NULL);
@@ -316,7 +316,7 @@ static void a_torn_end_is_no_damage_though_the_start_could_not_read_it(void **st
 static void a_segment_that_was_sealed_meanwhile_is_opened_as_its_part(void **state)
 {
     (void)state;
-    struct part_file file;
+    struct part_or_segment_file file;
     struct err_note note;
     assert_int_equal(put_and_wait(10), ERR_OK);
     const struct logstore_file_info listed = only_unit();
@@ -648,7 +648,7 @@ static void delete_lines(int64_t count)
 /* Returns the number of lines in the only file on the disk, which must be an intact part. */
 static uint64_t lines_on_disk(void)
 {
-    struct part_file file;
+    struct part_or_segment_file file;
     struct part_summary summary;
     struct err_note note;
     const struct logstore_file_info unit = only_unit();
