@@ -33,7 +33,7 @@ static void searches_on_tick(struct loop_timer *timer)
 {
     struct search_service *searches = CONTAINER_OF(timer, struct search_service, tick);
     remote_calls_tick(&searches->calls);
-    replies_tick(&searches->replies);
+    replies_send_heartbeats_and_retry(&searches->replies);
     searches_begin_next(searches);
     if (request_table_count(&searches->calls.all) > 0 || searches->replies.count > 0) {
         searches_start_ticking(searches);
@@ -79,24 +79,24 @@ static void searches_on_peer_lost(struct lanes_handler *handler, raft_node_id no
 
 /* ---- searches, on the controller thread ------------------------------------------------------ */
 
-static void searches_end_if_idle(struct search_service *searches)
+static void searches_finish_close_if_idle(struct search_service *searches)
 {
     if (!searches->is_closing || atomic_load(&searches->admitted) > 0 ||
         searches->replies.count > 0) {
         return;
     }
-    replies_tick(&searches->replies);
+    replies_send_heartbeats_and_retry(&searches->replies);
     loop_timer_cancel(searches->controller.loop, &searches->tick);
     request_table_clear(&searches->calls.all);
     controller_end(searches);
 }
 
-static void searches_on_start(void *self)
+static void enqueue_search_on_controller(void *self)
 {
     struct search_run *run = self;
     struct search_service *searches = run->searches;
     list_push_back(&searches->queued, &run->link);
-    search_run_register(run);
+    search_run_arm_deadline(run);
     if (searches->is_closing) {
         search_run_fail(run, ERR_STOPPING, err_text(ERR_STOPPING));
     }
@@ -108,7 +108,7 @@ static void searches_on_cancel(void *self)
     search_run_fail(self, ERR_CANCELED, err_text(ERR_CANCELED));
 }
 
-static void searches_on_release(void *self)
+static void free_search_on_controller(void *self)
 {
     struct search_run *run = self;
     struct search_service *searches = run->searches;
@@ -117,7 +117,7 @@ static void searches_on_release(void *self)
     (void)atomic_fetch_sub(&searches->admitted, 1);
     searches_resume_waiting(searches);
     searches_begin_next(searches);
-    searches_end_if_idle(searches);
+    searches_finish_close_if_idle(searches);
 }
 
 /* ---- searches, on the requesting edge thread ------------------------------------------------- */
@@ -133,7 +133,7 @@ static void on_search_finished(void *self)
         search->done(search, run->err, run->err == ERR_OK ? &run->result : NULL, run->why.text);
     }
     if (!is_kept) {
-        NODE_EDGE_MUST_POST(run->searches->controller.edge, searches_on_release, run);
+        NODE_EDGE_MUST_POST(run->searches->controller.edge, free_search_on_controller, run);
     }
 }
 
@@ -152,7 +152,7 @@ void searches_deliver_result(struct search_run *run)
 
 /* Copies the query text or selectors of `search` into `run`. Returns ERR_TOO_LARGE if they are too
  * many or too long. */
-static enum err search_copy_texts(const struct search *search, struct search_run *run)
+static enum err search_copy_query_texts(const struct search *search, struct search_run *run)
 {
     size_t bytes = 0;
     for (size_t i = 0; i < search->text_count; i++) {
@@ -195,9 +195,9 @@ enum err search_start(struct search_service *searches, struct node_edge *edge,
                                            .backward = search->backward,
                                            .limit = search->limit,
                                            .grid = search->grid};
-    run->err = search_copy_texts(search, run);
+    run->err = search_copy_query_texts(search, run);
     search->run = run;
-    NODE_EDGE_MUST_POST(searches->controller.edge, searches_on_start, run);
+    NODE_EDGE_MUST_POST(searches->controller.edge, enqueue_search_on_controller, run);
     return ERR_OK;
 }
 
@@ -210,21 +210,21 @@ void search_cancel(struct search *search)
     search->run = NULL;
     run->search = NULL;
     NODE_EDGE_MUST_POST(run->searches->controller.edge,
-                        run->is_delivered ? searches_on_release : searches_on_cancel, run);
+                        run->is_delivered ? free_search_on_controller : searches_on_cancel, run);
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
 static void searches_on_job_done(struct search_replies *replies)
 {
-    searches_end_if_idle(CONTAINER_OF(replies, struct search_service, replies));
+    searches_finish_close_if_idle(CONTAINER_OF(replies, struct search_service, replies));
 }
 
 static void searches_open(struct controller *controller)
 {
     struct search_service *searches = CONTAINER_OF(controller, struct search_service, controller);
-    searches->calls = (struct search_calls){.lanes = node_lanes(controller->edge),
-                                            .self = node_config(controller->node)->id};
+    searches->calls = (struct search_outgoing_calls){.lanes = node_lanes(controller->edge),
+                                                     .self = node_config(controller->node)->id};
     request_table_init(&searches->calls.all, loop_rnd(controller->loop));
     searches->replies.edge = controller->edge;
     searches->replies.logs = searches->logs;
@@ -255,7 +255,7 @@ static void searches_close(struct controller *controller)
     searches_fail_all(&searches->queued);
     searches_fail_all(&searches->running);
     replies_drop_for_node(&searches->replies, 0);
-    searches_end_if_idle(searches);
+    searches_finish_close_if_idle(searches);
 }
 
 static void searches_add_metric(struct search_service *searches, size_t place, enum metric_id id,

@@ -5,7 +5,7 @@
  *
  *   coordinating node                            each member, including the coordinator
  *   search_run: search_plan -- list files -->  search_replies: logstore_controller_list_files
- *     search_calls            -- read file --->    a job: search_unit
+ *     search_outgoing_calls            -- read file --->    a job: search_unit
  *     jobs: search_gather     <-- response ----
  *
  * Guarantees:

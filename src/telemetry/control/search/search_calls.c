@@ -9,7 +9,8 @@ enum {
     CALL_LONG_MESSAGE_BYTES = 16 * 1024
 };
 
-static struct writer remote_call_begin(struct search_calls *calls, struct search_remote_call *call,
+static struct writer remote_call_begin(struct search_outgoing_calls *calls,
+                                       struct search_remote_call *call,
                                        enum search_message_kind kind)
 {
     call->state = CALL_UNSENT;
@@ -21,7 +22,7 @@ static struct writer remote_call_begin(struct search_calls *calls, struct search
     return to;
 }
 
-static bool call_send_request(struct search_calls *calls, struct search_remote_call *call)
+static bool call_send_request(struct search_outgoing_calls *calls, struct search_remote_call *call)
 {
     enum err err = search_send_message(calls->lanes, call->to, buf_bytes(&call->request));
     if (err == ERR_OK) {
@@ -31,8 +32,8 @@ static bool call_send_request(struct search_calls *calls, struct search_remote_c
     return err == ERR_OK || err == ERR_FULL;
 }
 
-bool call_request_unit_list(struct search_calls *calls, struct search_remote_call *call,
-                            struct search_time_range times)
+bool call_request_log_file_list(struct search_outgoing_calls *calls,
+                                struct search_remote_call *call, struct search_time_range times)
 {
     struct writer to = remote_call_begin(calls, call, WIRE_LIST);
     write_u64(&to, (uint64_t)times.from);
@@ -40,18 +41,19 @@ bool call_request_unit_list(struct search_calls *calls, struct search_remote_cal
     return call_send_request(calls, call);
 }
 
-bool call_request_unit_read(struct search_calls *calls, struct search_remote_call *call,
-                            const struct logstore_file_info *unit,
-                            const struct search_request *request)
+bool call_request_log_file_search(struct search_outgoing_calls *calls,
+                                  struct search_remote_call *call,
+                                  const struct logstore_file_info *unit,
+                                  const struct search_request *request)
 {
     struct writer to = remote_call_begin(calls, call, WIRE_READ);
-    search_encode_unit(unit, &to);
+    search_encode_log_file_info(unit, &to);
     search_request_write(request, &to);
     CHECK(to.err == ERR_OK);
     return call_send_request(calls, call);
 }
 
-void calls_send_pending(struct search_calls *calls)
+void calls_send_pending(struct search_outgoing_calls *calls)
 {
     /* Memory is granted in list order, or else the largest response would starve. */
     bool fits = true;
@@ -60,8 +62,8 @@ void calls_send_pending(struct search_calls *calls)
             (void)call_send_request(calls, call);
         } else if (call->state == CALL_NEEDS_MEMORY) {
             fits &= calls->granted == 0 || calls->granted + call->size <= CALLS_BUDGET_BYTES;
-            if (fits &&
-                search_send_header(calls->lanes, call->to, WIRE_MORE, call->entry.id) == ERR_OK) {
+            if (fits && search_send_bodyless_message(calls->lanes, call->to, WIRE_MORE,
+                                                     call->entry.id) == ERR_OK) {
                 call->state = CALL_RECEIVES;
                 call->granted = call->size;
                 calls->granted += call->size;
@@ -70,11 +72,11 @@ void calls_send_pending(struct search_calls *calls)
     }
 }
 
-void remote_call_release(struct search_calls *calls, struct search_remote_call *call)
+void remote_call_release(struct search_outgoing_calls *calls, struct search_remote_call *call)
 {
     if (call->state != CALL_UNSENT && call->state != CALL_OVER) {
         /* If this send fails, the node's next heartbeat triggers another cancel. */
-        (void)search_send_header(calls->lanes, call->to, WIRE_CANCEL, call->entry.id);
+        (void)search_send_bodyless_message(calls->lanes, call->to, WIRE_CANCEL, call->entry.id);
     }
     request_table_remove(&calls->all, &call->entry);
     buf_done(&call->request);
@@ -91,7 +93,7 @@ static void remote_call_complete(struct search_remote_call *call, enum err err)
     call->done(call, err);
 }
 
-static void call_receive_piece(struct search_calls *calls, struct search_remote_call *call,
+static void call_receive_piece(struct search_outgoing_calls *calls, struct search_remote_call *call,
                                struct bytes message)
 {
     struct reader from = reader_of(message);
@@ -115,7 +117,7 @@ static void call_receive_piece(struct search_calls *calls, struct search_remote_
     }
 }
 
-void calls_on_message(struct search_calls *calls, const struct search_message *message)
+void calls_on_message(struct search_outgoing_calls *calls, const struct search_message *message)
 {
     /* Heartbeats can be delayed behind long messages, so a long message resets the timeout of all
      * calls to that node. */
@@ -136,14 +138,14 @@ void calls_on_message(struct search_calls *calls, const struct search_message *m
             call_receive_piece(calls, call, message->rest);
         }
     } else if (message->kind == WIRE_HEARTBEAT) {
-        (void)search_send_header(calls->lanes, message->from, WIRE_CANCEL, message->tag);
+        (void)search_send_bodyless_message(calls->lanes, message->from, WIRE_CANCEL, message->tag);
     }
 }
 
 /* Fails the calls to `node` and the calls that have timed out; pass node 0 for only the timed-out
  * calls. Restarts from the head of the list after each failure, because done() may end other
  * calls. */
-static void remote_calls_fail(struct search_calls *calls, raft_node_id node, enum err why)
+static void remote_calls_fail(struct search_outgoing_calls *calls, raft_node_id node, enum err why)
 {
     struct list *link = calls->all.entries.next;
     while (link != &calls->all.entries) {
@@ -157,12 +159,12 @@ static void remote_calls_fail(struct search_calls *calls, raft_node_id node, enu
     }
 }
 
-void calls_on_peer_lost(struct search_calls *calls, raft_node_id node)
+void calls_on_peer_lost(struct search_outgoing_calls *calls, raft_node_id node)
 {
     remote_calls_fail(calls, node, ERR_CLOSED);
 }
 
-void remote_calls_tick(struct search_calls *calls)
+void remote_calls_tick(struct search_outgoing_calls *calls)
 {
     LIST_FOREACH_ENTRY (struct search_remote_call, call, &calls->all.entries, entry.link) {
         call->silent_ticks += call->to != calls->self ? 1 : 0;

@@ -12,23 +12,24 @@ enum {
 
 static bool tally_has_key(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct tally_entry, node)->shown.key,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct stream_totals_entry, node)->shown.key,
                     *(const struct bytes *)key);
 }
 
-struct tally_entry *tallies_get_or_create(struct tally_table *tallies, struct hash_seed seed,
-                                          struct bytes key, size_t bytes_max)
+struct stream_totals_entry *tallies_get_or_create(struct stream_totals_table *tallies,
+                                                  struct hash_seed seed, struct bytes key,
+                                                  size_t bytes_max)
 {
     uint64_t hash = hash_bytes(seed, key);
     struct map_node *node = map_find(&tallies->map, hash, tally_has_key, &key);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct tally_entry, node);
+        return CONTAINER_OF(node, struct stream_totals_entry, node);
     }
-    size_t bytes = sizeof(struct tally_entry) + key.len;
+    size_t bytes = sizeof(struct stream_totals_entry) + key.len;
     if (tallies->bytes + bytes > bytes_max) {
         return NULL;
     }
-    struct tally_entry *tally = mem_alloc(bytes);
+    struct stream_totals_entry *tally = mem_alloc(bytes);
     bytes_copy(tally->key, key);
     tally->shown.key = bytes_of(tally->key, key.len);
     tally->number = (uint32_t)tallies->map.count;
@@ -44,12 +45,12 @@ static void add_to_tally(struct search_stream_totals *tally, const struct part_s
     tally->text_bytes += more->text_bytes;
 }
 
-void tallies_done(struct tally_table *tallies)
+void tallies_done(struct stream_totals_table *tallies)
 {
     struct map_node *node = map_next(&tallies->map, NULL);
     while (node != NULL) {
         struct map_node *next = map_next(&tallies->map, node);
-        mem_free(CONTAINER_OF(node, struct tally_entry, node));
+        mem_free(CONTAINER_OF(node, struct stream_totals_entry, node));
         node = next;
     }
     map_done(&tallies->map);
@@ -61,7 +62,7 @@ void tallies_done(struct tally_table *tallies)
 struct stream_totals_scan {
     struct part_scan scan;
     struct log_file_search *search;
-    struct tally_table tallies;
+    struct stream_totals_table tallies;
     enum err err; /* error from evaluating a selector */
 };
 
@@ -72,8 +73,8 @@ static enum err tally_scanned_lines(struct part_scan *scan, const struct part_st
     struct log_file_search *search = self->search;
     /* A tally is larger in memory than in the response body, so this memory limit ensures that the
      * body fits. */
-    struct tally_entry *tally = tallies_get_or_create(&self->tallies, search->query->seed, key,
-                                                      search->to->max - search->to->len);
+    struct stream_totals_entry *tally = tallies_get_or_create(
+        &self->tallies, search->query->seed, key, search->to->max - search->to->len);
     if (tally == NULL) {
         return ERR_FULL;
     }
@@ -98,7 +99,7 @@ static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream
     return is_wanted && query->of_templates;
 }
 
-enum err tallies_scan(struct log_file_search *search)
+enum err count_lines_per_stream_or_template(struct log_file_search *search)
 {
     struct stream_totals_scan self = {
         .scan = {.stream = tallies_scan_stream,
@@ -110,11 +111,11 @@ enum err tallies_scan(struct log_file_search *search)
         self.scan.hints.stream_values = first.stream_values;
         self.scan.hints.stream_value_count = first.stream_value_count;
     }
-    enum err err = unit_search_scan(search, &self.scan, search->query->times);
+    enum err err = scan_log_file_hiding_deleted(search, &self.scan, search->query->times);
     struct writer to = writer_of(search->to);
     MAP_FOREACH (node, &self.tallies.map) {
         const struct search_stream_totals *tally =
-            &CONTAINER_OF(node, struct tally_entry, node)->shown;
+            &CONTAINER_OF(node, struct stream_totals_entry, node)->shown;
         write_blob(&to, tally->key);
         write_u64(&to, (uint64_t)tally->newest);
         write_varint(&to, tally->lines);
@@ -130,8 +131,8 @@ enum err tallies_scan(struct log_file_search *search)
 
 /* Decodes the next tally of a response body, with its key in `tally->labels`. Returns false at the
  * end of the body or if the body is malformed. */
-static bool tally_read(struct reader *from, const struct prepared_query *query,
-                       struct part_stream_stats *tally)
+static bool decode_stream_totals(struct reader *from, const struct prepared_query *query,
+                                 struct part_stream_stats *tally)
 {
     if (reader_left(from) == 0) {
         return false;
@@ -144,19 +145,19 @@ static bool tally_read(struct reader *from, const struct prepared_query *query,
     return reader_ok(from);
 }
 
-enum err tallies_merge(struct tally_table *tallies, const struct prepared_query *query,
+enum err tallies_merge(struct stream_totals_table *tallies, const struct prepared_query *query,
                        struct bytes body, bool is_again)
 {
     struct part_stream_stats next;
     struct reader from = reader_of(body);
-    while (tally_read(&from, query, &next)) {
+    while (decode_stream_totals(&from, query, &next)) {
     }
     if (!reader_ok(&from)) {
         return ERR_MISMATCH;
     }
     from = reader_of(body);
-    while (tally_read(&from, query, &next)) {
-        struct tally_entry *tally =
+    while (decode_stream_totals(&from, query, &next)) {
+        struct stream_totals_entry *tally =
             tallies_get_or_create(tallies, query->seed, next.labels, TALLIES_BYTES_MAX);
         if (tally == NULL) {
             return ERR_FULL;
@@ -175,11 +176,12 @@ static int tally_compare(const void *a, const void *b)
                      ((const struct search_stream_totals *)b)->key);
 }
 
-void tallies_to_result(struct tally_table *tallies, struct search_result *result)
+void tallies_to_result(struct stream_totals_table *tallies, struct search_result *result)
 {
     tallies->shown = mem_alloc_array(tallies->map.count, sizeof(*tallies->shown));
     MAP_FOREACH (node, &tallies->map) {
-        const struct tally_entry *tally = CONTAINER_OF(node, struct tally_entry, node);
+        const struct stream_totals_entry *tally =
+            CONTAINER_OF(node, struct stream_totals_entry, node);
         tallies->shown[tally->number] = tally->shown;
     }
     qsort(tallies->shown, tallies->map.count, sizeof(*tallies->shown), tally_compare);

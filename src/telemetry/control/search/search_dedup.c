@@ -40,7 +40,8 @@ static struct seen_batch_slot *find_batch_slot(const struct seen_batches *seen,
     }
 }
 
-static bool batch_may_recur(const struct seen_batches *seen, const struct seen_batch_slot *slot)
+static bool batch_may_appear_in_later_file(const struct seen_batches *seen,
+                                           const struct seen_batch_slot *slot)
 {
     return slot->second != 0 && (slot->second <= encode_slot_second(seen->horizon) ||
                                  (slot->second >= encode_slot_second(seen->kept.from) &&
@@ -52,7 +53,7 @@ static enum err prune_and_resize_table(struct seen_batches *seen, struct hash_se
     struct seen_batches next = *seen;
     next.count = 0;
     for (size_t i = 0; i < seen->size; i++) {
-        next.count += batch_may_recur(seen, &seen->slots[i]) ? 1 : 0;
+        next.count += batch_may_appear_in_later_file(seen, &seen->slots[i]) ? 1 : 0;
     }
     if (next.count > (size_t)SEEN_SLOTS_MAX / 8 * 5) {
         return ERR_FULL;
@@ -63,7 +64,7 @@ static enum err prune_and_resize_table(struct seen_batches *seen, struct hash_se
     }
     next.slots = mem_alloc_array(next.size, sizeof(*next.slots));
     for (size_t i = 0; i < seen->size; i++) {
-        if (batch_may_recur(seen, &seen->slots[i])) {
+        if (batch_may_appear_in_later_file(seen, &seen->slots[i])) {
             *find_batch_slot(&next, seed, &seen->slots[i]) = seen->slots[i];
         }
     }

@@ -51,7 +51,7 @@ static int ranked_line_compare(const struct ranked_line *a, const struct ranked_
     return backward ? (order < 0) - (order > 0) : order;
 }
 
-static bool ranked_line_has_own_stream(const struct ranked_line *best)
+static bool ranked_line_stream_labels_differ(const struct ranked_line *best)
 {
     return best->line.stream.data != best->labels.data || best->line.stream.len != best->labels.len;
 }
@@ -59,7 +59,7 @@ static bool ranked_line_has_own_stream(const struct ranked_line *best)
 static size_t ranked_line_data_bytes(const struct ranked_line *best)
 {
     const struct search_line *line = &best->line;
-    return best->labels.len + (ranked_line_has_own_stream(best) ? line->stream.len : 0) +
+    return best->labels.len + (ranked_line_stream_labels_differ(best) ? line->stream.len : 0) +
            line->text.len + line->metadata.len + line->parsed.len;
 }
 
@@ -84,8 +84,9 @@ static struct ranked_line *ranked_line_copy(const struct ranked_line *from)
     uint8_t *at = (uint8_t *)(best + 1);
     *best = *from;
     best->labels = copy_and_advance(&at, from->labels);
-    best->line.stream =
-        ranked_line_has_own_stream(from) ? copy_and_advance(&at, from->line.stream) : best->labels;
+    best->line.stream = ranked_line_stream_labels_differ(from)
+                            ? copy_and_advance(&at, from->line.stream)
+                            : best->labels;
     best->line.text = copy_and_advance(&at, from->line.text);
     best->line.metadata = copy_and_advance(&at, from->line.metadata);
     best->line.parsed = copy_and_advance(&at, from->line.parsed);
@@ -100,8 +101,8 @@ static void ranked_line_write(const struct ranked_line *best, struct writer *to)
         write_u64(to, best->by_entry.hash);
     }
     write_blob(to, best->labels);
-    write_u8(to, ranked_line_has_own_stream(best));
-    if (ranked_line_has_own_stream(best)) {
+    write_u8(to, ranked_line_stream_labels_differ(best));
+    if (ranked_line_stream_labels_differ(best)) {
         write_blob(to, best->line.stream);
     }
     write_blob(to, best->line.text);
@@ -258,7 +259,7 @@ static enum err lines_scan_line(struct part_scan *scan, const struct part_line *
     if (!out.passes) {
         return ERR_OK;
     }
-    const struct entry_dedup *dedup = &self->search->query->dedup;
+    const struct log_entry_dedup_settings *dedup = &self->search->query->dedup;
     next.merges = dedup->is_on && batch_id_dedups_entries(line->id);
     if (next.merges) {
         next.by_entry.hash = entry_fingerprint(dedup->seed, line->labels, &line->line);
@@ -286,7 +287,7 @@ enum err top_lines_scan(struct log_file_search *search)
                               .bytes_max = search->to->max - search->to->len};
     self.scan.hints.no_text = self.scan.hints.no_metadata = false; /* for the fingerprints */
     logql_pipeline_watch_cancel(self.pipeline, search->source->progress);
-    enum err err = unit_search_scan(search, &self.scan, query->times);
+    enum err err = scan_log_file_hiding_deleted(search, &self.scan, query->times);
     size_t count = self.count;
     for (size_t i = count; i > 0; i--) {
         struct ranked_line *worst = line_heap_pop(&self);
@@ -425,8 +426,8 @@ enum err top_lines_merge(struct top_lines *best, const struct prepared_query *qu
     return ERR_OK;
 }
 
-struct search_time_range top_lines_relevant_range(const struct top_lines *best,
-                                                  const struct prepared_query *query)
+struct search_time_range top_lines_remaining_time_range(const struct top_lines *best,
+                                                        const struct prepared_query *query)
 {
     struct search_time_range times = query->times;
     if (best->count < query->limit && !best->is_truncated) {

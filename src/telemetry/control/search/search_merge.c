@@ -13,7 +13,7 @@ struct result_merger {
     struct prepared_query *query;
     size_t series_max;
     struct top_lines lines;
-    struct tally_table tallies;
+    struct stream_totals_table tallies;
     struct seen_batches seen;
     struct time_overlap_finder overlaps;
     struct buf damaged; /* deferred responses from corrupt files: { is truncated u8 | body blob } */
@@ -77,10 +77,10 @@ const struct prepared_query *merger_query(const struct result_merger *merger)
     return merger->query;
 }
 
-struct search_time_range merger_relevant_range(const struct result_merger *merger)
+struct search_time_range merger_remaining_time_range(const struct result_merger *merger)
 {
     const struct prepared_query *query = merger->query;
-    return query->kind == QUERY_LINES ? top_lines_relevant_range(&merger->lines, query)
+    return query->kind == QUERY_LINES ? top_lines_remaining_time_range(&merger->lines, query)
                                       : query->times;
 }
 
@@ -127,8 +127,8 @@ static void defer_corrupt_response(struct result_merger *merger, struct bytes bo
     kept->to = times.to > kept->to ? times.to : kept->to;
 }
 
-enum err merger_add_response(struct result_merger *merger, const struct merger_input *input,
-                             struct err_note *note)
+enum err merger_add_response(struct result_merger *merger,
+                             const struct file_response_to_merge *input, struct err_note *note)
 {
     CHECK(!merger->result.is_partial);
     struct reader from = reader_of(input->response);
@@ -197,7 +197,7 @@ enum err merger_finish(struct result_merger *merger, struct progress *progress,
     return ERR_OK;
 }
 
-bool merger_overlaps(const struct result_merger *merger, struct bytes *ret_ranges)
+bool merger_get_overlap_time_ranges(const struct result_merger *merger, struct bytes *ret_ranges)
 {
     const struct time_overlap_finder *overlaps = &merger->overlaps;
     *ret_ranges = bytes_of(overlaps->ranges, overlaps->range_count * sizeof(*overlaps->ranges));

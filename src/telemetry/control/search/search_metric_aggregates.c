@@ -40,7 +40,7 @@ struct pending_aggregate {
     struct time_slice_aggregate cell;
 };
 
-struct pending_time_range {
+struct pending_batch_time_range {
     bool is_used;
     uint32_t batch; /* batch and stream numbers as assigned by the file scan */
     uint32_t stream;
@@ -54,15 +54,15 @@ struct metric_aggregate_scan {
     struct logql_pipeline *pipeline;
     struct writer to;
     size_t whole; /* length of the output buffer up to the end of the last complete record */
-    struct tally_table series;
+    struct stream_totals_table series;
     /* array of u32, indexed by the scan's batch number: 1 + the batch's number in the body, or 0 if
      * not yet written */
     struct buf batches;
     uint32_t batch_count;
     /* cache of series, indexed by a hash that is cheaper than the map's */
-    const struct tally_entry *recent[CELLS_RECENT];
+    const struct stream_totals_entry *recent[CELLS_RECENT];
     struct pending_aggregate open[1 << CELLS_OPEN_BITS];
-    struct pending_time_range extents[CELLS_EXTENTS];
+    struct pending_batch_time_range extents[CELLS_EXTENTS];
 };
 
 /* Completes the record being written. If the record did not fit, removes it and returns
@@ -79,10 +79,10 @@ static enum err cells_end_record(struct metric_aggregate_scan *self)
 
 /* Returns the series with these labels; a new series is added and written to the body. Returns NULL
  * if the series table or the body is full. */
-static const struct tally_entry *cells_intern_series(struct metric_aggregate_scan *self,
-                                                     struct bytes labels)
+static const struct stream_totals_entry *cells_intern_series(struct metric_aggregate_scan *self,
+                                                             struct bytes labels)
 {
-    const struct tally_entry **recent =
+    const struct stream_totals_entry **recent =
         &self->recent[crc32c(0, labels.data, labels.len) % CELLS_RECENT];
     if (*recent != NULL && bytes_eq((*recent)->shown.key, labels)) {
         return *recent;
@@ -97,8 +97,8 @@ static const struct tally_entry *cells_intern_series(struct metric_aggregate_sca
     return cells_end_record(self) == ERR_OK ? *recent : NULL;
 }
 
-static enum err cells_declare_batch(struct metric_aggregate_scan *self,
-                                    const struct part_line *line)
+static enum err write_batch_record_once(struct metric_aggregate_scan *self,
+                                        const struct part_line *line)
 {
     struct buf *batches = &self->batches;
     size_t at = (size_t)line->batch * sizeof(uint32_t);
@@ -119,8 +119,8 @@ static enum err cells_declare_batch(struct metric_aggregate_scan *self,
     return cells_end_record(self);
 }
 
-static enum err cells_flush_cell(struct metric_aggregate_scan *self,
-                                 const struct pending_aggregate *open)
+static enum err flush_pending_aggregate(struct metric_aggregate_scan *self,
+                                        const struct pending_aggregate *open)
 {
     if (open->cell.count == 0) {
         return ERR_OK;
@@ -133,8 +133,8 @@ static enum err cells_flush_cell(struct metric_aggregate_scan *self,
     return cells_end_record(self);
 }
 
-static enum err cells_flush_extent(struct metric_aggregate_scan *self,
-                                   const struct pending_time_range *open)
+static enum err flush_batch_time_range(struct metric_aggregate_scan *self,
+                                       const struct pending_batch_time_range *open)
 {
     if (!open->is_used) {
         return ERR_OK;
@@ -149,18 +149,18 @@ static enum err cells_flush_extent(struct metric_aggregate_scan *self,
 }
 
 /* Includes the line in the extent of its batch and stream. */
-static enum err cells_extend_extent(struct metric_aggregate_scan *self,
-                                    const struct part_line *line)
+static enum err extend_batch_time_range(struct metric_aggregate_scan *self,
+                                        const struct part_line *line)
 {
     const int64_t time = line->line.time;
-    struct pending_time_range *open =
+    struct pending_batch_time_range *open =
         &self->extents[(line->batch + line->stream * 97) % CELLS_EXTENTS];
     if (!open->is_used || open->batch != line->batch || open->stream != line->stream) {
-        TRY(cells_declare_batch(self, line));
-        TRY(cells_flush_extent(self, open));
+        TRY(write_batch_record_once(self, line));
+        TRY(flush_batch_time_range(self, open));
         const uint32_t stream = crc32c(0, line->labels.data, line->labels.len);
-        *open =
-            (struct pending_time_range){true, line->batch, line->stream, {{time, time}, stream}};
+        *open = (struct pending_batch_time_range){
+            true, line->batch, line->stream, {{time, time}, stream}};
     }
     struct search_time_range *times = &open->extent.times;
     times->from = time < times->from ? time : times->from;
@@ -169,8 +169,9 @@ static enum err cells_extend_extent(struct metric_aggregate_scan *self,
 }
 
 /* Writes one entry as a batch of its own, whose id is the entry's fingerprint. */
-static enum err cells_write_entry(struct metric_aggregate_scan *self, const struct part_line *line,
-                                  uint32_t series, int64_t slice, double value)
+static enum err write_entry_as_own_batch(struct metric_aggregate_scan *self,
+                                         const struct part_line *line, uint32_t series,
+                                         int64_t slice, double value)
 {
     struct time_slice_aggregate cell = {0};
     slice_aggregate_add_value(&cell, line->line.time, value);
@@ -199,13 +200,14 @@ static enum err pipeline_error_of_line(struct metric_aggregate_scan *self, struc
                         BYTES_PRINT(error), BYTES_PRINT(service));
 }
 
-static bool cells_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool aggregate_scan_selects_stream(struct part_scan *scan,
+                                          const struct part_stream_stats *stream)
 {
     return logql_pipeline_selects_stream(
         CONTAINER_OF(scan, struct metric_aggregate_scan, scan)->pipeline, stream->labels);
 }
 
-static enum err cells_scan_line(struct part_scan *scan, const struct part_line *line)
+static enum err aggregate_scanned_line(struct part_scan *scan, const struct part_line *line)
 {
     struct metric_aggregate_scan *self = CONTAINER_OF(scan, struct metric_aggregate_scan, scan);
     int64_t slice = metric_eval_slice_for_aggregate(self->leaf, line->line.time);
@@ -220,17 +222,17 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
     if (out.has_error) {
         return pipeline_error_of_line(self, out.series, line->labels);
     }
-    const struct tally_entry *series = cells_intern_series(self, out.series);
+    const struct stream_totals_entry *series = cells_intern_series(self, out.series);
     if (series == NULL) {
         return ERR_FULL;
     }
-    const struct entry_dedup *dedup = &self->search->query->dedup;
+    const struct log_entry_dedup_settings *dedup = &self->search->query->dedup;
     if (dedup->is_on && batch_id_dedups_entries(line->id)) {
         const struct search_time_range at = {line->line.time, line->line.time};
         if (!dedup->is_second_pass) {
-            TRY(cells_extend_extent(self, line));
+            TRY(extend_batch_time_range(self, line));
         } else if (overlaps_in_time_range(dedup->overlaps, at).len > 0) {
-            return cells_write_entry(self, line, series->number, slice, out.value);
+            return write_entry_as_own_batch(self, line, series->number, slice, out.value);
         }
     }
     uint32_t mixed =
@@ -241,7 +243,8 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
         &self->open[slice == METRIC_EVAL_OWN_CELL ? 0 : mixed >> (32 - CELLS_OPEN_BITS)];
     if (open->cell.count == 0 || open->batch != line->batch || open->series != series->number ||
         open->slice != slice || slice == METRIC_EVAL_OWN_CELL) {
-        if (cells_declare_batch(self, line) != ERR_OK || cells_flush_cell(self, open) != ERR_OK) {
+        if (write_batch_record_once(self, line) != ERR_OK ||
+            flush_pending_aggregate(self, open) != ERR_OK) {
             return ERR_FULL;
         }
         *open = (struct pending_aggregate){
@@ -251,13 +254,13 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
     return ERR_OK;
 }
 
-static enum err cells_scan_leaf(struct log_file_search *search, size_t number,
-                                struct logql_pipeline *pipeline)
+static enum err aggregate_file_for_query_leaf(struct log_file_search *search, size_t number,
+                                              struct logql_pipeline *pipeline)
 {
     struct metric_aggregate_scan *self = mem_alloc(sizeof(*self));
     self->scan = (struct part_scan){.hints = logql_pipeline_scan_hints(pipeline),
-                                    .stream = cells_scan_stream,
-                                    .line = cells_scan_line};
+                                    .stream = aggregate_scan_selects_stream,
+                                    .line = aggregate_scanned_line};
     if (search->query->dedup.overlaps.len > 0) {
         self->scan.hints.no_text = self->scan.hints.no_metadata = false;
     }
@@ -272,13 +275,13 @@ static enum err cells_scan_leaf(struct log_file_search *search, size_t number,
     write_u8(&self->to, (uint8_t)number);
     search->is_truncated = cells_end_record(self) != ERR_OK;
     const struct search_time_range times = {self->leaf->from, self->leaf->to};
-    enum err err =
-        unit_search_scan(search, &self->scan, time_range_intersect(times, search->query->times));
+    enum err err = scan_log_file_hiding_deleted(search, &self->scan,
+                                                time_range_intersect(times, search->query->times));
     for (size_t i = 0; self->batch_count > 0 && i < 1 << CELLS_OPEN_BITS; i++) {
-        search->is_truncated |= cells_flush_cell(self, &self->open[i]) != ERR_OK;
+        search->is_truncated |= flush_pending_aggregate(self, &self->open[i]) != ERR_OK;
     }
     for (size_t i = 0; self->batch_count > 0 && i < CELLS_EXTENTS; i++) {
-        search->is_truncated |= cells_flush_extent(self, &self->extents[i]) != ERR_OK;
+        search->is_truncated |= flush_batch_time_range(self, &self->extents[i]) != ERR_OK;
     }
     buf_done(&self->batches);
     tallies_done(&self->series);
@@ -296,7 +299,7 @@ enum err scan_metric_aggregates(struct log_file_search *search)
         struct logql_pipeline *pipeline = NULL;
         err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, &search->note);
         if (err == ERR_OK) {
-            err = cells_scan_leaf(search, i, pipeline);
+            err = aggregate_file_for_query_leaf(search, i, pipeline);
         }
         logql_pipeline_free(pipeline);
     }
@@ -305,7 +308,7 @@ enum err scan_metric_aggregates(struct log_file_search *search)
 
 /* ---- merging the responses ------------------------------------------------------------------- */
 
-struct cells_decoder {
+struct metric_aggregates_decoder {
     struct reader from;
     const struct prepared_query *query;
     struct seen_batches *seen; /* NULL if the body is only being validated */
@@ -315,7 +318,7 @@ struct cells_decoder {
     struct buf batches; /* array of u8: for each batch, 1 if it is counted and 0 if it is skipped */
 };
 
-static enum err cells_read_leaf(struct cells_decoder *self)
+static enum err decode_query_leaf_record(struct metric_aggregates_decoder *self)
 {
     self->leaf_number = read_u8(&self->from);
     self->leaf = metric_eval_leaf(self->query->evaluation, self->leaf_number);
@@ -324,7 +327,7 @@ static enum err cells_read_leaf(struct cells_decoder *self)
     return self->leaf != NULL ? ERR_OK : ERR_MISMATCH;
 }
 
-static enum err cells_read_batch(struct cells_decoder *self)
+static enum err decode_and_dedup_batch_record(struct metric_aggregates_decoder *self)
 {
     const uint8_t *at = reader_take(&self->from, BATCH_ID_BYTES + 8);
     if (at == NULL) {
@@ -341,13 +344,13 @@ static enum err cells_read_batch(struct cells_decoder *self)
     return err == ERR_FULL ? err : buf_append(&self->batches, bytes_of(&counts, 1));
 }
 
-static enum err cells_read_series(struct cells_decoder *self)
+static enum err decode_series_labels_record(struct metric_aggregates_decoder *self)
 {
     struct bytes labels = search_read_labels(&self->from);
     return buf_append(&self->series, bytes_of(&labels, sizeof(labels)));
 }
 
-static enum err cells_read_cell(struct cells_decoder *self)
+static enum err decode_and_merge_aggregate(struct metric_aggregates_decoder *self)
 {
     uint64_t batch = read_varint(&self->from);
     uint64_t series = read_varint(&self->from);
@@ -368,7 +371,7 @@ static enum err cells_read_cell(struct cells_decoder *self)
     return err == ERR_BAD_INPUT ? ERR_MISMATCH : err;
 }
 
-static enum err cells_read_extent(struct cells_decoder *self)
+static enum err decode_batch_time_range(struct metric_aggregates_decoder *self)
 {
     const uint64_t batch = read_varint(&self->from);
     struct batch_time_range extent = {.stream = read_u32(&self->from) + self->leaf_number};
@@ -379,20 +382,20 @@ static enum err cells_read_extent(struct cells_decoder *self)
         return ERR_MISMATCH;
     }
     if (self->batches.data[batch] != 0) {
-        overlaps_add(self->seen->overlaps, extent, self->seen->horizon);
+        overlaps_add_batch_time_range(self->seen->overlaps, extent, self->seen->horizon);
     }
     return ERR_OK;
 }
 
-static enum err cells_read_body(struct seen_batches *seen, const struct prepared_query *query,
-                                struct bytes body)
+static enum err decode_aggregates_response(struct seen_batches *seen,
+                                           const struct prepared_query *query, struct bytes body)
 {
-    static enum err (*const readers[])(struct cells_decoder *) = {
-        [CELLS_LEAF] = cells_read_leaf,     [CELLS_BATCH] = cells_read_batch,
-        [CELLS_SERIES] = cells_read_series, [CELLS_CELL] = cells_read_cell,
-        [CELLS_EXTENT] = cells_read_extent,
+    static enum err (*const readers[])(struct metric_aggregates_decoder *) = {
+        [CELLS_LEAF] = decode_query_leaf_record,      [CELLS_BATCH] = decode_and_dedup_batch_record,
+        [CELLS_SERIES] = decode_series_labels_record, [CELLS_CELL] = decode_and_merge_aggregate,
+        [CELLS_EXTENT] = decode_batch_time_range,
     };
-    struct cells_decoder self = {.from = reader_of(body), .query = query, .seen = seen};
+    struct metric_aggregates_decoder self = {.from = reader_of(body), .query = query, .seen = seen};
     buf_init(&self.series, CELLS_TABLE_BYTES_MAX);
     buf_init(&self.batches, CELLS_TABLE_BYTES_MAX);
     enum err err = ERR_OK;
@@ -408,8 +411,8 @@ static enum err cells_read_body(struct seen_batches *seen, const struct prepared
 enum err merge_metric_aggregates(struct seen_batches *seen, const struct prepared_query *query,
                                  struct bytes body)
 {
-    if (cells_read_body(NULL, query, body) != ERR_OK) {
+    if (decode_aggregates_response(NULL, query, body) != ERR_OK) {
         return ERR_MISMATCH;
     }
-    return cells_read_body(seen, query, body);
+    return decode_aggregates_response(seen, query, body);
 }

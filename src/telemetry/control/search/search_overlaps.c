@@ -82,7 +82,7 @@ static void coalesce_ranges(struct time_overlap_finder *self)
 
 /* ---- comparing extents ----------------------------------------------------------------------- */
 
-static int extents_compare(const void *left, const void *right)
+static int compare_batch_time_ranges(const void *left, const void *right)
 {
     const struct batch_time_range *a = left;
     const struct batch_time_range *b = right;
@@ -96,7 +96,7 @@ static void record_extent_overlaps(struct time_overlap_finder *self, int64_t hor
     if (self->extent_count == 0) {
         return;
     }
-    qsort(self->extents, self->extent_count, sizeof(*self->extents), extents_compare);
+    qsort(self->extents, self->extent_count, sizeof(*self->extents), compare_batch_time_ranges);
     self->ranges =
         mem_resize(self->ranges, (self->range_count + self->extent_count) * sizeof(*self->ranges));
     struct batch_time_range longest = {0}; /* the extent of the current stream that ends last */
@@ -117,7 +117,8 @@ static void record_extent_overlaps(struct time_overlap_finder *self, int64_t hor
     self->is_full |= kept > (size_t)EXTENTS_MAX / 4 * 3 || self->range_count > OVERLAPS_MAX;
 }
 
-void overlaps_add(struct time_overlap_finder *self, struct batch_time_range extent, int64_t horizon)
+void overlaps_add_batch_time_range(struct time_overlap_finder *self, struct batch_time_range extent,
+                                   int64_t horizon)
 {
     if (!self->is_full && self->extent_count == self->extent_cap) {
         record_extent_overlaps(self, horizon);

@@ -8,7 +8,7 @@ enum {
     READ_PLAN_UNIT_BYTES = 41
 };
 
-void search_encode_unit(const struct logstore_file_info *unit, struct writer *to)
+void search_encode_log_file_info(const struct logstore_file_info *unit, struct writer *to)
 {
     write_u64(to, unit->origin);
     write_u64(to, unit->number);
@@ -18,7 +18,7 @@ void search_encode_unit(const struct logstore_file_info *unit, struct writer *to
     write_u64(to, unit->size);
 }
 
-struct logstore_file_info search_decode_unit(struct reader *from)
+struct logstore_file_info search_decode_log_file_info(struct reader *from)
 {
     struct logstore_file_info unit = {.origin = read_u64(from)};
     unit.number = read_u64(from);
@@ -29,18 +29,18 @@ struct logstore_file_info search_decode_unit(struct reader *from)
     return unit;
 }
 
-void search_encode_unit_list(uint64_t storage_id, bool is_whole,
-                             const struct logstore_file_info *units, size_t count,
-                             struct writer *to)
+void search_encode_log_file_list(uint64_t storage_id, bool is_whole,
+                                 const struct logstore_file_info *units, size_t count,
+                                 struct writer *to)
 {
     write_u64(to, storage_id);
     write_u8(to, is_whole);
     for (size_t i = 0; i < count && i <= READ_PLAN_STEPS_MAX; i++) {
-        search_encode_unit(&units[i], to);
+        search_encode_log_file_info(&units[i], to);
     }
 }
 
-enum err read_plan_add_units(struct read_plan *plan, uint8_t holder, struct bytes list)
+enum err read_plan_add_node_file_list(struct read_plan *plan, uint8_t holder, struct bytes list)
 {
     CHECK(holder < READ_PLAN_HOLDERS_MAX);
     struct reader from = reader_of(list);
@@ -55,22 +55,23 @@ enum err read_plan_add_units(struct read_plan *plan, uint8_t holder, struct byte
     }
     plan->steps = mem_resize(plan->steps, (count + 1) * sizeof(*plan->steps));
     while (plan->count < count) {
-        struct logstore_file_info unit = search_decode_unit(&from);
-        plan->steps[plan->count++] = (struct read_step){
+        struct logstore_file_info unit = search_decode_log_file_info(&from);
+        plan->steps[plan->count++] = (struct log_file_read_step){
             .unit = unit, .holder = holder, .is_origin = is_whole && unit.origin == storage_id};
     }
     return ERR_OK;
 }
 
-static bool steps_read_same_unit(const struct read_step *a, const struct read_step *b)
+static bool steps_read_same_log_file(const struct log_file_read_step *a,
+                                     const struct log_file_read_step *b)
 {
     return a->unit.origin == b->unit.origin && a->unit.number == b->unit.number;
 }
 
 static int compare_read_steps(const void *left, const void *right)
 {
-    const struct read_step *a = left;
-    const struct read_step *b = right;
+    const struct log_file_read_step *a = left;
+    const struct log_file_read_step *b = right;
     if (a->rank != b->rank) {
         return a->rank > b->rank ? -1 : 1;
     }
@@ -93,15 +94,16 @@ static struct search_time_range widest_time_range(const struct logstore_file_inf
 
 /* Sets the rank and initial state of the steps, starting at index `first`, that read copies of the
  * same unit. Returns the number of these steps. */
-static size_t rank_unit_copies(struct read_plan *plan, size_t first,
-                               const struct prepared_query *query)
+static size_t rank_replicas_of_log_file(struct read_plan *plan, size_t first,
+                                        const struct prepared_query *query)
 {
-    struct read_step *steps = &plan->steps[first];
+    struct log_file_read_step *steps = &plan->steps[first];
     int64_t rank = INT64_MIN;
     size_t count = 0;
-    for (; first + count < plan->count && steps_read_same_unit(&steps[0], &steps[count]); count++) {
+    for (; first + count < plan->count && steps_read_same_log_file(&steps[0], &steps[count]);
+         count++) {
         const struct logstore_file_info *unit = &steps[count].unit;
-        /* this rank also serves as `merger_input.horizon` */
+        /* this rank also serves as `file_response_to_merge.horizon` */
         int64_t own = query->kind == QUERY_SERIES ? widest_time_range(unit).to
                       : query->backward           ? unit->newest
                                                   : -1 - unit->oldest;
@@ -123,22 +125,22 @@ void read_plan_sort(struct read_plan *plan, const struct prepared_query *query)
     }
     qsort(plan->steps, plan->count, sizeof(*plan->steps), compare_read_steps);
     for (size_t i = 0; i < plan->count;) {
-        i += rank_unit_copies(plan, i, query);
+        i += rank_replicas_of_log_file(plan, i, query);
     }
     qsort(plan->steps, plan->count, sizeof(*plan->steps), compare_read_steps);
 }
 
-bool read_step_overlaps(const struct read_step *step, struct search_time_range times)
+bool read_step_overlaps(const struct log_file_read_step *step, struct search_time_range times)
 {
     const struct search_time_range own = {step->unit.oldest, step->unit.newest};
     return !time_range_is_empty(time_range_intersect(own, times));
 }
 
-struct read_step *read_plan_start_next(struct read_plan *plan, struct search_time_range times,
-                                       uint64_t busy)
+struct log_file_read_step *read_plan_start_next(struct read_plan *plan,
+                                                struct search_time_range times, uint64_t busy)
 {
     for (size_t i = plan->first; i < plan->count && i < plan->first + READ_PLAN_WINDOW; i++) {
-        struct read_step *step = &plan->steps[i];
+        struct log_file_read_step *step = &plan->steps[i];
         if (step->state != READ_STEP_DUE) {
             continue;
         }
@@ -152,25 +154,25 @@ struct read_step *read_plan_start_next(struct read_plan *plan, struct search_tim
     return NULL;
 }
 
-struct merger_input read_plan_merger_input(const struct read_plan *plan,
-                                           const struct read_step *step)
+struct file_response_to_merge read_plan_merger_input(const struct read_plan *plan,
+                                                     const struct log_file_read_step *step)
 {
     CHECK(step->state == READ_STEP_STARTED);
-    struct merger_input input = {.times = widest_time_range(&step->unit),
-                                 .horizon = plan->steps[plan->first].rank};
+    struct file_response_to_merge input = {.times = widest_time_range(&step->unit),
+                                           .horizon = plan->steps[plan->first].rank};
     size_t at = (size_t)(step - plan->steps);
     for (size_t i = at > READ_PLAN_WINDOW ? at - READ_PLAN_WINDOW : 0;
          i < plan->count && i < at + READ_PLAN_WINDOW; i++) {
-        input.is_again |= plan->steps[i].is_read && steps_read_same_unit(&plan->steps[i], step);
+        input.is_again |= plan->steps[i].is_read && steps_read_same_log_file(&plan->steps[i], step);
     }
     return input;
 }
 
-void read_plan_finish_step(struct read_plan *plan, struct read_step *step, bool succeeded)
+void read_plan_finish_step(struct read_plan *plan, struct log_file_read_step *step, bool succeeded)
 {
     step->state = READ_STEP_DONE;
     step->is_read = succeeded;
-    for (struct read_step *copy = step + 1;
+    for (struct log_file_read_step *copy = step + 1;
          copy < plan->steps + plan->count && copy->state == READ_STEP_FALLBACK; copy++) {
         copy->state = succeeded ? READ_STEP_DONE : READ_STEP_DUE;
     }

@@ -27,7 +27,7 @@ enum read_step_state {
     READ_STEP_DONE
 };
 
-struct read_step {
+struct log_file_read_step {
     struct logstore_file_info unit;
     int64_t rank; /* sort key, the same for all copies of a unit; the highest rank is read first */
     enum read_step_state state;
@@ -39,39 +39,40 @@ struct read_step {
 
 /* The ordered list of file reads (steps) of a search. A zeroed struct is an empty plan. */
 struct read_plan {
-    struct read_step *steps;
+    struct log_file_read_step *steps;
     size_t count;
     size_t first; /* index of the first unfinished step; equals `count` when all steps are done */
     /* bit mask of the holders (nodes) that are no longer queried; set by the caller */
     uint64_t lost;
 };
 
-void search_encode_unit(const struct logstore_file_info *unit, struct writer *to);
-struct logstore_file_info search_decode_unit(struct reader *from);
+void search_encode_log_file_info(const struct logstore_file_info *unit, struct writer *to);
+struct logstore_file_info search_decode_log_file_info(struct reader *from);
 /* Encodes a node's list of units. Writes at most READ_PLAN_STEPS_MAX + 1 units, which is enough for
  * the receiver to detect that there are too many. */
-void search_encode_unit_list(uint64_t storage_id, bool is_whole,
-                             const struct logstore_file_info *units, size_t count,
-                             struct writer *to);
+void search_encode_log_file_list(uint64_t storage_id, bool is_whole,
+                                 const struct logstore_file_info *units, size_t count,
+                                 struct writer *to);
 
 /* Adds a step for each unit in the encoded `list` of node `holder`. Returns ERR_MISMATCH if the
  * list is malformed, and ERR_TOO_LARGE if the plan would exceed READ_PLAN_STEPS_MAX. */
-ERR_CHECKED enum err read_plan_add_units(struct read_plan *plan, uint8_t holder, struct bytes list);
-/* Sorts the steps into reading order. Call after the last read_plan_add_units, and again to start
- * over. */
+ERR_CHECKED enum err read_plan_add_node_file_list(struct read_plan *plan, uint8_t holder,
+                                                  struct bytes list);
+/* Sorts the steps into reading order. Call after the last read_plan_add_node_file_list, and again
+ * to start over. */
 void read_plan_sort(struct read_plan *plan, const struct prepared_query *query);
 /* Returns whether the time range of the step's unit overlaps `times`. */
-bool read_step_overlaps(const struct read_step *step, struct search_time_range times);
+bool read_step_overlaps(const struct log_file_read_step *step, struct search_time_range times);
 /* Marks as taken, and returns, the next due step whose holder (node) has no bit set in `busy`.
  * Returns NULL if no step can start now. */
-struct read_step *read_plan_start_next(struct read_plan *plan, struct search_time_range times,
-                                       uint64_t busy);
+struct log_file_read_step *read_plan_start_next(struct read_plan *plan,
+                                                struct search_time_range times, uint64_t busy);
 /* Returns the parameters that merger_add_response needs to merge the response of a taken step. */
-struct merger_input read_plan_merger_input(const struct read_plan *plan,
-                                           const struct read_step *step);
+struct file_response_to_merge read_plan_merger_input(const struct read_plan *plan,
+                                                     const struct log_file_read_step *step);
 /* Marks a step as done. If the read was not successful (`succeeded` is false), the other copies of
  * the unit become due. */
-void read_plan_finish_step(struct read_plan *plan, struct read_step *step, bool succeeded);
+void read_plan_finish_step(struct read_plan *plan, struct log_file_read_step *step, bool succeeded);
 void read_plan_done(struct read_plan *plan);
 
 #endif

@@ -33,7 +33,7 @@ struct search_service {
     struct logstore_controller *logs;
     struct lanes_handler handler;
     struct loop_timer tick;
-    struct search_calls calls;
+    struct search_outgoing_calls calls;
     struct search_replies replies;
     struct list queued;
     struct list running; /* searches that have left the queue; each stays here until it is freed */
@@ -62,7 +62,7 @@ struct search_early_stop {
 };
 
 /* The first pass of a metric query, while or after its second pass runs. */
-struct search_first_pass {
+struct search_first_pass_result {
     struct result_merger *merger; /* NULL if there is no second pass */
     struct search_result result;
     struct bytes overlaps;
@@ -97,7 +97,7 @@ struct search_run {
     struct read_plan plan;
     struct search_early_stop cut;
     uint64_t response_bytes; /* total size of the responses merged in this pass */
-    struct search_first_pass first;
+    struct search_first_pass_result first;
     bool has_unmerged; /* true if the result may count equal entries more than once */
     size_t memory;     /* bytes used by the results merged so far */
     enum err err;      /* error with which the search failed; ERR_OK otherwise */
@@ -110,7 +110,7 @@ struct search_run {
     struct hash_seed seed;
     struct result_merger *merger;
     struct member_request *being_merged;
-    struct merger_input input;
+    struct file_response_to_merge input;
     struct search_result result;
     enum err job_err;
     struct err_note job_note;
@@ -127,7 +127,7 @@ void searches_deliver_result(struct search_run *run);
 /* ---- search_run.c ---------------------------------------------------------------------------- */
 
 /* Takes over a new search on the controller thread and starts its deadline timer. */
-void search_run_register(struct search_run *run);
+void search_run_arm_deadline(struct search_run *run);
 /* Returns whether another search may start. The result can change merely because time passes. */
 bool searches_have_capacity(const struct search_service *searches);
 /* Starts executing a search that leaves the queue. */

@@ -36,7 +36,7 @@ static inline bool time_range_is_empty(struct search_time_range times)
 }
 
 /* How a search counts equal entries once (ADR 0082). */
-struct entry_dedup {
+struct log_entry_dedup_settings {
     bool is_on;            /* false below feature level 3 */
     struct hash_seed seed; /* for entry_fingerprint; the same on all nodes */
     /* The first pass of a metric query reports extents. The second pass reports each entry in
@@ -57,7 +57,7 @@ struct search_request {
     struct search_time_range times;
     struct bytes texts[SEARCH_SELECTORS_MAX];
     size_t text_count;
-    struct entry_dedup dedup;
+    struct log_entry_dedup_settings dedup;
     struct bytes deletions; /* the list of deletion.h; sent only if `dedup.is_on` is set */
 };
 
@@ -80,7 +80,7 @@ struct prepared_query {
     uint32_t limit;
     struct search_time_range times; /* time range of the log lines that affect the result */
     struct hash_seed seed;
-    struct entry_dedup dedup;
+    struct log_entry_dedup_settings dedup;
     struct arena arena;
     /* A query for lines has one pipeline, and a query for tallies has one per selector. A query for
      * time series has none here: its pipelines are made from the leaves of `evaluation`. */

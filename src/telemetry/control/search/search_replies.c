@@ -69,7 +69,7 @@ static void mark_reply_ready(struct search_reply *reply)
     reply->replies->ready_bytes += reply->response.len;
 }
 
-static void build_unit_list_reply(struct search_reply *reply)
+static void build_log_file_list_reply(struct search_reply *reply)
 {
     struct search_replies *replies = reply->replies;
     struct reader from = reader_of(reply->request.rest);
@@ -82,9 +82,9 @@ static void build_unit_list_reply(struct search_reply *reply)
         struct logstore_file_info *units =
             logstore_controller_list_files(replies->logs, first, last, &count);
         struct writer to = writer_of(&reply->response);
-        search_encode_unit_list(status->storage_id,
-                                logstore_controller_has_own_lines(replies->logs), units, count,
-                                &to);
+        search_encode_log_file_list(status->storage_id,
+                                    logstore_controller_has_own_lines(replies->logs), units, count,
+                                    &to);
         CHECK(to.err == ERR_OK);
         mem_free(units);
         mem_free(status);
@@ -92,13 +92,13 @@ static void build_unit_list_reply(struct search_reply *reply)
     mark_reply_ready(reply);
 }
 
-static void run_unit_read_job(struct job *job)
+static void run_log_file_search_job(struct job *job)
 {
     struct search_reply *reply = CONTAINER_OF(job, struct search_reply, job);
     struct log_file_source *source = &reply->source;
     struct reader from = reader_of(reply->request.rest);
     struct search_request request;
-    reply->unit = search_decode_unit(&from);
+    reply->unit = search_decode_log_file_info(&from);
     if (!search_request_read(&from, &request)) {
         return;
     }
@@ -112,11 +112,11 @@ static void run_unit_read_job(struct job *job)
         return;
     }
     source->reader = source->reader != NULL ? source->reader : part_reader_new();
-    reply->damage = search_unit_file(&request, source, &reply->response);
+    reply->damage = search_log_file(&request, source, &reply->response);
     disk_close(source->file.file);
 }
 
-static void on_unit_read_done(struct job *job)
+static void on_log_file_search_done(struct job *job)
 {
     struct search_reply *reply = CONTAINER_OF(job, struct search_reply, job);
     struct search_replies *replies = reply->replies;
@@ -154,8 +154,8 @@ static void reply_start_reading(struct search_reply *reply)
         .reader = has_reader ? replies->readers[replies->reader_count - 1] : NULL,
         .progress = &reply->job.progress,
         .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
-    reply->job.work = run_unit_read_job;
-    reply->job.done = on_unit_read_done;
+    reply->job.work = run_log_file_search_job;
+    reply->job.done = on_log_file_search_done;
     reply->job.rank = JOB_SEARCH;
     if (jobs_run(node_jobs(replies->edge), &reply->job) == ERR_OK) {
         reply->state = REPLY_RUNS;
@@ -212,7 +212,7 @@ void replies_process(struct search_replies *replies)
             continue;
         }
         if (reply->request.kind == WIRE_LIST) {
-            build_unit_list_reply(reply);
+            build_log_file_list_reply(reply);
             reply_send(reply);
         } else if (replies->running < REPLIES_AT_ONCE) {
             reply_start_reading(reply);
@@ -272,12 +272,12 @@ void replies_drop_for_node(struct search_replies *replies, raft_node_id node)
     replies_process(replies);
 }
 
-void replies_tick(struct search_replies *replies)
+void replies_send_heartbeats_and_retry(struct search_replies *replies)
 {
     LIST_FOREACH_ENTRY (const struct search_reply, reply, &replies->all, link) {
         if (reply->state != REPLY_DROPPED) {
-            (void)search_send_header(node_lanes(replies->edge), reply->request.from, WIRE_HEARTBEAT,
-                                     reply->request.tag);
+            (void)search_send_bodyless_message(node_lanes(replies->edge), reply->request.from,
+                                               WIRE_HEARTBEAT, reply->request.tag);
         }
     }
     replies_process(replies);

@@ -44,8 +44,8 @@ struct log_file_source {
  * truncated at the buffer's limit. Returns ERR_CORRUPT, ERR_IO or ERR_MISMATCH if the file has such
  * a problem, in which case the response is still valid. Only after ERR_CANCELED is there no
  * response. */
-enum err search_unit_file(const struct search_request *request,
-                          const struct log_file_source *source, struct buf *to);
+enum err search_log_file(const struct search_request *request, const struct log_file_source *source,
+                         struct buf *to);
 /* Writes the response for a log file that could not be opened because of the error `why`. */
 void search_write_open_error(enum err why, struct buf *to);
 
@@ -53,7 +53,7 @@ void search_write_open_error(enum err why, struct buf *to);
 
 struct result_merger;
 
-struct merger_input {
+struct file_response_to_merge {
     struct bytes response;          /* the encoded response; untrusted, and may contain any bytes */
     struct search_time_range times; /* a time range that contains all log lines of the file */
     bool is_again; /* true if another copy of the same file has already been read successfully */
@@ -71,7 +71,7 @@ void merger_free(struct result_merger *merger);
  * on any thread. */
 const struct prepared_query *merger_query(const struct result_merger *merger);
 /* Returns the time range of the log lines that can still affect the result. */
-struct search_time_range merger_relevant_range(const struct result_merger *merger);
+struct search_time_range merger_remaining_time_range(const struct result_merger *merger);
 size_t merger_memory(const struct result_merger *merger);
 /* Merges one response into the result. Returns:
  *   ERR_OK if the response was valid.
@@ -80,16 +80,17 @@ size_t merger_memory(const struct result_merger *merger);
  *   ERR_FULL if only a portion was merged; no more responses may be added.
  *   ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`, if the query has failed. */
 ERR_CHECKED enum err merger_add_response(struct result_merger *merger,
-                                         const struct merger_input *input, struct err_note *note);
+                                         const struct file_response_to_merge *input,
+                                         struct err_note *note);
 /* Computes the final result; call only once. The result borrows from `merger` and has no warnings
  * yet. It is marked partial if the memory limit truncated it. Returns ERR_BAD_INPUT or
  * ERR_TOO_LARGE, with the reason in `note`, or ERR_CANCELED. */
 ERR_CHECKED enum err merger_finish(struct result_merger *merger, struct progress *progress,
                                    struct search_result *ret_result, struct err_note *note);
 /* After merger_finish, returns the time ranges in which a metric query may have counted an entry
- * twice, in the format of struct entry_dedup and borrowed from `merger`. Returns false if the query
- * has too many extents or overlaps to tell. */
-bool merger_overlaps(const struct result_merger *merger, struct bytes *ret_ranges);
+ * twice, in the format of struct log_entry_dedup_settings and borrowed from `merger`. Returns false
+ * if the query has too many extents or overlaps to tell. */
+bool merger_get_overlap_time_ranges(const struct result_merger *merger, struct bytes *ret_ranges);
 /* Returns those of such `ranges` that intersect `times`. */
 struct bytes overlaps_in_time_range(struct bytes ranges, struct search_time_range times);
 

@@ -26,8 +26,9 @@ struct log_file_search {
 
 /* Runs `scan`, whose callbacks must be set, over the file. ERR_FULL from a callback and corruption
  * of the file are recorded in `search` instead of being returned as errors. */
-ERR_CHECKED enum err unit_search_scan(struct log_file_search *search, struct part_scan *scan,
-                                      struct search_time_range times);
+ERR_CHECKED enum err scan_log_file_hiding_deleted(struct log_file_search *search,
+                                                  struct part_scan *scan,
+                                                  struct search_time_range times);
 /* Reads a blob that must be a valid label set. If the blob is invalid, puts the reader into its
  * error state. */
 struct bytes search_read_labels(struct reader *from);
@@ -52,21 +53,21 @@ struct top_lines {
 ERR_CHECKED enum err top_lines_scan(struct log_file_search *search);
 ERR_CHECKED enum err top_lines_merge(struct top_lines *best, const struct prepared_query *query,
                                      struct bytes body, bool is_truncated);
-struct search_time_range top_lines_relevant_range(const struct top_lines *best,
-                                                  const struct prepared_query *query);
+struct search_time_range top_lines_remaining_time_range(const struct top_lines *best,
+                                                        const struct prepared_query *query);
 void top_lines_to_result(struct top_lines *best, struct search_result *result);
 void top_lines_done(struct top_lines *best);
 
 /* ---- tallies --------------------------------------------------------------------------------- */
 
-struct tally_entry {
+struct stream_totals_entry {
     struct map_node node;
     uint32_t number; /* index of this tally in order of insertion */
     struct search_stream_totals shown;
     uint8_t key[];
 };
 
-struct tally_table {
+struct stream_totals_table {
     struct map map;
     size_t bytes;
     struct search_stream_totals *shown;
@@ -74,15 +75,17 @@ struct tally_table {
 
 /* Returns the tally (the counters) for `key`, creating it with zero counts if necessary. Returns
  * NULL if a new tally would make all tallies use more than `bytes_max` bytes. */
-struct tally_entry *tallies_get_or_create(struct tally_table *tallies, struct hash_seed seed,
-                                          struct bytes key, size_t bytes_max);
-ERR_CHECKED enum err tallies_scan(struct log_file_search *search);
+struct stream_totals_entry *tallies_get_or_create(struct stream_totals_table *tallies,
+                                                  struct hash_seed seed, struct bytes key,
+                                                  size_t bytes_max);
+ERR_CHECKED enum err count_lines_per_stream_or_template(struct log_file_search *search);
 /* Merges the tallies of a response body into `tallies`. If `is_again` is true (the body may repeat
  * data that is already merged), only keys not seen before are counted. */
-ERR_CHECKED enum err tallies_merge(struct tally_table *tallies, const struct prepared_query *query,
-                                   struct bytes body, bool is_again);
-void tallies_to_result(struct tally_table *tallies, struct search_result *result);
-void tallies_done(struct tally_table *tallies);
+ERR_CHECKED enum err tallies_merge(struct stream_totals_table *tallies,
+                                   const struct prepared_query *query, struct bytes body,
+                                   bool is_again);
+void tallies_to_result(struct stream_totals_table *tallies, struct search_result *result);
+void tallies_done(struct stream_totals_table *tallies);
 
 /* ---- series ---------------------------------------------------------------------------------- */
 
@@ -103,8 +106,8 @@ struct time_overlap_finder {
 };
 
 /* Adds an extent. No extent that is still to be added ends after `horizon`. */
-void overlaps_add(struct time_overlap_finder *self, struct batch_time_range extent,
-                  int64_t horizon);
+void overlaps_add_batch_time_range(struct time_overlap_finder *self, struct batch_time_range extent,
+                                   int64_t horizon);
 void overlaps_finish(struct time_overlap_finder *self);
 size_t overlaps_memory(const struct time_overlap_finder *self);
 void overlaps_done(struct time_overlap_finder *self);

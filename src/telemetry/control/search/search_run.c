@@ -34,7 +34,7 @@ struct member_request {
     struct search_run *run;
     uint8_t holder;
     /* the file to read; NULL if this request is for the node's list of files */
-    struct read_step *step;
+    struct log_file_read_step *step;
     bool has_response;
 };
 
@@ -45,7 +45,7 @@ static void start_stage_job(struct search_run *run, enum search_stage stage);
 /* ---- requests to members --------------------------------------------------------------------- */
 
 static struct member_request *member_request_new(struct search_run *run, uint8_t holder,
-                                                 struct read_step *step)
+                                                 struct log_file_read_step *step)
 {
     struct member_request *request = mem_alloc(sizeof(*request));
     request->call.done = on_member_response;
@@ -146,7 +146,7 @@ static void on_search_deadline(struct loop_timer *timer)
 
 /* Returns whether this search may request more files. When all searches together use a lot of
  * memory, only the small searches and the oldest large search may. */
-static bool may_request_more_units(const struct search_run *run)
+static bool memory_allows_more_file_reads(const struct search_run *run)
 {
     const struct search_run *oldest = NULL;
     size_t bytes = 0;
@@ -241,7 +241,7 @@ static void on_response_merged(struct search_run *run, enum err err)
     member_request_finish(request, err == ERR_OK);
     run->memory = merger_memory(run->merger) +
                   (run->first.merger != NULL ? merger_memory(run->first.merger) : 0);
-    run->request.times = merger_relevant_range(run->merger);
+    run->request.times = merger_remaining_time_range(run->merger);
     LIST_FOREACH_SAFE (link, after, &run->requests) {
         request = CONTAINER_OF(link, struct member_request, link);
         if (!read_step_overlaps(request->step, run->request.times)) {
@@ -250,10 +250,10 @@ static void on_response_merged(struct search_run *run, enum err err)
     }
 }
 
-static void request_unit_lists(struct search_run *run)
+static void request_log_file_lists(struct search_run *run)
 {
     struct search_service *searches = run->searches;
-    run->request.times = merger_relevant_range(run->merger);
+    run->request.times = merger_remaining_time_range(run->merger);
     if (time_range_is_empty(run->request.times)) {
         return;
     }
@@ -267,7 +267,7 @@ static void request_unit_lists(struct search_run *run)
         struct member_request *request = member_request_new(run, i, NULL);
         /* A peer's lanes connect shortly after the peer itself, so give up only if the peer is not
          * connected either. */
-        if (!call_request_unit_list(&searches->calls, &request->call, run->request.times) &&
+        if (!call_request_log_file_list(&searches->calls, &request->call, run->request.times) &&
             !run->members.holders[i].is_connected) {
             give_up_on_member(run, i, ERR_CLOSED);
         }
@@ -275,8 +275,8 @@ static void request_unit_lists(struct search_run *run)
 }
 
 /* Returns the overlaps that a request for this unit must carry. */
-static struct bytes overlaps_for_unit(const struct search_run *run,
-                                      const struct logstore_file_info *unit)
+static struct bytes overlap_ranges_for_log_file(const struct search_run *run,
+                                                const struct logstore_file_info *unit)
 {
     const struct search_time_range times = {unit->oldest,
                                             unit->is_sealed ? unit->newest : INT64_MAX};
@@ -297,7 +297,7 @@ static void finish_query_pass(struct search_run *run)
         return;
     }
     struct bytes overlaps;
-    run->has_unmerged = !merger_overlaps(run->merger, &overlaps);
+    run->has_unmerged = !merger_get_overlap_time_ranges(run->merger, &overlaps);
     if (run->has_unmerged || overlaps.len == 0) {
         return;
     }
@@ -306,7 +306,7 @@ static void finish_query_pass(struct search_run *run)
         return;
     }
     run->first =
-        (struct search_first_pass){run->merger, run->result, overlaps, run->response_bytes};
+        (struct search_first_pass_result){run->merger, run->result, overlaps, run->response_bytes};
     run->merger = NULL;
     run->response_bytes = 0;
     run->request.dedup.is_second_pass = true;
@@ -327,7 +327,7 @@ static void on_stage_job_done(struct job *job)
         on_response_merged(run, run->job_err);
     } else if (run->stage == RUN_PARSING && run->err == ERR_OK) {
         run->stage = RUN_LISTING;
-        request_unit_lists(run);
+        request_log_file_lists(run);
     } else if (run->stage == RUN_SORTING) {
         run->stage = RUN_READING;
     } else if (run->stage == RUN_FINISHING && run->err == ERR_OK) {
@@ -358,7 +358,7 @@ static void on_member_response(struct search_remote_call *call, enum err err)
     struct member_request *request = CONTAINER_OF(call, struct member_request, call);
     struct search_run *run = request->run;
     if (err == ERR_OK && request->step == NULL) {
-        err = read_plan_add_units(&run->plan, request->holder, buf_bytes(&call->response));
+        err = read_plan_add_node_file_list(&run->plan, request->holder, buf_bytes(&call->response));
     }
     if (err == ERR_TOO_LARGE) {
         record_search_failure(run, err,
@@ -373,31 +373,31 @@ static void on_member_response(struct search_remote_call *call, enum err err)
     advance_search(run);
 }
 
-static void request_unit_reads(struct search_run *run)
+static void request_log_file_reads(struct search_run *run)
 {
     for (;;) {
         /* Even a search that must wait calls read_plan_start_next, which may find that no steps are
          * left. */
-        uint64_t busy = may_request_more_units(run) ? 0 : UINT64_MAX;
+        uint64_t busy = memory_allows_more_file_reads(run) ? 0 : UINT64_MAX;
         uint32_t pending = 0;
         for (uint8_t i = 0; i < run->members.count; i++) {
             pending += run->members.holders[i].pending;
             busy |= (uint64_t)(run->members.holders[i].pending >= MEMBER_REQUESTS_MAX) << i;
         }
-        struct read_step *step = pending < RUN_REQUESTS_MAX
-                                     ? read_plan_start_next(&run->plan, run->request.times, busy)
-                                     : NULL;
+        struct log_file_read_step *step =
+            pending < RUN_REQUESTS_MAX ? read_plan_start_next(&run->plan, run->request.times, busy)
+                                       : NULL;
         if (step == NULL) {
             return;
         }
-        run->request.dedup.overlaps = overlaps_for_unit(run, &step->unit);
+        run->request.dedup.overlaps = overlap_ranges_for_log_file(run, &step->unit);
         if (run->request.dedup.overlaps.len > SEARCH_REQUEST_OVERLAPS_BYTES_MAX) {
             run->cut.by = ERR_FULL;
             return;
         }
         struct member_request *request = member_request_new(run, step->holder, step);
-        if (!call_request_unit_read(&run->searches->calls, &request->call, &step->unit,
-                                    &run->request)) {
+        if (!call_request_log_file_search(&run->searches->calls, &request->call, &step->unit,
+                                          &run->request)) {
             give_up_on_member(run, step->holder, ERR_CLOSED);
         }
     }
@@ -419,7 +419,7 @@ static void merge_next_response(struct search_run *run)
 static void schedule_next_step(struct search_run *run)
 {
     if (run->cut.by == ERR_OK && run->stage == RUN_READING) {
-        request_unit_reads(run);
+        request_log_file_reads(run);
     }
     if (run->cut.by != ERR_OK) {
         cancel_member_requests(run);
@@ -459,7 +459,7 @@ static void advance_search(struct search_run *run)
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-void search_run_register(struct search_run *run)
+void search_run_arm_deadline(struct search_run *run)
 {
     list_init(&run->requests);
     loop_timer_set(run->searches->controller.loop, &run->timer, run->began + run->time,
@@ -477,7 +477,7 @@ static void start_query_parsing(struct search_run *run)
         bytes_copy(run->deletions, deletions);
         run->request.deletions = bytes_of(run->deletions, deletions.len);
     }
-    run->request.dedup = (struct entry_dedup){
+    run->request.dedup = (struct log_entry_dedup_settings){
         .is_on = node_level(run->searches->controller.node) >= LEVEL_THIRD, .seed = run->seed};
     start_stage_job(run, RUN_PARSING);
     advance_search(run);

@@ -10,7 +10,8 @@ struct deletion_hiding_scan {
     struct deletion_filter *deletions;
 };
 
-static bool select_stream_for_hiding(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool select_stream_and_its_deletions(struct part_scan *scan,
+                                            const struct part_stream_stats *stream)
 {
     struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
     if (!self->inner->stream(self->inner, stream)) {
@@ -59,8 +60,8 @@ static bool must_hide_templates(const struct log_file_search *search)
            has_deleted;
 }
 
-enum err unit_search_scan(struct log_file_search *search, struct part_scan *scan,
-                          struct search_time_range times)
+enum err scan_log_file_hiding_deleted(struct log_file_search *search, struct part_scan *scan,
+                                      struct search_time_range times)
 {
     if (time_range_is_empty(times)) {
         return ERR_OK;
@@ -73,7 +74,7 @@ enum err unit_search_scan(struct log_file_search *search, struct part_scan *scan
         .scan = *scan, .inner = scan, .deletions = search->deletions};
     if (scan->line != NULL && search->deletions->count > 0) {
         scan = &hiding.scan;
-        scan->stream = select_stream_for_hiding;
+        scan->stream = select_stream_and_its_deletions;
         scan->line = forward_undeleted_line;
     } else if (scan->template != NULL && search->deletions->count > 0 &&
                must_hide_templates(search)) {
@@ -118,8 +119,8 @@ void search_write_open_error(enum err why, struct buf *to)
     begin_unit_response(why == ERR_NOT_FOUND ? UNIT_RESPONSE_GONE : UNIT_RESPONSE_CORRUPT, to);
 }
 
-static enum err run_query_on_unit(struct log_file_search *search,
-                                  const struct search_request *request)
+static enum err run_query_on_log_file(struct log_file_search *search,
+                                      const struct search_request *request)
 {
     struct prepared_query *query = NULL;
     TRY(prepared_query_new(request, search->source->seed, &query, &search->note));
@@ -129,7 +130,7 @@ static enum err run_query_on_unit(struct log_file_search *search,
     if (err == ERR_OK) {
         err = query->kind == QUERY_LINES    ? top_lines_scan(search)
               : query->kind == QUERY_SERIES ? scan_metric_aggregates(search)
-                                            : tallies_scan(search);
+                                            : count_lines_per_stream_or_template(search);
     }
     deletion_filter_free(search->deletions);
     prepared_query_free(query);
@@ -138,7 +139,7 @@ static enum err run_query_on_unit(struct log_file_search *search,
 
 /* Returns whether the file is a part that was sealed from a corrupt segment. Such a file is valid,
  * but some log lines are missing. */
-static bool unit_has_lost_lines(const struct part_or_segment_file *file)
+static bool part_has_lost_lines(const struct part_or_segment_file *file)
 {
     struct part_summary summary;
     struct err_note note = {{0}};
@@ -146,13 +147,13 @@ static bool unit_has_lost_lines(const struct part_or_segment_file *file)
            summary.damaged_bytes > 0;
 }
 
-enum err search_unit_file(const struct search_request *request,
-                          const struct log_file_source *source, struct buf *to)
+enum err search_log_file(const struct search_request *request, const struct log_file_source *source,
+                         struct buf *to)
 {
     CHECK(to->max >= UNIT_RESPONSE_HEAD_BYTES + ERR_NOTE_MAX);
     struct log_file_search search = {.source = source, .to = to};
     begin_unit_response(UNIT_RESPONSE_OK, to);
-    enum err err = run_query_on_unit(&search, request);
+    enum err err = run_query_on_log_file(&search, request);
     if (err == ERR_CANCELED) {
         return err;
     }
@@ -163,7 +164,7 @@ enum err search_unit_file(const struct search_request *request,
         CHECK(err == ERR_OK);
         return search.damage;
     }
-    bool is_damaged = search.damage != ERR_OK || unit_has_lost_lines(&source->file);
+    bool is_damaged = search.damage != ERR_OK || part_has_lost_lines(&source->file);
     to->data[0] = is_damaged ? UNIT_RESPONSE_CORRUPT : UNIT_RESPONSE_OK;
     to->data[1] = search.is_truncated;
     put_u64(to->data + 2, atomic_load_explicit(&source->progress->bytes, memory_order_relaxed));

@@ -77,7 +77,7 @@ struct eviction_search {
     bool has_other_senders;
 };
 
-static void compare_eviction(void *context, const struct reported_eviction *eviction)
+static void track_newest_matching_eviction(void *context, const struct reported_eviction *eviction)
 {
     struct eviction_search *self = context;
     struct err_note ignored;
@@ -106,14 +106,14 @@ static void warn_about_eviction(struct search_run *run)
     const struct metric_eval_leaf *leaf = NULL;
     if (search.query->kind == QUERY_LINES) {
         search.pipeline = search.query->pipelines[0];
-        evictions_each(edge, compare_eviction, &search);
+        evictions_each(edge, track_newest_matching_eviction, &search);
     }
     for (size_t i = 0; search.query->kind == QUERY_SERIES &&
                        (leaf = metric_eval_leaf(search.query->evaluation, i)) != NULL;
          i++) {
         search.selection = leaf->log;
         search.pipeline = NULL;
-        evictions_each(edge, compare_eviction, &search);
+        evictions_each(edge, track_newest_matching_eviction, &search);
         logql_pipeline_free(search.pipeline);
     }
     if (search.newest.node == 0) {

@@ -54,8 +54,8 @@ static inline enum err search_send_message(struct lanes *lanes, raft_node_id to,
 }
 
 /* Sends a message that consists only of the header: kind and tag. */
-static inline enum err search_send_header(struct lanes *lanes, raft_node_id to,
-                                          enum search_message_kind kind, uint64_t tag)
+static inline enum err search_send_bodyless_message(struct lanes *lanes, raft_node_id to,
+                                                    enum search_message_kind kind, uint64_t tag)
 {
     uint8_t head[WIRE_HEAD_BYTES] = {(uint8_t)kind};
     put_u64(head + 1, tag);
@@ -89,31 +89,32 @@ struct search_remote_call {
     uint32_t silent_ticks;
 };
 
-struct search_calls {
+struct search_outgoing_calls {
     struct lanes *lanes;
     raft_node_id self;
     struct request_table all;
     size_t granted;
 };
 
-/* call_request_unit_list and call_request_unit_read start a request, and return whether the
- * destination node is connected. If it is not, the call waits for the connection with the same
+/* call_request_log_file_list and call_request_log_file_search start a request, and return whether
+ * the destination node is connected. If it is not, the call waits for the connection with the same
  * timeout as for a response. */
-bool call_request_unit_list(struct search_calls *calls, struct search_remote_call *call,
-                            struct search_time_range times);
-bool call_request_unit_read(struct search_calls *calls, struct search_remote_call *call,
-                            const struct logstore_file_info *unit,
-                            const struct search_request *request);
+bool call_request_log_file_list(struct search_outgoing_calls *calls,
+                                struct search_remote_call *call, struct search_time_range times);
+bool call_request_log_file_search(struct search_outgoing_calls *calls,
+                                  struct search_remote_call *call,
+                                  const struct logstore_file_info *unit,
+                                  const struct search_request *request);
 /* Releases a call, cancelling it if it has not completed. Must be called exactly once for each
  * call. */
-void remote_call_release(struct search_calls *calls, struct search_remote_call *call);
+void remote_call_release(struct search_outgoing_calls *calls, struct search_remote_call *call);
 /* Handles an incoming WIRE_PIECE or WIRE_HEARTBEAT. Messages of other kinds serve only as a sign
  * that the sender is alive. */
-void calls_on_message(struct search_calls *calls, const struct search_message *message);
+void calls_on_message(struct search_outgoing_calls *calls, const struct search_message *message);
 /* Sends the pending requests and WIRE_MORE messages that can be sent now. */
-void calls_send_pending(struct search_calls *calls);
-void calls_on_peer_lost(struct search_calls *calls, raft_node_id node);
-void remote_calls_tick(struct search_calls *calls);
+void calls_send_pending(struct search_outgoing_calls *calls);
+void calls_on_peer_lost(struct search_outgoing_calls *calls, raft_node_id node);
+void remote_calls_tick(struct search_outgoing_calls *calls);
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
@@ -143,6 +144,6 @@ void replies_process(struct search_replies *replies);
 void replies_drop_for_node(struct search_replies *replies, raft_node_id node);
 /* Sends a heartbeat for each reply in progress. If there are no replies, frees the cached
  * readers. */
-void replies_tick(struct search_replies *replies);
+void replies_send_heartbeats_and_retry(struct search_replies *replies);
 
 #endif

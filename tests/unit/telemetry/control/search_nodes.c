@@ -342,8 +342,8 @@ static void fake_peer_receive(struct lanes_handler *handler, struct lanes_addres
     buf_init(&answer, 512);
     struct writer to = writer_of(&answer);
     if (body.data[0] == WIRE_LIST) {
-        search_encode_unit_list(7, true, &(struct logstore_file_info){7, 1, 0, INT64_MAX, true, 0},
-                                1, &to);
+        search_encode_log_file_list(
+            7, true, &(struct logstore_file_info){7, 1, 0, INT64_MAX, true, 0}, 1, &to);
         fake_peer_respond(from.node, tag, buf_bytes(&answer), answer.len);
     } else if (body.data[0] == WIRE_READ && player.play >= PLAY_NONSENSE) {
         search_write_open_error(ERR_IO, &answer);

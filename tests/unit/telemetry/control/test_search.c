@@ -141,10 +141,11 @@ static void build_read_plan(struct world *w, struct search_time_range times, str
         struct buf list;
         buf_init(&list, UNIT_RESPONSE_BYTES_MAX);
         struct writer to = writer_of(&list);
-        search_encode_unit_list(holder + 1u, w->is_whole[holder], units, count, &to);
+        search_encode_log_file_list(holder + 1u, w->is_whole[holder], units, count, &to);
         /* One that is gone has gone before it was asked, or afterwards. */
         if (!w->is_gone[holder] || rnd_below(&w->model.rnd, 2) == 0) {
-            assert_int_equal(read_plan_add_units(plan, (uint8_t)holder, buf_bytes(&list)), ERR_OK);
+            assert_int_equal(read_plan_add_node_file_list(plan, (uint8_t)holder, buf_bytes(&list)),
+                             ERR_OK);
         }
         plan->lost |= (uint64_t)w->is_gone[holder] << holder;
         buf_done(&list);
@@ -167,12 +168,13 @@ static void unit_response_of(struct world *w, const struct held_unit *held,
     const struct log_file_source source = {
         w->reader, {held->file, held->unit.is_sealed, held->unit.size}, &progress, {1, 2}};
     buf_init(answer, w->answer_max);
-    assert_int_not_equal(search_unit_file(&come, &source, answer), ERR_CANCELED);
+    assert_int_not_equal(search_log_file(&come, &source, answer), ERR_CANCELED);
     buf_done(&sent);
     w->opened++;
 }
 
-static const struct held_unit *find_held_unit(const struct world *w, const struct read_step *step)
+static const struct held_unit *find_held_unit(const struct world *w,
+                                              const struct log_file_read_step *step)
 {
     const struct held_unit *held = w->files;
     while (held->holder != step->holder || held->unit.origin != step->unit.origin ||
@@ -186,12 +188,12 @@ static const struct held_unit *find_held_unit(const struct world *w, const struc
 static enum err execute_read_plan(struct world *w, struct read_plan *plan,
                                   struct search_request *question, size_t at_once)
 {
-    struct read_step *steps[8];
+    struct log_file_read_step *steps[8];
     struct buf answers[8];
     size_t count = 0;
     enum err err = ERR_OK;
     while (err != ERR_FULL && err != ERR_BAD_INPUT && err != ERR_TOO_LARGE) {
-        question->times = merger_relevant_range(w->gather);
+        question->times = merger_remaining_time_range(w->gather);
         while (count < at_once &&
                (steps[count] = read_plan_start_next(plan, question->times, 0)) != NULL) {
             unit_response_of(w, find_held_unit(w, steps[count]), question, &answers[count]);
@@ -202,7 +204,7 @@ static enum err execute_read_plan(struct world *w, struct read_plan *plan,
             return ERR_OK;
         }
         size_t next = rnd_below(&w->model.rnd, count);
-        struct merger_input input = read_plan_merger_input(plan, steps[next]);
+        struct file_response_to_merge input = read_plan_merger_input(plan, steps[next]);
         input.response = buf_bytes(&answers[next]);
         err = merger_add_response(w->gather, &input, &w->note);
         assert_int_not_equal(err, ERR_MISMATCH);
@@ -229,7 +231,7 @@ static enum err search_with(struct world *w, struct search_request question, siz
     }
     struct read_plan plan = {0};
     struct progress progress = {0};
-    build_read_plan(w, merger_relevant_range(w->gather), &plan);
+    build_read_plan(w, merger_remaining_time_range(w->gather), &plan);
     err = execute_read_plan(w, &plan, &question, at_once);
     read_plan_done(&plan);
     TRY(err);
@@ -370,11 +372,11 @@ static void resent_entries_count_once_and_keep_their_order_of_arrival(void **sta
         const enum model_query query = (enum model_query)(round % MODEL_STREAMS);
         struct search_request question = model_search_request(&w->model, query);
         question.backward = false;
-        question.dedup = (struct entry_dedup){.is_on = true, .seed = {7, 8}};
+        question.dedup = (struct log_entry_dedup_settings){.is_on = true, .seed = {7, 8}};
         assert_int_equal(search_with(w, question, 3), ERR_OK);
         struct result_merger *first = w->gather;
         w->gather = NULL;
-        assert_true(merger_overlaps(first, &question.dedup.overlaps));
+        assert_true(merger_get_overlap_time_ranges(first, &question.dedup.overlaps));
         question.dedup.is_second_pass = true;
         assert_int_equal(search_with(w, question, 3), ERR_OK);
         char *expected = model_expected(&w->model, query, &question);
@@ -391,17 +393,19 @@ static void extents_overlap_only_within_a_stream_and_are_bounded(void **state)
     (void)state;
     struct time_overlap_finder overlaps = {0};
     for (int64_t time = 200000; time > 0; time -= 10) {
-        overlaps_add(&overlaps, (struct batch_time_range){{time, time + 9}, 1}, time + 100);
-        overlaps_add(&overlaps,
-                     (struct batch_time_range){{time, time + (time == 5000 ? 12 : 9)}, 2},
-                     time + 100);
+        overlaps_add_batch_time_range(&overlaps, (struct batch_time_range){{time, time + 9}, 1},
+                                      time + 100);
+        overlaps_add_batch_time_range(
+            &overlaps, (struct batch_time_range){{time, time + (time == 5000 ? 12 : 9)}, 2},
+            time + 100);
     }
     assert_true(overlaps_memory(&overlaps) < (size_t)16 * 1024);
     overlaps_finish(&overlaps);
     assert_true(!overlaps.is_full && overlaps.range_count == 1);
     assert_true(overlaps.ranges[0].from == 5010 && overlaps.ranges[0].to == 5012);
     for (int64_t time = 0; !overlaps.is_full; time++) {
-        overlaps_add(&overlaps, (struct batch_time_range){{time, time}, 1}, INT64_MAX);
+        overlaps_add_batch_time_range(&overlaps, (struct batch_time_range){{time, time}, 1},
+                                      INT64_MAX);
     }
     assert_true(overlaps_memory(&overlaps) < (size_t)13 * 1024 * 1024);
     overlaps_done(&overlaps);
@@ -478,7 +482,7 @@ static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **s
     answers[0].data[0] = UNIT_RESPONSE_CORRUPT;
     assert_int_equal(merger_new(&question, (struct hash_seed){0}, &w->gather, &w->note), ERR_OK);
     for (size_t i = 0; i < 2; i++) {
-        const struct merger_input input = {
+        const struct file_response_to_merge input = {
             buf_bytes(&answers[i]), {0, INT64_MAX}, false, INT64_MAX};
         assert_int_equal(merger_add_response(w->gather, &input, &w->note),
                          i == 0 ? ERR_CORRUPT : ERR_OK);
@@ -641,7 +645,8 @@ static void malformed_responses_do_no_harm(void **state)
         answer.len = i % 7 == 0 ? rnd_below(rnd, answer.len) : answer.len;
         struct result_merger *gather = NULL;
         assert_int_equal(merger_new(&question, (struct hash_seed){0}, &gather, &w->note), ERR_OK);
-        const struct merger_input input = {buf_bytes(&answer), {0, INT64_MAX}, false, INT64_MAX};
+        const struct file_response_to_merge input = {
+            buf_bytes(&answer), {0, INT64_MAX}, false, INT64_MAX};
         refused += merger_add_response(gather, &input, &w->note) == ERR_MISMATCH ? 1 : 0;
         buf_done(&answer);
         if (merger_finish(gather, &(struct progress){0}, &w->result, &w->note) == ERR_OK) {
@@ -651,8 +656,9 @@ static void malformed_responses_do_no_harm(void **state)
     }
     assert_true(refused > 0);
     struct read_plan plan = {0};
-    assert_int_equal(read_plan_add_units(&plan, 0, BYTES_LITERAL("short")), ERR_MISMATCH);
-    assert_int_equal(read_plan_add_units(&plan, 0, BYTES_LITERAL("half of a unit")), ERR_MISMATCH);
+    assert_int_equal(read_plan_add_node_file_list(&plan, 0, BYTES_LITERAL("short")), ERR_MISMATCH);
+    assert_int_equal(read_plan_add_node_file_list(&plan, 0, BYTES_LITERAL("half of a unit")),
+                     ERR_MISMATCH);
 }
 
 static void level_one_members_are_skipped_and_joining_ones_are_queried(void **state)
