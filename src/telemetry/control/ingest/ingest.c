@@ -503,7 +503,7 @@ static void stamp_arrival_time(struct inflight_push *run)
         now <= ingest->stamp && ingest->stamp - now < CLK_S(1) >> BATCH_STAMP_SHIFT;
     const uint64_t stamp = ingest->stamp = is_same_moment ? ingest->stamp + 1 : now;
     mutex_unlock(&ingest->lock);
-    segment_record_mark(run->record.data, run->dedups_entries, (uint32_t)stamp);
+    segment_record_set_dedup_and_stamp(run->record.data, run->dedups_entries, (uint32_t)stamp);
 }
 
 static void finish_record(struct inflight_push *run)

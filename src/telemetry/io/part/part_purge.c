@@ -204,7 +204,7 @@ static enum err rebuild_segment(struct segment_rebuild *self, struct part_reader
         if (batches[i].size > 0) {
             uint8_t *record = self->segment + self->size;
             memmove(record, self->segment + batches[i].at, batches[i].size);
-            segment_record_restore(record, batches[i].size, &batches[i].id);
+            segment_record_finish_with_id(record, batches[i].size, &batches[i].id);
             self->size += batches[i].size;
         }
     }

@@ -72,13 +72,13 @@ void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
     segment_record_update_head(record, size);
 }
 
-void segment_record_restore(uint8_t *record, size_t size, const struct batch_id *id)
+void segment_record_finish_with_id(uint8_t *record, size_t size, const struct batch_id *id)
 {
     memcpy(record + AT_ID, id->bytes, BATCH_ID_BYTES);
     segment_record_update_head(record, size);
 }
 
-void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp)
+void segment_record_set_dedup_and_stamp(uint8_t *record, bool merges, uint32_t stamp)
 {
     batch_id_set_dedup_and_stamp((struct batch_id *)(record + AT_ID), merges, stamp);
     put_u32(record + AT_HEAD_CRC, segment_head_crc(record));

@@ -34,12 +34,12 @@ struct segment_record {
  * to this batch. */
 void segment_record_finish(uint8_t *record, size_t size, struct bytes salt);
 /* Adds the mark and the arrival stamp (see batch_id.h) to the ID of a finished record. */
-void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp);
+void segment_record_set_dedup_and_stamp(uint8_t *record, bool merges, uint32_t stamp);
 /* Updates a record's header after its batch was rewritten, keeping the ID. The batch must have at
  * least one line. */
 void segment_record_update_head(uint8_t *record, size_t size);
 /* Fills in the header of a record that was rebuilt from the lines of the batch `id`. */
-void segment_record_restore(uint8_t *record, size_t size, const struct batch_id *id);
+void segment_record_finish_with_id(uint8_t *record, size_t size, const struct batch_id *id);
 /* Parses and verifies the record header at the start of `from`, without reading the batch. Returns
  * ERR_INCOMPLETE if `from` is too short, or ERR_CORRUPT. */
 ERR_CHECKED enum err segment_head_read(struct bytes from, struct segment_record *ret_record);

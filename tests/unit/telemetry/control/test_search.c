@@ -333,7 +333,8 @@ static void append_entries(const struct model_batch *batch, uint64_t chosen, uin
         }
     }
     segment_record_finish(records->data + start, records->len - start, bytes_of(NULL, 0));
-    segment_record_mark(records->data + start, true, (uint32_t)(ZERO >> BATCH_STAMP_SHIFT) + stamp);
+    segment_record_set_dedup_and_stamp(records->data + start, true,
+                                       (uint32_t)(ZERO >> BATCH_STAMP_SHIFT) + stamp);
 }
 
 /* Stores each batch of the model in some unit, and later some of its lines again in another. */
