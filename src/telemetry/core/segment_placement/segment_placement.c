@@ -3,7 +3,7 @@
 
 #include "map/map.h"
 
-int segment_placement_key_cmp(struct segment_placement_key a, struct segment_placement_key b)
+int segment_placement_key_cmp(struct log_file_id a, struct log_file_id b)
 {
     if (a.number != b.number) {
         return a.number < b.number ? -1 : 1;
@@ -11,20 +11,20 @@ int segment_placement_key_cmp(struct segment_placement_key a, struct segment_pla
     return (a.origin > b.origin) - (a.origin < b.origin);
 }
 
-bool copy_includes(struct log_file_replica a, struct log_file_replica b)
+bool replica_covers_other_replica(struct log_file_replica a, struct log_file_replica b)
 {
     /* The reported size of an open segment may be stale, but no node has more of it than the origin
      * that is writing it. */
     return a.is_present && !a.is_damaged && (a.is_open || a.covers >= b.covers);
 }
 
-bool copy_replaces(struct log_file_replica part, struct log_file_replica old)
+bool replica_supersedes_old_replica(struct log_file_replica part, struct log_file_replica old)
 {
-    return !old.is_open && copy_includes(part, old) &&
-           (!old.is_sealed || !copy_includes(old, part));
+    return !old.is_open && replica_covers_other_replica(part, old) &&
+           (!old.is_sealed || !replica_covers_other_replica(old, part));
 }
 
-struct log_file_replica segment_placement_replica_on(const struct segment_placement_file *unit,
+struct log_file_replica segment_placement_replica_on(const struct log_file_replica_set *unit,
                                                      uint32_t node)
 {
     for (uint32_t i = 0; i < unit->holder_count; i++) {
@@ -35,14 +35,14 @@ struct log_file_replica segment_placement_replica_on(const struct segment_placem
     return (struct log_file_replica){0};
 }
 
-static bool copy_is_expired(const struct segment_placement_node *node,
-                            struct segment_placement_key key, struct log_file_replica copy)
+static bool copy_is_expired(const struct segment_placement_node *node, struct log_file_id key,
+                            struct log_file_replica copy)
 {
     return copy.newest < node->horizon || key.number < node->first_kept;
 }
 
-bool segment_placement_is_wanted(const struct segment_placement_node *node,
-                                 struct segment_placement_key key, struct log_file_replica copy)
+bool segment_placement_node_retains(const struct segment_placement_node *node,
+                                    struct log_file_id key, struct log_file_replica copy)
 {
     return key.number > node->floor && (copy.is_open || !copy_is_expired(node, key, copy));
 }
@@ -58,7 +58,7 @@ static uint64_t rendezvous_score(uint64_t salt, const struct segment_placement_n
  * gone, or has not listed its copies yet. */
 static const struct segment_placement_node *
 find_origin_peer(const struct segment_placement_cluster *view,
-                 const struct segment_placement_file *unit)
+                 const struct log_file_replica_set *unit)
 {
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct segment_placement_node *peer = view->peers[i];
@@ -84,14 +84,16 @@ static bool has_pending_inventory(const struct segment_placement_cluster *view)
 /* True if `peer` is live and holds a sealed copy of the unit that ranks before this node's copy
  * (invariant 1 in segment_placement.h). */
 static bool peer_outranks_self(const struct segment_placement_cluster *view,
-                               const struct segment_placement_file *unit,
+                               const struct log_file_replica_set *unit,
                                const struct segment_placement_node *peer)
 {
     const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
-    if (!peer->is_live || !peer_copy.is_sealed || !copy_includes(peer_copy, unit->local)) {
+    if (!peer->is_live || !peer_copy.is_sealed ||
+        !replica_covers_other_replica(peer_copy, unit->local)) {
         return false;
     }
-    return copy_replaces(peer_copy, unit->local) || peer->storage == unit->key.origin ||
+    return replica_supersedes_old_replica(peer_copy, unit->local) ||
+           peer->storage == unit->key.origin ||
            rendezvous_score(unit->key.number, peer) >
                rendezvous_score(unit->key.number, &view->self);
 }
@@ -105,7 +107,7 @@ static bool node_reaches_node(const struct segment_placement_node *node,
 /* True if two peers rank before this node as holders of the unit, so the local copy is not needed.
  * The two must be able to reach each other; otherwise they would send the unit here again. */
 static bool copy_is_surplus(const struct segment_placement_cluster *view,
-                            const struct segment_placement_file *unit)
+                            const struct log_file_replica_set *unit)
 {
     for (uint32_t i = 0; unit->holder_count >= 2 && i < view->peer_count; i++) {
         const struct segment_placement_node *one = view->peers[i];
@@ -121,17 +123,17 @@ static bool copy_is_surplus(const struct segment_placement_cluster *view,
 }
 
 static bool peer_would_accept_copy(const struct segment_placement_node *peer,
-                                   const struct segment_placement_file *unit)
+                                   const struct log_file_replica_set *unit)
 {
     const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
-    bool fits = unit->local.is_sealed ? copy_replaces(unit->local, peer_copy)
+    bool fits = unit->local.is_sealed ? replica_supersedes_old_replica(unit->local, peer_copy)
                                       : !peer_copy.is_sealed && !peer_copy.is_damaged;
     return fits && peer->is_live && !peer->is_avoided &&
-           segment_placement_is_wanted(peer, unit->key, unit->local);
+           segment_placement_node_retains(peer, unit->key, unit->local);
 }
 
 uint32_t segment_placement_pick_follower(const struct segment_placement_cluster *view,
-                                         const struct segment_placement_file *unit, uint64_t salt)
+                                         const struct log_file_replica_set *unit, uint64_t salt)
 {
     const struct segment_placement_node *best = NULL;
     uint64_t most = 0;
@@ -152,7 +154,7 @@ uint32_t segment_placement_pick_follower(const struct segment_placement_cluster 
 /* ---- plans ----------------------------------------------------------------------------------- */
 
 static bool is_top_ranked_holder(const struct segment_placement_cluster *view,
-                                 const struct segment_placement_file *unit)
+                                 const struct log_file_replica_set *unit)
 {
     for (uint32_t i = 0; i < view->peer_count; i++) {
         if (peer_outranks_self(view, unit, view->peers[i])) {
@@ -165,16 +167,17 @@ static bool is_top_ranked_holder(const struct segment_placement_cluster *view,
 /* Returns the node that should receive this node's part so that two copies exist, or 0 if nothing
  * should be sent now. */
 static uint32_t choose_second_holder(const struct segment_placement_cluster *view,
-                                     const struct segment_placement_file *unit)
+                                     const struct log_file_replica_set *unit)
 {
     bool can_wait = !unit->is_fresh && has_pending_inventory(view);
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct segment_placement_node *peer = view->peers[i];
         const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
-        if (!peer->is_counted || !copy_includes(peer_copy, unit->local)) {
+        if (!peer->is_counted || !replica_covers_other_replica(peer_copy, unit->local)) {
             continue;
         }
-        if (!copy_replaces(unit->local, peer_copy) || peer->storage == unit->key.origin) {
+        if (!replica_supersedes_old_replica(unit->local, peer_copy) ||
+            peer->storage == unit->key.origin) {
             return 0; /* the peer has the part already, or will seal its own copy */
         }
         can_wait = true;
@@ -184,12 +187,12 @@ static uint32_t choose_second_holder(const struct segment_placement_cluster *vie
 }
 
 static uint32_t choose_part_receiver(const struct segment_placement_cluster *view,
-                                     const struct segment_placement_file *unit)
+                                     const struct log_file_replica_set *unit)
 {
     const struct segment_placement_node *origin = find_origin_peer(view, unit);
-    if (origin != NULL &&
-        !copy_includes(segment_placement_replica_on(unit, origin->id), unit->local)) {
-        if (!segment_placement_is_wanted(origin, unit->key, unit->local) && !view->is_leaving) {
+    if (origin != NULL && !replica_covers_other_replica(
+                              segment_placement_replica_on(unit, origin->id), unit->local)) {
+        if (!segment_placement_node_retains(origin, unit->key, unit->local) && !view->is_leaving) {
             return 0;
         }
         if (peer_would_accept_copy(origin, unit) && is_top_ranked_holder(view, unit)) {
@@ -202,42 +205,43 @@ static uint32_t choose_part_receiver(const struct segment_placement_cluster *vie
 /* True if this node should seal its own copy of another node's segment. Only sealed parts are
  * forwarded, so a copy that the origin will not replace with a part must be sealed where it is. */
 static bool must_seal_foreign_segment(const struct segment_placement_cluster *view,
-                                      const struct segment_placement_file *unit)
+                                      const struct log_file_replica_set *unit)
 {
     const struct segment_placement_node *origin = find_origin_peer(view, unit);
     if (origin == NULL) {
         return !has_pending_inventory(view);
     }
     const struct log_file_replica peer_copy = segment_placement_replica_on(unit, origin->id);
-    return !copy_includes(peer_copy, unit->local) ||
-           !segment_placement_is_wanted(&view->self, unit->key, peer_copy);
+    return !replica_covers_other_replica(peer_copy, unit->local) ||
+           !segment_placement_node_retains(&view->self, unit->key, peer_copy);
 }
 
-struct segment_placement_step segment_placement_plan(const struct segment_placement_cluster *view,
-                                                     const struct segment_placement_file *unit)
+struct segment_placement_decision
+segment_placement_plan(const struct segment_placement_cluster *view,
+                       const struct log_file_replica_set *unit)
 {
     const struct log_file_replica local_copy = unit->local;
     const bool is_own = unit->key.origin == view->self.storage;
     if (!local_copy.is_present || local_copy.is_open) {
-        return (struct segment_placement_step){SEGMENT_PLACEMENT_KEEP, 0};
+        return (struct segment_placement_decision){SEGMENT_PLACEMENT_KEEP, 0};
     }
     if ((local_copy.is_sealed && copy_is_expired(&view->self, unit->key, local_copy)) ||
         (!is_own && copy_is_surplus(view, unit))) {
-        return (struct segment_placement_step){SEGMENT_PLACEMENT_DROP, 0};
+        return (struct segment_placement_decision){SEGMENT_PLACEMENT_DROP, 0};
     }
     if (!local_copy.is_sealed) {
-        return (struct segment_placement_step){is_own || must_seal_foreign_segment(view, unit)
-                                                   ? SEGMENT_PLACEMENT_SEAL
-                                                   : SEGMENT_PLACEMENT_KEEP,
-                                               0};
+        return (struct segment_placement_decision){is_own || must_seal_foreign_segment(view, unit)
+                                                       ? SEGMENT_PLACEMENT_SEAL
+                                                       : SEGMENT_PLACEMENT_KEEP,
+                                                   0};
     }
     uint32_t to = local_copy.is_damaged ? 0 : choose_part_receiver(view, unit);
-    return (struct segment_placement_step){
+    return (struct segment_placement_decision){
         to != 0 ? SEGMENT_PLACEMENT_SEND : SEGMENT_PLACEMENT_KEEP, to};
 }
 
-uint32_t segment_placement_remote_bytes(const struct segment_placement_cluster *view,
-                                        const struct segment_placement_file *unit)
+uint32_t segment_placement_replicated_bytes(const struct segment_placement_cluster *view,
+                                            const struct log_file_replica_set *unit)
 {
     uint32_t most = 0;
     for (uint32_t i = 0; i < view->peer_count; i++) {
@@ -251,14 +255,14 @@ uint32_t segment_placement_remote_bytes(const struct segment_placement_cluster *
     return most;
 }
 
-bool segment_placement_misses_lines(const struct segment_placement_cluster *view,
-                                    const struct segment_placement_file *unit)
+bool segment_placement_lacks_own_lines(const struct segment_placement_cluster *view,
+                                       const struct log_file_replica_set *unit)
 {
     for (uint32_t i = 0; unit->key.origin == view->self.storage && i < unit->holder_count; i++) {
         const struct log_file_replica peer_copy = unit->holders[i].copy;
-        if (!copy_includes(unit->local, peer_copy) &&
+        if (!replica_covers_other_replica(unit->local, peer_copy) &&
             (unit->local.is_present ||
-             segment_placement_is_wanted(&view->self, unit->key, peer_copy))) {
+             segment_placement_node_retains(&view->self, unit->key, peer_copy))) {
             return true;
         }
     }

@@ -25,7 +25,7 @@ enum {
     SEGMENT_PLACEMENT_NODES = 256 /* every node ID is less than this */
 };
 
-struct segment_placement_key {
+struct log_file_id {
     uint64_t number; /* increases with the time at which the unit was started */
     uint64_t origin; /* storage ID of the node that ingested the unit's lines */
 };
@@ -45,8 +45,8 @@ struct segment_placement_holder {
     struct log_file_replica copy;
 };
 
-struct segment_placement_file {
-    struct segment_placement_key key;
+struct log_file_replica_set {
+    struct log_file_id key;
     struct log_file_replica local;
     /* sealed by this node since startup and not sent yet, so no other node has this part */
     bool is_fresh;
@@ -81,18 +81,18 @@ struct segment_placement_cluster {
 };
 
 /* Compares two keys by number, then by origin. Returns <0, 0 or >0. */
-int segment_placement_key_cmp(struct segment_placement_key a, struct segment_placement_key b);
+int segment_placement_key_cmp(struct log_file_id a, struct log_file_id b);
 /* True if copy `a` is intact and contains every line of copy `b`. */
-bool copy_includes(struct log_file_replica a, struct log_file_replica b);
+bool replica_covers_other_replica(struct log_file_replica a, struct log_file_replica b);
 /* True if the sealed copy `part` should replace `old`: it includes `old`, and `old` is closed and
  * either unsealed, corrupt or shorter. */
-bool copy_replaces(struct log_file_replica part, struct log_file_replica old);
+bool replica_supersedes_old_replica(struct log_file_replica part, struct log_file_replica old);
 /* Returns the copy of the unit that the peer `node` has, or all zeroes if it has none. */
-struct log_file_replica segment_placement_replica_on(const struct segment_placement_file *unit,
+struct log_file_replica segment_placement_replica_on(const struct log_file_replica_set *unit,
                                                      uint32_t node);
 /* True if the node would keep this copy, given its retention period and disk space. */
-bool segment_placement_is_wanted(const struct segment_placement_node *node,
-                                 struct segment_placement_key key, struct log_file_replica copy);
+bool segment_placement_node_retains(const struct segment_placement_node *node,
+                                    struct log_file_id key, struct log_file_replica copy);
 
 enum segment_placement_action {
     SEGMENT_PLACEMENT_KEEP,
@@ -101,24 +101,25 @@ enum segment_placement_action {
     SEGMENT_PLACEMENT_DROP
 };
 
-struct segment_placement_step {
+struct segment_placement_decision {
     enum segment_placement_action action;
     uint32_t to; /* destination node for SEGMENT_PLACEMENT_SEND */
 };
 
-struct segment_placement_step segment_placement_plan(const struct segment_placement_cluster *view,
-                                                     const struct segment_placement_file *unit);
+struct segment_placement_decision
+segment_placement_plan(const struct segment_placement_cluster *view,
+                       const struct log_file_replica_set *unit);
 /* Chooses the node that should receive a replica of the unit's open segment. Returns 0 if no node
  * is suitable. `salt` spreads the choices across the nodes. */
 uint32_t segment_placement_pick_follower(const struct segment_placement_cluster *view,
-                                         const struct segment_placement_file *unit, uint64_t salt);
+                                         const struct log_file_replica_set *unit, uint64_t salt);
 /* Returns the longest prefix of the segment, in bytes, that is known to be intact on another node
  * with `is_counted` set. */
-uint32_t segment_placement_remote_bytes(const struct segment_placement_cluster *view,
-                                        const struct segment_placement_file *unit);
+uint32_t segment_placement_replicated_bytes(const struct segment_placement_cluster *view,
+                                            const struct log_file_replica_set *unit);
 /* True if this node is the unit's origin and another node has lines of the unit that are missing
  * locally. */
-bool segment_placement_misses_lines(const struct segment_placement_cluster *view,
-                                    const struct segment_placement_file *unit);
+bool segment_placement_lacks_own_lines(const struct segment_placement_cluster *view,
+                                       const struct log_file_replica_set *unit);
 
 #endif

@@ -52,16 +52,16 @@ bool logstore_send_message(struct logstore *store, raft_node_id to)
     return store->env.send(store->env.self, to, buf_bytes(&store->message));
 }
 
-void logstore_encode_file_id(struct writer *to, struct segment_placement_key key)
+void logstore_encode_file_id(struct writer *to, struct log_file_id key)
 {
     write_u64(to, key.number);
     write_u64(to, key.origin);
 }
 
-struct segment_placement_key logstore_decode_file_id(struct reader *from)
+struct log_file_id logstore_decode_file_id(struct reader *from)
 {
     uint64_t number = read_u64(from);
-    return (struct segment_placement_key){number, read_u64(from)};
+    return (struct log_file_id){number, read_u64(from)};
 }
 
 void logstore_encode_replica_state(struct writer *to, struct log_file_replica copy)
@@ -325,7 +325,7 @@ bool logstore_has_all_own_lines(const struct logstore *store)
         }
     }
     for (size_t i = 0; i < store->unit_count; i++) {
-        if (segment_placement_misses_lines(&store->view, &store->units[i]->placement)) {
+        if (segment_placement_lacks_own_lines(&store->view, &store->units[i]->placement)) {
             return false;
         }
     }
@@ -335,7 +335,7 @@ bool logstore_has_all_own_lines(const struct logstore *store)
 bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_info *unit)
 {
     struct stored_log_file *found =
-        log_files_find(store, (struct segment_placement_key){unit->number, unit->origin});
+        log_files_find(store, (struct log_file_id){unit->number, unit->origin});
     if (found != NULL) {
         unit_suspect_corruption(store, found);
         logstore_wake(store);
@@ -346,7 +346,7 @@ bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_
 enum err logstore_open_log_file(const struct logstore *store, const struct logstore_file_info *unit,
                                 struct part_or_segment_file *ret_file, struct err_note *note)
 {
-    const struct segment_placement_key key = {unit->number, unit->origin};
+    const struct log_file_id key = {unit->number, unit->origin};
     struct part_or_segment_file found = {.size = unit->size};
     if (store->disk == NULL) {
         return ERR_NOT_FOUND;
@@ -370,7 +370,7 @@ static uint64_t unreplicated_bytes(const struct logstore *store, const struct st
 {
     const struct log_file_replica local_copy = unit->placement.local;
     uint64_t here = local_copy.is_open ? store->open.done : local_copy.covers;
-    uint64_t elsewhere = segment_placement_remote_bytes(&store->view, &unit->placement);
+    uint64_t elsewhere = segment_placement_replicated_bytes(&store->view, &unit->placement);
     if (elsewhere >= here) {
         return 0;
     }

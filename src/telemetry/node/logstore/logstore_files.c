@@ -20,14 +20,14 @@ enum {
 
 static const char *const ENDINGS[FILES_OF_UNIT] = {"seg", "part", "new"};
 
-static void name_unit_file(struct segment_placement_key key, enum log_file_kind which,
+static void name_unit_file(struct log_file_id key, enum log_file_kind which,
                            char name[DISK_NAME_MAX])
 {
     (void)snprintf(name, DISK_NAME_MAX, "%016llx-%016llx.%s", (unsigned long long)key.number,
                    (unsigned long long)key.origin, ENDINGS[which]);
 }
 
-enum err files_open(struct disk *disk, struct segment_placement_key key, enum log_file_kind which,
+enum err files_open(struct disk *disk, struct log_file_id key, enum log_file_kind which,
                     struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
@@ -35,7 +35,7 @@ enum err files_open(struct disk *disk, struct segment_placement_key key, enum lo
     return disk_open(disk, name, ret_file, note);
 }
 
-static enum err remove_unit_file(struct disk *disk, struct segment_placement_key key,
+static enum err remove_unit_file(struct disk *disk, struct log_file_id key,
                                  enum log_file_kind which, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
@@ -46,14 +46,13 @@ static enum err remove_unit_file(struct disk *disk, struct segment_placement_key
 
 /* Deletes a file of a unit, ignoring errors. If that fails, the file is deleted later together with
  * its unit, or at the next start. */
-static void discard_unit_file(struct disk *disk, struct segment_placement_key key,
-                              enum log_file_kind which)
+static void discard_unit_file(struct disk *disk, struct log_file_id key, enum log_file_kind which)
 {
     struct err_note ignored;
     (void)remove_unit_file(disk, key, which, &ignored);
 }
 
-enum err files_create(struct disk *disk, struct segment_placement_key key, enum log_file_kind which,
+enum err files_create(struct disk *disk, struct log_file_id key, enum log_file_kind which,
                       struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
@@ -79,8 +78,7 @@ static enum err read_part_info(struct disk_file *file, struct log_file_content_s
     return ERR_OK;
 }
 
-static struct log_file_content_summary examine_part(struct disk *disk,
-                                                    struct segment_placement_key key)
+static struct log_file_content_summary examine_part(struct disk *disk, struct log_file_id key)
 {
     struct err_note note;
     struct disk_file *file = NULL;
@@ -171,7 +169,7 @@ static enum err resync_segment_tail(struct disk_file *file, struct bytes sound, 
 
 /* Reads a segment and fills in `info`. If the segment cannot be read, `info` is still set: it
  * then describes a corrupt segment that may contain log lines of any time. */
-static enum err examine_segment(struct disk *disk, struct segment_placement_key key,
+static enum err examine_segment(struct disk *disk, struct log_file_id key,
                                 struct log_file_content_summary *info, struct err_note *note)
 {
     struct disk_file *file = NULL;
@@ -203,7 +201,7 @@ static enum err examine_segment(struct disk *disk, struct segment_placement_key 
 /* ---- loading at startup ---------------------------------------------------------------------- */
 
 struct listed_file {
-    struct segment_placement_key key;
+    struct log_file_id key;
     enum log_file_kind which;
 };
 
@@ -251,7 +249,7 @@ static void load_unit_file(struct logstore *store, struct listed_file file)
     }
     const bool has_segment = unit->placement.local.is_present;
     if (!info.copy.is_present ||
-        (has_segment && !copy_replaces(info.copy, unit->placement.local))) {
+        (has_segment && !replica_supersedes_old_replica(info.copy, unit->placement.local))) {
         discard_unit_file(store->disk, file.key, file.which);
         return;
     }
@@ -336,7 +334,7 @@ static enum err verify_and_install_received_part(struct log_file_task *task)
     const struct log_file_replica old = task->info.copy;
     TRY(part_verify(task->file, &task->job.progress, &task->note));
     TRY(read_part_info(task->file, &task->info, &task->note));
-    if (!copy_replaces(task->info.copy, old)) {
+    if (!replica_supersedes_old_replica(task->info.copy, old)) {
         return err_note_set(&task->note, ERR_CORRUPT,
                             "%s does not match the file that the peer offered", task->file->name);
     }

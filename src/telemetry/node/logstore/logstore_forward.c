@@ -142,8 +142,8 @@ static void acknowledge_forwarded_records(struct logstore *store)
 
 raft_node_id forwarding_choose_peer(const struct logstore *store)
 {
-    const struct segment_placement_file next = {.key = {.number = UINT64_MAX},
-                                                .local = {.is_open = true}};
+    const struct log_file_replica_set next = {.key = {.number = UINT64_MAX},
+                                              .local = {.is_open = true}};
     return store->forwarding.is_allowed
                ? segment_placement_pick_follower(&store->view, &next, store->open.salt)
                : 0;

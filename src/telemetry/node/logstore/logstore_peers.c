@@ -17,7 +17,7 @@ enum {
 };
 
 struct inventory_update {
-    struct segment_placement_key key;
+    struct log_file_id key;
     bool wants_reply;
 };
 
@@ -40,7 +40,7 @@ static void resend_inventory_from_start(struct logstore *store, struct logstore_
 {
     peer->listing = rnd_u64(&store->rnd) | 1;
     peer->sequence = 0;
-    peer->cursor = (struct segment_placement_key){0};
+    peer->cursor = (struct log_file_id){0};
     peer->is_listing_sent = false;
     peer->is_due = true;
     buf_done(&peer->updates);
@@ -199,7 +199,7 @@ static void queue_inventory_update(struct logstore *store, struct logstore_peer 
     }
 }
 
-void inventory_announce_change(struct logstore *store, struct segment_placement_key key)
+void inventory_announce_change(struct logstore *store, struct log_file_id key)
 {
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
         queue_inventory_update(store, peer_at_index(store, i),
@@ -293,7 +293,7 @@ void inventory_send_pending(struct logstore *store)
 static void apply_inventory_entry(struct logstore *store, struct logstore_peer *peer,
                                   struct reader *from)
 {
-    const struct segment_placement_key key = logstore_decode_file_id(from);
+    const struct log_file_id key = logstore_decode_file_id(from);
     const bool wants_reply = read_u8(from) != 0;
     const struct log_file_replica copy = logstore_decode_replica_state(from);
     struct stored_log_file *unit = log_files_find(store, key);

@@ -115,7 +115,7 @@ struct part_disk_usage_by_sender {
 /* A unit (a log segment or part) that is stored on this node or is being received, or that
  * originated on this node and now exists only on other nodes. */
 struct stored_log_file {
-    struct segment_placement_file placement;
+    struct log_file_replica_set placement;
     int64_t oldest;
     uint64_t bytes;         /* size of the segment or part file */
     uint64_t draft_bytes;   /* bytes written so far of a part that is being received */
@@ -140,7 +140,7 @@ struct log_file_task {
     /* must not be accessed by the worker thread, which uses the fields below */
     struct stored_log_file *unit;
     struct disk *disk;
-    struct segment_placement_key key;
+    struct log_file_id key;
     struct disk_file *file;
     struct log_file_content_summary info; /* the file's state before the job; the job updates it */
     struct buf deletions; /* for UNIT_TASK_PURGE: a copy of the list, and its generation */
@@ -169,7 +169,7 @@ struct logstore_peer {
      * units that have changed. */
     uint64_t listing;
     uint64_t sequence;
-    struct segment_placement_key cursor;
+    struct log_file_id cursor;
     bool is_listing_sent;
     struct buf updates; /* queued changes, as an array of struct inventory_update */
     bool is_due;        /* true if a message must be sent even if nothing has changed */
@@ -181,7 +181,7 @@ struct outgoing_transfer {
     struct logstore *store;
     raft_node_id to; /* destination node; 0 if no transfer is in progress */
     uint64_t stream;
-    struct segment_placement_key key;
+    struct log_file_id key;
     struct log_file_replica copy;
     struct disk_file *file;
     uint64_t size;
@@ -248,7 +248,7 @@ struct purge_state {
     clk_ms done_until;   /* `newest` at the last pass that left nothing to do */
     /* The fields below describe the current pass. */
     clk_ns pass_at;
-    struct segment_placement_key cursor; /* the last unit that got a task */
+    struct log_file_id cursor; /* the last unit that got a task */
     bool is_incomplete;
     bool has_failed;
 };
@@ -257,11 +257,11 @@ struct purge_state {
 struct eviction_state {
     /* struct sender_total_disk_usage by id, summed over the measured parts */
     struct map senders;
-    size_t unmeasured;                   /* number of parts without shares */
-    uint64_t sealed_bytes;               /* size of all parts */
-    struct segment_placement_key cursor; /* the last unit that was queued for measuring */
-    bool has_task;                       /* a UNIT_TASK_MEASURE or UNIT_TASK_EVICT is pending */
-    uint32_t largest;                    /* the sender because of which UNIT_TASK_EVICT runs */
+    size_t unmeasured;         /* number of parts without shares */
+    uint64_t sealed_bytes;     /* size of all parts */
+    struct log_file_id cursor; /* the last unit that was queued for measuring */
+    bool has_task;             /* a UNIT_TASK_MEASURE or UNIT_TASK_EVICT is pending */
+    uint32_t largest;          /* the sender because of which UNIT_TASK_EVICT runs */
     uint64_t largest_bytes;
     struct logstore_evictions list;
 };
@@ -319,7 +319,7 @@ struct logstore {
     clk_ns sealed_at;
     bool wants_disk;
     clk_ns tasks_resume_at;
-    struct segment_placement_key scrubbed;
+    struct log_file_id scrubbed;
     clk_ns scrub_at;
     struct purge_state purging;
     struct eviction_state eviction;
@@ -341,19 +341,17 @@ void logstore_suspend_writes(struct logstore *store, enum err err, const struct 
 /* Starts a new message of type `kind`, to be sent with logstore_send_message. */
 struct writer logstore_begin_message(struct logstore *store, enum logstore_message_kind kind);
 bool logstore_send_message(struct logstore *store, raft_node_id to);
-void logstore_encode_file_id(struct writer *to, struct segment_placement_key key);
-struct segment_placement_key logstore_decode_file_id(struct reader *from);
+void logstore_encode_file_id(struct writer *to, struct log_file_id key);
+struct log_file_id logstore_decode_file_id(struct reader *from);
 void logstore_encode_replica_state(struct writer *to, struct log_file_replica copy);
 struct log_file_replica logstore_decode_replica_state(struct reader *from);
 
 /* ---- logstore_units.c ------------------------------------------------------------------------ */
 /* Returns the index of the first unit whose key is greater than or equal to `key`. */
-size_t log_files_lower_bound(const struct logstore *store, struct segment_placement_key key);
-struct stored_log_file *log_files_find(const struct logstore *store,
-                                       struct segment_placement_key key);
+size_t log_files_lower_bound(const struct logstore *store, struct log_file_id key);
+struct stored_log_file *log_files_find(const struct logstore *store, struct log_file_id key);
 /* Returns the unit with this key, creating it if it does not exist. */
-struct stored_log_file *log_files_get_or_create(struct logstore *store,
-                                                struct segment_placement_key key);
+struct stored_log_file *log_files_get_or_create(struct logstore *store, struct log_file_id key);
 void log_files_free(struct logstore *store);
 bool log_file_is_busy(const struct stored_log_file *unit);
 struct log_file_content_summary unit_get_file_info(const struct stored_log_file *unit);
@@ -384,11 +382,10 @@ enum err logstore_check_writable(const struct logstore *store);
 void log_files_evict_and_place(struct logstore *store);
 
 /* ---- logstore_files.c ------------------------------------------------------------------------ */
-ERR_CHECKED enum err files_open(struct disk *disk, struct segment_placement_key key,
-                                enum log_file_kind which, struct disk_file **ret_file,
-                                struct err_note *note);
+ERR_CHECKED enum err files_open(struct disk *disk, struct log_file_id key, enum log_file_kind which,
+                                struct disk_file **ret_file, struct err_note *note);
 /* Creates a file of a unit, replacing any file of that name that an earlier failure left behind. */
-ERR_CHECKED enum err files_create(struct disk *disk, struct segment_placement_key key,
+ERR_CHECKED enum err files_create(struct disk *disk, struct log_file_id key,
                                   enum log_file_kind which, struct disk_file **ret_file,
                                   struct err_note *note);
 ERR_CHECKED enum err files_load_directory(struct logstore *store, struct err_note *note);
@@ -459,7 +456,7 @@ struct logstore_peer *logstore_find_peer(const struct logstore *store, raft_node
 void logstore_peers_free(struct logstore *store);
 void logstore_avoid_peer(struct logstore *store, raft_node_id node);
 void logstore_update_peer_status(struct logstore *store, bool is_round);
-void inventory_announce_change(struct logstore *store, struct segment_placement_key key);
+void inventory_announce_change(struct logstore *store, struct log_file_id key);
 void inventory_receive(struct logstore *store, struct logstore_peer *peer, struct reader *from);
 void inventory_send_pending(struct logstore *store);
 

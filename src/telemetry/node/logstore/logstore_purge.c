@@ -76,6 +76,6 @@ void purge_next_part(struct logstore *store)
     }
     purging->done_until = purging->is_incomplete ? purging->done_until : purging->newest;
     purging->pass_at = store->now + (purging->has_failed ? PURGE_RETRY : LOGSTORE_ROUND / 2);
-    purging->cursor = (struct segment_placement_key){0};
+    purging->cursor = (struct log_file_id){0};
     purging->is_incomplete = purging->has_failed = false;
 }

@@ -150,7 +150,7 @@ static uint64_t next_segment_number(struct logstore *store)
 static void begin_own_segment(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    const struct segment_placement_key key = {next_segment_number(store), store->cfg.storage_id};
+    const struct log_file_id key = {next_segment_number(store), store->cfg.storage_id};
     struct disk_file *file = NULL;
     struct err_note note;
     enum err err = files_create(store->disk, key, FILE_OF_SEGMENT, &file, &note);
@@ -231,8 +231,8 @@ static void finish_local_write(struct logstore *store)
 raft_node_id open_segment_replica_node(const struct logstore *store)
 {
     const struct open_segment *open = &store->open;
-    const struct segment_placement_file next = {.key = {.number = UINT64_MAX},
-                                                .local = {.is_open = true}};
+    const struct log_file_replica_set next = {.key = {.number = UINT64_MAX},
+                                              .local = {.is_open = true}};
     if (store->outgoing[0].to != 0) {
         return store->outgoing[0].to;
     }
@@ -316,7 +316,7 @@ static void complete_synced_puts(struct logstore *store)
 
 static bool open_segment_must_close(const struct logstore *store)
 {
-    const struct segment_placement_file *placement = &store->open.unit->placement;
+    const struct log_file_replica_set *placement = &store->open.unit->placement;
     for (uint32_t i = 0; i < placement->holder_count; i++) {
         if (placement->holders[i].copy.is_sealed || placement->holders[i].copy.is_damaged) {
             /* That node's copy cannot be appended to, so it can only replicate a new segment. */

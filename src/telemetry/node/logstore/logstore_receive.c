@@ -27,7 +27,7 @@ struct incoming_transfer {
     raft_node_id from;
     uint64_t stream;
     uint8_t sender_slot;
-    struct segment_placement_key key;
+    struct log_file_id key;
     struct log_file_replica offered;
     uint64_t size; /* total size in bytes, if the offered file is a part */
     enum incoming_transfer_state state;
@@ -213,7 +213,7 @@ static void accept_or_reject_offer(struct incoming_transfer *transfer, struct st
     if (log_file_is_busy(unit)) {
         return;
     }
-    if (transfer->offered.is_sealed ? !copy_replaces(transfer->offered, local_copy)
+    if (transfer->offered.is_sealed ? !replica_supersedes_old_replica(transfer->offered, local_copy)
                                     : local_copy.is_sealed || local_copy.is_damaged) {
         end_transfer(transfer, TRANSFER_DONE);
         return;
@@ -221,7 +221,7 @@ static void accept_or_reject_offer(struct incoming_transfer *transfer, struct st
     if (transfer->size > store->limit / 2) {
         units_raise_eviction_floor(store, transfer->key.number, transfer->size);
     }
-    if (!segment_placement_is_wanted(&store->view.self, transfer->key, transfer->offered)) {
+    if (!segment_placement_node_retains(&store->view.self, transfer->key, transfer->offered)) {
         end_transfer(transfer, TRANSFER_REJECTED);
     } else if (transfer_may_write(transfer)) {
         store->wants_disk = store->disk == NULL;

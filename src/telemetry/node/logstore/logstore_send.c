@@ -138,7 +138,7 @@ static void advance_outgoing_transfer(struct outgoing_transfer *transfer)
     const struct stored_log_file *unit = log_files_find(store, transfer->key);
     const struct logstore_peer *peer = logstore_find_peer(store, transfer->to);
     if (store->is_stopping || !peer->is_reachable || unit == NULL ||
-        !copy_includes(unit->placement.local, transfer->copy) ||
+        !replica_covers_other_replica(unit->placement.local, transfer->copy) ||
         (transfer->copy.is_sealed && unit->placement.local.covers != transfer->copy.covers)) {
         outgoing_transfer_end(transfer);
         return;
@@ -182,7 +182,8 @@ static void send_next_part(struct logstore *store, struct outgoing_transfer *tra
            !store->is_stopping) {
         struct stored_log_file *unit =
             CONTAINER_OF(list_pop_front(&store->to_send), struct stored_log_file, link);
-        struct segment_placement_step step = segment_placement_plan(&store->view, &unit->placement);
+        struct segment_placement_decision step =
+            segment_placement_plan(&store->view, &unit->placement);
         if (step.action == SEGMENT_PLACEMENT_SEND && !log_file_is_busy(unit) &&
             !is_being_sent(store, unit)) {
             outgoing_transfer_begin(transfer, unit, step.to);
@@ -212,7 +213,7 @@ static void apply_transfer_ack(struct outgoing_transfer *transfer, uint8_t statu
         unit->placement.is_fresh = unit->placement.is_fresh && !peer_copy.is_sealed;
     }
     if (status == TRANSFER_DONE) {
-        if (peer_copy.is_sealed && copy_includes(peer_copy, transfer->copy) &&
+        if (peer_copy.is_sealed && replica_covers_other_replica(peer_copy, transfer->copy) &&
             transfer->key.number >> LOGSTORE_TIME_SHIFT <= store->leaves_since_ms) {
             store->handed_at = store->now;
         }

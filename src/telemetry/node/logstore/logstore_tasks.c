@@ -174,7 +174,7 @@ static void scrub_next_part(struct logstore *store)
             return;
         }
     }
-    store->scrubbed = (struct segment_placement_key){0};
+    store->scrubbed = (struct log_file_id){0};
     store->scrub_at = store->now + store->cfg.scrub_every;
 }
 

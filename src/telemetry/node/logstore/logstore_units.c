@@ -11,7 +11,7 @@ enum {
     EVALUATIONS_PER_STEP = 1024
 };
 
-size_t log_files_lower_bound(const struct logstore *store, struct segment_placement_key key)
+size_t log_files_lower_bound(const struct logstore *store, struct log_file_id key)
 {
     size_t low = 0;
     size_t high = store->unit_count;
@@ -26,8 +26,7 @@ size_t log_files_lower_bound(const struct logstore *store, struct segment_placem
     return low;
 }
 
-struct stored_log_file *log_files_find(const struct logstore *store,
-                                       struct segment_placement_key key)
+struct stored_log_file *log_files_find(const struct logstore *store, struct log_file_id key)
 {
     size_t at = log_files_lower_bound(store, key);
     bool is_it = at < store->unit_count &&
@@ -35,8 +34,7 @@ struct stored_log_file *log_files_find(const struct logstore *store,
     return is_it ? store->units[at] : NULL;
 }
 
-struct stored_log_file *log_files_get_or_create(struct logstore *store,
-                                                struct segment_placement_key key)
+struct stored_log_file *log_files_get_or_create(struct logstore *store, struct log_file_id key)
 {
     struct stored_log_file *unit = log_files_find(store, key);
     if (unit != NULL) {
@@ -140,7 +138,7 @@ void log_file_set_partial_bytes(struct logstore *store, struct stored_log_file *
 void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
                              raft_node_id node, struct log_file_replica copy)
 {
-    struct segment_placement_file *placement = &unit->placement;
+    struct log_file_replica_set *placement = &unit->placement;
     const struct log_file_replica was = segment_placement_replica_on(placement, node);
     if (is_in_same_state(was, copy) && was.covers == copy.covers) {
         return;
