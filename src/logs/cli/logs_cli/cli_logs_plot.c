@@ -140,7 +140,7 @@ static void draw_series(struct ascii_plot *plot, const json_t *series, uint8_t n
 
 static enum err write_plot_row(const struct ascii_plot *plot, size_t row, struct buf *to)
 {
-    bool colours = cli_logs_have_colour();
+    bool colours = cli_logs_should_use_colour();
     double value =
         plot->low + (plot->high - plot->low) / (PLOT_ROWS - 1) * (double)(PLOT_ROWS - 1 - row);
     enum err err = row % 3 == 0 ? buf_printf(to, "%*.4g |", PLOT_AXIS - 2, value)

@@ -34,7 +34,7 @@ void cli_logs_write_escaped(struct writer *to, struct bytes text)
     }
 }
 
-bool cli_logs_have_colour(void)
+bool cli_logs_should_use_colour(void)
 {
     const char *unwanted = getenv("NO_COLOR");
     const char *terminal = getenv("TERM");
@@ -88,7 +88,7 @@ struct cli_log_line *cli_logs_collect_lines(const json_t *streams, bool backward
     return lines;
 }
 
-static json_t *category_of_line(const struct cli_log_line *line, const char *name)
+static json_t *line_labels_in_category(const struct cli_log_line *line, const char *name)
 {
     return json_object_get(json_array_get(line->value, 2), name);
 }
@@ -101,7 +101,7 @@ static struct bytes label_of_line(const struct cli_log_line *line, const char *c
     for (; *names != NULL && found == NULL; names++) {
         found = json_object_get(line->stream, *names);
         if (found == NULL) {
-            found = json_object_get(category_of_line(line, "structuredMetadata"), *names);
+            found = json_object_get(line_labels_in_category(line, "structuredMetadata"), *names);
         }
     }
     return json_in_text(found);
@@ -155,8 +155,8 @@ static bool print_line_as_json(const struct cli_log_line *line)
 {
     json_t *object = json_pack("{sO*sO*sO*sO*sO*}", "time", json_array_get(line->value, 0),
                                "labels", line->stream, "line", json_array_get(line->value, 1),
-                               "metadata", category_of_line(line, "structuredMetadata"), "parsed",
-                               category_of_line(line, "parsed"));
+                               "metadata", line_labels_in_category(line, "structuredMetadata"),
+                               "parsed", line_labels_in_category(line, "parsed"));
     size_t len = json_dumpb(object, NULL, 0, JSON_COMPACT);
     char *text = mem_alloc(len + 1);
     text[json_dumpb(object, text, len, JSON_COMPACT)] = '\n';
@@ -168,7 +168,7 @@ static bool print_line_as_json(const struct cli_log_line *line)
 
 int cli_logs_print(const struct cli_work *work, const struct cli_log_line *lines, size_t count)
 {
-    bool colours = cli_logs_have_colour();
+    bool colours = cli_logs_should_use_colour();
     struct buf text;
     buf_init(&text, SHOWN_BYTES_MAX);
     struct writer to = writer_of(&text);

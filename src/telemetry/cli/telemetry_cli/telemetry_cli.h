@@ -28,7 +28,7 @@ json_t *cli_logs_parse_json(struct bytes text);
  * or \x1b. */
 void cli_logs_write_escaped(struct writer *to, struct bytes text);
 /* True if standard output is a terminal and colours are enabled. */
-bool cli_logs_have_colour(void);
+bool cli_logs_should_use_colour(void);
 /* Prints each warning of a query response as one line on standard error. */
 void cli_logs_print_warnings(const struct cli_work *work, const json_t *answer);
 /* Collects the log lines of a JSON array of Loki streams, sorted oldest first. The caller frees the

@@ -156,7 +156,7 @@ int traces_cli_print_waterfall(const struct cli_work *work, const json_t *trace,
     struct waterfall_printer w = {.to = writer_of(&text),
                                   .start_us = client_number(trace, "start_us"),
                                   .duration_us = client_number(trace, "duration_us"),
-                                  .has_colour = cli_logs_have_colour(),
+                                  .has_colour = cli_logs_should_use_colour(),
                                   .with_attributes = with_attributes};
     write_waterfall_head(&w, trace);
     for (size_t i = 0, k = 0; i <= json_array_size(spans); i++) {
