@@ -83,7 +83,7 @@ static void list_deletions(const struct web_ask *request, struct bytes list)
 
 /* Rejects milliseconds and microseconds. Read as nanoseconds they are in 1970, and such a start
  * would delete the whole history. */
-static int64_t read_deletion_time(struct telemetry_params *params, const char *name,
+static int64_t read_deletion_time(struct telemetry_param_parser *params, const char *name,
                                   int64_t fallback)
 {
     const struct bytes text = telemetry_param(params, name);
@@ -96,7 +96,7 @@ static int64_t read_deletion_time(struct telemetry_params *params, const char *n
     return telemetry_param_time(params, name, fallback);
 }
 
-static enum err encode_deletion(struct telemetry_params *params, struct bytes list,
+static enum err encode_deletion(struct telemetry_param_parser *params, struct bytes list,
                                 struct buf *command)
 {
     struct deletion_request deletion = {.from = read_deletion_time(params, "start", -1),
@@ -125,7 +125,7 @@ static enum err encode_deletion(struct telemetry_params *params, struct bytes li
     return deletion_put_encode(&deletion, command, &params->note);
 }
 
-static enum err encode_cancellation(struct telemetry_params *params, struct bytes list,
+static enum err encode_cancellation(struct telemetry_param_parser *params, struct bytes list,
                                     struct buf *command)
 {
     const struct bytes wanted = telemetry_param(params, "request_id");
@@ -149,7 +149,7 @@ static enum err encode_cancellation(struct telemetry_params *params, struct byte
 static void add_or_cancel_deletion(const struct web_ask *request, struct bytes list)
 {
     const bool cancels = request->http->method == HTTP1_METHOD_DELETE;
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     struct buf command;
     buf_init(&command, DELETION_COMMAND_MAX);
     const enum err err = cancels ? encode_cancellation(&params, list, &command)

@@ -62,7 +62,7 @@ static bool write_detected_labels(const struct telemetry_summary_request *summar
 
 void loki_handle_detected_labels(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     struct telemetry_summary_request summary = {.kind = SEARCH_STREAMS,
                                                 .write = write_detected_labels};
     summary.text = telemetry_param(&params, "query");
@@ -261,18 +261,19 @@ static bool write_detected_values(const struct telemetry_summary_request *summar
 /* Starts the search for a sample of lines. `name` is a field, or empty to list all fields. */
 static void start_field_detection(const struct web_ask *request, struct bytes name)
 {
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     struct telemetry_summary_request summary = {.kind = SEARCH_QUERY,
                                                 .names = name,
                                                 .write = name.len > 0 ? write_detected_values
                                                                       : write_detected_fields};
     summary.text = telemetry_param(&params, "query");
     summary.grid = telemetry_param_range(&params, DETECTED_SINCE);
-    summary.line_limit =
-        telemetry_param_count(&params, "line_limit", DETECTED_LINES_DEFAULT, DETECTED_LINES_MAX);
+    summary.line_limit = telemetry_param_bounded_uint(&params, "line_limit", DETECTED_LINES_DEFAULT,
+                                                      DETECTED_LINES_MAX);
+    summary.limit = telemetry_param_bounded_uint(&params, "field_limit", DETECTED_LIMIT_DEFAULT,
+                                                 DETECTED_LIMIT_MAX);
     summary.limit =
-        telemetry_param_count(&params, "field_limit", DETECTED_LIMIT_DEFAULT, DETECTED_LIMIT_MAX);
-    summary.limit = telemetry_param_count(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
+        telemetry_param_bounded_uint(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
     struct ql_query parsed = {NULL, NULL};
     if (summary.text.len == 0) {
         telemetry_params_fail(&params, "the parameter \"query\" is missing");

@@ -237,15 +237,15 @@ static void on_tail_begun(struct live_tail *begun, enum err err, const char *why
 
 void loki_handle_tail(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     int64_t since = telemetry_param_duration(&params, "since", 3600 * TELEMETRY_SECOND);
     const struct live_tail requested = {
         .query = telemetry_param(&params, "query"),
         .start =
             telemetry_param_time(&params, "start", since < params.now ? params.now - since : 0),
-        .limit = telemetry_param_count(&params, "limit", TAIL_LIMIT_DEFAULT, TAIL_LIMIT_MAX),
-        .write = loki_wants_categories(request->http) ? encode_categorized_tail_message
-                                                      : encode_plain_tail_message,
+        .limit = telemetry_param_bounded_uint(&params, "limit", TAIL_LIMIT_DEFAULT, TAIL_LIMIT_MAX),
+        .write = loki_wants_categorized_labels(request->http) ? encode_categorized_tail_message
+                                                              : encode_plain_tail_message,
         .begun = on_tail_begun,
         .more = on_tail_items_available};
     if (!http_websocket_is_upgrade(request->http->head, request->http->head_data)) {

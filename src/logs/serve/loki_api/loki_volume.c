@@ -133,17 +133,18 @@ static bool write_volumes(const struct telemetry_summary_request *summary,
 static bool write_volume_series(const struct telemetry_summary_request *summary,
                                 const struct search_result *result, struct json_out *out)
 {
-    struct telemetry_ranked_item *ranks = mem_alloc_array(result->series.count + 1, sizeof(*ranks));
+    struct telemetry_index_with_size *ranks =
+        mem_alloc_array(result->series.count + 1, sizeof(*ranks));
     size_t count = 0;
     for (size_t i = 0; i < result->series.count; i++) {
         const struct metric_eval_series *series = &result->series.series[i];
-        ranks[count] = (struct telemetry_ranked_item){.index = i};
+        ranks[count] = (struct telemetry_index_with_size){.index = i};
         for (size_t point = 0; point < series->count; point++) {
             ranks[count].size += series->points[point].value;
         }
         count += !is_missing_target_label(summary, series->labels);
     }
-    telemetry_sort_ranks(ranks, count);
+    telemetry_sort_by_size_descending(ranks, count);
     count = count < summary->limit ? count : summary->limit;
     struct metric_eval_series *largest = mem_alloc_array(count + 1, sizeof(*largest));
     for (size_t i = 0; i < count; i++) {
@@ -162,7 +163,7 @@ static bool write_volume_series(const struct telemetry_summary_request *summary,
 /* ---- the request ----------------------------------------------------------------------------- */
 
 /* Moves the contents of `text` into the request's memory. `err` is the result of writing them. */
-static struct bytes move_to_request_arena(struct telemetry_params *params, struct buf *text,
+static struct bytes move_to_request_arena(struct telemetry_param_parser *params, struct buf *text,
                                           enum err err)
 {
     const uint8_t *copy = arena_dup(params->request->arena, buf_bytes(text));
@@ -176,8 +177,8 @@ static struct bytes move_to_request_arena(struct telemetry_params *params, struc
 }
 
 /* Returns the label set of the names in `targets` or, if that is empty, in the selector. */
-static struct bytes read_grouping_labels(struct telemetry_params *params, struct bytes targets,
-                                         const struct ql_matcher *matcher)
+static struct bytes read_grouping_labels(struct telemetry_param_parser *params,
+                                         struct bytes targets, const struct ql_matcher *matcher)
 {
     struct label *list = mem_alloc_array(QL_LIST_MAX, sizeof(*list));
     size_t count = 0;
@@ -200,13 +201,14 @@ static struct bytes read_grouping_labels(struct telemetry_params *params, struct
     return move_to_request_arena(params, &set, err);
 }
 
-static struct telemetry_summary_request read_volume_request(struct telemetry_params *params)
+static struct telemetry_summary_request read_volume_request(struct telemetry_param_parser *params)
 {
     struct telemetry_summary_request summary = {.text = telemetry_param(params, "query")};
     const struct bytes targets = telemetry_param(params, "targetLabels");
     const struct bytes by = telemetry_param(params, "aggregateBy");
     summary.grid = telemetry_param_range(params, VOLUME_SINCE);
-    summary.limit = telemetry_param_count(params, "limit", VOLUME_LIMIT_DEFAULT, VOLUME_LIMIT_MAX);
+    summary.limit =
+        telemetry_param_bounded_uint(params, "limit", VOLUME_LIMIT_DEFAULT, VOLUME_LIMIT_MAX);
     summary.needs_all_names = targets.len > 0;
     summary.by_label = bytes_eq_str(by, "labels");
     if (by.len > 0 && !summary.by_label && !bytes_eq_str(by, "series")) {
@@ -226,7 +228,7 @@ static struct telemetry_summary_request read_volume_request(struct telemetry_par
 
 void loki_handle_volume(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     struct telemetry_summary_request summary = read_volume_request(&params);
     summary.kind = SEARCH_STREAMS;
     summary.write = write_volumes;
@@ -234,7 +236,7 @@ void loki_handle_volume(const struct web_ask *request)
 }
 
 /* Returns the metric query that sums the bytes of each group in each step. */
-static struct bytes build_volume_range_query(struct telemetry_params *params,
+static struct bytes build_volume_range_query(struct telemetry_param_parser *params,
                                              const struct telemetry_summary_request *summary)
 {
     struct buf text;
@@ -256,7 +258,7 @@ static struct bytes build_volume_range_query(struct telemetry_params *params,
 
 void loki_handle_volume_range(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     struct telemetry_summary_request summary = read_volume_request(&params);
     if (summary.by_label) {
         telemetry_params_fail(&params,

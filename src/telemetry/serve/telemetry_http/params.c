@@ -24,16 +24,16 @@ enum {
 #define SHOWN(value)                                                                               \
     (int)((value).len < VALUE_SHOWN_MAX ? (value).len : VALUE_SHOWN_MAX), (value).data
 
-struct telemetry_params telemetry_params_of(const struct web_ask *request)
+struct telemetry_param_parser telemetry_params_of(const struct web_ask *request)
 {
     /* Round up to the end of the current millisecond, so that a log line stamped within it is not
      * in the future. */
     int64_t now_ms = (int64_t)loop_wall_clock() + 1;
-    return (struct telemetry_params){.request = request->http,
-                                     .now = now_ms * (TELEMETRY_SECOND / 1000)};
+    return (struct telemetry_param_parser){.request = request->http,
+                                           .now = now_ms * (TELEMETRY_SECOND / 1000)};
 }
 
-void telemetry_params_fail(struct telemetry_params *params, const char *format, ...)
+void telemetry_params_fail(struct telemetry_param_parser *params, const char *format, ...)
 {
     if (params->err == ERR_OK) {
         va_list args;
@@ -44,7 +44,7 @@ void telemetry_params_fail(struct telemetry_params *params, const char *format, 
     }
 }
 
-static struct bytes decode_param(struct telemetry_params *params, struct bytes raw)
+static struct bytes decode_param(struct telemetry_param_parser *params, struct bytes raw)
 {
     struct bytes plain = {NULL, 0};
     if (http_percent_decode(raw, HTTP_PLUS_IS_SPACE, params->request->arena, &plain) != ERR_OK) {
@@ -56,7 +56,7 @@ static struct bytes decode_param(struct telemetry_params *params, struct bytes r
 
 /* Returns the next non-empty value of the parameter `name` in `*rest`, or an empty string if there
  * is none left. */
-static struct bytes next_param(struct telemetry_params *params, struct bytes *rest,
+static struct bytes next_param(struct telemetry_param_parser *params, struct bytes *rest,
                                const char *name)
 {
     for (struct http_param param; params->err == ERR_OK && http_query_next(rest, &param);) {
@@ -68,7 +68,7 @@ static struct bytes next_param(struct telemetry_params *params, struct bytes *re
     return BYTES_LITERAL("");
 }
 
-struct bytes telemetry_param(struct telemetry_params *params, const char *name)
+struct bytes telemetry_param(struct telemetry_param_parser *params, const char *name)
 {
     struct bytes form = params->request->body;
     struct bytes target = params->request->query.text;
@@ -76,8 +76,8 @@ struct bytes telemetry_param(struct telemetry_params *params, const char *name)
     return value.len > 0 ? value : next_param(params, &target, name);
 }
 
-size_t telemetry_param_all(struct telemetry_params *params, const char *name, struct bytes *values,
-                           size_t count, size_t max)
+size_t telemetry_param_all(struct telemetry_param_parser *params, const char *name,
+                           struct bytes *values, size_t count, size_t max)
 {
     struct bytes places[] = {params->request->body, params->request->query.text};
     for (size_t i = 0; i < 2; i++) {
@@ -92,8 +92,8 @@ size_t telemetry_param_all(struct telemetry_params *params, const char *name, st
     return count;
 }
 
-uint32_t telemetry_param_count(struct telemetry_params *params, const char *name, uint32_t fallback,
-                               uint32_t max)
+uint32_t telemetry_param_bounded_uint(struct telemetry_param_parser *params, const char *name,
+                                      uint32_t fallback, uint32_t max)
 {
     struct bytes text = telemetry_param(params, name);
     uint64_t count = fallback;
@@ -123,7 +123,7 @@ static bool read_seconds(struct bytes text, double *ret_seconds)
 
 /* Reads a timestamp before 1970 as 0, and a timestamp after LAST_YEAR as TIME_MAX. The year may
  * have a sign and more than four digits, like the earliest and latest times of Prometheus. */
-static bool read_distant_time(struct bytes text, int64_t *ret_ns)
+static bool read_out_of_range_time_clamped(struct bytes text, int64_t *ret_ns)
 {
     const bool is_negative = bytes_has_prefix(text, BYTES_LITERAL("-"));
     text = bytes_from(text, is_negative ? 1 : 0);
@@ -148,7 +148,8 @@ static bool read_distant_time(struct bytes text, int64_t *ret_ns)
     return true;
 }
 
-int64_t telemetry_param_time(struct telemetry_params *params, const char *name, int64_t fallback)
+int64_t telemetry_param_time(struct telemetry_param_parser *params, const char *name,
+                             int64_t fallback)
 {
     struct bytes text = telemetry_param(params, name);
     uint64_t ns = 0;
@@ -162,7 +163,7 @@ int64_t telemetry_param_time(struct telemetry_params *params, const char *name, 
         return ns < TIME_MAX && !is_no_end ? (int64_t)ns : TIME_MAX;
     }
     int64_t distant_ns = 0;
-    if (read_distant_time(text, &distant_ns)) {
+    if (read_out_of_range_time_clamped(text, &distant_ns)) {
         return distant_ns;
     }
     if (read_seconds(text, &seconds)) {
@@ -175,7 +176,7 @@ int64_t telemetry_param_time(struct telemetry_params *params, const char *name, 
     return fallback;
 }
 
-int64_t telemetry_param_duration(struct telemetry_params *params, const char *name,
+int64_t telemetry_param_duration(struct telemetry_param_parser *params, const char *name,
                                  int64_t fallback)
 {
     struct bytes text = telemetry_param(params, name);
@@ -196,7 +197,7 @@ int64_t telemetry_param_duration(struct telemetry_params *params, const char *na
     return fallback;
 }
 
-struct metric_eval_step_times telemetry_param_range(struct telemetry_params *params,
+struct metric_eval_step_times telemetry_param_range(struct telemetry_param_parser *params,
                                                     int64_t default_since)
 {
     int64_t since = telemetry_param_duration(params, "since", default_since);
@@ -209,7 +210,8 @@ struct metric_eval_step_times telemetry_param_range(struct telemetry_params *par
     return (struct metric_eval_step_times){.start = start, .end = end};
 }
 
-int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_step_times range)
+int64_t telemetry_param_step(struct telemetry_param_parser *params,
+                             struct metric_eval_step_times range)
 {
     const int64_t usual_s = (range.end - range.start) / TELEMETRY_SECOND / DEFAULT_STEPS;
     const int64_t step =

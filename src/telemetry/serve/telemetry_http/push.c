@@ -378,7 +378,7 @@ static bool reject_spans_if_unsupported(const struct web_ask *request)
 
 /* Returns the name under which a push is charged. Deployed services share one address and have no
  * token, so their sender keys tell them apart. */
-static struct bytes sender_name(const struct web_ask *request)
+static struct bytes sender_name_for_quota(const struct web_ask *request)
 {
     const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
     const struct bytes service = token_cache_sender_of(request->frontend->web->node, key);
@@ -410,7 +410,7 @@ static void begin_push(const struct web_ask *web_request, enum otlp_signal signa
     push->is_json = telemetry_is_json(request);
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
-        (struct ingest_sender){.name = sender_name(web_request),
+        (struct ingest_sender){.name = sender_name_for_quota(web_request),
                                .may_resend = true,
                                .dedups_entries = bytes_eq_str(request->path, "/loki/api/v1/push")};
     push->held = &push->frontend->held[crc32c(0, push->sender.name.data, push->sender.name.len) %

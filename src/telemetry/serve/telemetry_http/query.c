@@ -47,7 +47,7 @@ struct query_request {
 };
 
 /* A response body, kept until it has been sent to the client. */
-struct pending_response {
+struct response_body_being_sent {
     struct http_loan loan;
     struct iovec piece;
     struct buf text;
@@ -87,7 +87,7 @@ static void write_query_stats(const struct query_request *query, size_t lines, s
     json_out_object_end(out);
 }
 
-static void begin_query_data(struct json_out *out)
+static void write_success_and_data_key(struct json_out *out)
 {
     json_out_field_str(out, "status", "success");
     json_out_key(out, "data");
@@ -98,7 +98,7 @@ static void write_query_result(struct query_request *query, struct json_out *out
 {
     const struct search_result *result = query->result;
     size_t lines = result->line_count;
-    begin_query_data(out);
+    write_success_and_data_key(out);
     json_out_object(out);
     if (result->has_series) {
         telemetry_write_series(out, &result->series, query->instant && !result->series.is_matrix);
@@ -122,13 +122,13 @@ static void write_query_result(struct query_request *query, struct json_out *out
 
 static void write_query_labels(struct query_request *query, struct json_out *out)
 {
-    begin_query_data(out);
+    write_success_and_data_key(out);
     telemetry_write_labels(out, query->result, query->name);
 }
 
 static void write_query_streams(struct query_request *query, struct json_out *out)
 {
-    begin_query_data(out);
+    write_success_and_data_key(out);
     telemetry_write_streams(out, query->result);
 }
 
@@ -139,7 +139,7 @@ static void write_query_index_stats(struct query_request *query, struct json_out
 
 static void write_query_patterns(struct query_request *query, struct json_out *out)
 {
-    begin_query_data(out);
+    write_success_and_data_key(out);
     loki_write_patterns(out, query->result);
 }
 
@@ -191,7 +191,8 @@ static void reject_query(struct query_request *query, enum err err, const char *
 
 static void on_response_sent(struct http_loan *loan)
 {
-    struct pending_response *answer = CONTAINER_OF(loan, struct pending_response, loan);
+    struct response_body_being_sent *answer =
+        CONTAINER_OF(loan, struct response_body_being_sent, loan);
     telemetry_budget_release(answer->budget, answer->text.len);
     buf_done(&answer->text);
     mem_free(answer);
@@ -211,7 +212,7 @@ void telemetry_respond_json(struct telemetry_frontend *frontend, struct http_req
                                "too many responses are waiting for slow clients: try again");
         return;
     }
-    struct pending_response *answer = mem_alloc(sizeof(*answer));
+    struct response_body_being_sent *answer = mem_alloc(sizeof(*answer));
     answer->text = *text;
     answer->budget = frontend->responses;
     answer->piece = (struct iovec){answer->text.data, answer->text.len};
@@ -291,7 +292,7 @@ static struct query_request *query_request_new(const struct web_ask *request, en
     return query;
 }
 
-static void query_start(struct query_request *query, struct telemetry_params *params)
+static void query_start(struct query_request *query, struct telemetry_param_parser *params)
 {
     query->search.time = (clk_ns)telemetry_param_duration(params, "timeout", 0);
     if (params->err != ERR_OK) {
@@ -308,7 +309,7 @@ static void query_start(struct query_request *query, struct telemetry_params *pa
 
 /* Reads and parses the "query" parameter. Returns true if it is a valid query for log lines, as
  * opposed to a metric query. */
-static bool read_query_text(struct query_request *query, struct telemetry_params *params)
+static bool read_query_text(struct query_request *query, struct telemetry_param_parser *params)
 {
     struct ql_query parsed = {NULL, NULL};
     query->texts[0] = telemetry_param(params, "query");
@@ -329,7 +330,7 @@ void telemetry_handle_query(const struct web_ask *request)
     if (query == NULL) {
         return;
     }
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     int64_t time = telemetry_param_time(&params, "time", params.now);
     if (read_query_text(query, &params)) {
         telemetry_params_fail(&params,
@@ -340,7 +341,8 @@ void telemetry_handle_query(const struct web_ask *request)
     query_start(query, &params);
 }
 
-static void read_log_query_params(struct query_request *query, struct telemetry_params *params)
+static void read_log_query_params(struct query_request *query,
+                                  struct telemetry_param_parser *params)
 {
     struct bytes direction = telemetry_param(params, "direction");
     query->search.backward = !bytes_eq_nocase(direction, BYTES_LITERAL("forward"));
@@ -348,15 +350,15 @@ static void read_log_query_params(struct query_request *query, struct telemetry_
         !bytes_eq_nocase(direction, BYTES_LITERAL("backward"))) {
         telemetry_params_fail(params, "direction must be forward or backward");
     }
-    query->limit = telemetry_param_count(params, "limit", DEFAULT_LIMIT, SEARCH_LIMIT_MAX);
+    query->limit = telemetry_param_bounded_uint(params, "limit", DEFAULT_LIMIT, SEARCH_LIMIT_MAX);
     query->interval = telemetry_param_duration(params, "interval", 0);
     query->search.limit = query->interval > 0 ? SEARCH_LIMIT_MAX : query->limit;
-    query->categories = loki_wants_categories(params->request);
+    query->categories = loki_wants_categorized_labels(params->request);
 }
 
 /* Reads the "step" parameter. For Loki, the range is widened so that it starts and ends at
  * multiples of the step. For Prometheus, the steps begin at "start". */
-static void read_step_param(struct query_request *query, struct telemetry_params *params)
+static void read_step_param(struct query_request *query, struct telemetry_param_parser *params)
 {
     struct metric_eval_step_times *grid = &query->search.grid;
     grid->step = telemetry_param_step(params, *grid);
@@ -378,7 +380,7 @@ void telemetry_handle_query_range(const struct web_ask *request)
     if (query == NULL) {
         return;
     }
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     query->search.grid = telemetry_param_range(&params, HOUR);
     if (read_query_text(query, &params)) {
         read_log_query_params(query, &params);
@@ -401,7 +403,7 @@ static void start_stream_search(const struct web_ask *request, enum search_kind 
     if (query == NULL) {
         return;
     }
-    struct telemetry_params params = telemetry_params_of(request);
+    struct telemetry_param_parser params = telemetry_params_of(request);
     struct search *search = &query->search;
     bool of_samples = search->dialect == QL_DIALECT_PROMQL;
     for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
@@ -442,7 +444,7 @@ void loki_handle_patterns(const struct web_ask *request)
     start_stream_search(request, SEARCH_TEMPLATES, BYTES_LITERAL(""), write_query_patterns);
 }
 
-void telemetry_summarize(const struct web_ask *request, struct telemetry_params *params,
+void telemetry_summarize(const struct web_ask *request, struct telemetry_param_parser *params,
                          const struct telemetry_summary_request *summary)
 {
     struct query_request *query = query_request_new(request, summary->kind, write_query_summary);

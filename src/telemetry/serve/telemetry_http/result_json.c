@@ -9,7 +9,7 @@ enum {
     STRINGS_UNSORTED_MIN = 1024
 };
 
-bool loki_wants_categories(const struct http_request *request)
+bool loki_wants_categorized_labels(const struct http_request *request)
 {
     struct bytes rest =
         http_request_header(request, BYTES_LITERAL("X-Loki-Response-Encoding-Flags"));
@@ -63,7 +63,7 @@ static int compare_line_indexes(const void *left, const void *right, void *order
     return sign != 0 ? sign : (a > b) - (a < b);
 }
 
-static void write_category(struct json_out *out, const char *name, struct bytes labels)
+static void write_label_category(struct json_out *out, const char *name, struct bytes labels)
 {
     if (labels.len > 0) {
         json_out_key(out, name);
@@ -79,8 +79,8 @@ static void write_line_value(struct json_out *out, const struct search_line *lin
     json_out_bytes(out, line->text);
     if (categories) {
         json_out_object(out);
-        write_category(out, "structuredMetadata", line->metadata);
-        write_category(out, "parsed", line->parsed);
+        write_label_category(out, "structuredMetadata", line->metadata);
+        write_label_category(out, "parsed", line->parsed);
         json_out_object_end(out);
     }
     json_out_array_end(out);
@@ -244,27 +244,28 @@ void loki_write_index_stats(struct json_out *out, const struct search_result *re
     json_out_field_u64(out, "bytes", sum.text_bytes);
 }
 
-static int compare_ranks(const void *left, const void *right)
+static int compare_by_size_descending(const void *left, const void *right)
 {
-    const struct telemetry_ranked_item *a = left;
-    const struct telemetry_ranked_item *b = right;
+    const struct telemetry_index_with_size *a = left;
+    const struct telemetry_index_with_size *b = right;
     const int sign = (a->size < b->size) - (a->size > b->size);
     return sign != 0 ? sign : (a->index > b->index) - (a->index < b->index);
 }
 
-void telemetry_sort_ranks(struct telemetry_ranked_item *ranks, size_t count)
+void telemetry_sort_by_size_descending(struct telemetry_index_with_size *ranks, size_t count)
 {
-    qsort(ranks, count, sizeof(*ranks), compare_ranks);
+    qsort(ranks, count, sizeof(*ranks), compare_by_size_descending);
 }
 
 /* Logs Drilldown shows only the first 500 patterns. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result)
 {
-    struct telemetry_ranked_item *ranks = mem_alloc_array(result->tally_count + 1, sizeof(*ranks));
+    struct telemetry_index_with_size *ranks =
+        mem_alloc_array(result->tally_count + 1, sizeof(*ranks));
     for (size_t i = 0; i < result->tally_count; i++) {
-        ranks[i] = (struct telemetry_ranked_item){i, (double)result->tallies[i].lines};
+        ranks[i] = (struct telemetry_index_with_size){i, (double)result->tallies[i].lines};
     }
-    telemetry_sort_ranks(ranks, result->tally_count);
+    telemetry_sort_by_size_descending(ranks, result->tally_count);
     json_out_array(out);
     for (size_t i = 0; i < result->tally_count; i++) {
         const struct search_stream_totals *tally = &result->tallies[ranks[i].index];

@@ -125,42 +125,44 @@ bool telemetry_is_json(const struct http_request *request);
 /* Parses the parameters of a request from its form body and its query string. The first error is
  * kept in `err` and `note`, and an invalid parameter is replaced by its default. A parameter with
  * an empty value counts as absent. */
-struct telemetry_params {
+struct telemetry_param_parser {
     const struct http_request *request;
     int64_t now; /* current time, in ns since 1970 */
     enum err err;
     struct err_note note;
 };
 
-struct telemetry_params telemetry_params_of(const struct web_ask *request);
+struct telemetry_param_parser telemetry_params_of(const struct web_ask *request);
 /* Records a parameter error with a formatted message, unless an earlier error is already
  * recorded. */
-void telemetry_params_fail(struct telemetry_params *params, const char *format, ...)
+void telemetry_params_fail(struct telemetry_param_parser *params, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Returns the percent-decoded value of a parameter, borrowed from the request. The result is empty
  * if the parameter is absent. */
-struct bytes telemetry_param(struct telemetry_params *params, const char *name);
+struct bytes telemetry_param(struct telemetry_param_parser *params, const char *name);
 /* Appends all values of the parameter `name` to `values`, which already has `count` entries, and
  * returns the new count. */
-size_t telemetry_param_all(struct telemetry_params *params, const char *name, struct bytes *values,
-                           size_t count, size_t max);
+size_t telemetry_param_all(struct telemetry_param_parser *params, const char *name,
+                           struct bytes *values, size_t count, size_t max);
 /* Returns an integer parameter in the range 1 to `max`, or `fallback` if the parameter is absent or
  * invalid. */
-uint32_t telemetry_param_count(struct telemetry_params *params, const char *name, uint32_t fallback,
-                               uint32_t max);
+uint32_t telemetry_param_bounded_uint(struct telemetry_param_parser *params, const char *name,
+                                      uint32_t fallback, uint32_t max);
 /* Returns a time parameter in ns since 1970. Accepts seconds (up to ten digits, or with a decimal
  * point), nanoseconds, or RFC 3339. Times and durations are clamped so that adding them cannot
  * overflow. */
-int64_t telemetry_param_time(struct telemetry_params *params, const char *name, int64_t fallback);
+int64_t telemetry_param_time(struct telemetry_param_parser *params, const char *name,
+                             int64_t fallback);
 /* Returns a duration parameter in ns. Accepts a number of seconds, or a form like "1m30s". */
-int64_t telemetry_param_duration(struct telemetry_params *params, const char *name,
+int64_t telemetry_param_duration(struct telemetry_param_parser *params, const char *name,
                                  int64_t fallback);
 /* Returns the time range given by the parameters "start", "end" and "since". The result's `step` is
  * 0. */
-struct metric_eval_step_times telemetry_param_range(struct telemetry_params *params,
+struct metric_eval_step_times telemetry_param_range(struct telemetry_param_parser *params,
                                                     int64_t default_since);
 /* Returns the parameter "step" in ns. The default depends on the length of `range`. */
-int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_step_times range);
+int64_t telemetry_param_step(struct telemetry_param_parser *params,
+                             struct metric_eval_step_times range);
 /* Returns the NAME of a path that ends in NAME/values. For any other path, rejects the request and
  * returns an empty name. */
 struct bytes telemetry_label_name_in_path(const struct web_ask *request);
@@ -169,7 +171,7 @@ struct bytes telemetry_label_name_in_path(const struct web_ask *request);
 
 /* Returns whether the client wants structured metadata and parsed labels listed with each log line,
  * instead of merged into the stream's labels. */
-bool loki_wants_categories(const struct http_request *request);
+bool loki_wants_categorized_labels(const struct http_request *request);
 /* Writes a label set as a JSON object. */
 void telemetry_write_label_set(struct json_out *out, struct bytes labels);
 /* Writes log lines as a JSON array of {"stream", "values"} objects. The lines of each stream keep
@@ -189,13 +191,13 @@ void telemetry_write_labels(struct json_out *out, const struct search_result *re
 void loki_write_index_stats(struct json_out *out, const struct search_result *result);
 
 /* The position of an item in a result, and a size to order it by. */
-struct telemetry_ranked_item {
+struct telemetry_index_with_size {
     size_t index;
     double size;
 };
 
 /* Sorts by descending size, and then by position. */
-void telemetry_sort_ranks(struct telemetry_ranked_item *ranks, size_t count);
+void telemetry_sort_by_size_descending(struct telemetry_index_with_size *ranks, size_t count);
 /* Writes the result's line templates (patterns) as a JSON array, the most frequent first. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result);
 

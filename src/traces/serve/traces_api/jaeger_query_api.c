@@ -12,7 +12,7 @@ enum {
 };
 
 /* Returns a parameter that is a whole number of `unit` ns, in ns. */
-static int64_t read_jaeger_number_param(struct telemetry_params *params, const char *name,
+static int64_t read_jaeger_number_param(struct telemetry_param_parser *params, const char *name,
                                         int64_t unit, int64_t fallback)
 {
     const struct bytes text = telemetry_param(params, name);
@@ -27,7 +27,7 @@ static int64_t read_jaeger_number_param(struct telemetry_params *params, const c
     return (int64_t)min_u64(number, (uint64_t)(TIME_MAX / unit - 1)) * unit;
 }
 
-static void read_jaeger_tags(struct telemetry_params *params, struct trace_request *request)
+static void read_jaeger_tags(struct telemetry_param_parser *params, struct trace_request *request)
 {
     const struct bytes text = telemetry_param(params, "tags");
     if (text.len == 0) {
@@ -52,7 +52,7 @@ static void get_jaeger_trace(const struct web_ask *request)
 
 static void search_jaeger_traces(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(web_request);
+    struct telemetry_param_parser params = telemetry_params_of(web_request);
     const int64_t limit = read_jaeger_number_param(&params, "limit", 1, 0);
     struct trace_request request = {
         .kind = TRACE_SEARCH,
@@ -77,7 +77,7 @@ static void search_jaeger_traces(const struct web_ask *web_request)
 
 static void list_jaeger_services(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(web_request);
+    struct telemetry_param_parser params = telemetry_params_of(web_request);
     const struct trace_request request = {
         .kind = TRACE_SERVICES, .as_jaeger = true, .end = TIME_MAX};
     traces_api_start_lookup(web_request, &params, &request);
@@ -91,7 +91,7 @@ static void list_jaeger_operations(const struct web_ask *web_request)
         web_refuse_path(web_request->frontend, web_request->http);
         return;
     }
-    struct telemetry_params params = telemetry_params_of(web_request);
+    struct telemetry_param_parser params = telemetry_params_of(web_request);
     const struct trace_request request = {.kind = TRACE_OPERATIONS,
                                           .as_jaeger = true,
                                           .end = TIME_MAX,
@@ -102,7 +102,7 @@ static void list_jaeger_operations(const struct web_ask *web_request)
 static void list_jaeger_dependencies(const struct web_ask *web_request)
 {
     const int64_t ms = TELEMETRY_SECOND / 1000;
-    struct telemetry_params params = telemetry_params_of(web_request);
+    struct telemetry_param_parser params = telemetry_params_of(web_request);
     const int64_t end = read_jaeger_number_param(&params, "endTs", ms, params.now) + ms;
     const int64_t lookback = read_jaeger_number_param(&params, "lookback", ms, DAY) + ms;
     const struct trace_request request = {.kind = TRACE_MAP,

@@ -9,7 +9,7 @@ enum {
     FOUND_DEFAULT = 20
 };
 
-uint64_t traces_api_duration_param(struct telemetry_params *params, const char *name)
+uint64_t traces_api_duration_param(struct telemetry_param_parser *params, const char *name)
 {
     const struct bytes text = telemetry_param(params, name);
     double seconds = 0;
@@ -22,7 +22,7 @@ uint64_t traces_api_duration_param(struct telemetry_params *params, const char *
     return (uint64_t)(seconds * 1e6 + 0.5);
 }
 
-void traces_api_add_tag(struct telemetry_params *params, struct trace_request *request,
+void traces_api_add_tag(struct telemetry_param_parser *params, struct trace_request *request,
                         struct bytes name, struct bytes value)
 {
     if (bytes_eq_str(name, "error") && bytes_eq_str(value, "true")) {
@@ -34,7 +34,7 @@ void traces_api_add_tag(struct telemetry_params *params, struct trace_request *r
     }
 }
 
-void traces_api_read_tags(struct telemetry_params *params, char separator,
+void traces_api_read_tags(struct telemetry_param_parser *params, char separator,
                           struct trace_request *request)
 {
     struct bytes tags[TRACE_TAGS_MAX];
@@ -53,7 +53,7 @@ void traces_api_read_tags(struct telemetry_params *params, char separator,
 
 void traces_api_get_by_id(const struct web_ask *web_request, bool as_jaeger)
 {
-    struct telemetry_params params = telemetry_params_of(web_request);
+    struct telemetry_param_parser params = telemetry_params_of(web_request);
     struct trace_request request = {.kind = TRACE_BY_ID, .as_jaeger = as_jaeger, .end = TIME_MAX};
     if (!trace_id_parse(web_request->rest, request.id)) {
         telemetry_params_fail(&params,
@@ -65,7 +65,7 @@ void traces_api_get_by_id(const struct web_ask *web_request, bool as_jaeger)
 
 /* ---- Flotilla's API -------------------------------------------------------------------------- */
 
-static struct trace_request read_range_and_service(struct telemetry_params *params,
+static struct trace_request read_range_and_service(struct telemetry_param_parser *params,
                                                    enum trace_request_kind kind,
                                                    int64_t default_since)
 {
@@ -87,20 +87,20 @@ static void get_trace(const struct web_ask *request)
 
 static void search_traces(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(web_request);
+    struct telemetry_param_parser params = telemetry_params_of(web_request);
     struct trace_request request = read_range_and_service(&params, TRACE_SEARCH, HOUR);
     request.operation = telemetry_param(&params, "operation");
     request.only_errors = web_flag(web_request, "errors");
     request.min_duration_us = traces_api_duration_param(&params, "min_duration");
     request.max_duration_us = traces_api_duration_param(&params, "max_duration");
-    request.limit = telemetry_param_count(&params, "limit", FOUND_DEFAULT, TRACE_FOUND_MAX);
+    request.limit = telemetry_param_bounded_uint(&params, "limit", FOUND_DEFAULT, TRACE_FOUND_MAX);
     traces_api_read_tags(&params, '=', &request);
     traces_api_start_lookup(web_request, &params, &request);
 }
 
 static void get_service_map(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(web_request);
+    struct telemetry_param_parser params = telemetry_params_of(web_request);
     const struct trace_request request = read_range_and_service(&params, TRACE_MAP, 5 * MINUTE);
     traces_api_start_lookup(web_request, &params, &request);
 }

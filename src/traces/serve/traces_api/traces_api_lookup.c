@@ -163,7 +163,8 @@ static void cancel_trace_lookup(struct web_op *op)
     buf_done(&lookup_op->text);
 }
 
-void traces_api_start_lookup(const struct web_ask *web_request, struct telemetry_params *params,
+void traces_api_start_lookup(const struct web_ask *web_request,
+                             struct telemetry_param_parser *params,
                              const struct trace_request *request)
 {
     const clk_ns timeout =
