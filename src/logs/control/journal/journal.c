@@ -25,7 +25,7 @@ enum {
     RENDERED_BYTES_MAX = 12 * 1024 * 1024
 };
 
-enum journal_source {
+enum journal_log_kind {
     JOURNAL_EVENTS,
     JOURNAL_REQUESTS,
     JOURNAL_SOURCES
@@ -216,7 +216,8 @@ static void post_to_controller_thread(struct journal *journal, void (*fn)(void *
 }
 
 /* Buffers the bytes, or returns false if they do not fit. The caller holds the lock. */
-static bool buffer_log_data(struct journal *journal, enum journal_source source, struct bytes more)
+static bool buffer_log_data(struct journal *journal, enum journal_log_kind source,
+                            struct bytes more)
 {
     const size_t before = buffered_bytes(journal);
     if (buf_append(&journal->lines[source], more) != ERR_OK) {
