@@ -86,8 +86,8 @@ static bool begin_logs_command(const struct cli_call *call, size_t min, struct l
 
 /* Writes the form body of a query. The server-side timeout is 80% of the client's, so that the node
  * returns partial results before the client gives up. */
-static enum err write_query_form(const struct logs_command *logs, struct bytes query,
-                                 const char *more, struct buf *to)
+static enum err write_query_form_body(const struct logs_command *logs, struct bytes query,
+                                      const char *more, struct buf *to)
 {
     unsigned long long timeout_ms = logs->work.client.timeout_s * 800;
     TRY(buf_printf(to, "timeout=%llums&%s&query=", timeout_ms, more));
@@ -109,7 +109,7 @@ static int send_logs_query(struct logs_command *logs, const char *path, struct b
     struct err_note note = {{0}};
     struct buf form;
     buf_init(&form, FORM_BYTES_MAX);
-    int code = write_query_form(logs, query, more, &form) == ERR_OK
+    int code = write_query_form_body(logs, query, more, &form) == ERR_OK
                    ? CLIENT_OK
                    : cli_usage(logs->work.call, "the query is too long: the limit is %d bytes",
                                QL_TEXT_MAX);
@@ -280,8 +280,8 @@ enum trace_id_location {
     TRACE_LOCATIONS
 };
 
-static enum err write_logs_query(const struct cli_work *work, enum trace_id_location place,
-                                 struct buf *query)
+static enum err build_logql_from_flags(const struct cli_work *work, enum trace_id_location place,
+                                       struct buf *query)
 {
     const char *trace = logs_options(work)->trace;
     struct writer to = writer_of(query);
@@ -355,7 +355,7 @@ int cli_logs_show(const struct cli_call *call)
     for (enum trace_id_location place = TRACE_IN_TEXT; place < TRACE_LOCATIONS; place++) {
         buf_init(&texts[place], QL_TEXT_MAX);
         if (err == ERR_OK) {
-            err = write_logs_query(&logs.work, place, &texts[place]);
+            err = build_logql_from_flags(&logs.work, place, &texts[place]);
         }
         if (err == ERR_OK && levels != NULL) {
             err = buf_printf(&texts[place], " | detected_level=~\"%s\"", levels);
