@@ -7,7 +7,7 @@
 
 /* ---- loki_label_counts.c --------------------------------------------------------------------- */
 
-struct label_count {
+struct label_pair_count {
     struct label key;
     uint64_t sum;
     unsigned flags;
@@ -26,10 +26,10 @@ void label_counts_done(struct label_counts *counts);
 /* Returns a copy that lives as long as the table. At the memory limit, sets `is_full`. */
 struct bytes label_counts_copy_text(struct label_counts *counts, struct bytes text);
 /* Adds a row, whose key must outlive the table. Does nothing if the table is full. */
-void label_counts_add(struct label_counts *counts, struct label_count row);
+void label_counts_add(struct label_counts *counts, struct label_pair_count row);
 /* Sorts the rows by name and value, and merges equal keys: sums are added and flags are united.
  * Returns `count` rows, which are valid until the next label_counts_add. */
-struct label_count *label_counts_sort_and_merge(struct label_counts *counts);
+struct label_pair_count *label_counts_sort_and_merge(struct label_counts *counts);
 
 /* ---- loki_json_paths.c ----------------------------------------------------------------------- */
 

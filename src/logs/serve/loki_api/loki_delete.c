@@ -29,14 +29,14 @@ static void write_deletion_time(struct json_out *out, const char *key, int64_t m
     json_out_field_double(out, key, (double)ms / 1000);
 }
 
-struct purge_report {
+struct node_deletion_progress {
     raft_node_id node;
     clk_ms until;
 };
 
-static void read_purge_report(void *context, const struct news_fact *fact)
+static void read_node_deletion_progress(void *context, const struct news_fact *fact)
 {
-    struct purge_report *report = context;
+    struct node_deletion_progress *report = context;
     if (fact->node == report->node && fact->value.len == sizeof(uint64_t)) {
         report->until = get_u64(fact->value.data);
     }
@@ -50,8 +50,8 @@ static clk_ms purged_everywhere_until(struct node_edge *edge)
     node_soft_status_get(edge, &ap_status);
     clk_ms until = ap_status.member_count > 0 ? UINT64_MAX : 0;
     for (uint32_t i = 0; i < ap_status.member_count; i++) {
-        struct purge_report report = {.node = ap_status.members[i].id};
-        news_each_told(edge, BROADCAST_PURGED, read_purge_report, &report);
+        struct node_deletion_progress report = {.node = ap_status.members[i].id};
+        news_each_told(edge, BROADCAST_PURGED, read_node_deletion_progress, &report);
         until = min_u64(until, report.until);
     }
     return until;

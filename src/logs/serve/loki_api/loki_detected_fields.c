@@ -24,7 +24,7 @@ enum detected_log_format {
 /* ---- labels ---------------------------------------------------------------------------------- */
 
 /* Returns how many of the `count` rows have the name of the first row. */
-static size_t count_rows_of_name(const struct label_count *rows, size_t count)
+static size_t count_rows_of_name(const struct label_pair_count *rows, size_t count)
 {
     size_t same = 1;
     while (same < count && bytes_eq(rows[same].key.name, rows->key.name)) {
@@ -42,10 +42,10 @@ static bool write_detected_labels(const struct telemetry_summary_request *summar
     for (size_t i = 0; i < result->tally_count && !counts.is_full; i++) {
         struct bytes labels = result->tallies[i].key;
         for (struct label label; labels_next(&labels, &label);) {
-            label_counts_add(&counts, (struct label_count){.key = label});
+            label_counts_add(&counts, (struct label_pair_count){.key = label});
         }
     }
-    const struct label_count *rows = label_counts_sort_and_merge(&counts);
+    const struct label_pair_count *rows = label_counts_sort_and_merge(&counts);
     json_out_field_array(out, "detectedLabels");
     for (size_t at = 0; at < counts.count;) {
         const size_t values = count_rows_of_name(&rows[at], counts.count - at);
@@ -87,11 +87,12 @@ static void add_found_fields(struct field_finder *finder, struct bytes fields, u
     fields = is_borrowed && wants_all ? label_counts_copy_text(finder->counts, fields) : fields;
     for (struct label field; labels_next(&fields, &field);) {
         if (wants_all && !bytes_has_prefix(field.name, BYTES_LITERAL("__error"))) {
-            label_counts_add(finder->counts, (struct label_count){.key = field, .flags = flags});
+            label_counts_add(finder->counts,
+                             (struct label_pair_count){.key = field, .flags = flags});
         } else if (bytes_eq(field.name, finder->only)) {
             const struct label kept = {finder->only,
                                        label_counts_copy_text(finder->counts, field.value)};
-            label_counts_add(finder->counts, (struct label_count){.key = kept});
+            label_counts_add(finder->counts, (struct label_pair_count){.key = kept});
         }
     }
 }
@@ -115,8 +116,8 @@ static void find_fields_of_line(struct field_finder *finder, const struct search
 }
 
 /* Initializes `counts` with the fields of the result's lines, and returns its sorted rows. */
-static const struct label_count *find_fields(const struct search_result *result, struct bytes only,
-                                             struct label_counts *counts)
+static const struct label_pair_count *find_fields(const struct search_result *result,
+                                                  struct bytes only, struct label_counts *counts)
 {
     const struct logql_stage stages[DETECTED_PARSERS] = {{.kind = LOGQL_JSON},
                                                          {.kind = LOGQL_LOGFMT}};
@@ -159,7 +160,7 @@ static bool value_is_boolean(struct bytes value)
 }
 
 /* Returns the first of Loki's types that all values have. Grafana unwraps the numeric types. */
-static const char *type_of_field(const struct label_count *rows, size_t count)
+static const char *type_of_field(const struct label_pair_count *rows, size_t count)
 {
     static const char *const NAMES[] = {"int", "float", "boolean", "duration", "bytes"};
     bool fits[] = {true, true, true, true, true};
@@ -183,8 +184,8 @@ static const char *type_of_field(const struct label_count *rows, size_t count)
 
 /* Returns the JSON path of a field, or an empty path unless there is exactly one. `*at` is the
  * position in the sorted `paths`; request names in ascending order. */
-static struct bytes json_path_of_field(const struct label_count *paths, size_t count, size_t *at,
-                                       struct bytes name)
+static struct bytes json_path_of_field(const struct label_pair_count *paths, size_t count,
+                                       size_t *at, struct bytes name)
 {
     while (*at < count && bytes_cmp(paths[*at].key.name, name) < 0) {
         ++*at;
@@ -194,8 +195,8 @@ static struct bytes json_path_of_field(const struct label_count *paths, size_t c
     return has_one ? paths[*at].key.value : BYTES_LITERAL("");
 }
 
-static void write_detected_field(const struct label_count *rows, size_t count, struct bytes path,
-                                 struct json_out *out)
+static void write_detected_field(const struct label_pair_count *rows, size_t count,
+                                 struct bytes path, struct json_out *out)
 {
     /* Indexed by the flags. Grafana takes a field without parsers for structured metadata. */
     static const char *const PARSERS[] = {"null", "[\"json\"]", "[\"logfmt\"]",
@@ -220,13 +221,13 @@ static bool write_detected_fields(const struct telemetry_summary_request *summar
                                   const struct search_result *result, struct json_out *out)
 {
     struct label_counts counts;
-    const struct label_count *rows = find_fields(result, BYTES_LITERAL(""), &counts);
+    const struct label_pair_count *rows = find_fields(result, BYTES_LITERAL(""), &counts);
     struct label_counts paths;
     label_counts_init(&paths);
     for (size_t i = 0; i < result->line_count && !paths.is_full; i++) {
         loki_find_json_paths(result->lines[i].text, &paths);
     }
-    const struct label_count *all_paths = label_counts_sort_and_merge(&paths);
+    const struct label_pair_count *all_paths = label_counts_sort_and_merge(&paths);
     json_out_field_array(out, "fields");
     for (size_t at = 0, path_at = 0, fields = 0; at < counts.count && fields < summary->limit;
          fields++) {
@@ -247,7 +248,7 @@ static bool write_detected_values(const struct telemetry_summary_request *summar
                                   const struct search_result *result, struct json_out *out)
 {
     struct label_counts counts;
-    const struct label_count *rows = find_fields(result, summary->names, &counts);
+    const struct label_pair_count *rows = find_fields(result, summary->names, &counts);
     json_out_field_array(out, "values");
     for (size_t i = 0; i < counts.count && i < summary->limit; i++) {
         json_out_bytes(out, rows[i].key.value);

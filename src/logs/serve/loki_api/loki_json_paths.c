@@ -22,7 +22,7 @@ static void add_current_path(struct json_path_finder *finder)
     if (label_name_sanitize(bytes_from(buf_bytes(&finder->joined), 1), &finder->name) == ERR_OK) {
         const struct bytes name = label_counts_copy_text(finder->paths, buf_bytes(&finder->name));
         const struct bytes path = label_counts_copy_text(finder->paths, buf_bytes(&finder->path));
-        label_counts_add(finder->paths, (struct label_count){.key = {name, path}});
+        label_counts_add(finder->paths, (struct label_pair_count){.key = {name, path}});
     }
 }
 

@@ -13,8 +13,8 @@ enum {
 void label_counts_init(struct label_counts *counts)
 {
     *counts = (struct label_counts){.is_full = false};
-    buf_init(&counts->rows,
-             (2 * (size_t)COUNTS_DISTINCT_MAX + COUNTS_UNSORTED_MIN) * sizeof(struct label_count));
+    buf_init(&counts->rows, (2 * (size_t)COUNTS_DISTINCT_MAX + COUNTS_UNSORTED_MIN) *
+                                sizeof(struct label_pair_count));
     arena_init(&counts->copies, COUNTS_CHUNK_BYTES, COUNTS_COPIES_BYTES_MAX);
 }
 
@@ -31,7 +31,7 @@ struct bytes label_counts_copy_text(struct label_counts *counts, struct bytes te
     return copy != NULL ? bytes_of(copy, text.len) : BYTES_LITERAL("");
 }
 
-void label_counts_add(struct label_counts *counts, struct label_count row)
+void label_counts_add(struct label_counts *counts, struct label_pair_count row)
 {
     if (counts->is_full) {
         return;
@@ -44,15 +44,15 @@ void label_counts_add(struct label_counts *counts, struct label_count row)
 
 static int compare_label_count_keys(const void *left, const void *right)
 {
-    const struct label_count *a = left;
-    const struct label_count *b = right;
+    const struct label_pair_count *a = left;
+    const struct label_pair_count *b = right;
     const int sign = bytes_cmp(a->key.name, b->key.name);
     return sign != 0 ? sign : bytes_cmp(a->key.value, b->key.value);
 }
 
-struct label_count *label_counts_sort_and_merge(struct label_counts *counts)
+struct label_pair_count *label_counts_sort_and_merge(struct label_counts *counts)
 {
-    struct label_count *rows = (struct label_count *)(void *)counts->rows.data;
+    struct label_pair_count *rows = (struct label_pair_count *)(void *)counts->rows.data;
     const size_t count = counts->rows.len / sizeof(*rows);
     size_t kept = 0;
     if (count > 0) {

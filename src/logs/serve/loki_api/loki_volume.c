@@ -52,7 +52,7 @@ static void add_stream_volume(const struct telemetry_summary_request *summary,
         summary->names.len == 0 || (summary->by_label && !summary->needs_all_names);
     struct bytes names = summary->names;
     struct bytes rest = stream->key;
-    struct label_count row = {.key.value = BYTES_LITERAL(""), .sum = stream->text_bytes};
+    struct label_pair_count row = {.key.value = BYTES_LITERAL(""), .sum = stream->text_bytes};
     group->len = 0;
     struct label label;
     for (struct bytes before = rest; labels_next(&rest, &label); before = rest) {
@@ -74,13 +74,13 @@ static void add_stream_volume(const struct telemetry_summary_request *summary,
 
 static int compare_volumes(const void *left, const void *right)
 {
-    const struct label_count *a = left;
-    const struct label_count *b = right;
+    const struct label_pair_count *a = left;
+    const struct label_pair_count *b = right;
     return a->sum != b->sum ? (a->sum < b->sum ? 1 : -1) : bytes_cmp(a->key.name, b->key.name);
 }
 
 static void write_group_volume(const struct telemetry_summary_request *summary,
-                               const struct label_count *row, struct json_out *out)
+                               const struct label_pair_count *row, struct json_out *out)
 {
     char digits[TEXT_U64_MAX];
     json_out_object(out);
@@ -112,7 +112,7 @@ static bool write_volumes(const struct telemetry_summary_request *summary,
             add_stream_volume(summary, &result->tallies[i], &groups, &group);
         }
     }
-    struct label_count *rows = label_counts_sort_and_merge(&groups);
+    struct label_pair_count *rows = label_counts_sort_and_merge(&groups);
     if (groups.count > 0) {
         qsort(rows, groups.count, sizeof(*rows), compare_volumes);
     }
