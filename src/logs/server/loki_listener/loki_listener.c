@@ -20,7 +20,7 @@ enum {
 };
 
 /* The web server of the listeners on one edge thread. */
-struct loki_port {
+struct loki_thread_web_server {
     struct web web;
     struct loki_listener *loki;
     struct node_edge *edge;
@@ -36,7 +36,7 @@ struct loki_listener {
     struct push_decode_queue turns[NODE_EDGES_MAX];
     /* the frontends mounted on the node's HTTP port, per edge thread */
     struct telemetry_frontend http_port_frontends[NODE_EDGES_MAX][TELEMETRY_APIS];
-    struct loki_port *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
+    struct loki_thread_web_server *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
     uint32_t port_count;
 
     sem_t step_done;
@@ -92,7 +92,7 @@ static void signal_waiting_thread(void *self)
     (void)sem_post(&((struct loki_listener *)self)->step_done);
 }
 
-static void open_port_web_server(struct loki_port *port)
+static void open_port_web_server(struct loki_thread_web_server *port)
 {
     struct web_config config = WEB_CONFIG_DEFAULT;
     config.passwords = true;
@@ -101,7 +101,7 @@ static void open_port_web_server(struct loki_port *port)
 }
 
 /* Mounts the paths that OpenTelemetry and Zipkin senders use by default. */
-static void mount_standard_paths(struct loki_port *port)
+static void mount_otlp_zipkin_paths(struct loki_thread_web_server *port)
 {
     web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->frontends[TELEMETRY_API_OTLP].frontend);
     web_mount(&port->web, BYTES_LITERAL(OTLP_GRPC_PREFIX),
@@ -112,11 +112,11 @@ static void mount_standard_paths(struct loki_port *port)
 
 static void open_otlp_zipkin_ports(void *self)
 {
-    struct loki_port *port = self;
+    struct loki_thread_web_server *port = self;
     struct loki_listener *loki = port->loki;
     open_port_web_server(port);
     init_api_frontends(loki, &port->web, port->frontends);
-    mount_standard_paths(port);
+    mount_otlp_zipkin_paths(port);
     for (size_t i = 0; i < LOKI_RECEIVERS && loki->err == ERR_OK; i++) {
         const struct net_addr *addr = &loki->cfg.receivers[i];
         if (addr->len > 0) {
@@ -128,12 +128,12 @@ static void open_otlp_zipkin_ports(void *self)
 
 static void open_loki_port(void *self)
 {
-    struct loki_port *port = self;
+    struct loki_thread_web_server *port = self;
     struct loki_listener *loki = port->loki;
     const struct telemetry_http_cfg *cfg = &loki->cfg;
     open_port_web_server(port);
     mount_apis(loki, &port->web, port->frontends);
-    mount_standard_paths(port);
+    mount_otlp_zipkin_paths(port);
     web_mount(&port->web, BYTES_LITERAL("/"), &port->frontends[TELEMETRY_API_LOKI].frontend);
     web_mount(&port->web, BYTES_LITERAL("/api/v1/"),
               &port->frontends[TELEMETRY_API_PROMETHEUS].frontend);
@@ -151,7 +151,7 @@ static void open_loki_port(void *self)
 static void open_port_and_wait(struct loki_listener *loki, struct node_edge *edge,
                                void (*open)(void *port))
 {
-    struct loki_port *port = mem_alloc_aligned(64, sizeof(*port));
+    struct loki_thread_web_server *port = mem_alloc_aligned(64, sizeof(*port));
     port->loki = loki;
     port->edge = edge;
     loki->ports[loki->port_count++] = port;
@@ -209,12 +209,12 @@ static void count_port_closed(struct loki_listener *loki)
 
 static void on_loki_port_closed(struct web *web)
 {
-    count_port_closed(CONTAINER_OF(web, struct loki_port, web)->loki);
+    count_port_closed(CONTAINER_OF(web, struct loki_thread_web_server, web)->loki);
 }
 
 static void close_loki_port(void *self)
 {
-    web_drain(&((struct loki_port *)self)->web, on_loki_port_closed);
+    web_drain(&((struct loki_thread_web_server *)self)->web, on_loki_port_closed);
 }
 
 void loki_stop(struct loki_listener *loki, void (*on_stopped)(void *self), void *self)
