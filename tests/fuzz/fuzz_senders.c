@@ -87,7 +87,7 @@ static void write_stream(struct bytes stream, size_t piece, struct batch_writer 
         left -= more;
         rest.len += more;
         for (struct bytes message; syslogmsg_next_frame(&frames, &rest, left == 0, &message);) {
-            syslogmsg_write_line(message, &arrival, to);
+            syslogmsg_parse_into_batch(message, &arrival, to);
         }
     }
     CHECK(rest.len == 0 && to->refused == 0);

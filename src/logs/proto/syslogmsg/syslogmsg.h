@@ -42,7 +42,7 @@ struct syslogmsg_arrival {
 
 /* Converts a message of up to SYSLOGMSG_MAX bytes to one log line in the batch. The line is always
  * within the batch writer's limits. */
-void syslogmsg_write_line(struct bytes message, const struct syslogmsg_arrival *arrival,
-                          struct batch_writer *to);
+void syslogmsg_parse_into_batch(struct bytes message, const struct syslogmsg_arrival *arrival,
+                                struct batch_writer *to);
 
 #endif

@@ -118,7 +118,7 @@ static size_t time_of_day_offset(struct bytes text)
 
 /* True if the minutes and seconds of `stamp` match the arrival time in some time zone, within a
  * margin. */
-static bool matches_arrival_in_any_zone(struct bytes stamp, int64_t arrival)
+static bool stamp_matches_arrival_minutes(struct bytes stamp, int64_t arrival)
 {
     const uint8_t *clock = stamp.data + time_of_day_offset(stamp);
     const int64_t seconds =
@@ -207,7 +207,7 @@ static int64_t time_of_message(struct bytes *stamp, const struct syslogmsg_arriv
         /* The arrival time of a punctual message is more precise than its whole seconds. */
         time = parse_time_in_zone(*stamp, arrival);
         time = time >= arrival->time - SYSLOG_MARGIN ? arrival->time : time;
-    } else if (matches_arrival_in_any_zone(*stamp, arrival->time)) {
+    } else if (stamp_matches_arrival_minutes(*stamp, arrival->time)) {
         time = arrival->time;
     }
     if (time < 0 || time < arrival->oldest) {
@@ -384,8 +384,8 @@ static void parse_rfc3164_header(struct bytes *text, struct syslog_header *head)
     }
 }
 
-void syslogmsg_write_line(struct bytes message, const struct syslogmsg_arrival *arrival,
-                          struct batch_writer *to)
+void syslogmsg_parse_into_batch(struct bytes message, const struct syslogmsg_arrival *arrival,
+                                struct batch_writer *to)
 {
     uint8_t bytes[STRUCTURED_MAX];
     struct buf scratch = {bytes, 0, sizeof(bytes), sizeof(bytes)};

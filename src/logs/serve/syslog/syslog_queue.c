@@ -82,7 +82,7 @@ static void push_syslog_queue(struct syslog *frontend)
     while (reader_left(&from) > 0 && writer->to->len < SYSLOG_BATCH_LIMIT) {
         arrival.time = (int64_t)read_u64(&from);
         arrival.host = read_blob(&from, NET_IP_TEXT_MAX);
-        syslogmsg_write_line(read_blob(&from, SYSLOGMSG_MAX), &arrival, writer);
+        syslogmsg_parse_into_batch(read_blob(&from, SYSLOGMSG_MAX), &arrival, writer);
     }
     frontend->sent_bytes = frontend->queue.len - reader_left(&from);
     frontend->sent_count = writer->lines;

@@ -81,7 +81,7 @@ static void expect_line_at(const struct syslogmsg_arrival *arrival, const char *
     buf_init(&batch, BATCH_BYTES_MAX);
     buf_init(&shown, BATCH_BYTES_MAX);
     batch_writer_init(&writer, &batch);
-    syslogmsg_write_line(bytes_of_str(message), arrival, &writer);
+    syslogmsg_parse_into_batch(bytes_of_str(message), arrival, &writer);
     struct bytes streams = buf_bytes(&batch);
     struct bytes labels;
     struct bytes lines;
