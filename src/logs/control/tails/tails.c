@@ -96,7 +96,7 @@ static void prepare_filter_job(struct live_tail_service *tails, struct tails_fil
 {
     filter->query_count = 0;
     LIST_FOREACH_SAFE (link, after, &tails->queries) {
-        struct tail_query *query = CONTAINER_OF(link, struct tail_query, link);
+        struct tail_shared_query *query = CONTAINER_OF(link, struct tail_shared_query, link);
         if (query->users > 0) {
             filter->queries[filter->query_count++] = query;
         } else {
@@ -175,7 +175,7 @@ static void free_idle_state(struct live_tail_service *tails)
     }
 }
 
-static void tails_run_update(struct loop_call *call)
+static void tails_update_subscriptions_and_job(struct loop_call *call)
 {
     struct live_tail_service *tails = CONTAINER_OF(call, struct live_tail_service, update);
     if (tails->filter == NULL) {
@@ -203,7 +203,7 @@ static void tails_run_update(struct loop_call *call)
 
 void tails_schedule_update(struct live_tail_service *tails)
 {
-    loop_defer(tails->controller.loop, &tails->update, tails_run_update);
+    loop_defer(tails->controller.loop, &tails->update, tails_update_subscriptions_and_job);
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */

@@ -21,7 +21,7 @@ enum {
 
 /* Records the source (node and serial number) from which a batch first arrived. Messages of that
  * batch from any other source are duplicates. */
-struct tails_recent_batch {
+struct tails_batch_dedup_entry {
     struct map_node by_batch;
     raft_node_id from;
     uint64_t serial;
@@ -167,18 +167,19 @@ static bool is_duplicate_batch(struct tails_filter_job *filter,
     uint64_t serial = get_u64(message->bytes + 1 + BATCH_ID_BYTES);
     const struct map_node *found = map_find_by_hash_only(&filter->recent_by_batch, batch);
     if (found != NULL) {
-        const struct tails_recent_batch *first =
-            CONTAINER_OF_CONST(found, struct tails_recent_batch, by_batch);
+        const struct tails_batch_dedup_entry *first =
+            CONTAINER_OF_CONST(found, struct tails_batch_dedup_entry, by_batch);
         return first->from != message->from || first->serial != serial;
     }
     if (filter->recent == NULL) {
         filter->recent = mem_alloc_sparse(TAILS_RECENT_MAX * sizeof(*filter->recent));
     }
-    struct tails_recent_batch *recent = &filter->recent[filter->recent_count % TAILS_RECENT_MAX];
+    struct tails_batch_dedup_entry *recent =
+        &filter->recent[filter->recent_count % TAILS_RECENT_MAX];
     if (filter->recent_count++ >= TAILS_RECENT_MAX) {
         map_remove(&filter->recent_by_batch, &recent->by_batch);
     }
-    *recent = (struct tails_recent_batch){.from = message->from, .serial = serial};
+    *recent = (struct tails_batch_dedup_entry){.from = message->from, .serial = serial};
     map_insert(&filter->recent_by_batch, &recent->by_batch, batch);
     return false;
 }
@@ -204,7 +205,7 @@ static clk_ns sample_cpu_time(struct tails_filter_job *filter)
 /* Returns whether the query may continue; checked before each stream and line. Returns false if the
  * job was cancelled, or if the query has used up its CPU time, which is then explained in
  * `note`. */
-static bool query_may_continue(const struct tail_encoder *encoder, struct err_note *note)
+static bool query_has_cpu_budget(const struct tail_encoder *encoder, struct err_note *note)
 {
     const struct tails_filter_job *filter = encoder->tails->filter;
     if (encoder->query->spent > filter->share) {
@@ -242,7 +243,7 @@ static void filter_access_log_pack(struct tail_encoder *encoder, struct bytes la
         return;
     }
     request_cursor_init(&cursor, &pack);
-    while (request_cursor_next(&cursor) && query_may_continue(encoder, note)) {
+    while (request_cursor_next(&cursor) && query_has_cpu_budget(encoder, note)) {
         line.text = request_line_render(&cursor.entry, scratch);
         filter_line(encoder, labels, &line, note);
     }
@@ -255,7 +256,7 @@ static void filter_stream_lines(struct tail_encoder *encoder, struct bytes label
 {
     const bool is_packed = labels_mark_packed_access_log(labels);
     for (struct log_entry line;
-         batch_next_line(&lines, &line) && query_may_continue(encoder, note);) {
+         batch_next_line(&lines, &line) && query_has_cpu_budget(encoder, note);) {
         if (is_packed) {
             filter_access_log_pack(encoder, labels_without_pack_mark(labels), line, note);
         } else {
@@ -273,7 +274,7 @@ static void filter_batch_for_query(struct tail_encoder *encoder,
     struct bytes lines;
     logql_pipeline_watch_cancel(encoder->query->pipeline, &encoder->tails->filter->job.progress);
     for (struct bytes rest = batch_of_message(message);
-         batch_next_stream(&rest, &labels, &lines) && query_may_continue(encoder, &note);) {
+         batch_next_stream(&rest, &labels, &lines) && query_has_cpu_budget(encoder, &note);) {
         if (logql_pipeline_selects_stream(encoder->query->pipeline,
                                           labels_without_pack_mark(labels)) &&
             !is_duplicate_batch(encoder->tails->filter, message)) {

@@ -107,7 +107,7 @@ static void encode_subscription(const struct live_tail_service *tails, struct bu
     write_u8(&w, TAILS_SUBSCRIPTION);
     write_u64(&w, tails->version);
     write_u32(&w, count);
-    LIST_FOREACH_ENTRY (const struct tail_query, query, &tails->queries, link) {
+    LIST_FOREACH_ENTRY (const struct tail_shared_query, query, &tails->queries, link) {
         if (query->users > 0) {
             write_blob(&w, buf_bytes(&query->selector));
             count++;

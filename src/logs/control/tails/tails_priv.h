@@ -50,7 +50,7 @@ struct tails_batch_message {
 };
 
 /* State shared by all tails that have the same query. */
-struct tail_query {
+struct tail_shared_query {
     struct list link;
     struct buf text;
     tail_write_fn *write;
@@ -64,7 +64,7 @@ struct tail_query {
 };
 
 /* A reference-counted message of encoded log lines, shared by all readers of a query. */
-struct tail_message {
+struct tail_encoded_lines {
     atomic_uint references;
     uint64_t batch; /* first 8 bytes of the batch id; 0 for history lines */
     uint32_t line_count;
@@ -77,7 +77,7 @@ struct tail_message {
 /* Collects log lines and encodes them into messages for tail readers. Used on a worker thread. */
 struct tail_encoder {
     struct live_tail_service *tails;
-    struct tail_query *query;
+    struct tail_shared_query *query;
     /* the only reader that receives the messages; NULL for all readers of the query */
     struct tail_reader *only;
     uint64_t batch;
@@ -124,15 +124,16 @@ struct tails_filter_job {
     struct live_tail_service *tails;
     bool is_running;
     struct list messages;
-    struct tail_query *queries[TAILS_MAX];
+    struct tail_shared_query *queries[TAILS_MAX];
     size_t query_count;
     struct tails_peer *peers[NODE_ID_MAX]; /* the peers that subscribe to this node's lines */
     size_t peer_count;
     clk_ns share;     /* CPU time that each query may use in this job */
     clk_ns charged;   /* the thread's CPU time when usage was last charged to a query */
     clk_ns charge_at; /* when CPU time is next charged, by loop_clock */
-    struct tails_recent_batch *recent; /* ring buffer of recent batches, for detecting duplicates */
-    size_t recent_count;               /* total number of batches ever added to `recent` */
+    /* ring buffer of recent batches, for detecting duplicates */
+    struct tails_batch_dedup_entry *recent;
+    size_t recent_count; /* total number of batches ever added to `recent` */
     struct map recent_by_batch;
 };
 
@@ -188,13 +189,13 @@ void tails_enqueue_batch(struct live_tail_service *tails, raft_node_id from, str
 
 /* ---- tails_readers.c ------------------------------------------------------------------------- */
 
-void tail_query_free(struct tail_query *query);
+void tail_query_free(struct tail_shared_query *query);
 /* Starts the history search of each waiting reader whose selector the other nodes have
  * acknowledged. */
 void tail_start_history_searches(struct live_tail_service *tails);
 /* Sends a warning to the readers of `query`; may be called on any thread. If `query` is NULL, warns
  * the readers of all queries, which is allowed only on the controller thread. */
-void tail_query_warn(struct live_tail_service *tails, struct tail_query *query,
+void tail_query_warn(struct live_tail_service *tails, struct tail_shared_query *query,
                      const char *warning);
 void tail_encoder_init(struct tail_encoder *encoder, struct live_tail_service *tails);
 void tail_encoder_add(struct tail_encoder *encoder, const struct search_line *line);

@@ -30,7 +30,7 @@ enum {
     NOTICES_BYTES_MAX = 16 * 1024
 };
 
-enum tail_reader_state {
+enum tail_reader_startup_stage {
     READER_WAITS,
     READER_SEARCHES,
     READER_ENCODES_HISTORY,
@@ -45,20 +45,20 @@ struct message_queue {
 struct tail_reader {
     struct live_tail_service *tails;
     struct node_edge *edge;
-    struct tail_query *query;
+    struct tail_shared_query *query;
     size_t text_bytes;
 
     /* The following fields belong to the edge thread. */
     struct live_tail *tail; /* NULL once the tail is closed */
     bool has_reported_start;
     bool gave_notices; /* true if the last item was a warning or drop report, so lines come next */
-    struct tail_message *given;
+    struct tail_encoded_lines *given;
     struct buf given_notices;
 
     /* The following fields belong to the controller thread. Once the tail has begun, the edge
      * thread may read `shown`, `shown_count`, `err` and `why`. */
     struct list opening;
-    enum tail_reader_state stage;
+    enum tail_reader_startup_stage stage;
     bool is_released;
     struct search search;
     struct bytes text;
@@ -84,14 +84,14 @@ struct tail_reader {
 
 /* ---- a reader's message queue ---------------------------------------------------------------- */
 
-static size_t message_memory_cost(const struct tail_message *message)
+static size_t message_memory_cost(const struct tail_encoded_lines *message)
 {
     return message->text.len + message->first.len + TAILS_ITEM_COST;
 }
 
 /* Releases a reference to `message`, which may be NULL. Frees the message after the last
  * reference. */
-static void unref_message(struct live_tail_service *tails, struct tail_message *message)
+static void unref_message(struct live_tail_service *tails, struct tail_encoded_lines *message)
 {
     if (message != NULL && atomic_fetch_sub(&message->references, 1) == 1) {
         tails->unread_bytes -= message_memory_cost(message);
@@ -99,11 +99,11 @@ static void unref_message(struct live_tail_service *tails, struct tail_message *
     }
 }
 
-static struct tail_message *pop_message(struct tail_reader *reader)
+static struct tail_encoded_lines *pop_message(struct tail_reader *reader)
 {
     struct message_queue *queue =
         reader->history.pointers.len > 0 ? &reader->history : &reader->live;
-    struct tail_message *message = NULL;
+    struct tail_encoded_lines *message = NULL;
     if (queue->pointers.len == 0) {
         return NULL;
     }
@@ -137,7 +137,7 @@ static void wake_reader(struct tail_reader *reader)
  * as the memory that is still free, the same rule as in log ingestion. The caller holds the
  * lock. */
 static void enqueue_or_drop_message(struct tail_reader *reader, struct message_queue *queue,
-                                    struct tail_message *message)
+                                    struct tail_encoded_lines *message)
 {
     struct live_tail_service *tails = reader->tails;
     bool has_capacity = reader->unread_bytes == 0 ||
@@ -174,7 +174,7 @@ static void warn_reader(struct tail_reader *reader, const char *warning)
     wake_reader(reader);
 }
 
-static void warn_query_readers(struct live_tail_service *tails, struct tail_query *query,
+static void warn_query_readers(struct live_tail_service *tails, struct tail_shared_query *query,
                                const char *warning)
 {
     mutex_lock(&tails->lock);
@@ -184,14 +184,15 @@ static void warn_query_readers(struct live_tail_service *tails, struct tail_quer
     mutex_unlock(&tails->lock);
 }
 
-void tail_query_warn(struct live_tail_service *tails, struct tail_query *query, const char *warning)
+void tail_query_warn(struct live_tail_service *tails, struct tail_shared_query *query,
+                     const char *warning)
 {
     if (query != NULL) {
         warn_query_readers(tails, query, warning);
         return;
     }
     LIST_FOREACH (link, &tails->queries) {
-        warn_query_readers(tails, CONTAINER_OF(link, struct tail_query, link), warning);
+        warn_query_readers(tails, CONTAINER_OF(link, struct tail_shared_query, link), warning);
     }
 }
 
@@ -227,7 +228,7 @@ void tail_encoder_add(struct tail_encoder *encoder, const struct search_line *li
     }
 }
 
-static struct tail_message *encode_message(struct tail_encoder *encoder)
+static struct tail_encoded_lines *encode_message(struct tail_encoder *encoder)
 {
     const struct search_line *lines = (const void *)encoder->lines.data;
     size_t count = encoder->lines.len / sizeof(*lines);
@@ -237,14 +238,14 @@ static struct tail_message *encode_message(struct tail_encoder *encoder)
     size_t first = encoder->text.len;
     enum err err = encoder->query->write(lines, count, &encoder->text);
     CHECK(err == ERR_OK && to.err == ERR_OK);
-    struct tail_message *message = mem_resize(NULL, sizeof(*message) + encoder->text.len);
+    struct tail_encoded_lines *message = mem_resize(NULL, sizeof(*message) + encoder->text.len);
     struct bytes all =
         bytes_of(memcpy(message + 1, encoder->text.data, encoder->text.len), encoder->text.len);
-    *message = (struct tail_message){.references = 1,
-                                     .batch = encoder->batch,
-                                     .line_count = (uint32_t)count,
-                                     .first = bytes_of(all.data, first),
-                                     .text = bytes_from(all, first)};
+    *message = (struct tail_encoded_lines){.references = 1,
+                                           .batch = encoder->batch,
+                                           .line_count = (uint32_t)count,
+                                           .first = bytes_of(all.data, first),
+                                           .text = bytes_from(all, first)};
     encoder->tails->unread_bytes += message_memory_cost(message);
     return message;
 }
@@ -254,7 +255,7 @@ void tail_encoder_flush(struct tail_encoder *encoder)
     if (encoder->lines.len == 0) {
         return;
     }
-    struct tail_message *message = encode_message(encoder);
+    struct tail_encoded_lines *message = encode_message(encoder);
     mutex_lock(&encoder->tails->lock);
     if (encoder->only != NULL) {
         enqueue_or_drop_message(encoder->only, &encoder->only->history, message);
@@ -278,7 +279,7 @@ static void free_reader(struct tail_reader *reader)
     tails->search_count -= reader->stage == READER_SEARCHES;
     list_remove(&reader->opening);
     reader->query->users--;
-    for (struct tail_message *message; (message = pop_message(reader)) != NULL;) {
+    for (struct tail_encoded_lines *message; (message = pop_message(reader)) != NULL;) {
         unref_message(tails, message);
     }
     unref_message(tails, reader->given);
@@ -389,10 +390,10 @@ void tail_start_history_searches(struct live_tail_service *tails)
     }
 }
 
-static struct tail_query *find_or_add_shared_query(struct live_tail_service *tails,
-                                                   struct tail_query *own)
+static struct tail_shared_query *find_or_add_shared_query(struct live_tail_service *tails,
+                                                          struct tail_shared_query *own)
 {
-    LIST_FOREACH_ENTRY (struct tail_query, query, &tails->queries, link) {
+    LIST_FOREACH_ENTRY (struct tail_shared_query, query, &tails->queries, link) {
         if (query->users > 0 && query->write == own->write &&
             bytes_eq(buf_bytes(&query->text), buf_bytes(&own->text))) {
             tail_query_free(own);
@@ -432,7 +433,7 @@ static void register_reader(void *self)
 
 /* ---- on the reader's edge thread ------------------------------------------------------------- */
 
-void tail_query_free(struct tail_query *query)
+void tail_query_free(struct tail_shared_query *query)
 {
     logql_pipeline_free(query->pipeline);
     arena_done(&query->arena);
@@ -441,7 +442,7 @@ void tail_query_free(struct tail_query *query)
     mem_free(query);
 }
 
-static enum err compile_tail_query(struct tail_query *query, const struct live_tail *tail,
+static enum err compile_tail_query(struct tail_shared_query *query, const struct live_tail *tail,
                                    struct err_note *note)
 {
     query->write = tail->write;
@@ -478,7 +479,7 @@ static bool admit_reader(struct live_tail_service *tails, size_t text_bytes)
 enum err tail_open(struct live_tail_service *tails, struct node_edge *edge, struct live_tail *tail,
                    struct err_note *note)
 {
-    struct tail_query *query = mem_alloc(sizeof(*query));
+    struct tail_shared_query *query = mem_alloc(sizeof(*query));
     enum err err = compile_tail_query(query, tail, note);
     if (err == ERR_OK && !admit_reader(tails, tail->query.len)) {
         err = err_note_set(note, ERR_FULL,
@@ -530,7 +531,7 @@ static void on_reader_wakeup(void *self)
     }
 }
 
-static struct bytes pop_notices(struct tail_reader *reader, struct buf *notices)
+static struct bytes take_warnings_or_drop_reports(struct tail_reader *reader, struct buf *notices)
 {
     reader->given_notices = *notices;
     buf_init(notices, NOTICES_BYTES_MAX);
@@ -547,9 +548,9 @@ static bool pop_next_item(struct tail_reader *reader, struct live_tail_item *ite
     if (reader->given != NULL) {
         item->message = reader->given->text;
     } else if (reader->warnings.len > 0) {
-        item->warnings = pop_notices(reader, &reader->warnings);
+        item->warnings = take_warnings_or_drop_reports(reader, &reader->warnings);
     } else if (reader->dropped_count > 0) {
-        item->dropped = pop_notices(reader, &reader->dropped);
+        item->dropped = take_warnings_or_drop_reports(reader, &reader->dropped);
         item->dropped_count = reader->dropped_count;
         reader->dropped_count = 0;
     }
