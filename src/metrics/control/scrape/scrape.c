@@ -34,7 +34,7 @@ enum scrape_slot_state {
 };
 
 /* Scrapes one target at a time. A round runs several slots concurrently. */
-struct scrape_slot {
+struct concurrent_scrape_slot {
     struct scrape_controller *scrape;
     enum scrape_slot_state state;
     struct scrape_target target; /* points into the round's `targets` buffer */
@@ -69,7 +69,7 @@ struct scrape_controller {
     struct buf targets;
     struct reader waiting;
     struct loop_call advance;
-    struct scrape_slot *slots; /* NULL between rounds */
+    struct concurrent_scrape_slot *slots; /* NULL between rounds */
     size_t slot_count;
 };
 
@@ -77,7 +77,7 @@ static void advance_scrape_round(struct loop_call *call);
 
 /* ---- scraping one target --------------------------------------------------------------------- */
 
-static void release_scrape_slot(struct scrape_slot *slot)
+static void release_scrape_slot(struct concurrent_scrape_slot *slot)
 {
     slot->state = SLOT_IDLE;
     loop_defer(slot->scrape->controller.loop, &slot->scrape->advance, advance_scrape_round);
@@ -86,7 +86,7 @@ static void release_scrape_slot(struct scrape_slot *slot)
 static void on_samples_stored(struct ingest_push *push, enum err err)
 {
     (void)err; /* The log store's status reports the error, and the next round scrapes again. */
-    release_scrape_slot(CONTAINER_OF(push, struct scrape_slot, push));
+    release_scrape_slot(CONTAINER_OF(push, struct concurrent_scrape_slot, push));
 }
 
 static bool begin_ingest_push(const struct scrape_controller *scrape, struct ingest_push *push,
@@ -97,7 +97,7 @@ static bool begin_ingest_push(const struct scrape_controller *scrape, struct ing
     return ingest_begin(scrape->ingest, scrape->controller.edge, &sender, push) == ERR_OK;
 }
 
-static void write_scrape_failure(struct scrape_slot *slot, int64_t time, const char *why)
+static void write_scrape_failure(struct concurrent_scrape_slot *slot, int64_t time, const char *why)
 {
     const struct node_cfg *cfg = node_config(slot->scrape->controller.node);
     struct label stream[] = {{LABEL_SERVICE, BYTES_LITERAL("flotilla-scrape")},
@@ -110,8 +110,8 @@ static void write_scrape_failure(struct scrape_slot *slot, int64_t time, const c
 }
 
 /* Parses an exposition into `batch`. With ERR_OK, `note` describes the rejected samples, if any. */
-static enum err parse_samples(const struct scrape_slot *slot, struct bytes text, struct buf *batch,
-                              struct err_note *note)
+static enum err parse_samples(const struct concurrent_scrape_slot *slot, struct bytes text,
+                              struct buf *batch, struct err_note *note)
 {
     const struct label labels[] = {{SCRAPE_LABEL_JOB, slot->target.job},
                                    {SCRAPE_LABEL_INSTANCE, slot->target.instance}};
@@ -130,7 +130,7 @@ static enum err parse_samples(const struct scrape_slot *slot, struct bytes text,
 
 /* Stores the valid samples of a scrape response, and a warning about any invalid samples. If
  * ingestion has no capacity, the target gets no samples in this round. */
-static void store_samples(struct scrape_slot *slot, enum err err, struct bytes response,
+static void store_samples(struct concurrent_scrape_slot *slot, enum err err, struct bytes response,
                           struct err_note *note)
 {
     if (!begin_ingest_push(slot->scrape, &slot->push, on_samples_stored)) {
@@ -162,7 +162,7 @@ static void store_samples(struct scrape_slot *slot, enum err err, struct bytes r
     ingest_commit(&slot->push);
 }
 
-static void fetch_metrics(struct scrape_slot *slot, struct bytes url)
+static void fetch_metrics(struct concurrent_scrape_slot *slot, struct bytes url)
 {
     const clk_ns now = loop_now(slot->scrape->controller.loop);
     url_fetch_start(
@@ -173,7 +173,7 @@ static void fetch_metrics(struct scrape_slot *slot, struct bytes url)
                                     .timeout = slot->deadline > now ? slot->deadline - now : 1});
 }
 
-static enum err follow_redirect(struct scrape_slot *slot, struct err_note *note)
+static enum err follow_redirect(struct concurrent_scrape_slot *slot, struct err_note *note)
 {
     if (slot->redirects == REDIRECTS_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "there are more than %d redirects", REDIRECTS_MAX);
@@ -190,7 +190,7 @@ static enum err follow_redirect(struct scrape_slot *slot, struct err_note *note)
 static void on_scrape_response(struct url_fetch *fetch, enum err err, struct bytes response,
                                struct err_note *note)
 {
-    struct scrape_slot *slot = CONTAINER_OF(fetch, struct scrape_slot, fetch);
+    struct concurrent_scrape_slot *slot = CONTAINER_OF(fetch, struct concurrent_scrape_slot, fetch);
     const uint16_t status = fetch->response != NULL ? fetch->response->status : 0;
     if ((status >= 301 && status <= 303) || status == 307 || status == 308) {
         err = follow_redirect(slot, note);
@@ -201,7 +201,7 @@ static void on_scrape_response(struct url_fetch *fetch, enum err err, struct byt
     store_samples(slot, err, response, note);
 }
 
-static void start_target_scrape(struct scrape_slot *slot)
+static void start_target_scrape(struct concurrent_scrape_slot *slot)
 {
     struct scrape_controller *scrape = slot->scrape;
     if (scrape->fetcher == NULL) {
@@ -223,7 +223,7 @@ static struct scrape_target target_of_this_node(const struct scrape_controller *
                                   .scraper_node = scrape->reachable.self};
 }
 
-static void scrape_this_node(struct scrape_slot *slot)
+static void scrape_this_node(struct concurrent_scrape_slot *slot)
 {
     const struct scrape_controller *scrape = slot->scrape;
     struct err_note note = {""};
@@ -260,8 +260,8 @@ static const struct search_result NOTHING_FOUND;
 
 static void start_series_lookup(struct scrape_controller *scrape);
 
-static void on_series_found(struct search *search, enum err err, const struct search_result *result,
-                            const char *why)
+static void on_stored_series_lookup_done(struct search *search, enum err err,
+                                         const struct search_result *result, const char *why)
 {
     (void)why;
     struct scrape_controller *scrape = CONTAINER_OF(search, struct scrape_controller, lookup);
@@ -292,7 +292,7 @@ static void start_series_lookup(struct scrape_controller *scrape)
         .texts = selectors,
         .text_count = scrape_series_begin_lookup(&scrape->series, &texts, selectors),
         .grid = {time - SCRAPE_LOOKBACK, time, 0},
-        .done = on_series_found};
+        .done = on_stored_series_lookup_done};
     if (node_level(scrape->controller.node) < LEVEL_THIRD) { /* no markers are stored yet */
         scrape_series_end_lookup(&scrape->series, &NOTHING_FOUND);
     } else if (scrape->lookup.text_count > 0) {
@@ -316,20 +316,20 @@ static enum err list_other_node_targets(void *context, struct table_txn *txn)
             member_get(txn, reachable->ids[i], &member) == ERR_OK) {
             const struct scrape_target target = {
                 .job = JOB_OF_NODES, .instance = member.name, .scraper_node = reachable->ids[i]};
-            scrape_series_list_target(&scrape->series, &target, reachable->self);
+            scrape_series_register_target(&scrape->series, &target, reachable->self);
         }
     }
     return ERR_OK;
 }
 
-static void list_targets(struct scrape_controller *scrape, bool is_complete)
+static void register_round_targets(struct scrape_controller *scrape, bool is_complete)
 {
     scrape_series_begin_round(&scrape->series,
                               (int64_t)CLK_MS(loop_wall_ms(scrape->controller.loop)));
     struct scrape_target target = target_of_this_node(scrape);
     struct reader from = reader_of(buf_bytes(&scrape->targets));
     do {
-        scrape_series_list_target(&scrape->series, &target, scrape->reachable.self);
+        scrape_series_register_target(&scrape->series, &target, scrape->reachable.self);
     } while (scrape_target_next(&from, &target));
     if (node_peek(scrape->controller.edge, 0, list_other_node_targets, scrape) == ERR_OK &&
         is_complete) {
@@ -370,7 +370,7 @@ static void advance_scrape_round(struct loop_call *call)
     struct scrape_controller *scrape = CONTAINER_OF(call, struct scrape_controller, advance);
     bool is_over = true;
     for (size_t i = 0; i < scrape->slot_count; i++) {
-        struct scrape_slot *slot = &scrape->slots[i];
+        struct concurrent_scrape_slot *slot = &scrape->slots[i];
         if (slot->state == SLOT_IDLE && next_local_target(scrape, &slot->target)) {
             is_over = false;
             start_target_scrape(slot);
@@ -400,7 +400,7 @@ static void on_targets_found(struct node_look *read, enum err err)
     if (err != ERR_OK) {
         log_event(LOG_SCRAPE_INCOMPLETE, "reason=%s", err_text(err));
     }
-    list_targets(scrape, err == ERR_OK);
+    register_round_targets(scrape, err == ERR_OK);
     start_series_lookup(scrape);
     scrape->waiting = reader_of(buf_bytes(&scrape->targets));
     scrape->slot_count = scrape->targets.len > 0 ? SCRAPES_AT_ONCE : 1;
@@ -429,7 +429,7 @@ static void close_scrape_controller(struct controller *controller)
     loop_call_cancel(&scrape->advance);
     node_look_stop(&scrape->catalog_read);
     for (size_t i = 0; i < scrape->slot_count; i++) {
-        struct scrape_slot *slot = &scrape->slots[i];
+        struct concurrent_scrape_slot *slot = &scrape->slots[i];
         if (slot->state == SLOT_FETCHING) {
             url_fetch_cancel(&slot->fetch);
         } else if (slot->state == SLOT_STORING) {

@@ -10,7 +10,7 @@ enum {
     MARKER_BYTES = 64
 };
 
-enum series_lookup_state {
+enum stored_series_lookup_state {
     LOOKUP_NONE,
     LOOKUP_DUE,
     LOOKUP_RUNNING
@@ -25,7 +25,7 @@ struct tracked_target {
     uint64_t scraped;          /* last round in which this node stored a scrape */
     raft_node_id scraper_node; /* the node that scrapes the target */
     bool is_gone;
-    enum series_lookup_state lookup;
+    enum stored_series_lookup_state lookup;
     size_t size;
     uint8_t labels[]; /* `job` and `instance` */
 };
@@ -148,8 +148,8 @@ void scrape_series_begin_round(struct scrape_series_tracker *tracker, int64_t ti
     tracker->round_time = time;
 }
 
-void scrape_series_list_target(struct scrape_series_tracker *tracker,
-                               const struct scrape_target *target, raft_node_id self)
+void scrape_series_register_target(struct scrape_series_tracker *tracker,
+                                   const struct scrape_target *target, raft_node_id self)
 {
     struct tracked_target *tracked =
         find_or_add_target(tracker, target->job, target->instance, true);
@@ -198,8 +198,8 @@ static void begin_series_stream(struct batch_writer *to, struct bytes labels)
 }
 
 /* Records a sample, and returns whether it is new. `series` may be NULL. */
-static bool record_sample(const struct scrape_series_tracker *tracker,
-                          struct tracked_series *series, int64_t time, bool has_own_time)
+static bool track_sample_if_new(const struct scrape_series_tracker *tracker,
+                                struct tracked_series *series, int64_t time, bool has_own_time)
 {
     if (series == NULL) {
         return true;
@@ -225,7 +225,7 @@ void scrape_series_copy_samples(struct scrape_series_tracker *tracker,
             tracked != NULL ? find_or_add_series(tracker, tracked, labels) : NULL;
         begin_series_stream(to, labels);
         for (struct log_entry line; batch_next_line(&lines, &line);) {
-            if (record_sample(tracker, series, line.time, line.time != time)) {
+            if (track_sample_if_new(tracker, series, line.time, line.time != time)) {
                 batch_add_line(to, line.time, line.text, NULL, 0);
             }
         }

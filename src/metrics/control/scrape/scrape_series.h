@@ -33,10 +33,10 @@ struct scrape_series_tracker {
 
 void scrape_series_done(struct scrape_series_tracker *tracker);
 
-/* Begins a round at `time`. Call scrape_series_list_target for each target next. */
+/* Begins a round at `time`. Call scrape_series_register_target for each target next. */
 void scrape_series_begin_round(struct scrape_series_tracker *tracker, int64_t time);
-void scrape_series_list_target(struct scrape_series_tracker *tracker,
-                               const struct scrape_target *target, raft_node_id self);
+void scrape_series_register_target(struct scrape_series_tracker *tracker,
+                                   const struct scrape_target *target, raft_node_id self);
 /* Declares that the list is complete, so that all targets that are not in it have gone. */
 void scrape_series_end_target_list(struct scrape_series_tracker *tracker,
                                    const struct controller_live_nodes *reachable);

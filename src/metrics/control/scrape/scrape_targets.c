@@ -10,7 +10,7 @@
 
 #include <stdio.h>
 
-enum scrape_option {
+enum scrape_url_part {
     OPTION_PATH,
     OPTION_PORT,
     OPTION_SCHEME,

@@ -81,7 +81,7 @@ static const char *run_round(raft_node_id scraper_node, const char *page)
     }
     scrape_series_begin_round(&all, time);
     if (scraper_node != NOBODY) {
-        scrape_series_list_target(&all, &target, SELF);
+        scrape_series_register_target(&all, &target, SELF);
     }
     scrape_series_end_target_list(&all, &(struct controller_live_nodes){SELF, 2, {SELF, OTHER}});
     if (page != NULL) {
