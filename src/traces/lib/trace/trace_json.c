@@ -44,8 +44,8 @@ static void write_nonempty_field(struct json_out *out, const char *key, struct b
     }
 }
 
-static void write_stored_member(const struct trace_lookup *lookup, const struct trace_span *span,
-                                const char *key, const char *absent, struct json_out *out)
+static void copy_span_json_member(const struct trace_lookup *lookup, const struct trace_span *span,
+                                  const char *key, const char *absent, struct json_out *out)
 {
     const struct bytes json = trace_json_member(lookup, span->text, key);
     json_out_field_raw(out, key, json.len > 0 ? json : bytes_of_str(absent));
@@ -67,9 +67,9 @@ static void write_waterfall_span(const struct trace_lookup *lookup, const struct
     json_out_field_u64(out, "duration_us", span->duration_us);
     json_out_field_bool(out, "error", span->is_error);
     write_nonempty_field(out, "message", trace_span_error_message(lookup, span));
-    write_stored_member(lookup, span, "attributes", "{}", out);
-    write_stored_member(lookup, span, "events", "[]", out);
-    write_stored_member(lookup, span, "links", "[]", out);
+    copy_span_json_member(lookup, span, "attributes", "{}", out);
+    copy_span_json_member(lookup, span, "events", "[]", out);
+    copy_span_json_member(lookup, span, "links", "[]", out);
     json_out_field_object(out, "process");
     struct bytes labels = span->process;
     for (struct label label; labels_next(&labels, &label);) {
@@ -128,7 +128,7 @@ void trace_write_waterfall(struct trace_lookup *lookup, struct json_out *out)
 }
 
 /* The gateway's span stands for the service that it called, which may have sent no span. */
-static void write_operation(const struct trace_span *span, struct json_out *out)
+static void write_span_service_and_name(const struct trace_span *span, struct json_out *out)
 {
     json_out_field_bytes(out, "service", span->callee.len > 0 ? span->callee : span->service);
     json_out_field_bytes(out, "name", span->name);
@@ -151,14 +151,14 @@ static void write_trace_summary(struct trace_lookup *lookup, const struct trace 
     json_out_field_bytes(out, "trace_id", trace->spans[0]->trace_id);
     json_out_field_u64(out, "start_us", trace->start_us);
     json_out_field_u64(out, "duration_us", trace->end_us - trace->start_us);
-    write_operation(trace->spans[0], out);
+    write_span_service_and_name(trace->spans[0], out);
     json_out_field_u64(out, "spans", trace->count);
     json_out_field_u64(out, "errors", errors);
     json_out_key(out, "services");
     (void)trace_write_unique_names(lookup, out);
     if (cause != NULL) {
         json_out_field_object(out, "cause");
-        write_operation(cause, out);
+        write_span_service_and_name(cause, out);
         json_out_field_bytes(
             out, "message",
             text_truncate(trace_span_error_message(lookup, cause), SUMMARY_MESSAGE_MAX));

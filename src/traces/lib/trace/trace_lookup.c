@@ -42,16 +42,16 @@ static void add_service_name(struct trace_lookup *lookup, const struct trace_res
 /* clang-format off */
 static const struct trace_lookup_step STEPS[TRACE_REQUEST_KINDS][STEPS_MAX] = {
     [TRACE_BY_ID] = {
-        {trace_query_requests_by_id, trace_add_gateway_span, LIMIT_CUTS_SPANS},
+        {trace_query_access_log_by_id, trace_add_gateway_span, LIMIT_CUTS_SPANS},
         {trace_query_spans_by_id, trace_add_stored_span, LIMIT_CUTS_SPANS},
-        {trace_query_logs_by_text, trace_add_log_entry, LIMIT_CUTS_LOGS},
-        {trace_query_logs_by_upper_text, trace_add_log_entry, LIMIT_CUTS_LOGS},
+        {trace_query_logs_by_id_in_text, trace_add_log_entry, LIMIT_CUTS_LOGS},
+        {trace_query_logs_by_uppercase_id, trace_add_log_entry, LIMIT_CUTS_LOGS},
         {trace_query_logs_by_metadata, trace_add_log_entry, LIMIT_CUTS_LOGS}},
     [TRACE_SEARCH] = {
         {trace_query_matching_spans, trace_add_stored_span, LIMIT_SAMPLES},
-        {trace_query_matching_requests, trace_add_gateway_span, LIMIT_SAMPLES},
-        {trace_query_chosen_requests, trace_add_gateway_span, LIMIT_CUTS_SPANS},
-        {trace_query_chosen_spans, trace_add_stored_span, LIMIT_CUTS_SPANS}},
+        {trace_query_matching_access_log, trace_add_gateway_span, LIMIT_SAMPLES},
+        {trace_query_access_log_of_chosen, trace_add_gateway_span, LIMIT_CUTS_SPANS},
+        {trace_query_spans_of_chosen, trace_add_stored_span, LIMIT_CUTS_SPANS}},
     [TRACE_MAP] = {
         {trace_query_call_counts, trace_add_call_count, LIMIT_UNREACHABLE},
         {trace_query_failed_calls, trace_set_failed_calls, LIMIT_UNREACHABLE},
@@ -60,10 +60,10 @@ static const struct trace_lookup_step STEPS[TRACE_REQUEST_KINDS][STEPS_MAX] = {
         {trace_query_recent_spans, trace_add_stored_span, LIMIT_SAMPLES}},
     [TRACE_SERVICES] = {
         {trace_query_span_streams, add_service_name, LIMIT_UNREACHABLE},
-        {trace_query_request_streams, add_service_name, LIMIT_UNREACHABLE}},
+        {trace_query_access_log_streams, add_service_name, LIMIT_UNREACHABLE}},
     [TRACE_OPERATIONS] = {
         {trace_query_matching_spans, trace_add_stored_span, LIMIT_SAMPLES},
-        {trace_query_matching_requests, trace_add_gateway_span, LIMIT_SAMPLES}},
+        {trace_query_matching_access_log, trace_add_gateway_span, LIMIT_SAMPLES}},
 };
 
 /* clang-format on */
@@ -235,7 +235,7 @@ enum err trace_lookup_write_json(struct trace_lookup *lookup, bool is_partial, s
     TRY(check_trace_exists(lookup, is_partial, note));
     trace_build_span_trees(lookup);
     if (request->kind == TRACE_MAP) {
-        trace_complete_service_map(lookup);
+        trace_add_span_edges_to_map(lookup);
     }
     struct json_out out;
     json_out_init(&out, to, false);

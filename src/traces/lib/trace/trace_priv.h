@@ -118,16 +118,16 @@ void trace_array_sort(struct buf *array, size_t size, int (*compare)(const void 
  * ---- */
 
 bool trace_query_spans_by_id(struct trace_lookup *lookup);
-bool trace_query_requests_by_id(struct trace_lookup *lookup);
-bool trace_query_logs_by_text(struct trace_lookup *lookup);
-bool trace_query_logs_by_upper_text(struct trace_lookup *lookup);
+bool trace_query_access_log_by_id(struct trace_lookup *lookup);
+bool trace_query_logs_by_id_in_text(struct trace_lookup *lookup);
+bool trace_query_logs_by_uppercase_id(struct trace_lookup *lookup);
 bool trace_query_logs_by_metadata(struct trace_lookup *lookup);
 bool trace_query_matching_spans(struct trace_lookup *lookup);
-bool trace_query_matching_requests(struct trace_lookup *lookup);
-bool trace_query_chosen_spans(struct trace_lookup *lookup);
-bool trace_query_chosen_requests(struct trace_lookup *lookup);
+bool trace_query_matching_access_log(struct trace_lookup *lookup);
+bool trace_query_spans_of_chosen(struct trace_lookup *lookup);
+bool trace_query_access_log_of_chosen(struct trace_lookup *lookup);
 bool trace_query_span_streams(struct trace_lookup *lookup);
-bool trace_query_request_streams(struct trace_lookup *lookup);
+bool trace_query_access_log_streams(struct trace_lookup *lookup);
 bool trace_query_recent_spans(struct trace_lookup *lookup);
 bool trace_query_call_counts(struct trace_lookup *lookup);
 bool trace_query_failed_calls(struct trace_lookup *lookup);
@@ -169,7 +169,7 @@ void trace_set_failed_calls(struct trace_lookup *lookup, const struct trace_resu
 void trace_set_p50_latency(struct trace_lookup *lookup, const struct trace_result_row *row);
 void trace_set_p95_latency(struct trace_lookup *lookup, const struct trace_result_row *row);
 /* Adds the edges that only the arranged spans show, and sorts all edges by client and server. */
-void trace_complete_service_map(struct trace_lookup *lookup);
+void trace_add_span_edges_to_map(struct trace_lookup *lookup);
 void trace_write_service_map(struct trace_lookup *lookup, struct json_out *out);
 
 /* ---- trace_json.c and trace_jaeger.c: the members of a response ------------------------------ */

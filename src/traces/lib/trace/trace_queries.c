@@ -86,7 +86,7 @@ bool trace_query_spans_by_id(struct trace_lookup *lookup)
     return true;
 }
 
-bool trace_query_requests_by_id(struct trace_lookup *lookup)
+bool trace_query_access_log_by_id(struct trace_lookup *lookup)
 {
     append_query(lookup, REQUESTS " |= `\"trace_id\":\"%.32s\"`", lookup->request.id);
     lookup->query.limit = TRACE_SPANS_MAX;
@@ -111,14 +111,14 @@ static struct bytes upper_case_id(struct bytes id, uint8_t dest[TRACE_ID_DIGITS]
 
 /* Each spelling in the text has its own query, as has the metadata, so that each query can use the
  * Bloom filters. */
-bool trace_query_logs_by_text(struct trace_lookup *lookup)
+bool trace_query_logs_by_id_in_text(struct trace_lookup *lookup)
 {
     append_quoted(lookup, OTHER_LOGS " |= ", trace_id_as_logged(&lookup->request));
     lookup->query.limit = TRACE_LOGS_MAX;
     return !lookup->request.as_jaeger;
 }
 
-bool trace_query_logs_by_upper_text(struct trace_lookup *lookup)
+bool trace_query_logs_by_uppercase_id(struct trace_lookup *lookup)
 {
     uint8_t digits[TRACE_ID_DIGITS];
     const struct bytes logged = trace_id_as_logged(&lookup->request);
@@ -217,7 +217,7 @@ bool trace_query_matching_spans(struct trace_lookup *lookup)
 }
 
 /* A request through the gateway also counts as a span of the service that it was for. */
-bool trace_query_matching_requests(struct trace_lookup *lookup)
+bool trace_query_matching_access_log(struct trace_lookup *lookup)
 {
     const struct trace_request *request = &lookup->request;
     append_query(lookup, REQUESTS);
@@ -346,13 +346,13 @@ static bool query_chosen_traces(struct trace_lookup *lookup, const char *before,
     return lookup->chosen.len > 0;
 }
 
-bool trace_query_chosen_requests(struct trace_lookup *lookup)
+bool trace_query_access_log_of_chosen(struct trace_lookup *lookup)
 {
     choose_newest_traces(lookup);
     return query_chosen_traces(lookup, REQUESTS " |~ `\"trace_id\":\"(?:", ")`");
 }
 
-bool trace_query_chosen_spans(struct trace_lookup *lookup)
+bool trace_query_spans_of_chosen(struct trace_lookup *lookup)
 {
     return query_chosen_traces(lookup, SPANS " | trace_id=~`", "`");
 }
@@ -364,7 +364,7 @@ bool trace_query_span_streams(struct trace_lookup *lookup)
     return true;
 }
 
-bool trace_query_request_streams(struct trace_lookup *lookup)
+bool trace_query_access_log_streams(struct trace_lookup *lookup)
 {
     append_query(lookup, REQUESTS);
     lookup->query.kind = TRACE_QUERY_STREAMS;
@@ -400,14 +400,15 @@ bool trace_query_call_counts(struct trace_lookup *lookup)
     return append_counter_increase(lookup, "", "_total");
 }
 
-static bool needs_edge_details(const struct trace_lookup *lookup)
+static bool needs_edge_errors_and_latency(const struct trace_lookup *lookup)
 {
     return lookup->edges.len > 0 && !lookup->request.as_jaeger;
 }
 
 bool trace_query_failed_calls(struct trace_lookup *lookup)
 {
-    return needs_edge_details(lookup) && append_counter_increase(lookup, "", "_failed_total");
+    return needs_edge_errors_and_latency(lookup) &&
+           append_counter_increase(lookup, "", "_failed_total");
 }
 
 static bool query_latency_quantile(struct trace_lookup *lookup, const char *quantile)
@@ -415,7 +416,7 @@ static bool query_latency_quantile(struct trace_lookup *lookup, const char *quan
     append_query(lookup, "histogram_quantile(%s, ", quantile);
     (void)append_counter_increase(lookup, ", le", "_server_seconds_bucket");
     append_query(lookup, ")");
-    return needs_edge_details(lookup);
+    return needs_edge_errors_and_latency(lookup);
 }
 
 bool trace_query_p50_latency(struct trace_lookup *lookup)

@@ -101,8 +101,8 @@ void trace_set_p95_latency(struct trace_lookup *lookup, const struct trace_resul
 
 /* Returns the database or other uninstrumented server that a client span names, borrowed from the
  * span's text and therefore without escapes. */
-static struct bytes inferred_server(const struct trace_lookup *lookup,
-                                    const struct trace_span *span)
+static struct bytes uninstrumented_server_of_span(const struct trace_lookup *lookup,
+                                                  const struct trace_span *span)
 {
     static const char *const KEYS[] = {"peer.service", "db.system.name", "db.system"};
     const struct bytes attributes = trace_json_member(lookup, span->text, "attributes");
@@ -129,7 +129,7 @@ static void collect_calls(struct trace_lookup *lookup, struct buf *calls)
         if (span->first_child == NULL && bytes_eq_str(span->kind, "client") &&
             !lookup->request.as_jaeger) {
             call.edge.client = span->service;
-            call.edge.server = inferred_server(lookup, span);
+            call.edge.server = uninstrumented_server_of_span(lookup, span);
             call.edge.is_inferred = true;
             (void)(call.edge.server.len > 0 &&
                    trace_array_append(lookup, calls, &call, sizeof(call)));
@@ -170,7 +170,7 @@ static struct service_map_edge summarize_calls(const struct traced_call *calls, 
     return edge;
 }
 
-void trace_complete_service_map(struct trace_lookup *lookup)
+void trace_add_span_edges_to_map(struct trace_lookup *lookup)
 {
     struct buf array;
     buf_init(&array, sizeof(struct traced_call) * 2 * TRACE_SPANS_MAX);
