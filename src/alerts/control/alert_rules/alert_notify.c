@@ -14,28 +14,29 @@ enum {
     NOTIFY_RESPONSE_MAX = 64 * 1024,
     RETRY_FIRST_MS = 1000,
     RETRY_MAX_MS = 60000,
-    /* the destination of a receiver that this node could never decrypt; no change_hash is even */
+    /* the destination of a receiver that this node could never decrypt; no
+     * hash_for_change_detection is even */
     DESTINATION_UNKNOWN = 2
 };
 
 /* Returns an odd hash. It only detects changes, so the seed is no secret. */
-static uint64_t change_hash(struct bytes text, uint64_t seed)
+static uint64_t hash_for_change_detection(struct bytes text, uint64_t seed)
 {
     return hash_bytes((struct hash_seed){seed, 0}, text) | 1;
 }
 
-static enum err load_alert_record(void *context, struct table_txn *txn)
+static enum err load_replicated_alert_state(void *context, struct table_txn *txn)
 {
     struct rule_runtime *runtime = context;
     struct bytes record = {NULL, 0};
     TRY(err_ignore(
         alert_store_get(txn, ALERT_ITEM_RECORD, bytes_of_str(runtime->rule.name), &record),
         ERR_NOT_FOUND));
-    const uint64_t hash = change_hash(record, 0);
+    const uint64_t hash = hash_for_change_detection(record, 0);
     if (hash != runtime->record_hash && !runtime->is_removed) {
         mutex_lock(&runtime->rules->lock);
-        alerts_read_record(&runtime->alerts, record, &runtime->rule,
-                           runtime->has_read_record ? runtime->rules->self : 0);
+        alerts_merge_saved_state(&runtime->alerts, record, &runtime->rule,
+                                 runtime->has_read_record ? runtime->rules->self : 0);
         mutex_unlock(&runtime->rules->lock);
     }
     runtime->record_hash = hash;
@@ -43,11 +44,12 @@ static enum err load_alert_record(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-void rule_runtime_load_record(struct rule_runtime *runtime)
+void rule_runtime_load_saved_alerts(struct rule_runtime *runtime)
 {
     /* After a failure, the next evaluation reads the record. */
-    (void)err_ignore(node_peek(runtime->rules->controller.edge, 0, load_alert_record, runtime),
-                     ERR_OK);
+    (void)err_ignore(
+        node_peek(runtime->rules->controller.edge, 0, load_replicated_alert_state, runtime),
+        ERR_OK);
 }
 
 static void on_notify_timer(struct loop_timer *timer)
@@ -68,7 +70,7 @@ void rule_runtime_cancel_notify(struct rule_runtime *runtime)
     }
 }
 
-static void clear_delivery_failure(struct alert_delivery *delivery)
+static void clear_delivery_failure(struct rule_notification_state *delivery)
 {
     delivery->failures = 0;
     delivery->retry_ms = 0;
@@ -77,7 +79,7 @@ static void clear_delivery_failure(struct alert_delivery *delivery)
 
 static void record_delivery_failure(struct rule_runtime *runtime, const char *why)
 {
-    struct alert_delivery *delivery = &runtime->delivery;
+    struct rule_notification_state *delivery = &runtime->delivery;
     const uint64_t delay_ms =
         min_u64((uint64_t)RETRY_FIRST_MS << min_u64(delivery->failures, 16), RETRY_MAX_MS);
     if (delivery->failures == 0) {
@@ -132,8 +134,8 @@ static void on_notification_response(struct url_fetch *call, enum err err, struc
 static void send_notification(struct rule_runtime *runtime, const struct receiver *receiver,
                               const char *problem, clk_ms now_ms)
 {
-    struct alert_rules *rules = runtime->rules;
-    struct alert_delivery *delivery = &runtime->delivery;
+    struct alert_rules_controller *rules = runtime->rules;
+    struct rule_notification_state *delivery = &runtime->delivery;
     const struct notification notification = {receiver, &runtime->rule, &runtime->alerts,
                                               node_config(rules->controller.node)->http_addr,
                                               now_ms};
@@ -145,8 +147,8 @@ static void send_notification(struct rule_runtime *runtime, const struct receive
         return;
     }
     const enum err err = delivery->is_heartbeat_due
-                             ? notification_write_constant(&notification, &request, &note)
-                             : notification_write(&notification, &request, &note);
+                             ? notification_build_always_firing(&notification, &request, &note)
+                             : notification_build_request(&notification, &request, &note);
     if (err != ERR_OK) {
         record_delivery_failure(runtime, note.text);
     } else {
@@ -163,7 +165,7 @@ static void send_notification(struct rule_runtime *runtime, const struct receive
                                                     .answer_max = NOTIFY_RESPONSE_MAX,
                                                     .timeout = NOTIFY_TIMEOUT});
     }
-    notification_request_done(&request);
+    notification_request_free(&request);
 }
 
 /* Has the sender add the alerts' changes to the history. Another node leaves the resolution of a
@@ -198,13 +200,13 @@ static bool needs_resending(const struct rule_runtime *runtime, const struct rec
 static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver *receiver,
                              clk_ms now_ms)
 {
-    struct alert_delivery *delivery = &runtime->delivery;
+    struct rule_notification_state *delivery = &runtime->delivery;
     const bool sends = receiver != NULL && alert_rules_is_sender(runtime->rules);
     const uint64_t previous =
         delivery->destination != 0 ? delivery->destination : DESTINATION_UNKNOWN;
     const uint64_t destination = receiver == NULL ? 0
                                  : receiver->url.len > 0
-                                     ? change_hash(receiver->url, receiver->format)
+                                     ? hash_for_change_detection(receiver->url, receiver->format)
                                      : previous;
     if (destination == 0 || (previous != DESTINATION_UNKNOWN && previous != destination)) {
         alerts_reset_notified(&runtime->alerts);
@@ -228,10 +230,10 @@ static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver
 static enum err notify_in_transaction(void *context, struct table_txn *txn)
 {
     struct rule_runtime *runtime = context;
-    struct alert_delivery *delivery = &runtime->delivery;
+    struct rule_notification_state *delivery = &runtime->delivery;
     const clk_ms now_ms = clk_cluster_ms();
     struct receiver receiver;
-    TRY(load_alert_record(runtime, txn));
+    TRY(load_replicated_alert_state(runtime, txn));
     const enum err found = receiver_of_rule(txn, &runtime->rule, &receiver);
     TRY(err_ignore(found, ERR_NOT_FOUND));
     mutex_lock(&runtime->rules->lock);

@@ -9,14 +9,14 @@
 #define REKEY_RETRY_DELAY CLK_MS(500)
 
 /* The next command to propose. `kind` is 0 if there is none. */
-struct alert_command {
-    struct alert_rules *rules;
+struct next_alert_store_proposal {
+    struct alert_rules_controller *rules;
     uint16_t kind;
     struct buf body;
 };
 
-static enum err plan_alert_removal(struct alert_command *command, enum alert_item item,
-                                   const char *name)
+static enum err plan_stored_item_removal(struct next_alert_store_proposal *command,
+                                         enum alert_store_item_kind item, const char *name)
 {
     if (command->kind != 0) {
         return ERR_OK;
@@ -25,7 +25,7 @@ static enum err plan_alert_removal(struct alert_command *command, enum alert_ite
     return alert_store_remove_encode(item, bytes_of_str(name), &command->body, NULL);
 }
 
-static enum err plan_record_update(struct alert_command *command, struct table_txn *txn,
+static enum err plan_record_update(struct next_alert_store_proposal *command, struct table_txn *txn,
                                    const struct rule_runtime *runtime)
 {
     const struct bytes name = bytes_of_str(runtime->rule.name);
@@ -34,10 +34,10 @@ static enum err plan_record_update(struct alert_command *command, struct table_t
     enum err err = ERR_OK;
     struct buf record;
     buf_init(&record, SETTING_LARGE_MAX);
-    alerts_write_record(&runtime->alerts, command->rules->self, &record);
+    alerts_encode_saved_state(&runtime->alerts, command->rules->self, &record);
     if (record.len == ALERTS_RECORD_HEAD || runtime->delivery.destination == 0) {
         if (stored.len > 0) {
-            err = plan_alert_removal(command, ALERT_ITEM_RECORD, runtime->rule.name);
+            err = plan_stored_item_removal(command, ALERT_ITEM_RECORD, runtime->rule.name);
         }
     } else if (alerts_records_differ(buf_bytes(&record), stored)) {
         command->kind = SETTING_CMD_PUT;
@@ -51,9 +51,9 @@ static enum err plan_record_update(struct alert_command *command, struct table_t
 static enum err remove_orphaned_record(void *context, const char *name, struct bytes value)
 {
     (void)value;
-    struct alert_command *command = context;
+    struct next_alert_store_proposal *command = context;
     return rule_runtime_find(command->rules, name) == NULL
-               ? plan_alert_removal(command, ALERT_ITEM_RECORD, name)
+               ? plan_stored_item_removal(command, ALERT_ITEM_RECORD, name)
                : ERR_OK;
 }
 
@@ -61,14 +61,14 @@ static enum err remove_expired_silence(void *context, const char *id, struct byt
 {
     struct silence silence;
     return silence_decode(value, 0, &silence) && silence.end_ms <= clk_cluster_ms()
-               ? plan_alert_removal(context, ALERT_ITEM_SILENCE, id)
+               ? plan_stored_item_removal(context, ALERT_ITEM_SILENCE, id)
                : ERR_OK;
 }
 
 static enum err plan_alert_command(void *context, struct table_txn *txn)
 {
-    struct alert_command *command = context;
-    struct alert_rules *rules = command->rules;
+    struct next_alert_store_proposal *command = context;
+    struct alert_rules_controller *rules = command->rules;
     LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
         if (runtime->must_save && command->kind == 0) {
             runtime->must_save = false;
@@ -84,9 +84,9 @@ static enum err plan_alert_command(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static enum err rekey_receiver(void *context, const char *name, struct bytes value)
+static enum err reencrypt_receiver_secrets(void *context, const char *name, struct bytes value)
 {
-    struct alert_command *command = context;
+    struct next_alert_store_proposal *command = context;
     if (command->kind == 0) {
         TRY(alert_rules_encode_rekey(command->rules, bytes_of_str(name), value, &command->body));
         command->kind = command->body.len > 0 ? SETTING_CMD_PUT : 0;
@@ -95,15 +95,15 @@ static enum err rekey_receiver(void *context, const char *name, struct bytes val
 }
 
 /* A stale read is safe, because the command is rejected if the receiver has changed. */
-static enum err plan_rekey(void *context, struct table_txn *txn)
+static enum err plan_receiver_reencryption(void *context, struct table_txn *txn)
 {
-    struct alert_command *command = context;
+    struct next_alert_store_proposal *command = context;
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(command->rules->controller.edge, status);
     const bool is_leader = status->meta.leader == status->self;
     mem_free(status);
     if (is_leader) {
-        TRY(alert_store_for_each(txn, ALERT_ITEM_RECEIVER, rekey_receiver, command));
+        TRY(alert_store_for_each(txn, ALERT_ITEM_RECEIVER, reencrypt_receiver_secrets, command));
     }
     command->rules->must_rekey = command->kind != 0;
     return ERR_OK;
@@ -111,7 +111,7 @@ static enum err plan_rekey(void *context, struct table_txn *txn)
 
 static void propose_alert_command(struct loop_timer *timer);
 
-static void retry_rekey(struct alert_rules *rules)
+static void retry_rekey(struct alert_rules_controller *rules)
 {
     if (rules->must_rekey) {
         loop_timer_ensure(rules->controller.loop, &rules->save_timer, REKEY_RETRY_DELAY,
@@ -122,7 +122,8 @@ static void retry_rekey(struct alert_rules *rules)
 static void on_alert_command_done(struct controller *controller, enum err err,
                                   const struct node_result *result)
 {
-    struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(controller, struct alert_rules_controller, controller);
     (void)result;
     /* If saving a rule's open alerts failed, the rule's next evaluation requests another save. */
     if (err == ERR_OK) {
@@ -134,15 +135,17 @@ static void on_alert_command_done(struct controller *controller, enum err err,
 
 static void propose_alert_command(struct loop_timer *timer)
 {
-    struct alert_rules *rules = CONTAINER_OF(timer, struct alert_rules, save_timer);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(timer, struct alert_rules_controller, save_timer);
     const struct node_call call = {.principal = BYTES_LITERAL("system:rules")};
     if (rules->controller.is_proposing || node_level(rules->controller.node) < LEVEL_THIRD) {
         return;
     }
-    struct alert_command command = {.rules = rules};
+    struct next_alert_store_proposal command = {.rules = rules};
     buf_init(&command.body, ALERT_COMMAND_MAX);
     struct node_edge *edge = rules->controller.edge;
-    enum err err = rules->must_rekey ? node_peek(edge, 0, plan_rekey, &command) : ERR_OK;
+    enum err err =
+        rules->must_rekey ? node_peek(edge, 0, plan_receiver_reencryption, &command) : ERR_OK;
     if (err == ERR_OK && command.kind == 0 && alert_rules_is_sender(rules)) {
         err = node_peek(edge, 0, plan_alert_command, &command);
     }
@@ -157,13 +160,13 @@ static void propose_alert_command(struct loop_timer *timer)
     }
 }
 
-void alert_rules_rekey_soon(struct alert_rules *rules)
+void alert_rules_rekey_soon(struct alert_rules_controller *rules)
 {
     rules->must_rekey = true;
     alert_rules_save_soon(rules);
 }
 
-void alert_rules_save_soon(struct alert_rules *rules)
+void alert_rules_save_soon(struct alert_rules_controller *rules)
 {
     loop_timer_ensure(rules->controller.loop, &rules->save_timer, 0, propose_alert_command);
 }

@@ -16,7 +16,7 @@
 
 static void remove_rule_runtime(struct rule_runtime *runtime)
 {
-    struct alert_rules *rules = runtime->rules;
+    struct alert_rules_controller *rules = runtime->rules;
     if (rules->evaluating == runtime) {
         search_cancel(&rules->search);
         rules->evaluating = NULL;
@@ -28,8 +28,8 @@ static void remove_rule_runtime(struct rule_runtime *runtime)
     alert_rules_unlock_and_publish(rules);
     rules->count--;
     rules->must_clean_up = true;
-    alerts_done(&runtime->alerts);
-    problem_alerts_done(&runtime->problem_alerts);
+    alert_set_free(&runtime->alerts);
+    problem_inhibitions_free(&runtime->problem_alerts);
     buf_done(&runtime->stored);
     mem_free(runtime);
 }
@@ -40,7 +40,7 @@ static void evaluate_next_rule(struct loop_timer *timer);
 
 /* Returns the rule that is due for evaluation first, or NULL. While a query is running, only rules
  * without a query can be evaluated, so a slow log store does not delay them. */
-static struct rule_runtime *earliest_due_rule(struct alert_rules *rules)
+static struct rule_runtime *earliest_due_rule(struct alert_rules_controller *rules)
 {
     struct rule_runtime *first = NULL;
     LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
@@ -51,7 +51,7 @@ static struct rule_runtime *earliest_due_rule(struct alert_rules *rules)
     return first;
 }
 
-static void schedule_next_evaluation(struct alert_rules *rules)
+static void schedule_next_evaluation(struct alert_rules_controller *rules)
 {
     const struct rule_runtime *first = earliest_due_rule(rules);
     loop_timer_cancel(rules->controller.loop, &rules->eval_timer);
@@ -80,13 +80,14 @@ static void announce_rule_state(const struct rule_runtime *runtime, bool has_cha
     }
 }
 
-static void begin_evaluation(struct rule_runtime *runtime)
+static void load_saved_alerts_and_lock(struct rule_runtime *runtime)
 {
-    rule_runtime_load_record(runtime);
+    rule_runtime_load_saved_alerts(runtime);
     mutex_lock(&runtime->rules->lock);
 }
 
-/* `error` is "", or describes what went wrong. Releases the lock that begin_evaluation took. */
+/* `error` is "", or describes what went wrong. Releases the lock that load_saved_alerts_and_lock
+ * took. */
 static void end_evaluation(struct rule_runtime *runtime, bool has_changed, const char *error)
 {
     runtime->is_evaluated = true;
@@ -100,7 +101,7 @@ static void end_evaluation(struct rule_runtime *runtime, bool has_changed, const
 static void apply_evaluation(struct rule_runtime *runtime, const struct metric_eval_result *found,
                              const char *problem)
 {
-    begin_evaluation(runtime);
+    load_saved_alerts_and_lock(runtime);
     runtime->has_failed = found == NULL;
     const bool has_changed =
         found != NULL &&
@@ -109,7 +110,7 @@ static void apply_evaluation(struct rule_runtime *runtime, const struct metric_e
 }
 
 /* True if the active built-in rule of `cause` has the same receiver as the rule `context`. */
-static bool shares_receiver(void *context, const struct problem *cause)
+static bool cause_rule_has_same_receiver(void *context, const struct problem *cause)
 {
     const struct rule_runtime *runtime = context;
     char name[ALERT_NAME_MAX + 1];
@@ -121,15 +122,15 @@ static bool shares_receiver(void *context, const struct problem *cause)
 
 static void evaluate_problems(struct rule_runtime *runtime)
 {
-    const struct alert_rules *rules = runtime->rules;
-    const struct problem_evaluation evaluation = {
+    const struct alert_rules_controller *rules = runtime->rules;
+    const struct problem_rule_inputs evaluation = {
         .problems = problems_current(rules->controller.node),
         .rule = &runtime->rule,
-        .is_notified_of = shares_receiver,
+        .is_notified_of = cause_rule_has_same_receiver,
         .context = runtime,
         .now_ms = clk_cluster_ms(),
         .running_ms = (loop_now(rules->controller.loop) - rules->first_eval_at) / CLK_MS(1)};
-    begin_evaluation(runtime);
+    load_saved_alerts_and_lock(runtime);
     const bool has_changed =
         problem_alerts_apply(&runtime->problem_alerts, &evaluation, &runtime->alerts);
     end_evaluation(runtime, has_changed, "");
@@ -138,7 +139,8 @@ static void evaluate_problems(struct rule_runtime *runtime)
 static void on_rule_evaluated(struct search *search, enum err err,
                               const struct search_result *result, const char *why)
 {
-    struct alert_rules *rules = CONTAINER_OF(search, struct alert_rules, search);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(search, struct alert_rules_controller, search);
     struct rule_runtime *runtime = rules->evaluating;
     rules->evaluating = NULL;
     if (err == ERR_OK && result->series.is_scalar) {
@@ -158,7 +160,7 @@ static void on_rule_evaluated(struct search *search, enum err err,
 }
 
 /* Updates `rules->sender`. Returns whether this node is one of those that evaluate the rules. */
-static bool elect_sender(struct alert_rules *rules)
+static bool elect_sender(struct alert_rules_controller *rules)
 {
     struct controller_live_nodes reachable;
     controller_live_nodes_get(&rules->controller, &reachable);
@@ -185,7 +187,7 @@ static void drain_removed_rule(struct rule_runtime *runtime)
 
 static void start_rule_query(struct rule_runtime *runtime)
 {
-    struct alert_rules *rules = runtime->rules;
+    struct alert_rules_controller *rules = runtime->rules;
     const int64_t now = (int64_t)CLK_MS(loop_wall_ms(rules->controller.loop));
     rules->evaluating = runtime;
     rules->search = (struct search){.kind = SEARCH_QUERY,
@@ -205,7 +207,8 @@ static void start_rule_query(struct rule_runtime *runtime)
 
 static void evaluate_next_rule(struct loop_timer *timer)
 {
-    struct alert_rules *rules = CONTAINER_OF(timer, struct alert_rules, eval_timer);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(timer, struct alert_rules_controller, eval_timer);
     struct rule_runtime *runtime = earliest_due_rule(rules);
     CHECK(runtime != NULL);
     runtime->due = loop_now(rules->controller.loop) + CLK_MS(runtime->rule.every_ms);
@@ -237,7 +240,7 @@ static void evaluate_next_rule(struct loop_timer *timer)
 static void set_rule_definition(struct rule_runtime *runtime, const struct rule *rule,
                                 const struct buf *stored)
 {
-    struct alert_rules *rules = runtime->rules;
+    struct alert_rules_controller *rules = runtime->rules;
     if (rules->evaluating == runtime) {
         search_cancel(&rules->search);
         rules->evaluating = NULL;
@@ -260,7 +263,7 @@ static void set_rule_definition(struct rule_runtime *runtime, const struct rule 
 /* Adds a rule to the active rules, or marks it as still present. */
 static enum err load_stored_rule(void *context, const struct rule *rule)
 {
-    struct alert_rules *rules = context;
+    struct alert_rules_controller *rules = context;
     struct rule_runtime *runtime = rule_runtime_find(rules, rule->name);
     /* The limit has slack: the API admits ALERT_RULES_MAX rules, or a few more if they are created
      * concurrently, and deleted rules are still counted at this point. */
@@ -291,7 +294,7 @@ static enum err load_stored_rule(void *context, const struct rule *rule)
 
 static void mark_rule_removed(struct rule_runtime *runtime)
 {
-    struct alert_rules *rules = runtime->rules;
+    struct alert_rules_controller *rules = runtime->rules;
     if (runtime->alerts.count == 0) {
         remove_rule_runtime(runtime);
     } else if (!runtime->is_removed) {
@@ -304,7 +307,7 @@ static void mark_rule_removed(struct rule_runtime *runtime)
 
 static void reload_rules(struct loop_timer *timer);
 
-static void schedule_rules_reload(struct alert_rules *rules)
+static void schedule_rules_reload(struct alert_rules_controller *rules)
 {
     loop_timer_ensure(rules->controller.loop, &rules->read_timer, RELOAD_DELAY, reload_rules);
 }
@@ -312,7 +315,8 @@ static void schedule_rules_reload(struct alert_rules *rules)
 static void on_rules_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct alert_rules *rules = CONTAINER_OF(reading, struct alert_rules, reading);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(reading, struct alert_rules_controller, reading);
     LIST_FOREACH (link, &rules->runtimes) {
         CONTAINER_OF(link, struct rule_runtime, link)->is_stored = false;
     }
@@ -339,7 +343,8 @@ static void on_rules_snapshot(struct node_reading *reading, enum err err,
 
 static void reload_rules(struct loop_timer *timer)
 {
-    struct alert_rules *rules = CONTAINER_OF(timer, struct alert_rules, read_timer);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(timer, struct alert_rules_controller, read_timer);
     const struct node_call call = {.principal = BYTES_LITERAL("system:rules")};
     rules->reading.done = on_rules_snapshot;
     if (node_read(rules->controller.edge, &call, NODE_STALE, &rules->reading) != ERR_OK) {
@@ -349,7 +354,8 @@ static void reload_rules(struct loop_timer *timer)
 
 static void on_rule_change(struct controller *controller, const struct apply_change *change)
 {
-    struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(controller, struct alert_rules_controller, controller);
     if (!alert_store_is_item_setting(ALERT_ITEM_RECORD, change->key)) {
         rules->changed_index = change->index;
         schedule_rules_reload(rules);
@@ -360,7 +366,8 @@ static void on_rule_change(struct controller *controller, const struct apply_cha
 
 static void on_rules_resync(struct controller *controller, enum node_event event)
 {
-    struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(controller, struct alert_rules_controller, controller);
     if (event == NODE_EVENT_LAGGED) {
         schedule_rules_reload(rules);
     } else {
@@ -370,7 +377,8 @@ static void on_rules_resync(struct controller *controller, enum node_event event
 
 static void open_rules_controller(struct controller *controller)
 {
-    struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(controller, struct alert_rules_controller, controller);
     rules->first_eval_at = loop_now(controller->loop) + FIRST_EVALUATION_DELAY;
     controller_watch(controller, 0, TABLE_SETTINGS, BYTES_LITERAL(ALERT_STORE_PREFIX),
                      on_rule_change);
@@ -382,7 +390,8 @@ static void open_rules_controller(struct controller *controller)
 
 static void close_rules_controller(struct controller *controller)
 {
-    struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(controller, struct alert_rules_controller, controller);
     problem_source_remove(controller->node, &rules->problem_source);
     loop_timer_cancel(controller->loop, &rules->read_timer);
     loop_timer_cancel(controller->loop, &rules->eval_timer);
@@ -401,11 +410,11 @@ static void close_rules_controller(struct controller *controller)
 
 enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
                            struct search_service *searches, struct ingest *ingest,
-                           struct alert_rules **ret_rules)
+                           struct alert_rules_controller **ret_rules)
 {
     static const struct controller_kind kind = {open_rules_controller, on_rules_resync,
                                                 close_rules_controller};
-    struct alert_rules *rules = mem_alloc(sizeof(*rules));
+    struct alert_rules_controller *rules = mem_alloc(sizeof(*rules));
     rules->searches = searches;
     rules->ingest = ingest;
     secret_box_derive_keys(&rules->keys, ring);
@@ -416,7 +425,8 @@ enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
     return err;
 }
 
-void alert_rules_stop(struct alert_rules *rules, void (*on_stopped)(void *self), void *self)
+void alert_rules_stop(struct alert_rules_controller *rules, void (*on_stopped)(void *self),
+                      void *self)
 {
     controller_stop(&rules->controller, on_stopped, self);
 }

@@ -23,44 +23,45 @@ enum {
     ALERT_RULES_EVALUATORS = 3
 };
 
-struct alert_rules;
+struct alert_rules_controller;
 
 /* Starts evaluating the alerting rules. `ring` holds the cluster secrets, if any, and is copied.
  * Returns ERR_FULL if the controller cannot be started. */
 ERR_CHECKED enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
                                        struct search_service *searches, struct ingest *ingest,
-                                       struct alert_rules **ret_rules);
-void alert_rules_stop(struct alert_rules *rules, void (*on_stopped)(void *self), void *self);
+                                       struct alert_rules_controller **ret_rules);
+void alert_rules_stop(struct alert_rules_controller *rules, void (*on_stopped)(void *self),
+                      void *self);
 
 /* The following functions may be called on any thread. */
 
 /* Writes the status of a rule into an open JSON object: "state" (ok, pending, firing, failing,
  * disabled, inactive, or unknown if this node has not evaluated the rule), "alerts", "delivery",
  * and any error as "problem". */
-void alert_rules_write_rule_state(struct alert_rules *rules, const struct rule *rule,
+void alert_rules_write_rule_state(struct alert_rules_controller *rules, const struct rule *rule,
                                   struct json_out *out);
 /* Writes a JSON array of {"name", "firing", "failing", "builtin"} for the rules that are firing on
  * this node, and for the stored rules that are failing. The output contains no data from log
  * lines. */
-void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out);
+void alert_rules_write_unwell(struct alert_rules_controller *rules, struct json_out *out);
 /* Returns the node that was the sender at this node's last evaluation, or 0 before the first. */
-raft_node_id alert_rules_sender_node(struct alert_rules *rules);
+raft_node_id alert_rules_sender_node(struct alert_rules_controller *rules);
 
 /* Replaces the cluster secrets, as one step of a rotation. The leader then re-encrypts the
  * receivers. `ring` is copied. */
-void alert_rules_set_key_ring(struct alert_rules *rules, const struct secret_ring *ring);
+void alert_rules_set_key_ring(struct alert_rules_controller *rules, const struct secret_ring *ring);
 /* Writes the body of the SETTING_CMD_PUT that stores a receiver which has passed receiver_validate.
  * Returns ERR_BAD_INPUT, with the reason in `note`, if the name is invalid. */
-ERR_CHECKED enum err alert_rules_encode_receiver(struct alert_rules *rules,
+ERR_CHECKED enum err alert_rules_encode_receiver(struct alert_rules_controller *rules,
                                                  const struct receiver *receiver, struct buf *to,
                                                  struct err_note *note);
 /* Calls receiver_decrypt. Returns NULL, or a static error message. In both cases, the caller calls
  * secret_box_wipe on `ret_plain`. */
-const char *alert_rules_decrypt_receiver(struct alert_rules *rules, struct receiver *receiver,
-                                         struct buf *ret_plain);
+const char *alert_rules_decrypt_receiver(struct alert_rules_controller *rules,
+                                         struct receiver *receiver, struct buf *ret_plain);
 /* Returns a static message if this node cannot decrypt a stored receiver, or if the receiver is not
  * yet encrypted with exactly the node's cluster secrets. Otherwise returns NULL. */
-const char *alert_rules_receiver_problem(struct alert_rules *rules,
+const char *alert_rules_receiver_problem(struct alert_rules_controller *rules,
                                          const struct receiver *receiver);
 
 #endif

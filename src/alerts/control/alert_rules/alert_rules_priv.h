@@ -15,7 +15,7 @@
 #include <pthread.h>
 
 /* The state of a rule's notifications on this node. */
-struct alert_delivery {
+struct rule_notification_state {
     struct url_fetch fetch;
     bool is_sending;
     bool is_heartbeat_due;             /* until the receiver accepts the heartbeat */
@@ -33,7 +33,7 @@ struct alert_delivery {
 /* An alerting rule together with this node's runtime state for it. */
 struct rule_runtime {
     struct list link;
-    struct alert_rules *rules;
+    struct alert_rules_controller *rules;
     struct rule rule; /* borrows from `stored` */
     struct buf stored;
     enum ql_dialect dialect;
@@ -43,9 +43,9 @@ struct rule_runtime {
     bool has_failed; /* true if the last evaluation failed */
     clk_ns due;
     struct alert_set alerts;
-    struct problem_alerts problem_alerts; /* only for RULE_SOURCE_PROBLEMS */
-    struct err_note eval_problem;         /* problem of the last evaluation; "" if there is none */
-    struct alert_delivery delivery;
+    struct problem_alert_inhibitions problem_alerts; /* only for RULE_SOURCE_PROBLEMS */
+    struct err_note eval_problem; /* problem of the last evaluation; "" if there is none */
+    struct rule_notification_state delivery;
     bool has_read_record;
     uint64_t record_hash; /* of the record that was read last */
     bool must_save;       /* the replicated record may differ from `alerts` */
@@ -53,7 +53,7 @@ struct rule_runtime {
 
 /* The alerting controller of one node. It runs one query at a time, and has at most one
  * proposal in progress. */
-struct alert_rules {
+struct alert_rules_controller {
     struct controller controller;
     struct search_service *searches;
     struct ingest *ingest;
@@ -81,7 +81,7 @@ struct alert_rules {
     struct secret_box_keys keys;
 };
 
-static inline bool alert_rules_is_sender(const struct alert_rules *rules)
+static inline bool alert_rules_is_sender(const struct alert_rules_controller *rules)
 {
     return rules->sender != 0 && rules->sender == rules->self;
 }
@@ -90,10 +90,10 @@ static inline bool alert_rules_is_sender(const struct alert_rules *rules)
 
 /* Returns a rule's runtime state, or NULL. Threads other than the controller's must hold the
  * lock. */
-struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *name);
+struct rule_runtime *rule_runtime_find(struct alert_rules_controller *rules, const char *name);
 /* Releases the lock and notifies the subscribers of TOPIC_RULES. Call after changing state that the
  * API shows. */
-void alert_rules_unlock_and_publish(struct alert_rules *rules);
+void alert_rules_unlock_and_publish(struct alert_rules_controller *rules);
 /* Lists the stored rules that fire or fail, and the notifications that are not delivered. */
 ERR_CHECKED enum err alert_rules_collect_problems(struct problem_source *source,
                                                   struct problem_list *found);
@@ -101,7 +101,7 @@ ERR_CHECKED enum err alert_rules_collect_problems(struct problem_source *source,
 /* ---- alert_notify.c -------------------------------------------------------------------------- */
 
 /* Continues from the rule's replicated record, if that has changed. */
-void rule_runtime_load_record(struct rule_runtime *runtime);
+void rule_runtime_load_saved_alerts(struct rule_runtime *runtime);
 /* Applies the silences, writes the history, and notifies the receiver if that is due. */
 void rule_runtime_notify(struct rule_runtime *runtime);
 /* Calls rule_runtime_notify from the event loop. */
@@ -111,16 +111,17 @@ void rule_runtime_cancel_notify(struct rule_runtime *runtime);
 /* ---- alert_replication.c --------------------------------------------------------------------- */
 
 /* Has the sender store the records that `must_save` marks, and act on `must_clean_up`. */
-void alert_rules_save_soon(struct alert_rules *rules);
+void alert_rules_save_soon(struct alert_rules_controller *rules);
 /* Has the leader re-encrypt the receivers that need it. */
-void alert_rules_rekey_soon(struct alert_rules *rules);
+void alert_rules_rekey_soon(struct alert_rules_controller *rules);
 
 /* ---- receiver_encryption.c ------------------------------------------------------------------- */
 
 /* Writes the body of the SETTING_CMD_PUT that re-encrypts a receiver with the value `stored`.
  * Writes nothing if that is unnecessary or impossible. */
-ERR_CHECKED enum err alert_rules_encode_rekey(struct alert_rules *rules, struct bytes name,
-                                              struct bytes stored, struct buf *to);
+ERR_CHECKED enum err alert_rules_encode_rekey(struct alert_rules_controller *rules,
+                                              struct bytes name, struct bytes stored,
+                                              struct buf *to);
 
 /* ---- alert_history.c ------------------------------------------------------------------------- */
 

@@ -4,7 +4,7 @@
 #include "change_notify/change_notify.h"
 #include "clk/clk_now.h"
 
-struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *name)
+struct rule_runtime *rule_runtime_find(struct alert_rules_controller *rules, const char *name)
 {
     LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
         if (strcmp(runtime->rule.name, name) == 0) {
@@ -14,7 +14,7 @@ struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *na
     return NULL;
 }
 
-void alert_rules_unlock_and_publish(struct alert_rules *rules)
+void alert_rules_unlock_and_publish(struct alert_rules_controller *rules)
 {
     mutex_unlock(&rules->lock);
     change_notify_publish(rules->controller.node, TOPIC_RULES);
@@ -36,7 +36,8 @@ static const char *rule_state_name(const struct rule_runtime *runtime, const str
                                                      : "unknown";
 }
 
-static void write_delivery_status(const struct alert_delivery *delivery, struct json_out *out)
+static void write_delivery_status(const struct rule_notification_state *delivery,
+                                  struct json_out *out)
 {
     json_out_field_object(out, "delivery");
     json_out_field_u64(out, "failures", delivery->failures);
@@ -49,7 +50,7 @@ static void write_delivery_status(const struct alert_delivery *delivery, struct 
     json_out_object_end(out);
 }
 
-void alert_rules_write_rule_state(struct alert_rules *rules, const struct rule *rule,
+void alert_rules_write_rule_state(struct alert_rules_controller *rules, const struct rule *rule,
                                   struct json_out *out)
 {
     static const struct rule_runtime unknown;
@@ -66,7 +67,7 @@ void alert_rules_write_rule_state(struct alert_rules *rules, const struct rule *
     mutex_unlock(&rules->lock);
 }
 
-void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out)
+void alert_rules_write_unwell(struct alert_rules_controller *rules, struct json_out *out)
 {
     json_out_array(out);
     mutex_lock(&rules->lock);
@@ -86,7 +87,7 @@ void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out)
     json_out_array_end(out);
 }
 
-raft_node_id alert_rules_sender_node(struct alert_rules *rules)
+raft_node_id alert_rules_sender_node(struct alert_rules_controller *rules)
 {
     mutex_lock(&rules->lock);
     const raft_node_id sender = rules->sender;
@@ -132,7 +133,8 @@ static void add_delivery_problem(const struct rule_runtime *runtime, struct prob
 
 enum err alert_rules_collect_problems(struct problem_source *source, struct problem_list *found)
 {
-    struct alert_rules *rules = CONTAINER_OF(source, struct alert_rules, problem_source);
+    struct alert_rules_controller *rules =
+        CONTAINER_OF(source, struct alert_rules_controller, problem_source);
     LIST_FOREACH_ENTRY (const struct rule_runtime, runtime, &rules->runtimes, link) {
         if (runtime->delivery.problem.text[0] != '\0') {
             add_delivery_problem(runtime, found);

@@ -12,7 +12,8 @@ static const struct {
     [ALERT_ITEM_RECORD] = {ALERT_STORE_PREFIX "open.", "rule"},
 };
 
-enum err alert_store_check_name(enum alert_item item, struct bytes name, struct err_note *note)
+enum err alert_store_check_name(enum alert_store_item_kind item, struct bytes name,
+                                struct err_note *note)
 {
     bool is_valid = name.len > 0 && name.len <= ALERT_NAME_MAX;
     for (size_t i = 0; is_valid && i < name.len; i++) {
@@ -26,7 +27,7 @@ enum err alert_store_check_name(enum alert_item item, struct bytes name, struct 
                                    ITEMS[item].noun, ALERT_NAME_MAX);
 }
 
-static enum err make_item_setting_name(enum alert_item item, struct bytes name,
+static enum err make_item_setting_name(enum alert_store_item_kind item, struct bytes name,
                                        uint8_t dest[SETTING_NAME_MAX], struct bytes *ret_setting,
                                        struct err_note *note)
 {
@@ -40,8 +41,8 @@ static enum err make_item_setting_name(enum alert_item item, struct bytes name,
     return ERR_OK;
 }
 
-enum err alert_store_put_encode(enum alert_item item, struct bytes name, struct bytes value,
-                                struct buf *to, struct err_note *note)
+enum err alert_store_put_encode(enum alert_store_item_kind item, struct bytes name,
+                                struct bytes value, struct buf *to, struct err_note *note)
 {
     uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
@@ -51,8 +52,8 @@ enum err alert_store_put_encode(enum alert_item item, struct bytes name, struct 
                : setting_put_encode(setting, value, to);
 }
 
-enum err alert_store_remove_encode(enum alert_item item, struct bytes name, struct buf *to,
-                                   struct err_note *note)
+enum err alert_store_remove_encode(enum alert_store_item_kind item, struct bytes name,
+                                   struct buf *to, struct err_note *note)
 {
     uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
@@ -60,8 +61,8 @@ enum err alert_store_remove_encode(enum alert_item item, struct bytes name, stru
     return setting_remove_encode(setting, to);
 }
 
-enum err alert_store_replace_encode(enum alert_item item, struct bytes name, struct bytes previous,
-                                    struct bytes value, struct buf *to)
+enum err alert_store_replace_encode(enum alert_store_item_kind item, struct bytes name,
+                                    struct bytes previous, struct bytes value, struct buf *to)
 {
     uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
@@ -69,7 +70,7 @@ enum err alert_store_replace_encode(enum alert_item item, struct bytes name, str
     return setting_replace_encode(setting, previous, value, to);
 }
 
-enum err alert_store_get(struct table_txn *txn, enum alert_item item, struct bytes name,
+enum err alert_store_get(struct table_txn *txn, enum alert_store_item_kind item, struct bytes name,
                          struct bytes *ret_value)
 {
     uint8_t scratch[SETTING_NAME_MAX];
@@ -100,7 +101,7 @@ static enum err visit_item_row(void *context, struct bytes key, struct bytes row
     return visitor->visit(visitor->context, name, value);
 }
 
-enum err alert_store_for_each(struct table_txn *txn, enum alert_item item,
+enum err alert_store_for_each(struct table_txn *txn, enum alert_store_item_kind item,
                               alert_store_visit_fn *visit, void *context)
 {
     const struct bytes prefix = bytes_of_str(ITEMS[item].prefix);
@@ -108,7 +109,7 @@ enum err alert_store_for_each(struct table_txn *txn, enum alert_item item,
     return table_each(txn, TABLE_SETTINGS, prefix, visit_item_row, &visitor);
 }
 
-bool alert_store_is_item_setting(enum alert_item item, struct bytes setting)
+bool alert_store_is_item_setting(enum alert_store_item_kind item, struct bytes setting)
 {
     return bytes_has_prefix(setting, bytes_of_str(ITEMS[item].prefix));
 }

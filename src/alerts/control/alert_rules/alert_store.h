@@ -10,7 +10,7 @@
 /* the common beginning of all prefixes */
 #define ALERT_STORE_PREFIX "logs."
 
-enum alert_item {
+enum alert_store_item_kind {
     ALERT_ITEM_RULE,     /* rule.h */
     ALERT_ITEM_BUILTIN,  /* builtin_rules.h */
     ALERT_ITEM_RECEIVER, /* receiver.h */
@@ -26,30 +26,30 @@ enum {
 };
 
 /* Returns ERR_BAD_INPUT, with the reason in `note`, if `name` is not a valid name. */
-ERR_CHECKED enum err alert_store_check_name(enum alert_item item, struct bytes name,
+ERR_CHECKED enum err alert_store_check_name(enum alert_store_item_kind item, struct bytes name,
                                             struct err_note *note);
 /* These two write the bodies of SETTING_CMD_PUT and SETTING_CMD_REMOVE. A value that begins with
  * ALERT_STORE_VERSION needs feature level 3. */
-ERR_CHECKED enum err alert_store_put_encode(enum alert_item item, struct bytes name,
+ERR_CHECKED enum err alert_store_put_encode(enum alert_store_item_kind item, struct bytes name,
                                             struct bytes value, struct buf *to,
                                             struct err_note *note);
-ERR_CHECKED enum err alert_store_remove_encode(enum alert_item item, struct bytes name,
+ERR_CHECKED enum err alert_store_remove_encode(enum alert_store_item_kind item, struct bytes name,
                                                struct buf *to, struct err_note *note);
 /* Writes the body of a SETTING_CMD_PUT that takes effect only if the item has the value
  * `previous`. */
-ERR_CHECKED enum err alert_store_replace_encode(enum alert_item item, struct bytes name,
+ERR_CHECKED enum err alert_store_replace_encode(enum alert_store_item_kind item, struct bytes name,
                                                 struct bytes previous, struct bytes value,
                                                 struct buf *to);
 
 /* Returns an item's value, borrowed from the transaction, or ERR_NOT_FOUND. */
-ERR_CHECKED enum err alert_store_get(struct table_txn *txn, enum alert_item item, struct bytes name,
-                                     struct bytes *ret_value);
+ERR_CHECKED enum err alert_store_get(struct table_txn *txn, enum alert_store_item_kind item,
+                                     struct bytes name, struct bytes *ret_value);
 
 typedef enum err alert_store_visit_fn(void *context, const char *name, struct bytes value);
 /* Calls `visit` for each item of a kind, in order of name. */
-ERR_CHECKED enum err alert_store_for_each(struct table_txn *txn, enum alert_item item,
+ERR_CHECKED enum err alert_store_for_each(struct table_txn *txn, enum alert_store_item_kind item,
                                           alert_store_visit_fn *visit, void *context);
 /* True if `setting` is the name of a setting that stores an item of this kind. */
-bool alert_store_is_item_setting(enum alert_item item, struct bytes setting);
+bool alert_store_is_item_setting(enum alert_store_item_kind item, struct bytes setting);
 
 #endif

@@ -26,7 +26,7 @@ static void remove_alert(struct alert_set *alerts, size_t number)
     memmove(alert, alert + 1, (alerts->count - number) * sizeof(*alert));
 }
 
-void alerts_done(struct alert_set *alerts)
+void alert_set_free(struct alert_set *alerts)
 {
     while (alerts->count > 0) {
         remove_alert(alerts, alerts->count - 1);
@@ -225,7 +225,7 @@ size_t alerts_abandon_undelivered(struct alert_set *alerts, clk_ms now_ms)
 
 /* ---- the replicated record ------------------------------------------------------------------- */
 
-void alerts_write_record(const struct alert_set *alerts, uint32_t sender, struct buf *to)
+void alerts_encode_saved_state(const struct alert_set *alerts, uint32_t sender, struct buf *to)
 {
     struct writer writer = writer_of(to);
     write_u8(&writer, ALERT_STORE_VERSION);
@@ -276,8 +276,8 @@ static void adopt_recorded_alert(struct alert *alert, const struct rule *rule, c
     }
 }
 
-void alerts_read_record(struct alert_set *alerts, struct bytes record, const struct rule *rule,
-                        uint32_t self)
+void alerts_merge_saved_state(struct alert_set *alerts, struct bytes record,
+                              const struct rule *rule, uint32_t self)
 {
     bool is_present[ALERTS_MAX] = {false};
     struct reader from = reader_of(record);

@@ -62,7 +62,7 @@ struct alert_set {
     size_t overflow; /* number of series in the last evaluation that exceeded ALERTS_MAX */
 };
 
-void alerts_done(struct alert_set *alerts);
+void alert_set_free(struct alert_set *alerts);
 /* Updates the alerts with the series that an evaluation of the rule has returned. Returns whether
  * any alert started or stopped firing. */
 bool alerts_apply_evaluation(struct alert_set *alerts, const struct metric_eval_result *found,
@@ -88,13 +88,13 @@ void alerts_reset_notified(struct alert_set *alerts);
 size_t alerts_abandon_undelivered(struct alert_set *alerts, clk_ms now_ms);
 
 /* Appends the record of the alerts, as far as they fit. */
-void alerts_write_record(const struct alert_set *alerts, uint32_t sender, struct buf *to);
+void alerts_encode_saved_state(const struct alert_set *alerts, uint32_t sender, struct buf *to);
 /* True if two records differ in more than their senders and values. */
 bool alerts_records_differ(struct bytes one, struct bytes other);
 /* Takes note of the replicated record, which is empty if there is none. Also adopts its alerts,
  * unless the node `self` wrote it. Pass 0 as `self` for the first record after a start. */
-void alerts_read_record(struct alert_set *alerts, struct bytes record, const struct rule *rule,
-                        uint32_t self);
+void alerts_merge_saved_state(struct alert_set *alerts, struct bytes record,
+                              const struct rule *rule, uint32_t self);
 
 /* Writes a cluster time as a JSON field. */
 void alerts_write_time(struct json_out *out, const char *key, clk_ms time_ms);

@@ -20,7 +20,7 @@ enum {
 };
 
 /* clang-format off */
-static const struct builtin_override OVERRIDES[] = {
+static const struct builtin_legacy_rule_traits OVERRIDES[] = {
     {PROBLEM_CERTIFICATE_EXPIRING, "flotilla-certificate-expiry", MINUTES(10), "warning", "left_ms", 1000},
     {PROBLEM_CLOCK_SKEW, "flotilla-clock-skew", MINUTES(2), "warning", "skew_ms", 1000},
     {PROBLEM_CONSUMER_LAG, "flotilla-consumer-lag", MINUTES(5), "warning", "lag_ms", 1000},
@@ -35,7 +35,7 @@ static const struct builtin_override OVERRIDES[] = {
 struct builtin_rule {
     char name[ALERT_NAME_MAX + 1];
     char query[BUILTIN_QUERY_MAX];
-    enum rule_source source;
+    enum rule_evaluation_kind source;
     struct builtin_options defaults;
     const char *severity; /* "" if each alert has the severity of its problem */
     const char *summary;  /* "" if each alert has the summary of its problem */
@@ -49,7 +49,7 @@ static const struct builtin_rule HEARTBEAT = {
     .severity = "none",
     .summary = "The cluster is running and can send notifications"};
 
-static const struct builtin_override *builtin_override_of(enum problem_code code)
+static const struct builtin_legacy_rule_traits *builtin_override_of(enum problem_code code)
 {
     for (size_t i = 0; i < COUNT_OF(OVERRIDES); i++) {
         if (OVERRIDES[i].code == code) {
@@ -61,7 +61,7 @@ static const struct builtin_override *builtin_override_of(enum problem_code code
 
 void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1])
 {
-    const struct builtin_override *override = builtin_override_of(code);
+    const struct builtin_legacy_rule_traits *override = builtin_override_of(code);
     (void)snprintf(ret_name, ALERT_NAME_MAX + 1, "%s%s", override != NULL ? "" : "flotilla-",
                    override != NULL ? override->name : PROBLEM_KINDS[code].name);
     for (char *at = strchr(ret_name, '_'); at != NULL; at = strchr(at, '_')) {
@@ -69,8 +69,8 @@ void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1]
     }
 }
 
-bool builtin_rule_reports(const char *name, enum problem_code code,
-                          const struct builtin_override **ret_override)
+bool builtin_rule_covers_problem_code(const char *name, enum problem_code code,
+                                      const struct builtin_legacy_rule_traits **ret_override)
 {
     char own[ALERT_NAME_MAX + 1];
     builtin_rule_name(code, own);
@@ -85,14 +85,14 @@ bool builtin_rule_reports(const char *name, enum problem_code code,
 
 /* Defines the rule at a position from 0 to PROBLEM_CODE_COUNT: that of a code, or the heartbeat.
  * Returns false if the position has no rule. */
-static bool define_builtin_rule(size_t position, struct builtin_rule *ret_rule)
+static bool builtin_rule_at_index(size_t position, struct builtin_rule *ret_rule)
 {
     if (position == PROBLEM_CODE_COUNT) {
         *ret_rule = HEARTBEAT;
         return true;
     }
     const enum problem_code code = (enum problem_code)position;
-    const struct builtin_override *override = builtin_override_of(code);
+    const struct builtin_legacy_rule_traits *override = builtin_override_of(code);
     *ret_rule = (struct builtin_rule){.source = RULE_SOURCE_PROBLEMS,
                                       .defaults = {.every_ms = PROBLEM_EVERY_MS},
                                       .severity = "",
@@ -121,7 +121,7 @@ static enum err read_builtin_options(struct table_txn *txn, const struct builtin
     struct builtin_options stored;
     struct reader from = reader_of(value);
     const uint8_t version = read_u8(&from);
-    stored.mode = (enum builtin_mode)read_u8(&from);
+    stored.mode = (enum builtin_rule_enablement)read_u8(&from);
     stored.for_ms = read_varint(&from);
     stored.every_ms = read_varint(&from);
     stored.receiver = read_blob(&from, ALERT_NAME_MAX);
@@ -139,7 +139,7 @@ enum err builtin_options_get(struct table_txn *txn, struct bytes name,
 {
     struct builtin_rule builtin;
     for (size_t i = 0; i <= PROBLEM_CODE_COUNT; i++) {
-        if (define_builtin_rule(i, &builtin) && bytes_eq_str(name, builtin.name)) {
+        if (builtin_rule_at_index(i, &builtin) && bytes_eq_str(name, builtin.name)) {
             return read_builtin_options(txn, &builtin, ret_options);
         }
     }
@@ -204,7 +204,7 @@ enum err builtin_rules_for_each(struct table_txn *txn, rule_visit_fn *visit, voi
 {
     struct builtin_rule builtin;
     for (size_t i = 0; i <= PROBLEM_CODE_COUNT; i++) {
-        if (!define_builtin_rule(i, &builtin)) {
+        if (!builtin_rule_at_index(i, &builtin)) {
             continue;
         }
         struct bytes value;

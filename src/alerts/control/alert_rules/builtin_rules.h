@@ -13,21 +13,21 @@
 #include "problem/problem.h"
 
 /* These numbers are stored. */
-enum builtin_mode {
+enum builtin_rule_enablement {
     BUILTIN_AUTO, /* evaluated if it has a receiver */
     BUILTIN_ENABLED,
     BUILTIN_DISABLED
 };
 
 struct builtin_options {
-    enum builtin_mode mode;
+    enum builtin_rule_enablement mode;
     uint64_t for_ms;
     uint64_t every_ms;
     struct bytes receiver; /* borrowed; empty for the default receiver */
 };
 
 /* What a rule that is older than the list of problems keeps as it was released. */
-struct builtin_override {
+struct builtin_legacy_rule_traits {
     enum problem_code code;
     const char *name;
     uint64_t for_ms;
@@ -38,8 +38,8 @@ struct builtin_override {
 
 /* True if the built-in rule `name` raises alerts for the problems with this code. In that case,
  * `ret_override` is the rule's override, or NULL. */
-bool builtin_rule_reports(const char *name, enum problem_code code,
-                          const struct builtin_override **ret_override);
+bool builtin_rule_covers_problem_code(const char *name, enum problem_code code,
+                                      const struct builtin_legacy_rule_traits **ret_override);
 /* Writes the name of the rule that notifies of the problems with this code. */
 void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1]);
 

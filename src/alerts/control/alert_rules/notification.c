@@ -293,8 +293,8 @@ static void write_chat_fields(const struct notification *n, struct json_out *out
 
 /* ---- requests and responses ------------------------------------------------------------------ */
 
-enum err notification_write(const struct notification *n, struct notification_request *ret_request,
-                            struct err_note *note)
+enum err notification_build_request(const struct notification *n,
+                                    struct notification_request *ret_request, struct err_note *note)
 {
     struct json_out out;
     buf_init(&ret_request->url, 2 * URL_FETCH_URL_MAX);
@@ -317,9 +317,9 @@ enum err notification_write(const struct notification *n, struct notification_re
                : err_note_set(note, ERR_TOO_LARGE, "the alert labels are too long to send");
 }
 
-enum err notification_write_constant(const struct notification *n,
-                                     struct notification_request *ret_request,
-                                     struct err_note *note)
+enum err notification_build_always_firing(const struct notification *n,
+                                          struct notification_request *ret_request,
+                                          struct err_note *note)
 {
     const struct metric_eval_point point = {.value = 1};
     struct metric_eval_series series = {bytes_of(NULL, 0), &point, 1};
@@ -328,16 +328,16 @@ enum err notification_write_constant(const struct notification *n,
     struct alert_set alerts = {0};
     (void)alerts_apply_evaluation(
         &alerts, &(struct metric_eval_result){.series = &series, .count = 1}, &rule, n->now_ms);
-    const enum err err = notification_write(
+    const enum err err = notification_build_request(
         &(struct notification){n->receiver, &rule, &alerts, n->console, n->now_ms}, ret_request,
         note);
-    alerts_done(&alerts);
+    alert_set_free(&alerts);
     return err;
 }
 
-enum err notification_write_test(const struct receiver *receiver, const char *console,
-                                 clk_ms now_ms, struct notification_request *ret_request,
-                                 struct err_note *note)
+enum err notification_build_test_request(const struct receiver *receiver, const char *console,
+                                         clk_ms now_ms, struct notification_request *ret_request,
+                                         struct err_note *note)
 {
     struct label summary = {BYTES_LITERAL("summary"),
                             BYTES_LITERAL("This is a test notification from Flotilla.")};
@@ -347,13 +347,13 @@ enum err notification_write_test(const struct receiver *receiver, const char *co
     const struct rule rule = {.name = "flotilla-test",
                               .query = BYTES_LITERAL("vector(1)"),
                               .annotations = buf_bytes(&annotations)};
-    const enum err err = notification_write_constant(
+    const enum err err = notification_build_always_firing(
         &(struct notification){receiver, &rule, NULL, console, now_ms}, ret_request, note);
     buf_done(&annotations);
     return err;
 }
 
-void notification_request_done(struct notification_request *request)
+void notification_request_free(struct notification_request *request)
 {
     buf_done(&request->url);
     buf_done(&request->body);

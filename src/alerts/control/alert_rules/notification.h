@@ -25,21 +25,22 @@ struct notification_request {
     struct buf body;
 };
 
-/* Builds the request. The caller frees it with notification_request_done, also after a failure.
+/* Builds the request. The caller frees it with notification_request_free, also after a failure.
  * Returns ERR_TOO_LARGE with the reason in `note`. */
-ERR_CHECKED enum err notification_write(const struct notification *notification,
-                                        struct notification_request *ret_request,
-                                        struct err_note *note);
-/* Like notification_write, for one firing alert of the rule instead of `notification->alerts`. */
-ERR_CHECKED enum err notification_write_constant(const struct notification *notification,
-                                                 struct notification_request *ret_request,
-                                                 struct err_note *note);
-/* Like notification_write, for a firing alert named "flotilla-test". */
-ERR_CHECKED enum err notification_write_test(const struct receiver *receiver, const char *console,
-                                             clk_ms now_ms,
-                                             struct notification_request *ret_request,
-                                             struct err_note *note);
-void notification_request_done(struct notification_request *request);
+ERR_CHECKED enum err notification_build_request(const struct notification *notification,
+                                                struct notification_request *ret_request,
+                                                struct err_note *note);
+/* Like notification_build_request, for one firing alert of the rule instead of
+ * `notification->alerts`. */
+ERR_CHECKED enum err notification_build_always_firing(const struct notification *notification,
+                                                      struct notification_request *ret_request,
+                                                      struct err_note *note);
+/* Like notification_build_request, for a firing alert named "flotilla-test". */
+ERR_CHECKED enum err notification_build_test_request(const struct receiver *receiver,
+                                                     const char *console, clk_ms now_ms,
+                                                     struct notification_request *ret_request,
+                                                     struct err_note *note);
+void notification_request_free(struct notification_request *request);
 
 /* Examines the body of a 2xx response, in which some services report an error. Returns ERR_DENIED
  * with the service's error code in `note`. The note has no text from the response, which could

@@ -23,10 +23,10 @@ struct problem_series {
     struct metric_eval_point point;
 };
 
-void problem_alerts_done(struct problem_alerts *state)
+void problem_inhibitions_free(struct problem_alert_inhibitions *state)
 {
     mem_free(state->inhibited);
-    *state = (struct problem_alerts){0};
+    *state = (struct problem_alert_inhibitions){0};
 }
 
 /* ---- labels, values and annotations ---------------------------------------------------------- */
@@ -41,7 +41,8 @@ static const char *subject_label(enum problem_subject subject)
 
 /* The series of a rule with an override has the labels that its released query returned. In other
  * series, the severity is a label, so that the receiver is notified when it rises. */
-static void make_series(const struct problem *problem, const struct builtin_override *override,
+static void make_series(const struct problem *problem,
+                        const struct builtin_legacy_rule_traits *override,
                         struct problem_series *ret_series)
 {
     const enum problem_subject subject = problem_kind_of(problem)->subject;
@@ -105,8 +106,8 @@ static void annotate_alert(const struct problem_list *problems, const struct pro
 /* ---- evaluation ------------------------------------------------------------------------------ */
 
 /* Returns the end of the problem's inhibition, which may have passed. */
-static clk_ms inhibited_until(const struct problem_alerts *state,
-                              const struct problem_evaluation *evaluation,
+static clk_ms inhibited_until(const struct problem_alert_inhibitions *state,
+                              const struct problem_rule_inputs *evaluation,
                               const struct problem *problem)
 {
     const struct problem *cause = problem->root;
@@ -124,17 +125,17 @@ static clk_ms inhibited_until(const struct problem_alerts *state,
 }
 
 /* Fills `found`, which has capacity for every problem, and returns the number of series. */
-static size_t select_problems(struct problem_alerts *state,
-                              const struct problem_evaluation *evaluation, struct alert_set *alerts,
-                              struct problem_series *found)
+static size_t select_problems(struct problem_alert_inhibitions *state,
+                              const struct problem_rule_inputs *evaluation,
+                              struct alert_set *alerts, struct problem_series *found)
 {
     const struct problem_list *problems = evaluation->problems;
-    struct problem_alerts next = {0};
+    struct problem_alert_inhibitions next = {0};
     size_t count = 0;
     for (size_t i = 0; i < problems->count; i++) {
         const struct problem *problem = &problems->at[i];
-        const struct builtin_override *override = NULL;
-        if (!builtin_rule_reports(evaluation->rule->name, problem->code, &override)) {
+        const struct builtin_legacy_rule_traits *override = NULL;
+        if (!builtin_rule_covers_problem_code(evaluation->rule->name, problem->code, &override)) {
             continue;
         }
         make_series(problem, override, &found[count]);
@@ -149,27 +150,27 @@ static size_t select_problems(struct problem_alerts *state,
                 (struct inhibited_problem){problem_id(problem), until_ms};
         }
     }
-    problem_alerts_done(state);
+    problem_inhibitions_free(state);
     *state = next;
     return count;
 }
 
 /* True if the node has started so recently that it cannot have listed the rule's problems. */
-static bool is_list_incomplete(const struct problem_evaluation *evaluation)
+static bool is_list_incomplete(const struct problem_rule_inputs *evaluation)
 {
     for (enum problem_code code = 0; code < PROBLEM_CODE_COUNT; code++) {
         const uint64_t delay_ms = PROBLEM_KINDS[code].delay_s * UINT64_C(1000);
-        const struct builtin_override *override = NULL;
+        const struct builtin_legacy_rule_traits *override = NULL;
         if (delay_ms > 0 && evaluation->running_ms < delay_ms + DETECTION_MS &&
-            builtin_rule_reports(evaluation->rule->name, code, &override)) {
+            builtin_rule_covers_problem_code(evaluation->rule->name, code, &override)) {
             return true;
         }
     }
     return false;
 }
 
-bool problem_alerts_apply(struct problem_alerts *state, const struct problem_evaluation *evaluation,
-                          struct alert_set *alerts)
+bool problem_alerts_apply(struct problem_alert_inhibitions *state,
+                          const struct problem_rule_inputs *evaluation, struct alert_set *alerts)
 {
     if (alerts_count_firing(alerts) > 0 && is_list_incomplete(evaluation)) {
         return false;

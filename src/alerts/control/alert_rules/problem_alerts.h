@@ -17,12 +17,12 @@ enum {
 };
 
 /* The inhibited problems of one rule. Initialize by zeroing. */
-struct problem_alerts {
+struct problem_alert_inhibitions {
     struct inhibited_problem *inhibited;
     size_t count;
 };
 
-struct problem_evaluation {
+struct problem_rule_inputs {
     const struct problem_list *problems; /* grouped */
     const struct rule *rule;
     /* True if the rule's receiver is notified of problems like `cause`. */
@@ -32,10 +32,10 @@ struct problem_evaluation {
     uint64_t running_ms; /* for how long this node has been evaluating rules */
 };
 
-void problem_alerts_done(struct problem_alerts *state);
+void problem_inhibitions_free(struct problem_alert_inhibitions *state);
 /* Like alerts_apply_evaluation, for a rule with RULE_SOURCE_PROBLEMS. After a start, a rule with
  * firing alerts stays unchanged until the node has had the time to list their problems again. */
-bool problem_alerts_apply(struct problem_alerts *state, const struct problem_evaluation *evaluation,
-                          struct alert_set *alerts);
+bool problem_alerts_apply(struct problem_alert_inhibitions *state,
+                          const struct problem_rule_inputs *evaluation, struct alert_set *alerts);
 
 #endif

@@ -13,8 +13,9 @@
     "you start the next step of a rotation"
 #define RECEIVER_CORRUPT "the stored receiver is corrupt: set it again"
 
-enum err alert_rules_encode_receiver(struct alert_rules *rules, const struct receiver *receiver,
-                                     struct buf *to, struct err_note *note)
+enum err alert_rules_encode_receiver(struct alert_rules_controller *rules,
+                                     const struct receiver *receiver, struct buf *to,
+                                     struct err_note *note)
 {
     struct buf value;
     mutex_lock(&rules->lock);
@@ -26,8 +27,8 @@ enum err alert_rules_encode_receiver(struct alert_rules *rules, const struct rec
     return err;
 }
 
-const char *alert_rules_decrypt_receiver(struct alert_rules *rules, struct receiver *receiver,
-                                         struct buf *ret_plain)
+const char *alert_rules_decrypt_receiver(struct alert_rules_controller *rules,
+                                         struct receiver *receiver, struct buf *ret_plain)
 {
     buf_init(ret_plain, RECEIVER_CREDENTIALS_MAX);
     mutex_lock(&rules->lock);
@@ -37,7 +38,8 @@ const char *alert_rules_decrypt_receiver(struct alert_rules *rules, struct recei
     return err == ERR_OK ? NULL : err == ERR_DENIED ? foreign : RECEIVER_CORRUPT;
 }
 
-const char *alert_rules_receiver_problem(struct alert_rules *rules, const struct receiver *receiver)
+const char *alert_rules_receiver_problem(struct alert_rules_controller *rules,
+                                         const struct receiver *receiver)
 {
     mutex_lock(&rules->lock);
     const bool has_secret = rules->keys.encrypting > 0;
@@ -52,8 +54,8 @@ const char *alert_rules_receiver_problem(struct alert_rules *rules, const struct
     return fit == SECRET_BOX_OUTDATED && has_secret ? RECEIVER_OUTDATED : NULL;
 }
 
-enum err alert_rules_encode_rekey(struct alert_rules *rules, struct bytes name, struct bytes stored,
-                                  struct buf *to)
+enum err alert_rules_encode_rekey(struct alert_rules_controller *rules, struct bytes name,
+                                  struct bytes stored, struct buf *to)
 {
     struct receiver receiver;
     if (!receiver_decode(name, stored, &receiver) ||
@@ -79,7 +81,7 @@ static void on_cluster_secrets_changed(void *self)
     alert_rules_rekey_soon(self);
 }
 
-void alert_rules_set_key_ring(struct alert_rules *rules, const struct secret_ring *ring)
+void alert_rules_set_key_ring(struct alert_rules_controller *rules, const struct secret_ring *ring)
 {
     mutex_lock(&rules->lock);
     secret_box_derive_keys(&rules->keys, ring);

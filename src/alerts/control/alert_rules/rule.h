@@ -21,7 +21,7 @@ enum {
 };
 
 /* What the evaluation of a rule does. */
-enum rule_source {
+enum rule_evaluation_kind {
     RULE_SOURCE_QUERY,    /* runs `query`, as every stored rule does */
     RULE_SOURCE_PROBLEMS, /* reads the list of problems (problem_alerts.h) */
     RULE_SOURCE_HEARTBEAT /* raises no alert, but makes a heartbeat notification due */
@@ -39,7 +39,7 @@ struct rule {
     struct bytes labels;      /* a label set (labels.h) of templates (alert_template.h) */
     struct bytes annotations; /* like `labels` */
     /* The remaining fields are set by builtin_rules.h. */
-    enum rule_source source;
+    enum rule_evaluation_kind source;
     bool is_builtin;
     bool is_disabled; /* switched off by an operator */
     bool is_inactive; /* not evaluated, because it is disabled or has no receiver */

@@ -16,7 +16,7 @@ static const struct web_route ROUTES[] = {
      alerts_api_test_notification},
 };
 
-void logs_api_mount(struct web *web, struct alert_rules *rules)
+void logs_api_mount(struct web *web, struct alert_rules_controller *rules)
 {
     api_add(web, ROUTES, COUNT_OF(ROUTES), rules);
 }

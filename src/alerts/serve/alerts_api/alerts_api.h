@@ -6,10 +6,10 @@
 #include "api/api_read.h"
 #include "web/web_json.h"
 
-struct alert_rules;
+struct alert_rules_controller;
 
 /* Adds the routes to the API on `web`. `rules` is NULL if the node stores no logs. */
-void logs_api_mount(struct web *web, struct alert_rules *rules);
+void logs_api_mount(struct web *web, struct alert_rules_controller *rules);
 
 /* The handlers of the routes. */
 void alerts_api_list_rules(const struct web_ask *request);
@@ -34,12 +34,12 @@ struct alert_put_request {
 
 /* Handles a PUT or DELETE request for the item that the path names. For a PUT, `encode` is called
  * with a struct alert_put_request and writes the body of the SETTING_CMD_PUT. */
-void alerts_api_change_item(const struct web_ask *request, enum alert_item item,
+void alerts_api_change_item(const struct web_ask *request, enum alert_store_item_kind item,
                             node_peek_fn *encode);
 /* Returns ERR_TOO_LARGE, with the reason in the note, if the request would store more than `max`
  * items of its kind. */
 ERR_CHECKED enum err alerts_api_check_item_limit(const struct alert_put_request *put,
-                                                 struct table_txn *txn, enum alert_item item,
-                                                 size_t max);
+                                                 struct table_txn *txn,
+                                                 enum alert_store_item_kind item, size_t max);
 
 #endif

@@ -14,7 +14,7 @@
 #include "web/web_url_cache.h"
 
 struct receiver_listing {
-    struct alert_rules *rules;
+    struct alert_rules_controller *rules;
     struct json_out *out;
 };
 
@@ -130,7 +130,7 @@ struct test_notification {
 
 /* The destination of a test notification, and the request for it. */
 struct test_notification_target {
-    struct alert_rules *rules;
+    struct alert_rules_controller *rules;
     struct bytes receiver;
     struct bytes rule;
     const char *console;
@@ -164,9 +164,10 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     target->format = receiver.format;
     struct buf plain;
     const char *problem = alert_rules_decrypt_receiver(target->rules, &receiver, &plain);
-    err = problem != NULL ? err_note_set(&target->note, ERR_CONFLICT, "%s", problem)
-                          : notification_write_test(&receiver, target->console, clk_cluster_ms(),
-                                                    &target->request, &target->note);
+    err = problem != NULL
+              ? err_note_set(&target->note, ERR_CONFLICT, "%s", problem)
+              : notification_build_test_request(&receiver, target->console, clk_cluster_ms(),
+                                                &target->request, &target->note);
     secret_box_wipe(&plain);
     return err;
 }
@@ -223,6 +224,6 @@ void alerts_api_test_notification(const struct web_ask *request)
                         &(struct web_fetch_request){.url = buf_bytes(&target.request.url),
                                                     .body = buf_bytes(&target.request.body)});
     }
-    notification_request_done(&target.request);
+    notification_request_free(&target.request);
     json_decref(body);
 }

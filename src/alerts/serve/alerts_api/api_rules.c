@@ -15,7 +15,7 @@
 #include "text/url.h"
 
 struct rule_listing {
-    struct alert_rules *rules;
+    struct alert_rules_controller *rules;
     struct json_out *out;
 };
 
@@ -83,7 +83,7 @@ void alerts_api_list_rules(const struct web_ask *request)
 /* ---- changes --------------------------------------------------------------------------------- */
 
 struct alert_item_count {
-    enum alert_item item;
+    enum alert_store_item_kind item;
     struct bytes except;
     size_t others;
 };
@@ -99,7 +99,7 @@ static enum err count_other_item(void *context, const char *name, struct bytes v
 }
 
 enum err alerts_api_check_item_limit(const struct alert_put_request *put, struct table_txn *txn,
-                                     enum alert_item item, size_t max)
+                                     enum alert_store_item_kind item, size_t max)
 {
     struct alert_item_count count = {item, put->request->rest, 0};
     TRY(alert_store_for_each(txn, item, count_other_item, &count));
@@ -116,7 +116,7 @@ enum err alerts_api_check_item_limit(const struct alert_put_request *put, struct
 
 struct alert_item_removal {
     struct web_write write;
-    enum alert_item item;
+    enum alert_store_item_kind item;
     char name[ALERT_NAME_MAX + 1];
 };
 
@@ -137,7 +137,7 @@ static void on_removal_rejected(struct web_write *write, const struct node_resul
                removal->name);
 }
 
-static void propose_removal(const struct web_ask *request, enum alert_item item,
+static void propose_removal(const struct web_ask *request, enum alert_store_item_kind item,
                             struct bytes command)
 {
     struct alert_item_removal *removal =
@@ -151,7 +151,7 @@ static void propose_removal(const struct web_ask *request, enum alert_item item,
     }
 }
 
-void alerts_api_change_item(const struct web_ask *request, enum alert_item item,
+void alerts_api_change_item(const struct web_ask *request, enum alert_store_item_kind item,
                             node_peek_fn *encode)
 {
     /* Notifications contain query results, so the caller must be allowed to read logs. */

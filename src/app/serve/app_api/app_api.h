@@ -8,8 +8,8 @@
 
 /* The components and addresses that the status response describes. */
 struct app_api {
-    struct logstore_controller *logs; /* NULL if the node stores no logs */
-    struct alert_rules *rules;        /* alerting rules; set whenever `logs` is set */
+    struct logstore_controller *logs;     /* NULL if the node stores no logs */
+    struct alert_rules_controller *rules; /* alerting rules; set whenever `logs` is set */
     /* The supervisor's explanation of why services are not isolated. The text is NULL until the
      * supervisor starts. */
     const char *_Atomic *isolation_gap;

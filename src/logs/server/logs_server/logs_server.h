@@ -47,7 +47,7 @@ struct logs_server {
     struct ingest *ingest;
     struct search_service *searches;
     struct live_tail_service *tails;
-    struct alert_rules *alert_rules;
+    struct alert_rules_controller *alert_rules;
     struct loki_listener *loki;
     struct syslog *syslog;            /* NULL if disabled */
     struct scrape_controller *scrape; /* NULL if disabled */

@@ -115,13 +115,14 @@ static void assert_notification(struct alert_set *alerts, bool speaks, const cha
     const struct receiver receiver = {.format = RECEIVER_SLACK};
     struct notification_request request;
     assert_true(alerts_need_notification(alerts, speaks));
-    assert_int_equal(notification_write(&(struct notification){&receiver, &RULE, alerts, "", NOON},
-                                        &request, NULL),
-                     ERR_OK);
+    assert_int_equal(
+        notification_build_request(&(struct notification){&receiver, &RULE, alerts, "", NOON},
+                                   &request, NULL),
+        ERR_OK);
     alerts_mark_sent(alerts);
     request.body.data[request.body.len - 2] = '\0';
     assert_string_equal((const char *)request.body.data + strlen("{\"text\":\""), text);
-    notification_request_done(&request);
+    notification_request_free(&request);
 }
 
 static void an_alert_fires_after_its_series_has_matched_long_enough(void **state)
@@ -142,7 +143,7 @@ static void an_alert_fires_after_its_series_has_matched_long_enough(void **state
     alerts_mark_notified(&alerts);
     assert_false(alerts_need_notification(&alerts, true));
     assert_int_equal(alerts.count, 0);
-    alerts_done(&alerts);
+    alert_set_free(&alerts);
 }
 
 static void a_notification_is_retried_and_later_changes_follow(void **state)
@@ -161,7 +162,7 @@ static void a_notification_is_retried_and_later_changes_follow(void **state)
     assert_false(alerts_need_notification(&alerts, true));
     assert_true(apply_found_series(&alerts, "<", 2 * FOR_MS + 2));
     assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
-    alerts_done(&alerts);
+    alert_set_free(&alerts);
 }
 
 static void a_former_sender_resolves_only_the_alerts_it_has_notified(void **state)
@@ -178,7 +179,7 @@ static void a_former_sender_resolves_only_the_alerts_it_has_notified(void **stat
     assert_false(alerts_need_notification(&alerts, false));
     (void)apply_found_series(&alerts, "", 2 * FOR_MS + 2);
     assert_notification(&alerts, false, "resolved: r is 7 `{s=\\\"a\\\"}`");
-    alerts_done(&alerts);
+    alert_set_free(&alerts);
 }
 
 static void series_beyond_the_limit_are_counted(void **state)
@@ -192,7 +193,7 @@ static void series_beyond_the_limit_are_counted(void **state)
     (void)apply_found_series(&alerts, letters, 0);
     assert_int_equal(alerts.count, ALERTS_MAX);
     assert_int_equal(alerts.overflow, 3);
-    alerts_done(&alerts);
+    alert_set_free(&alerts);
 }
 
 /* Has node 2 read the record that node 1 writes for its alerts. */
@@ -200,8 +201,8 @@ static void replicate_record(const struct alert_set *sender, struct alert_set *s
 {
     struct buf record;
     buf_init(&record, SETTING_LARGE_MAX);
-    alerts_write_record(sender, 1, &record);
-    alerts_read_record(standby, buf_bytes(&record), &RULE, 2);
+    alerts_encode_saved_state(sender, 1, &record);
+    alerts_merge_saved_state(standby, buf_bytes(&record), &RULE, 2);
     buf_done(&record);
 }
 
@@ -225,8 +226,8 @@ static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void 
     alerts_mark_notified(&sender);
     replicate_record(&sender, &standby);
     assert_notification(&standby, true, "resolved: r is 7 `{s=\\\"b\\\"}`");
-    alerts_done(&sender);
-    alerts_done(&standby);
+    alert_set_free(&sender);
+    alert_set_free(&standby);
 }
 
 static void a_silence_hides_only_the_resolutions_of_unknown_alerts(void **state)
@@ -241,7 +242,7 @@ static void a_silence_hides_only_the_resolutions_of_unknown_alerts(void **state)
     alerts.at[0].is_silenced = true;
     (void)apply_found_series(&alerts, "", FOR_MS + 1);
     assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
-    alerts_done(&alerts);
+    alert_set_free(&alerts);
 }
 
 static void an_undelivered_resolution_is_abandoned_after_an_hour(void **state)
@@ -254,7 +255,7 @@ static void an_undelivered_resolution_is_abandoned_after_an_hour(void **state)
     assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS), 0);
     assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS + 1), 1);
     assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"b\\\"}`");
-    alerts_done(&alerts);
+    alert_set_free(&alerts);
 }
 
 static void templates_expand_as_in_prometheus(void **state)

@@ -8,7 +8,7 @@
 
 struct fixture {
     struct rule rule;
-    struct problem_alerts state;
+    struct problem_alert_inhibitions state;
     struct alert_set alerts;
     bool is_notified_of_causes;
 };
@@ -23,8 +23,8 @@ static struct fixture fixture_of(enum problem_code code)
 
 static void fixture_done(struct fixture *fixture)
 {
-    problem_alerts_done(&fixture->state);
-    alerts_done(&fixture->alerts);
+    problem_inhibitions_free(&fixture->state);
+    alert_set_free(&fixture->alerts);
 }
 
 static bool is_notified_of(void *context, const struct problem *cause)
@@ -49,8 +49,8 @@ static size_t evaluate(struct fixture *fixture, enum problem_severity quorum, cl
         problem_add(&list, &(struct problem){.code = PROBLEM_NO_QUORUM, .severity = quorum});
     }
     problem_list_group(&list);
-    const struct problem_evaluation evaluation = {&list,   &fixture->rule,  is_notified_of,
-                                                  fixture, NOON + after_ms, after_ms};
+    const struct problem_rule_inputs evaluation = {&list,   &fixture->rule,  is_notified_of,
+                                                   fixture, NOON + after_ms, after_ms};
     (void)problem_alerts_apply(&fixture->state, &evaluation, &fixture->alerts);
     problem_list_clear(&list);
     return alerts_count_firing(&fixture->alerts);
@@ -86,13 +86,13 @@ static void a_released_rule_keeps_its_name_its_labels_and_its_value(void **state
 static void the_expiry_of_a_certificate_does_not_resolve_its_warning(void **state)
 {
     (void)state;
-    const struct builtin_override *override = NULL;
+    const struct builtin_legacy_rule_traits *override = NULL;
     const enum problem_code code = PROBLEM_CERTIFICATE_EXPIRED;
-    assert_true(builtin_rule_reports("flotilla-certificate-expiry", code, &override));
+    assert_true(builtin_rule_covers_problem_code("flotilla-certificate-expiry", code, &override));
     assert_non_null(override);
-    assert_true(builtin_rule_reports("flotilla-certificate-expired", code, &override));
+    assert_true(builtin_rule_covers_problem_code("flotilla-certificate-expired", code, &override));
     assert_null(override);
-    assert_false(builtin_rule_reports("flotilla-disk-space", code, &override));
+    assert_false(builtin_rule_covers_problem_code("flotilla-disk-space", code, &override));
 }
 
 static void a_consequence_is_inhibited_until_it_has_outlasted_its_cause(void **state)
@@ -145,14 +145,14 @@ static void a_chat_message_has_the_cause_the_next_step_and_the_consequences(void
     const struct receiver receiver = {.format = RECEIVER_SLACK};
     const struct notification notification = {&receiver, &fixture.rule, &fixture.alerts, "", NOON};
     struct notification_request request;
-    assert_int_equal(notification_write(&notification, &request, NULL), ERR_OK);
+    assert_int_equal(notification_build_request(&notification, &request, NULL), ERR_OK);
     assert_int_equal(buf_append(&request.body, bytes_of("", 1)), ERR_OK);
     const char *text = (const char *)request.body.data;
     assert_non_null(strstr(text, "firing: flotilla-no-quorum"));
     assert_non_null(strstr(text, "\\n  Cause: `"));
     assert_non_null(strstr(text, "\\n  Next step: `"));
     assert_non_null(strstr(text, "\\n  Consequences: `n3 is unreachable"));
-    notification_request_done(&request);
+    notification_request_free(&request);
     fixture_done(&fixture);
 }
 
