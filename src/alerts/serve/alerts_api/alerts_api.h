@@ -34,8 +34,8 @@ struct alert_put_request {
 
 /* Handles a PUT or DELETE request for the item that the path names. For a PUT, `encode` is called
  * with a struct alert_put_request and writes the body of the SETTING_CMD_PUT. */
-void alerts_api_change_item(const struct web_ask *request, enum alert_store_item_kind item,
-                            node_peek_fn *encode);
+void alerts_api_put_or_delete_item(const struct web_ask *request, enum alert_store_item_kind item,
+                                   node_peek_fn *encode);
 /* Returns ERR_TOO_LARGE, with the reason in the note, if the request would store more than `max`
  * items of its kind. */
 ERR_CHECKED enum err alerts_api_check_item_limit(const struct alert_put_request *put,

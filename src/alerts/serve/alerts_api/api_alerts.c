@@ -13,14 +13,14 @@
 #include "text/text.h"
 #include "web/web_url_cache.h"
 
-struct receiver_listing {
+struct receiver_json_context {
     struct alert_rules_controller *rules;
     struct json_out *out;
 };
 
 static enum err write_receiver(void *context, const char *name, struct bytes value)
 {
-    const struct receiver_listing *listing = context;
+    const struct receiver_json_context *listing = context;
     struct json_out *out = listing->out;
     struct receiver receiver;
     if (receiver_decode(bytes_of_str(name), value, &receiver)) {
@@ -63,7 +63,7 @@ static enum err render_alerts(struct api_read *read, struct json_out *out,
     enum err err = alerts_api_write_rules(&read->ask, snapshot->txn, true, out);
     json_out_field_array(out, "receivers");
     if (err == ERR_OK) {
-        struct receiver_listing listing = {api_context(&read->ask), out};
+        struct receiver_json_context listing = {api_context(&read->ask), out};
         err = alert_store_for_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, &listing);
     }
     json_out_array_end(out);
@@ -97,7 +97,7 @@ static enum err encode_receiver(void *context, struct table_txn *txn)
 
 void alerts_api_change_receiver(const struct web_ask *request)
 {
-    alerts_api_change_item(request, ALERT_ITEM_RECEIVER, encode_receiver);
+    alerts_api_put_or_delete_item(request, ALERT_ITEM_RECEIVER, encode_receiver);
 }
 
 static enum err encode_silence(void *context, struct table_txn *txn)
@@ -117,7 +117,7 @@ static enum err encode_silence(void *context, struct table_txn *txn)
 
 void alerts_api_change_silence(const struct web_ask *request)
 {
-    alerts_api_change_item(request, ALERT_ITEM_SILENCE, encode_silence);
+    alerts_api_put_or_delete_item(request, ALERT_ITEM_SILENCE, encode_silence);
 }
 
 /* ---- test notifications ---------------------------------------------------------------------- */

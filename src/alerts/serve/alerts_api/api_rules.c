@@ -14,7 +14,7 @@
 #include "text/text.h"
 #include "text/url.h"
 
-struct rule_listing {
+struct rule_json_context {
     struct alert_rules_controller *rules;
     struct json_out *out;
 };
@@ -28,7 +28,7 @@ static void write_duration_field(struct json_out *out, const char *key, uint64_t
 
 static enum err write_rule(void *context, const struct rule *rule)
 {
-    const struct rule_listing *listing = context;
+    const struct rule_json_context *listing = context;
     struct text_url url = {0};
     json_out_object(listing->out);
     json_out_field_str(listing->out, "name", rule->name);
@@ -55,7 +55,7 @@ static enum err write_rule(void *context, const struct rule *rule)
 enum err alerts_api_write_rules(const struct web_ask *request, struct table_txn *txn,
                                 bool has_builtin, struct json_out *out)
 {
-    struct rule_listing listing = {api_context(request), out};
+    struct rule_json_context listing = {api_context(request), out};
     json_out_field_array(out, "rules");
     enum err err = rule_for_each(txn, write_rule, &listing);
     if (err == ERR_OK && has_builtin) {
@@ -151,8 +151,8 @@ static void propose_removal(const struct web_ask *request, enum alert_store_item
     }
 }
 
-void alerts_api_change_item(const struct web_ask *request, enum alert_store_item_kind item,
-                            node_peek_fn *encode)
+void alerts_api_put_or_delete_item(const struct web_ask *request, enum alert_store_item_kind item,
+                                   node_peek_fn *encode)
 {
     /* Notifications contain query results, so the caller must be allowed to read logs. */
     if (web_refuse_access(request, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
@@ -272,7 +272,7 @@ static enum err encode_rule(void *context, struct table_txn *txn)
 
 void alerts_api_change_rule(const struct web_ask *request)
 {
-    alerts_api_change_item(request, ALERT_ITEM_RULE, encode_rule);
+    alerts_api_put_or_delete_item(request, ALERT_ITEM_RULE, encode_rule);
 }
 
 static enum err encode_builtin_options(void *context, struct table_txn *txn)
@@ -302,5 +302,5 @@ static enum err encode_builtin_options(void *context, struct table_txn *txn)
 
 void alerts_api_set_builtin_rule(const struct web_ask *request)
 {
-    alerts_api_change_item(request, ALERT_ITEM_BUILTIN, encode_builtin_options);
+    alerts_api_put_or_delete_item(request, ALERT_ITEM_BUILTIN, encode_builtin_options);
 }
