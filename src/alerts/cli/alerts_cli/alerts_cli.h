@@ -49,7 +49,7 @@ int cli_silences_add(const struct cli_work *work);
 int cli_silences_rm(const struct cli_work *work);
 
 /* A field of a request's JSON body. */
-struct cli_alert_field {
+struct cli_alerts_json_body_field {
     const char *key;   /* NULL ends a list of fields */
     const char *value; /* NULL omits the field */
 
@@ -62,7 +62,7 @@ struct cli_alert_field {
 
 /* Sends a JSON object with `fields` to the path `prefix` followed by `name`. */
 int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, const char *prefix,
-                         const char *name, const struct cli_alert_field *fields);
+                         const char *name, const struct cli_alerts_json_body_field *fields);
 /* Asks for confirmation, and deletes the path `prefix` followed by the command's argument. */
 int cli_alerts_remove_item(const struct cli_work *work, const char *prefix, const char *noun);
 /* Sends a test notification. `key` says what the argument names: "receiver" or "rule". */

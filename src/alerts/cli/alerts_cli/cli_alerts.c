@@ -15,7 +15,7 @@ enum {
 };
 
 int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, const char *prefix,
-                         const char *name, const struct cli_alert_field *fields)
+                         const char *name, const struct cli_alerts_json_body_field *fields)
 {
     char target[CLIENT_TARGET_MAX];
     CLIENT_TRY(cli_target(work, prefix, name, "", target));
@@ -25,7 +25,7 @@ int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, 
     json_out_init(&out, &body, false);
     json_out_object(&out);
     int code = CLIENT_OK;
-    for (const struct cli_alert_field *field = fields; field->key != NULL; field++) {
+    for (const struct cli_alerts_json_body_field *field = fields; field->key != NULL; field++) {
         uint64_t ms = 0;
         char duration[TEXT_DURATION_MAX];
         if (field->value == NULL) {
@@ -64,7 +64,8 @@ int cli_alerts_remove_item(const struct cli_work *work, const char *prefix, cons
 
 int cli_alerts_send_test(const struct cli_work *work, const char *key)
 {
-    const struct cli_alert_field fields[] = {{key, work->words.at[0], CLI_ALERT_TEXT}, {0}};
+    const struct cli_alerts_json_body_field fields[] = {{key, work->words.at[0], CLI_ALERT_TEXT},
+                                                        {0}};
     CLIENT_TRY(cli_alerts_send_json(work, HTTP1_METHOD_POST, ALERTS_PATH "/test", "", fields));
     return work->options.json
                ? CLIENT_OK
@@ -238,10 +239,10 @@ static int read_credential(const struct cli_work *work, const char *arg, struct 
 int cli_receivers_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_options(work);
-    struct cli_alert_field fields[] = {{"url", NULL, CLI_ALERT_TEXT},
-                                       {"secret", NULL, CLI_ALERT_TEXT},
-                                       {"format", options->format, CLI_ALERT_TEXT},
-                                       {0}};
+    struct cli_alerts_json_body_field fields[] = {{"url", NULL, CLI_ALERT_TEXT},
+                                                  {"secret", NULL, CLI_ALERT_TEXT},
+                                                  {"format", options->format, CLI_ALERT_TEXT},
+                                                  {0}};
     struct buf url;
     struct buf secret;
     buf_init(&url, ALERT_TEXT_MAX);
@@ -325,7 +326,7 @@ int cli_silences_add(const struct cli_work *work)
         append_silence_matcher(work->words.at[i], &to);
     }
     write_raw(&to, bytes_of("}", 2));
-    const struct cli_alert_field fields[] = {
+    const struct cli_alerts_json_body_field fields[] = {
         {"matchers", is_selector ? work->words.at[0] : (const char *)selector.data, CLI_ALERT_TEXT},
         {"duration", options->since != NULL ? options->since : "2h", CLI_ALERT_DURATION},
         {"comment", options->comment, CLI_ALERT_TEXT},

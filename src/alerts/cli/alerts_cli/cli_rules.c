@@ -90,8 +90,8 @@ int cli_rules_ls(const struct cli_work *work)
 
 /* Converts NAME=VALUE arguments to a JSON object in `scratch`. `*ret_json` is borrowed from
  * `scratch`, and stays unchanged if there are no arguments. */
-static int read_rule_pairs(const struct cli_work *work, const struct flag_texts *pairs,
-                           struct buf *scratch, const char **ret_json)
+static int name_value_args_to_json(const struct cli_work *work, const struct flag_texts *pairs,
+                                   struct buf *scratch, const char **ret_json)
 {
     struct json_out out;
     json_out_init(&out, scratch, false);
@@ -115,22 +115,22 @@ static int read_rule_pairs(const struct cli_work *work, const struct flag_texts 
 int cli_rules_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_options(work);
-    struct cli_alert_field fields[] = {{"labels", NULL, CLI_ALERT_JSON},
-                                       {"annotations", NULL, CLI_ALERT_JSON},
-                                       {"query", work->words.at[1], CLI_ALERT_TEXT},
-                                       {"webhook", options->webhook, CLI_ALERT_TEXT},
-                                       {"receiver", options->receiver, CLI_ALERT_TEXT},
-                                       {"alertname", options->alertname, CLI_ALERT_TEXT},
-                                       {"for", options->since, CLI_ALERT_DURATION},
-                                       {"every", options->every, CLI_ALERT_DURATION},
-                                       {0}};
+    struct cli_alerts_json_body_field fields[] = {{"labels", NULL, CLI_ALERT_JSON},
+                                                  {"annotations", NULL, CLI_ALERT_JSON},
+                                                  {"query", work->words.at[1], CLI_ALERT_TEXT},
+                                                  {"webhook", options->webhook, CLI_ALERT_TEXT},
+                                                  {"receiver", options->receiver, CLI_ALERT_TEXT},
+                                                  {"alertname", options->alertname, CLI_ALERT_TEXT},
+                                                  {"for", options->since, CLI_ALERT_DURATION},
+                                                  {"every", options->every, CLI_ALERT_DURATION},
+                                                  {0}};
     struct buf labels;
     struct buf annotations;
     buf_init(&labels, RULE_BODY_MAX / 4);
     buf_init(&annotations, RULE_BODY_MAX / 4);
-    int code = read_rule_pairs(work, &options->labels, &labels, &fields[0].value);
+    int code = name_value_args_to_json(work, &options->labels, &labels, &fields[0].value);
     if (code == CLIENT_OK) {
-        code = read_rule_pairs(work, &options->annotations, &annotations, &fields[1].value);
+        code = name_value_args_to_json(work, &options->annotations, &annotations, &fields[1].value);
     }
     if (code == CLIENT_OK) {
         code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, work->words.at[0],
@@ -151,24 +151,25 @@ int cli_rules_test(const struct cli_work *work)
     return cli_alerts_send_test(work, "rule");
 }
 
-static int set_builtin_rule(const struct cli_work *work, const char *enabled)
+static int set_builtin_rule_enabled(const struct cli_work *work, const char *enabled)
 {
     const struct alerts_cli_options *options = alerts_options(work);
-    const struct cli_alert_field fields[] = {{"enabled", enabled, CLI_ALERT_JSON},
-                                             {"receiver", options->receiver, CLI_ALERT_TEXT},
-                                             {"for", options->since, CLI_ALERT_DURATION},
-                                             {"every", options->every, CLI_ALERT_DURATION},
-                                             {0}};
+    const struct cli_alerts_json_body_field fields[] = {
+        {"enabled", enabled, CLI_ALERT_JSON},
+        {"receiver", options->receiver, CLI_ALERT_TEXT},
+        {"for", options->since, CLI_ALERT_DURATION},
+        {"every", options->every, CLI_ALERT_DURATION},
+        {0}};
     return cli_alerts_send_json(work, HTTP1_METHOD_PUT, "/v1/flotilla/alerts/builtin/",
                                 work->words.at[0], fields);
 }
 
 int cli_rules_enable(const struct cli_work *work)
 {
-    return set_builtin_rule(work, "true");
+    return set_builtin_rule_enabled(work, "true");
 }
 
 int cli_rules_disable(const struct cli_work *work)
 {
-    return set_builtin_rule(work, "false");
+    return set_builtin_rule_enabled(work, "false");
 }
