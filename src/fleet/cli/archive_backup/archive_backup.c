@@ -29,7 +29,7 @@ struct archive_download {
     const struct client *client;
     const struct archive_list *list;
     int folder_fd;
-    struct archive_totals totals;
+    struct archive_outcome_counts totals;
     bool is_unsupported; /* the node's version cannot send archives */
     bool is_denied;      /* only the cluster's owner may download archives */
     /* The following fields describe the current archive: */
@@ -98,7 +98,7 @@ static int write_piece(struct archive_download *download, const struct http_repl
     }
     if (download->offset == 0) {
         CLIENT_TRY(check_free_space(download));
-        archive_report_step("downloading", download->list, download->index, download->size);
+        archive_show_progress("downloading", download->list, download->index, download->size);
     }
     if (file_write_fd(download->fd, piece) != ERR_OK) {
         return report_write_failure(download->client);
@@ -139,7 +139,7 @@ static int commit_download(struct archive_download *download, const char *part_n
     struct progress progress = {0};
     struct artifact_store_op task = {.hash = download->list->entries[download->index].hash,
                                      .progress = &progress};
-    archive_report_step("verifying", download->list, download->index, 0);
+    archive_show_progress("verifying", download->list, download->index, 0);
     if (lseek(download->fd, 0, SEEK_SET) != 0 ||
         artifact_store_check_hash(&task, download->fd) != ERR_OK) {
         download->missing_cause = "the node sent a corrupt copy";
@@ -170,7 +170,7 @@ static int download_archive(struct archive_download *download)
     download->offset = 0;
     download->size = UINT64_MAX;
     download->missing_cause = NULL;
-    archive_report_step("downloading", download->list, download->index, 0);
+    archive_show_progress("downloading", download->list, download->index, 0);
     int code = CLIENT_OK;
     while (code == CLIENT_OK && download->missing_cause == NULL &&
            download->offset < download->size) {
@@ -189,12 +189,12 @@ static int download_archive(struct archive_download *download)
 }
 
 /* Every backup that names an archive shares one copy, so that copy is verified each time. */
-static int save_archive(struct archive_download *download)
+static int verify_or_download_archive(struct archive_download *download)
 {
     struct err_note note = {{0}};
     uint64_t bytes = 0;
     int fd = -1;
-    archive_report_step("verifying", download->list, download->index, 0);
+    archive_show_progress("verifying", download->list, download->index, 0);
     const enum err err = archive_open_verified(
         download->folder_fd, &download->list->entries[download->index], &fd, &bytes, &note);
     if (err == ERR_OK) {
@@ -224,7 +224,7 @@ int archive_backup_save(const struct client *client, const struct archive_list *
     int code = CLIENT_OK;
     for (; code == CLIENT_OK && !download.is_unsupported && download.index < list->count;
          download.index++) {
-        code = save_archive(&download);
+        code = verify_or_download_archive(&download);
     }
     (void)close(download.folder_fd);
     if (download.is_denied) {
@@ -246,8 +246,8 @@ int archive_backup_save(const struct client *client, const struct archive_list *
 /* ---- pruning --------------------------------------------------------------------------------- */
 
 /* Removes from `unused` the archives that the file `name` needs, if that file is a backup. */
-static enum err keep_archives_of(const char *dir_path, const char *name, json_t *unused,
-                                 struct err_note *note)
+static enum err mark_archives_used_by_backup(const char *dir_path, const char *name, json_t *unused,
+                                             struct err_note *note)
 {
     char path[PATH_MAX];
     char magic[8];
@@ -305,7 +305,7 @@ static void prune_folder(const char *title, const char *dir_path, DIR *dir, DIR 
         if (file == NULL && errno == 0) {
             break;
         }
-        err = file != NULL ? keep_archives_of(dir_path, file->d_name, unused, &note)
+        err = file != NULL ? mark_archives_used_by_backup(dir_path, file->d_name, unused, &note)
                            : err_note_set(&note, ERR_IO, "%s", strerrordesc_np(errno));
     }
     for (void *at = json_object_iter(unused); err == ERR_OK && at != NULL;

@@ -15,10 +15,10 @@ int archive_open_folder(const char *backup_path);
 ERR_CHECKED enum err archive_open_verified(int folder_fd, const struct release_archive_entry *entry,
                                            int *ret_fd, uint64_t *ret_bytes, struct err_note *note);
 /* Names an archive as the current step of the progress report. `verb` is like "downloading". */
-void archive_report_step(const char *verb, const struct archive_list *list, size_t index,
-                         uint64_t total_bytes);
+void archive_show_progress(const char *verb, const struct archive_list *list, size_t index,
+                           uint64_t total_bytes);
 /* Prints a warning about an archive that is not available, and counts it. */
 void archive_report_missing(const char *title, const struct release_archive_entry *entry,
-                            const char *cause, struct archive_totals *totals);
+                            const char *cause, struct archive_outcome_counts *totals);
 
 #endif

@@ -35,8 +35,8 @@ static const char *split_path(const char *path, char dest[PATH_MAX])
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
-static void add_release(struct archive_list_reader *reader, const struct fleet_row *row,
-                        bool is_required)
+static void add_archives_of_release(struct archive_list_reader *reader, const struct fleet_row *row,
+                                    bool is_required)
 {
     struct archive_list *list = reader->list;
     struct artifact_hash hashes[ARTIFACT_SYNC_LIST_MAX];
@@ -61,9 +61,9 @@ static void add_fleet_row(struct archive_list_reader *reader, const struct fleet
         (void)json_object_setn_new(reader->running, id, key.len, json_true());
     } else if (row->kind == FLEET_RELEASE) {
         const struct bytes key = fleet_instance_id(row->name, row->number, id);
-        add_release(reader, row,
-                    row->release.phase <= FLEET_STABLE ||
-                        json_object_getn(reader->running, id, key.len) != NULL);
+        add_archives_of_release(reader, row,
+                                row->release.phase <= FLEET_STABLE ||
+                                    json_object_getn(reader->running, id, key.len) != NULL);
     } else if (row->kind == FLEET_SERVICE && !row->service.stopped && !row->service.removed) {
         reader->list->active_services++;
     } else if (row->kind == FLEET_VOLUME) {
@@ -184,15 +184,15 @@ enum err archive_open_verified(int folder_fd, const struct release_archive_entry
     return ERR_OK;
 }
 
-void archive_report_step(const char *verb, const struct archive_list *list, size_t index,
-                         uint64_t total_bytes)
+void archive_show_progress(const char *verb, const struct archive_list *list, size_t index,
+                           uint64_t total_bytes)
 {
     cli_progress_step(total_bytes, "%s archive %zu of %zu (%s)", verb, index + 1, list->count,
                       list->entries[index].service);
 }
 
 void archive_report_missing(const char *title, const struct release_archive_entry *entry,
-                            const char *cause, struct archive_totals *totals)
+                            const char *cause, struct archive_outcome_counts *totals)
 {
     totals->missing++;
     totals->missing_required += entry->is_required ? 1 : 0;
@@ -223,16 +223,16 @@ size_t archive_backup_count_missing(const char *backup_path)
     return missing;
 }
 
-struct archive_totals archive_backup_verify(const char *title, const struct archive_list *list,
-                                            const char *backup_path)
+struct archive_outcome_counts
+archive_backup_verify(const char *title, const struct archive_list *list, const char *backup_path)
 {
-    struct archive_totals totals = {0};
+    struct archive_outcome_counts totals = {0};
     const int folder_fd = archive_open_folder(backup_path);
     for (size_t i = 0; i < list->count; i++) {
         struct err_note note = {{0}};
         uint64_t bytes = 0;
         int fd = -1;
-        archive_report_step("verifying", list, i, 0);
+        archive_show_progress("verifying", list, i, 0);
         const enum err err =
             archive_open_verified(folder_fd, &list->entries[i], &fd, &bytes, &note);
         if (err == ERR_OK) {

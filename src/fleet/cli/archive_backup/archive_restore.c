@@ -59,7 +59,7 @@ enum err archive_restore_offline(const char *title, const struct archive_list *l
                                  struct err_note *note)
 {
     struct artifact_store store;
-    struct archive_totals totals = {0};
+    struct archive_outcome_counts totals = {0};
     if (list->count == 0) {
         return ERR_OK;
     }
@@ -70,12 +70,12 @@ enum err archive_restore_offline(const char *title, const struct archive_list *l
         struct err_note cause = {{0}};
         uint64_t size = 0;
         int fd = -1;
-        archive_report_step("verifying", list, i, 0);
+        archive_show_progress("verifying", list, i, 0);
         if (archive_open_verified(folder_fd, &list->entries[i], &fd, &size, &cause) != ERR_OK) {
             archive_report_missing(title, &list->entries[i], cause.text, &totals);
             continue;
         }
-        archive_report_step("copying", list, i, size);
+        archive_show_progress("copying", list, i, size);
         err = copy_into_store(&store, &list->entries[i], fd, size, note);
         totals.copied++;
         (void)close(fd);
@@ -97,7 +97,7 @@ struct archive_upload {
     const struct archive_list *list;
     int folder_fd;
     bool warns;
-    struct archive_totals totals;
+    struct archive_outcome_counts totals;
 };
 
 static int upload_archive(struct archive_upload *upload, size_t index)
@@ -114,7 +114,7 @@ static int upload_archive(struct archive_upload *upload, size_t index)
         !warns) {
         return CLIENT_OK;
     }
-    archive_report_step("checking", upload->list, index, 0);
+    archive_show_progress("checking", upload->list, index, 0);
     CLIENT_TRY(
         upload_check_stored(upload->client, &entry->hash, (uint64_t)file.st_size, &is_stored));
     if (is_stored) {
@@ -127,7 +127,7 @@ static int upload_archive(struct archive_upload *upload, size_t index)
         return CLIENT_OK;
     }
     bool is_sent = false;
-    archive_report_step("uploading", upload->list, index, 0);
+    archive_show_progress("uploading", upload->list, index, 0);
     const int code = upload_file(upload->client, fd, &entry->hash, size, &is_sent);
     upload->totals.copied += is_sent ? 1 : 0;
     (void)close(fd);
