@@ -16,7 +16,7 @@ static void verify_on_worker(struct job *job)
     scrubber->err =
         scrubber->form == ARTIFACT_LAYER
             ? artifact_sync_request_layer(&scrubber->spawner, LAYERS_VERIFY, &scrubber->task)
-            : artifact_store_scrub(&scrubber->task);
+            : artifact_store_verify_unpacked(&scrubber->task);
 }
 
 static void on_directory_verified(struct job *job)

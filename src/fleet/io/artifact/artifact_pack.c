@@ -60,7 +60,7 @@ static enum err fail_size_limit(struct artifact_packer *p, const char *limit)
         p->path);
 }
 
-static enum err write_compressed(struct artifact_packer *p, struct bytes packed)
+static enum err write_and_hash_output(struct artifact_packer *p, struct bytes packed)
 {
     if (p->packed.bytes + packed.len > ARTIFACT_SMALL_BYTES_MAX) {
         return fail_size_limit(p, "4 GiB after compression");
@@ -80,7 +80,7 @@ static enum err compress_bytes(struct artifact_packer *p, struct bytes plain, ZS
         ZSTD_outBuffer out = {p->out, sizeof(p->out), 0};
         left = ZSTD_compressStream2(p->zstd, &out, &in, how);
         CHECK(!ZSTD_isError(left));
-        TRY(write_compressed(p, bytes_of(p->out, out.pos)));
+        TRY(write_and_hash_output(p, bytes_of(p->out, out.pos)));
     }
     p->tar_bytes += plain.len;
     if (p->tar_bytes >= ARTIFACT_CONTENTS_MAX) {
@@ -120,7 +120,7 @@ static enum err write_frame_index(struct artifact_packer *p)
     buf_init(&frame, ARTIFACT_INDEX_MAX);
     enum err err = artifact_index_write(buf_bytes(&p->index), &frame);
     if (err == ERR_OK) {
-        err = write_compressed(p, buf_bytes(&frame));
+        err = write_and_hash_output(p, buf_bytes(&frame));
     }
     buf_done(&frame);
     return err;

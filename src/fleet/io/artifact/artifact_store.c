@@ -337,7 +337,7 @@ enum err artifact_store_repair(struct artifact_store_op *task)
     return unpack_or_repair(task, true);
 }
 
-enum err artifact_store_scrub(struct artifact_store_op *task)
+enum err artifact_store_verify_unpacked(struct artifact_store_op *task)
 {
     const struct file_tree_scan scan = {task->scrub_bytes_per_s, task->progress, -1, &task->note};
     struct unpacked_paths paths;

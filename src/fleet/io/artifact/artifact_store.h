@@ -92,7 +92,7 @@ ERR_CHECKED enum err artifact_store_read(struct artifact_store_op *task, uint64_
  * nothing behind on failure. */
 ERR_CHECKED enum err artifact_store_unpack(struct artifact_store_op *task);
 /* Verifies releases/HASH, with the errors of file_tree_verify. */
-ERR_CHECKED enum err artifact_store_scrub(struct artifact_store_op *task);
+ERR_CHECKED enum err artifact_store_verify_unpacked(struct artifact_store_op *task);
 /* Unpacks the artifact again, and repairs releases/HASH with it. Returns the results of
  * file_tree_repair, and the errors of artifact_store_unpack. */
 ERR_CHECKED enum err artifact_store_repair(struct artifact_store_op *task);

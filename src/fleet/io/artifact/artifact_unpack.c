@@ -110,7 +110,7 @@ static enum err read_tar_bytes(struct artifact_unpacker *u, void *dest, size_t s
     return ERR_OK;
 }
 
-static enum err reserve_disk_space(struct artifact_unpacker *u, size_t bytes)
+static enum err check_disk_space_before_write(struct artifact_unpacker *u, size_t bytes)
 {
     enum err err = ERR_OK;
     if (u->allowed < bytes) {
@@ -216,7 +216,7 @@ static enum err unpack_file(struct artifact_unpacker *u, const char *name,
     for (uint64_t left = head->size; err == ERR_OK && left > 0; left -= piece.len) {
         err = next_tar_bytes(u, left, &piece);
         if (err == ERR_OK) {
-            err = reserve_disk_space(u, piece.len);
+            err = check_disk_space_before_write(u, piece.len);
         }
         if (err == ERR_OK && file_write_fd(fd, piece) != ERR_OK) {
             err = unpack_errno_error(u);
@@ -238,7 +238,7 @@ static enum err create_entry(struct artifact_unpacker *u, const struct tar_heade
     const char *slash = strrchr(u->path, '/');
     const char *name = slash == NULL ? u->path : slash + 1;
     TRY(open_parent_directory(u, slash == NULL ? 0 : (size_t)(slash - u->path)));
-    TRY(reserve_disk_space(u, ENTRY_BYTES));
+    TRY(check_disk_space_before_write(u, ENTRY_BYTES));
     if (head->type == TAR_FILE) {
         return unpack_file(u, name, head);
     }
