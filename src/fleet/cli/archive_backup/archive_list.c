@@ -40,7 +40,7 @@ static void add_archives_of_release(struct archive_list_reader *reader, const st
 {
     struct archive_list *list = reader->list;
     struct artifact_hash hashes[ARTIFACT_SYNC_LIST_MAX];
-    const size_t count = artifact_sync_list_hashes(&row->release, hashes);
+    const size_t count = artifact_sync_hashes_of_release(&row->release, hashes);
     if (list->count + count > reader->capacity) {
         reader->capacity = 2 * (list->count + count);
         list->entries = mem_resize(list->entries, reader->capacity * sizeof(*list->entries));

@@ -79,17 +79,17 @@ bool artifact_sync_is_verified(const struct tracked_artifact *item)
            loop_now(item->artifacts->controller.loop) < item->verified_until;
 }
 
-bool artifact_sync_is_awaited(const struct tracked_artifact *item)
+bool artifact_sync_has_waiters(const struct tracked_artifact *item)
 {
     return !list_empty(&item->waiting) || item->requester_count > 0;
 }
 
 static bool is_item_in_use(const struct tracked_artifact *item)
 {
-    return item->runs_here || artifact_sync_is_awaited(item) || !list_empty(&item->holding);
+    return item->runs_here || artifact_sync_has_waiters(item) || !list_empty(&item->holding);
 }
 
-bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id node)
+bool artifact_sync_node_must_store(const struct raft_config *config, raft_node_id node)
 {
     const struct raft_member *member = raft_config_find(config, node);
     uint32_t voters = 0;
@@ -107,9 +107,9 @@ static bool is_form_available(const struct tracked_artifact *item, enum artifact
 }
 
 /* Returns a form that is requested but not available, or ARTIFACT_FORMS if there is none. */
-static enum artifact_storage_form find_missing_form(struct tracked_artifact *item)
+static enum artifact_storage_form find_missing_storage_form(struct tracked_artifact *item)
 {
-    LIST_FOREACH_ENTRY (struct artifact_sync_request, request, &item->waiting, link) {
+    LIST_FOREACH_ENTRY (struct artifact_sync_local_copy_request, request, &item->waiting, link) {
         if (!is_form_available(item, request->form)) {
             return request->form;
         }
@@ -129,8 +129,8 @@ static void notify_requests(struct tracked_artifact *item, enum err status)
         list_push_back(&notified, link);
     }
     while ((link = list_pop_front(&notified)) != NULL) {
-        struct artifact_sync_request *request =
-            CONTAINER_OF(link, struct artifact_sync_request, link);
+        struct artifact_sync_local_copy_request *request =
+            CONTAINER_OF(link, struct artifact_sync_local_copy_request, link);
         /* An operator may have deleted the directory to free disk space. */
         item->has[request->form] =
             item->has[request->form] &&
@@ -162,7 +162,7 @@ static bool is_form_removable(const struct tracked_artifact *item, enum artifact
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns grace = artifacts->cfg.grace;
-    const enum artifact_sync_need_level stays =
+    const enum artifact_release_reference_level stays =
         form >= ARTIFACT_UNPACKED ? ARTIFACT_SYNC_LIVE : ARTIFACT_SYNC_ENDED;
     const clk_ns used = item->used[form == ARTIFACT_PARTIAL ? ARTIFACT_PACKED : form];
     const clk_ns now = loop_now(artifacts->controller.loop);
@@ -178,7 +178,7 @@ static bool is_form_removable(const struct tracked_artifact *item, enum artifact
            (form >= ARTIFACT_UNPACKED || now >= item->referenced_at + grace);
 }
 
-static void remove_unused_forms(struct tracked_artifact *item)
+static void remove_unused_artifact_files(struct tracked_artifact *item)
 {
     struct artifact_sync_operation *op = NULL;
     char name[ARTIFACT_NAME_MAX];
@@ -208,7 +208,7 @@ static void run_next_step(struct loop_call *call)
     if (item->op != NULL) {
         return;
     }
-    const enum artifact_storage_form missing = find_missing_form(item);
+    const enum artifact_storage_form missing = find_missing_storage_form(item);
     const enum artifact_storage_form corrupt = artifact_sync_form_to_repair(item);
     const enum artifact_storage_form wanted = missing != ARTIFACT_FORMS ? missing : corrupt;
     const bool is_missed = artifacts->is_replica && item->need != ARTIFACT_SYNC_UNREFERENCED &&
@@ -224,7 +224,7 @@ static void run_next_step(struct loop_call *call)
             artifact_sync_op_run(op, ARTIFACT_SYNC_VERIFY);
         }
     } else {
-        remove_unused_forms(item);
+        remove_unused_artifact_files(item);
     }
 }
 
@@ -247,18 +247,19 @@ void artifact_sync_schedule_step(struct tracked_artifact *item)
     schedule_periodic_pass(item->artifacts);
 }
 
-void artifact_sync_request_dir(struct artifact_sync *artifacts, struct bytes hash,
-                               struct artifact_sync_request *request)
+void artifact_sync_request_unpacked_dir(struct artifact_sync *artifacts, struct bytes hash,
+                                        struct artifact_sync_local_copy_request *request)
 {
     struct artifact_hash copy;
     CHECK(hash.len == sizeof(copy));
     bytes_copy(&copy, hash);
-    artifact_sync_request_form(artifacts, &copy, ARTIFACT_UNPACKED, request);
+    artifact_sync_request_local_copy(artifacts, &copy, ARTIFACT_UNPACKED, request);
 }
 
-void artifact_sync_request_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
-                                enum artifact_storage_form form,
-                                struct artifact_sync_request *request)
+void artifact_sync_request_local_copy(struct artifact_sync *artifacts,
+                                      const struct artifact_hash *hash,
+                                      enum artifact_storage_form form,
+                                      struct artifact_sync_local_copy_request *request)
 {
     CHECK(request->item == NULL && form != ARTIFACT_PARTIAL);
     request->item = artifact_sync_ensure_item(artifacts, hash);
@@ -277,7 +278,7 @@ const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
         dest);
 }
 
-void artifact_sync_cancel_request(struct artifact_sync_request *request)
+void artifact_sync_cancel_request(struct artifact_sync_local_copy_request *request)
 {
     if (request->item != NULL) {
         request->item->used[request->form] = loop_now(request->item->artifacts->controller.loop);
@@ -288,14 +289,14 @@ void artifact_sync_cancel_request(struct artifact_sync_request *request)
 
 /* ---- reading the fleet table ----------------------------------------------------------------- */
 
-struct reference_scan {
+struct artifact_reference_scan {
     struct artifact_sync *artifacts;
     struct table_txn *txn;
 };
 
 static enum err mark_referenced_artifacts(void *context, const struct fleet_row *row)
 {
-    const struct reference_scan *scan = context;
+    const struct artifact_reference_scan *scan = context;
     const bool is_instance = row->kind == FLEET_INSTANCE;
     struct fleet_row of = *row;
     enum err err =
@@ -307,11 +308,11 @@ static enum err mark_referenced_artifacts(void *context, const struct fleet_row 
         return err_ignore(err, ERR_NOT_FOUND);
     }
     const bool is_live = is_instance || of.release.phase <= FLEET_STABLE;
-    const enum artifact_sync_need_level ended =
+    const enum artifact_release_reference_level ended =
         of.release.phase == FLEET_RETIRED ? ARTIFACT_SYNC_ROLLBACK_TARGET : ARTIFACT_SYNC_ENDED;
-    const enum artifact_sync_need_level need = is_live ? ARTIFACT_SYNC_LIVE : ended;
+    const enum artifact_release_reference_level need = is_live ? ARTIFACT_SYNC_LIVE : ended;
     struct artifact_hash hashes[ARTIFACT_SYNC_LIST_MAX];
-    for (size_t i = artifact_sync_list_hashes(&of.release, hashes); i-- > 0;) {
+    for (size_t i = artifact_sync_hashes_of_release(&of.release, hashes); i-- > 0;) {
         struct tracked_artifact *item = artifact_sync_ensure_item(scan->artifacts, &hashes[i]);
         item->need = need > item->need ? need : item->need;
         item->runs_here |= runs_here;
@@ -327,7 +328,7 @@ static void on_fleet_snapshot(struct node_reading *reading, enum err err,
     if (err != ERR_OK) {
         return;
     }
-    struct reference_scan scan = {artifacts, snapshot->txn};
+    struct artifact_reference_scan scan = {artifacts, snapshot->txn};
     LIST_FOREACH_ENTRY (struct tracked_artifact, item, &artifacts->items, link) {
         item->need = ARTIFACT_SYNC_UNREFERENCED;
         item->runs_here = false;
@@ -397,7 +398,7 @@ static void update_last_used(struct tracked_artifact *item)
     }
 }
 
-static bool is_item_empty(const struct tracked_artifact *item)
+static bool is_artifact_absent_and_unneeded(const struct tracked_artifact *item)
 {
     return !item->has[ARTIFACT_PARTIAL] && !item->has[ARTIFACT_PACKED] &&
            !item->has[ARTIFACT_UNPACKED] && !item->has[ARTIFACT_LAYER] &&
@@ -411,14 +412,14 @@ static void on_periodic_pass(struct loop_timer *timer)
     const struct node_status *status = &artifacts->status;
     uint64_t spare = 0;
     node_status_get(artifacts->controller.edge, &artifacts->status);
-    artifacts->is_replica = artifact_sync_is_replica(&status->meta.config, status->self);
+    artifacts->is_replica = artifact_sync_node_must_store(&status->meta.config, status->self);
     if (artifacts->is_stale &&
         (node_read(artifacts->controller.edge, &call, NODE_STALE, &artifacts->rows) != ERR_OK ||
          artifacts->is_stale)) {
         schedule_periodic_pass(artifacts);
     }
     LIST_FOREACH_ENTRY_SAFE (struct tracked_artifact, item, &artifacts->items, link) {
-        if (is_item_empty(item)) {
+        if (is_artifact_absent_and_unneeded(item)) {
             free_item(item);
             continue;
         }
@@ -445,14 +446,14 @@ static void open_artifact_sync(struct controller *controller)
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(&(uint8_t){FLEET_INSTANCE}, 1),
                      on_fleet_row_change);
     artifacts->rows.done = on_fleet_snapshot;
-    artifact_sync_copy_open(artifacts);
+    artifact_sync_listen_to_peers(artifacts);
     on_node_event(controller, NODE_EVENT_LAGGED);
 }
 
 static void close_artifact_sync(struct controller *controller)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(controller, struct artifact_sync, controller);
-    artifact_sync_copy_close(artifacts);
+    artifact_sync_stop_serving_peers(artifacts);
     artifact_sync_scrub_close(artifacts);
     LIST_FOREACH_SAFE (link, after, &artifacts->operations) {
         artifact_sync_op_free(CONTAINER_OF(link, struct artifact_sync_operation, link));

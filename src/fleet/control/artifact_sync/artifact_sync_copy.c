@@ -94,7 +94,7 @@ void artifact_sync_fetch_piece(struct artifact_sync_operation *op)
                                       op->sources.count));
 }
 
-void artifact_sync_report_corruption(struct artifact_sync_operation *op)
+void artifact_sync_send_verify_to_peers(struct artifact_sync_operation *op)
 {
     for (size_t i = 0; i < op->sources.count; i++) {
         send_empty_message(op->item->artifacts,
@@ -287,14 +287,14 @@ static void on_node_reachable(struct lanes_handler *handler, raft_node_id node)
     }
 }
 
-void artifact_sync_copy_open(struct artifact_sync *artifacts)
+void artifact_sync_listen_to_peers(struct artifact_sync *artifacts)
 {
     artifacts->handler = (struct lanes_handler){
         .message = on_copy_message, .lost = on_node_unreachable, .connected = on_node_reachable};
     lanes_set_handler(node_lanes(artifacts->controller.edge), LANES_ARTIFACT, &artifacts->handler);
 }
 
-void artifact_sync_copy_close(struct artifact_sync *artifacts)
+void artifact_sync_stop_serving_peers(struct artifact_sync *artifacts)
 {
     lanes_set_handler(node_lanes(artifacts->controller.edge), LANES_ARTIFACT, NULL);
     LIST_FOREACH_SAFE (link, after, &artifacts->readings) {

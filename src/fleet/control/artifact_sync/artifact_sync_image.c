@@ -11,8 +11,8 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 
-size_t artifact_sync_list_hashes(const struct fleet_release *release,
-                                 struct artifact_hash dest[ARTIFACT_SYNC_LIST_MAX])
+size_t artifact_sync_hashes_of_release(const struct fleet_release *release,
+                                       struct artifact_hash dest[ARTIFACT_SYNC_LIST_MAX])
 {
     struct arena arena;
     struct manifest manifest;
@@ -53,8 +53,8 @@ static bool open_layer_fds(const struct artifact_store_op *task, struct wire_pas
                 open(artifact_store_path(task, ARTIFACT_PACKED, path), O_RDONLY | O_CLOEXEC)) >= 0;
 }
 
-enum err artifact_sync_request_layer(int *spawner, enum layers_action action,
-                                     struct artifact_store_op *task)
+enum err artifact_sync_run_layer_action(int *spawner, enum layers_action action,
+                                        struct artifact_store_op *task)
 {
     const bool unpacks = action == LAYERS_UNPACK || action == LAYERS_REPAIR;
     struct wire_passed_fds fds = {{-1, -1, -1}, unpacks ? LAYERS_FDS : LAYERS_FD_ARCHIVE};

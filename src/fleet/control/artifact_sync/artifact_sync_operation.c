@@ -70,7 +70,7 @@ enum err artifact_sync_check_space(struct artifact_sync *artifacts, struct node_
 struct artifact_sync_operation *artifact_sync_op_new(struct tracked_artifact *item)
 {
     struct artifact_sync *artifacts = item->artifacts;
-    const bool is_awaited = artifact_sync_is_awaited(item);
+    const bool is_awaited = artifact_sync_has_waiters(item);
     const bool is_urgent = is_awaited || item->is_evictable;
     list_remove(&item->queued);
     if (artifacts->operation_count >= (is_urgent ? OPERATIONS_MAX : 1)) {
@@ -118,7 +118,7 @@ static void record_failure(struct tracked_artifact *item, enum err err, const st
         log_event(LOG_ARTIFACT_MISSING, "artifact=%s detail=%s",
                   artifact_format_name(&item->hash, name), text);
     }
-    item->retry_delay = item->retry_delay == 0 || artifact_sync_is_awaited(item)
+    item->retry_delay = item->retry_delay == 0 || artifact_sync_has_waiters(item)
                             ? ARTIFACT_SYNC_INTERVAL / 2
                         : item->retry_delay < PAUSE_MAX ? 2 * item->retry_delay
                                                         : item->retry_delay;
@@ -164,15 +164,15 @@ static void run_step_on_worker(struct job *job)
         op->err = artifact_store_commit(task);
     } else if (op->step == ARTIFACT_SYNC_UNPACK) {
         op->err = op->form == ARTIFACT_LAYER
-                      ? artifact_sync_request_layer(&op->spawner, LAYERS_UNPACK, task)
+                      ? artifact_sync_run_layer_action(&op->spawner, LAYERS_UNPACK, task)
                       : artifact_store_unpack(task);
     } else if (op->step == ARTIFACT_SYNC_REPAIR) {
         op->err = op->form == ARTIFACT_LAYER
-                      ? artifact_sync_request_layer(&op->spawner, LAYERS_REPAIR, task)
+                      ? artifact_sync_run_layer_action(&op->spawner, LAYERS_REPAIR, task)
                       : artifact_store_repair(task);
     } else if (op->removes[ARTIFACT_LAYER]) {
         op->removes[ARTIFACT_LAYER] =
-            artifact_sync_request_layer(&op->spawner, LAYERS_REMOVE, task) == ERR_OK;
+            artifact_sync_run_layer_action(&op->spawner, LAYERS_REMOVE, task) == ERR_OK;
     }
     /* If the disk is full, remove the partial file, so that it does not hold space that other data
      * needs. */
@@ -195,7 +195,7 @@ static void on_verified(struct artifact_sync_operation *op)
         item->used[ARTIFACT_PACKED] = now;
         item->verified_until = now + VERIFICATION_TTL;
     } else if (op->step == ARTIFACT_SYNC_COMMIT && op->err == ERR_CORRUPT) {
-        artifact_sync_report_corruption(op);
+        artifact_sync_send_verify_to_peers(op);
         (void)err_note_wrap(&op->task.note, op->err, "the download from node %u is corrupt",
                             artifact_sync_source_node(op));
     } else if (op->step == ARTIFACT_SYNC_VERIFY &&
@@ -241,7 +241,7 @@ static void on_step_done(struct job *job)
     }
 }
 
-struct mtime_lookup {
+struct oldest_release_time_lookup {
     struct node_reading reading;
     struct artifact_store_op *task;
 };
@@ -259,7 +259,8 @@ static enum err take_earliest_release_time(void *context, const struct fleet_row
 static void on_mtime_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct artifact_store_op *task = CONTAINER_OF(reading, struct mtime_lookup, reading)->task;
+    struct artifact_store_op *task =
+        CONTAINER_OF(reading, struct oldest_release_time_lookup, reading)->task;
     if (err != ERR_OK || fleet_each_row(snapshot->txn, FLEET_RELEASE, bytes_of(NULL, 0),
                                         take_earliest_release_time, task) != ERR_OK) {
         task->modified_ms = 0;
@@ -271,7 +272,8 @@ static void on_mtime_snapshot(struct node_reading *reading, enum err err,
 static void choose_file_mtime(struct artifact_sync_operation *op)
 {
     static const struct node_call call = {.principal = {(const uint8_t *)"system:artifacts", 16}};
-    struct mtime_lookup lookup = {.reading = {.done = on_mtime_snapshot}, .task = &op->task};
+    struct oldest_release_time_lookup lookup = {.reading = {.done = on_mtime_snapshot},
+                                                .task = &op->task};
     if (node_read(op->item->artifacts->controller.edge, &call, NODE_STALE, &lookup.reading) !=
         ERR_OK) {
         op->task.modified_ms = 0;

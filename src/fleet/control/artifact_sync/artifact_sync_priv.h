@@ -49,7 +49,7 @@ struct artifact_sync_message {
 };
 
 /* How much an artifact is needed, according to the releases and instances in the fleet table. */
-enum artifact_sync_need_level {
+enum artifact_release_reference_level {
     ARTIFACT_SYNC_UNREFERENCED,
     ARTIFACT_SYNC_ENDED, /* referenced only by releases that have ended and have no instances */
     /* like ARTIFACT_SYNC_ENDED, but one of the releases was stable and is a possible rollback
@@ -75,7 +75,7 @@ struct tracked_artifact {
     /* time until which the packed file is trusted without verifying its hash again */
     clk_ns verified_until;
 
-    enum artifact_sync_need_level need;
+    enum artifact_release_reference_level need;
     clk_ns referenced_at; /* last time at which a release referred to the artifact */
     bool runs_here;
     /* true if the artifact may be evicted in this periodic pass to free disk space */
@@ -185,9 +185,9 @@ struct tracked_artifact *artifact_sync_ensure_item(struct artifact_sync *artifac
 /* Schedules the item's next step for the end of the current loop iteration. */
 void artifact_sync_schedule_step(struct tracked_artifact *item);
 bool artifact_sync_is_verified(const struct tracked_artifact *item);
-bool artifact_sync_is_awaited(const struct tracked_artifact *item);
+bool artifact_sync_has_waiters(const struct tracked_artifact *item);
 /* True if `node` must keep every artifact that a release refers to. */
-bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id node);
+bool artifact_sync_node_must_store(const struct raft_config *config, raft_node_id node);
 
 /* ---- artifact_sync_operation.c --------------------------------------------------------------- */
 
@@ -212,12 +212,12 @@ void artifact_sync_op_free(struct artifact_sync_operation *op);
 
 /* ---- artifact_sync_image.c ------------------------------------------------------------------- */
 
-/* Returns a copy of the spawner's socket for a job that calls artifact_sync_request_layer, or
+/* Returns a copy of the spawner's socket for a job that calls artifact_sync_run_layer_action, or
  * -1. */
 int artifact_sync_connect_spawner(const struct artifact_sync *artifacts);
 /* Has the spawner work on the task's layer, and closes `*spawner`. Blocks. */
-ERR_CHECKED enum err artifact_sync_request_layer(int *spawner, enum layers_action action,
-                                                 struct artifact_store_op *task);
+ERR_CHECKED enum err artifact_sync_run_layer_action(int *spawner, enum layers_action action,
+                                                    struct artifact_store_op *task);
 
 /* ---- artifact_sync_scrub.c ------------------------------------------------------------------- */
 
@@ -239,12 +239,12 @@ enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_address
 void artifact_sync_fetch_piece(struct artifact_sync_operation *op);
 /* Sends VERIFY to all nodes that the fetch could have read from, so that they verify their
  * copies. */
-void artifact_sync_report_corruption(struct artifact_sync_operation *op);
+void artifact_sync_send_verify_to_peers(struct artifact_sync_operation *op);
 /* Sends the final response `kind` to every sender of a pending STORE request for this item. */
 void artifact_sync_reply_to_requesters(struct tracked_artifact *item,
                                        enum artifact_sync_message_kind kind, const char *text);
-void artifact_sync_copy_open(struct artifact_sync *artifacts);
-void artifact_sync_copy_close(struct artifact_sync *artifacts);
+void artifact_sync_listen_to_peers(struct artifact_sync *artifacts);
+void artifact_sync_stop_serving_peers(struct artifact_sync *artifacts);
 
 /* Returns the node that the operation currently fetches from. Each node starts with the node that
  * follows it in the list of reachable nodes. */

@@ -15,7 +15,7 @@ static void verify_on_worker(struct job *job)
     struct artifact_sync_scrubber *scrubber = CONTAINER_OF(job, struct artifact_sync_scrubber, job);
     scrubber->err =
         scrubber->form == ARTIFACT_LAYER
-            ? artifact_sync_request_layer(&scrubber->spawner, LAYERS_VERIFY, &scrubber->task)
+            ? artifact_sync_run_layer_action(&scrubber->spawner, LAYERS_VERIFY, &scrubber->task)
             : artifact_store_verify_unpacked(&scrubber->task);
 }
 

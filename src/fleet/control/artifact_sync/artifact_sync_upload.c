@@ -20,7 +20,7 @@ enum {
     MISSES_MAX = 8
 };
 
-struct upload_replica {
+struct upload_target_node_status {
     raft_node_id id;
     bool votes;
     bool is_reachable;
@@ -30,12 +30,12 @@ struct upload_replica {
 };
 
 /* The internal state of an upload. While a job is running, this state and the partial file outlive
- * the caller's struct artifact_sync_store_op. */
+ * the caller's struct artifact_sync_replicated_put. */
 struct artifact_sync_upload {
     struct job job;
     struct list link;
     /* NULL once the upload has finished or was cancelled; its partial file is then removed */
-    struct artifact_sync_store_op *put;
+    struct artifact_sync_replicated_put *put;
     struct artifact_sync_thread_uploads *thread;
     struct node_edge *edge;
     const struct node *node;
@@ -52,7 +52,7 @@ struct artifact_sync_upload {
     bool removes; /* true if `job` removes the partial file instead of writing to it */
     struct loop_timer timer;
     uint32_t replica_count;
-    struct upload_replica replicas[RAFT_MEMBERS_MAX];
+    struct upload_target_node_status replicas[RAFT_MEMBERS_MAX];
 };
 
 /* ---- finishing an upload --------------------------------------------------------------------- */
@@ -73,7 +73,7 @@ static void discard_partial_upload(struct artifact_sync_upload *upload)
     }
 }
 
-void artifact_sync_put_cancel(struct artifact_sync_store_op *put)
+void artifact_sync_put_cancel(struct artifact_sync_replicated_put *put)
 {
     struct artifact_sync_upload *upload = put->upload;
     loop_timer_cancel(node_edge_loop(upload->edge), &upload->timer);
@@ -92,7 +92,7 @@ void artifact_sync_put_cancel(struct artifact_sync_store_op *put)
 
 static void finish_upload(struct artifact_sync_upload *upload, enum err err)
 {
-    struct artifact_sync_store_op *put = upload->put;
+    struct artifact_sync_replicated_put *put = upload->put;
     const struct err_note note = upload->task.note;
     artifact_sync_put_cancel(put);
     put->done(put, err, note.text[0] != '\0' ? note.text : err_text(err));
@@ -122,7 +122,7 @@ static bool has_enough_replicas(const struct artifact_sync_upload *upload, bool 
     uint32_t reachable = 0;
     uint32_t copies = 0;
     for (uint32_t i = 0; i < upload->replica_count; i++) {
-        const struct upload_replica *replica = &upload->replicas[i];
+        const struct upload_target_node_status *replica = &upload->replicas[i];
         const bool has =
             replica->state == ERR_OK || (count_pending && replica->state == ERR_INCOMPLETE);
         voters += replica->votes ? 1 : 0;
@@ -145,8 +145,9 @@ static bool finish_upload_if_decided(struct artifact_sync_upload *upload)
     return true;
 }
 
-static void mark_replica_failed(struct artifact_sync_upload *upload, struct upload_replica *replica,
-                                enum err err, struct bytes why)
+static void mark_replica_failed(struct artifact_sync_upload *upload,
+                                struct upload_target_node_status *replica, enum err err,
+                                struct bytes why)
 {
     replica->state = err;
     upload->err = err_note_set(&upload->task.note, err, "cannot store the files%s; node %u: %.*s",
@@ -161,7 +162,7 @@ static void send_store_requests(struct loop_timer *timer)
     const struct artifact_sync_message keep = {.kind = ARTIFACT_MSG_STORE,
                                                .hash = upload->task.hash};
     for (uint32_t i = 0; i < upload->replica_count; i++) {
-        struct upload_replica *replica = &upload->replicas[i];
+        struct upload_target_node_status *replica = &upload->replicas[i];
         if (replica->state == ERR_INCOMPLETE &&
             loop_now(loop) >= replica->answered + ARTIFACT_SYNC_PEER_TIMEOUT) {
             mark_replica_failed(upload, replica, ERR_NO_LEADER,
@@ -177,7 +178,7 @@ static void send_store_requests(struct loop_timer *timer)
 }
 
 static void apply_replica_response(struct artifact_sync_upload *upload,
-                                   struct upload_replica *replica,
+                                   struct upload_target_node_status *replica,
                                    const struct artifact_sync_message *answer)
 {
     replica->answered = loop_now(node_edge_loop(upload->edge));
@@ -232,10 +233,10 @@ static void start_replication(struct artifact_sync_upload *upload)
         const struct node_peer_status *peer = node_status_peer(status, id);
         const bool is_target = upload->is_for_this_node
                                    ? id == status->self
-                                   : artifact_sync_is_replica(config, id) ||
+                                   : artifact_sync_node_must_store(config, id) ||
                                          (id == status->self && upload->offset > 0);
         if (is_target) {
-            upload->replicas[upload->replica_count++] = (struct upload_replica){
+            upload->replicas[upload->replica_count++] = (struct upload_target_node_status){
                 .id = id,
                 .votes = upload->is_for_this_node || raft_member_votes(&config->members[i]),
                 .is_reachable =
@@ -310,7 +311,7 @@ static enum err check_artifact_size(const struct node *node, uint64_t size, stru
                               "nodes, then see flotilla members level");
 }
 
-bool artifact_sync_put_write(struct artifact_sync_store_op *put, struct bytes piece)
+bool artifact_sync_put_write(struct artifact_sync_replicated_put *put, struct bytes piece)
 {
     struct artifact_sync_upload *upload = put->upload;
     enum err err = check_artifact_size(
@@ -329,7 +330,7 @@ bool artifact_sync_put_write(struct artifact_sync_store_op *put, struct bytes pi
     return false;
 }
 
-void artifact_sync_put_end(struct artifact_sync_store_op *put)
+void artifact_sync_put_end(struct artifact_sync_replicated_put *put)
 {
     struct artifact_sync_upload *upload = put->upload;
     upload->is_ended = true;
@@ -342,7 +343,7 @@ void artifact_sync_put_end(struct artifact_sync_store_op *put)
 
 enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_edge *edge,
                                  const struct artifact_sync_upload_info *info,
-                                 struct artifact_sync_store_op *put, struct err_note *note)
+                                 struct artifact_sync_replicated_put *put, struct err_note *note)
 {
     CHECK(node_edge_number(edge) < NODE_EDGES_MAX);
     struct artifact_sync_thread_uploads *thread = &artifacts->threads[node_edge_number(edge)];
@@ -384,13 +385,13 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
     return ERR_OK;
 }
 
-const struct artifact_store *artifact_sync_store(const struct artifact_sync *artifacts)
+const struct artifact_store *artifact_sync_get_store(const struct artifact_sync *artifacts)
 {
     return &artifacts->store;
 }
 
-enum err artifact_sync_read_index(const struct artifact_sync *artifacts,
-                                  const struct artifact_hash *hash, struct buf *to)
+enum err artifact_sync_read_frame_index(const struct artifact_sync *artifacts,
+                                        const struct artifact_hash *hash, struct buf *to)
 {
     struct artifact_store_op task = {.store = &artifacts->store, .hash = *hash};
     return artifact_store_read_index(&task, to);

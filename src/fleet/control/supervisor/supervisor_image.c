@@ -14,7 +14,7 @@ enum {
 };
 
 struct image_blob_request {
-    struct artifact_sync_request request;
+    struct artifact_sync_local_copy_request request;
     struct supervised_instance *instance;
     bool is_ready;
 };
@@ -85,7 +85,8 @@ static enum err check_image_platform(const struct image_config *config, struct e
                         BYTES_PRINT(text_truncate(config->architecture, 32)), BYTES_PRINT(own));
 }
 
-static void on_blob_status(struct artifact_sync_request *request, enum err err, const char *text)
+static void on_blob_status(struct artifact_sync_local_copy_request *request, enum err err,
+                           const char *text)
 {
     struct image_blob_request *blob = CONTAINER_OF(request, struct image_blob_request, request);
     struct supervised_instance *it = blob->instance;
@@ -124,9 +125,9 @@ bool supervised_image_prepare(struct supervised_instance *it)
         const struct artifact_hash hash = blob_hash(it, image->wanted);
         blob->instance = it;
         blob->request.on_status = on_blob_status;
-        artifact_sync_request_form(it->supervisor->deps.artifacts, &hash,
-                                   image->wanted == 0 ? ARTIFACT_PACKED : ARTIFACT_LAYER,
-                                   &blob->request);
+        artifact_sync_request_local_copy(it->supervisor->deps.artifacts, &hash,
+                                         image->wanted == 0 ? ARTIFACT_PACKED : ARTIFACT_LAYER,
+                                         &blob->request);
     }
     for (size_t i = 0; i < image->count; i++) {
         if (!image->blobs[i].is_ready) {

@@ -29,7 +29,7 @@ _Static_assert((int)MANIFEST_PORTS_MAX <= (int)SHIM_SOCKETS_MAX &&
 
 /* ---- files and ports ------------------------------------------------------------------------- */
 
-static void on_release_files_status(struct artifact_sync_request *request, enum err err,
+static void on_release_files_status(struct artifact_sync_local_copy_request *request, enum err err,
                                     const char *text)
 {
     struct supervised_instance *it =
@@ -78,7 +78,7 @@ void supervised_acquire_resources(struct supervised_instance *it)
         if (!it->has_requested_files) {
             it->has_requested_files = true;
             it->files_request.on_status = on_release_files_status;
-            artifact_sync_request_dir(s->deps.artifacts, it->artifact, &it->files_request);
+            artifact_sync_request_unpacked_dir(s->deps.artifacts, it->artifact, &it->files_request);
         }
         return;
     }

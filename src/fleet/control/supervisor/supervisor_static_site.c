@@ -14,7 +14,7 @@
 #define EARLIER_WAIT CLK_S(30)
 
 struct earlier_release {
-    struct artifact_sync_request request;
+    struct artifact_sync_local_copy_request request;
     struct supervised_instance *it;
     uint8_t artifact[FLEET_HASH_BYTES];
     bool is_settled;
@@ -75,8 +75,8 @@ static enum err find_earlier_releases(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void on_earlier_release_status(struct artifact_sync_request *request, enum err err,
-                                      const char *text)
+static void on_earlier_release_status(struct artifact_sync_local_copy_request *request,
+                                      enum err err, const char *text)
 {
     struct earlier_release *earlier = CONTAINER_OF(request, struct earlier_release, request);
     if (err != ERR_INCOMPLETE) {
@@ -97,8 +97,9 @@ static void request_earlier_releases(struct supervised_instance *it)
         struct earlier_release *earlier = &it->site->earlier[i];
         earlier->it = it;
         earlier->request.on_status = on_earlier_release_status;
-        artifact_sync_request_dir(it->supervisor->deps.artifacts,
-                                  bytes_of(earlier->artifact, FLEET_HASH_BYTES), &earlier->request);
+        artifact_sync_request_unpacked_dir(it->supervisor->deps.artifacts,
+                                           bytes_of(earlier->artifact, FLEET_HASH_BYTES),
+                                           &earlier->request);
     }
 }
 

@@ -20,7 +20,7 @@ struct archive_fetch {
     struct web_op op; /* must be the first member */
     struct web_ask request;
     struct artifact_hash hash;
-    struct artifact_sync_store_op put;
+    struct artifact_sync_replicated_put put;
 };
 
 /* State of a request while its piece is read. Allocated by web_op_new. */
@@ -36,7 +36,7 @@ static enum err read_piece(struct api_look *job, struct table_txn *txn)
 {
     struct archive_read *self = CONTAINER_OF(job, struct archive_read, job);
     (void)txn;
-    self->task.store = artifact_sync_store(self->artifacts);
+    self->task.store = artifact_sync_get_store(self->artifacts);
     return artifact_store_read(&self->task, self->offset, PIECE_BYTES, &self->piece);
 }
 
@@ -87,7 +87,8 @@ static void start_read(const struct web_ask *request, const struct artifact_hash
     api_look_start(&self->job);
 }
 
-static void on_archive_fetched(struct artifact_sync_store_op *put, enum err err, const char *text)
+static void on_archive_fetched(struct artifact_sync_replicated_put *put, enum err err,
+                               const char *text)
 {
     struct archive_fetch *self = CONTAINER_OF(put, struct archive_fetch, put);
     const struct web_ask request = self->request;

@@ -16,12 +16,12 @@
 struct artifact_upload_request {
     struct web_op op; /* must be the first member */
     struct web_ask request;
-    struct artifact_sync_store_op put;
+    struct artifact_sync_replicated_put put;
 };
 
 static void on_artifact_piece(struct http_request *request, struct bytes piece);
 
-static void read_next_body_piece(struct artifact_sync_store_op *put)
+static void read_next_body_piece(struct artifact_sync_replicated_put *put)
 {
     struct http_request *request =
         CONTAINER_OF(put, struct artifact_upload_request, put)->op.request;
@@ -41,7 +41,8 @@ static void on_artifact_piece(struct http_request *request, struct bytes piece)
     }
 }
 
-static void on_artifact_stored(struct artifact_sync_store_op *put, enum err err, const char *text)
+static void on_artifact_stored(struct artifact_sync_replicated_put *put, enum err err,
+                               const char *text)
 {
     struct artifact_upload_request *upload = CONTAINER_OF(put, struct artifact_upload_request, put);
     struct json_out out;
@@ -88,8 +89,8 @@ void api_artifact_upload(const struct web_ask *request)
         return;
     }
     own->request = *request;
-    own->put = (struct artifact_sync_store_op){.on_writable = read_next_body_piece,
-                                               .done = on_artifact_stored};
+    own->put = (struct artifact_sync_replicated_put){.on_writable = read_next_body_piece,
+                                                     .done = on_artifact_stored};
     enum err err = artifact_sync_put_start(api->artifacts, request->frontend->web->edge, &offer,
                                            &own->put, &note);
     if (err != ERR_OK) {
@@ -125,7 +126,8 @@ static enum err find_patch_base(struct api_look *read_job, struct table_txn *txn
             continue;
         }
         bytes_copy(self->hash.bytes, row.release.artifact);
-        if (artifact_sync_read_index(self->artifacts, &self->hash, &self->entries) == ERR_OK) {
+        if (artifact_sync_read_frame_index(self->artifacts, &self->hash, &self->entries) ==
+            ERR_OK) {
             return ERR_OK;
         }
     }

@@ -368,7 +368,7 @@ struct rollback_request {
     uint32_t release;
     struct artifact_hash files[ARTIFACT_SYNC_LIST_MAX];
     size_t unchecked; /* number of `files` that have not been searched for yet */
-    struct artifact_sync_store_op put;
+    struct artifact_sync_replicated_put put;
     struct loop_timer timeout;
 };
 
@@ -384,7 +384,7 @@ static enum err find_rollback_files(void *context, struct table_txn *txn)
         return ERR_NOT_FOUND;
     }
     self->release = row.number;
-    self->unchecked = artifact_sync_list_hashes(&row.release, self->files);
+    self->unchecked = artifact_sync_hashes_of_release(&row.release, self->files);
     return ERR_OK;
 }
 
@@ -407,7 +407,7 @@ static bool search_next_artifact(struct rollback_request *self)
 
 /* Proposes the rollback unless it is certain that no node has the release's files. One copy is
  * enough, even if a disk is full or a voter is unreachable. */
-static void on_rollback_file_searched(struct artifact_sync_store_op *put, enum err err,
+static void on_rollback_file_searched(struct artifact_sync_replicated_put *put, enum err err,
                                       const char *text)
 {
     (void)text;

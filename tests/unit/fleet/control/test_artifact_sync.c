@@ -132,12 +132,12 @@ static void stop_artifact_sync(uint32_t node)
 /* ---- putting and wanting --------------------------------------------------------------------- */
 
 static struct {
-    struct artifact_sync_store_op put;
+    struct artifact_sync_replicated_put put;
     struct bytes left;
     enum err err;
 } sending;
 
-static void write_upload_pieces(struct artifact_sync_store_op *put)
+static void write_upload_pieces(struct artifact_sync_replicated_put *put)
 {
     while (sending.left.len > 0) {
         const struct bytes piece =
@@ -150,7 +150,7 @@ static void write_upload_pieces(struct artifact_sync_store_op *put)
     artifact_sync_put_end(put);
 }
 
-static void on_upload_done(struct artifact_sync_store_op *put, enum err err, const char *text)
+static void on_upload_done(struct artifact_sync_replicated_put *put, enum err err, const char *text)
 {
     (void)text;
     sending.err = err;
@@ -161,8 +161,8 @@ static void start_upload(void *self)
 {
     const struct artifact_sync_upload_info offer = {.hash = sample.packed.hash,
                                                     .bytes = sending.left.len};
-    sending.put =
-        (struct artifact_sync_store_op){.on_writable = write_upload_pieces, .done = on_upload_done};
+    sending.put = (struct artifact_sync_replicated_put){.on_writable = write_upload_pieces,
+                                                        .done = on_upload_done};
     enum err err = artifact_sync_put_start(self, node_edge_at(cluster.nodes[0], 0), &offer,
                                            &sending.put, NULL);
     CHECK(err == ERR_OK);
@@ -181,12 +181,13 @@ static enum err upload_sample(size_t size)
 }
 
 static struct {
-    struct artifact_sync_request want;
+    struct artifact_sync_local_copy_request want;
     bool was_missed;
     char text[PATH];
 } wanting;
 
-static void on_request_status(struct artifact_sync_request *want, enum err err, const char *text)
+static void on_request_status(struct artifact_sync_local_copy_request *want, enum err err,
+                              const char *text)
 {
     const bool is_missed =
         !wanting.was_missed && strstr(text, "deploy the same files again") != NULL;
@@ -202,8 +203,8 @@ static void request_sample(void *self)
 {
     wanting.want.on_status = on_request_status;
     wanting.was_missed = false;
-    artifact_sync_request_dir(self, bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES),
-                              &wanting.want);
+    artifact_sync_request_unpacked_dir(self, bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES),
+                                       &wanting.want);
 }
 
 static void withdraw_request(void *self)
@@ -240,7 +241,7 @@ static void propose(uint16_t kind, struct buf *body)
 static void request_sample_layer(void *self)
 {
     wanting.want.on_status = on_request_status;
-    artifact_sync_request_form(self, &sample.packed.hash, ARTIFACT_LAYER, &wanting.want);
+    artifact_sync_request_local_copy(self, &sample.packed.hash, ARTIFACT_LAYER, &wanting.want);
 }
 
 static void an_unused_layer_is_removed_unless_it_is_open(void **state)
