@@ -130,9 +130,9 @@ static const struct suspect_error *find_frequent_suspect(const struct canary_ana
     const uint64_t stable = canary->baseline.responses + canary->all.stable.responses;
     for (size_t i = 0; i < lines->suspect_count; i++) {
         const struct error_frequency *all = &lines->suspects[i].all;
-        if (canary_is_error_significant(all->lines, responses, stable, &canary->limit) ||
+        if (canary_is_new_log_error_significant(all->lines, responses, stable, &canary->limit) ||
             (lines->responses < CANARY_MIN_RESPONSES &&
-             canary_is_error_significant(all->seconds, seconds, 0, &canary->limit))) {
+             canary_is_new_log_error_significant(all->seconds, seconds, 0, &canary->limit))) {
             return &lines->suspects[i];
         }
     }

@@ -77,8 +77,8 @@ bool canary_has_failed(const struct canary_counts *canary, const struct canary_c
  * test for two Poisson rates (Przyborowski and Wilenski, Biometrika 31, 1940). A stable release
  * with little traffic counts as CANARY_MIN_RESPONSES clean requests, or no canary could fail
  * against it. */
-bool canary_is_error_significant(uint64_t count, uint64_t chances, uint64_t stable_chances,
-                                 const struct manifest_fail *limit)
+bool canary_is_new_log_error_significant(uint64_t count, uint64_t chances, uint64_t stable_chances,
+                                         const struct manifest_fail *limit)
 {
     count = min_u64(count, chances);
     double factor =

@@ -39,8 +39,8 @@ bool canary_has_failed(const struct canary_counts *canary, const struct canary_c
  * The error was logged `count` times in `chances` requests (or seconds), and never in the stable
  * release's `stable_chances`. Its rate must exceed the error limit, and the difference between the
  * releases must be significant. */
-bool canary_is_error_significant(uint64_t count, uint64_t chances, uint64_t stable_chances,
-                                 const struct manifest_fail *limit);
+bool canary_is_new_log_error_significant(uint64_t count, uint64_t chances, uint64_t stable_chances,
+                                         const struct manifest_fail *limit);
 
 /* Encodes the counts into `dest`, for a deployment's `baseline` field. canary_counts_decode returns
  * zero counts for input that is not such an encoding. */

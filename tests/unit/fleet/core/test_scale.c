@@ -224,13 +224,13 @@ static void a_new_log_error_counts_only_if_it_is_frequent_and_significant(void *
 {
     (void)state;
     const struct manifest_fail limit = {.errors = 10};
-    assert_false(canary_is_error_significant(2, 2, 100000, &limit));
-    assert_false(canary_is_error_significant(30, 1, 100000, &limit));
-    assert_true(canary_is_error_significant(3, 3, 0, &limit));
-    assert_false(canary_is_error_significant(5, 65, 0, &limit));
-    assert_true(canary_is_error_significant(5, 65, 1000, &limit));
-    assert_false(canary_is_error_significant(100, 10000, 1000000, &limit));
-    assert_true(canary_is_error_significant(1000, 10000, 0, &limit));
+    assert_false(canary_is_new_log_error_significant(2, 2, 100000, &limit));
+    assert_false(canary_is_new_log_error_significant(30, 1, 100000, &limit));
+    assert_true(canary_is_new_log_error_significant(3, 3, 0, &limit));
+    assert_false(canary_is_new_log_error_significant(5, 65, 0, &limit));
+    assert_true(canary_is_new_log_error_significant(5, 65, 1000, &limit));
+    assert_false(canary_is_new_log_error_significant(100, 10000, 1000000, &limit));
+    assert_true(canary_is_new_log_error_significant(1000, 10000, 0, &limit));
 }
 
 int main(void)
