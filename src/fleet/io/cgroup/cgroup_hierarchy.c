@@ -27,7 +27,7 @@ static const char *const CONTROLLERS[CGROUP_CONTROLLERS][2] = {
     [CGROUP_CPU_TIME] = {"cpuacct", ""},
     [CGROUP_PIDS] = {"pids", "pids"}};
 
-struct proc_cgroup_info {
+struct proc_cgroup_and_mountinfo {
     const char *proc;
     struct buf own;
     struct buf mounts;
@@ -62,8 +62,8 @@ static struct bytes find_own_cgroup_path(struct bytes own, const char *controlle
 /* True if the mountinfo `line` describes a mount of `controller` that contains `group`; writes the
  * group's directory to `dest`. The line format is "1 2 0:3 ROOT POINT options ... - TYPE source
  * OPTIONS". In a container, ROOT is not "/". */
-static bool resolve_in_mount(struct bytes line, const char *controller, struct bytes group,
-                             char dest[PATH_MAX])
+static bool find_cgroup_dir_in_mount(struct bytes line, const char *controller, struct bytes group,
+                                     char dest[PATH_MAX])
 {
     for (int i = 0; i < 3; i++) {
         (void)cgroup_next_token(&line, ' ');
@@ -84,13 +84,13 @@ static bool resolve_in_mount(struct bytes line, const char *controller, struct b
     return snprintf(dest, PATH_MAX, "%.*s%.*s", BYTES_PRINT(point), BYTES_PRINT(below)) < PATH_MAX;
 }
 
-static bool find_own_cgroup_dir(const struct proc_cgroup_info *lists, const char *controller,
-                                char dest[PATH_MAX])
+static bool find_own_cgroup_dir(const struct proc_cgroup_and_mountinfo *lists,
+                                const char *controller, char dest[PATH_MAX])
 {
     struct bytes group = find_own_cgroup_path(buf_bytes(&lists->own), controller);
     struct bytes mounts = buf_bytes(&lists->mounts);
     while (group.len > 0 && mounts.len > 0) {
-        if (resolve_in_mount(cgroup_next_token(&mounts, '\n'), controller, group, dest)) {
+        if (find_cgroup_dir_in_mount(cgroup_next_token(&mounts, '\n'), controller, group, dest)) {
             char *last = strrchr(dest, '/');
             if (controller == NULL && last != NULL && strcmp(last + 1, CGROUP_LEAF) == 0) {
                 *last = '\0';
@@ -167,8 +167,9 @@ static bool enable_for_children(const char *proc, const char *home, const char *
     return false;
 }
 
-static void open_controller(struct cgroup *group, const struct proc_cgroup_info *lists, int part,
-                            const char *name)
+static void create_group_for_controller(struct cgroup *group,
+                                        const struct proc_cgroup_and_mountinfo *lists, int part,
+                                        const char *name)
 {
     char home[PATH_MAX];
     char path[PATH_MAX + NAME_MAX];
@@ -186,12 +187,12 @@ static void open_controller(struct cgroup *group, const struct proc_cgroup_info 
 
 void cgroup_open(struct cgroup *group, const char *proc, const char *name)
 {
-    struct proc_cgroup_info lists = {.proc = proc};
+    struct proc_cgroup_and_mountinfo lists = {.proc = proc};
     *group = (struct cgroup){0};
     cgroup_read_file(proc, "self/cgroup", &lists.own);
     cgroup_read_file(proc, "self/mountinfo", &lists.mounts);
     for (int part = 0; part < CGROUP_CONTROLLERS; part++) {
-        open_controller(group, &lists, part, name);
+        create_group_for_controller(group, &lists, part, name);
     }
     buf_done(&lists.own);
     buf_done(&lists.mounts);
@@ -200,7 +201,7 @@ void cgroup_open(struct cgroup *group, const char *proc, const char *name)
 bool cgroup_allows_nesting(const char *proc)
 {
     char home[PATH_MAX];
-    struct proc_cgroup_info lists = {.proc = proc};
+    struct proc_cgroup_and_mountinfo lists = {.proc = proc};
     cgroup_read_file(proc, "self/cgroup", &lists.own);
     cgroup_read_file(proc, "self/mountinfo", &lists.mounts);
     const bool is_unified = !find_own_cgroup_dir(&lists, CONTROLLERS[CGROUP_MEMORY][0], home) &&
