@@ -21,7 +21,7 @@ static json_t *retain_json_in_project(struct compose_project *project, json_t *v
     return value;
 }
 
-const char *compose_format(struct compose_project *project, const char *format, ...)
+const char *compose_sprintf(struct compose_project *project, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -46,7 +46,7 @@ const char *compose_to_dns_label(struct compose_project *project, const char *te
         }
     }
     len -= len > 0 && label[len - 1] == '-';
-    return len > 0 ? compose_format(project, "%.*s", (int)len, label) : "unnamed";
+    return len > 0 ? compose_sprintf(project, "%.*s", (int)len, label) : "unnamed";
 }
 
 struct compose_service *compose_find_service(struct compose_project *project, const char *original)
@@ -86,18 +86,19 @@ const char *compose_take_text(struct compose_project *project, json_t *object, c
 {
     const json_t *value = compose_take_key(project, object, path, JSON_INTEGER);
     if (value != NULL) {
-        return compose_format(project, "%lld", json_integer_value(value));
+        return compose_sprintf(project, "%lld", json_integer_value(value));
     }
     value = compose_take_key(project, object, path, JSON_REAL);
     if (value != NULL) {
-        return compose_format(project, "%g", json_real_value(value));
+        return compose_sprintf(project, "%g", json_real_value(value));
     }
     return compose_take_key(project, object, path, JSON_TRUE) != NULL
                ? "true"
                : json_string_value(compose_take_key(project, object, path, JSON_STRING));
 }
 
-json_t *compose_ensure_output(struct compose_service *service, const char *path, json_type type)
+json_t *compose_get_or_create_output_key(struct compose_service *service, const char *path,
+                                         json_type type)
 {
     json_t *parent = service->out;
     for (const char *at = path;; at++) {
@@ -123,15 +124,15 @@ void compose_set_output(struct compose_service *service, const char *path, const
     }
     json_t *parent = service->out;
     if (dot != NULL) {
-        const char *above = compose_format(service->project, "%.*s", (int)(dot - path), path);
-        parent = compose_ensure_output(service, above, JSON_OBJECT);
+        const char *above = compose_sprintf(service->project, "%.*s", (int)(dot - path), path);
+        parent = compose_get_or_create_output_key(service, above, JSON_OBJECT);
     }
     (void)json_object_set_new(parent, dot != NULL ? dot + 1 : path, json_string(text));
 }
 
 void compose_append_output(struct compose_service *service, const char *path, const char *text)
 {
-    json_t *list = compose_ensure_output(service, path, JSON_ARRAY);
+    json_t *list = compose_get_or_create_output_key(service, path, JSON_ARRAY);
     JSON_IN_FOREACH (item, list) {
         if (bytes_eq_str(json_in_text(item), text)) {
             return;
@@ -161,7 +162,7 @@ static void name_services(struct compose_project *project, json_t *services)
         }
         service->name = label;
         for (unsigned n = 2; json_object_get(project->hosts, service->name) != NULL; n++) {
-            service->name = compose_format(project, "%.*s-%u", LABEL_MAX, label, n);
+            service->name = compose_sprintf(project, "%.*s-%u", LABEL_MAX, label, n);
         }
         (void)json_object_set_new(project->hosts, service->name, json_string(service->original));
         compose_add_report_message(service, COMPOSE_NOTE,
@@ -171,7 +172,7 @@ static void name_services(struct compose_project *project, json_t *services)
 }
 
 /* A service becomes a job if another service waits for its successful completion. */
-static void find_jobs(struct compose_project *project)
+static void mark_services_that_are_jobs(struct compose_project *project)
 {
     for (size_t i = 0; i < project->count; i++) {
         const char *name;
@@ -202,7 +203,7 @@ static struct bytes find_key_at_error_line(struct bytes text, const char *error)
 }
 
 /* Parses the service as `flotilla deploy` will, and rejects it if that fails. */
-static void check_service(struct compose_service *service)
+static void validate_translated_service(struct compose_service *service)
 {
     struct err_note note = {{0}};
     struct manifest manifest;
@@ -232,7 +233,7 @@ static void check_service(struct compose_service *service)
 static void translate_service(struct compose_service *service)
 {
     json_t *overrides = compose_take_key(service->project, service->in, "x-flotilla", JSON_OBJECT);
-    compose_check_privileges(service);
+    compose_reject_privileged_keys(service);
     compose_translate_image(service);
     compose_translate_ports(service);
     compose_translate_aliases(service);
@@ -249,7 +250,7 @@ static void translate_service(struct compose_service *service)
     }
     (void)json_object_update_recursive(service->out, overrides);
     if (!service->is_rejected) {
-        check_service(service);
+        validate_translated_service(service);
     }
 }
 
@@ -274,7 +275,7 @@ static void translate_dependencies(struct compose_service *service)
 }
 
 /* Reports the keys of the project that no service has translated. */
-static void report_project(struct compose_project *project)
+static void report_untranslated_project_keys(struct compose_project *project)
 {
     static const char *const DEFINITIONS[] = {"volumes", "secrets", "configs"};
     struct compose_service top = {project, .original = "project"};
@@ -287,7 +288,7 @@ static void report_project(struct compose_project *project)
         {
             (void)json_object_del(definition, "name");
             compose_report_untranslated(
-                &top, compose_format(project, "%s.%s", DEFINITIONS[i], name), definition);
+                &top, compose_sprintf(project, "%s.%s", DEFINITIONS[i], name), definition);
         }
     }
     if (json_object_size(json_object_get(rest, "networks")) == 1) {
@@ -350,7 +351,7 @@ static enum err translate_project(struct compose_project *project, struct err_no
     }
     project->services = mem_alloc_array(json_object_size(services), sizeof(*project->services));
     name_services(project, services);
-    find_jobs(project);
+    mark_services_that_are_jobs(project);
     for (size_t i = 0; i < project->count; i++) {
         translate_service(&project->services[i]);
     }
@@ -358,7 +359,7 @@ static enum err translate_project(struct compose_project *project, struct err_no
         translate_dependencies(&project->services[i]);
         compose_report_untranslated(&project->services[i], "", project->services[i].in);
     }
-    report_project(project);
+    report_untranslated_project_keys(project);
     if (write_result(project) != ERR_OK) {
         return err_note_set(note, ERR_TOO_LARGE, "the service file would exceed 8 MiB");
     }

@@ -82,7 +82,8 @@ static bool run_and_capture_output(struct command_line line, const char *const *
 }
 
 /* Compose omits the services of inactive profiles from its output, so they are named here. */
-static void warn_of_profiles(struct command_line line, const struct import_options *options)
+static void warn_of_inactive_profiles(struct command_line line,
+                                      const struct import_options *options)
 {
     struct buf names;
     buf_init(&names, COMPOSE_BYTES_MAX);
@@ -145,7 +146,7 @@ static int run_compose_config(const struct client *client, const struct flag_wor
             "correct the error above; run the command in the project's directory, with Compose 2 "
             "or later");
     }
-    warn_of_profiles(line, options);
+    warn_of_inactive_profiles(line, options);
     return CLIENT_OK;
 }
 
@@ -232,8 +233,8 @@ static int write_files(const struct client *client, const struct compose_result 
     return code;
 }
 
-static int import_config(const struct client *client, const struct import_options *options,
-                         struct bytes config)
+static int translate_and_write_project(const struct client *client,
+                                       const struct import_options *options, struct bytes config)
 {
     struct compose_result result;
     struct err_note note = {{0}};
@@ -289,7 +290,7 @@ static int import_compose(const struct cli_call *call)
     buf_init(&config, COMPOSE_BYTES_MAX);
     code = read_config(call, &client, &files, &options, &config);
     if (code == CLIENT_OK) {
-        code = import_config(&client, &options, buf_bytes(&config));
+        code = translate_and_write_project(&client, &options, buf_bytes(&config));
     }
     buf_done(&config);
     return code;

@@ -102,7 +102,8 @@ void compose_translate_image(struct compose_service *service)
     compose_set_output(service, "build.target", compose_take_text(project, in, "build.target"));
     json_t *args = compose_take_key(project, in, "build.args", JSON_OBJECT);
     if (json_object_size(args) > 0) {
-        (void)json_object_update(compose_ensure_output(service, "build.args", JSON_OBJECT), args);
+        (void)json_object_update(
+            compose_get_or_create_output_key(service, "build.args", JSON_OBJECT), args);
     }
     if (!is_local) {
         compose_add_report_message(
@@ -118,8 +119,8 @@ static void translate_direct_keys(struct compose_service *service)
         if (DIRECT[i].kind == LIST) {
             json_t *list = compose_take_key(project, service->in, DIRECT[i].from, JSON_ARRAY);
             if (json_array_size(list) > 0) {
-                (void)json_array_extend(compose_ensure_output(service, DIRECT[i].to, JSON_ARRAY),
-                                        list);
+                (void)json_array_extend(
+                    compose_get_or_create_output_key(service, DIRECT[i].to, JSON_ARRAY), list);
             } else if (list != NULL && strcmp(DIRECT[i].from, "entrypoint") == 0) {
                 compose_append_output(service, DIRECT[i].to, "");
             }
@@ -131,7 +132,7 @@ static void translate_direct_keys(struct compose_service *service)
             continue;
         }
         if (DIRECT[i].kind == SIZE && text_parse_u64(bytes_of_str(text), &size) == ERR_OK) {
-            text = compose_format(project, "%" PRIu64 "MiB", size / MIB + (size % MIB != 0));
+            text = compose_sprintf(project, "%" PRIu64 "MiB", size / MIB + (size % MIB != 0));
         }
         compose_set_output(service, DIRECT[i].to, text);
     }
@@ -149,7 +150,7 @@ static void translate_signal(struct compose_service *service)
     for (size_t i = 0; i < COUNT_OF(SIGNALS); i++) {
         if (strcasecmp(name, SIGNALS[i][0]) == 0 || strcmp(name, SIGNALS[i][1]) == 0) {
             compose_set_output(service, "stop.signal",
-                               compose_format(service->project, "SIG%s", SIGNALS[i][0]));
+                               compose_sprintf(service->project, "SIG%s", SIGNALS[i][0]));
             return;
         }
     }
@@ -170,18 +171,18 @@ void compose_translate_process(struct compose_service *service)
         const json_t *current_limit =
             json_is_object(limit) ? json_object_get(limit, "soft") : limit;
         const json_t *max_limit = json_is_object(limit) ? json_object_get(limit, "hard") : limit;
-        compose_set_output(service, compose_format(project, "container.ulimits.%s", name),
-                           compose_format(project, "%lld:%lld", json_integer_value(current_limit),
-                                          json_integer_value(max_limit)));
+        compose_set_output(service, compose_sprintf(project, "container.ulimits.%s", name),
+                           compose_sprintf(project, "%lld:%lld", json_integer_value(current_limit),
+                                           json_integer_value(max_limit)));
     }
     const json_t *hosts = compose_take_key(project, service->in, "extra_hosts", JSON_ARRAY);
     JSON_IN_FOREACH (host, hosts) {
         const struct bytes text = json_in_text(host);
         const size_t sign = bytes_find(text, '=');
         compose_append_output(service, "container.hosts",
-                              sign == text.len ? compose_format(project, "%.*s", BYTES_PRINT(text))
-                                               : compose_format(project, "%.*s:%s", (int)sign,
-                                                                text.data, text.data + sign + 1));
+                              sign == text.len ? compose_sprintf(project, "%.*s", BYTES_PRINT(text))
+                                               : compose_sprintf(project, "%.*s:%s", (int)sign,
+                                                                 text.data, text.data + sign + 1));
     }
 }
 
@@ -215,16 +216,17 @@ void compose_translate_environment(struct compose_service *service)
         if (text != NULL && bytes_has_prefix(bytes_of_str(text), MANIFEST_SECRET)) {
             /* A service file cannot have this value literally, but a secret can. */
             const char *path =
-                compose_format(project, "%s/%s/%s", project->name, service->name, name);
+                compose_sprintf(project, "%s/%s/%s", project->name, service->name, name);
             compose_add_report_message(
                 service, COMPOSE_COMMAND, "printf %%s %s | flotilla secret set %s",
                 compose_shell_quote(project, text), compose_shell_quote(project, path));
-            (void)json_string_set(value, compose_format(project, "secret:%s", path));
+            (void)json_string_set(value, compose_sprintf(project, "secret:%s", path));
         } else if (text != NULL && is_probably_password(name, text)) {
             passwords =
-                passwords == NULL ? name : compose_format(project, "%s, %s", passwords, name);
+                passwords == NULL ? name : compose_sprintf(project, "%s, %s", passwords, name);
         }
-        (void)json_object_set(compose_ensure_output(service, "env", JSON_OBJECT), name, value);
+        (void)json_object_set(compose_get_or_create_output_key(service, "env", JSON_OBJECT), name,
+                              value);
     }
     if (passwords != NULL) {
         project->result->has_passwords = true;
@@ -282,8 +284,8 @@ static void translate_health(struct compose_service *service)
             compose_append_output(service, "health.ready.exec", "/bin/sh");
             compose_append_output(service, "health.ready.exec", "-c");
         }
-        (void)json_array_extend(compose_ensure_output(service, "health.ready.exec", JSON_ARRAY),
-                                test);
+        (void)json_array_extend(
+            compose_get_or_create_output_key(service, "health.ready.exec", JSON_ARRAY), test);
     }
     /* The defaults are Docker's. */
     const uint64_t every_ms = take_healthcheck_ms(service, "healthcheck.interval", 30000);
@@ -294,7 +296,7 @@ static void translate_health(struct compose_service *service)
     set_duration(service, "health.ready.every", every_ms);
     set_duration(service, "health.ready.timeout",
                  take_healthcheck_ms(service, "healthcheck.timeout", 30000));
-    compose_set_output(service, "health.ready.fails", compose_format(project, "%u", fails));
+    compose_set_output(service, "health.ready.fails", compose_sprintf(project, "%u", fails));
     const uint64_t start_ms =
         take_healthcheck_ms(service, "healthcheck.start_period", 0) + fails * every_ms;
     if (start_ms > START_DEFAULT_MS) {
@@ -316,13 +318,13 @@ static void translate_restart(struct compose_service *service)
     const bool is_limited =
         colon != NULL && text_parse_u64(bytes_of_str(colon + 1), &tries) == ERR_OK;
     if (service->is_job) {
-        compose_ensure_output(service, "job", JSON_OBJECT);
-        compose_set_output(
-            service, "job.retries",
-            on_failure ? compose_format(project, "%u",
-                                        (unsigned)clamp_with_warning(service, "restart: on-failure",
-                                                                     tries, MANIFEST_RETRIES_MAX))
-                       : NULL);
+        compose_get_or_create_output_key(service, "job", JSON_OBJECT);
+        compose_set_output(service, "job.retries",
+                           on_failure ? compose_sprintf(project, "%u",
+                                                        (unsigned)clamp_with_warning(
+                                                            service, "restart: on-failure", tries,
+                                                            MANIFEST_RETRIES_MAX))
+                                      : NULL);
         compose_add_report_message(
             service, COMPOSE_NOTE,
             "imported as a job, because another service waits for its completion");
@@ -332,9 +334,9 @@ static void translate_restart(struct compose_service *service)
         compose_set_output(service, "restart.when", on_failure ? "on-failure" : "never");
         compose_set_output(service, "restart.budget",
                            is_limited
-                               ? compose_format(project, "%u",
-                                                (unsigned)clamp_with_warning(
-                                                    service, "restart: on-failure", tries, 100))
+                               ? compose_sprintf(project, "%u",
+                                                 (unsigned)clamp_with_warning(
+                                                     service, "restart: on-failure", tries, 100))
                                : NULL);
     } else if (policy[0] != '\0') {
         return;

@@ -22,7 +22,7 @@ static unsigned read_port(const char *text)
  * the service and returns false. */
 static bool add_port(struct compose_service *service, unsigned port, const char *suffix)
 {
-    const char *text = compose_format(service->project, "%u%s", port, suffix);
+    const char *text = compose_sprintf(service->project, "%u%s", port, suffix);
     const json_t *main_port = json_object_get(service->out, "port");
     if (main_port == NULL && suffix[0] == '\0') {
         compose_set_output(service, "port", text);
@@ -52,7 +52,7 @@ static void translate_port(struct compose_service *service, json_t *entry)
     const char *address = compose_take_text(project, entry, "host_ip");
     const char *suffix = protocol == NULL || strcmp(protocol, "tcp") == 0
                              ? ""
-                             : compose_format(project, "/%s", protocol);
+                             : compose_sprintf(project, "/%s", protocol);
     (void)json_object_del(entry, "mode");
     if (target == 0) {
         compose_add_report_message(service, COMPOSE_REJECTED,
@@ -72,12 +72,12 @@ static void translate_port(struct compose_service *service, json_t *entry)
     } else {
         compose_append_output(
             service, "publish",
-            compose_format(project, "%u:%u%s", read_port(published), target, suffix));
+            compose_sprintf(project, "%u:%u%s", read_port(published), target, suffix));
         compose_add_report_message(
             service, COMPOSE_NOTE,
             "ports: every node opens the ports in \"publish\", on 127.0.0.1 unless its "
             "--publish-address is set");
-        if (strstr(NODE_PORTS, compose_format(project, " %u ", read_port(published))) != NULL) {
+        if (strstr(NODE_PORTS, compose_sprintf(project, " %u ", read_port(published))) != NULL) {
             compose_add_report_message(
                 service, COMPOSE_WARNING,
                 "ports: the nodes use port %s by default; publish another port, or use "
@@ -92,7 +92,7 @@ static void translate_port(struct compose_service *service, json_t *entry)
 }
 
 /* Translates an entry such as "80", "53/udp" or "3000-3002". */
-static void translate_exposed(struct compose_service *service, const char *text)
+static void translate_expose_entry(struct compose_service *service, const char *text)
 {
     const char *dash = strchr(text, '-');
     const char *slash = strchr(text, '/');
@@ -111,18 +111,19 @@ static void translate_exposed(struct compose_service *service, const char *text)
 }
 
 /* Adds each port that a text below `value` mentions as "HOST:PORT". */
-static void find_port_mentions(struct compose_service *service, const char *host, json_t *value)
+static void add_ports_mentioned_for_host(struct compose_service *service, const char *host,
+                                         json_t *value)
 {
     const char *key;
     size_t index;
     json_t *item;
     json_object_foreach(value, key, item)
     {
-        find_port_mentions(service, host, item);
+        add_ports_mentioned_for_host(service, host, item);
     }
     json_array_foreach(value, index, item)
     {
-        find_port_mentions(service, host, item);
+        add_ports_mentioned_for_host(service, host, item);
     }
     const char *text = json_string_value(value);
     for (const char *at = text; at != NULL && (at = strstr(at, host)) != NULL; at++) {
@@ -147,13 +148,13 @@ static void add_mentioned_ports(struct compose_service *service)
         if (host == NULL) {
             continue;
         }
-        const char *mention = compose_format(project, "%s:", host);
+        const char *mention = compose_sprintf(project, "%s:", host);
         const char *name;
         json_t *other;
         json_object_foreach(json_object_get(project->whole, "services"), name, other)
         {
             for (size_t k = 0; k < COUNT_OF(SETTINGS); k++) {
-                find_port_mentions(service, mention, json_object_get(other, SETTINGS[k]));
+                add_ports_mentioned_for_host(service, mention, json_object_get(other, SETTINGS[k]));
             }
         }
     }
@@ -180,7 +181,7 @@ static bool json_contains_text(json_t *value, const char *part)
 /* True if a service without ports runs its own command in an image that is built for another
  * service too, and no service refers to it. Such a worker does not listen on the ports that the
  * image exposes, so it would never pass the default readiness probe. */
-static bool is_worker(const struct compose_service *service)
+static bool is_portless_background_worker(const struct compose_service *service)
 {
     json_t *all = json_object_get(service->project->whole, "services");
     const json_t *own = json_object_get(all, service->original);
@@ -229,23 +230,23 @@ void compose_translate_ports(struct compose_service *service)
     JSON_IN_FOREACH (entry, exposed) {
         is_main = is_main || read_port(json_string_value(entry)) == own;
     }
-    if (own > 0 && is_main && strcmp(variable, compose_format(project, "%u", own)) == 0) {
+    if (own > 0 && is_main && strcmp(variable, compose_sprintf(project, "%u", own)) == 0) {
         (void)add_port(service, own, "");
     }
     for (size_t i = 0; i < json_array_size(ports); i++) {
         translate_port(service, json_array_get(ports, i));
     }
     JSON_IN_FOREACH (entry, exposed) {
-        translate_exposed(service,
-                          json_is_string(entry)
-                              ? json_string_value(entry)
-                              : compose_format(project, "%lld", json_integer_value(entry)));
+        translate_expose_entry(service,
+                               json_is_string(entry)
+                                   ? json_string_value(entry)
+                                   : compose_sprintf(project, "%lld", json_integer_value(entry)));
     }
     add_mentioned_ports(service);
     if (json_object_get(service->out, "port") != NULL) {
         return;
     }
-    if (json_object_get(service->out, "expose") == NULL && is_worker(service)) {
+    if (json_object_get(service->out, "expose") == NULL && is_portless_background_worker(service)) {
         compose_set_output(service, "listen", "none");
         compose_add_report_message(
             service, COMPOSE_WARNING,
@@ -290,7 +291,7 @@ static void add_alias(struct compose_service *service, const char *text)
 void compose_translate_aliases(struct compose_service *service)
 {
     struct compose_project *project = service->project;
-    const char *link_start = compose_format(project, "%s:", service->original);
+    const char *link_start = compose_sprintf(project, "%s:", service->original);
     const char *name;
     json_t *value;
     add_alias(service, service->original);
@@ -312,7 +313,7 @@ void compose_translate_aliases(struct compose_service *service)
         JSON_IN_FOREACH (alias, aliases) {
             add_alias(service, json_string_value(alias));
         }
-        compose_report_untranslated(service, compose_format(project, "networks.%s", name), value);
+        compose_report_untranslated(service, compose_sprintf(project, "networks.%s", name), value);
     }
     /* A link "db:database" of any service is an alias of db. Compose adds it to depends_on. */
     compose_take_key(project, service->in, "links", JSON_ARRAY);

@@ -49,7 +49,7 @@ struct compose_project {
 /* ---- compose.c ------------------------------------------------------------------------------- */
 
 /* Formats a text that is valid until the translation ends. */
-const char *compose_format(struct compose_project *project, const char *format, ...)
+const char *compose_sprintf(struct compose_project *project, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Converts `text` to a valid name of a service or volume. */
 const char *compose_to_dns_label(struct compose_project *project, const char *text);
@@ -66,7 +66,8 @@ json_t *compose_take_key(struct compose_project *project, json_t *object, const 
 /* Like compose_take_key for a string, a number or true, which is returned as text. */
 const char *compose_take_text(struct compose_project *project, json_t *object, const char *path);
 /* Returns the object or array at `path` in the service's output, and creates it if necessary. */
-json_t *compose_ensure_output(struct compose_service *service, const char *path, json_type type);
+json_t *compose_get_or_create_output_key(struct compose_service *service, const char *path,
+                                         json_type type);
 /* Sets a key of the service's output. Does nothing if `text` is NULL. */
 void compose_set_output(struct compose_service *service, const char *path, const char *text);
 /* Appends `text` to a list of the service's output, unless the list already has it. */
@@ -100,7 +101,7 @@ const char *compose_shell_quote(struct compose_project *project, const char *tex
 void compose_add_report_message(struct compose_service *service, enum compose_report_section level,
                                 const char *format, ...) __attribute__((format(printf, 3, 4)));
 /* Rejects the service if it needs privileges, devices or the host's namespaces. */
-void compose_check_privileges(struct compose_service *service);
+void compose_reject_privileged_keys(struct compose_service *service);
 /* Reports every key below `value` that has an effect. `path` is the path of `value`, or "". */
 void compose_report_untranslated(struct compose_service *service, const char *path, json_t *value);
 void compose_write_report(struct compose_project *project, struct writer *w);

@@ -96,7 +96,7 @@ void compose_add_report_message(struct compose_service *service, enum compose_re
     json_decref(text);
 }
 
-static bool value_has_effect(json_t *value)
+static bool is_nonempty_json_value(json_t *value)
 {
     const char *key;
     size_t index;
@@ -104,11 +104,11 @@ static bool value_has_effect(json_t *value)
     bool found = json_is_true(value) || json_is_number(value) || json_string_length(value) > 0;
     json_object_foreach(value, key, item)
     {
-        found = found || value_has_effect(item);
+        found = found || is_nonempty_json_value(item);
     }
     json_array_foreach(value, index, item)
     {
-        found = found || value_has_effect(item);
+        found = found || is_nonempty_json_value(item);
     }
     return found;
 }
@@ -120,10 +120,10 @@ static bool value_matches_pattern(const char *pattern, json_t *value)
         found = found || value_matches_pattern(pattern, json_array_get(value, i));
     }
     const char *text = json_is_string(value) ? json_string_value(value) : "";
-    return found || (value_has_effect(value) && fnmatch(pattern, text, 0) == 0);
+    return found || (is_nonempty_json_value(value) && fnmatch(pattern, text, 0) == 0);
 }
 
-void compose_check_privileges(struct compose_service *service)
+void compose_reject_privileged_keys(struct compose_service *service)
 {
     struct compose_project *project = service->project;
     for (size_t i = 0; i < COUNT_OF(REJECTED); i++) {
@@ -138,7 +138,7 @@ void compose_check_privileges(struct compose_service *service)
     for (size_t i = json_array_size(added); i-- > 0;) {
         const struct bytes name = json_in_text(json_array_get(added, i));
         const size_t skip = bytes_eq_nocase(text_truncate(name, 4), BYTES_LITERAL("CAP_")) ? 4 : 0;
-        const char *word = compose_format(project, " %.*s ", BYTES_PRINT(bytes_from(name, skip)));
+        const char *word = compose_sprintf(project, " %.*s ", BYTES_PRINT(bytes_from(name, skip)));
         if (strcasestr(CAPABILITIES, word) == NULL) {
             compose_add_report_message(service, COMPOSE_REJECTED,
                                        "cap_add:%sis not one of Docker's default capabilities",
@@ -153,7 +153,7 @@ void compose_report_untranslated(struct compose_service *service, const char *pa
     const char *key;
     size_t index;
     json_t *item;
-    if (!value_has_effect(value)) {
+    if (!is_nonempty_json_value(value)) {
         return;
     }
     for (size_t i = 0; i < COUNT_OF(LEFT_OUT); i++) {
@@ -167,7 +167,7 @@ void compose_report_untranslated(struct compose_service *service, const char *pa
     {
         const char *dot = path[0] != '\0' ? "." : "";
         compose_report_untranslated(
-            service, compose_format(service->project, "%s%s%s", path, dot, key), item);
+            service, compose_sprintf(service->project, "%s%s%s", path, dot, key), item);
     }
     json_array_foreach(value, index, item)
     {

@@ -30,7 +30,7 @@ const char *compose_relative_path(struct compose_project *project, const char *f
     const char *path = to + len + (to[len] == '/');
     for (const char *at = from + len; *at != '\0'; at++) {
         if (at[0] == '/' && at[1] != '\0') {
-            path = path[0] == '\0' ? ".." : compose_format(project, "../%s", path);
+            path = path[0] == '\0' ? ".." : compose_sprintf(project, "../%s", path);
         }
     }
     return path[0] == '\0' ? "." : path;
@@ -41,12 +41,12 @@ const char *compose_add_file(struct compose_service *service, const char *name, 
     struct compose_project *project = service->project;
     json_t *files = project->result->files;
     const char *path =
-        compose_format(project, COMPOSE_FILES_DIR "/%s-%zu-%s", service->name,
-                       json_object_size(files) + 1, compose_to_dns_label(project, name));
+        compose_sprintf(project, COMPOSE_FILES_DIR "/%s-%zu-%s", service->name,
+                        json_object_size(files) + 1, compose_to_dns_label(project, name));
     (void)json_object_set_new(files, path, json_string(content));
     compose_add_report_message(service, COMPOSE_NOTE, "the inline content of %s is now the file %s",
                                name, path);
-    return compose_format(project, "%s/%s", project->dir, path);
+    return compose_sprintf(project, "%s/%s", project->dir, path);
 }
 
 const char *compose_shell_quote(struct compose_project *project, const char *text)
@@ -63,7 +63,7 @@ const char *compose_shell_quote(struct compose_project *project, const char *tex
         write_raw(&w, *at == '\'' ? BYTES_LITERAL("'\\''") : bytes_of(at, 1));
     }
     write_u8(&w, 0);
-    const char *word = compose_format(project, "'%s'", quoted.data);
+    const char *word = compose_sprintf(project, "'%s'", quoted.data);
     buf_done(&quoted);
     return word;
 }
@@ -74,7 +74,7 @@ const char *compose_shell_quote(struct compose_project *project, const char *tex
 static bool is_project_path(struct compose_project *project, const char *path)
 {
     const size_t len = common_directory_len(project->dir, path);
-    const char *shared = compose_format(project, "%.*s", (int)len, path);
+    const char *shared = compose_sprintf(project, "%.*s", (int)len, path);
     return path[0] == '/' && len > 0 && strstr(path, "/../") == NULL &&
            fnmatch("*/docker.sock", path, 0) != 0 &&
            (project->dir[len] == '\0' ||
@@ -84,7 +84,7 @@ static bool is_project_path(struct compose_project *project, const char *path)
 
 /* True if a bind mount is for data that the service writes, not for the project's files: its source
  * is missing, empty or unreadable, or it is writable and has the files of a well-known database. */
-static bool is_data_directory(const char *source, bool is_read_only)
+static bool is_writable_data_bind_mount(const char *source, bool is_read_only)
 {
     static const char *const DATA[] = {"PG_VERSION", "pgdata",          "ibdata1", "WiredTiger",
                                        "*.rdb",      "appendonly*",     "mnesia",  ".minio.sys",
@@ -119,10 +119,10 @@ static const char *add_volume(struct compose_service *service, const char *origi
     for (unsigned n = 2; (owner = json_object_get(project->volumes, name)) != NULL &&
                          !bytes_eq_str(json_in_text(owner), origin);
          n++) {
-        name = compose_format(project, "%.*s-%u", MANIFEST_NAME_MAX - 5, label, n);
+        name = compose_sprintf(project, "%.*s-%u", MANIFEST_NAME_MAX - 5, label, n);
     }
     (void)json_object_set_new(project->volumes, name, json_string(origin));
-    compose_append_output(service, "volumes", compose_format(project, "%s:%s", name, target));
+    compose_append_output(service, "volumes", compose_sprintf(project, "%s:%s", name, target));
     compose_add_report_message(
         service, COMPOSE_WARNING,
         "volumes start without Docker's data, are kept on one node and are not replicated; "
@@ -156,7 +156,7 @@ static void add_mount(struct compose_service *service, json_t *mounts, const cha
 
 /* True if the service has a bind mount with an anonymous volume inside, and `path` is the target of
  * either. Developers mount their source code this way, and keep the image's node_modules. */
-static bool is_development_mount(struct compose_service *service, const char *path)
+static bool is_source_code_bind_mount(struct compose_service *service, const char *path)
 {
     const json_t *whole =
         json_object_get(json_object_get(service->project->whole, "services"), service->original);
@@ -192,8 +192,8 @@ static void translate_bind(struct compose_service *service, json_t *entry, json_
     const char *context = json_string_value(compose_get_key(service->out, "build.context"));
     const bool is_code = is_inside_directory(project->dir, source) ||
                          (context != NULL && strcmp(context, shown) == 0);
-    if (!is_code && is_data_directory(source, is_read_only)) {
-        const char *origin = compose_format(project, "%s/%s", project->name, shown);
+    if (!is_code && is_writable_data_bind_mount(source, is_read_only)) {
+        const char *origin = compose_sprintf(project, "%s/%s", project->name, shown);
         compose_add_report_message(
             service, COMPOSE_WARNING,
             "volumes: %s is missing, empty or a data directory, and becomes the volume %s", shown,
@@ -218,7 +218,7 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
     if (type == NULL || target == NULL) {
         compose_add_report_message(service, COMPOSE_REJECTED,
                                    "volumes: an entry has no \"type\" or \"target\"");
-    } else if (is_development_mount(service, target) ||
+    } else if (is_source_code_bind_mount(service, target) ||
                (source == NULL && fnmatch("*/node_modules", target, 0) == 0)) {
         compose_add_report_message(
             service, COMPOSE_WARNING,
@@ -230,7 +230,7 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
     } else if (strcmp(type, "tmpfs") == 0) {
         const char *size = compose_take_text(project, entry, "tmpfs.size");
         compose_append_output(service, "container.tmpfs",
-                              size != NULL ? compose_format(project, "%s:size=%s", target, size)
+                              size != NULL ? compose_sprintf(project, "%s:size=%s", target, size)
                                            : target);
     } else if (strcmp(type, "volume") != 0) {
         compose_add_report_message(service, COMPOSE_WARNING,
@@ -248,7 +248,7 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
             "volumes: the anonymous volume at %s becomes a tmpfs for each instance", target);
     } else {
         const char *origin =
-            compose_format(project, "%s/%s%s", project->name, service->name, target);
+            compose_sprintf(project, "%s/%s%s", project->name, service->name, target);
         compose_add_report_message(service, COMPOSE_NOTE,
                                    "volumes: the anonymous volume at %s is named %s", target,
                                    add_volume(service, origin, target));
@@ -282,7 +282,7 @@ static void translate_config(struct compose_service *service, json_t *entry, jso
         return;
     }
     add_mount(service, mounts, file != NULL ? file : compose_add_file(service, name, content),
-              target[0] == '/' ? target : compose_format(project, "/%s", target));
+              target[0] == '/' ? target : compose_sprintf(project, "/%s", target));
 }
 
 /* Docker creates a mount point that is missing in the source of an outer bind mount. An uploaded
@@ -299,7 +299,7 @@ static void report_missing_mount_point(struct compose_service *service, json_t *
             continue;
         }
         const char *path =
-            compose_format(project, "%s%s", json_string_value(source), target + strlen(outer));
+            compose_sprintf(project, "%s%s", json_string_value(source), target + strlen(outer));
         if (strcmp(target, outer) != 0 && access(path, F_OK) != 0) {
             compose_add_report_message(service, COMPOSE_COMMAND, "%s %s  # mount point",
                                        is_file ? "install -D -m 644 /dev/null" : "mkdir -p",
@@ -347,11 +347,11 @@ void compose_translate_storage(struct compose_service *service)
     {
         const char *source = json_string_value(entry);
         const char *parent =
-            compose_format(project, "%.*s", (int)(strrchr(source, '/') - source), source);
+            compose_sprintf(project, "%.*s", (int)(strrchr(source, '/') - source), source);
         parent = is_inside_directory(project->dir, source) ? source : parent;
         dir = dir == NULL
                   ? parent
-                  : compose_format(project, "%.*s", (int)common_directory_len(dir, parent), dir);
+                  : compose_sprintf(project, "%.*s", (int)common_directory_len(dir, parent), dir);
     }
     if (dir != NULL) {
         compose_set_output(service, "dir", compose_relative_path(project, project->dir, dir));
@@ -359,7 +359,7 @@ void compose_translate_storage(struct compose_service *service)
         {
             const char *path = compose_relative_path(project, dir, json_string_value(entry));
             compose_append_output(service, "container.mounts",
-                                  compose_format(project, "%s:%s", path, target));
+                                  compose_sprintf(project, "%s:%s", path, target));
         }
     }
     json_decref(mounts);
@@ -368,9 +368,9 @@ void compose_translate_storage(struct compose_service *service)
 static void translate_secret(struct compose_service *service, const char *name, const char *target)
 {
     struct compose_project *project = service->project;
-    const char *path = compose_format(project, "%s/%s", project->name, name);
+    const char *path = compose_sprintf(project, "%s/%s", project->name, name);
     const char *command =
-        compose_format(project, "flotilla secret set %s", compose_shell_quote(project, path));
+        compose_sprintf(project, "flotilla secret set %s", compose_shell_quote(project, path));
     const char *file = take_top_level_key(project, "secrets", name, "file");
     const char *variable = take_top_level_key(project, "secrets", name, "environment");
     take_top_level_key(project, "secrets", name, "external");
@@ -386,12 +386,12 @@ static void translate_secret(struct compose_service *service, const char *name, 
     }
     const char *slash = strrchr(target, '/');
     const char *base = slash != NULL ? slash + 1 : target;
-    if (slash != NULL && strcmp(target, compose_format(project, SECRETS_DIR "%s", base)) != 0) {
+    if (slash != NULL && strcmp(target, compose_sprintf(project, SECRETS_DIR "%s", base)) != 0) {
         compose_add_report_message(service, COMPOSE_WARNING,
                                    "secrets: %s is at " SECRETS_DIR "%s instead of %s", name, base,
                                    target);
     }
-    (void)json_object_set_new(compose_ensure_output(service, "files", JSON_OBJECT), base,
+    (void)json_object_set_new(compose_get_or_create_output_key(service, "files", JSON_OBJECT), base,
                               json_sprintf("secret:%s", path));
 }
 

@@ -86,7 +86,7 @@ static void write_flow_style(struct compose_project *project, struct writer *w, 
     } else if (json_is_string(value)) {
         write_scalar(w, json_in_text(value));
     } else if (json_is_number(value)) {
-        write_raw(w, bytes_of_str(compose_format(project, "%.15g", json_number_value(value))));
+        write_raw(w, bytes_of_str(compose_sprintf(project, "%.15g", json_number_value(value))));
     } else {
         write_raw(w, bytes_of_str(json_is_null(value)   ? "null"
                                   : json_is_true(value) ? "true"
@@ -111,7 +111,7 @@ static bool needs_block_style(const char *key, json_t *value)
 void compose_write_yaml(struct compose_project *project, struct writer *w, const char *prefix,
                         json_t *map)
 {
-    const char *deeper = compose_format(project, "%s  ", prefix);
+    const char *deeper = compose_sprintf(project, "%s  ", prefix);
     const char *key;
     json_t *value;
     json_object_foreach(map, key, value)
@@ -129,7 +129,7 @@ void compose_write_yaml(struct compose_project *project, struct writer *w, const
             w->to->len = value_start;
             write_u8(w, '\n');
             for (size_t i = 0; i < json_array_size(value); i++) {
-                write_raw(w, bytes_of_str(compose_format(project, "%s- ", deeper)));
+                write_raw(w, bytes_of_str(compose_sprintf(project, "%s- ", deeper)));
                 write_flow_style(project, w, json_array_get(value, i));
                 write_u8(w, '\n');
             }
