@@ -322,7 +322,7 @@ static void measure_containers(const struct measurement_context *e)
     struct doctor_limits *limits = &e->facts->limits;
     const char *gap = json_string_value(json_object_get(e->status, "no_containers"));
     const char *missing =
-        PLACE_CONTAINERS[container_check_programs(e->node->config.fleet.runtime)].advice;
+        PLACE_CONTAINERS[container_check_required_binaries(e->node->config.fleet.runtime)].advice;
     COPY_TEXT(limits->container_gap, gap != NULL && gap[0] != '\0' ? gap : missing);
     limits->runs_containers = limits->container_gap[0] != '\0' ? DOCTOR_NO
                               : gap != NULL                    ? DOCTOR_YES

@@ -213,8 +213,9 @@ void supervisor_check_runtime(struct supervisor *s)
     const struct spawner *spawner = s->deps.spawner;
     const enum place_container_support state = spawner_container_support(spawner);
     *s->deps.container_gap = PLACE_CONTAINERS[state].advice;
-    s->containers =
-        state == PLACE_CONTAINERS_READY ? container_check_programs(spawner->runtime) : state;
+    s->containers = state == PLACE_CONTAINERS_READY
+                        ? container_check_required_binaries(spawner->runtime)
+                        : state;
 }
 
 static enum err stop_if_waiting_for_runtime(void *context, const struct fleet_row *row)

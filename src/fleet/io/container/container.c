@@ -96,7 +96,7 @@ bool container_find_program(const char *name, char dest[PATH_MAX])
     return false;
 }
 
-enum place_container_support container_check_programs(const char *runtime)
+enum place_container_support container_check_required_binaries(const char *runtime)
 {
     char path[PATH_MAX];
     return !container_find_program(runtime, path)          ? PLACE_CONTAINERS_NO_RUNTIME
@@ -119,7 +119,7 @@ void container_remove_tree(const char *path)
     }
 }
 
-void container_format_files_path(const char *tag, char dest[PATH_MAX])
+void container_format_storage_dir(const char *tag, char dest[PATH_MAX])
 {
     (void)snprintf(dest, PATH_MAX, CONTAINER_FILES "/%s", tag);
 }
@@ -127,7 +127,7 @@ void container_format_files_path(const char *tag, char dest[PATH_MAX])
 void container_remove_files(const char *tag)
 {
     char path[PATH_MAX];
-    container_format_files_path(tag, path);
+    container_format_storage_dir(tag, path);
     container_remove_tree(path);
 }
 

@@ -1,8 +1,8 @@
 /* Starts OCI containers with runc, and runs further commands in them (ADR 0067).
  *
- * The calls block and need root, except container_check_programs. The runtime only sets a container
- * up: it manages no cgroup, and its state is in a file system that ends with the caller's mount
- * namespace. So killing the caller leaves nothing but the files that container_remove_files
+ * The calls block and need root, except container_check_required_binaries. The runtime only sets a
+ * container up: it manages no cgroup, and its state is in a file system that ends with the caller's
+ * mount namespace. So killing the caller leaves nothing but the files that container_remove_files
  * removes.
  *
  *   /var/lib/flotilla-services/
@@ -65,7 +65,7 @@ struct container_start_options {
 
 /* Tests whether the programs that containers need are installed. `runtime` is an absolute path, or
  * a name that is searched in the system's directories. */
-enum place_container_support container_check_programs(const char *runtime);
+enum place_container_support container_check_required_binaries(const char *runtime);
 
 /* Validates the container's description and opens its layers. */
 ERR_CHECKED enum err container_open(struct container *container, struct err_note *note);
@@ -84,7 +84,7 @@ ERR_CHECKED enum err container_start(const struct container *container,
 _Noreturn void container_exec(const struct container *container, int init, char *const *argv);
 /* Writes to `dest` the path of the directory with all files that a container has written, except
  * for its volumes. */
-void container_format_files_path(const char *tag, char dest[PATH_MAX]);
+void container_format_storage_dir(const char *tag, char dest[PATH_MAX]);
 /* Removes the files of a container that has no processes any more, if it has any. */
 void container_remove_files(const char *tag);
 

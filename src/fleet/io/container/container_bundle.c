@@ -102,7 +102,8 @@ static enum err add_configured_mounts(struct container_bundle *bundle, struct er
     return ERR_OK;
 }
 
-static enum err seed_volumes(const struct container *container, int root, struct err_note *note)
+static enum err seed_volumes_from_image(const struct container *container, int root,
+                                        struct err_note *note)
 {
     for (size_t i = 0; i < container->volume_count; i++) {
         char *target = mem_dup_bytes(container->volumes[i].target);
@@ -245,7 +246,7 @@ static enum err make_rootfs(struct container_bundle *bundle, struct err_note *no
     }
     TRY(add_bind_mount(bundle, AT_FDCWD, "../state", BYTES_LITERAL(CONTAINER_STATE), true, note));
     TRY(add_etc_files(bundle, note));
-    return seed_volumes(container, root, note);
+    return seed_volumes_from_image(container, root, note);
 }
 
 static bool attach_detached_mount(int tree)

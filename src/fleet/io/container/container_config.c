@@ -153,7 +153,7 @@ static void write_mounts(struct json_out *out, const struct container_bundle *bu
 
 /* ---- isolation ------------------------------------------------------------------------------- */
 
-static void write_isolation(struct json_out *out)
+static void write_namespaces_and_id_mappings(struct json_out *out)
 {
     static const char *const mappings[] = {"uidMappings", "gidMappings"};
     static const char *const spaces[] = {"user", "mount", "pid", "ipc", "uts", "cgroup", "network"};
@@ -204,7 +204,7 @@ enum err container_config_write(const struct container_bundle *bundle, struct bu
     json_out_object_end(&out);
     write_mounts(&out, bundle);
     json_out_field_object(&out, "linux");
-    write_isolation(&out);
+    write_namespaces_and_id_mappings(&out);
     json_out_object_end(&out);
     json_out_object_end(&out);
     if (out.err != ERR_OK) {

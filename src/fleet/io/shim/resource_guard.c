@@ -143,7 +143,7 @@ static void enter_root(struct disk_guard *guard, const struct instance_context *
         return;
     }
     if (root == ROOT_STATE && container_spec_is_set(&context->spec.container)) {
-        container_format_files_path(context->tag, path);
+        container_format_storage_dir(context->tag, path);
     } else if (root <= ROOT_WRITABLE && context->state != NULL) {
         (void)snprintf(path, sizeof(path), "%s%s", context->state,
                        root == ROOT_WRITABLE ? RUNNER_PRIVATE_SUFFIX : "");
