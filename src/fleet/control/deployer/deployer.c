@@ -101,7 +101,7 @@ static void schedule_all_services(struct deployer *deployer, clk_ns time)
 
 /* Returns the current time for plans. The time advances with the monotonic clock, so a wall-clock
  * step cannot shorten a wait while this node is the leader. */
-static clk_ms plan_clock_ms(const struct deployer *deployer)
+static clk_ms leader_monotonic_time_ms(const struct deployer *deployer)
 {
     return deployer->elected_ms +
            (loop_now(deployer->controller.loop) - deployer->elected_at) / CLK_MS(1);
@@ -109,7 +109,7 @@ static clk_ms plan_clock_ms(const struct deployer *deployer)
 
 static int64_t wall_clock_offset_ms(const struct deployer *deployer)
 {
-    return (int64_t)(loop_wall_ms(deployer->controller.loop) - plan_clock_ms(deployer));
+    return (int64_t)(loop_wall_ms(deployer->controller.loop) - leader_monotonic_time_ms(deployer));
 }
 
 /* ---- services -------------------------------------------------------------------------------- */
@@ -148,14 +148,14 @@ static void forget_service(struct tracked_service *service)
     mem_free(service);
 }
 
-static void mark_service_stale(struct tracked_service *service)
+static void queue_service_for_evaluation(struct tracked_service *service)
 {
     list_move_back(&service->deployer->stale, &service->stale);
 }
 
 static void schedule_service(void *self, struct bytes name)
 {
-    mark_service_stale(find_or_add_service(self, name));
+    queue_service_for_evaluation(find_or_add_service(self, name));
     schedule_evaluation(self, 0);
 }
 
@@ -169,7 +169,7 @@ static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
 {
     struct deployer *deployer = self;
     struct tracked_service *service = find_or_add_service(deployer, name);
-    const clk_ms now_ms = plan_clock_ms(deployer);
+    const clk_ms now_ms = leader_monotonic_time_ms(deployer);
     const clk_ms in_ms = when_ms > now_ms ? when_ms - now_ms : 0;
     const clk_ms longest_ms = 3600 * 1000;
     loop_timer_cancel(deployer->controller.loop, &service->timer);
@@ -179,8 +179,8 @@ static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
     }
 }
 
-static void get_service_advice(void *self, const struct rollout_analysis_input *subject,
-                               struct rollout_analysis_result *ret_advice)
+static void get_scaling_and_canary_advice(void *self, const struct rollout_analysis_input *subject,
+                                          struct rollout_analysis_result *ret_advice)
 {
     const struct deployer *deployer = self;
     release_analysis_get_advice(deployer->analysis, subject, ret_advice);
@@ -202,7 +202,7 @@ static void log_rebalance_event(const struct fleet_row *row)
     }
 }
 
-static void log_row_event(const struct fleet_row *row)
+static void log_release_or_job_event(const struct fleet_row *row)
 {
     if (row->kind == FLEET_INSTANCE) {
         log_rebalance_event(row);
@@ -227,7 +227,7 @@ static void log_changed_rows(struct deployer *deployer, struct table_txn *txn)
     struct fleet_row row;
     while (reader_left(&r) > 0 && fleet_key_decode(read_blob(&r, UNLOGGED_KEYS_MAX), &row)) {
         if (fleet_get_row(txn, row.kind, row.name, row.number, &row) == ERR_OK) {
-            log_row_event(&row);
+            log_release_or_job_event(&row);
         }
     }
     buf_clear(&deployer->unlogged_keys);
@@ -265,7 +265,7 @@ static bool refresh_service_state(struct tracked_service *service, struct table_
 
 static clk_ms node_unreachable_ms(const struct deployer *deployer, raft_node_id node)
 {
-    const clk_ms led_for = plan_clock_ms(deployer) - deployer->elected_ms;
+    const clk_ms led_for = leader_monotonic_time_ms(deployer) - deployer->elected_ms;
     const clk_ms silence = node == node_config(deployer->controller.node)->id
                                ? 0
                                : node_peer_silence_ms(deployer->controller.node, node);
@@ -273,7 +273,8 @@ static clk_ms node_unreachable_ms(const struct deployer *deployer, raft_node_id 
 }
 
 /* Returns the part of a node's silence that this node's own delays explain. */
-static clk_ms node_excused_ms(const struct deployer *deployer, raft_node_id node, clk_ms silent_ms)
+static clk_ms silence_due_to_own_lag_ms(const struct deployer *deployer, raft_node_id node,
+                                        clk_ms silent_ms)
 {
     const clk_ns now = loop_suspicion_now(deployer->controller.loop) + deployer->lag_at_election;
     const clk_ms led_for =
@@ -294,20 +295,21 @@ static enum err add_rollout_member(void *context, const struct member *member)
             .id = member->node,
             .name = member->name,
             .silent_ms = silent_ms,
-            .excused_ms = node_excused_ms(deployer, member->node, silent_ms),
+            .excused_ms = silence_due_to_own_lag_ms(deployer, member->node, silent_ms),
             .leaving = member->state == MEMBER_LEFT,
-            .steady_ms = rollout_track_outages(presence, silent_ms, plan_clock_ms(deployer))};
+            .steady_ms =
+                rollout_track_outages(presence, silent_ms, leader_monotonic_time_ms(deployer))};
     }
     return ERR_OK;
 }
 
 static enum err mark_service_row_stale(void *context, const struct fleet_row *row)
 {
-    mark_service_stale(find_or_add_service(context, row->name));
+    queue_service_for_evaluation(find_or_add_service(context, row->name));
     return ERR_OK;
 }
 
-static enum err find_stale_services(struct deployer *deployer, struct table_txn *txn)
+static enum err queue_services_to_reevaluate(struct deployer *deployer, struct table_txn *txn)
 {
     if (!deployer->all_are_stale && !deployer->capacity_changed) {
         return ERR_OK;
@@ -315,7 +317,7 @@ static enum err find_stale_services(struct deployer *deployer, struct table_txn 
     MAP_FOREACH (node, &deployer->services) {
         struct tracked_service *service = CONTAINER_OF(node, struct tracked_service, node);
         if (deployer->all_are_stale || service->waits) {
-            mark_service_stale(service);
+            queue_service_for_evaluation(service);
         }
     }
     return deployer->all_are_stale ? fleet_each_row(txn, FLEET_SERVICE, bytes_of(NULL, 0),
@@ -325,7 +327,7 @@ static enum err find_stale_services(struct deployer *deployer, struct table_txn 
 
 static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn)
 {
-    enum err err = find_stale_services(deployer, txn);
+    enum err err = queue_services_to_reevaluate(deployer, txn);
     deployer->member_count = 0;
     if (err == ERR_OK) {
         err = member_each_row(txn, add_rollout_member, deployer);
@@ -341,7 +343,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     }
     struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
     struct rollout_planner_input input = {.txn = txn,
-                                          .now_ms = plan_clock_ms(deployer),
+                                          .now_ms = leader_monotonic_time_ms(deployer),
                                           .date_offset_ms = wall_clock_offset_ms(deployer),
                                           .led_ms = deployer->elected_ms,
                                           .lost_ms = deployer->lost_ms,
@@ -349,7 +351,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
                                           .member_count = deployer->member_count,
                                           .names = deployer->all_are_stale ? NULL : names,
                                           .self = deployer,
-                                          .analyze = get_service_advice,
+                                          .analyze = get_scaling_and_canary_advice,
                                           .due = set_service_timer,
                                           .rebalances = rebalances != 0};
     while (!list_empty(&deployer->stale)) {
