@@ -9,23 +9,23 @@ enum {
     HARMLESS_PART = 32 /* growth up to this fraction of the reserve is always allowed */
 };
 
-static uint64_t free_above(struct eviction_space space, uint64_t eighths)
+static uint64_t free_space_above_threshold(struct eviction_free_disk_space space, uint64_t eighths)
 {
     const uint64_t threshold = space.reserve / 8 * eighths;
     return space.free > threshold ? space.free - threshold : 0;
 }
 
-uint64_t eviction_headroom(struct eviction_space space)
+uint64_t eviction_headroom(struct eviction_free_disk_space space)
 {
-    return free_above(space, COUNTED_EIGHTHS);
+    return free_space_above_threshold(space, COUNTED_EIGHTHS);
 }
 
-bool eviction_is_due(struct eviction_history *history, struct eviction_space space,
-                     struct eviction_usage usage)
+bool eviction_is_due(struct eviction_usage_baseline *history, struct eviction_free_disk_space space,
+                     struct eviction_instance_disk_usage usage)
 {
     const uint64_t total = usage.temporary + usage.volumes;
     const uint64_t harmless = space.reserve / HARMLESS_PART;
-    const uint64_t left = free_above(space, LAST_EIGHTHS);
+    const uint64_t left = free_space_above_threshold(space, LAST_EIGHTHS);
     const bool is_first = !history->is_measured;
     history->is_measured = true;
     if (is_first) {
@@ -34,7 +34,7 @@ bool eviction_is_due(struct eviction_history *history, struct eviction_space spa
     if (eviction_headroom(space) > 0 || total < history->baseline) {
         history->baseline = total;
     }
-    if (space.reserve == 0 || free_above(space, STOPPED_EIGHTHS) > 0) {
+    if (space.reserve == 0 || free_space_above_threshold(space, STOPPED_EIGHTHS) > 0) {
         return false;
     }
     const uint64_t growth = total - history->baseline;

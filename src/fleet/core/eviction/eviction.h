@@ -14,29 +14,29 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-struct eviction_space {
+struct eviction_free_disk_space {
     uint64_t free;
     uint64_t reserve;
 };
 
 /* What an instance occupies. */
-struct eviction_usage {
+struct eviction_instance_disk_usage {
     uint64_t temporary; /* deleted when the instance is evicted */
     uint64_t volumes;
 };
 
 /* Initialize with zeros. */
-struct eviction_history {
+struct eviction_usage_baseline {
     bool is_measured;
     uint64_t baseline; /* the usage when the disk last had enough space */
 };
 
 /* Returns how much more may be written to the disk before growth counts; 0 if it counts now. */
-uint64_t eviction_headroom(struct eviction_space space);
+uint64_t eviction_headroom(struct eviction_free_disk_space space);
 /* Records a measurement, and returns true if the instance must be stopped. If the first measurement
  * finds large volumes on a disk that is nearly full, the instance must not start, because each new
  * instance would otherwise take a little more. */
-bool eviction_is_due(struct eviction_history *history, struct eviction_space space,
-                     struct eviction_usage usage);
+bool eviction_is_due(struct eviction_usage_baseline *history, struct eviction_free_disk_space space,
+                     struct eviction_instance_disk_usage usage);
 
 #endif

@@ -51,21 +51,21 @@ static clk_ns next_check(uint64_t ms)
 
 /* An unknown amount has a reserve of 0, with which nothing is evicted. */
 static void read_free_space(const struct instance_context *context,
-                            struct eviction_space ret_space[GUARD_UNITS])
+                            struct eviction_free_disk_space ret_space[GUARD_UNITS])
 {
     struct statvfs disk = {0};
     (void)statvfs(".", &disk);
     const uint64_t given = context->spec.disk_reserve;
     const uint64_t size = (uint64_t)disk.f_blocks * disk.f_frsize;
     ret_space[GUARD_BYTES] =
-        (struct eviction_space){(uint64_t)disk.f_bavail * disk.f_frsize,
-                                min_u64(given > 0 ? given : RESERVE_DEFAULT, size / 4)};
-    ret_space[GUARD_INODES] = (struct eviction_space){
+        (struct eviction_free_disk_space){(uint64_t)disk.f_bavail * disk.f_frsize,
+                                          min_u64(given > 0 ? given : RESERVE_DEFAULT, size / 4)};
+    ret_space[GUARD_INODES] = (struct eviction_free_disk_space){
         disk.f_favail, min_u64(disk.f_files / INODES_RESERVED_PART, INODES_RESERVED_MAX)};
 }
 
 /* Returns the time in which the fastest writer could use up the headroom. */
-static uint64_t headroom_ms(const struct eviction_space space[GUARD_UNITS])
+static uint64_t headroom_ms(const struct eviction_free_disk_space space[GUARD_UNITS])
 {
     static const uint64_t RATES[GUARD_UNITS] = {BYTES_PER_MS, INODES_PER_MS};
     uint64_t ms = UINT64_MAX;
@@ -83,7 +83,7 @@ static void count_file(struct disk_guard *guard, const struct stat *status, bool
     const uint64_t amounts[GUARD_UNITS] = {(uint64_t)status->st_blocks * S_BLKSIZE / links, 1};
     guard->counted_bytes += amounts[GUARD_BYTES];
     for (size_t unit = 0; unit < GUARD_UNITS && status->st_dev == guard->device; unit++) {
-        struct eviction_usage *counted = &guard->counted[unit];
+        struct eviction_instance_disk_usage *counted = &guard->counted[unit];
         *(is_volume ? &counted->volumes : &counted->temporary) += amounts[unit];
     }
 }
@@ -180,7 +180,8 @@ static bool count_some_files(struct disk_guard *guard, const struct instance_con
 
 /* Sets space aside, because an instance can take all free space in one call of fallocate, and its
  * volumes are never deleted. */
-static void set_space_aside(const struct instance_context *context, struct eviction_space space)
+static void set_space_aside(const struct instance_context *context,
+                            struct eviction_free_disk_space space)
 {
     if (space.free < 3 * space.reserve || space.reserve == 0 ||
         (context->spec.volume_count == 0 && space.free > SPARE_RESERVES * space.reserve)) {
@@ -206,7 +207,7 @@ void disk_guard_release_spare(int shims)
 }
 
 static void begin_measurement(struct disk_guard *guard, const struct instance_context *context,
-                              const struct eviction_space space[GUARD_UNITS])
+                              const struct eviction_free_disk_space space[GUARD_UNITS])
 {
     struct stat home = {0};
     (void)stat(".", &home);
@@ -218,7 +219,7 @@ static void begin_measurement(struct disk_guard *guard, const struct instance_co
     guard->roots_entered = 0;
     guard->counted_bytes = 0;
     for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
-        guard->counted[unit] = (struct eviction_usage){0, 0};
+        guard->counted[unit] = (struct eviction_instance_disk_usage){0, 0};
         guard->measured_free[unit] = space[unit].free;
     }
     /* Also with plenty of space: a file that is missing from the baseline would count as growth. */
@@ -231,7 +232,7 @@ static enum err finish_measurement(struct disk_guard *guard, const struct instan
     const uint64_t limit = context->spec.disk_limit;
     const clk_ns now = shim_boot_clock();
     const clk_ns took = now - guard->began;
-    struct eviction_space space[GUARD_UNITS];
+    struct eviction_free_disk_space space[GUARD_UNITS];
     read_free_space(context, space);
     guard->is_measuring = false;
     guard->bytes = guard->counted_bytes;
@@ -248,7 +249,7 @@ static enum err finish_measurement(struct disk_guard *guard, const struct instan
     }
     for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
         if (eviction_is_due(&guard->history[unit], space[unit], guard->counted[unit])) {
-            const struct eviction_usage used = guard->counted[unit];
+            const struct eviction_instance_disk_usage used = guard->counted[unit];
             const uint64_t scale = unit == GUARD_BYTES ? MIB : 1;
             return err_note_set(note, ERR_NO_SPACE,
                                 "evicted: the node's disk has only %" PRIu64 " %s free, and the "
@@ -263,7 +264,7 @@ static enum err finish_measurement(struct disk_guard *guard, const struct instan
 
 /* True if the disk is low, and has lost a noticeable amount since the last measurement. */
 static bool is_measurement_urgent(const struct disk_guard *guard,
-                                  const struct eviction_space space[GUARD_UNITS])
+                                  const struct eviction_free_disk_space space[GUARD_UNITS])
 {
     bool is_urgent = false;
     for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
@@ -281,7 +282,7 @@ enum err disk_guard_step(struct disk_guard *guard, const struct instance_context
         return ERR_OK;
     }
     if (!guard->is_measuring) {
-        struct eviction_space space[GUARD_UNITS];
+        struct eviction_free_disk_space space[GUARD_UNITS];
         read_free_space(context, space);
         if (now < (is_measurement_urgent(guard, space) ? guard->earliest_at : guard->latest_at)) {
             guard->check_at = min_u64(next_check(headroom_ms(space)), guard->latest_at);
@@ -296,7 +297,7 @@ enum err disk_guard_step(struct disk_guard *guard, const struct instance_context
 enum err disk_guard_admit(struct disk_guard *guard, const struct instance_context *context,
                           struct err_note *note)
 {
-    struct eviction_space space[GUARD_UNITS];
+    struct eviction_free_disk_space space[GUARD_UNITS];
     read_free_space(context, space);
     const bool may_forbid = context->spec.disk_limit > 0 || headroom_ms(space) == 0;
     begin_measurement(guard, context, space);

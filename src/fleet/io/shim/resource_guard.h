@@ -25,7 +25,7 @@ enum guard_unit {
 /* Initialize with zeros. */
 struct disk_guard {
     uint64_t bytes; /* the result of the last measurement, on all file systems */
-    struct eviction_history history[GUARD_UNITS];
+    struct eviction_usage_baseline history[GUARD_UNITS];
     uint64_t measured_free[GUARD_UNITS]; /* the free space when the last measurement began */
     clk_ns check_at;
     clk_ns earliest_at; /* the bounds for the start of the next measurement */
@@ -37,7 +37,7 @@ struct disk_guard {
     size_t roots_entered;
     struct file_tree_walk walk;
     uint64_t counted_bytes;
-    struct eviction_usage counted[GUARD_UNITS]; /* only what is on `device` */
+    struct eviction_instance_disk_usage counted[GUARD_UNITS]; /* only what is on `device` */
 };
 
 /* Does the work that is due, and sets `check_at`. Returns ERR_NO_SPACE if the instance must be

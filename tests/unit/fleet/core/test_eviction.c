@@ -12,18 +12,18 @@ enum {
     PLENTY = 100 * RESERVE
 };
 
-static bool is_due(struct eviction_history *history, uint64_t free, uint64_t temporary,
+static bool is_due(struct eviction_usage_baseline *history, uint64_t free, uint64_t temporary,
                    uint64_t volumes)
 {
-    return eviction_is_due(history, (struct eviction_space){free, RESERVE},
-                           (struct eviction_usage){temporary, volumes});
+    return eviction_is_due(history, (struct eviction_free_disk_space){free, RESERVE},
+                           (struct eviction_instance_disk_usage){temporary, volumes});
 }
 
 static void the_growing_instance_is_stopped_before_the_large_instance(void **state)
 {
     (void)state;
-    struct eviction_history large = {0};
-    struct eviction_history growing = {0};
+    struct eviction_usage_baseline large = {0};
+    struct eviction_usage_baseline growing = {0};
     assert_false(is_due(&large, PLENTY, 0, 50000));
     assert_false(is_due(&growing, 1401, 100, 0));
     assert_false(is_due(&growing, 1201, 300, 0));
@@ -34,7 +34,7 @@ static void the_growing_instance_is_stopped_before_the_large_instance(void **sta
 static void less_growth_is_allowed_as_the_disk_fills(void **state)
 {
     (void)state;
-    struct eviction_history history = {0};
+    struct eviction_usage_baseline history = {0};
     assert_false(is_due(&history, PLENTY, 0, 0));
     assert_false(is_due(&history, 0, 25, 0));
     assert_false(is_due(&history, 1000, 50, 0));
@@ -44,9 +44,9 @@ static void less_growth_is_allowed_as_the_disk_fills(void **state)
 static void large_volumes_do_not_start_on_a_full_disk(void **state)
 {
     (void)state;
-    assert_false(is_due(&(struct eviction_history){0}, 901, 0, 50000));
-    assert_true(is_due(&(struct eviction_history){0}, 900, 0, 50000));
-    assert_false(is_due(&(struct eviction_history){0}, 0, 0, 25));
+    assert_false(is_due(&(struct eviction_usage_baseline){0}, 901, 0, 50000));
+    assert_true(is_due(&(struct eviction_usage_baseline){0}, 900, 0, 50000));
+    assert_false(is_due(&(struct eviction_usage_baseline){0}, 0, 0, 25));
 }
 
 int main(void)
