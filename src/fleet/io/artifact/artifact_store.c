@@ -68,11 +68,12 @@ static const char *format_temporary_path(const struct artifact_store_op *task,
 struct unpacked_paths {
     char directory[ARTIFACT_STORE_PATH_MAX];
     char checksums[ARTIFACT_STORE_PATH_MAX + sizeof(CHECKSUMS_SUFFIX)];
-    struct file_tree tree;
+    struct file_tree_with_checksums tree;
 };
 
-static const struct file_tree *format_unpacked_paths(const struct artifact_store_op *task,
-                                                     bool is_temporary, struct unpacked_paths *dest)
+static const struct file_tree_with_checksums *
+format_unpacked_paths(const struct artifact_store_op *task, bool is_temporary,
+                      struct unpacked_paths *dest)
 {
     const char *directory = is_temporary
                                 ? format_temporary_path(task, dest->directory)
@@ -80,7 +81,7 @@ static const struct file_tree *format_unpacked_paths(const struct artifact_store
     const size_t len = strlen(directory);
     memcpy(dest->checksums, directory, len);
     memcpy(dest->checksums + len, CHECKSUMS_SUFFIX, sizeof(CHECKSUMS_SUFFIX));
-    dest->tree = (struct file_tree){AT_FDCWD, directory, dest->checksums};
+    dest->tree = (struct file_tree_with_checksums){AT_FDCWD, directory, dest->checksums};
     return &dest->tree;
 }
 
@@ -300,11 +301,11 @@ static enum err unpack_and_sync(struct artifact_store_op *task, int from_fd, con
 /* The checksums are not synced: if a crash loses them, a repair writes them again. */
 static enum err unpack_or_repair(struct artifact_store_op *task, bool repairs)
 {
-    const struct file_tree_scan scan = {0, task->progress, -1, &task->note};
+    const struct file_tree_scan_options scan = {0, task->progress, -1, &task->note};
     char path[ARTIFACT_STORE_PATH_MAX];
     struct unpacked_paths paths[2];
-    const struct file_tree *tree = format_unpacked_paths(task, false, &paths[0]);
-    const struct file_tree *fresh = format_unpacked_paths(task, true, &paths[1]);
+    const struct file_tree_with_checksums *tree = format_unpacked_paths(task, false, &paths[0]);
+    const struct file_tree_with_checksums *fresh = format_unpacked_paths(task, true, &paths[1]);
     TRY(create_store_directory(task, ARTIFACT_UNPACKED));
     int fd = open(artifact_store_path(task, ARTIFACT_PACKED, path), O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
@@ -314,7 +315,7 @@ static enum err unpack_or_repair(struct artifact_store_op *task, bool repairs)
     enum err err = unpack_and_sync(task, fd, fresh->directory);
     (void)close(fd);
     if (err == ERR_OK) {
-        err = file_tree_record(fresh, &scan);
+        err = file_tree_write_checksums(fresh, &scan);
     }
     if (err == ERR_OK && repairs) {
         err = file_tree_repair(tree, fresh, &scan);
@@ -339,7 +340,8 @@ enum err artifact_store_repair(struct artifact_store_op *task)
 
 enum err artifact_store_verify_unpacked(struct artifact_store_op *task)
 {
-    const struct file_tree_scan scan = {task->scrub_bytes_per_s, task->progress, -1, &task->note};
+    const struct file_tree_scan_options scan = {task->scrub_bytes_per_s, task->progress, -1,
+                                                &task->note};
     struct unpacked_paths paths;
     return file_tree_verify(format_unpacked_paths(task, false, &paths), &scan);
 }

@@ -41,13 +41,13 @@ void file_tree_close(struct file_tree_walk *walk);
 
 /* A directory, and the file with the type, permissions and checksum of everything in it. Entries
  * that were added to the directory later are ignored: a service may write caches there. */
-struct file_tree {
+struct file_tree_with_checksums {
     int parent; /* the descriptor to which both paths are relative; may be AT_FDCWD */
     const char *directory;
     const char *checksums;
 };
 
-struct file_tree_scan {
+struct file_tree_scan_options {
     uint64_t bytes_per_s; /* 0 for no limit */
     /* counts the bytes read; if it is cancelled, the call returns ERR_CANCELED */
     struct progress *progress;
@@ -57,18 +57,19 @@ struct file_tree_scan {
 };
 
 /* Writes the tree's checksums, and does not sync them. Errors: ERR_CANCELED, system errors. */
-ERR_CHECKED enum err file_tree_record(const struct file_tree *tree,
-                                      const struct file_tree_scan *scan);
+ERR_CHECKED enum err file_tree_write_checksums(const struct file_tree_with_checksums *tree,
+                                               const struct file_tree_scan_options *scan);
 /* Returns ERR_CORRUPT if an entry differs from its checksum, or if the checksums are missing or
  * corrupt. Other errors: ERR_CANCELED, ERR_FULL. */
-ERR_CHECKED enum err file_tree_verify(const struct file_tree *tree,
-                                      const struct file_tree_scan *scan);
+ERR_CHECKED enum err file_tree_verify(const struct file_tree_with_checksums *tree,
+                                      const struct file_tree_scan_options *scan);
 /* Moves each entry of `fresh` that differs in `tree` to its place there, and then the checksums.
  * The directories of `tree` stay, because instances have them open or mounted. Both trees must be
  * on one file system, and `fresh` must be synced. Returns ERR_OK if nothing differed, and
  * ERR_MISMATCH after a repair, with the name of the first entry in the note. Other errors:
  * ERR_CANCELED, ERR_CORRUPT, system errors. */
-ERR_CHECKED enum err file_tree_repair(const struct file_tree *tree, const struct file_tree *fresh,
-                                      const struct file_tree_scan *scan);
+ERR_CHECKED enum err file_tree_repair(const struct file_tree_with_checksums *tree,
+                                      const struct file_tree_with_checksums *fresh,
+                                      const struct file_tree_scan_options *scan);
 
 #endif

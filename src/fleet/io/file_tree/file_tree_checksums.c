@@ -29,7 +29,7 @@ enum {
     PAUSE_MS_MAX = 200       /* a chunk at the lowest rate takes less */
 };
 
-struct tree_record {
+struct entry_checksum_record {
     size_t depth;
     uint32_t mode;
     uint32_t crc;
@@ -43,8 +43,8 @@ struct directory_stack {
     size_t count;
 };
 
-struct tree_pass {
-    const struct file_tree_scan *scan;
+struct checksum_pass_state {
+    const struct file_tree_scan_options *scan;
     FILE *checksums;
     uint64_t unpaid_bytes; /* bytes read since the last pause */
     bool is_repaired;
@@ -54,7 +54,7 @@ struct tree_pass {
     uint8_t chunk[CHUNK_BYTES];
 };
 
-static enum err fail_with_errno(const struct tree_pass *pass, const char *name)
+static enum err fail_with_errno(const struct checksum_pass_state *pass, const char *name)
 {
     const int cause = errno;
     return err_note_set(pass->scan->note, err_from_errno(cause), "%s: %s", name,
@@ -67,9 +67,9 @@ static enum err classify_failed_read(void)
     return errno == EMFILE || errno == ENFILE || errno == ENOMEM ? ERR_FULL : ERR_CORRUPT;
 }
 
-static enum err pace_reads(struct tree_pass *pass, uint64_t bytes)
+static enum err pace_reads(struct checksum_pass_state *pass, uint64_t bytes)
 {
-    const struct file_tree_scan *scan = pass->scan;
+    const struct file_tree_scan_options *scan = pass->scan;
     struct pollfd cancel = {scan->cancel_fd, POLLIN, 0};
     pass->unpaid_bytes += bytes;
     const uint64_t ms = scan->bytes_per_s > 0 ? pass->unpaid_bytes * 1000 / scan->bytes_per_s : 0;
@@ -82,7 +82,8 @@ static enum err pace_reads(struct tree_pass *pass, uint64_t bytes)
     return progress_is_canceled(scan->progress) ? ERR_CANCELED : ERR_OK;
 }
 
-static enum err sum_file(struct tree_pass *pass, int parent, struct tree_record *record)
+static enum err compute_file_crc(struct checksum_pass_state *pass, int parent,
+                                 struct entry_checksum_record *record)
 {
     const int fd = openat(parent, record->name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0) {
@@ -110,7 +111,8 @@ static enum err sum_file(struct tree_pass *pass, int parent, struct tree_record 
 }
 
 /* Fills in the record from the entry that it names. Returns ERR_CORRUPT if that is unreadable. */
-static enum err describe_entry(struct tree_pass *pass, int parent, struct tree_record *record)
+static enum err stat_and_checksum_entry(struct checksum_pass_state *pass, int parent,
+                                        struct entry_checksum_record *record)
 {
     struct stat status;
     TRY(pace_reads(pass, ENTRY_COST_BYTES));
@@ -127,10 +129,10 @@ static enum err describe_entry(struct tree_pass *pass, int parent, struct tree_r
         }
         record->crc = crc32c(0, pass->chunk, (size_t)len);
     }
-    return S_ISREG(status.st_mode) ? sum_file(pass, parent, record) : ERR_OK;
+    return S_ISREG(status.st_mode) ? compute_file_crc(pass, parent, record) : ERR_OK;
 }
 
-static void write_record(FILE *to, const struct tree_record *record)
+static void write_record(FILE *to, const struct entry_checksum_record *record)
 {
     uint8_t head[HEAD_BYTES] = {(uint8_t)strlen(record->name), (uint8_t)record->depth};
     put_u32(head + AT_MODE, record->mode);
@@ -140,7 +142,7 @@ static void write_record(FILE *to, const struct tree_record *record)
     (void)fwrite(record->name, 1, head[0], to);
 }
 
-static bool read_record(FILE *from, struct tree_record *record)
+static bool read_record(FILE *from, struct entry_checksum_record *record)
 {
     uint8_t head[HEAD_BYTES];
     if (fread(head, 1, sizeof(head), from) != sizeof(head) ||
@@ -173,10 +175,11 @@ static bool push_directory(struct directory_stack *stack, int parent, const char
 }
 
 /* The pass has no file of checksums if that cannot be opened; errno then says why. */
-static struct tree_pass *begin_pass(const struct file_tree *tree, const struct file_tree_scan *scan,
-                                    bool writes)
+static struct checksum_pass_state *begin_pass(const struct file_tree_with_checksums *tree,
+                                              const struct file_tree_scan_options *scan,
+                                              bool writes)
 {
-    struct tree_pass *pass = mem_alloc(sizeof(*pass));
+    struct checksum_pass_state *pass = mem_alloc(sizeof(*pass));
     const int flags = writes ? O_WRONLY | O_CREAT | O_TRUNC : O_RDONLY;
     const int fd = openat(tree->parent, tree->checksums, flags | O_NOFOLLOW | O_CLOEXEC, 0600);
     pass->scan = scan;
@@ -187,7 +190,7 @@ static struct tree_pass *begin_pass(const struct file_tree *tree, const struct f
     return pass;
 }
 
-static void end_pass(struct tree_pass *pass)
+static void end_pass(struct checksum_pass_state *pass)
 {
     if (pass->checksums != NULL) {
         (void)fclose(pass->checksums);
@@ -198,15 +201,16 @@ static void end_pass(struct tree_pass *pass)
     mem_free(pass);
 }
 
-static enum err record_entries(struct tree_pass *pass, const struct file_tree *tree)
+static enum err record_entries(struct checksum_pass_state *pass,
+                               const struct file_tree_with_checksums *tree)
 {
     if (pass->checksums == NULL || !file_tree_enter(&pass->walk, tree->parent, tree->directory)) {
         return fail_with_errno(pass, tree->checksums);
     }
     for (struct file_tree_entry entry; file_tree_next(&pass->walk, &entry);) {
-        struct tree_record record = {.depth = entry.depth};
+        struct entry_checksum_record record = {.depth = entry.depth};
         (void)snprintf(record.name, sizeof(record.name), "%s", entry.name);
-        const enum err err = describe_entry(pass, entry.parent, &record);
+        const enum err err = stat_and_checksum_entry(pass, entry.parent, &record);
         if (err != ERR_OK) {
             return err == ERR_CANCELED ? err : fail_with_errno(pass, entry.name);
         }
@@ -216,15 +220,16 @@ static enum err record_entries(struct tree_pass *pass, const struct file_tree *t
             return fail_with_errno(pass, entry.name);
         }
     }
-    write_record(pass->checksums, &(struct tree_record){0});
+    write_record(pass->checksums, &(struct entry_checksum_record){0});
     return fflush(pass->checksums) == 0 && ferror(pass->checksums) == 0
                ? ERR_OK
                : fail_with_errno(pass, tree->checksums);
 }
 
-enum err file_tree_record(const struct file_tree *tree, const struct file_tree_scan *scan)
+enum err file_tree_write_checksums(const struct file_tree_with_checksums *tree,
+                                   const struct file_tree_scan_options *scan)
 {
-    struct tree_pass *pass = begin_pass(tree, scan, true);
+    struct checksum_pass_state *pass = begin_pass(tree, scan, true);
     const enum err err = record_entries(pass, tree);
     end_pass(pass);
     return err;
@@ -232,8 +237,8 @@ enum err file_tree_record(const struct file_tree *tree, const struct file_tree_s
 
 /* Puts the fresh entry in the place of the corrupt entry. An entry of another type is exchanged,
  * because rename cannot replace it. */
-static enum err replace_entry(struct tree_pass *pass, const struct tree_record *wanted,
-                              uint32_t found_mode)
+static enum err replace_entry(struct checksum_pass_state *pass,
+                              const struct entry_checksum_record *wanted, uint32_t found_mode)
 {
     const char *name = wanted->name;
     const int to = pass->tree.fds[wanted->depth];
@@ -255,14 +260,15 @@ static enum err replace_entry(struct tree_pass *pass, const struct tree_record *
     return ERR_OK;
 }
 
-static enum err compare_entry(struct tree_pass *pass, const struct tree_record *wanted)
+static enum err verify_or_repair_entry(struct checksum_pass_state *pass,
+                                       const struct entry_checksum_record *wanted)
 {
     const size_t depth = wanted->depth;
-    struct tree_record found = *wanted;
+    struct entry_checksum_record found = *wanted;
     found.mode = 0;
     pop_directories(&pass->tree, depth + 1);
     pop_directories(&pass->fresh, depth + 1);
-    enum err err = describe_entry(pass, pass->tree.fds[depth], &found);
+    enum err err = stat_and_checksum_entry(pass, pass->tree.fds[depth], &found);
     if (err == ERR_OK &&
         (found.mode != wanted->mode || found.crc != wanted->crc || found.size != wanted->size)) {
         err = ERR_CORRUPT;
@@ -282,38 +288,41 @@ static enum err compare_entry(struct tree_pass *pass, const struct tree_record *
                : classify_failed_read();
 }
 
-static enum err compare_entries(struct tree_pass *pass, const struct file_tree *tree)
+static enum err verify_or_repair_entries(struct checksum_pass_state *pass,
+                                         const struct file_tree_with_checksums *tree)
 {
     if (pass->checksums == NULL || !push_directory(&pass->tree, tree->parent, tree->directory)) {
         return classify_failed_read();
     }
-    for (struct tree_record wanted; read_record(pass->checksums, &wanted);) {
+    for (struct entry_checksum_record wanted; read_record(pass->checksums, &wanted);) {
         if (wanted.name[0] == '\0') {
             return ERR_OK;
         }
         if (wanted.depth >= min_u64(pass->tree.count, FILE_TREE_DEPTH_MAX)) {
             break;
         }
-        TRY(compare_entry(pass, &wanted));
+        TRY(verify_or_repair_entry(pass, &wanted));
     }
     return ERR_CORRUPT;
 }
 
-enum err file_tree_verify(const struct file_tree *tree, const struct file_tree_scan *scan)
+enum err file_tree_verify(const struct file_tree_with_checksums *tree,
+                          const struct file_tree_scan_options *scan)
 {
-    struct tree_pass *pass = begin_pass(tree, scan, false);
-    const enum err err = compare_entries(pass, tree);
+    struct checksum_pass_state *pass = begin_pass(tree, scan, false);
+    const enum err err = verify_or_repair_entries(pass, tree);
     end_pass(pass);
     return err;
 }
 
-enum err file_tree_repair(const struct file_tree *tree, const struct file_tree *fresh,
-                          const struct file_tree_scan *scan)
+enum err file_tree_repair(const struct file_tree_with_checksums *tree,
+                          const struct file_tree_with_checksums *fresh,
+                          const struct file_tree_scan_options *scan)
 {
     (void)mkdirat(tree->parent, tree->directory, 0755);
-    struct tree_pass *pass = begin_pass(fresh, scan, false);
+    struct checksum_pass_state *pass = begin_pass(fresh, scan, false);
     enum err err = push_directory(&pass->fresh, fresh->parent, fresh->directory)
-                       ? compare_entries(pass, tree)
+                       ? verify_or_repair_entries(pass, tree)
                        : fail_with_errno(pass, fresh->directory);
     if (err == ERR_OK &&
         renameat(fresh->parent, fresh->checksums, tree->parent, tree->checksums) != 0) {

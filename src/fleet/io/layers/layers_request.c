@@ -94,17 +94,20 @@ static enum err remove_layer(int store, const char *name, char *scratch, struct 
 
 static enum err verify_layer(const char *name, int server, struct artifact_store_op *task)
 {
-    const struct file_tree tree = {open(name, LAYERS_DIR_FLAGS), LAYERS_FILES, LAYERS_CHECKSUMS};
-    const struct file_tree_scan scan = {task->scrub_bytes_per_s, task->progress, server, NULL};
+    const struct file_tree_with_checksums tree = {open(name, LAYERS_DIR_FLAGS), LAYERS_FILES,
+                                                  LAYERS_CHECKSUMS};
+    const struct file_tree_scan_options scan = {task->scrub_bytes_per_s, task->progress, server,
+                                                NULL};
     const enum err err = file_tree_verify(&tree, &scan);
     layers_close_fd(tree.parent);
     return err_note_set(&task->note, err, "%" PRIu64, (uint64_t)task->progress->bytes);
 }
 
-static enum err repair_layer(const char *name, const struct file_tree *fresh,
-                             const struct file_tree_scan *scan)
+static enum err repair_layer(const char *name, const struct file_tree_with_checksums *fresh,
+                             const struct file_tree_scan_options *scan)
 {
-    const struct file_tree tree = {open(name, LAYERS_DIR_FLAGS), LAYERS_FILES, LAYERS_CHECKSUMS};
+    const struct file_tree_with_checksums tree = {open(name, LAYERS_DIR_FLAGS), LAYERS_FILES,
+                                                  LAYERS_CHECKSUMS};
     const enum err err = renameat(fresh->parent, LAYERS_IMPLIED, tree.parent, LAYERS_IMPLIED) == 0
                              ? file_tree_repair(&tree, fresh, scan)
                              : layers_errno_error(name, scan->note);
@@ -128,10 +131,10 @@ static enum err add_layer(int store, const char *name, char *scratch, const int 
         layers_close_fd(dir);
         return layers_errno_error(LAYERS_DIR, &task->note);
     }
-    const struct file_tree fresh = {dir, LAYERS_FILES, LAYERS_CHECKSUMS};
-    const struct file_tree_scan scan = {0, task->progress, -1, &task->note};
+    const struct file_tree_with_checksums fresh = {dir, LAYERS_FILES, LAYERS_CHECKSUMS};
+    const struct file_tree_scan_options scan = {0, task->progress, -1, &task->note};
     if (err == ERR_OK) {
-        err = file_tree_record(&fresh, &scan);
+        err = file_tree_write_checksums(&fresh, &scan);
     }
     if (err == ERR_OK && syncfs(dir) != 0) {
         err = layers_errno_error(name, &task->note);
