@@ -45,7 +45,7 @@ static bool is_exclusive_release(const struct sim_service *app, uint32_t release
 
 static void check_availability(struct fleet_simulation *w, const struct sim_service *app)
 {
-    const struct fleet_deployment *d = &app->deployment;
+    const struct fleet_rollout_state *d = &app->deployment;
     bool is_free = app->service.stopped || d->stable + d->candidate == 0 ||
                    is_exclusive_release(app, d->stable) || is_exclusive_release(app, d->candidate);
     uint32_t before = 0;
@@ -383,7 +383,7 @@ static void check_spread(struct fleet_simulation *w, const struct sim_service *a
 
 static void check_service_steady_state(struct fleet_simulation *w, const struct sim_service *app)
 {
-    const struct fleet_deployment *d = &app->deployment;
+    const struct fleet_rollout_state *d = &app->deployment;
     uint32_t count = app->service.stopped || app->is_job || d->stable == 0 ? 0 : d->count;
     uint32_t rows = 0;
     uint32_t running = 0;

@@ -160,7 +160,7 @@ static void deploy(struct fleet_simulation *w, struct sim_service *app)
     const uint8_t hash[FLEET_HASH_BYTES] = {(uint8_t)place};
     const struct fleet_release release = {{hash, sizeof(hash)},
                                           .manifest = buf_bytes(&w->manifests[place])};
-    struct pending_command *command = propose(w, fleet_deploy_kind(release.manifest));
+    struct pending_command *command = propose(w, fleet_deploy_command_kind(release.manifest));
     MUST(fleet_deploy_encode(&release, with_probability(w, 50), &command->body));
 }
 

@@ -218,8 +218,9 @@ static void sync_instance_with_row(struct fleet_simulation *w, struct sim_instan
 static void propose_offer(struct fleet_simulation *w, struct sim_node *host)
 {
     uint32_t id = (uint32_t)(host - w->hosts) + 1;
-    const struct fleet_node offer = {(uint64_t)host->mib * MIB, 1000, 1000,
-                                     .labels = bytes_of_str(id % 2 == 0 ? "zone=a" : "zone=b")};
+    const struct fleet_node_capacity offer = {(uint64_t)host->mib * MIB, 1000, 1000,
+                                              .labels =
+                                                  bytes_of_str(id % 2 == 0 ? "zone=a" : "zone=b")};
     struct pending_command *command = propose(w, FLEET_CMD_OFFER);
     MUST(fleet_node_offer_encode(id, &offer, &command->body));
     command->host = host;

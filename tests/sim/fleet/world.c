@@ -99,7 +99,7 @@ static void record_changed_row(struct apply_sink *self, const struct apply_chang
 }
 
 static void record_deployment(struct fleet_simulation *w, struct sim_service *app,
-                              const struct fleet_deployment *d)
+                              const struct fleet_rollout_state *d)
 {
     trace(w, "%.*s: stable %u candidate %u count %u, %u gets %u, waits for: %.*s",
           BYTES_PRINT(app->name), d->stable, d->candidate, d->count, d->weighted, d->share,

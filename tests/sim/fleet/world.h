@@ -93,9 +93,9 @@ struct sim_service {
     bool is_dirty;
     clk_ms due_ms; /* of the leader's clock; 0: never */
     /* As the rows are: */
-    struct fleet_service service;
-    struct fleet_deployment deployment; /* of its texts the lengths count */
-    struct release_spec *specs[SPECS];  /* by release */
+    struct fleet_service_desired_state service;
+    struct fleet_rollout_state deployment; /* of its texts the lengths count */
+    struct release_spec *specs[SPECS];     /* by release */
     uint32_t phases[SPECS];
     bool may_migrate[SPECS]; /* the release is no rollback, and its command has not started */
     uint32_t open_runs;

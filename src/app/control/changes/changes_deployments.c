@@ -10,7 +10,7 @@
 /* A deployed service at the last scan. */
 struct tracked_deployment {
     struct map_node by_name;
-    struct fleet_service row;
+    struct fleet_service_desired_state row;
     uint32_t ended; /* the rollouts of all releases up to this number have ended */
     size_t len;
     uint8_t name[];
@@ -108,8 +108,8 @@ static enum err scan_releases(struct changes *c, struct table_txn *txn,
 /* ---- services -------------------------------------------------------------------------------- */
 
 /* Names what a user has done to a service, or returns NULL if nothing but its releases changed. */
-static const char *user_action_between(const struct fleet_service *was,
-                                       const struct fleet_service *is)
+static const char *user_action_between(const struct fleet_service_desired_state *was,
+                                       const struct fleet_service_desired_state *is)
 {
     if (is->removed) {
         return was->removed ? NULL : "removed";
@@ -124,7 +124,7 @@ static const char *user_action_between(const struct fleet_service *was,
 }
 
 static void record_user_action(struct changes *c, const struct tracked_deployment *known,
-                               const struct fleet_service *is, struct bytes who)
+                               const struct fleet_service_desired_state *is, struct bytes who)
 {
     const char *action = user_action_between(&known->row, is);
     if (action == NULL || !c->has_caught_up) {
@@ -150,14 +150,16 @@ static enum err scan_deployment(struct changes *c, struct table_txn *txn,
         fleet_get_row(txn, FLEET_SERVICE, bytes_of(known->name, known->len), 0, &row);
     if (err == ERR_NOT_FOUND) {
         if (known->row.last_release > 0) {
-            record_user_action(c, known, &(struct fleet_service){.removed = true}, who);
+            record_user_action(c, known, &(struct fleet_service_desired_state){.removed = true},
+                               who);
         }
         untrack_deployment(c, known);
         return ERR_OK;
     }
     TRY(err);
     if (row.service.last_release < known->row.last_release) { /* recreated or restored */
-        known->row = (struct fleet_service){.last_release = row.service.last_release - 1};
+        known->row =
+            (struct fleet_service_desired_state){.last_release = row.service.last_release - 1};
         known->ended = known->row.last_release;
     }
     record_user_action(c, known, &row.service, who);

@@ -35,8 +35,8 @@ struct service_scan {
     struct problem_scan *scan;
     clk_ms now_ms;
     struct bytes name;
-    struct fleet_service service;
-    struct fleet_deployment deployment;
+    struct fleet_service_desired_state service;
+    struct fleet_rollout_state deployment;
     struct problem base; /* has the subject, and involves the lost nodes that had instances */
     uint32_t ready;
     uint32_t changing; /* instances that are starting or stopping in an orderly way */
@@ -269,7 +269,7 @@ static clk_ms planned_wait_ms(const struct service_scan *of, const struct fleet_
 static void examine_release(const struct service_scan *of, const struct fleet_row *row)
 {
     const struct fleet_release *release = &row->release;
-    const struct fleet_deployment *deployment = &of->deployment;
+    const struct fleet_rollout_state *deployment = &of->deployment;
     const clk_ms progress_ms =
         max_u64(release->phase_ms, max_u64(deployment->progress_ms, deployment->step_ms));
     struct problem problem = {.since_ms = release->phase_ms,

@@ -244,7 +244,7 @@ static bool refresh_service_state(struct tracked_service *service, struct table_
     }
     const bool is_stopped = row.service.stopped;
     if (fleet_get_row(txn, FLEET_DEPLOYMENT, service->name, 0, &row) == ERR_OK) {
-        const struct fleet_deployment *deployment = &row.deployment;
+        const struct fleet_rollout_state *deployment = &row.deployment;
         /* Plans request no advice for a service that is stopped or has no release, so its
          * monitoring must be ended explicitly. */
         if (is_stopped || (deployment->stable == 0 && deployment->candidate == 0)) {

@@ -128,7 +128,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
                                  const struct rollout_analysis_input *subject,
                                  struct rollout_analysis_result *ret_advice)
 {
-    const struct fleet_deployment *deployment = subject->deployment;
+    const struct fleet_rollout_state *deployment = subject->deployment;
     if (service->stable != deployment->stable) {
         mem_free(service->recent);
         service->recent = NULL;

@@ -184,7 +184,7 @@ enum err secret_manager_redeploy_encode(struct table_txn *txn, struct bytes serv
         if (err == ERR_OK) {
             err = fleet_auto_deploy_encode(&release, row.service.revision, to);
         }
-        *ret_kind = fleet_deploy_kind(release.manifest);
+        *ret_kind = fleet_deploy_command_kind(release.manifest);
     }
     arena_done(&arena);
     return err;

@@ -308,7 +308,7 @@ static void plan_aliases(struct plan_builder *p, uint32_t address)
 static enum err plan_service(void *context, const struct fleet_row *row)
 {
     struct plan_builder *p = context;
-    const struct fleet_deployment *d = &row->deployment;
+    const struct fleet_rollout_state *d = &row->deployment;
     struct stable_port *link = supervisor_stable_port_find(p->supervisor, row->name);
     if (link != NULL) {
         link->is_used = true;

@@ -237,7 +237,7 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
     (void)snprintf(warning, sizeof(warning), "%.*s%s%s%s%s", BYTES_PRINT(shim_warning),
                    shim_warning.len > 0 && network[0] != '\0' ? "; " : "", network,
                    gap[0] != '\0' ? FLEET_NOT_ISOLATED : "", gap);
-    const struct fleet_node offer = {
+    const struct fleet_node_capacity offer = {
         .memory = s->cfg.memory != 0 ? s->cfg.memory : spare << 20,
         .cpu = s->cfg.cpu != 0 ? s->cfg.cpu : (uint32_t)machine.processors * 1000,
         .instances = ports < OFFERED_INSTANCES_MAX ? ports : OFFERED_INSTANCES_MAX,

@@ -403,7 +403,7 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
                                     struct err_note *note)
 {
     const struct manifest *m = &it->manifest;
-    const bool are_real = fleet_uses_volumes(m, it->memo.role, it->memo.task);
+    const bool are_real = fleet_role_uses_real_volumes(m, it->memo.role, it->memo.task);
     spec->volumes = texts->volumes;
     /* A test in a container sees the image's own directory. */
     spec->volume_count = are_real || !manifest_is_container(m) ? m->volumes.count : 0;

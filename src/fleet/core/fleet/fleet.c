@@ -66,7 +66,7 @@ enum err fleet_each_row(struct table_txn *txn, enum fleet_row_kind kind, struct 
     return table_each(txn, TABLE_FLEET, prefix, visit_fleet_row, &walk);
 }
 
-enum err fleet_totals_get(struct table_txn *txn, struct fleet_totals *ret_totals)
+enum err fleet_totals_get(struct table_txn *txn, struct fleet_plan_and_service_counts *ret_totals)
 {
     struct bytes value = {NULL, 0};
     enum err err = table_get(txn, TABLE_FLEET, FLEET_TOTALS_KEY, &value);
@@ -78,7 +78,7 @@ enum err fleet_totals_get(struct table_txn *txn, struct fleet_totals *ret_totals
 
 enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans)
 {
-    struct fleet_totals totals;
+    struct fleet_plan_and_service_counts totals;
     enum err err = fleet_totals_get(txn, &totals);
     *ret_plans = totals.plans;
     return err;
@@ -86,7 +86,7 @@ enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans)
 
 enum err fleet_count_services(struct table_txn *txn, uint32_t *ret_services)
 {
-    struct fleet_totals totals;
+    struct fleet_plan_and_service_counts totals;
     enum err err = fleet_totals_get(txn, &totals);
     *ret_services = totals.services;
     return err;
@@ -101,7 +101,7 @@ enum err fleet_last_change_index(struct table_txn *txn, uint64_t *ret_index)
 
 enum err fleet_totals_add(struct apply *a, uint64_t plans, int services)
 {
-    struct fleet_totals totals;
+    struct fleet_plan_and_service_counts totals;
     uint8_t value[sizeof(totals.plans) + sizeof(totals.services)];
     TRY(fleet_totals_get(a->txn, &totals));
     put_u64(value, totals.plans + plans);
@@ -169,7 +169,8 @@ static enum err apply_drain(struct apply *a, struct reader *r)
     return fleet_store_row(a, &row);
 }
 
-enum err fleet_node_offer_encode(uint32_t node, const struct fleet_node *offer, struct buf *to)
+enum err fleet_node_offer_encode(uint32_t node, const struct fleet_node_capacity *offer,
+                                 struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     fleet_row_write(&w, &(struct fleet_row){.kind = FLEET_NODE, .number = node, .node = *offer});
@@ -245,19 +246,20 @@ enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *
     return w.err;
 }
 
-uint32_t fleet_restore_level(struct bytes key, struct bytes value)
+uint32_t fleet_restore_required_level(struct bytes key, struct bytes value)
 {
     struct fleet_row row;
     if (!fleet_key_decode(key, &row) || fleet_value_decode(value, &row) != ERR_OK) {
         return LEVEL_SECOND;
     }
     if (row.kind == FLEET_ARGUMENTS) {
-        return fleet_run_kind(row.arguments) == FLEET_CMD_RUN ? LEVEL_THIRD : LEVEL_FOURTH;
+        return fleet_job_run_command_kind(row.arguments) == FLEET_CMD_RUN ? LEVEL_THIRD
+                                                                          : LEVEL_FOURTH;
     }
     if (row.kind != FLEET_RELEASE) {
         return row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD ? LEVEL_THIRD : LEVEL_SECOND;
     }
-    const uint16_t kind = fleet_deploy_kind(row.release.manifest);
+    const uint16_t kind = fleet_deploy_command_kind(row.release.manifest);
     return kind == FLEET_CMD_DEPLOY         ? LEVEL_SECOND
            : kind == FLEET_CMD_DEPLOY_THIRD ? LEVEL_THIRD
                                             : LEVEL_FOURTH;

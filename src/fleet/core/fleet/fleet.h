@@ -73,7 +73,7 @@ enum fleet_row_kind {
 /* ---- rows ------------------------------------------------------------------------------------ */
 
 /* The desired state of a service, as set by user commands. */
-struct fleet_service {
+struct fleet_service_desired_state {
     /* log index of the last command for this service, not counting plans and reports */
     uint64_t revision;
     uint32_t last_release; /* number of the newest release, which should run unless it has failed */
@@ -152,7 +152,7 @@ struct fleet_job_run {
 };
 
 /* The current rollout state of a service. The gateways route requests according to this row. */
-struct fleet_deployment {
+struct fleet_rollout_state {
     uint32_t stable;    /* number of the stable release; 0 if there is none yet */
     uint32_t candidate; /* number of the release being rolled out; 0 if no rollout is in progress */
     uint32_t step;      /* index of the candidate's current canary step */
@@ -287,7 +287,7 @@ struct fleet_instance_report {
 
 /* The capacity and labels that a node offers for running instances. The row's number is the node
  * ID. */
-struct fleet_node {
+struct fleet_node_capacity {
     uint64_t memory; /* bytes */
     uint32_t cpu;    /* thousandths of a core */
     uint32_t instances;
@@ -317,13 +317,13 @@ struct fleet_row {
     uint32_t number;
 
     union {
-        struct fleet_service service;
+        struct fleet_service_desired_state service;
         struct fleet_release release;
         struct fleet_job_run run;
-        struct fleet_deployment deployment;
+        struct fleet_rollout_state deployment;
         struct fleet_instance instance;
         struct fleet_instance_report report;
-        struct fleet_node node;
+        struct fleet_node_capacity node;
         struct bytes arguments; /* each argument is followed by a zero byte */
         struct fleet_volume volume;
         struct fleet_volume_directory discard; /* a directory that its node is to delete */
@@ -387,7 +387,7 @@ ERR_CHECKED enum err fleet_deploy_encode(const struct fleet_release *release, bo
                                          struct buf *to);
 /* Returns the command kind for a DEPLOY of this encoded manifest: that of the lowest feature level
  * whose nodes accept the manifest. */
-uint16_t fleet_deploy_kind(struct bytes manifest);
+uint16_t fleet_deploy_command_kind(struct bytes manifest);
 /* Encodes an automatic DEPLOY command, which no user issued directly. Unlike a user's DEPLOY, the
  * new release does not undo an earlier STOP. The command is rejected with ERR_MISMATCH unless the
  * service still has this `revision`. */
@@ -416,19 +416,19 @@ ERR_CHECKED enum err fleet_operation_encode(enum fleet_operation operation, stru
 /* Encodes a RUN command, which is FLEET_RUN_JOB with `arguments` as in struct fleet_row. */
 ERR_CHECKED enum err fleet_run_encode(struct bytes name, struct bytes arguments, struct buf *to);
 /* Returns the command kind for a RUN with these arguments. */
-uint16_t fleet_run_kind(struct bytes arguments);
+uint16_t fleet_job_run_command_kind(struct bytes arguments);
 /* Encodes a DRAIN command, which starts or stops draining a node. The command is rejected with
  * ERR_NOT_FOUND if the node has not sent an OFFER. */
 ERR_CHECKED enum err fleet_drain_encode(uint32_t node, bool draining, struct buf *to);
-ERR_CHECKED enum err fleet_node_offer_encode(uint32_t node, const struct fleet_node *offer,
+ERR_CHECKED enum err fleet_node_offer_encode(uint32_t node, const struct fleet_node_capacity *offer,
                                              struct buf *to);
 
 /* Starts a REPORT command; append FLEET_REPORT rows to it with fleet_append_row. When the command
  * is applied, a row is skipped if its instance does not exist, has a different `created_index`, or
  * has already ended. */
 ERR_CHECKED enum err fleet_report_begin(struct buf *to);
-/* Starts a PLAN command. Follow it with one section per service (fleet_plan_section), each with
- * rows to write (fleet_append_row) and to delete (fleet_plan_delete_row).
+/* Starts a PLAN command. Follow it with one section per service (fleet_plan_begin_service_section),
+ * each with rows to write (fleet_append_row) and to delete (fleet_plan_delete_row).
  *
  * Rules for applying a plan:
  *   - The plan is rejected with ERR_CONFLICT unless fleet_count_plans() still equals `plans`.
@@ -438,7 +438,8 @@ ERR_CHECKED enum err fleet_report_begin(struct buf *to);
  *   - Deleting an instance also deletes its report. Deleting a service deletes all its rows.
  *   - A section with an empty name deletes node rows. */
 ERR_CHECKED enum err fleet_plan_begin(uint64_t plans, struct buf *to);
-ERR_CHECKED enum err fleet_plan_section(struct bytes name, uint64_t revision, struct buf *to);
+ERR_CHECKED enum err fleet_plan_begin_service_section(struct bytes name, uint64_t revision,
+                                                      struct buf *to);
 /* Appends a row to a PLAN or REPORT command. Strings are truncated to FLEET_TEXT_MAX bytes. */
 ERR_CHECKED enum err fleet_append_row(const struct fleet_row *row, struct buf *to);
 ERR_CHECKED enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t number,
@@ -449,7 +450,7 @@ ERR_CHECKED enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t nu
 ERR_CHECKED enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *to);
 
 /* Returns the feature level that a cluster needs in order to restore this row. */
-uint32_t fleet_restore_level(struct bytes key, struct bytes value);
+uint32_t fleet_restore_required_level(struct bytes key, struct bytes value);
 
 /* Applies a fleet command. Each row that it writes or deletes is published on the change feed. */
 ERR_CHECKED enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body);

@@ -68,7 +68,7 @@ static enum err store_service(struct apply *a, struct loaded_service *w)
  * `secrets` and `repeats` are used; the other fields are set here. */
 static enum err add_release(struct apply *a, struct loaded_service *w, struct fleet_release release)
 {
-    struct fleet_service *service = &w->row.service;
+    struct fleet_service_desired_state *service = &w->row.service;
     if (w->releases >= FLEET_BACKLOG_MAX || service->last_release == UINT32_MAX) {
         return apply_refuse(a, ERR_FULL, "too many releases wait for the leader: try again");
     }
@@ -96,7 +96,7 @@ enum err fleet_deploy_encode(const struct fleet_release *release, bool force, st
     return w.err;
 }
 
-uint16_t fleet_deploy_kind(struct bytes manifest)
+uint16_t fleet_deploy_command_kind(struct bytes manifest)
 {
     return shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_SECOND) == NULL  ? FLEET_CMD_DEPLOY
            : shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_THIRD) == NULL ? FLEET_CMD_DEPLOY_THIRD
@@ -111,14 +111,14 @@ enum err fleet_auto_deploy_encode(const struct fleet_release *release, uint64_t 
     return w.err;
 }
 
-struct rollback_history {
+struct release_hash_rollback_check {
     struct bytes hash;
     bool rolled_back; /* true if the latest outcome of a release with this hash was a rollback */
 };
 
-static enum err record_release_outcome(void *context, const struct fleet_row *row)
+static enum err check_release_hash_rolled_back(void *context, const struct fleet_row *row)
 {
-    struct rollback_history *verdict = context;
+    struct release_hash_rollback_check *verdict = context;
     uint32_t phase = row->release.phase;
     if (bytes_eq(row->release.hash, verdict->hash) &&
         (phase == FLEET_ROLLED_BACK || phase == FLEET_STABLE || phase == FLEET_RETIRED)) {
@@ -130,8 +130,9 @@ static enum err record_release_outcome(void *context, const struct fleet_row *ro
 static enum err was_rolled_back(struct table_txn *txn, struct bytes name, struct bytes hash,
                                 bool *ret_was)
 {
-    struct rollback_history verdict = {hash, false};
-    enum err err = fleet_each_row(txn, FLEET_RELEASE, name, record_release_outcome, &verdict);
+    struct release_hash_rollback_check verdict = {hash, false};
+    enum err err =
+        fleet_each_row(txn, FLEET_RELEASE, name, check_release_hash_rolled_back, &verdict);
     *ret_was = verdict.rolled_back;
     return err;
 }
@@ -144,7 +145,7 @@ static bool is_release_obsolete(const struct fleet_release *release)
 static enum err deploy_new_service(struct apply *a, struct loaded_service *w,
                                    struct fleet_release release)
 {
-    struct fleet_totals totals;
+    struct fleet_plan_and_service_counts totals;
     TRY(fleet_totals_get(a->txn, &totals));
     if (totals.services >= FLEET_SERVICES_MAX) {
         return apply_refuse(a, ERR_FULL, "a cluster runs at most 4096 services and jobs");
@@ -211,7 +212,7 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     /* Older nodes reject an unknown key, or a value past their limits, with this very result. */
-    if (kind < fleet_deploy_kind(given.release.manifest)) {
+    if (kind < fleet_deploy_command_kind(given.release.manifest)) {
         return apply_refuse(a, ERR_BAD_INPUT, MANIFEST_INVALID);
     }
     struct loaded_service w = {.required_revision = required_revision};
@@ -240,7 +241,7 @@ enum err fleet_run_encode(struct bytes name, struct bytes arguments, struct buf 
     return w.err;
 }
 
-uint16_t fleet_run_kind(struct bytes arguments)
+uint16_t fleet_job_run_command_kind(struct bytes arguments)
 {
     return arguments.len > FLEET_TEXT_MAX ? FLEET_CMD_RUN_LARGE : FLEET_CMD_RUN;
 }
@@ -378,7 +379,7 @@ static const char *validate_operation(const struct loaded_service *w,
 static enum err perform_operation(struct apply *a, struct loaded_service *w,
                                   enum fleet_operation operation, uint32_t number)
 {
-    struct fleet_service *service = &w->row.service;
+    struct fleet_service_desired_state *service = &w->row.service;
     const char *fault = validate_operation(w, operation, number);
     if (fault != NULL) {
         return apply_refuse(a, ERR_CONFLICT, fault);

@@ -29,7 +29,7 @@ enum err fleet_plan_begin(uint64_t plans, struct buf *to)
     return w.err;
 }
 
-enum err fleet_plan_section(struct bytes name, uint64_t revision, struct buf *to)
+enum err fleet_plan_begin_service_section(struct bytes name, uint64_t revision, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, STEP_SECTION);
@@ -47,7 +47,7 @@ enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t number, struct
     return w.err;
 }
 
-enum err fleet_plan_volume(struct bytes name, uint32_t node, struct buf *to)
+enum err fleet_plan_assign_volume_node(struct bytes name, uint32_t node, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, STEP_VOLUME);

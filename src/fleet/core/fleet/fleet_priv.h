@@ -14,7 +14,7 @@ enum {
 #define FLEET_TOTALS_KEY BYTES_LITERAL("v")
 #define FLEET_MALFORMED  "malformed command"
 
-struct fleet_totals {
+struct fleet_plan_and_service_counts {
     uint64_t plans;
     uint32_t services;
 };
@@ -34,7 +34,8 @@ void fleet_row_read(struct reader *r, struct fleet_row *ret_row);
 /* True if nodes below feature level 4 can decode a release row with these fields. */
 bool fleet_release_fits_old_limits(const struct fleet_release *release);
 
-ERR_CHECKED enum err fleet_totals_get(struct table_txn *txn, struct fleet_totals *ret_totals);
+ERR_CHECKED enum err fleet_totals_get(struct table_txn *txn,
+                                      struct fleet_plan_and_service_counts *ret_totals);
 ERR_CHECKED enum err fleet_totals_add(struct apply *a, uint64_t plans, int services);
 /* Writes a row to the table. The row's slices may be borrowed from the transaction, except for its
  * name. */
@@ -47,8 +48,8 @@ ERR_CHECKED enum err fleet_delete_row(struct apply *a, enum fleet_row_kind kind,
  * release has changed. `name` must not be borrowed from the transaction. */
 ERR_CHECKED enum err fleet_update_route(struct apply *a, struct bytes name);
 
-/* Applies fleet_plan_volume: pins a new volume to `node`, and cancels a restore or a move in
- * progress. `name` must not be borrowed from the transaction. */
+/* Applies fleet_plan_assign_volume_node: pins a new volume to `node`, and cancels a restore or a
+ * move in progress. `name` must not be borrowed from the transaction. */
 ERR_CHECKED enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node);
 
 /* Each function applies one kind of command. `r` is positioned in the command body, just after the

@@ -8,15 +8,15 @@
 #include "fleet/fleet_priv.h"
 #include "traffic/traffic.h"
 
-struct route_source {
+struct route_manifest_selection {
     struct bytes manifest;
     bool promoted;
     struct bytes newest; /* the manifest of the newest release that has not ended */
 };
 
-static enum err select_route_source(void *context, const struct fleet_row *row)
+static enum err select_route_manifest(void *context, const struct fleet_row *row)
 {
-    struct route_source *source = context;
+    struct route_manifest_selection *source = context;
     const uint32_t phase = row->release.phase;
     const bool promoted = phase >= FLEET_PROMOTING && phase <= FLEET_STABLE;
     if (promoted || (!source->promoted && !fleet_phase_is_final(phase))) {
@@ -45,11 +45,11 @@ static struct bytes find_manifest_auth(struct bytes row)
 
 enum err fleet_update_route(struct apply *a, struct bytes name)
 {
-    struct route_source source = {.promoted = false};
+    struct route_manifest_selection source = {.promoted = false};
     struct fleet_row row;
     enum err err = fleet_get_row(a->txn, FLEET_SERVICE, name, 0, &row);
     if (err == ERR_OK && !row.service.removed) {
-        err = fleet_each_row(a->txn, FLEET_RELEASE, name, select_route_source, &source);
+        err = fleet_each_row(a->txn, FLEET_RELEASE, name, select_route_manifest, &source);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     struct arena arena;

@@ -24,7 +24,7 @@ static enum err check_instance_running(void *context, const struct fleet_row *ro
     struct fleet_row node;
     struct fleet_row report;
     if (row->instance.release != walk->release ||
-        !fleet_uses_volumes(&walk->manifest, row->instance.role, row->instance.task)) {
+        !fleet_role_uses_real_volumes(&walk->manifest, row->instance.role, row->instance.task)) {
         return ERR_OK;
     }
     /* A removed node never reports the end of a task, and a task's row stays with its run. */
@@ -53,9 +53,9 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
     const bool is_current = row->release.phase <= FLEET_STABLE;
     for (uint32_t i = 0; i < walk->manifest.volumes.count && (is_current || walk->is_running);
          i++) {
-        const struct fleet_volume_user user = {manifest_volume_at(&walk->manifest, i).name,
-                                               row->name, is_current && !walk->is_stopped,
-                                               walk->is_running};
+        const struct fleet_service_volume_claim user = {manifest_volume_at(&walk->manifest, i).name,
+                                                        row->name, is_current && !walk->is_stopped,
+                                                        walk->is_running};
         TRY(walk->visit(walk->context, &user));
     }
     return ERR_OK;
@@ -83,7 +83,7 @@ struct volume_user_search {
     struct bytes found;
 };
 
-static enum err find_active_user(void *context, const struct fleet_volume_user *user)
+static enum err find_active_user(void *context, const struct fleet_service_volume_claim *user)
 {
     struct volume_user_search *search = context;
     if (bytes_eq(user->volume, search->volume) && (user->is_wanted || user->is_running)) {
@@ -126,9 +126,9 @@ static uint32_t discard_row_number(uint64_t id)
 
 /* Asks the node of `old` to delete that directory. Does nothing if the node has left the cluster,
  * or if the directory is `kept`: a machine that has joined again has a new node ID. */
-static enum err discard_directory(struct apply *a, struct bytes name,
-                                  struct fleet_volume_directory old,
-                                  struct fleet_volume_directory kept)
+static enum err request_directory_deletion(struct apply *a, struct bytes name,
+                                           struct fleet_volume_directory old,
+                                           struct fleet_volume_directory kept)
 {
     struct fleet_row row;
     enum err err = fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), old.node, &row);
@@ -144,7 +144,7 @@ static enum err cancel_volume_copy(struct apply *a, struct fleet_row *row)
 {
     const struct fleet_volume_directory next = row->volume.next;
     row->volume.next = (struct fleet_volume_directory){0};
-    return discard_directory(a, row->name, next, row->volume.home);
+    return request_directory_deletion(a, row->name, next, row->volume.home);
 }
 
 enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node)
@@ -188,7 +188,7 @@ static enum err begin_volume_copy(struct apply *a, struct fleet_row *row,
 static enum err replace_volume_directory(struct apply *a, struct fleet_row *row,
                                          struct fleet_volume_directory next)
 {
-    TRY(discard_directory(a, row->name, row->volume.home, next));
+    TRY(request_directory_deletion(a, row->name, row->volume.home, next));
     /* A plan that is in progress may place an instance by the old row. Counting a plan here makes
      * that plan fail. */
     TRY(fleet_totals_add(a, 1, 0));
@@ -235,7 +235,7 @@ static enum err change_volume(struct apply *a, enum fleet_volume_operation opera
     switch (operation) {
     case FLEET_VOLUME_CREATED:
         if (volume->home.id != 0 || volume->home.node != given.node) {
-            return discard_directory(a, row->name, given, volume->home);
+            return request_directory_deletion(a, row->name, given, volume->home);
         }
         volume->home = given;
         return fleet_store_row(a, row);
@@ -253,7 +253,7 @@ static enum err change_volume(struct apply *a, enum fleet_volume_operation opera
         if (!is_next) {
             return given.id == volume->next.id
                        ? ERR_OK
-                       : discard_directory(a, row->name, given, volume->home);
+                       : request_directory_deletion(a, row->name, given, volume->home);
         }
         TRY(cancel_volume_copy(a, row));
         return volume->home.id == 0 ? replace_volume_directory(a, row, volume->next)

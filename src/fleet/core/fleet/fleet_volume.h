@@ -30,7 +30,8 @@ enum fleet_volume_operation {
 
 /* True if an instance with this role and `task` gets the real volumes of its manifest. Tests do
  * not, but the release command does, which is a FLEET_GATE with a `task` other than 0. */
-static inline bool fleet_uses_volumes(const struct manifest *manifest, uint32_t role, uint32_t task)
+static inline bool fleet_role_uses_real_volumes(const struct manifest *manifest, uint32_t role,
+                                                uint32_t task)
 {
     return manifest->volumes.count > 0 && (role != FLEET_GATE || task != 0) && role != FLEET_SMOKE;
 }
@@ -40,7 +41,8 @@ static inline bool fleet_uses_volumes(const struct manifest *manifest, uint32_t 
 ERR_CHECKED enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
                                          struct fleet_volume_directory directory, struct buf *to);
 /* Appends to a section of a plan that an instance on `node` is given the volume `name`. */
-ERR_CHECKED enum err fleet_plan_volume(struct bytes name, uint32_t node, struct buf *to);
+ERR_CHECKED enum err fleet_plan_assign_volume_node(struct bytes name, uint32_t node,
+                                                   struct buf *to);
 
 /* The `keep` hook (machine_hooks.h). A snapshot does not contain the data of volumes, so restoring
  * it must not undo their creation or their moves. */
@@ -50,14 +52,14 @@ ERR_CHECKED enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_
 ERR_CHECKED enum err fleet_keep_deletions_on_restore(struct apply *a);
 
 /* A service's claim on a volume, through one release. */
-struct fleet_volume_user {
+struct fleet_service_volume_claim {
     struct bytes volume;
     struct bytes service;
     bool is_wanted;  /* the service is not stopped, and the release is stable or being rolled out */
     bool is_running; /* an instance of the release has been placed and has not ended */
 };
 
-typedef enum err fleet_volume_user_fn(void *context, const struct fleet_volume_user *user);
+typedef enum err fleet_volume_user_fn(void *context, const struct fleet_service_volume_claim *user);
 /* Calls `visit` for each volume of each release that is current or still runs, ordered by service.
  * Any result other than ERR_OK stops the iteration and is returned. */
 ERR_CHECKED enum err fleet_each_volume_user(struct table_txn *txn, fleet_volume_user_fn *visit,

@@ -44,7 +44,7 @@ static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id 
 {
     if (table == TABLE_FLEET) {
         *ret_kind = FLEET_CMD_AGAIN;
-        const uint32_t level = fleet_restore_level(key, value);
+        const uint32_t level = fleet_restore_required_level(key, value);
         rows->has_fleet = true;
         rows->level = level > rows->level ? level : rows->level;
         return fleet_restore_encode(key, value, &rows->body);

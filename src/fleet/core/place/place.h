@@ -52,7 +52,7 @@ struct place_usage {
 struct place_node {
     struct bytes name;
     /* the node's capacity and labels; may be NULL if `closed` is set */
-    const struct fleet_node *offer;
+    const struct fleet_node_capacity *offer;
     /* human-readable reason why the node accepts no instances; empty if it accepts them */
     struct bytes closed;
     struct place_usage used[PLACE_SCOPES];

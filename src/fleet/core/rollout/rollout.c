@@ -99,7 +99,7 @@ static bool load_service_rows(struct rollout_evaluation *eval)
 /* Appends the deployment row to the plan if it differs from `was`. The rows are compared in encoded
  * form, after long strings have been truncated. */
 static enum err append_deployment_change(const struct rollout_evaluation *eval,
-                                         const struct fleet_deployment *was, struct buf *to)
+                                         const struct fleet_rollout_state *was, struct buf *to)
 {
     size_t begin = to->len;
     struct fleet_row row = {
@@ -174,10 +174,10 @@ static void end_section(struct plan_builder *p, size_t begin, enum err err)
 }
 
 static void write_service_section(struct plan_builder *p, struct rollout_evaluation *eval,
-                                  const struct fleet_deployment *was)
+                                  const struct fleet_rollout_state *was)
 {
     size_t begin = p->to->len;
-    enum err err = fleet_plan_section(eval->name, eval->service.revision, p->to);
+    enum err err = fleet_plan_begin_service_section(eval->name, eval->service.revision, p->to);
     size_t rows = p->to->len;
     if (err == ERR_OK && is_service_deletable(eval)) {
         err = fleet_plan_delete_row(FLEET_SERVICE, 0, p->to);
@@ -213,7 +213,7 @@ static enum err evaluate_service(void *context, const struct fleet_row *row)
     };
     arena_reset(&p->round.service_arena);
     if (!p->is_full && load_service_rows(&eval)) {
-        struct fleet_deployment was = eval.deployment;
+        struct fleet_rollout_state was = eval.deployment;
         /* Handle the job schedule first, so that a new release does not hide a run that was due
          * before the release. */
         rollout_schedule_job_run(&eval);
@@ -262,7 +262,7 @@ static void write_standby_eviction(struct plan_builder *p, struct rollout_warm_s
     warm->row.instance.desired = FLEET_GONE;
     warm->row.instance.desired_ms = p->round.input->now_ms;
     if (err == ERR_OK) {
-        err = fleet_plan_section(row.name, row.service.revision, p->to);
+        err = fleet_plan_begin_service_section(row.name, row.service.revision, p->to);
     }
     if (err == ERR_OK) {
         err = fleet_append_row(&warm->row, p->to);
@@ -275,7 +275,7 @@ static enum err delete_departed_node(void *context, const struct fleet_row *row)
     struct plan_builder *p = context;
     if (!p->is_full && rollout_find_machine(&p->round, row->number) == NULL) {
         size_t begin = p->to->len;
-        enum err err = fleet_plan_section(BYTES_LITERAL(""), 0, p->to);
+        enum err err = fleet_plan_begin_service_section(BYTES_LITERAL(""), 0, p->to);
         if (err == ERR_OK) {
             err = fleet_plan_delete_row(FLEET_NODE, row->number, p->to);
         }

@@ -33,8 +33,8 @@ struct rollout_analysis_result {
 
 struct rollout_analysis_input {
     struct bytes name;
-    const struct fleet_service *service;
-    const struct fleet_deployment *deployment;
+    const struct fleet_service_desired_state *service;
+    const struct fleet_rollout_state *deployment;
     const struct manifest *leading; /* the manifest whose `scale` settings apply */
     /* numbers of the releases with the same hash as the stable release, e.g. "1|3|5" */
     struct bytes stable_alike;

@@ -256,7 +256,7 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
             count_placement_peer(eval, instance);
         }
     }
-    if (fleet_uses_volumes(release->manifest, role, 0)) {
+    if (fleet_role_uses_real_volumes(release->manifest, role, 0)) {
         rollout_restrict_to_volume_node(eval, release->manifest);
     }
     place_evaluate_labels(round->nodes, round->machine_count, release->manifest);

@@ -62,7 +62,7 @@ static struct rollout_run *oldest_unfinished_run(const struct rollout_evaluation
 
 void rollout_schedule_job_run(struct rollout_evaluation *eval)
 {
-    struct fleet_deployment *deployment = &eval->deployment;
+    struct fleet_rollout_state *deployment = &eval->deployment;
     if (eval->stable == NULL || eval->stable->manifest->job.schedule.len == 0 ||
         eval->service.stopped) {
         deployment->scheduled_ms = 0;

@@ -26,7 +26,7 @@ struct rollout_node_capacity {
     uint32_t id;
     struct bytes name;
     bool has_offer;
-    struct fleet_node offer;
+    struct fleet_node_capacity offer;
     bool is_lost;
     /* the node is lost or may soon be; it gets no new instances, and its instances do not count as
      * ready */
@@ -111,8 +111,8 @@ struct rollout_evaluation {
     clk_ms now_ms;
     clk_ms due_ms;
     struct bytes name;
-    struct fleet_service service;
-    struct fleet_deployment deployment;
+    struct fleet_service_desired_state service;
+    struct fleet_rollout_state deployment;
     struct rollout_release *releases;
     struct rollout_run *runs;
     struct rollout_instance *instances;

@@ -200,7 +200,7 @@ static bool needs_rescheduling(const struct rollout_instance *instance)
 static bool reschedule_when_due(struct group_reconciliation *k, struct rollout_instance *instance,
                                 bool is_trial)
 {
-    struct fleet_deployment *deployment = &k->eval->deployment;
+    struct fleet_rollout_state *deployment = &k->eval->deployment;
     clk_ms reset_ms =
         rollout_to_ms(instance->release->manifest->restart.within) + RESCHEDULE_MAX_MS;
     uint32_t moves = instance->report.state_ms > deployment->rescheduled_ms + reset_ms

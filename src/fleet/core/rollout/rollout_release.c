@@ -229,7 +229,7 @@ static struct bytes list_releases_like_stable(struct rollout_evaluation *eval)
 static void request_analysis(struct rollout_evaluation *eval)
 {
     const struct rollout_planner_input *input = eval->round->input;
-    struct fleet_deployment *deployment = &eval->deployment;
+    struct fleet_rollout_state *deployment = &eval->deployment;
     struct rollout_analysis_input subject = {
         .name = eval->name,
         .service = &eval->service,
@@ -256,7 +256,7 @@ static void request_analysis(struct rollout_evaluation *eval)
 
 static void update_instance_count(struct rollout_evaluation *eval, const struct manifest *manifest)
 {
-    struct fleet_deployment *deployment = &eval->deployment;
+    struct fleet_rollout_state *deployment = &eval->deployment;
     const struct rollout_analysis_result *analysis = &eval->analysis;
     uint32_t count = deployment->count;
     struct bytes reason = BYTES_LITERAL("");
@@ -404,7 +404,7 @@ static struct bytes find_traffic_failure(struct rollout_evaluation *eval)
 static bool is_rollout_overdue(struct rollout_evaluation *eval)
 {
     const struct manifest *manifest = eval->candidate->manifest;
-    const struct fleet_deployment *deployment = &eval->deployment;
+    const struct fleet_rollout_state *deployment = &eval->deployment;
     clk_ms since_ms = max_u64(deployment->progress_ms, eval->round->input->led_ms);
     clk_ms waits_ms = 0;
     if (is_step_running(eval) || eval->candidate->row.phase == FLEET_WATCHING) {
@@ -605,7 +605,7 @@ static void advance_placing_phase(struct rollout_evaluation *eval,
 static void advance_canary_step(struct rollout_evaluation *eval,
                                 const struct rollout_instance_group *group)
 {
-    struct fleet_deployment *deployment = &eval->deployment;
+    struct fleet_rollout_state *deployment = &eval->deployment;
     const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step;
     if (eval->service.promoted_release == eval->candidate->number ||
@@ -736,7 +736,7 @@ static struct rollout_instance_group desired_main_group(const struct rollout_eva
  * failed or rolled-back release receive requests only while no other instance is up. */
 static void update_traffic_split(struct rollout_evaluation *eval)
 {
-    struct fleet_deployment *deployment = &eval->deployment;
+    struct fleet_rollout_state *deployment = &eval->deployment;
     const struct rollout_release *leading = main_release(eval);
     bool may_come = leading != NULL && leading->manifest->listen != MANIFEST_LISTEN_NONE &&
                     !eval->service.stopped && !(eval->service.pinned && eval->service.count == 0);

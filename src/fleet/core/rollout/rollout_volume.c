@@ -11,7 +11,8 @@ struct rollout_volume_pin {
 
 bool rollout_has_volumes(const struct rollout_instance *instance)
 {
-    return fleet_uses_volumes(instance->release->manifest, instance->row.role, instance->row.task);
+    return fleet_role_uses_real_volumes(instance->release->manifest, instance->row.role,
+                                        instance->row.task);
 }
 
 /* Returns the ID of the volume's node, or 0 for a new volume. */
@@ -112,7 +113,8 @@ enum err rollout_append_volumes(const struct rollout_instance *instance, struct 
     const bool is_new =
         instance->old_desired == FLEET_DESIRED_STATES && rollout_has_volumes(instance);
     for (uint32_t i = 0; is_new && i < manifest->volumes.count; i++) {
-        TRY(fleet_plan_volume(manifest_volume_at(manifest, i).name, instance->row.node, to));
+        TRY(fleet_plan_assign_volume_node(manifest_volume_at(manifest, i).name, instance->row.node,
+                                          to));
     }
     return ERR_OK;
 }

@@ -239,7 +239,7 @@ static void propose_release(struct api_look *read_job)
     }
     const uint32_t level = node_level(request->frontend->web->node);
     char key[MANIFEST_KEY_MAX];
-    if (fleet_deploy_kind(self->release.manifest) == FLEET_CMD_DEPLOY_FOURTH &&
+    if (fleet_deploy_command_kind(self->release.manifest) == FLEET_CMD_DEPLOY_FOURTH &&
         shape_check_level(&MANIFEST_SHAPE, self->release.manifest, level, &read_job->note) !=
             ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "%s", read_job->note.text);
@@ -275,7 +275,7 @@ static void propose_release(struct api_look *read_job)
         if (err == ERR_OK) {
             err = fleet_deploy_encode(&self->release, web_flag(request, "force"), &body);
         }
-        web_write_start(&write->write, err, fleet_deploy_kind(self->release.manifest),
+        web_write_start(&write->write, err, fleet_deploy_command_kind(self->release.manifest),
                         buf_bytes(&body));
         buf_done(&body);
     }
@@ -336,7 +336,8 @@ static void propose_service_action(const struct web_ask *request,
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }
-    const uint16_t kind = has_arguments ? fleet_run_kind(order->arguments) : FLEET_CMD_ORDER;
+    const uint16_t kind =
+        has_arguments ? fleet_job_run_command_kind(order->arguments) : FLEET_CMD_ORDER;
     if (kind == FLEET_CMD_RUN_LARGE && node_level(request->frontend->web->node) < LEVEL_FOURTH) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED,
                    "arguments of more than %d bytes: " WEB_NOT_YET, FLEET_TEXT_MAX);

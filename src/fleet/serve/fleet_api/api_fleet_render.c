@@ -248,7 +248,7 @@ static enum err render_release_or_run(void *context, const struct fleet_row *row
 /* Returns the service's desired number of instances, even before the planner has set a count. */
 static uint32_t desired_instance_count(const struct render_context *s)
 {
-    const struct fleet_service *service = &s->service.service;
+    const struct fleet_service_desired_state *service = &s->service.service;
     const uint32_t count = s->deployment.deployment.count;
     if (service->stopped || s->manifest.job.given) {
         return 0;
@@ -259,7 +259,7 @@ static uint32_t desired_instance_count(const struct render_context *s)
 
 static const char *state_of_service(const struct render_context *s, uint32_t phase)
 {
-    const struct fleet_service *service = &s->service.service;
+    const struct fleet_service_desired_state *service = &s->service.service;
     if (service->stopped) {
         return service->removed ? "removing" : "stopped";
     }
@@ -298,7 +298,7 @@ static const char *problem_of_service(const struct render_context *s, uint32_t p
 
 static void render_deployment(const struct render_context *s)
 {
-    const struct fleet_deployment *deployment = &s->deployment.deployment;
+    const struct fleet_rollout_state *deployment = &s->deployment.deployment;
     struct json_out *out = s->page.out;
     json_out_field_u64(out, "count", desired_instance_count(s));
     json_out_field_u64(out, "ready", s->ready);
@@ -321,7 +321,7 @@ static void render_deployment(const struct render_context *s)
 static void render_rollout_progress(const struct render_context *s,
                                     const struct fleet_release *newest)
 {
-    const struct fleet_deployment *deployment = &s->deployment.deployment;
+    const struct fleet_rollout_state *deployment = &s->deployment.deployment;
     struct manifest_canary_step step = {0, 0};
     uint32_t steps = 0;
     while (manifest_step_at(&s->manifest, steps, &step)) {
@@ -508,7 +508,7 @@ enum err api_fleet_render_run(const struct api_fleet_page *page)
 struct nodes_render_context {
     struct render_context s;
     struct fleet_row release; /* the release whose manifest is currently loaded */
-    struct fleet_node taken[MEMBER_COUNT_MAX + 1];
+    struct fleet_node_capacity taken[MEMBER_COUNT_MAX + 1];
 };
 
 static enum err add_reserved_resources(void *context, const struct fleet_row *row)
@@ -524,7 +524,7 @@ static enum err add_reserved_resources(void *context, const struct fleet_row *ro
         err = get_row_or_zero(txn, FLEET_RELEASE, row->name, row->instance.release, &all->release);
         load_manifest_to_render(&all->s, &all->release.release);
     }
-    struct fleet_node *taken = &all->taken[row->instance.node];
+    struct fleet_node_capacity *taken = &all->taken[row->instance.node];
     taken->instances++;
     taken->memory += all->s.manifest.limit.memory;
     taken->cpu += all->s.manifest.limit.cpu;
@@ -532,7 +532,7 @@ static enum err add_reserved_resources(void *context, const struct fleet_row *ro
 }
 
 static void render_resources(struct json_out *out, const char *key,
-                             const struct fleet_node *resources)
+                             const struct fleet_node_capacity *resources)
 {
     json_out_field_object(out, key);
     json_out_field_u64(out, "instances", resources->instances);

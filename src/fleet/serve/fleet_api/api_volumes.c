@@ -14,20 +14,21 @@
 struct volumes_render_context {
     const struct api_fleet_page *page;
     struct buf
-        users; /* array of struct fleet_volume_user, with one element per service and volume */
+        /* array of struct fleet_service_volume_claim, with one element per service and volume */
+        users;
 };
 
-static struct fleet_volume_user *volume_user_at(const struct volumes_render_context *all,
-                                                size_t offset)
+static struct fleet_service_volume_claim *volume_user_at(const struct volumes_render_context *all,
+                                                         size_t offset)
 {
-    return (struct fleet_volume_user *)(void *)(all->users.data + offset);
+    return (struct fleet_service_volume_claim *)(void *)(all->users.data + offset);
 }
 
-static enum err add_volume_user(void *context, const struct fleet_volume_user *user)
+static enum err add_volume_user(void *context, const struct fleet_service_volume_claim *user)
 {
     struct volumes_render_context *all = context;
     for (size_t at = all->users.len; at > 0; at -= sizeof(*user)) {
-        struct fleet_volume_user *known = volume_user_at(all, at - sizeof(*user));
+        struct fleet_service_volume_claim *known = volume_user_at(all, at - sizeof(*user));
         if (!bytes_eq(known->service, user->service)) {
             break;
         }
@@ -44,8 +45,8 @@ static void render_volume_services(const struct volumes_render_context *all, str
 {
     struct json_out *out = all->page->out;
     json_out_field_array(out, "services");
-    for (size_t at = 0; at < all->users.len; at += sizeof(struct fleet_volume_user)) {
-        const struct fleet_volume_user *user = volume_user_at(all, at);
+    for (size_t at = 0; at < all->users.len; at += sizeof(struct fleet_service_volume_claim)) {
+        const struct fleet_service_volume_claim *user = volume_user_at(all, at);
         if (bytes_eq(user->volume, volume)) {
             json_out_object(out);
             json_out_field_bytes(out, "name", user->service);

@@ -64,7 +64,7 @@ static enum err apply_deployment_to_proxy(void *context, const struct fleet_row 
 {
     static const struct gateway_timeouts unset[2];
     const struct deployment_read_context *reader = context;
-    const struct fleet_deployment *of = &row->deployment;
+    const struct fleet_rollout_state *of = &row->deployment;
     struct gateway_deployment deployment = {.weighted = of->weighted,
                                             .share = of->share,
                                             .candidate = of->candidate,

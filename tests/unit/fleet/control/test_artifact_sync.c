@@ -357,7 +357,7 @@ static enum err encode_retirement(void *body, struct table_txn *txn)
     struct fleet_row row;
     TRY(fleet_get_row(txn, FLEET_SERVICE, shop, 0, &row));
     TRY(fleet_plan_begin(0, body));
-    TRY(fleet_plan_section(shop, row.service.revision, body));
+    TRY(fleet_plan_begin_service_section(shop, row.service.revision, body));
     row = (struct fleet_row){FLEET_RELEASE, shop, 1, .release.phase = FLEET_RETIRED};
     TRY(fleet_append_row(&row, body));
     row = (struct fleet_row){FLEET_RELEASE, shop, 2, .release.phase = FLEET_FAILED};

@@ -24,7 +24,7 @@ static struct {
     struct search *searches[SEARCHES_MAX];
     size_t search_count;
     struct manifest manifest;
-    struct fleet_deployment deployment;
+    struct fleet_rollout_state deployment;
 } the;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
@@ -108,7 +108,7 @@ static int set_up(void **state)
     the.advice = release_analysis_new(&(struct release_analysis_cfg){.changed = ignore_change});
     the.manifest.scale = (struct manifest_scale){.min = 1, .max = 20, .window = CLK_S(4)};
     the.manifest.rollout.fail.errors = 10;
-    the.deployment = (struct fleet_deployment){.stable = STABLE, .count = 4};
+    the.deployment = (struct fleet_rollout_state){.stable = STABLE, .count = 4};
     return 0;
 }
 
@@ -123,7 +123,8 @@ static struct rollout_analysis_result advice_of(struct bytes name)
 {
     struct rollout_analysis_result advice;
     const struct rollout_analysis_input subject = {.name = name,
-                                                   .service = &(struct fleet_service){0},
+                                                   .service =
+                                                       &(struct fleet_service_desired_state){0},
                                                    .deployment = &the.deployment,
                                                    .leading = &the.manifest,
                                                    .stable_alike = BYTES_LITERAL("3|1"),

@@ -40,7 +40,8 @@ static void begin_plan(struct world *w)
     uint64_t plans = 0;
     OK(fleet_count_plans(&w->txn, &plans));
     OK(fleet_plan_begin(plans, &w->body));
-    OK(fleet_plan_section(SHOP, read_row(w, FLEET_SERVICE, 0).service.revision, &w->body));
+    OK(fleet_plan_begin_service_section(SHOP, read_row(w, FLEET_SERVICE, 0).service.revision,
+                                        &w->body));
 }
 
 static void plan_row(struct world *w, struct fleet_row row)
@@ -114,7 +115,7 @@ static void a_stale_plan_changes_nothing(void **state)
     OK(apply_operation(w, FLEET_STOP, 0));
     for (int again = 0; again < 2; again++) {
         OK(fleet_plan_begin(0, &w->body));
-        OK(fleet_plan_section(SHOP, revision + (again ? 1 : 0), &w->body));
+        OK(fleet_plan_begin_service_section(SHOP, revision + (again ? 1 : 0), &w->body));
         OK(fleet_append_row(&row, &w->body));
         assert_int_equal(world_run(w, FLEET_CMD_PLAN), again ? ERR_CONFLICT : ERR_OK);
         assert_int_equal(w->change_count, 0);
@@ -330,12 +331,12 @@ static void released_commands_keep_their_limits(void **state)
         assert_int_equal(world_run(w, FLEET_CMD_DEPLOY_THIRD), ERR_BAD_INPUT);
         assert_non_null(strstr(w->result.result.reason, runs[i].reason));
         OK(fleet_deploy_encode(&release, false, &w->body));
-        OK(world_run(w, fleet_deploy_kind(release.manifest)));
+        OK(world_run(w, fleet_deploy_command_kind(release.manifest)));
     }
     const struct bytes key = BYTES_LITERAL("rshop\0\0\0\0\1");
     struct bytes value;
     OK(table_get(&w->txn, TABLE_FLEET, key, &value));
-    assert_int_equal(fleet_restore_level(key, value), LEVEL_FOURTH);
+    assert_int_equal(fleet_restore_required_level(key, value), LEVEL_FOURTH);
     memset(row, 0, FLEET_TEXT_MAX + 1);
     OK(fleet_run_encode(SHOP, bytes_of(row, FLEET_TEXT_MAX + 1), &w->body));
     assert_int_equal(world_run(w, FLEET_CMD_RUN), ERR_BAD_INPUT);

@@ -45,7 +45,7 @@ static struct test_cluster {
 
 static void offer_node(uint32_t node, uint64_t mib, const char *labels)
 {
-    const struct fleet_node row = {mib * MIB, 4000, 4096, .labels = bytes_of_str(labels)};
+    const struct fleet_node_capacity row = {mib * MIB, 4000, 4096, .labels = bytes_of_str(labels)};
     OK(fleet_node_offer_encode(node, &row, &s.w->body));
     OK(world_run(s.w, FLEET_CMD_OFFER));
 }
@@ -86,7 +86,7 @@ static struct fleet_row read_row(struct bytes name, enum fleet_row_kind kind, ui
     return row;
 }
 
-static struct fleet_deployment read_deployment(void)
+static struct fleet_rollout_state read_deployment(void)
 {
     return read_row(SHOP, FLEET_DEPLOYMENT, 0).deployment;
 }
@@ -293,7 +293,7 @@ static void submit(const char *fields)
     manifest_text(text, &s.reports);
     const struct fleet_release release = {{hash, sizeof(hash)}, .manifest = buf_bytes(&s.reports)};
     OK(fleet_deploy_encode(&release, false, &s.w->body));
-    run_now(fleet_deploy_kind(release.manifest));
+    run_now(fleet_deploy_command_kind(release.manifest));
 }
 
 static void deploy(const char *fields, clk_ms span_ms)
