@@ -16,7 +16,7 @@ enum {
 };
 
 /* State of a request while this node obtains the artifact. Allocated by web_op_new. */
-struct archive_fetch {
+struct artifact_fetch_from_peers {
     struct web_op op; /* must be the first member */
     struct web_ask request;
     struct artifact_hash hash;
@@ -32,7 +32,7 @@ struct archive_read {
     struct buf piece;
 };
 
-static enum err read_piece(struct api_look *job, struct table_txn *txn)
+static enum err read_artifact_chunk(struct api_look *job, struct table_txn *txn)
 {
     struct archive_read *self = CONTAINER_OF(job, struct archive_read, job);
     (void)txn;
@@ -40,17 +40,17 @@ static enum err read_piece(struct api_look *job, struct table_txn *txn)
     return artifact_store_read(&self->task, self->offset, PIECE_BYTES, &self->piece);
 }
 
-static void free_piece(struct api_look *job)
+static void free_artifact_chunk(struct api_look *job)
 {
     buf_done(&CONTAINER_OF(job, struct archive_read, job)->piece);
 }
 
-static void respond_with_piece(struct api_look *job)
+static void respond_with_artifact_chunk(struct api_look *job)
 {
     struct archive_read *self = CONTAINER_OF(job, struct archive_read, job);
     char digits[TEXT_U64_MAX];
     if (job->err != ERR_OK) {
-        free_piece(job);
+        free_artifact_chunk(job);
         web_refuse(job->ask.frontend, job->ask.http, job->err, "cannot read the archive: %s",
                    err_text(job->err));
         return;
@@ -81,16 +81,17 @@ static void start_read(const struct web_ask *request, const struct artifact_hash
     buf_init(&self->piece, PIECE_BYTES);
     self->job.ask = *request;
     self->job.consistency = NODE_STALE;
-    self->job.work = read_piece;
-    self->job.answer = respond_with_piece;
-    self->job.done = free_piece;
+    self->job.work = read_artifact_chunk;
+    self->job.answer = respond_with_artifact_chunk;
+    self->job.done = free_artifact_chunk;
     api_look_start(&self->job);
 }
 
 static void on_archive_fetched(struct artifact_sync_replicated_put *put, enum err err,
                                const char *text)
 {
-    struct archive_fetch *self = CONTAINER_OF(put, struct archive_fetch, put);
+    struct artifact_fetch_from_peers *self =
+        CONTAINER_OF(put, struct artifact_fetch_from_peers, put);
     const struct web_ask request = self->request;
     const struct artifact_hash hash = self->hash;
     web_op_end(&self->op);
@@ -104,7 +105,7 @@ static void on_archive_fetched(struct artifact_sync_replicated_put *put, enum er
 
 static void cancel_fetch(struct web_op *op)
 {
-    artifact_sync_put_cancel(&CONTAINER_OF(op, struct archive_fetch, op)->put);
+    artifact_sync_put_cancel(&CONTAINER_OF(op, struct artifact_fetch_from_peers, op)->put);
 }
 
 static void start_fetch(const struct web_ask *request, const struct artifact_hash *hash)
@@ -112,7 +113,8 @@ static void start_fetch(const struct web_ask *request, const struct artifact_has
     const struct fleet_api *api = api_context(request);
     const struct artifact_sync_upload_info info = {.hash = *hash, .is_for_this_node = true};
     struct err_note note = {{0}};
-    struct archive_fetch *self = web_op_new(request->frontend, request->http, sizeof(*self));
+    struct artifact_fetch_from_peers *self =
+        web_op_new(request->frontend, request->http, sizeof(*self));
     if (self == NULL) {
         return;
     }

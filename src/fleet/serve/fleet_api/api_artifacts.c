@@ -160,7 +160,7 @@ static void respond_with_frame_index(struct api_look *read_job)
     web_answer_object(&read_job->ask, &out);
 }
 
-void api_artifact_frames(const struct web_ask *request)
+void api_artifact_get_patch_base_index(const struct web_ask *request)
 {
     const struct fleet_api *api = api_context(request);
     const char *fault = manifest_validate_name(request->rest);

@@ -23,7 +23,7 @@
 struct fleet_read_request {
     struct api_look job; /* must be the first member, because it begins with struct web_op */
     api_fleet_render_fn *show;
-    struct api_fleet_page page;
+    struct api_fleet_render_params page;
     struct json_out out;
     uint64_t index;
 };
@@ -67,7 +67,7 @@ struct bytes api_fleet_pop_segment(struct bytes *path)
 /* Parses the request path into `page` and returns the function that renders that page. Returns NULL
  * for an unknown path. */
 static api_fleet_render_fn *find_page_renderer(const struct web_ask *request,
-                                               struct api_fleet_page *page)
+                                               struct api_fleet_render_params *page)
 {
     struct bytes rest = request->rest;
     uint64_t number = 0;
@@ -120,7 +120,8 @@ static void start_rendering_page(struct web_read *read, const struct node_snapsh
     }
 }
 
-static enum err get_fleet_index(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+static enum err get_fleet_last_change_index(struct web_read *read, struct table_txn *txn,
+                                            uint64_t *ret_index)
 {
     (void)read;
     return fleet_last_change_index(txn, ret_index);
@@ -139,7 +140,7 @@ static void start_fleet_read(const struct web_ask *request)
     struct api_read *read = api_read_new(request);
     if (read != NULL) {
         read->read.answer = start_rendering_page;
-        read->read.index = get_fleet_index;
+        read->read.index = get_fleet_last_change_index;
         read->read.topics[0] = (struct web_topic){
             .table = TABLE_FLEET, .prefix = true, .concerns = does_change_affect_page};
         read->read.topic_count = 1;
@@ -164,7 +165,7 @@ void api_volumes_list(const struct web_ask *request)
 
 void api_fleet_handle_service(const struct web_ask *request)
 {
-    struct api_fleet_page page = {.number = 0};
+    struct api_fleet_render_params page = {.number = 0};
     struct bytes rest = request->rest;
     const struct bytes name = api_fleet_pop_segment(&rest);
     const bool reads =
@@ -178,7 +179,7 @@ void api_fleet_handle_service(const struct web_ask *request)
     }
 }
 
-void api_fleet_locate_key(const struct web_ask *request)
+void api_fleet_create_and_locate_key(const struct web_ask *request)
 {
     const struct node *node = request->frontend->web->node;
     char directory[PATH_MAX] = "";

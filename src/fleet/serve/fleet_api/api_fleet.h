@@ -8,7 +8,7 @@
 
 /* ---- api_fleet_render.c (any thread; errors ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO) -------------- */
 
-struct api_fleet_page {
+struct api_fleet_render_params {
     struct table_txn *txn;
     struct json_out *out;
     struct load_report *usage;
@@ -20,7 +20,7 @@ struct api_fleet_page {
 };
 
 /* A function that writes its fields into the JSON object that is open in `page->out`. */
-typedef enum err api_fleet_render_fn(const struct api_fleet_page *page);
+typedef enum err api_fleet_render_fn(const struct api_fleet_render_params *page);
 api_fleet_render_fn api_fleet_render_services;
 api_fleet_render_fn api_fleet_render_service;
 api_fleet_render_fn api_fleet_render_release;
@@ -35,10 +35,10 @@ void api_fleet_list_services(const struct web_ask *request);
 void api_fleet_handle_service(const struct web_ask *request);
 void api_fleet_list_nodes(const struct web_ask *request);
 void api_fleet_drain_node(const struct web_ask *request);
-void api_fleet_locate_key(const struct web_ask *request);
+void api_fleet_create_and_locate_key(const struct web_ask *request);
 void api_archive_download(const struct web_ask *request);
 void api_artifact_upload(const struct web_ask *request);
-void api_artifact_frames(const struct web_ask *request);
+void api_artifact_get_patch_base_index(const struct web_ask *request);
 void api_tunnel_forward(const struct web_ask *request);
 void api_volumes_list(const struct web_ask *request);
 void api_volume_change(const struct web_ask *request);

@@ -74,8 +74,8 @@ struct deploy_request {
 
 /* Validates a log or metric query from a service file at deploy time. Otherwise the leader would
  * hit the error later, when no user is watching. */
-static enum err check_service_query(const char *key, struct bytes query, struct arena *arena,
-                                    struct err_note *note)
+static enum err validate_log_or_metric_query(const char *key, struct bytes query,
+                                             struct arena *arena, struct err_note *note)
 {
     static const char VARIABLE[] = "$release";
     enum ql_dialect dialect = QL_DIALECT_LOGQL;
@@ -98,7 +98,7 @@ static bool registers_instances(const struct manifest *manifest)
     return !manifest->job.given && manifest->listen != MANIFEST_LISTEN_NONE;
 }
 
-static bool newest_release_registers(const struct deploy_request *self, struct table_txn *txn)
+static bool newest_release_is_in_registry(const struct deploy_request *self, struct table_txn *txn)
 {
     struct fleet_row row;
     struct manifest before;
@@ -166,9 +166,10 @@ static enum err read_service_file(struct api_look *read_job, struct table_txn *t
     TRY(parse_service_file(self, &read_job->note));
     const struct manifest *m = &self->manifest;
     TRY(check_port_count(m, &read_job->note));
-    TRY(check_service_query("scale.on.query", m->scale.on.query, http->arena, &read_job->note));
-    TRY(check_service_query("rollout.fail.query", m->rollout.fail.query, http->arena,
-                            &read_job->note));
+    TRY(validate_log_or_metric_query("scale.on.query", m->scale.on.query, http->arena,
+                                     &read_job->note));
+    TRY(validate_log_or_metric_query("rollout.fail.query", m->rollout.fail.query, http->arena,
+                                     &read_job->note));
     if (!self->dry && self->manifest.dir.len > 0 && self->release.artifact.len == 0) {
         return err_note_set(&read_job->note, ERR_BAD_INPUT,
                             "the service file sets \"dir\": upload the directory first, and pass "
@@ -182,7 +183,7 @@ static enum err read_service_file(struct api_look *read_job, struct table_txn *t
     }
     enum err err = fleet_get_row(txn, FLEET_SERVICE, self->manifest.name, 0, &row);
     self->newest = row.service.last_release;
-    self->was_listed = err == ERR_OK && newest_release_registers(self, txn);
+    self->was_listed = err == ERR_OK && newest_release_is_in_registry(self, txn);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     return secret_manager_pin_versions(txn, http->arena, &self->release, &read_job->note);
 }

@@ -12,7 +12,7 @@
 /* State for iterating over the fleet's rows while rendering them. A row that the planner or a node
  * has not written yet is all zeroes. */
 struct render_context {
-    struct api_fleet_page page;
+    struct api_fleet_render_params page;
     struct arena arena;
     struct manifest manifest; /* the most recently loaded manifest */
     struct fleet_row service;
@@ -115,7 +115,8 @@ static void render_instance_report(struct json_out *out, const struct fleet_inst
     json_out_field_bytes(out, "text", report->text);
 }
 
-static void render_instance_usage(const struct api_fleet_page *page, const struct fleet_row *row)
+static void render_instance_usage(const struct api_fleet_render_params *page,
+                                  const struct fleet_row *row)
 {
     struct instance_usage usage;
     if (load_report_usage_of_instance(page->usage, row->instance.node, row->name, row->number,
@@ -380,13 +381,14 @@ static enum err render_listed_service(void *context, const struct fleet_row *row
     return ERR_OK;
 }
 
-static void init_render_context(struct render_context *s, const struct api_fleet_page *page)
+static void init_render_context(struct render_context *s,
+                                const struct api_fleet_render_params *page)
 {
     *s = (struct render_context){.page = *page};
     manifest_arena_init(&s->arena);
 }
 
-enum err api_fleet_render_services(const struct api_fleet_page *page)
+enum err api_fleet_render_services(const struct api_fleet_render_params *page)
 {
     struct render_context s;
     init_render_context(&s, page);
@@ -405,7 +407,7 @@ static enum err render_service_details(struct render_context *s)
     return render_fleet_rows(s, "runs", FLEET_RUN, render_release_or_run);
 }
 
-enum err api_fleet_render_service(const struct api_fleet_page *page)
+enum err api_fleet_render_service(const struct api_fleet_render_params *page)
 {
     struct render_context s;
     init_render_context(&s, page);
@@ -415,7 +417,8 @@ enum err api_fleet_render_service(const struct api_fleet_page *page)
     return err;
 }
 
-static bool has_other_value(const struct shape_list *env, const struct shape_item *variable)
+static bool variable_differs_in_other_env(const struct shape_list *env,
+                                          const struct shape_item *variable)
 {
     for (uint32_t i = 0; i < env->count; i++) {
         if (bytes_eq(env->at[i].name, variable->name)) {
@@ -434,8 +437,8 @@ static enum err redact_variable_values(struct render_context *s, struct shape_li
     for (uint32_t i = 0; i < env->count && items != NULL; i++) {
         items[i] = env->at[i];
         if (!bytes_has_prefix(items[i].text, MANIFEST_SECRET)) {
-            items[i].text =
-                bytes_of_str(has_other_value(other, &items[i]) ? "*** (changed)" : "***");
+            items[i].text = bytes_of_str(
+                variable_differs_in_other_env(other, &items[i]) ? "*** (changed)" : "***");
         }
     }
     env->at = items;
@@ -452,7 +455,7 @@ static enum err render_service_file(struct render_context *s, const struct manif
     return manifest_show(&s->manifest, s->page.out);
 }
 
-enum err api_fleet_render_release(const struct api_fleet_page *page)
+enum err api_fleet_render_release(const struct api_fleet_render_params *page)
 {
     struct render_context s;
     struct fleet_row row;
@@ -475,7 +478,7 @@ enum err api_fleet_render_release(const struct api_fleet_page *page)
 
 /* Writes the arguments of the page's run. Like environment values, they are hidden from callers
  * that may not deploy. */
-static enum err render_run_arguments(const struct api_fleet_page *page)
+static enum err render_run_arguments(const struct api_fleet_render_params *page)
 {
     struct fleet_row row;
     TRY(get_row_or_zero(page->txn, FLEET_ARGUMENTS, page->name, page->number, &row));
@@ -490,7 +493,7 @@ static enum err render_run_arguments(const struct api_fleet_page *page)
     return ERR_OK;
 }
 
-enum err api_fleet_render_run(const struct api_fleet_page *page)
+enum err api_fleet_render_run(const struct api_fleet_render_params *page)
 {
     struct render_context s = {.page = *page};
     struct fleet_row row;
@@ -541,7 +544,7 @@ static void render_resources(struct json_out *out, const char *key,
     json_out_object_end(out);
 }
 
-static void render_node_usage(const struct api_fleet_page *page, raft_node_id node)
+static void render_node_usage(const struct api_fleet_render_params *page, raft_node_id node)
 {
     struct machine_usage usage;
     if (load_report_usage_of_node(page->usage, node, &usage)) {
@@ -593,7 +596,7 @@ static enum err render_fleet_node(void *context, const struct member *member)
     return ERR_OK;
 }
 
-enum err api_fleet_render_nodes(const struct api_fleet_page *page)
+enum err api_fleet_render_nodes(const struct api_fleet_render_params *page)
 {
     struct nodes_render_context *all = mem_alloc(sizeof(*all));
     init_render_context(&all->s, page);

@@ -344,7 +344,7 @@ static void remove_secret(const struct web_ask *request)
 
 /* The owner of the backup repository gets all data and the cluster secret, so choosing it requires
  * the highest permission. Older nodes would hand its credentials to any service. */
-static bool reject_backup_change(const struct web_ask *request)
+static bool reject_forbidden_backup_secret(const struct web_ask *request)
 {
     if (node_level(request->frontend->web->node) < LEVEL_FOURTH) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED,
@@ -356,7 +356,8 @@ static bool reject_backup_change(const struct web_ask *request)
 
 void api_secret_set_or_remove(const struct web_ask *request)
 {
-    if (bytes_eq_str(request->rest, SECRET_STORE_BACKUP_PATH) && reject_backup_change(request)) {
+    if (bytes_eq_str(request->rest, SECRET_STORE_BACKUP_PATH) &&
+        reject_forbidden_backup_secret(request)) {
         return;
     }
     if (!secret_store_path_is_valid(request->rest)) {

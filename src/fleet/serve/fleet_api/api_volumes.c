@@ -12,7 +12,7 @@
 #include "volume/volume.h"
 
 struct volumes_render_context {
-    const struct api_fleet_page *page;
+    const struct api_fleet_render_params *page;
     struct buf
         /* array of struct fleet_service_volume_claim, with one element per service and volume */
         users;
@@ -88,7 +88,7 @@ static enum err render_volume(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-enum err api_fleet_render_volumes(const struct api_fleet_page *page)
+enum err api_fleet_render_volumes(const struct api_fleet_render_params *page)
 {
     struct volumes_render_context all = {.page = page};
     buf_init(&all.users, SIZE_MAX);
