@@ -166,7 +166,7 @@ static int store_volume(struct offsite *o, const json_t *volume, json_t *part)
             CLIENT_TRY(prepare_service(o, name, user, part, &is_consistent));
         }
     }
-    if (cli_fleet_has_field(part, "service")) {
+    if (cli_fleet_field_is_truthy(part, "service")) {
         return store_dump(o, label, part);
     }
     (void)json_object_set_new(part, "consistent", json_boolean(is_consistent));

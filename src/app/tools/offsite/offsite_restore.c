@@ -261,7 +261,7 @@ static const char *choose_node(const struct cluster_restore *r, const json_t *no
     json_t *placement = json_object_get(r->journal, "placement");
     const char *best = "";
     size_t least = SIZE_MAX;
-    if (cli_fleet_has_field(placement, old)) {
+    if (cli_fleet_field_is_truthy(placement, old)) {
         return client_text(placement, old);
     }
     JSON_IN_FOREACH (node, nodes) {
@@ -303,7 +303,7 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
         const char *name = json_object_iter_key(at);
         const char *step = offsite_format(o, "volume %s", name);
         const json_t *part = json_object_iter_value(at);
-        if (cli_fleet_has_field(part, "service") != dumps || is_step_done(r, step)) {
+        if (cli_fleet_field_is_truthy(part, "service") != dumps || is_step_done(r, step)) {
             continue;
         }
         CLIENT_TRY(offsite_await(o, "the nodes to accept services", CLI_FLEET_NODES,
@@ -442,7 +442,7 @@ static int open_journal(struct cluster_restore *r)
                   "The restore starts its services and jobs, so the old cluster must be gone. To "
                   "test a backup, use flotilla offsite verify.",
                   client_text(r->index, "id"), offsite_age(o, client_text(r->index, "time")));
-    if (cli_fleet_has_field(r->index, "failed")) {
+    if (cli_fleet_field_is_truthy(r->index, "failed")) {
         offsite_print("The backup is incomplete: it has no new copy of %s.",
                       client_text(r->index, "failed"));
     }

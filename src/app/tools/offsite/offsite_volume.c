@@ -202,7 +202,7 @@ int offsite_restore_part(struct offsite *o, const char *volume, const json_t *pa
     offsite_print("%s: restoring %s of %s on %s", label,
                   offsite_size(o, client_number(part, "bytes")),
                   offsite_age(o, client_text(part, "time")), node);
-    if (!cli_fleet_has_field(part, "service")) {
+    if (!cli_fleet_field_is_truthy(part, "service")) {
         return offsite_feed_part(o, label, part, volume_restore_command(o, volume, "-", node));
     }
     const int fd = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
@@ -261,7 +261,7 @@ static int plan_volume(struct offsite *o, struct volume_plan *plan, const char *
                       client_text(volume, "node"));
         (void)json_object_set(plan->lost, client_text(volume, "node"),
                               json_object_get(volume, "node_id"));
-    } else if (cli_fleet_has_field(part, "service") &&
+    } else if (cli_fleet_field_is_truthy(part, "service") &&
                cli_fleet_field_is(volume, "state", "ready")) {
         offsite_print("The volume is emptied before its dump is loaded, even if loading then "
                       "fails. To keep a copy, first run flotilla volume backup %s FILE --stop.",
@@ -280,7 +280,7 @@ static int restore_planned_parts(struct offsite *o, const struct volume_plan *pl
          at = json_object_iter_next(plan->parts, at)) {
         const char *name = json_object_iter_key(at);
         const json_t *part = json_object_iter_value(at);
-        if (cli_fleet_has_field(part, "service") == dumps) {
+        if (cli_fleet_field_is_truthy(part, "service") == dumps) {
             CLIENT_TRY(offsite_restore_part(o, name, part, client_text(plan->nodes, name)));
         }
     }

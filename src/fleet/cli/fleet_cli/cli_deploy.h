@@ -45,9 +45,9 @@ struct deploy_command {
 /* ---- cli_deploy_load.c ----------------------------------------------------------------------- */
 
 /* Reads and validates the service file `given`, or the flotilla.yaml in that directory, and the
- * files that its `env_file` keys name. Call cli_deploy_unload even after a failure. */
+ * files that its `env_file` keys name. Call cli_deploy_free even after a failure. */
 int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const char *given);
-void cli_deploy_unload(struct deploy_command *d);
+void cli_deploy_free(struct deploy_command *d);
 /* Resolves `path` relative to the directory of the service file. Returns false if the result is too
  * long. */
 bool cli_deploy_resolve_path(const struct deploy_command *d, struct bytes path,
@@ -56,7 +56,7 @@ bool cli_deploy_resolve_path(const struct deploy_command *d, struct bytes path,
 int cli_deploy_request_body(const struct deploy_command *d, const struct deploy_service *s,
                             struct buf *to);
 /* Prints the chosen services with all defaults, as a service file. */
-int cli_deploy_print(const struct deploy_command *d);
+int cli_deploy_print_resolved_file(const struct deploy_command *d);
 
 /* ---- cli_deploy_image.c ---------------------------------------------------------------------- */
 
@@ -70,9 +70,9 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
 void cli_deploy_warn_of_settings(const struct deploy_command *d, const struct deploy_service *s);
 /* Warns if another route already matches the same host and path as the service, or if a host can
  * get no certificate. */
-void cli_deploy_warn_of_routes(const struct deploy_service *s);
+void cli_deploy_warn_of_route_conflicts(const struct deploy_service *s);
 /* Warns about nodes that do not isolate instances, with one warning per distinct reason. */
-void cli_deploy_warn_of_isolation(const struct client *client);
+void cli_deploy_warn_if_not_isolated(const struct client *client);
 
 /* ---- cli_deploy_release.c -------------------------------------------------------------------- */
 

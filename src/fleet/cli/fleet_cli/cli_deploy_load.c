@@ -173,7 +173,7 @@ static void set_up_service(const struct deploy_command *d, const struct doc_serv
     }
 }
 
-static int choose_services(struct deploy_command *d, const char *only)
+static int select_services_by_only_flag(struct deploy_command *d, const char *only)
 {
     struct bytes rest = bytes_of_str(only);
     for (struct bytes name; text_next_item(&rest, &name);) {
@@ -248,7 +248,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
         }
     }
     if (fleet_options(work)->only != NULL) {
-        CLIENT_TRY(choose_services(d, fleet_options(work)->only));
+        CLIENT_TRY(select_services_by_only_flag(d, fleet_options(work)->only));
     }
     for (size_t i = 0; i < file.count; i++) {
         struct deploy_service *s = &d->services[i];
@@ -263,7 +263,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
     return CLIENT_OK;
 }
 
-void cli_deploy_unload(struct deploy_command *d)
+void cli_deploy_free(struct deploy_command *d)
 {
     for (size_t i = 0; i < d->count; i++) {
         json_decref(d->services[i].json);
@@ -276,8 +276,8 @@ void cli_deploy_unload(struct deploy_command *d)
 /* ---- --check --------------------------------------------------------------------------------- */
 
 /* Writes the list of the chosen services that `s` waits for. */
-static void write_after_list(const struct deploy_command *d, const struct deploy_service *s,
-                             struct json_out *out)
+static void write_dependency_list(const struct deploy_command *d, const struct deploy_service *s,
+                                  struct json_out *out)
 {
     json_out_array(out);
     for (size_t i = 0; i < d->count; i++) {
@@ -300,7 +300,7 @@ static enum err write_service_entry(const struct deploy_command *d, const struct
         json_out_field_object(out, s->name);
         shape_show(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&own) : bytes_of(NULL, 0), out);
         json_out_key(out, "after");
-        write_after_list(d, s, out);
+        write_dependency_list(d, s, out);
         json_out_object_end(out);
     } else {
         struct json_out list;
@@ -310,7 +310,7 @@ static enum err write_service_entry(const struct deploy_command *d, const struct
         if (err == ERR_OK) {
             err = buf_printf(&own, "after: ");
         }
-        write_after_list(d, s, &list);
+        write_dependency_list(d, s, &list);
         if (err == ERR_OK) {
             err = buf_printf(out->to, "  %s:\n", s->name);
         }
@@ -344,7 +344,7 @@ static enum err write_all_services(const struct deploy_command *d, struct json_o
     return out->err;
 }
 
-int cli_deploy_print(const struct deploy_command *d)
+int cli_deploy_print_resolved_file(const struct deploy_command *d)
 {
     const struct client *client = &d->work->client;
     const struct deploy_service *s = d->services;

@@ -38,9 +38,9 @@ struct service_rollout {
     json_t *result; /* the node's response, extended to the service's entry in the JSON output */
 };
 
-struct multi_service_release {
+struct multi_service_deploy_state {
     struct deploy_command *d;
-    struct cli_watch watch;
+    struct cli_api_resource_watch watch;
     int code;
     size_t followers; /* number of children */
     struct service_rollout rollouts[DOC_SERVICES_MAX];
@@ -68,15 +68,15 @@ static int create_release(const struct deploy_command *d, const struct deploy_se
 {
     CLIENT_TRY(cli_deploy_post(d, s, s->query, ret_answer));
     cli_fleet_print(&s->work, "%s: %srelease %u", s->name,
-                    cli_fleet_has_field(*ret_answer, "new") ? "" : "no changes since ",
+                    cli_fleet_field_is_truthy(*ret_answer, "new") ? "" : "no changes since ",
                     cli_fleet_uint_field(*ret_answer, "release"));
-    cli_deploy_warn_of_routes(s);
+    cli_deploy_warn_of_route_conflicts(s);
     return CLIENT_OK;
 }
 
 static int release_single_service(const struct deploy_command *d, const struct deploy_service *s)
 {
-    struct cli_watch watch;
+    struct cli_api_resource_watch watch;
     json_t *answer = NULL;
     cli_watch_open(&watch, &s->work);
     int code = create_release(d, s, &answer);
@@ -104,13 +104,14 @@ static bool has_dependent_services(const struct deploy_command *d, size_t index)
 
 /* Waits for a ready instance. An unchanged release is stable at once, even if the service is
  * failing, or was stopped until this deployment. */
-static int wait_for_ready_instance(struct cli_watch *watch, const struct deploy_service *s)
+static int wait_for_ready_instance(struct cli_api_resource_watch *watch,
+                                   const struct deploy_service *s)
 {
     char path[CLI_FLEET_PATH_MAX];
     const clk_ns start = loop_clock();
     CLIENT_TRY(cli_fleet_service_path(&s->work, s->name, "", path));
-    for (bool is_first = true; !cli_fleet_is_available(watch->now); is_first = false) {
-        const bool is_blocked = cli_fleet_has_field(watch->now, "problem") ||
+    for (bool is_first = true; !cli_fleet_service_can_serve(watch->now); is_first = false) {
+        const bool is_blocked = cli_fleet_field_is_truthy(watch->now, "problem") ||
                                 !cli_fleet_field_is(watch->now, "state", "down");
         if (loop_clock() - start >
             CLK_S(s->work.options.timeout_s) + (is_blocked ? 0 : s->manifest.health.start)) {
@@ -129,7 +130,7 @@ static int wait_for_ready_instance(struct cli_watch *watch, const struct deploy_
 
 /* The child process: follows the rollout. If others wait for the service, it then runs the job or
  * waits for a ready instance. */
-__attribute__((noreturn)) static void follow_rollout_in_child(struct multi_service_release *r,
+__attribute__((noreturn)) static void follow_rollout_in_child(struct multi_service_deploy_state *r,
                                                               size_t index, int pipe_fd)
 {
     struct deploy_service *s = &r->d->services[index];
@@ -160,7 +161,7 @@ __attribute__((noreturn)) static void follow_rollout_in_child(struct multi_servi
     _exit(code);
 }
 
-static int fork_rollout_follower(struct multi_service_release *r, size_t index)
+static int fork_rollout_follower(struct multi_service_deploy_state *r, size_t index)
 {
     struct service_rollout *rollout = &r->rollouts[index];
     const bool is_json = r->d->work->options.json;
@@ -189,7 +190,7 @@ static int fork_rollout_follower(struct multi_service_release *r, size_t index)
                        strerrordesc_np(cause));
 }
 
-static void finish_service_rollout(struct multi_service_release *r, size_t index, int code)
+static void finish_service_rollout(struct multi_service_deploy_state *r, size_t index, int code)
 {
     r->rollouts[index].state =
         code == CLIENT_OK ? SERVICE_ROLLOUT_SUCCEEDED : SERVICE_ROLLOUT_FAILED;
@@ -199,7 +200,7 @@ static void finish_service_rollout(struct multi_service_release *r, size_t index
 }
 
 /* Starts or skips a waiting service if the services before it allow that. Returns true if so. */
-static bool try_start_rollout(struct multi_service_release *r, size_t index)
+static bool try_start_rollout(struct multi_service_deploy_state *r, size_t index)
 {
     const struct deploy_service *s = &r->d->services[index];
     struct service_rollout *rollout = &r->rollouts[index];
@@ -231,7 +232,7 @@ static bool try_start_rollout(struct multi_service_release *r, size_t index)
     return true;
 }
 
-static void read_follower_pipe(struct multi_service_release *r, size_t index)
+static void read_follower_pipe(struct multi_service_deploy_state *r, size_t index)
 {
     char byte = 0;
     int status = 0;
@@ -248,7 +249,7 @@ static void read_follower_pipe(struct multi_service_release *r, size_t index)
 
 /* Starts the services whose dependencies are ready, or else waits for a child. Returns false at the
  * end. */
-static bool advance_rollouts(struct multi_service_release *r)
+static bool advance_rollouts(struct multi_service_deploy_state *r)
 {
     for (size_t i = 0; i < r->d->count && r->followers < FOLLOWERS_MAX; i++) {
         if (r->d->services[i].is_chosen && r->rollouts[i].state == SERVICE_ROLLOUT_WAITING &&
@@ -287,7 +288,7 @@ static json_t *take_rollout_result(struct service_rollout *rollout, const char *
     return result;
 }
 
-static int print_deploy_summary(struct multi_service_release *r)
+static int print_deploy_summary(struct multi_service_deploy_state *r)
 {
     const struct cli_work *work = r->d->work;
     json_t *results = json_object();
@@ -317,9 +318,9 @@ static int print_deploy_summary(struct multi_service_release *r)
 }
 
 /* for the signal handler; NULL after the end */
-static const struct multi_service_release *interruptible;
+static const struct multi_service_deploy_state *interruptible;
 
-static void write_error(const char *text)
+static void write_stderr_signal_safe(const char *text)
 {
     const ssize_t written = write(STDERR_FILENO, text, strlen(text));
     (void)written;
@@ -327,16 +328,17 @@ static void write_error(const char *text)
 
 static void on_interrupt(int signal)
 {
-    const struct multi_service_release *r = interruptible;
+    const struct multi_service_deploy_state *r = interruptible;
     bool has_names = false;
     for (size_t i = 0; r != NULL && i < r->d->count; i++) {
         if (r->d->services[i].is_chosen && r->rollouts[i].state == SERVICE_ROLLOUT_WAITING) {
-            write_error(has_names ? ", " : "flotilla deploy: interrupted; not deployed: ");
-            write_error(r->d->services[i].name);
+            write_stderr_signal_safe(has_names ? ", "
+                                               : "flotilla deploy: interrupted; not deployed: ");
+            write_stderr_signal_safe(r->d->services[i].name);
             has_names = true;
         }
     }
-    write_error(has_names ? "; run the command again to deploy them\n" : "");
+    write_stderr_signal_safe(has_names ? "; run the command again to deploy them\n" : "");
     (void)raise(signal);
 }
 
@@ -346,7 +348,7 @@ int cli_deploy_release(struct deploy_command *d)
         return release_single_service(d, d->services);
     }
     const struct sigaction action = {.sa_handler = on_interrupt, .sa_flags = (int)SA_RESETHAND};
-    struct multi_service_release *r = mem_alloc(sizeof(*r));
+    struct multi_service_deploy_state *r = mem_alloc(sizeof(*r));
     r->d = d;
     for (size_t i = 0; i < d->count; i++) {
         r->rollouts[i].output_fd = -1;

@@ -26,7 +26,7 @@ static const char *isolation_problem_of(const json_t *node, const json_t *status
     return client_text(is_contacted ? status : node, "not_isolated");
 }
 
-void cli_deploy_warn_of_isolation(const struct client *client)
+void cli_deploy_warn_if_not_isolated(const struct client *client)
 {
     json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
     json_t *answer = cli_fleet_try_get(client, "/v1/fleet/nodes?stale");
@@ -70,7 +70,7 @@ static void warn_of_route_conflict(const struct client *client, const char *id, 
 
 /* Without this warning, the release would become stable but receive no requests, with no visible
  * reason. */
-void cli_deploy_warn_of_routes(const struct deploy_service *s)
+void cli_deploy_warn_of_route_conflicts(const struct deploy_service *s)
 {
     const struct client *client = &s->work.client;
     const char *name = s->name;
@@ -123,7 +123,7 @@ static void warn_of_unuploaded_file(const struct deploy_command *d, const struct
 
 /* True if the user probably expects $`name` to be expanded. Other names may be part of a password,
  * or placeholders that the application expands, as Spring does. */
-static bool is_instance_variable(const struct deploy_service *s, struct bytes name)
+static bool resembles_expandable_variable(const struct deploy_service *s, struct bytes name)
 {
     static const char *const NAMES[] = {"PORT", "HOST", "HOME", "PATH", "PWD", "STATE_DIRECTORY"};
     const json_t *env = json_object_get(s->json, "env");
@@ -147,7 +147,7 @@ static void warn_of_variable_reference(const struct deploy_service *s, const cha
         at += at[1] == '{' ? 2 : 1;
         const struct bytes name = bytes_of(
             at, strspn(at, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"));
-        if (is_instance_variable(s, name)) {
+        if (resembles_expandable_variable(s, name)) {
             (void)client_fail(
                 &s->work.client, CLIENT_OK,
                 "warning: env.%s contains $%.*s, which is passed literally; to "

@@ -39,7 +39,7 @@ static int roll_service_back(const struct cli_work *work)
         return cli_usage(work->call, "invalid release number \"%s\"", work->words.at[1]);
     }
     (void)snprintf(body, sizeof(body), "{\"release\": %llu}", (unsigned long long)to);
-    struct cli_watch watch;
+    struct cli_api_resource_watch watch;
     json_t *answer = NULL;
     client_find_key(&work->client);
     cli_watch_open(&watch, work);
@@ -66,7 +66,7 @@ int cli_rollback(const struct cli_work *work)
 
 int cli_fleet_promote(const struct cli_work *work)
 {
-    struct cli_watch watch;
+    struct cli_api_resource_watch watch;
     char path[CLI_FLEET_PATH_MAX];
     json_t *service = NULL;
     json_t *answer = NULL;
@@ -154,7 +154,8 @@ static int print_action_result(const struct cli_work *work, const char *name, co
     return CLIENT_OK;
 }
 
-static int wait_for_action(struct cli_watch *watch, const char *name, const char *action)
+static int wait_for_action(struct cli_api_resource_watch *watch, const char *name,
+                           const char *action)
 {
     const struct cli_work *work = watch->work;
     struct stall_timer stall = {0, 0};
@@ -184,7 +185,7 @@ static int wait_for_action(struct cli_watch *watch, const char *name, const char
 
 static int send_action_and_wait(const struct cli_work *work, const char *action, const char *body)
 {
-    struct cli_watch watch;
+    struct cli_api_resource_watch watch;
     json_t *answer = NULL;
     cli_watch_open(&watch, work);
     int code = cli_fleet_send_action(work, work->words.at[0], action, body, &answer);
@@ -265,19 +266,20 @@ static unsigned count_instances_on_node(const json_t *services, uint64_t node, c
             continue;
         }
         JSON_IN_FOREACH (one, instances) {
-            if (client_number(one, "node_id") == node && cli_fleet_has_field(one, "alive")) {
+            if (client_number(one, "node_id") == node && cli_fleet_field_is_truthy(one, "alive")) {
                 left++;
-                *ret_waiting =
-                    is_action_blocked(service, "drain") && cli_fleet_has_field(service, "problem")
-                        ? service
-                        : *ret_waiting;
+                *ret_waiting = is_action_blocked(service, "drain") &&
+                                       cli_fleet_field_is_truthy(service, "problem")
+                                   ? service
+                                   : *ret_waiting;
             }
         }
     }
     return left;
 }
 
-static int wait_until_drained(struct cli_watch *watch, uint64_t node, const json_t *tied)
+static int wait_until_drained(struct cli_api_resource_watch *watch, uint64_t node,
+                              const json_t *tied)
 {
     const struct cli_work *work = watch->work;
     struct stall_timer stall = {0, 0};
@@ -302,8 +304,8 @@ static int wait_until_drained(struct cli_watch *watch, uint64_t node, const json
             cli_fleet_print(work, "  %u remaining", left);
         }
         if (has_stall_timed_out(&stall, work, waiting != NULL, left)) {
-            cli_fleet_print_quoted(work,
-                                   "  waiting: ", bytes_of_str(client_text(waiting, "waiting")));
+            cli_fleet_print_prefixed_lines(
+                work, "  waiting: ", bytes_of_str(client_text(waiting, "waiting")));
             return client_fail(&work->client, CLIENT_FAILED,
                                "timed out because %s cannot be rescheduled; the drain remains in "
                                "effect; see flotilla why %s",
@@ -315,7 +317,7 @@ static int wait_until_drained(struct cli_watch *watch, uint64_t node, const json
 
 int cli_fleet_drain(const struct cli_work *work)
 {
-    struct cli_watch watch;
+    struct cli_api_resource_watch watch;
     char path[CLI_FLEET_PATH_MAX];
     json_t *answer = NULL;
     uint64_t node = 0;

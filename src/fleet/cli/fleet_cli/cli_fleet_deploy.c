@@ -19,8 +19,8 @@ static int check_node_version(const struct deploy_service *s)
 
 /* Has a node validate the service for --check. An unreachable node is only a warning, so that files
  * can be checked where no node runs; `*is_reachable` is then cleared. */
-static int check_on_node(const struct deploy_command *d, const struct deploy_service *s,
-                         bool *is_reachable)
+static int validate_service_on_node(const struct deploy_command *d, const struct deploy_service *s,
+                                    bool *is_reachable)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -48,10 +48,10 @@ static int check_on_node(const struct deploy_command *d, const struct deploy_ser
 static int check_services(const struct deploy_command *d)
 {
     bool is_reachable = true;
-    CLIENT_TRY(cli_deploy_print(d));
+    CLIENT_TRY(cli_deploy_print_resolved_file(d));
     for (size_t i = 0; i < d->count && is_reachable; i++) {
         if (d->services[i].is_chosen) {
-            CLIENT_TRY(check_on_node(d, &d->services[i], &is_reachable));
+            CLIENT_TRY(validate_service_on_node(d, &d->services[i], &is_reachable));
         }
     }
     return CLIENT_OK;
@@ -101,7 +101,7 @@ static void print_upload_summary(const struct deploy_service *s, const struct up
                     upload->sent_bytes == 0 ? "; already uploaded" : sent);
 }
 
-static int upload_service(const struct deploy_command *d, struct deploy_service *s)
+static int upload_service_directory(const struct deploy_command *d, struct deploy_service *s)
 {
     const struct manifest *m = &s->manifest;
     struct upload_result upload;
@@ -131,12 +131,12 @@ static int upload_service(const struct deploy_command *d, struct deploy_service 
 }
 
 /* Uploads everything that the release refers to, and completes `s->json`. */
-static int prepare_service(const struct deploy_command *d, struct deploy_service *s)
+static int upload_service_image_and_files(const struct deploy_command *d, struct deploy_service *s)
 {
     if (manifest_is_container(&s->manifest)) {
         CLIENT_TRY(cli_deploy_resolve_image(d, s));
     }
-    return s->manifest.dir.len > 0 ? upload_service(d, s) : CLIENT_OK;
+    return s->manifest.dir.len > 0 ? upload_service_directory(d, s) : CLIENT_OK;
 }
 
 static int deploy_services(struct deploy_command *d)
@@ -148,7 +148,7 @@ static int deploy_services(struct deploy_command *d)
     }
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
-            CLIENT_TRY(prepare_service(d, &d->services[i]));
+            CLIENT_TRY(upload_service_image_and_files(d, &d->services[i]));
         }
     }
     return cli_deploy_release(d);
@@ -171,7 +171,7 @@ static int deploy_loaded_file(struct deploy_command *d)
         CLIENT_TRY(deploy_services(d));
     }
     if (expects_isolation) {
-        cli_deploy_warn_of_isolation(&d->work->client);
+        cli_deploy_warn_if_not_isolated(&d->work->client);
     }
     return CLIENT_OK;
 }
@@ -194,7 +194,7 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
         memcpy(ret_name, d->services->name, CLI_FLEET_TEXT_MAX);
         code = deploy_loaded_file(d);
     }
-    cli_deploy_unload(d);
+    cli_deploy_free(d);
     mem_free(d);
     return code;
 }

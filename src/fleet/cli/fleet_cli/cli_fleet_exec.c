@@ -32,7 +32,7 @@ struct exec_relay {
 /* ---- choosing the instance ------------------------------------------------------------------- */
 
 /* Returns how well the instance suits a caller that named only the service; 0 if not at all. */
-static int rank_instance(const json_t *instance)
+static int score_instance_for_exec(const json_t *instance)
 {
     if (!json_is_true(json_object_get(instance, "alive")) || client_number(instance, "pid") == 0 ||
         !cli_fleet_field_is(instance, "node_state", "alive")) {
@@ -78,7 +78,7 @@ static int choose_instance(const struct cli_work *work, struct writer *w, uint32
     for (size_t i = 0; i < json_array_size(instances); i++) {
         const json_t *instance = json_array_get(instances, i);
         if (is_instance ? cli_fleet_field_is(instance, "id", name)
-                        : rank_instance(instance) > rank_instance(best)) {
+                        : score_instance_for_exec(instance) > score_instance_for_exec(best)) {
             best = instance;
         }
     }

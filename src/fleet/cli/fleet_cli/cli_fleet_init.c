@@ -33,12 +33,12 @@ static void write_init_field(struct writer *w, const char *key, const char *valu
 
 /* True if the Dockerfile is the only known way to run the project. A process is preferred, because
  * it needs no builder and no container runtime. */
-static bool needs_image(const struct cli_project *project)
+static bool is_dockerfile_only_project(const struct cli_detected_project *project)
 {
     return project->kind == NULL && project->dockerfile != NULL;
 }
 
-static void write_init_process(struct writer *w, const struct cli_project *project)
+static void write_run_command_section(struct writer *w, const struct cli_detected_project *project)
 {
     if (project->kind == NULL) {
         CLI_WRITE(w, "# Replace this with the command that starts your service.\n");
@@ -59,19 +59,20 @@ static void write_init_process(struct writer *w, const struct cli_project *proje
     }
 }
 
-static enum err write_init_file(const struct cli_project *project, struct buf *to)
+static enum err format_starter_service_file(const struct cli_detected_project *project,
+                                            struct buf *to)
 {
     struct writer w = writer_of(to);
     CLI_WRITE(&w, "# Flotilla service file. For all keys, run: flotilla help service-file\n");
     write_init_field(&w, "name", project->name);
-    if (needs_image(project)) {
+    if (is_dockerfile_only_project(project)) {
         CLI_WRITE(&w,
                   "# The image is built from the %s by buildah, podman or docker.\nbuild: .\n"
                   "# The port that the container listens on, unless the image exposes it:\n# port: "
                   "8080\n",
                   project->dockerfile);
     } else {
-        write_init_process(&w, project);
+        write_run_command_section(&w, project);
     }
     if (project->is_worker) {
         CLI_WRITE(&w, "listen: none\n\n");
@@ -84,7 +85,7 @@ static enum err write_init_file(const struct cli_project *project, struct buf *t
 }
 
 /* The command may come from the user's Procfile, so the result is validated like any other file. */
-static enum err check_init_file(struct bytes text, struct err_note *note)
+static enum err validate_starter_service_file(struct bytes text, struct err_note *note)
 {
     struct arena arena;
     struct manifest manifest;
@@ -120,10 +121,10 @@ static int create_init_file(const struct client *client, const char *path, const
         "check that the directory exists and is writable");
 }
 
-static void print_next_steps(const struct cli_project *project, const char *shown)
+static void print_next_steps(const struct cli_detected_project *project, const char *shown)
 {
     int step = 1;
-    if (needs_image(project)) {
+    if (is_dockerfile_only_project(project)) {
         (void)printf("Detected a %s. Created %s for the service \"%s\".\n\nNext steps:\n"
                      "  %d. Set \"port\" to the port that the container listens on\n",
                      project->dockerfile, shown, project->name, step++);
@@ -143,7 +144,7 @@ static void print_next_steps(const struct cli_project *project, const char *show
     (void)printf("  %d. If no cluster is running, start a local one: flotilla dev\n"
                  "  %d. Deploy from the project's directory: flotilla deploy\n",
                  step, step + 1);
-    if (project->dockerfile != NULL && !needs_image(project)) {
+    if (project->dockerfile != NULL && !is_dockerfile_only_project(project)) {
         (void)printf("\nTo deploy a container from the %s instead, use \"build: .\" as the file "
                      "describes.\n",
                      project->dockerfile);
@@ -167,13 +168,13 @@ int cli_fleet_init(const struct cli_call *call)
     (void)snprintf(shown, sizeof(shown), "%.250s", args.count > 0 ? path : CLI_FLEET_FILE);
     text_hide_controls((uint8_t *)shown, strlen(shown));
     const struct client client = {.command = call->title};
-    struct cli_project project = {.client = &client, .dir = dir};
+    struct cli_detected_project project = {.client = &client, .dir = dir};
     struct err_note note = {{0}};
     struct buf text;
     cli_project_detect(&project);
     buf_init(&text, INIT_TEXT_MAX);
-    CHECK_OK(write_init_file(&project, &text));
-    if (check_init_file(buf_bytes(&text), &note) == ERR_OK) {
+    CHECK_OK(format_starter_service_file(&project, &text));
+    if (validate_starter_service_file(buf_bytes(&text), &note) == ERR_OK) {
         code = create_init_file(&client, path, shown, buf_bytes(&text));
     } else {
         code = client_fail(&client, CLIENT_FAILED,

@@ -19,16 +19,17 @@ static void print_ended_tasks(const struct cli_work *work, const json_t *run, js
     const json_t *tasks = json_object_get(run, "instances");
     JSON_IN_FOREACH (task, tasks) {
         char end[CLI_FLEET_TEXT_MAX];
-        if (cli_fleet_has_field(task, "alive") ||
+        if (cli_fleet_field_is_truthy(task, "alive") ||
             json_object_get(printed, client_text(task, "id")) != NULL) {
             continue;
         }
         (void)json_object_set(printed, client_text(task, "id"), json_true());
         cli_fleet_print(work, "task %u on %s: %s", cli_fleet_uint_field(task, "task"),
                         client_text(task, "node"),
-                        cli_fleet_has_field(task, "cause") ? cli_fleet_describe_exit(task, end)
-                                                           : "did not finish");
-        cli_fleet_print_quoted(work, "    | ", json_in_text(json_object_get(task, "text")));
+                        cli_fleet_field_is_truthy(task, "cause")
+                            ? cli_fleet_describe_exit(task, end)
+                            : "did not finish");
+        cli_fleet_print_prefixed_lines(work, "    | ", json_in_text(json_object_get(task, "text")));
     }
 }
 
@@ -36,15 +37,15 @@ static int print_run_outcome(const struct cli_work *work, const char *name, cons
 {
     const bool is_done = cli_fleet_field_is(run, "state", "done");
     const uint64_t took_ms = cli_fleet_time_field(run, "since") - cli_fleet_time_field(run, "made");
-    cli_fleet_print(work, "%s: run %u %s after %.1fs%s%s", name,
-                    cli_fleet_uint_field(run, "number"), is_done ? "succeeded" : "FAILED",
-                    (double)(int64_t)took_ms / 1000, cli_fleet_has_field(run, "reason") ? ": " : "",
-                    client_text(run, "reason"));
+    cli_fleet_print(
+        work, "%s: run %u %s after %.1fs%s%s", name, cli_fleet_uint_field(run, "number"),
+        is_done ? "succeeded" : "FAILED", (double)(int64_t)took_ms / 1000,
+        cli_fleet_field_is_truthy(run, "reason") ? ": " : "", client_text(run, "reason"));
     int code = work->options.json ? client_print_json(&work->client, run) : CLIENT_OK;
     return is_done ? code : CLIENT_FAILED;
 }
 
-static int follow_run(struct cli_watch *watch, const char *name, unsigned number)
+static int follow_run(struct cli_api_resource_watch *watch, const char *name, unsigned number)
 {
     const struct cli_work *work = watch->work;
     char path[CLI_FLEET_PATH_MAX];
@@ -52,7 +53,7 @@ static int follow_run(struct cli_watch *watch, const char *name, unsigned number
     int code = CLIENT_OK;
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/runs/%u", name, number);
     cli_watch_exit_on_interrupt(watch, "the run", name);
-    while (code == CLIENT_OK && !cli_fleet_has_field(watch->now, "ended")) {
+    while (code == CLIENT_OK && !cli_fleet_field_is_truthy(watch->now, "ended")) {
         code = cli_watch_next(watch, path, RUN_WAIT_MS);
         if (code == CLIENT_OK && watch->now == NULL) {
             code = client_fail(&work->client, CLIENT_FAILED, "run %u of %s no longer exists",
@@ -81,7 +82,7 @@ static int deploy_job_file(const struct cli_work *work, char ret_name[CLI_FLEET_
 
 static int run_job(const struct cli_work *work, const char *body)
 {
-    struct cli_watch watch;
+    struct cli_api_resource_watch watch;
     char name[CLI_FLEET_TEXT_MAX];
     json_t *answer = NULL;
     int code = CLIENT_OK;
@@ -139,7 +140,7 @@ static int run_job_with_args(const struct cli_work *work, char *const *args, int
     return code;
 }
 
-int cli_fleet_job_command(const struct cli_call *call)
+int cli_fleet_job_parse_and_run(const struct cli_call *call)
 {
     struct cli_call head = *call;
     struct cli_work work;
@@ -170,8 +171,8 @@ static void add_run_row(struct grid *grid, const json_t *job, const json_t *run)
     const char *reason = client_text(run, "reason");
     cli_field_cell(grid, job, "name");
     grid_cell(grid, "%s%s%s%s",
-              cli_fleet_has_field(job, "schedule") ? client_text(job, "schedule") : "-",
-              cli_fleet_has_field(job, "timezone") ? " " : "", client_text(job, "timezone"),
+              cli_fleet_field_is_truthy(job, "schedule") ? client_text(job, "schedule") : "-",
+              cli_fleet_field_is_truthy(job, "timezone") ? " " : "", client_text(job, "timezone"),
               cli_fleet_field_is(job, "state", "stopped") ? " (stopped)" : "");
     cli_field_cell(grid, run, "number");
     cli_field_cell(grid, run, "state");
@@ -219,7 +220,8 @@ static int print_one_run(const struct cli_work *work, const json_t *run)
     json_decref(printed);
     cli_fleet_print(work, "%s: run %u is %s%s%s", work->words.at[0],
                     cli_fleet_uint_field(run, "number"), client_text(run, "state"),
-                    cli_fleet_has_field(run, "reason") ? ": " : "", client_text(run, "reason"));
+                    cli_fleet_field_is_truthy(run, "reason") ? ": " : "",
+                    client_text(run, "reason"));
     return work->options.json ? client_print_json(&work->client, run) : CLIENT_OK;
 }
 

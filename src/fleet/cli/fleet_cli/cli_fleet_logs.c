@@ -77,8 +77,9 @@ static bool text_ends_with_line(struct bytes text, struct bytes line)
 
 /* Fetches and prints the next page of the instance's output. Returns true if more lines may be
  * available immediately. */
-static bool print_more_output(struct cli_output_cursor *output, const struct cli_watch *watch,
-                              const json_t *instance, uint64_t since_ms)
+static bool print_more_output(struct cli_instance_log_cursor *output,
+                              const struct cli_api_resource_watch *watch, const json_t *instance,
+                              uint64_t since_ms)
 {
     char query[CLI_FLEET_PATH_MAX];
     char more[CLI_FLEET_PATH_MAX];
@@ -94,14 +95,15 @@ static bool print_more_output(struct cli_output_cursor *output, const struct cli
     const size_t known = output->at_time;
     for (size_t i = known; i < count; i++) {
         const struct bytes text = json_in_text(json_array_get(lines[i].value, 1));
-        cli_fleet_print_quoted(watch->work, "    | ", text.len > 0 ? text : BYTES_LITERAL("\n"));
+        cli_fleet_print_prefixed_lines(watch->work, "    | ",
+                                       text.len > 0 ? text : BYTES_LITERAL("\n"));
         output->at_time = lines[i].time == output->time ? output->at_time + 1 : 1;
         output->time = lines[i].time;
     }
     const struct bytes report = json_in_text(json_object_get(instance, "text"));
     for (size_t i = count; i > 0 && !output->is_whole && count - i < LAST_LINES; i--) {
         output->is_whole =
-            !cli_fleet_has_field(instance, "alive") && count < OUTPUT_LINES &&
+            !cli_fleet_field_is_truthy(instance, "alive") && count < OUTPUT_LINES &&
             text_ends_with_line(report, json_in_text(json_array_get(lines[i - 1].value, 1)));
     }
     mem_free(lines);
@@ -109,11 +111,12 @@ static bool print_more_output(struct cli_output_cursor *output, const struct cli
     return count == OUTPUT_LINES && count > known;
 }
 
-void cli_output_print(struct cli_output_cursor *output, const struct cli_watch *watch,
-                      const json_t *instance, uint64_t since_ms)
+void cli_print_new_instance_output(struct cli_instance_log_cursor *output,
+                                   const struct cli_api_resource_watch *watch,
+                                   const json_t *instance, uint64_t since_ms)
 {
     const struct bytes report = json_in_text(json_object_get(instance, "text"));
-    const bool has_ended = !cli_fleet_has_field(instance, "alive");
+    const bool has_ended = !cli_fleet_field_is_truthy(instance, "alive");
     const bool has_more = has_ended && text_trim(report).len > 0;
     for (int tries = 0; tries < (has_more ? OUTPUT_TRIES : 1) && !output->is_whole;) {
         cli_pause_ms(tries > 0 ? OUTPUT_PAUSE_MS : 0);
@@ -123,6 +126,6 @@ void cli_output_print(struct cli_output_cursor *output, const struct cli_watch *
         if (output->time > 0) {
             cli_fleet_print(watch->work, "    end of the output:");
         }
-        cli_fleet_print_quoted(watch->work, "    | ", report);
+        cli_fleet_print_prefixed_lines(watch->work, "    | ", report);
     }
 }

@@ -51,7 +51,7 @@ static void add_service_row(struct grid *grid, const json_t *service)
     } else {
         grid_cell(grid, "%u/%u", cli_fleet_uint_field(service, "ready"),
                   cli_fleet_uint_field(service, "count"));
-        if (cli_fleet_has_field(service, "pinned")) {
+        if (cli_fleet_field_is_truthy(service, "pinned")) {
             grid_cell(grid, "manual");
         } else if (min < max) {
             grid_cell(grid, "%u-%u", min, max);
@@ -124,7 +124,7 @@ static int print_instances(const struct cli_work *work, const json_t *services)
     for (size_t i = 0; i < json_array_size(services); i++) {
         const json_t *instances = json_object_get(json_array_get(services, i), "instances");
         JSON_IN_FOREACH (one, instances) {
-            if (cli_fleet_has_field(one, "alive") || cli_fleet_is_unhealthy(one)) {
+            if (cli_fleet_field_is_truthy(one, "alive") || cli_fleet_is_unhealthy(one)) {
                 add_instance_row(&grid, one);
                 rows++;
             }
@@ -151,7 +151,7 @@ static int print_fleet_nodes(const struct cli_work *work, const json_t *nodes)
         grid_cell(&grid, "%s%s",
                   cli_fleet_field_is(node, "state", "unseen") ? "unreachable"
                                                               : client_text(node, "state"),
-                  cli_fleet_has_field(node, "draining") ? ", drained" : "");
+                  cli_fleet_field_is_truthy(node, "draining") ? ", drained" : "");
         cli_field_cell(&grid, taken, "instances");
         add_usage_cells(&grid, node);
         grid_cell(&grid, "%llu of %llu", (unsigned long long)client_number(taken, "memory") >> 20,
@@ -168,11 +168,11 @@ void cli_fleet_print_node_warnings(const struct cli_work *work, const json_t *no
 {
     JSON_IN_FOREACH (node, nodes) {
         const char *name = client_text(node, "name");
-        if (cli_fleet_has_field(node, "refusal")) {
+        if (cli_fleet_field_is_truthy(node, "refusal")) {
             cli_fleet_print(work, "%s cannot run instances: %s", name,
                             client_text(node, "refusal"));
         }
-        if (cli_fleet_has_field(node, "warning")) {
+        if (cli_fleet_field_is_truthy(node, "warning")) {
             cli_fleet_print(work, "warning from %s: %s", name, client_text(node, "warning"));
         }
     }
@@ -203,7 +203,7 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
     cli_fleet_print_node_warnings(work, nodes);
     JSON_IN_FOREACH (service, services) {
         const char *name = client_text(service, "name");
-        if (cli_fleet_has_field(service, "problem")) {
+        if (cli_fleet_field_is_truthy(service, "problem")) {
             cli_fleet_print(work, "%s %s: flotilla why %s", name, describe_service_problem(service),
                             name);
         }

@@ -16,15 +16,15 @@ enum {
 };
 
 struct rollout_follower {
-    struct cli_watch *watch;
+    struct cli_api_resource_watch *watch;
     const struct cli_work *work;
     const char *name;
     unsigned number;
     const json_t *release;
     /* already reported, by instance ID: whether a test has ended, or the state a server waits in */
     json_t *printed;
-    struct cli_output_cursor output; /* output position of the running test */
-    char stage[CLI_FLEET_PATH_MAX];  /* the rollout stage that was printed last */
+    struct cli_instance_log_cursor output; /* output position of the running test */
+    char stage[CLI_FLEET_PATH_MAX];        /* the rollout stage that was printed last */
     char counts[CLI_FLEET_TEXT_MAX];
 };
 
@@ -47,20 +47,20 @@ static bool print_test_progress(struct rollout_follower *f, const json_t *instan
     const char *role = client_text(instance, "role");
     const char *kind = strcmp(role, "release") == 0 ? "command" : "test";
     const json_t *printed = json_object_get(f->printed, id);
-    const bool alive = cli_fleet_has_field(instance, "alive");
+    const bool alive = cli_fleet_field_is_truthy(instance, "alive");
     char end[CLI_FLEET_TEXT_MAX];
     if (json_is_true(printed) || f->work->options.json) {
         return false;
     }
     if (printed == NULL) {
-        f->output = (struct cli_output_cursor){.time = 0};
+        f->output = (struct cli_instance_log_cursor){.time = 0};
         cli_fleet_print(f->work, "  %s %s is running on %s", role, kind,
                         client_text(instance, "node"));
     }
-    cli_output_print(&f->output, f->watch, instance,
-                     cli_fleet_time_field(f->release, "made") - CLOCKS_APART_MS);
+    cli_print_new_instance_output(&f->output, f->watch, instance,
+                                  cli_fleet_time_field(f->release, "made") - CLOCKS_APART_MS);
     (void)json_object_set_new(f->printed, id, json_boolean(!alive));
-    if (!alive && cli_fleet_has_field(instance, "cause")) {
+    if (!alive && cli_fleet_field_is_truthy(instance, "cause")) {
         cli_fleet_print(f->work, "  %s %s finished: %s", role, kind,
                         cli_fleet_describe_exit(instance, end));
     }
@@ -75,7 +75,7 @@ static bool has_unreported_problem(const struct rollout_follower *f, const json_
     const char *id = client_text(instance, "id");
     const char *state = client_text(instance, "state");
     if ((strcmp(state, "fetching") == 0 || strcmp(state, "starting") == 0) &&
-        cli_fleet_has_field(instance, "text")) {
+        cli_fleet_field_is_truthy(instance, "text")) {
         return cli_fleet_time_field(instance, "since") + WAIT_USUAL_MS < loop_wall_clock() &&
                !cli_fleet_field_is(f->printed, id, state) &&
                json_object_set_new(f->printed, id, json_string(state)) == 0;
@@ -102,7 +102,7 @@ static bool print_instance_progress(struct rollout_follower *f)
                                       cli_fleet_field_is(one, "wish", "serving");
             if (is_this_release && troubles < TROUBLES_SHOWN && has_unreported_problem(f, one)) {
                 troubles++;
-                cli_fleet_print_instance(f->work, one);
+                cli_fleet_print_instance_state(f->work, one);
             }
         } else if (is_this_release && !tests && !cli_fleet_field_is(one, "role", "task")) {
             tests = print_test_progress(f, one);
@@ -110,7 +110,7 @@ static bool print_instance_progress(struct rollout_follower *f)
     }
     (void)snprintf(counts, sizeof(counts), "%u new, %u old", ready[1], ready[0]);
     if (ready[1] > 0 && strcmp(counts, f->counts) != 0 &&
-        !cli_fleet_has_field(f->release, "ended")) {
+        !cli_fleet_field_is_truthy(f->release, "ended")) {
         cli_fleet_print(f->work, "  serving: %s; %u desired", counts,
                         cli_fleet_uint_field(f->watch->now, "count"));
         memcpy(f->counts, counts, sizeof(counts));
@@ -173,7 +173,7 @@ static int print_rollout_outcome(const struct rollout_follower *f, int code)
         const char *reason = client_text(f->release, "reason");
         const size_t len = strcspn(reason, "\n");
         if (reason[len] != '\0' && !cli_fleet_failed_a_test(f->release)) {
-            cli_fleet_print_quoted(f->work, "    | ", bytes_of_str(reason));
+            cli_fleet_print_prefixed_lines(f->work, "    | ", bytes_of_str(reason));
         }
         if (stable > 0) {
             (void)snprintf(runs, sizeof(runs), "release %u remains active", stable);
@@ -197,7 +197,7 @@ static bool print_outcome_if_ended(const struct rollout_follower *f, int *ret_co
     if (is_stable ||
         (fleet_options(f->work)->no_watch && cli_fleet_field_is(f->release, "phase", "watching"))) {
         *ret_code = print_rollout_outcome(f, CLIENT_OK);
-    } else if (cli_fleet_has_field(f->release, "ended")) {
+    } else if (cli_fleet_field_is_truthy(f->release, "ended")) {
         *ret_code = print_rollout_outcome(f, CLIENT_FAILED);
     } else {
         return false;
@@ -205,14 +205,15 @@ static bool print_outcome_if_ended(const struct rollout_follower *f, int *ret_co
     return true;
 }
 
-bool cli_fleet_is_available(const json_t *service)
+bool cli_fleet_service_can_serve(const json_t *service)
 {
     return cli_fleet_field_is(service, "state", "sleeping") ||
            (cli_fleet_uint_field(service, "ready") > 0 &&
             cli_fleet_uint_field(service, "count") > 0);
 }
 
-int cli_fleet_follow_rollout(struct cli_watch *watch, const char *name, unsigned release)
+int cli_fleet_follow_rollout(struct cli_api_resource_watch *watch, const char *name,
+                             unsigned release)
 {
     struct rollout_follower f = {
         .watch = watch, .work = watch->work, .name = name, .number = release};
@@ -234,7 +235,7 @@ int cli_fleet_follow_rollout(struct cli_watch *watch, const char *name, unsigned
         const bool tested = tests;
         /* print the rest of the test's output before the next stage */
         tests = tested && print_instance_progress(&f);
-        if (!cli_fleet_has_field(f.release, "ended")) {
+        if (!cli_fleet_field_is_truthy(f.release, "ended")) {
             print_rollout_stage(&f);
             cli_watch_print_wait_reason(watch);
         }
@@ -243,7 +244,7 @@ int cli_fleet_follow_rollout(struct cli_watch *watch, const char *name, unsigned
             break;
         }
         if (watch->serving_fd >= 0 && cli_fleet_field_is(f.release, "phase", "watching") &&
-            cli_fleet_is_available(watch->now) && write(watch->serving_fd, "", 1) == 1) {
+            cli_fleet_service_can_serve(watch->now) && write(watch->serving_fd, "", 1) == 1) {
             watch->serving_fd = -1;
         }
     }

@@ -21,7 +21,7 @@ bool cli_fleet_field_is(const json_t *object, const char *key, const char *text)
     return strcmp(client_text(object, key), text) == 0;
 }
 
-bool cli_fleet_has_field(const json_t *object, const char *key)
+bool cli_fleet_field_is_truthy(const json_t *object, const char *key)
 {
     const json_t *value = json_object_get(object, key);
     return json_is_true(value) || json_string_length(value) > 0;
@@ -107,12 +107,13 @@ void cli_fleet_print(const struct cli_work *work, const char *format, ...)
     print_fleet_line(work, "", first);
     /* prefix the further lines, so that quoted output cannot be mistaken for CLI messages */
     if (first.len < rest.len) {
-        cli_fleet_print_quoted(work, "    | ", bytes_from(rest, first.len + 1));
+        cli_fleet_print_prefixed_lines(work, "    | ", bytes_from(rest, first.len + 1));
     }
     mem_free(text);
 }
 
-void cli_fleet_print_quoted(const struct cli_work *work, const char *before, struct bytes text)
+void cli_fleet_print_prefixed_lines(const struct cli_work *work, const char *before,
+                                    struct bytes text)
 {
     while (text.len > 0) {
         struct bytes line = bytes_of(text.data, bytes_find(text, '\n'));
@@ -146,7 +147,7 @@ static const char *verb_of_state(const json_t *instance)
                                                                : "is";
 }
 
-void cli_fleet_print_instance(const struct cli_work *work, const json_t *instance)
+void cli_fleet_print_instance_state(const struct cli_work *work, const json_t *instance)
 {
     char end[CLI_FLEET_TEXT_MAX];
     char state[CLI_FLEET_TEXT_MAX];
@@ -160,7 +161,7 @@ void cli_fleet_print_instance(const struct cli_work *work, const json_t *instanc
                     client_text(instance, "node"),
                     cli_fleet_field_is(instance, "node_state", "alive") ? "" : " (unreachable)",
                     verb_of_state(instance), underscores_to_spaces(state),
-                    cli_fleet_has_field(instance, "cause") ? "; last exit: " : "",
+                    cli_fleet_field_is_truthy(instance, "cause") ? "; last exit: " : "",
                     cli_fleet_describe_exit(instance, end), restarts);
-    cli_fleet_print_quoted(work, "    | ", json_in_text(json_object_get(instance, "text")));
+    cli_fleet_print_prefixed_lines(work, "    | ", json_in_text(json_object_get(instance, "text")));
 }

@@ -121,7 +121,8 @@ static void exit_on_signal(int signal)
     _exit(EXIT_BY_SIGNAL + signal);
 }
 
-void cli_watch_exit_on_interrupt(const struct cli_watch *watch, const char *what, const char *name)
+void cli_watch_exit_on_interrupt(const struct cli_api_resource_watch *watch, const char *what,
+                                 const char *name)
 {
     const struct sigaction action = {.sa_handler = exit_on_signal};
     (void)snprintf(interrupt_message, sizeof(interrupt_message),
@@ -134,9 +135,10 @@ void cli_watch_exit_on_interrupt(const struct cli_watch *watch, const char *what
 
 /* ---- watching for changes -------------------------------------------------------------------- */
 
-void cli_watch_open(struct cli_watch *watch, const struct cli_work *work)
+void cli_watch_open(struct cli_api_resource_watch *watch, const struct cli_work *work)
 {
-    *watch = (struct cli_watch){.work = work, .client = work->client, .serving_fd = -1};
+    *watch =
+        (struct cli_api_resource_watch){.work = work, .client = work->client, .serving_fd = -1};
     /* Fetch the member list for failover. Members advertise only their plaintext port, so a TLS
      * client does not fail over. */
     if (!work->client.secure && !fleet_options(work)->detach) {
@@ -144,14 +146,14 @@ void cli_watch_open(struct cli_watch *watch, const struct cli_work *work)
     }
 }
 
-void cli_watch_close(struct cli_watch *watch)
+void cli_watch_close(struct cli_api_resource_watch *watch)
 {
     json_decref(watch->now);
     json_decref(watch->before);
     json_decref(watch->status);
 }
 
-static void fail_over_to_next_node(struct cli_watch *watch)
+static void fail_over_to_next_node(struct cli_api_resource_watch *watch)
 {
     const json_t *members = json_object_get(watch->status, "members");
     const struct client *first = &watch->work->client;
@@ -166,8 +168,8 @@ static void fail_over_to_next_node(struct cli_watch *watch)
 
 /* Sends one request for the watched resource. Returns CLIENT_UNREACHABLE, without printing an
  * error, if the request should be retried on another node. */
-static int request_watched_resource(struct cli_watch *watch, const char *target, unsigned wait_ms,
-                                    json_t **ret_answer)
+static int request_watched_resource(struct cli_api_resource_watch *watch, const char *target,
+                                    unsigned wait_ms, json_t **ret_answer)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -184,7 +186,7 @@ static int request_watched_resource(struct cli_watch *watch, const char *target,
     return code;
 }
 
-int cli_watch_next(struct cli_watch *watch, const char *target, unsigned wait_ms)
+int cli_watch_next(struct cli_api_resource_watch *watch, const char *target, unsigned wait_ms)
 {
     char blocking_target[2 * CLI_FLEET_PATH_MAX];
     json_t *answer = NULL;
@@ -214,15 +216,15 @@ int cli_watch_next(struct cli_watch *watch, const char *target, unsigned wait_ms
     return code;
 }
 
-bool cli_watch_changed(const struct cli_watch *watch, const char *key)
+bool cli_watch_field_changed(const struct cli_api_resource_watch *watch, const char *key)
 {
     return !cli_fleet_field_is(watch->before, key, client_text(watch->now, key));
 }
 
-void cli_watch_print_wait_reason(const struct cli_watch *watch)
+void cli_watch_print_wait_reason(const struct cli_api_resource_watch *watch)
 {
-    if (cli_watch_changed(watch, "waiting")) {
-        cli_fleet_print_quoted(watch->work,
-                               "  waiting: ", bytes_of_str(client_text(watch->now, "waiting")));
+    if (cli_watch_field_changed(watch, "waiting")) {
+        cli_fleet_print_prefixed_lines(
+            watch->work, "  waiting: ", bytes_of_str(client_text(watch->now, "waiting")));
     }
 }

@@ -38,10 +38,10 @@ static void print_release_or_run_state(const struct cli_work *work, const char *
                         cli_fleet_format_age(cli_fleet_time_field(row, "since"), span),
                         has_ended ? " ago" : "", len > 0 ? ": " : "", (int)len, reason);
     }
-    if (cli_fleet_has_field(row, "image_id")) {
+    if (cli_fleet_field_is_truthy(row, "image_id")) {
         cli_fleet_print(work, "  image: %s (ID %.12s)",
-                        cli_fleet_has_field(row, "image") ? client_text(row, "image")
-                                                          : "built from source",
+                        cli_fleet_field_is_truthy(row, "image") ? client_text(row, "image")
+                                                                : "built from source",
                         client_text(row, "image_id"));
     }
 }
@@ -66,18 +66,19 @@ static void print_service_summary(const struct cli_work *work, const json_t *ser
                                    "phase");
     }
     print_release_or_run_state(work, "run", json_object_get(service, "run"), "state");
-    if (cli_fleet_has_field(service, "count_reason")) {
+    if (cli_fleet_field_is_truthy(service, "count_reason")) {
         cli_fleet_print(work, "%s ago: %s",
                         cli_fleet_format_age(cli_fleet_time_field(service, "count_since"), span),
                         client_text(service, "count_reason"));
     }
-    if (cli_fleet_has_field(service, "pinned")) {
+    if (cli_fleet_field_is_truthy(service, "pinned")) {
         cli_fleet_print(
             work,
             "the instance count is set manually; to resume autoscaling, run flotilla scale %s auto",
             name);
     }
-    cli_fleet_print_quoted(work, "waiting: ", bytes_of_str(client_text(service, "waiting")));
+    cli_fleet_print_prefixed_lines(work,
+                                   "waiting: ", bytes_of_str(client_text(service, "waiting")));
 }
 
 /* True if the instance should be listed. Healthy instances, and instances that completed or were
@@ -85,9 +86,9 @@ static void print_service_summary(const struct cli_work *work, const json_t *ser
 static bool should_list_instance(const json_t *instance)
 {
     const bool serves = cli_fleet_field_is(instance, "role", "server");
-    if (cli_fleet_has_field(instance, "alive")) {
+    if (cli_fleet_field_is_truthy(instance, "alive")) {
         return !cli_fleet_field_is(instance, "state", "ready") ||
-               cli_fleet_has_field(instance, "cause") ||
+               cli_fleet_field_is_truthy(instance, "cause") ||
                !cli_fleet_field_is(instance, "node_state", "alive");
     }
     if (serves && cli_fleet_field_is(instance, "wish", "gone")) {
@@ -103,7 +104,7 @@ static bool should_list_instance(const json_t *instance)
 static bool is_from_old_release(const json_t *service, const json_t *instance)
 {
     const unsigned release = cli_fleet_uint_field(instance, "release");
-    return !cli_fleet_has_field(instance, "alive") &&
+    return !cli_fleet_field_is_truthy(instance, "alive") &&
            !cli_fleet_field_is(instance, "role", "task") &&
            release != cli_fleet_uint_field(service, "stable") &&
            release != cli_fleet_uint_field(json_object_get(service, "release"), "number");
@@ -118,7 +119,7 @@ static void print_problem_instances(const struct cli_work *work, const json_t *s
         const json_t *one = json_array_get(instances, i - 1);
         if (should_list_instance(one) && !is_from_old_release(service, one) &&
             count++ < WHY_INSTANCES_SHOWN) {
-            cli_fleet_print_instance(work, one);
+            cli_fleet_print_instance_state(work, one);
         }
     }
     if (count > WHY_INSTANCES_SHOWN) {
@@ -154,9 +155,9 @@ static void print_breakers(const struct cli_work *work, const json_t *rows)
     JSON_IN_FOREACH (row, rows) {
         cli_fleet_print(
             work, "the circuit breaker of %s is %s%s (flotilla breakers)",
-            client_text(row, cli_fleet_has_field(row, "instance") ? "instance" : "service"),
+            client_text(row, cli_fleet_field_is_truthy(row, "instance") ? "instance" : "service"),
             cli_breaker_text(
-                client_text(row, cli_fleet_has_field(row, "state") ? "state" : "order")),
+                client_text(row, cli_fleet_field_is_truthy(row, "state") ? "state" : "order")),
             cli_fleet_field_is(row, "order", "auto") ? "" : ", set manually");
     }
 }
@@ -176,7 +177,7 @@ static void print_recent_logs(const struct cli_work *work, const json_t *lines, 
         char before[CLI_FLEET_PATH_MAX];
         (void)snprintf(before, sizeof(before), "  %.8s %s | ",
                        client_text(line, "time") + TIME_OF_DAY_AT, client_text(line, "instance"));
-        cli_fleet_print_quoted(work, before, json_in_text(json_object_get(line, "line")));
+        cli_fleet_print_prefixed_lines(work, before, json_in_text(json_object_get(line, "line")));
     }
 }
 

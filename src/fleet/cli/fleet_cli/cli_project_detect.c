@@ -19,21 +19,23 @@ enum {
 #define JAVA_RUN             "java -Dserver.address=$HOST -Dserver.port=$PORT -jar "
 
 /* Writes the path of the project's file `name` to `dest`. Returns true if it is a regular file. */
-static bool find_project_file(const struct cli_project *p, const char *name, char dest[PATH_MAX])
+static bool find_project_file(const struct cli_detected_project *p, const char *name,
+                              char dest[PATH_MAX])
 {
     struct stat found;
     return snprintf(dest, PATH_MAX, "%s/%s", p->dir, name) < PATH_MAX && stat(dest, &found) == 0 &&
            S_ISREG(found.st_mode);
 }
 
-static bool project_has(const struct cli_project *p, const char *name)
+static bool project_has(const struct cli_detected_project *p, const char *name)
 {
     char path[PATH_MAX];
     return find_project_file(p, name, path);
 }
 
 /* Returns the first file of the NULL-terminated list `names` that the project has, or NULL. */
-static const char *first_project_file(const struct cli_project *p, const char *const *names)
+static const char *first_project_file(const struct cli_detected_project *p,
+                                      const char *const *names)
 {
     while (*names != NULL && !project_has(p, *names)) {
         names++;
@@ -41,14 +43,15 @@ static const char *first_project_file(const struct cli_project *p, const char *c
     return *names;
 }
 
-static void warn_of_unusable_file(const struct cli_project *p, const char *name, const char *cause)
+static void warn_of_unusable_file(const struct cli_detected_project *p, const char *name,
+                                  const char *cause)
 {
     (void)client_fail(p->client, CLIENT_OK, "warning: cannot use %s: %s", name, cause);
 }
 
 /* Reads the project's file `name` into `scratch`, as UTF-8. The result is empty if the file is
  * missing or, after a warning, if it cannot be read. */
-static struct bytes read_project_file(const struct cli_project *p, const char *name,
+static struct bytes read_project_file(const struct cli_detected_project *p, const char *name,
                                       struct buf *scratch)
 {
     char path[PATH_MAX];
@@ -99,7 +102,7 @@ static bool is_shell_safe_word(struct bytes name)
 /* ---- detectors: each returns true if it has recognized the project --------------------------- */
 
 /* Uses the "web" process, or else the first other long-running process as a worker. */
-static bool detect_procfile(struct cli_project *p, struct buf *scratch)
+static bool detect_procfile(struct cli_detected_project *p, struct buf *scratch)
 {
     struct bytes command = {NULL, 0};
     bool is_web = false;
@@ -129,7 +132,7 @@ static bool detect_procfile(struct cli_project *p, struct buf *scratch)
     return true;
 }
 
-static bool detect_node(struct cli_project *p, struct buf *scratch)
+static bool detect_nodejs_project(struct cli_detected_project *p, struct buf *scratch)
 {
     static const char *const ENTRIES[] = {"server.js", "index.js", "app.js", "main.js", NULL};
     if (!project_has(p, "package.json")) {
@@ -164,7 +167,7 @@ static bool contains_text(struct bytes text, const char *word)
     return text.len > 0 && memmem(text.data, text.len, word, strlen(word)) != NULL;
 }
 
-static bool detect_python(struct cli_project *p, struct buf *scratch)
+static bool detect_python(struct cli_detected_project *p, struct buf *scratch)
 {
     static const char *const ENTRIES[] = {"manage.py", "main.py", "app.py", "server.py", NULL};
     static const char *const MARKERS[] = {"requirements.txt", "pyproject.toml", "Pipfile", NULL};
@@ -191,7 +194,7 @@ static bool detect_python(struct cli_project *p, struct buf *scratch)
     return true;
 }
 
-static bool detect_java(struct cli_project *p)
+static bool detect_java(struct cli_detected_project *p)
 {
     if (project_has(p, "pom.xml")) {
         p->kind = "a Maven project";
@@ -208,7 +211,7 @@ static bool detect_java(struct cli_project *p)
     return p->kind != NULL;
 }
 
-static bool detect_go(struct cli_project *p)
+static bool detect_go(struct cli_detected_project *p)
 {
     if (!project_has(p, "go.mod")) {
         return false;
@@ -244,7 +247,7 @@ static struct bytes find_cargo_binary_name(struct bytes toml)
     return name;
 }
 
-static bool detect_cargo(struct cli_project *p, struct buf *scratch)
+static bool detect_cargo(struct cli_detected_project *p, struct buf *scratch)
 {
     if (!project_has(p, "Cargo.toml")) {
         return false;
@@ -258,7 +261,7 @@ static bool detect_cargo(struct cli_project *p, struct buf *scratch)
     return true;
 }
 
-static bool detect_static_site(struct cli_project *p)
+static bool detect_static_site(struct cli_detected_project *p)
 {
     if (!project_has(p, "index.html")) {
         return false;
@@ -270,7 +273,7 @@ static bool detect_static_site(struct cli_project *p)
 }
 
 /* Derives a valid service name from the name of the directory: "My_Shop" becomes "my-shop". */
-static void derive_service_name(struct cli_project *p)
+static void derive_service_name(struct cli_detected_project *p)
 {
     char path[PATH_MAX];
     size_t len = 0;
@@ -290,7 +293,7 @@ static void derive_service_name(struct cli_project *p)
     }
 }
 
-void cli_project_detect(struct cli_project *project)
+void cli_project_detect(struct cli_detected_project *project)
 {
     struct buf scratch;
     buf_init(&scratch, PROJECT_FILE_MAX);
@@ -300,8 +303,8 @@ void cli_project_detect(struct cli_project *project)
     /* Compiled languages come first: such projects often use Node.js or Python for tooling. */
     const bool is_known = detect_procfile(project, &scratch) || detect_java(project) ||
                           detect_go(project) || detect_cargo(project, &scratch) ||
-                          detect_node(project, &scratch) || detect_python(project, &scratch) ||
-                          detect_static_site(project);
+                          detect_nodejs_project(project, &scratch) ||
+                          detect_python(project, &scratch) || detect_static_site(project);
     if (!is_known) {
         SET_TEXT(project->run, "./start.sh");
     }

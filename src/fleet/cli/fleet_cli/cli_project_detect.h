@@ -9,7 +9,7 @@ enum {
     CLI_PROJECT_TEXT_MAX = 1024
 };
 
-struct cli_project {
+struct cli_detected_project {
     const struct client *client; /* for warnings about files that cannot be used */
     const char *dir;
     /* The remaining fields are the result. */
@@ -24,6 +24,6 @@ struct cli_project {
 };
 
 /* Fills in the result fields of `project`, which must be zero. */
-void cli_project_detect(struct cli_project *project);
+void cli_project_detect(struct cli_detected_project *project);
 
 #endif

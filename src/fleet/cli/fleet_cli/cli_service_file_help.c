@@ -147,7 +147,7 @@ static const char *description_of_key(const char *key)
 
 /* Returns the default settings for a minimal service file, which has only a name, a command and, if
  * `is_job` is true, "job: {}". The caller owns the result. */
-static json_t *defaults_of_file(bool is_job)
+static json_t *default_service_file_settings(bool is_job)
 {
     struct buf row;
     struct buf text;
@@ -181,8 +181,8 @@ static json_t *defaults_of_file(bool is_job)
     return defaults;
 }
 
-static void write_key(struct writer *w, const char *key, const struct shape_field *field,
-                      const json_t *preset)
+static void write_key_help_line(struct writer *w, const char *key, const struct shape_field *field,
+                                const json_t *preset)
 {
     char left[2 * CLI_NAME_MAX];
     char value[CLI_NAME_MAX] = "";
@@ -212,7 +212,7 @@ static void write_nested_keys(struct writer *w, const char *above, const struct 
         (void)snprintf(key, sizeof(key), "%s%s%s", above, above[0] != '\0' ? "." : "",
                        manifest_field_key(field));
         if (description_of_key(key) != NULL) {
-            write_key(w, key, field, preset);
+            write_key_help_line(w, key, field, preset);
         } else {
             CHECK(field->kind == SHAPE_PART);
             write_nested_keys(w, key, field->part, preset);
@@ -222,8 +222,8 @@ static void write_nested_keys(struct writer *w, const char *above, const struct 
 
 static void write_keys(struct writer *w)
 {
-    json_t *of_service = defaults_of_file(false);
-    json_t *of_job = defaults_of_file(true);
+    json_t *of_service = default_service_file_settings(false);
+    json_t *of_job = default_service_file_settings(true);
     (void)json_object_set(of_service, "job", json_object_get(of_job, "job"));
     write_nested_keys(w, "", &MANIFEST_SHAPE, of_service);
     /* keys that the CLI resolves, and that the schema therefore does not have */

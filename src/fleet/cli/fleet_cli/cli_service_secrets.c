@@ -64,7 +64,7 @@ static int print_secret_set_result(const struct cli_work *work, const json_t *an
 }
 
 /* Builds the request target for the secret that the first argument names. */
-static int secret_target(const struct cli_work *work, char *target)
+static int build_secret_url_path(const struct cli_work *work, char *target)
 {
     return secret_store_path_is_valid(bytes_of_str(work->words.at[0]))
                ? cli_target(work, SECRETS "/", work->words.at[0], "", target)
@@ -76,7 +76,7 @@ int cli_secret_set(const struct cli_work *work)
     char target[CLIENT_TARGET_MAX];
     struct buf value;
     json_t *answer = NULL;
-    CLIENT_TRY(secret_target(work, target));
+    CLIENT_TRY(build_secret_url_path(work, target));
     buf_init(&value, SECRET_STORE_VALUE_MAX);
     int code = read_secret_value(work, &value);
     if (code == CLIENT_OK) {
@@ -95,7 +95,7 @@ int cli_secret_remove(const struct cli_work *work)
 {
     char target[CLIENT_TARGET_MAX];
     const char *path = work->words.at[0];
-    CLIENT_TRY(secret_target(work, target));
+    CLIENT_TRY(build_secret_url_path(work, target));
     CLIENT_TRY(cli_confirm(work, "Remove secret %s and all its versions?", path));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));

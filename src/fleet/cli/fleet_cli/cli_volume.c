@@ -17,8 +17,8 @@ const json_t *cli_volume_find(const json_t *answer, const char *name)
     return NULL;
 }
 
-int cli_volume_require(const struct cli_work *work, const json_t *answer, const char *name,
-                       const json_t **ret_volume)
+int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, const char *name,
+                            const json_t **ret_volume)
 {
     *ret_volume = cli_volume_find(answer, name);
     if (*ret_volume != NULL) {
@@ -103,7 +103,7 @@ static int remove_volume(const struct cli_work *work)
     json_t *answer = NULL;
     const json_t *volume = NULL;
     CLIENT_TRY(cli_fleet_get(&work->client, CLI_VOLUMES, &answer));
-    int code = cli_volume_require(work, answer, work->words.at[0], &volume);
+    int code = cli_volume_find_or_fail(work, answer, work->words.at[0], &volume);
     if (code == CLIENT_OK) {
         code = confirm_and_remove_volume(work, volume);
     }

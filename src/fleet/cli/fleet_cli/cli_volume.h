@@ -16,8 +16,8 @@ extern const struct cli_topic CLI_TOPIC_VOLUMES;
 /* Returns the volume in a response of CLI_VOLUMES, or NULL. The result is borrowed. */
 const json_t *cli_volume_find(const json_t *answer, const char *name);
 /* Like cli_volume_find, but prints an error if there is no such volume. */
-int cli_volume_require(const struct cli_work *work, const json_t *answer, const char *name,
-                       const json_t **ret_volume);
+int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, const char *name,
+                            const json_t **ret_volume);
 /* For `flotilla drain`: returns the names of the services that volumes tie to `node`, as the keys
  * of an object that the caller owns. Prints a warning for each of those volumes. */
 json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node);

@@ -165,7 +165,8 @@ static int open_backup_tunnel(const struct volume_copy *c, size_t place,
 }
 
 /* Fails unless `node` is reachable and has the volume's directory. */
-static int check_directory(const struct volume_copy *c, const json_t *volume, uint64_t node)
+static int check_node_has_volume_directory(const struct volume_copy *c, const json_t *volume,
+                                           uint64_t node)
 {
     struct tunnel_client *tunnel = NULL;
     if (client_text(volume, "directory")[0] == '\0') {
@@ -236,7 +237,8 @@ static int unpack_into_target(struct volume_copy *c, size_t place, int from, con
 
 /* Runs `body`, switches the volumes to their new directories if it has succeeded, and starts the
  * services that it has stopped. */
-static int run_copy(const struct cli_work *work, size_t count, int (*body)(struct volume_copy *c))
+static int run_copy_and_switch_volumes(const struct cli_work *work, size_t count,
+                                       int (*body)(struct volume_copy *c))
 {
     struct volume_copy c = {.work = work, .count = count, .stopped = json_object()};
     int code = refresh_volume_list(&c);
@@ -285,7 +287,7 @@ static bool are_services_stopped(const struct volume_copy *c)
 }
 
 /* Fails if a service may write to the volume, unless the user has accepted that. */
-static int check_consistent(const struct volume_copy *c)
+static int check_volume_not_in_use(const struct volume_copy *c)
 {
     if (c->is_consistent || fleet_options(c->work)->force) {
         return CLIENT_OK;
@@ -304,7 +306,7 @@ static int download_volume(struct volume_copy *c, int to)
         CLIENT_TRY(stop_services(c));
     }
     c->is_consistent = are_services_stopped(c);
-    CLIENT_TRY(check_consistent(c));
+    CLIENT_TRY(check_volume_not_in_use(c));
     CLIENT_TRY(open_backup_tunnel(c, 0, &tunnel));
     if (copy_stream(c, tunnel_client_fd(tunnel), to) != COPY_COMPLETE) {
         int code = print_file_error(c, "write", c->work->words.at[1]);
@@ -316,7 +318,7 @@ static int download_volume(struct volume_copy *c, int to)
         CLIENT_TRY(refresh_volume_list(c));
     }
     c->is_consistent = c->is_consistent && are_services_stopped(c);
-    CLIENT_TRY(check_consistent(c));
+    CLIENT_TRY(check_volume_not_in_use(c));
     if (!c->is_consistent) {
         (void)client_fail(&c->work->client, CLIENT_OK,
                           "warning: the volume's services were not stopped, so the backup may be "
@@ -358,8 +360,8 @@ static int back_up_volume(struct volume_copy *c)
 {
     const char *path = c->work->words.at[1];
     const json_t *volume = NULL;
-    CLIENT_TRY(cli_volume_require(c->work, c->answer, c->work->words.at[0], &volume));
-    CLIENT_TRY(check_directory(c, volume, client_number(volume, "node_id")));
+    CLIENT_TRY(cli_volume_find_or_fail(c->work, c->answer, c->work->words.at[0], &volume));
+    CLIENT_TRY(check_node_has_volume_directory(c, volume, client_number(volume, "node_id")));
     return strcmp(path, "-") == 0 ? download_volume(c, STDOUT_FILENO) : download_file(c, path);
 }
 
@@ -373,7 +375,7 @@ int cli_volume_backup(const struct cli_work *work)
     if (strcmp(path, "-") != 0 && lstat(path, &status) == 0 && !S_ISREG(status.st_mode)) {
         return cli_usage(work->call, "%s is not a regular file; - writes to standard output", path);
     }
-    return run_copy(work, 1, back_up_volume);
+    return run_copy_and_switch_volumes(work, 1, back_up_volume);
 }
 
 /* ---- restore and move ------------------------------------------------------------------------ */
@@ -421,7 +423,7 @@ int cli_volume_restore(const struct cli_work *work)
         return cli_usage(work->call, "invalid volume name \"%s\": use a-z, 0-9 and hyphens",
                          work->words.at[0]);
     }
-    return run_copy(work, 1, restore_volume);
+    return run_copy_and_switch_volumes(work, 1, restore_volume);
 }
 
 static bool volumes_share_service(const json_t *one, const json_t *other)
@@ -486,10 +488,11 @@ static int move_volumes(struct volume_copy *c)
     CLIENT_TRY(cli_member_id(work, node, &c->node));
     for (size_t i = 0; i < c->count; i++) {
         const json_t *volume = NULL;
-        CLIENT_TRY(cli_volume_require(work, c->answer, work->words.at[i], &volume));
+        CLIENT_TRY(cli_volume_find_or_fail(work, c->answer, work->words.at[i], &volume));
         const uint64_t home = client_number(volume, "node_id");
         CLIENT_TRY(check_no_volume_left_behind(c, volume));
-        CLIENT_TRY(check_directory(c, volume, fleet_options(work)->no_copy ? c->node : home));
+        CLIENT_TRY(check_node_has_volume_directory(c, volume,
+                                                   fleet_options(work)->no_copy ? c->node : home));
         moved += home != c->node;
     }
     c->is_consistent = true;
@@ -510,5 +513,5 @@ static int move_volumes(struct volume_copy *c)
 
 int cli_volume_move(const struct cli_work *work)
 {
-    return run_copy(work, work->words.count - 1, move_volumes);
+    return run_copy_and_switch_volumes(work, work->words.count - 1, move_volumes);
 }

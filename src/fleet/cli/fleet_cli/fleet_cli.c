@@ -145,7 +145,7 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla job run backup\n"
      "  flotilla job run migrate.yaml\n"
      "  flotilla job run report -- --month 2026-03\n",
-     FLAGS_OF(FLAGS_JOB_RUN), .run = cli_fleet_job_command},
+     FLAGS_OF(FLAGS_JOB_RUN), .run = cli_fleet_job_parse_and_run},
     {"job list", "[NAME [RUN]]", "List jobs, the runs of a job, or the results of a run", "",
      "  flotilla job list\n"
      "  flotilla job list backup 12\n",

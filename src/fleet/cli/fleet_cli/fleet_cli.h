@@ -55,7 +55,7 @@ enum {
 /* Accessors for the fields of a JSON object. They return 0 or false if the field is missing. */
 unsigned cli_fleet_uint_field(const json_t *object, const char *key);
 bool cli_fleet_field_is(const json_t *object, const char *key, const char *text);
-bool cli_fleet_has_field(const json_t *object, const char *key);
+bool cli_fleet_field_is_truthy(const json_t *object, const char *key);
 /* Parses the UTC timestamp in field `key` and returns it in ms since the epoch. Returns 0 if the
  * field is missing or invalid. */
 uint64_t cli_fleet_time_field(const json_t *object, const char *key);
@@ -71,10 +71,11 @@ void cli_fleet_print(const struct cli_work *work, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Prints each line of `text` with the prefix `before` and with control characters escaped. Prints
  * nothing with --json. */
-void cli_fleet_print_quoted(const struct cli_work *work, const char *before, struct bytes text);
+void cli_fleet_print_prefixed_lines(const struct cli_work *work, const char *before,
+                                    struct bytes text);
 /* Prints one line with the instance's state as reported by its node, followed by the text of that
  * report. */
-void cli_fleet_print_instance(const struct cli_work *work, const json_t *instance);
+void cli_fleet_print_instance_state(const struct cli_work *work, const json_t *instance);
 /* True if the release failed because of a test. The failure reason then quotes the test's output,
  * which is also shown separately. */
 bool cli_fleet_failed_a_test(const json_t *release);
@@ -103,7 +104,7 @@ json_t *cli_fleet_try_get(const struct client *client, const char *target);
 int cli_fleet_require_version_3(const struct client *client, const char *feature);
 
 /* Watches an API resource for changes, and fails over to another node if the current node fails. */
-struct cli_watch {
+struct cli_api_resource_watch {
     const struct cli_work *work;
     struct client client; /* client for the node that is currently queried */
     json_t *now;          /* latest response; NULL if the resource does not exist */
@@ -118,18 +119,19 @@ struct cli_watch {
 
 /* Initializes the watch and fetches the addresses of the other nodes for failover. Call this before
  * requesting the change that will be watched. */
-void cli_watch_open(struct cli_watch *watch, const struct cli_work *work);
-void cli_watch_close(struct cli_watch *watch);
+void cli_watch_open(struct cli_api_resource_watch *watch, const struct cli_work *work);
+void cli_watch_close(struct cli_api_resource_watch *watch);
 /* Installs a handler for Ctrl-C and SIGTERM that exits the program. The handler first prints that
  * the operation `what` continues in the cluster, and how to check its progress. */
-void cli_watch_exit_on_interrupt(const struct cli_watch *watch, const char *what, const char *name);
+void cli_watch_exit_on_interrupt(const struct cli_api_resource_watch *watch, const char *what,
+                                 const char *name);
 /* Fetches `target` into `watch->now`. The first call returns immediately. Later calls block until
  * the resource may have changed, or for at most `wait_ms`. */
-int cli_watch_next(struct cli_watch *watch, const char *target, unsigned wait_ms);
+int cli_watch_next(struct cli_api_resource_watch *watch, const char *target, unsigned wait_ms);
 /* True if the string field `key` differs between the latest response and the previous response. */
-bool cli_watch_changed(const struct cli_watch *watch, const char *key);
+bool cli_watch_field_changed(const struct cli_api_resource_watch *watch, const char *key);
 /* Prints what the placement of instances is waiting for, if that changed in the latest response. */
-void cli_watch_print_wait_reason(const struct cli_watch *watch);
+void cli_watch_print_wait_reason(const struct cli_api_resource_watch *watch);
 
 /* ---- cli_fleet_logs.c ------------------------------------------------------------------------ */
 
@@ -141,7 +143,7 @@ json_t *cli_fleet_fetch_recent_logs(const struct client *client, const char *nam
 
 /* Tracks how much has been printed of the output of a run-once instance, such as a test. Initialize
  * to zero. */
-struct cli_output_cursor {
+struct cli_instance_log_cursor {
     int64_t time;   /* timestamp of the last printed line; 0 if none yet */
     size_t at_time; /* number of printed lines with exactly that timestamp */
     bool is_whole;  /* the final line in the instance's exit report has been printed */
@@ -149,8 +151,9 @@ struct cli_output_cursor {
 
 /* Prints the instance's new output lines. If the instance has exited, prints all of its remaining
  * output. `since_ms` must be a time before the instance started. */
-void cli_output_print(struct cli_output_cursor *output, const struct cli_watch *watch,
-                      const json_t *instance, uint64_t since_ms);
+void cli_print_new_instance_output(struct cli_instance_log_cursor *output,
+                                   const struct cli_api_resource_watch *watch,
+                                   const json_t *instance, uint64_t since_ms);
 
 /* ---- cli_fleet_deploy.c ---------------------------------------------------------------------- */
 
@@ -163,9 +166,10 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
 
 /* Prints the progress of a release until it succeeds or fails. Returns the exit code for that
  * outcome. */
-int cli_fleet_follow_rollout(struct cli_watch *watch, const char *name, unsigned release);
+int cli_fleet_follow_rollout(struct cli_api_resource_watch *watch, const char *name,
+                             unsigned release);
 /* True if the service has a ready instance, or will start one for the next request. */
-bool cli_fleet_is_available(const json_t *service);
+bool cli_fleet_service_can_serve(const json_t *service);
 
 /* ---- cli_fleet_control.c --------------------------------------------------------------------- */
 
@@ -194,7 +198,7 @@ int cli_fleet_releases(const struct cli_work *work);
 int cli_fleet_why(const struct cli_work *work);
 int cli_fleet_job_run(const struct cli_work *work);
 /* Like cli_fleet_job_run, but parses the command line, with the job's arguments after "--". */
-int cli_fleet_job_command(const struct cli_call *call);
+int cli_fleet_job_parse_and_run(const struct cli_call *call);
 int cli_fleet_job_list(const struct cli_work *work);
 int cli_rollback(const struct cli_work *work);
 int cli_secret_set(const struct cli_work *work);
