@@ -17,7 +17,7 @@ enum {
 };
 
 /* The state on one edge thread. */
-struct fleet_gateway {
+struct gateway_deployment_watcher {
     struct deployment_follower *follower;
     struct load_report *report;
     struct load_report_source source;
@@ -32,7 +32,7 @@ struct fleet_gateway {
 /* ---- reading deployment rows ----------------------------------------------------------------- */
 
 struct deployment_read_context {
-    struct fleet_gateway *fleet;
+    struct gateway_deployment_watcher *fleet;
     struct table_txn *txn;
 };
 
@@ -97,7 +97,7 @@ static bool is_deployed(void *context, struct bytes name)
 
 static enum err read_deployments(void *context, struct table_txn *txn)
 {
-    struct fleet_gateway *fleet = context;
+    struct gateway_deployment_watcher *fleet = context;
     struct reader due = reader_of(buf_bytes(&fleet->due));
     struct deployment_read_context reader = {fleet, txn};
     bool all = fleet->all_due;
@@ -115,14 +115,14 @@ static enum err read_deployments(void *context, struct table_txn *txn)
                           &reader);
 }
 
-static void reread_changed_deployments(struct fleet_gateway *fleet);
+static void reread_changed_deployments(struct gateway_deployment_watcher *fleet);
 
 static void on_read_retry(struct loop_timer *timer)
 {
-    reread_changed_deployments(CONTAINER_OF(timer, struct fleet_gateway, again));
+    reread_changed_deployments(CONTAINER_OF(timer, struct gateway_deployment_watcher, again));
 }
 
-static void reread_changed_deployments(struct fleet_gateway *fleet)
+static void reread_changed_deployments(struct gateway_deployment_watcher *fleet)
 {
     struct loop *loop = node_edge_loop(fleet->follower->edge);
     fleet->all_due = node_peek(fleet->follower->edge, 0, read_deployments, fleet) != ERR_OK;
@@ -134,12 +134,12 @@ static void reread_changed_deployments(struct fleet_gateway *fleet)
 
 static void on_read_due(struct loop_call *call)
 {
-    reread_changed_deployments(CONTAINER_OF(call, struct fleet_gateway, read));
+    reread_changed_deployments(CONTAINER_OF(call, struct gateway_deployment_watcher, read));
 }
 
 /* Schedules a re-read of the named service's deployment, or of all deployments if `name` is
  * empty. */
-static void schedule_deployment_read(struct fleet_gateway *fleet, struct bytes name)
+static void schedule_deployment_read(struct gateway_deployment_watcher *fleet, struct bytes name)
 {
     struct writer w = writer_of(&fleet->due);
     write_blob(&w, name);
@@ -150,16 +150,17 @@ static void schedule_deployment_read(struct fleet_gateway *fleet, struct bytes n
 static void on_deployment_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct fleet_row row;
-    schedule_deployment_read(CONTAINER_OF(watch, struct fleet_gateway, watch),
+    schedule_deployment_read(CONTAINER_OF(watch, struct gateway_deployment_watcher, watch),
                              fleet_key_decode(change->key, &row) ? row.name
                                                                  : (struct bytes){NULL, 0});
 }
 
-static void on_fleet_event(struct node_listener *listener, enum node_event event)
+static void reread_all_if_watch_lagged(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        schedule_deployment_read(CONTAINER_OF(listener, struct fleet_gateway, listener),
-                                 (struct bytes){NULL, 0});
+        schedule_deployment_read(
+            CONTAINER_OF(listener, struct gateway_deployment_watcher, listener),
+            (struct bytes){NULL, 0});
     }
 }
 
@@ -168,17 +169,18 @@ static void on_fleet_event(struct node_listener *listener, enum node_event event
 static void collect_gateway_counts(struct load_report_source *source, counts_visit_fn *visit,
                                    void *context)
 {
-    gateway_edge_collect_counts(CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy,
-                                visit, context);
+    gateway_edge_collect_counts(
+        CONTAINER_OF(source, struct gateway_deployment_watcher, source)->follower->proxy, visit,
+        context);
 }
 
 static bool is_instance_in_use(struct load_report_source *source, struct bytes id)
 {
     return gateway_edge_uses_instance(
-        CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy, id);
+        CONTAINER_OF(source, struct gateway_deployment_watcher, source)->follower->proxy, id);
 }
 
-static void on_request_queued(void *self)
+static void send_load_report_on_held_request(void *self)
 {
     load_report_send_now(self);
 }
@@ -188,18 +190,18 @@ static void on_request_queued(void *self)
 static enum err start_watching_deployments(void *report, struct deployment_follower *follower)
 {
     static const uint8_t prefix = FLEET_DEPLOYMENT;
-    struct fleet_gateway *fleet = mem_alloc(sizeof(*fleet));
+    struct gateway_deployment_watcher *fleet = mem_alloc(sizeof(*fleet));
     follower->state = fleet;
     fleet->follower = follower;
     fleet->report = report;
     fleet->source =
         (struct load_report_source){.collect = collect_gateway_counts, .uses = is_instance_in_use};
     fleet->watch.changed = on_deployment_changed;
-    fleet->listener.event = on_fleet_event;
+    fleet->listener.event = reread_all_if_watch_lagged;
     list_init(&fleet->read.link);
     buf_init(&fleet->due, DUE_MAX);
     load_report_set_source(report, follower->edge, &fleet->source);
-    gateway_edge_set_waker(follower->proxy, on_request_queued, report);
+    gateway_edge_set_waker(follower->proxy, send_load_report_on_held_request, report);
     node_listen(follower->edge, &fleet->listener);
     schedule_deployment_read(fleet, (struct bytes){NULL, 0});
     return node_watch_add(follower->edge, &fleet->watch, TABLE_FLEET, bytes_of(&prefix, 1), true);
@@ -207,7 +209,7 @@ static enum err start_watching_deployments(void *report, struct deployment_follo
 
 static void stop_watching_deployments(struct deployment_follower *follower)
 {
-    struct fleet_gateway *fleet = follower->state;
+    struct gateway_deployment_watcher *fleet = follower->state;
     gateway_edge_set_waker(follower->proxy, NULL, NULL);
     node_watch_remove(follower->edge, &fleet->watch);
     node_unlisten(follower->edge, &fleet->listener);
@@ -218,7 +220,7 @@ static void stop_watching_deployments(struct deployment_follower *follower)
 
 static void free_fleet_gateway(struct deployment_follower *follower)
 {
-    struct fleet_gateway *fleet = follower->state;
+    struct gateway_deployment_watcher *fleet = follower->state;
     if (fleet != NULL) {
         load_report_set_source(fleet->report, follower->edge, NULL);
         mem_free(fleet);
