@@ -48,7 +48,7 @@ struct server_plan {
     struct discovery_server_plan discovery;
     struct queue_resolved_config queue;
     struct logs_plan logs;
-    struct fleet_plan fleet;
+    struct fleet_validated_settings fleet;
 
     /* callbacks of the running command, or NULL; borrowed */
     struct server_command_callbacks *owner;
