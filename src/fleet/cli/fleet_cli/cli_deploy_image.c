@@ -153,12 +153,13 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
     }
     CLIENT_TRY(find_node_architectures(s, &architectures));
     struct image *image = mem_alloc(sizeof(*image));
-    image->request = (struct image_request){.client = &s->work.client,
-                                            .manifest = &s->manifest,
-                                            .base = base,
-                                            .insecure = s->options.insecure_registries,
-                                            .certs = s->options.registry_certs,
-                                            .builder = s->options.builder};
+    image->request =
+        (struct image_fetch_or_build_options){.client = &s->work.client,
+                                              .manifest = &s->manifest,
+                                              .base = base,
+                                              .insecure = s->options.insecure_registries,
+                                              .certs = s->options.registry_certs,
+                                              .builder = s->options.builder};
     CHECK_OK(bytes_to_cstr(image_architecture(bytes_of_str(architectures.names[0])),
                            image->request.architecture, IMAGE_PLATFORM_MAX));
     const int code = upload_and_pin_image(s, &architectures, image);

@@ -41,7 +41,7 @@ static bool is_insecure_registry(const struct image *image, const struct image_s
 static bool run_skopeo(const struct image *image, const struct image_source *source,
                        const char *const *args, const char *output)
 {
-    const struct image_request *request = &image->request;
+    const struct image_fetch_or_build_options *request = &image->request;
     const bool copies = strcmp(args[0], "copy") == 0;
     const char *argv[SKOPEO_ARGS_MAX] = {"skopeo", "--override-os=linux", "--override-arch",
                                          request->architecture, args[0]};
@@ -61,7 +61,7 @@ static bool run_skopeo(const struct image *image, const struct image_source *sou
         argv[count++] = *args;
     }
     const char *cwd = source->registry.len > 0 ? NULL : request->base;
-    return image_tool_run(image, &(struct image_tool_command){argv, cwd, output, "errors"});
+    return image_tool_run(image, &(struct image_subprocess_spec){argv, cwd, output, "errors"});
 }
 
 static const char *skopeo_hint(const char *message)

@@ -16,7 +16,7 @@ enum {
     IMAGE_PLATFORM_MAX = 64
 };
 
-struct image_request {
+struct image_fetch_or_build_options {
     const struct client *client;
     const struct manifest *manifest;
     const char *base; /* the directory that paths in the service file are relative to */
@@ -27,7 +27,7 @@ struct image_request {
 };
 
 struct image {
-    struct image_request request;
+    struct image_fetch_or_build_options request;
     struct image_blobs blobs;
     struct image_config config;
     uint64_t sent_bytes; /* size of the blobs that image_upload had to send */

@@ -41,7 +41,8 @@ static void add_option(struct build_command *command, const char *flag, struct b
     add_argument(command, flag, bytes_of(NULL, 0), value.len > 0 ? &value : NULL);
 }
 
-static int find_builder(const struct image_request *request, const char **ret_builder)
+static int find_builder(const struct image_fetch_or_build_options *request,
+                        const char **ret_builder)
 {
     static const char *const BUILDERS[] = {"buildah", "podman", "docker"};
     for (size_t i = 0; i < COUNT_OF(BUILDERS); i++) {
@@ -79,7 +80,7 @@ static bool run_build(const struct image *image, const char *builder, struct bui
     }
     command->argv[command->count++] = ".";
     return image_tool_run(
-        image, &(struct image_tool_command){.argv = command->argv, .cwd = command->context});
+        image, &(struct image_subprocess_spec){.argv = command->argv, .cwd = command->context});
 }
 
 static bool save_built_image(const struct image *image, const char *builder, const char *archive)
@@ -92,13 +93,13 @@ static bool save_built_image(const struct image *image, const char *builder, con
     const char *const push[] = {builder, "push", "--quiet", id, archive, NULL};
     const char *const save[] = {builder, "save", "--output", strchr(archive, ':') + 1, id, NULL};
     return has_id &&
-           image_tool_run(image, &(struct image_tool_command){
+           image_tool_run(image, &(struct image_subprocess_spec){
                                      .argv = strcmp(builder, "buildah") == 0 ? push : save});
 }
 
 int image_build(const struct image *image, struct image_source *ret_source)
 {
-    const struct image_request *request = &image->request;
+    const struct image_fetch_or_build_options *request = &image->request;
     const struct bytes context = request->manifest->build.context;
     const bool is_absolute = bytes_has_prefix(context, BYTES_LITERAL("/"));
     const char *builder = "";

@@ -9,7 +9,7 @@ enum {
 };
 
 /* A run of another program. Its output goes to standard error unless it is redirected. */
-struct image_tool_command {
+struct image_subprocess_spec {
     const char *const *argv;
     const char *cwd;    /* NULL for this process's */
     const char *output; /* name of a temporary file for its standard output, or NULL */
@@ -25,7 +25,7 @@ const char *image_temp_path(const struct image *image, const char *prefix, const
 void image_read_temp_file(const struct image *image, const char *name, struct buf *ret_text);
 bool image_tool_exists(const char *program);
 /* Runs a program to its end. Returns true if it has exited with 0. */
-bool image_tool_run(const struct image *image, const struct image_tool_command *tool);
+bool image_tool_run(const struct image *image, const struct image_subprocess_spec *tool);
 
 /* Builds the image, and saves it as the archive of `ret_source`. */
 int image_build(const struct image *image, struct image_source *ret_source);

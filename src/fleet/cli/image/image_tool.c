@@ -113,7 +113,7 @@ static int redirect_tool_output(const struct image *image, posix_spawn_file_acti
                                                   O_WRONLY | O_CREAT | O_TRUNC, 0600);
 }
 
-bool image_tool_run(const struct image *image, const struct image_tool_command *tool)
+bool image_tool_run(const struct image *image, const struct image_subprocess_spec *tool)
 {
     posix_spawn_file_actions_t files;
     int status = 0;
