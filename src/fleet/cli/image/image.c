@@ -144,7 +144,7 @@ static int copy_image(struct image *image, const struct image_source *source)
 /* Adds a layer to the image's blobs, and clears `*has_all` unless the cluster has the layer. */
 static int check_cluster_has_layer(struct image *image, const json_t *digest, bool *has_all)
 {
-    struct image_blobs *blobs = &image->blobs;
+    struct image_blob_digests *blobs = &image->blobs;
     struct artifact_hash hash;
     *has_all = *has_all && image_blobs_add(blobs, digest, NULL) == ERR_OK &&
                artifact_name_parse(bytes_of_str(blobs->digests[blobs->count - 1]), &hash);

@@ -28,7 +28,7 @@ struct image_fetch_or_build_options {
 
 struct image {
     struct image_fetch_or_build_options request;
-    struct image_blobs blobs;
+    struct image_blob_digests blobs;
     struct image_config config;
     uint64_t sent_bytes; /* size of the blobs that image_upload had to send */
     /* The remaining fields are private to this module. */

@@ -48,7 +48,8 @@ bool image_source_parse(struct bytes image, struct image_source *ret_source)
                     BYTES_PRINT(name), BYTES_PRINT(digest)) < (int)sizeof(ret_source->text);
 }
 
-enum err image_blobs_add(struct image_blobs *blobs, const json_t *digest, struct err_note *note)
+enum err image_blobs_add(struct image_blob_digests *blobs, const json_t *digest,
+                         struct err_note *note)
 {
     const struct bytes prefix = BYTES_LITERAL("sha256:");
     const struct bytes text = json_in_text(digest);
@@ -64,7 +65,8 @@ enum err image_blobs_add(struct image_blobs *blobs, const json_t *digest, struct
                          IMAGE_DIGEST_MAX);
 }
 
-enum err image_blobs_parse(struct bytes manifest, struct image_blobs *blobs, struct err_note *note)
+enum err image_blobs_parse(struct bytes manifest, struct image_blob_digests *blobs,
+                           struct err_note *note)
 {
     json_t *root = NULL;
     enum err err = json_in_parse(manifest, IMAGE_MANIFEST_DEPTH_MAX, &root, note);

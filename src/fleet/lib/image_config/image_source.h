@@ -23,17 +23,17 @@ struct image_source {
 bool image_source_parse(struct bytes image, struct image_source *ret_source);
 
 /* The hexadecimal SHA-256 of an image's configuration, then of its layers from the bottom up. */
-struct image_blobs {
+struct image_blob_digests {
     char digests[MANIFEST_BLOBS_MAX][IMAGE_DIGEST_MAX];
     size_t count;
 };
 
 /* Appends the string `digest`, which has the form sha256:HEX. Errors, explained in `note`:
  * ERR_BAD_INPUT, ERR_FULL. */
-ERR_CHECKED enum err image_blobs_add(struct image_blobs *blobs, const json_t *digest,
+ERR_CHECKED enum err image_blobs_add(struct image_blob_digests *blobs, const json_t *digest,
                                      struct err_note *note);
 /* Replaces `blobs` with those of an OCI or Docker manifest. Has the errors of image_blobs_add. */
-ERR_CHECKED enum err image_blobs_parse(struct bytes manifest, struct image_blobs *blobs,
+ERR_CHECKED enum err image_blobs_parse(struct bytes manifest, struct image_blob_digests *blobs,
                                        struct err_note *note);
 
 #endif

@@ -112,7 +112,7 @@ static void a_name_selects_its_source(void **state)
 }
 
 static enum err parse_manifest(int version, const char *layer, size_t count,
-                               struct image_blobs *blobs)
+                               struct image_blob_digests *blobs)
 {
     struct buf json;
     buf_init(&json, 65536);
@@ -130,7 +130,7 @@ static enum err parse_manifest(int version, const char *layer, size_t count,
 /* Tests the limit MANIFEST_LAYERS_MAX. */
 static void a_manifest_lists_only_digests_within_the_limit(void **state)
 {
-    static struct image_blobs blobs;
+    static struct image_blob_digests blobs;
     (void)state;
     assert_int_equal(parse_manifest(2, DIGEST, 127, &blobs), ERR_OK);
     assert_int_equal(blobs.count, 128);
