@@ -191,7 +191,7 @@ static enum err validate_list_items(struct bytes list, shape_fault_fn *fault, st
 }
 
 enum err container_open_layers(const struct container *container, int home,
-                               struct image_layers *ret_layers, struct err_note *note)
+                               struct image_layer_fds *ret_layers, struct err_note *note)
 {
     struct bytes digests[LAYERS_MAX];
     size_t count = 0;

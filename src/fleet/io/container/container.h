@@ -54,7 +54,7 @@ struct container {
     size_t secret_count;
     struct container_volume *volumes;
     size_t volume_count;
-    struct image_layers layers; /* held open so that no layer is removed between runs */
+    struct image_layer_fds layers; /* held open so that no layer is removed between runs */
 };
 
 struct container_start_options {

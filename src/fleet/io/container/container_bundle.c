@@ -222,7 +222,7 @@ static enum err add_secrets(struct container_bundle *bundle, struct err_note *no
 static enum err make_rootfs(struct container_bundle *bundle, struct err_note *note)
 {
     const struct container *container = bundle->container;
-    struct image_layers layers;
+    struct image_layer_fds layers;
     char upper[RUN_PATH_MAX];
     char work[RUN_PATH_MAX];
     (void)snprintf(upper, sizeof(upper), CONTAINER_FILES "/%s/run/upper", container->tag);

@@ -64,7 +64,8 @@ const char *container_get_variable(const struct container *container, const char
 void container_remove_tree(const char *path);
 /* Opens the container's layers. `home` is the shims' directory. */
 ERR_CHECKED enum err container_open_layers(const struct container *container, int home,
-                                           struct image_layers *ret_layers, struct err_note *note);
+                                           struct image_layer_fds *ret_layers,
+                                           struct err_note *note);
 /* Computes the container's resource limits, indexed by their number. */
 ERR_CHECKED enum err container_rlimits(const struct container *container,
                                        struct container_rlimit ret_limits[MANIFEST_ULIMITS],

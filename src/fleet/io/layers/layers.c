@@ -50,7 +50,7 @@ enum err layers_open_store(int home, int *ret_store, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err open_layer(int store, struct bytes digest, struct image_layers *layers,
+static enum err open_layer(int store, struct bytes digest, struct image_layer_fds *layers,
                            struct err_note *note)
 {
     struct artifact_hash hash;
@@ -71,7 +71,7 @@ static enum err open_layer(int store, struct bytes digest, struct image_layers *
 
 /* True if the lowest open layer hides all that is below it. overlayfs ignores the mark on a layer's
  * top directory. */
-static bool is_lowest_layer_opaque(const struct image_layers *layers)
+static bool is_lowest_layer_opaque(const struct image_layer_fds *layers)
 {
     const int fd = layers->count > 0
                        ? openat(layers->fds[layers->count - 1], LAYERS_FILES, LAYERS_DIR_FLAGS)
@@ -82,9 +82,9 @@ static bool is_lowest_layer_opaque(const struct image_layers *layers)
 }
 
 enum err layers_open(int home, const struct bytes *digests, size_t count,
-                     struct image_layers *ret_layers, struct err_note *note)
+                     struct image_layer_fds *ret_layers, struct err_note *note)
 {
-    struct image_layers layers = {.count = 0};
+    struct image_layer_fds layers = {.count = 0};
     int store = -1;
     if (count == 0 || count > LAYERS_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "an image must have 1 to %d layers", LAYERS_MAX);
@@ -107,7 +107,7 @@ enum err layers_open(int home, const struct bytes *digests, size_t count,
     return ERR_OK;
 }
 
-void layers_close(struct image_layers *layers)
+void layers_close(struct image_layer_fds *layers)
 {
     while (layers->count > 0) {
         layers_close_fd(layers->fds[--layers->count]);
@@ -135,7 +135,7 @@ static int open_directory_below(int top, const char *first, struct bytes path)
 /* Gives a mounted directory the owner and mode of the highest layer that has an entry for it.
  * overlayfs shows those of the highest layer that contains it, also if that layer only implies it:
  * a layer with just tmp/file would take the mode 1777 from /tmp. */
-static bool restore_directory_attributes(const struct image_layers *layers, const char *target,
+static bool restore_directory_attributes(const struct image_layer_fds *layers, const char *target,
                                          struct bytes path)
 {
     struct stat wanted;
@@ -157,7 +157,7 @@ static bool restore_directory_attributes(const struct image_layers *layers, cons
     return ok;
 }
 
-static enum err restore_implied_directories(const struct image_layers *layers, size_t index,
+static enum err restore_implied_directories(const struct image_layer_fds *layers, size_t index,
                                             const char *target, struct err_note *note)
 {
     struct buf list;
@@ -179,7 +179,7 @@ static enum err restore_implied_directories(const struct image_layers *layers, s
 
 /* Names the directories by their descriptors, relative to /proc/self/fd, so that the options fit
  * into one page and need no escaping. Returns false and sets errno on failure. */
-static bool mount_overlay(const struct image_layers *layers, int upper, int work,
+static bool mount_overlay(const struct image_layer_fds *layers, int upper, int work,
                           const char *target)
 {
     static const char VOLATILE[] = "volatile,";
@@ -198,7 +198,7 @@ static bool mount_overlay(const struct image_layers *layers, int upper, int work
              mount("overlay", target, "overlay", MS_NODEV, options + strlen(VOLATILE)) == 0));
 }
 
-enum err layers_mount(const struct image_layers *layers, const char *upper, const char *work,
+enum err layers_mount(const struct image_layer_fds *layers, const char *upper, const char *work,
                       const char *target, struct err_note *note)
 {
     const int before = open(".", O_PATH | O_CLOEXEC);

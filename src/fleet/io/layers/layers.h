@@ -27,7 +27,7 @@ enum {
 };
 
 /* The open layers of one image, without duplicates. The top layer comes first, as in overlayfs. */
-struct image_layers {
+struct image_layer_fds {
     int fds[LAYERS_MAX]; /* the DIGEST directories, each with a shared lock; close-on-exec */
     size_t count;
 };
@@ -37,14 +37,14 @@ struct image_layers {
  * open while they are mounted. Errors, explained in `note`: ERR_BAD_INPUT, ERR_NOT_FOUND,
  * ERR_DENIED and system errors. */
 ERR_CHECKED enum err layers_open(int home, const struct bytes *digests, size_t count,
-                                 struct image_layers *ret_layers, struct err_note *note);
-void layers_close(struct image_layers *layers);
+                                 struct image_layer_fds *ret_layers, struct err_note *note);
+void layers_close(struct image_layer_fds *layers);
 
 /* Mounts the layers on `target` in the caller's mount namespace, with a writable layer on top.
  * `upper` and `work` are empty directories on one file system. All three are absolute paths that
  * only root can change. The process must have one thread, because its working directory changes
  * during the call. Errors, explained in `note`: system errors. */
-ERR_CHECKED enum err layers_mount(const struct image_layers *layers, const char *upper,
+ERR_CHECKED enum err layers_mount(const struct image_layer_fds *layers, const char *upper,
                                   const char *work, const char *target, struct err_note *note);
 
 #endif

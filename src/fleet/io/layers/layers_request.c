@@ -116,8 +116,8 @@ static enum err repair_layer(const char *name, const struct file_tree_with_check
 }
 
 /* Unpacks the layer. If it exists already, repairs it with the new copy. */
-static enum err add_layer(int store, const char *name, char *scratch, const int *fds,
-                          struct artifact_store_op *task)
+static enum err unpack_or_repair_layer(int store, const char *name, char *scratch, const int *fds,
+                                       struct artifact_store_op *task)
 {
     TRY(artifact_store_check_hash(task, fds[LAYERS_FD_ARCHIVE]));
     const int dir = mkdir(scratch, 0700) == 0 ? open(scratch, LAYERS_DIR_FLAGS) : -1;
@@ -151,7 +151,7 @@ static enum err add_layer(int store, const char *name, char *scratch, const int 
 
 /* Under cgroup version 2, a foreign process such as bsdtar in the server's cgroup would keep the
  * first shim from getting its limits (cgroup.h). Creating any group first avoids that. */
-static void prepare_cgroups(void)
+static void enable_cgroup_controllers_early(void)
 {
     struct cgroup group;
     char name[32];
@@ -177,13 +177,13 @@ static enum err run_layer_action(int store, uint8_t action, const int *fds,
         layers_close_fd(lock);
         return layers_errno_error("cannot lock shims/" LAYERS_DIR, &task->note);
     }
-    prepare_cgroups();
+    enable_cgroup_controllers_early();
     remove_layer_tree(scratch);
     enum err err = ERR_OK;
     if (action == LAYERS_REMOVE) {
         err = remove_layer(store, name, scratch, &task->note);
     } else if (action == LAYERS_REPAIR || access(name, F_OK) != 0) {
-        err = add_layer(store, name, scratch, fds, task);
+        err = unpack_or_repair_layer(store, name, scratch, fds, task);
     }
     layers_close_fd(lock);
     return err;

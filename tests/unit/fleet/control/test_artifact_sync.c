@@ -250,7 +250,7 @@ static void an_unused_layer_is_removed_unless_it_is_open(void **state)
     const size_t empty_archive = 1024;
     char name[ARTIFACT_NAME_MAX];
     char dir[PATH];
-    struct image_layers layers;
+    struct image_layer_fds layers;
     if (geteuid() != 0) {
         skip();
     }
