@@ -211,10 +211,10 @@ void supervised_restore_readiness(struct supervised_instance *it)
     }
     const uint32_t pid = shim_status(it->shim)->pid;
     if (list_linked(&it->registered) && it->registration.pid == pid) {
-        lifecycle_restore_readiness(&it->lifecycle, true);
+        lifecycle_set_adopted_readiness(&it->lifecycle, true);
     } else if (it->reported_pid == pid &&
                (it->reported_state == FLEET_READY || it->reported_state == FLEET_UNREADY)) {
-        lifecycle_restore_readiness(&it->lifecycle, it->reported_state == FLEET_READY);
+        lifecycle_set_adopted_readiness(&it->lifecycle, it->reported_state == FLEET_READY);
     }
 }
 

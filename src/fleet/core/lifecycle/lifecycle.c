@@ -143,7 +143,7 @@ void lifecycle_set_process_state(struct instance_lifecycle *lifecycle,
     lifecycle->ready_fails = lifecycle->live_fails = 0;
 }
 
-void lifecycle_restore_readiness(struct instance_lifecycle *lifecycle, bool is_ready)
+void lifecycle_set_adopted_readiness(struct instance_lifecycle *lifecycle, bool is_ready)
 {
     if (lifecycle->process == LIFECYCLE_RUNNING && !lifecycle->was_ready) {
         lifecycle->was_ready = true;

@@ -166,7 +166,7 @@ static void nothing_changes_until_rows_and_shim_are_known(void **state)
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_FOUND, true, T0);
     assert_step(&lifecycle, T0, LIFECYCLE_WAIT, FLEET_STARTING, true);
     lifecycle_set_process_state(&lifecycle, LIFECYCLE_RUNNING, true, T0);
-    lifecycle_restore_readiness(&lifecycle, true);
+    lifecycle_set_adopted_readiness(&lifecycle, true);
     assert_step(&lifecycle, T0 + CLK_S(9999), LIFECYCLE_WAIT, FLEET_READY, true);
     assert_int_equal(lifecycle_probe_interval(&lifecycle, LIFECYCLE_READY, T0), CLK_NEVER);
 }
