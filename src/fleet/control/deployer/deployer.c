@@ -484,10 +484,11 @@ static void on_deployer_tick(struct loop_timer *timer)
             !(was_lost && is_lost)) {
             schedule_all_services(deployer, 0);
         }
-        all_nodes_up = all_nodes_up &&
-                       (is_lost || (silence < SILENT_MS &&
-                                    load_report_is_current(deployer->release_analysis_cfg.reporter,
-                                                           member->id)));
+        all_nodes_up =
+            all_nodes_up &&
+            (is_lost ||
+             (silence < SILENT_MS &&
+              load_report_is_recent_for_node(deployer->release_analysis_cfg.reporter, member->id)));
     }
     if (llabs(wall_clock_offset_ms(deployer) - deployer->date_offset_ms) > DATE_STEP_MS) {
         deployer->date_offset_ms = wall_clock_offset_ms(deployer);

@@ -49,8 +49,8 @@ void load_report_scan_threads(struct load_report *reporter, struct load_report_t
     post_scan_to_thread(scan, 0);
 }
 
-void load_report_set_source(struct load_report *reporter, const struct node_edge *edge,
-                            struct load_report_source *source)
+void load_report_set_thread_source(struct load_report *reporter, const struct node_edge *edge,
+                                   struct load_report_gateway_callbacks *source)
 {
     reporter->sources[node_edge_number(edge)] = source;
 }
@@ -81,7 +81,7 @@ static void on_load_report_message(struct lanes_handler *handler, struct lanes_a
         load_report_drain_on_poll(reporter, from.node, &r);
         break;
     case LOAD_REPORT_UNUSED:
-        load_report_drain_on_unused(reporter, from.node, &r);
+        load_report_drain_on_poll_reply(reporter, from.node, &r);
         break;
     case LOAD_REPORT_USAGE:
         load_report_usage_receive(reporter, from.node, false, &r);

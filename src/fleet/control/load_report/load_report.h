@@ -47,7 +47,7 @@ struct load_report_listener {
 void load_report_listen(struct load_report *reporter, struct load_report_listener *listener);
 /* True if a report from `node` has arrived in the last 2.5 s while this node was the leader.
  * Otherwise that node's traffic is unknown. */
-bool load_report_is_current(const struct load_report *reporter, raft_node_id node);
+bool load_report_is_recent_for_node(const struct load_report *reporter, raft_node_id node);
 
 /* ---- the supervisor -------------------------------------------------------------------------- */
 
@@ -80,17 +80,18 @@ void load_report_drain_cancel(struct load_report *reporter, struct instance_drai
 
 /* ---- the gateway: called on an edge thread that serves clients ------------------------------- */
 
-struct load_report_source {
+struct load_report_gateway_callbacks {
     /* Calls `visit` with the counts accumulated since the last call. */
-    void (*collect)(struct load_report_source *source, counts_visit_fn *visit, void *context);
+    void (*collect)(struct load_report_gateway_callbacks *source, counts_visit_fn *visit,
+                    void *context);
     /* Returns whether the instance `id` has a request in progress on this edge thread, or may still
      * receive a request. */
-    bool (*uses)(struct load_report_source *source, struct bytes id);
+    bool (*uses)(struct load_report_gateway_callbacks *source, struct bytes id);
 };
 
 /* Sets the source of load data for an edge thread; NULL removes the source. */
-void load_report_set_source(struct load_report *reporter, const struct node_edge *edge,
-                            struct load_report_source *source);
+void load_report_set_thread_source(struct load_report *reporter, const struct node_edge *edge,
+                                   struct load_report_gateway_callbacks *source);
 /* Sends the next report immediately, because a request is waiting for an instance. Call only while
  * the edge thread has a source attached. */
 void load_report_send_now(struct load_report *reporter);

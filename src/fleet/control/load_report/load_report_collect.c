@@ -12,7 +12,7 @@
 #define REPEAT_EVERY     CLK_MS(100)
 #define REPORT_VALID_FOR (LOAD_REPORT_EVERY * 5 / 2)
 
-struct load_report_sample {
+struct release_load_entry {
     struct map_node by_key;
     struct release_counts counts;
     uint32_t release;
@@ -20,7 +20,7 @@ struct load_report_sample {
     uint8_t service[];
 };
 
-struct sample_key {
+struct service_and_release_key {
     struct bytes service;
     uint32_t release;
 };
@@ -29,9 +29,9 @@ struct sample_key {
 
 static bool sample_has_key(const struct map_node *node, const void *key)
 {
-    const struct load_report_sample *sample =
-        CONTAINER_OF_CONST(node, struct load_report_sample, by_key);
-    const struct sample_key *wanted = key;
+    const struct release_load_entry *sample =
+        CONTAINER_OF_CONST(node, struct release_load_entry, by_key);
+    const struct service_and_release_key *wanted = key;
     return sample->release == wanted->release &&
            bytes_eq(bytes_of(sample->service, sample->len), wanted->service);
 }
@@ -40,13 +40,13 @@ static struct release_counts *find_or_add_counts(const struct load_report *repor
                                                  struct map *samples, struct bytes service,
                                                  uint32_t release)
 {
-    const struct sample_key key = {service, release};
+    const struct service_and_release_key key = {service, release};
     uint64_t hash = hash_bytes(reporter->seed, service) ^ hash_u64(release);
     struct map_node *node = map_find(samples, hash, sample_has_key, &key);
     if (node != NULL) {
-        return &CONTAINER_OF(node, struct load_report_sample, by_key)->counts;
+        return &CONTAINER_OF(node, struct release_load_entry, by_key)->counts;
     }
-    struct load_report_sample *sample = mem_alloc(sizeof(*sample) + service.len);
+    struct release_load_entry *sample = mem_alloc(sizeof(*sample) + service.len);
     sample->release = release;
     sample->len = service.len;
     memcpy(sample->service, service.data, service.len);
@@ -57,7 +57,7 @@ static struct release_counts *find_or_add_counts(const struct load_report *repor
 static void samples_free(struct map *samples)
 {
     for (struct map_node *node = map_next(samples, NULL); node != NULL;) {
-        struct load_report_sample *sample = CONTAINER_OF(node, struct load_report_sample, by_key);
+        struct release_load_entry *sample = CONTAINER_OF(node, struct release_load_entry, by_key);
         node = map_next(samples, node);
         mem_free(sample);
     }
@@ -127,7 +127,7 @@ static void add_thread_counts(void *context, struct bytes service, uint32_t rele
 }
 
 static void collect_from_thread(struct load_report_thread_scan *scan,
-                                struct load_report_source *source)
+                                struct load_report_gateway_callbacks *source)
 {
     source->collect(source, add_thread_counts, scan->reporter);
 }
@@ -143,8 +143,8 @@ static bool send_report_to_leader(struct load_report *reporter)
     write_u8(&w, LOAD_REPORT_REPORT);
     write_varint(&w, reporter->round_span / CLK_US(1));
     MAP_FOREACH (node, &reporter->gathered) {
-        const struct load_report_sample *sample =
-            CONTAINER_OF(node, struct load_report_sample, by_key);
+        const struct release_load_entry *sample =
+            CONTAINER_OF(node, struct release_load_entry, by_key);
         write_blob(&w, bytes_of(sample->service, sample->len));
         write_varint(&w, sample->release);
         counts_write(&w, &sample->counts);
@@ -158,7 +158,7 @@ static bool send_report_to_leader(struct load_report *reporter)
     return held;
 }
 
-static void on_repeat_due(struct loop_timer *timer)
+static void on_extra_report_timer(struct loop_timer *timer)
 {
     start_report_round(CONTAINER_OF(timer, struct load_report, repeat_timer));
 }
@@ -176,7 +176,7 @@ static void finish_report_round(struct load_report_thread_scan *scan)
     if (reporter->round_due) {
         start_report_round(reporter);
     } else if (held) {
-        loop_timer_after(loop, &reporter->repeat_timer, REPEAT_EVERY, on_repeat_due);
+        loop_timer_after(loop, &reporter->repeat_timer, REPEAT_EVERY, on_extra_report_timer);
     }
 }
 
@@ -301,7 +301,7 @@ void load_report_listen(struct load_report *reporter, struct load_report_listene
     reporter->listener = listener;
 }
 
-bool load_report_is_current(const struct load_report *reporter, raft_node_id node)
+bool load_report_is_recent_for_node(const struct load_report *reporter, raft_node_id node)
 {
     return node <= NODE_ID_MAX &&
            loop_now(reporter->controller.loop) < reporter->current_until[node];

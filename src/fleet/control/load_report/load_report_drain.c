@@ -26,16 +26,17 @@ struct load_report_drain_wait {
 
 /* ---- responding to polls --------------------------------------------------------------------- */
 
-struct drain_poll {
+struct instances_in_use_query {
     struct load_report_thread_scan scan;
     raft_node_id from;
     /* the instances that no edge thread visited so far uses, encoded as in LOAD_REPORT_POLL */
     struct buf unused_ids;
 };
 
-static void drop_ids_in_use(struct load_report_thread_scan *scan, struct load_report_source *source)
+static void drop_ids_in_use(struct load_report_thread_scan *scan,
+                            struct load_report_gateway_callbacks *source)
 {
-    struct drain_poll *query = CONTAINER_OF(scan, struct drain_poll, scan);
+    struct instances_in_use_query *query = CONTAINER_OF(scan, struct instances_in_use_query, scan);
     struct buf ids = query->unused_ids;
     struct reader r = reader_of(buf_bytes(&ids));
     buf_init(&query->unused_ids, ids.max);
@@ -53,7 +54,7 @@ static void drop_ids_in_use(struct load_report_thread_scan *scan, struct load_re
 
 static void reply_to_drain_poll(struct load_report_thread_scan *scan)
 {
-    struct drain_poll *query = CONTAINER_OF(scan, struct drain_poll, scan);
+    struct instances_in_use_query *query = CONTAINER_OF(scan, struct instances_in_use_query, scan);
     struct reader r = reader_of(buf_bytes(&query->unused_ids));
     struct buf body;
     buf_init(&body, lanes_kind_info(LANES_GAUGES)->max);
@@ -76,7 +77,7 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
     if (reporter->scan_count >= SCANS_MAX) {
         return;
     }
-    struct drain_poll *query = mem_alloc(sizeof(*query));
+    struct instances_in_use_query *query = mem_alloc(sizeof(*query));
     query->scan = (struct load_report_thread_scan){.visit = drop_ids_in_use,
                                                    .on_finished = reply_to_drain_poll};
     query->from = from;
@@ -118,7 +119,8 @@ static void complete_drain_waits(struct load_report *reporter,
     }
 }
 
-void load_report_drain_on_unused(struct load_report *reporter, raft_node_id from, struct reader *r)
+void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id from,
+                                     struct reader *r)
 {
     struct controller_live_nodes live_nodes;
     while (reader_left(r) > 0 && reader_ok(r)) {

@@ -35,7 +35,7 @@ enum load_report_message_kind {
 };
 
 /* The last usage that one node has published. */
-struct node_usage {
+struct published_node_resource_usage {
     int64_t until_us; /* clk_uptime_us at which it expires */
     struct machine_usage machine;
     struct buf instances; /* array of struct instance_usage, sorted by service and number */
@@ -44,7 +44,8 @@ struct node_usage {
 /* A thread scan: a task that visits each edge thread in turn and then returns to the controller
  * thread. The thread that it is currently on owns the task. */
 struct load_report_thread_scan {
-    void (*visit)(struct load_report_thread_scan *scan, struct load_report_source *source);
+    void (*visit)(struct load_report_thread_scan *scan,
+                  struct load_report_gateway_callbacks *source);
     /* called on the controller thread after the last visit, even during shutdown */
     void (*on_finished)(struct load_report_thread_scan *scan);
     struct load_report *reporter;
@@ -57,12 +58,12 @@ struct load_report {
     struct lanes_handler handler;
     struct hash_seed seed;
     /* each element is accessed only by its own edge thread */
-    struct load_report_source *sources[NODE_EDGES_MAX];
+    struct load_report_gateway_callbacks *sources[NODE_EDGES_MAX];
     uint32_t scan_count;
     bool closing;
     /* State for load reports. */
     struct load_report_thread_scan round;
-    struct map gathered; /* struct load_report_sample entries collected in the current round */
+    struct map gathered; /* struct release_load_entry entries collected in the current round */
     struct map measured; /* CPU samples for the next round */
     clk_ns round_began;
     clk_ns round_span;
@@ -83,7 +84,7 @@ struct load_report {
     clk_ns poll_delay;
     /* State for usage. */
     pthread_mutex_t usage_lock; /* guards `usage` */
-    struct node_usage usage[NODE_ID_MAX + 1];
+    struct published_node_resource_usage usage[NODE_ID_MAX + 1];
     struct metrics_source usage_metrics;
     uint64_t machine_cpu_ms;
     uint64_t machine_measured_ms;
@@ -101,7 +102,8 @@ void load_report_receive_counts(struct load_report *reporter, raft_node_id from,
 void load_report_collect_close(struct load_report *reporter);
 
 void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, struct reader *r);
-void load_report_drain_on_unused(struct load_report *reporter, raft_node_id from, struct reader *r);
+void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id from,
+                                     struct reader *r);
 void load_report_drain_close(struct load_report *reporter);
 
 void load_report_usage_receive(struct load_report *reporter, raft_node_id from, bool has_disk,

@@ -49,7 +49,7 @@ static enum err read_instance_usages(struct reader *r, bool has_disk, struct buf
 void load_report_usage_receive(struct load_report *reporter, raft_node_id from, bool has_disk,
                                struct reader *r)
 {
-    struct node_usage usage = {.until_us = clk_uptime_us() + USAGE_KEPT_US};
+    struct published_node_resource_usage usage = {.until_us = clk_uptime_us() + USAGE_KEPT_US};
     usage.machine.cpu = read_varint(r);
     usage.machine.cores = read_varint(r);
     usage.machine.memory = read_varint(r);
@@ -130,8 +130,8 @@ void load_report_usage_close(struct load_report *reporter)
 /* ---- lookup ---------------------------------------------------------------------------------- */
 
 /* Returns NULL if the node's usage is unknown. The caller holds the lock. */
-static const struct node_usage *find_node_usage(const struct load_report *reporter,
-                                                raft_node_id node)
+static const struct published_node_resource_usage *
+find_node_usage(const struct load_report *reporter, raft_node_id node)
 {
     const bool is_known = node <= NODE_ID_MAX && clk_uptime_us() < reporter->usage[node].until_us;
     return is_known ? &reporter->usage[node] : NULL;
@@ -144,7 +144,7 @@ bool load_report_usage_of_node(struct load_report *reporter, raft_node_id node,
         return false;
     }
     mutex_lock(&reporter->usage_lock);
-    const struct node_usage *usage = find_node_usage(reporter, node);
+    const struct published_node_resource_usage *usage = find_node_usage(reporter, node);
     if (usage != NULL) {
         *ret_usage = usage->machine;
     }
@@ -163,7 +163,7 @@ bool load_report_usage_of_instance(struct load_report *reporter, raft_node_id no
     }
     memcpy(key.service, service.data, service.len);
     mutex_lock(&reporter->usage_lock);
-    const struct node_usage *usage = find_node_usage(reporter, node);
+    const struct published_node_resource_usage *usage = find_node_usage(reporter, node);
     if (usage != NULL && usage->instances.len > 0) {
         found = bsearch(&key, usage->instances.data, usage->instances.len / sizeof(key),
                         sizeof(key), compare_instance_usage);
@@ -208,7 +208,7 @@ static enum err print_usage_metrics(struct metrics_source *source, struct buf *t
     struct load_report *reporter = CONTAINER_OF(source, struct load_report, usage_metrics);
     enum err err = ERR_OK;
     mutex_lock(&reporter->usage_lock);
-    const struct node_usage *usage =
+    const struct published_node_resource_usage *usage =
         find_node_usage(reporter, node_config(reporter->controller.node)->id);
     const bool has_instances = usage != NULL && usage->instances.len > 0;
     for (size_t i = 0; has_instances && err == ERR_OK && i < COUNT_OF(IDS); i++) {
@@ -218,7 +218,7 @@ static enum err print_usage_metrics(struct metrics_source *source, struct buf *t
     return err;
 }
 
-void load_report_usage_metrics(struct load_report *reporter, struct metrics_set *set)
+void load_report_register_usage_metrics(struct load_report *reporter, struct metrics_set *set)
 {
     reporter->usage_metrics.print = print_usage_metrics;
     metrics_add_source(set, &reporter->usage_metrics);

@@ -48,6 +48,6 @@ bool load_report_usage_of_instance(struct load_report *reporter, raft_node_id no
                                    struct instance_usage *ret_usage);
 
 /* Adds the usage of this node's instances to `set`. */
-void load_report_usage_metrics(struct load_report *reporter, struct metrics_set *set);
+void load_report_register_usage_metrics(struct load_report *reporter, struct metrics_set *set);
 
 #endif

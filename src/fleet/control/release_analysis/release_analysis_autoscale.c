@@ -174,7 +174,7 @@ static void sum_node_loads(struct analyzed_service *service)
         if (is_span_long_enough(analysis->spans[of->node])) {
             compute_load_rates(of, analysis->spans[of->node]);
         }
-        if (load_report_is_current(analysis->cfg.reporter, of->node)) {
+        if (load_report_is_recent_for_node(analysis->cfg.reporter, of->node)) {
             sample->values[SCALE_IN_FLIGHT] += of->in_flight;
             sample->values[SCALE_RPS] += of->rps;
             sample->values[SCALE_CPU] += of->cores;

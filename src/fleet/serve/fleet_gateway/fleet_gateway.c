@@ -20,7 +20,7 @@ enum {
 struct gateway_deployment_watcher {
     struct deployment_follower *follower;
     struct load_report *report;
-    struct load_report_source source;
+    struct load_report_gateway_callbacks source;
     struct node_watch watch;
     struct node_listener listener;
     struct loop_call read;
@@ -166,15 +166,15 @@ static void reread_all_if_watch_lagged(struct node_listener *listener, enum node
 
 /* ---- reporting load -------------------------------------------------------------------------- */
 
-static void collect_gateway_counts(struct load_report_source *source, counts_visit_fn *visit,
-                                   void *context)
+static void collect_gateway_counts(struct load_report_gateway_callbacks *source,
+                                   counts_visit_fn *visit, void *context)
 {
     gateway_edge_collect_counts(
         CONTAINER_OF(source, struct gateway_deployment_watcher, source)->follower->proxy, visit,
         context);
 }
 
-static bool is_instance_in_use(struct load_report_source *source, struct bytes id)
+static bool is_instance_in_use(struct load_report_gateway_callbacks *source, struct bytes id)
 {
     return gateway_edge_uses_instance(
         CONTAINER_OF(source, struct gateway_deployment_watcher, source)->follower->proxy, id);
@@ -194,13 +194,13 @@ static enum err start_watching_deployments(void *report, struct deployment_follo
     follower->state = fleet;
     fleet->follower = follower;
     fleet->report = report;
-    fleet->source =
-        (struct load_report_source){.collect = collect_gateway_counts, .uses = is_instance_in_use};
+    fleet->source = (struct load_report_gateway_callbacks){.collect = collect_gateway_counts,
+                                                           .uses = is_instance_in_use};
     fleet->watch.changed = on_deployment_changed;
     fleet->listener.event = reread_all_if_watch_lagged;
     list_init(&fleet->read.link);
     buf_init(&fleet->due, DUE_MAX);
-    load_report_set_source(report, follower->edge, &fleet->source);
+    load_report_set_thread_source(report, follower->edge, &fleet->source);
     gateway_edge_set_waker(follower->proxy, send_load_report_on_held_request, report);
     node_listen(follower->edge, &fleet->listener);
     schedule_deployment_read(fleet, (struct bytes){NULL, 0});
@@ -222,7 +222,7 @@ static void free_fleet_gateway(struct deployment_follower *follower)
 {
     struct gateway_deployment_watcher *fleet = follower->state;
     if (fleet != NULL) {
-        load_report_set_source(fleet->report, follower->edge, NULL);
+        load_report_set_thread_source(fleet->report, follower->edge, NULL);
         mem_free(fleet);
         follower->state = NULL;
     }

@@ -152,7 +152,7 @@ static enum err start_load_report(void *state, struct err_note *note)
     struct fleet_server *self = state;
     (void)note;
     TRY(load_report_start(self->cluster->node, &self->load_report));
-    load_report_usage_metrics(self->load_report, node_metrics(self->cluster->node));
+    load_report_register_usage_metrics(self->load_report, node_metrics(self->cluster->node));
     self->gateway->cfg.deployments = fleet_gateway_source(self->load_report);
     return ERR_OK;
 }

@@ -24,7 +24,7 @@ enum {
 };
 
 struct fake_gateway {
-    struct load_report_source source;
+    struct load_report_gateway_callbacks source;
     _Atomic uint32_t failures; /* still to be reported */
     _Atomic uint32_t held;
     _Atomic bool uses; /* shop-1 */
@@ -61,8 +61,8 @@ static void signal_done(void *self)
     (void)sem_post(&ran);
 }
 
-static void collect_fake_counts(struct load_report_source *source, counts_visit_fn *visit,
-                                void *context)
+static void collect_fake_counts(struct load_report_gateway_callbacks *source,
+                                counts_visit_fn *visit, void *context)
 {
     struct fake_gateway *edge = CONTAINER_OF(source, struct fake_gateway, source);
     uint32_t failures = atomic_exchange(&edge->failures, 0);
@@ -77,7 +77,7 @@ static void collect_fake_counts(struct load_report_source *source, counts_visit_
     }
 }
 
-static bool fake_gateway_uses(struct load_report_source *source, struct bytes id)
+static bool fake_gateway_uses(struct load_report_gateway_callbacks *source, struct bytes id)
 {
     struct fake_gateway *edge = CONTAINER_OF(source, struct fake_gateway, source);
     edge->polls++;
@@ -113,7 +113,7 @@ static void on_reported(struct load_report_listener *listener, raft_node_id from
     (void)span;
     node->reports[from]++;
     for (raft_node_id id = 1; id <= NODES; id++) {
-        node->is_current[id] = load_report_is_current(node->reporter, id);
+        node->is_current[id] = load_report_is_recent_for_node(node->reporter, id);
     }
 }
 
@@ -137,10 +137,11 @@ static void install_source(void *self)
     struct fake_gateway *edge = self;
     for (size_t i = 0; i < (size_t)NODES * EDGES; i++) {
         if (edge == &nodes[i / EDGES].edges[i % EDGES]) {
-            edge->source = (struct load_report_source){collect_fake_counts, fake_gateway_uses};
-            load_report_set_source(nodes[i / EDGES].reporter,
-                                   node_edge_at(cluster.nodes[i / EDGES], (uint32_t)(i % EDGES)),
-                                   &edge->source);
+            edge->source =
+                (struct load_report_gateway_callbacks){collect_fake_counts, fake_gateway_uses};
+            load_report_set_thread_source(
+                nodes[i / EDGES].reporter,
+                node_edge_at(cluster.nodes[i / EDGES], (uint32_t)(i % EDGES)), &edge->source);
         }
     }
     signal_done(NULL);
