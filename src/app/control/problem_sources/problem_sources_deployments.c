@@ -256,7 +256,7 @@ static clk_ms planned_wait_ms(const struct service_scan *of, const struct fleet_
     clk_ns wait = 0;
     manifest_arena_init(&arena);
     if (manifest_load(release->manifest, &arena, &manifest, &reason) == ERR_OK) {
-        (void)manifest_step_at(&manifest, of->deployment.step, &step);
+        (void)manifest_canary_step_at(&manifest, of->deployment.step, &step);
         wait = release->phase == FLEET_WATCHING  ? manifest.rollout.watch
                : release->phase == FLEET_CANARY  ? max_u64(step.hold, manifest.rollout.hold_max)
                : release->phase == FLEET_TESTING ? manifest.test.timeout

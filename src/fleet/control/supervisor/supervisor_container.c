@@ -139,7 +139,7 @@ enum err supervised_container_fill_spec(struct supervised_instance *it, struct a
         (struct container_spec){.user = given->user.len > 0 ? given->user : image->user,
                                 .workdir = given->workdir.len > 0 ? given->workdir : image->workdir,
                                 .hostname = hostname_from_id(it->id),
-                                .capabilities = manifest_capabilities(given),
+                                .capabilities = manifest_effective_capabilities(given),
                                 .shm_size = given->shm_size,
                                 .read_only = given->read_only};
     spec->container.layers = list_from_manifest(

@@ -51,7 +51,7 @@ static struct manifest default_manifest(void)
     };
 }
 
-bool manifest_parse_step(struct bytes text, struct manifest_canary_step *ret_step)
+bool manifest_parse_canary_step(struct bytes text, struct manifest_canary_step *ret_step)
 {
     size_t sign = bytes_find(text, '%');
     uint64_t share = 0;
@@ -67,11 +67,11 @@ bool manifest_parse_step(struct bytes text, struct manifest_canary_step *ret_ste
     return share > 0 && (holds || (rest.len == 0 && share == ALL));
 }
 
-bool manifest_step_at(const struct manifest *manifest, uint32_t index,
-                      struct manifest_canary_step *ret_step)
+bool manifest_canary_step_at(const struct manifest *manifest, uint32_t index,
+                             struct manifest_canary_step *ret_step)
 {
     const struct shape_list *steps = &manifest->rollout.steps;
-    return index < steps->count && manifest_parse_step(steps->at[index].name, ret_step) &&
+    return index < steps->count && manifest_parse_canary_step(steps->at[index].name, ret_step) &&
            (ret_step->share < ALL || ret_step->hold > 0);
 }
 
@@ -80,7 +80,7 @@ static const char *validate_canary_steps(const struct shape_list *steps)
     uint32_t before = 0;
     for (uint32_t i = 0; i < steps->count; i++) {
         struct manifest_canary_step step;
-        if (!manifest_parse_step(steps->at[i].name, &step) || step.share <= before) {
+        if (!manifest_parse_canary_step(steps->at[i].name, &step) || step.share <= before) {
             return "each of rollout.steps has a larger share than the one before";
         }
         before = step.share;
@@ -140,7 +140,7 @@ bool manifest_variable_needs_container(struct bytes name)
     return found;
 }
 
-static bool has_container_variable(const struct shape_list *variables)
+static bool has_container_only_variable_name(const struct shape_list *variables)
 {
     bool found = false;
     for (uint32_t i = 0; i < variables->count; i++) {
@@ -152,8 +152,8 @@ static bool has_container_variable(const struct shape_list *variables)
 static const char *validate_manifest(const struct manifest *m)
 {
     /* Nodes of feature level 2 reject such a name as part of the schema, before any other rule. */
-    if (!manifest_is_container(m) &&
-        (has_container_variable(&m->env) || has_container_variable(&m->files))) {
+    if (!manifest_is_container(m) && (has_container_only_variable_name(&m->env) ||
+                                      has_container_only_variable_name(&m->files))) {
         return MANIFEST_INVALID;
     }
     bool portless = m->listen == MANIFEST_LISTEN_NONE || m->job.given;

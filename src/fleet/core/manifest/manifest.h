@@ -194,7 +194,7 @@ struct manifest_fail {
 };
 
 struct manifest_rollout {
-    struct shape_list steps; /* canary steps; read them with manifest_step_at */
+    struct shape_list steps; /* canary steps; read them with manifest_canary_step_at */
     struct manifest_fail fail;
     uint8_t low_traffic; /* enum manifest_low_traffic_policy */
     clk_ns hold_max;     /* how long a step may be extended when it has too few requests */
@@ -365,9 +365,9 @@ struct manifest_canary_step {
 };
 
 /* Parses a canary step such as "25% for 2m". Returns false if the text is not a valid step. */
-bool manifest_parse_step(struct bytes text, struct manifest_canary_step *ret_step);
+bool manifest_parse_canary_step(struct bytes text, struct manifest_canary_step *ret_step);
 /* Reads the canary step at `index`. Returns false if there are no more steps. */
-bool manifest_step_at(const struct manifest *manifest, uint32_t index,
-                      struct manifest_canary_step *ret_step);
+bool manifest_canary_step_at(const struct manifest *manifest, uint32_t index,
+                             struct manifest_canary_step *ret_step);
 
 #endif

@@ -58,7 +58,7 @@ static uint64_t capability_bit(struct bytes name)
     return i < MANIFEST_CAPABILITIES ? UINT64_C(1) << i : 0;
 }
 
-uint64_t manifest_capabilities(const struct manifest_container *container)
+uint64_t manifest_effective_capabilities(const struct manifest_container *container)
 {
     uint64_t set = 0;
     for (size_t i = 0; i < MANIFEST_CAPABILITIES; i++) {
@@ -133,7 +133,7 @@ static bool is_contained_path(struct bytes path)
     return path.len > 0 && bytes_find(path, 0) == path.len;
 }
 
-static bool is_mount_point(struct bytes path)
+static bool is_valid_mount_target(struct bytes path)
 {
     return is_contained_path(path) && path.data[0] == '/' && !consists_of(path, "/.");
 }
@@ -158,7 +158,7 @@ static bool is_tmpfs_option(struct bytes option)
 const char *manifest_validate_tmpfs(struct bytes text)
 {
     struct manifest_text_pair pair = manifest_split(text, ':');
-    bool ok = is_mount_point(pair.first);
+    bool ok = is_valid_mount_target(pair.first);
     while (ok && pair.second.len > 0) {
         pair = manifest_split(pair.second, ',');
         ok = is_tmpfs_option(pair.first);
@@ -182,7 +182,8 @@ const char *manifest_validate_mount(struct bytes text)
 {
     const struct manifest_text_pair pair = manifest_split(text, ':');
     return is_contained_path(pair.first) && pair.first.data[0] != '/' &&
-                   is_mount_point(pair.second) && bytes_find(pair.second, ':') == pair.second.len
+                   is_valid_mount_target(pair.second) &&
+                   bytes_find(pair.second, ':') == pair.second.len
                ? NULL
                : "expected PATH:/TARGET, with a PATH below \"dir\"; mounts are always read-only";
 }

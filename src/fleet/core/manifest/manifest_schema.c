@@ -154,7 +154,8 @@ static const char *validate_time_zone(struct bytes text)
 static const char *validate_canary_step(struct bytes text)
 {
     struct manifest_canary_step step;
-    return manifest_parse_step(text, &step) ? NULL : "expected a step such as \"25% for 2m\"";
+    return manifest_parse_canary_step(text, &step) ? NULL
+                                                   : "expected a step such as \"25% for 2m\"";
 }
 
 static const char *const LISTEN_NAMES[] = {"port", "inherit", "none", NULL};

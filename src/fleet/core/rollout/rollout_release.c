@@ -359,7 +359,7 @@ static clk_ns step_duration(const struct rollout_evaluation *eval)
     if (eval->candidate->row.phase == FLEET_WATCHING) {
         return manifest->rollout.watch;
     }
-    return manifest_step_at(manifest, eval->deployment.step, &step) ? step.hold : 0;
+    return manifest_canary_step_at(manifest, eval->deployment.step, &step) ? step.hold : 0;
 }
 
 static bool is_step_running(const struct rollout_evaluation *eval)
@@ -578,7 +578,7 @@ static void begin_promotion(struct rollout_evaluation *eval, struct bytes reason
 static void begin_canary_step(struct rollout_evaluation *eval, uint32_t index, const char *before)
 {
     struct manifest_canary_step step;
-    if (!manifest_step_at(eval->candidate->manifest, index, &step)) {
+    if (!manifest_canary_step_at(eval->candidate->manifest, index, &step)) {
         begin_promotion(eval, bytes_of_str(before));
         return;
     }
@@ -609,7 +609,7 @@ static void advance_canary_step(struct rollout_evaluation *eval,
     const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step;
     if (eval->service.promoted_release == eval->candidate->number ||
-        !manifest_step_at(manifest, deployment->step, &step)) {
+        !manifest_canary_step_at(manifest, deployment->step, &step)) {
         begin_promotion(eval, BYTES_LITERAL("promoted manually"));
     } else if (deployment->step_ms == 0) {
         if (is_group_ready(group)) {
@@ -698,7 +698,7 @@ static struct rollout_instance_group desired_canary_group(const struct rollout_e
 {
     const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step;
-    bool has_step = manifest_step_at(manifest, eval->deployment.step, &step);
+    bool has_step = manifest_canary_step_at(manifest, eval->deployment.step, &step);
     return (struct rollout_instance_group){
         .release = eval->candidate,
         .count = (uint32_t)max_u64(

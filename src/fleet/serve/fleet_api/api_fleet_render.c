@@ -325,11 +325,11 @@ static void render_rollout_progress(const struct render_context *s,
     const struct fleet_rollout_state *deployment = &s->deployment.deployment;
     struct manifest_canary_step step = {0, 0};
     uint32_t steps = 0;
-    while (manifest_step_at(&s->manifest, steps, &step)) {
+    while (manifest_canary_step_at(&s->manifest, steps, &step)) {
         steps++;
     }
-    const bool in_step =
-        newest->phase == FLEET_CANARY && manifest_step_at(&s->manifest, deployment->step, &step);
+    const bool in_step = newest->phase == FLEET_CANARY &&
+                         manifest_canary_step_at(&s->manifest, deployment->step, &step);
     const clk_ns hold = in_step ? step.hold : s->manifest.rollout.watch;
     const bool is_timed = (in_step || newest->phase == FLEET_WATCHING) && deployment->step_ms > 0;
     json_out_field_u64(s->page.out, "step", in_step ? deployment->step + 1 : 0);

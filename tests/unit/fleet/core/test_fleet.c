@@ -221,9 +221,9 @@ static void fields_that_contradict_each_other_are_refused(void **state)
         assert_null(strstr(w->result.result.reason, "no sound"));
     }
     struct manifest_canary_step step;
-    assert_true(manifest_parse_step(BYTES_LITERAL("2.5 % for 1m30s"), &step));
+    assert_true(manifest_parse_canary_step(BYTES_LITERAL("2.5 % for 1m30s"), &step));
     assert_true(step.share == 25 && step.hold == CLK_S(90));
-    assert_false(manifest_parse_step(BYTES_LITERAL("25%"), &step));
+    assert_false(manifest_parse_canary_step(BYTES_LITERAL("25%"), &step));
 }
 
 /* The place of the route that a gateway has for the shop; "": it has none. */
