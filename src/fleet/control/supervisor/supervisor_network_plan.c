@@ -236,7 +236,7 @@ static enum err find_backends(struct plan_builder *p, struct bytes name)
 static uint32_t allocate_virtual_address(struct plan_builder *p, struct bytes name)
 {
     for (uint32_t attempt = 0;; attempt++) {
-        const uint32_t address = netplan_service_address(name, attempt);
+        const uint32_t address = netplan_service_virtual_ip(name, attempt);
         size_t i = 0;
         while (i < p->address_count && p->addresses[i] != address) {
             i++;

@@ -333,7 +333,8 @@ static void on_datagram(struct router *router, struct router_fd_watch *watch)
     }
     const struct bytes datagram = bytes_of(router->buffer, (size_t)got);
     const struct bytes plan = buf_bytes(&router->plan);
-    size_t len = port->use == PORT_DNS ? netplan_resolve_dns(plan, datagram, false, response) : 0;
+    size_t len =
+        port->use == PORT_DNS ? netplan_build_dns_response(plan, datagram, false, response) : 0;
     struct udp_flow *flow = len == 0 ? find_or_create_flow(router, port, &client) : NULL;
     if (flow != NULL) {
         flow->used_at = router->now;
@@ -341,8 +342,9 @@ static void on_datagram(struct router *router, struct router_fd_watch *watch)
         (void)send(flow->watch.fd, datagram.data, datagram.len, 0);
         return;
     }
-    len = len == 0 && port->use == PORT_DNS ? netplan_resolve_dns(plan, datagram, true, response)
-                                            : len;
+    len = len == 0 && port->use == PORT_DNS
+              ? netplan_build_dns_response(plan, datagram, true, response)
+              : len;
     if (len > 0) {
         (void)sendto(watch->fd, response, len, 0, &client.sa.any, client.len);
     }

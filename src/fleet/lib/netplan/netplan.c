@@ -94,7 +94,7 @@ bool netplan_has_containers(struct bytes plan)
     return false;
 }
 
-uint32_t netplan_service_address(struct bytes name, uint32_t attempt)
+uint32_t netplan_service_virtual_ip(struct bytes name, uint32_t attempt)
 {
     const uint64_t hash = hash_bytes((struct hash_seed){attempt, 0}, name);
     return NETPLAN_SERVICES | ((uint32_t)hash & ~NETPLAN_SERVICES_MASK);
@@ -119,7 +119,8 @@ static uint32_t resolve_name_in_plan(struct bytes plan, const struct dnsmsg_name
     return aliased;
 }
 
-size_t netplan_resolve_dns(struct bytes plan, struct bytes query, bool must_respond, uint8_t *dest)
+size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool must_respond,
+                                  uint8_t *dest)
 {
     struct dnsmsg_query parsed_query;
     struct dnsmsg_writer w;

@@ -85,13 +85,14 @@ bool netplan_is_valid(struct bytes plan);
 
 /* Returns the virtual address of the service `name`. It depends only on the name and on `attempt`,
  * which is 0 unless earlier attempts gave the address of another service. */
-uint32_t netplan_service_address(struct bytes name, uint32_t attempt);
+uint32_t netplan_service_virtual_ip(struct bytes name, uint32_t attempt);
 /* Writes the response to a DNS query into `dest`, which has 512 bytes, and returns its length.
  * Returns 0 if the query is not for a name in the plan, unless `must_respond` asks for a SERVFAIL
  * response then. */
-size_t netplan_resolve_dns(struct bytes plan, struct bytes query, bool must_respond, uint8_t *dest);
+size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool must_respond,
+                                  uint8_t *dest);
 
-struct netplan_node {
+struct netplan_node_tag_and_dns_ports {
     uint32_t tag;     /* distinguishes the nodes of one machine */
     uint16_t dns_udp; /* the router's DNS ports on 127.0.0.1 */
     uint16_t dns_tcp;
@@ -99,7 +100,8 @@ struct netplan_node {
 
 /* Appends an nft(8) script that replaces the node's table in one transaction. If the plan has no
  * container, the script only deletes the table. Errors: ERR_FULL. */
-ERR_CHECKED enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node *node,
+ERR_CHECKED enum err netplan_write_nft_rules(struct bytes plan,
+                                             const struct netplan_node_tag_and_dns_ports *node,
                                              struct buf *to);
 bool netplan_has_containers(struct bytes plan);
 /* Returns whether the plan's table translates a port of the node. */

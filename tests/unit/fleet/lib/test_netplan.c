@@ -62,7 +62,7 @@ static void check_response(struct bytes query, enum dnsmsg_rcode code, uint32_t 
 {
     uint8_t response[DNSMSG_PLAIN_MAX];
     const size_t len =
-        netplan_resolve_dns(buf_bytes(&plan), query, code != DNSMSG_NOERROR, response);
+        netplan_build_dns_response(buf_bytes(&plan), query, code != DNSMSG_NOERROR, response);
     assert_true(len >= query.len);
     assert_int_equal(dnsmsg_get_u16(response), 0x1234);
     assert_int_equal(dnsmsg_get_u16(response + 2), DNSMSG_QR | DNSMSG_RD | DNSMSG_RA | (int)code);
@@ -98,10 +98,10 @@ static void other_names_and_truncated_queries_are_left_to_the_resolver(void **st
     uint8_t response[DNSMSG_PLAIN_MAX];
     add_name(NETPLAN_NAME, "db", DB);
     struct bytes query = query_for("db.example.com", DNSMSG_A);
-    assert_int_equal(netplan_resolve_dns(buf_bytes(&plan), query, false, response), 0);
+    assert_int_equal(netplan_build_dns_response(buf_bytes(&plan), query, false, response), 0);
     check_response(query, DNSMSG_SERVFAIL, 0);
     for (query = query_for("db", DNSMSG_A); query.len-- > 0;) {
-        assert_int_equal(netplan_resolve_dns(buf_bytes(&plan), query, true, response), 0);
+        assert_int_equal(netplan_build_dns_response(buf_bytes(&plan), query, true, response), 0);
     }
 }
 
@@ -126,7 +126,8 @@ static void a_plan_cannot_divert_the_traffic_of_other_programs(void **state)
 
 static bool rules_contain(const char *text)
 {
-    const struct netplan_node node = {.tag = 0xab, .dns_udp = 4000, .dns_tcp = 4001};
+    const struct netplan_node_tag_and_dns_ports node = {
+        .tag = 0xab, .dns_udp = 4000, .dns_tcp = 4001};
     struct buf rules;
     buf_init(&rules, NETPLAN_BYTES_MAX);
     assert_true(netplan_is_valid(buf_bytes(&plan)));
