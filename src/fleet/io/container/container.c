@@ -382,7 +382,7 @@ enum err container_start(const struct container *container,
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));
     TRY(check_program_exists(container, init, run->argv[0], note));
-    TRY(veth_attach(container->home, container->network_slot, init, note));
+    TRY(veth_create_container_link(container->home, container->network_slot, init, note));
     if (!cgroup_apply_limits(container->cgroup, &early)) {
         return container_errno_error(note, "set the cgroup limits");
     }

@@ -51,7 +51,7 @@ static void apply_network_plan(struct router *router, struct bytes plan)
     }
 }
 
-static void on_server_ready(struct router *router, struct router_fd_watch *watch)
+static void receive_plan_from_server(struct router *router, struct router_fd_watch *watch)
 {
     const ssize_t got = recv(watch->fd, router->buffer, sizeof(router->buffer), MSG_DONTWAIT);
     if (got < 0 && errno == EAGAIN) {
@@ -75,7 +75,7 @@ static void on_server_connects(struct router *router, struct router_fd_watch *wa
         return;
     }
     router_watch_close(router, &router->server);
-    router->server = (struct router_fd_watch){fd, on_server_ready};
+    router->server = (struct router_fd_watch){fd, receive_plan_from_server};
     router->owes_reply = false;
     buf_done(&router->arriving);
     if (!router_watch_start(router, &router->server, EPOLLIN)) {

@@ -64,7 +64,7 @@ struct relay_connection {
 };
 
 /* The datagrams of one client of a UDP port. */
-struct udp_flow {
+struct udp_client_session {
     struct router_fd_watch watch;
     struct list link;
     struct router_port *port;
@@ -85,7 +85,7 @@ static struct net_addr address_of_endpoint(struct netplan_endpoint at)
                              .len = sizeof(struct sockaddr_in)};
 }
 
-static void add_resolver(void *context, struct bytes text)
+static void add_upstream_dns_server(void *context, struct bytes text)
 {
     struct router *router = context;
     const struct bytes host = bytes_of(text.data, bytes_find(text, ' '));
@@ -103,7 +103,7 @@ static size_t count_targets(struct router *router, const struct router_port *por
     if (router->now >= router->resolvers_due) {
         router->resolvers_due = router->now + RESOLVERS_TIME;
         router->resolver_count = 0;
-        veth_read_resolv_conf("nameserver", add_resolver, router);
+        veth_read_resolv_conf("nameserver", add_upstream_dns_server, router);
     }
     return router->resolver_count;
 }
@@ -215,7 +215,7 @@ static void set_tcp_options(int fd)
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
 }
 
-static void on_stream_ready(struct router *router, struct router_fd_watch *watch)
+static void on_tcp_relay_socket_ready(struct router *router, struct router_fd_watch *watch)
 {
     struct relay_connection *connection =
         CONTAINER_OF(watch, struct relay_connection_end, watch)->connection;
@@ -248,10 +248,10 @@ static void on_client_connects(struct router *router, struct router_fd_watch *wa
         return;
     }
     struct relay_connection *connection = mem_alloc(sizeof(*connection));
-    connection->client =
-        (struct relay_connection_end){.watch = {fd, on_stream_ready}, .connection = connection};
-    connection->target =
-        (struct relay_connection_end){.watch = {-1, on_stream_ready}, .connection = connection};
+    connection->client = (struct relay_connection_end){.watch = {fd, on_tcp_relay_socket_ready},
+                                                       .connection = connection};
+    connection->target = (struct relay_connection_end){.watch = {-1, on_tcp_relay_socket_ready},
+                                                       .connection = connection};
     connection->port = CONTAINER_OF(watch, struct router_port, watch);
     list_init(&connection->link);
     list_push_back(&router->connections, &connection->link);
@@ -272,7 +272,7 @@ static void on_client_connects(struct router *router, struct router_fd_watch *wa
 
 /* ---- UDP ------------------------------------------------------------------------------------- */
 
-static void close_flow(struct router *router, struct udp_flow *flow)
+static void close_flow(struct router *router, struct udp_client_session *flow)
 {
     struct router_port *port = flow->port;
     port->turn += port->use == PORT_DNS && !flow->has_response && flow->turn == port->turn;
@@ -282,9 +282,9 @@ static void close_flow(struct router *router, struct udp_flow *flow)
     mem_free(flow);
 }
 
-static void on_flow_ready(struct router *router, struct router_fd_watch *watch)
+static void forward_udp_response(struct router *router, struct router_fd_watch *watch)
 {
-    struct udp_flow *flow = CONTAINER_OF(watch, struct udp_flow, watch);
+    struct udp_client_session *flow = CONTAINER_OF(watch, struct udp_client_session, watch);
     const ssize_t got = recv(watch->fd, router->buffer, sizeof(router->buffer), 0);
     if (got >= 0) {
         flow->has_response = true;
@@ -296,21 +296,21 @@ static void on_flow_ready(struct router *router, struct router_fd_watch *watch)
 }
 
 /* Returns the client's flow, which is created if necessary, or NULL if there is no target. */
-static struct udp_flow *find_or_create_flow(struct router *router, struct router_port *port,
-                                            const struct net_addr *client)
+static struct udp_client_session *
+find_or_create_flow(struct router *router, struct router_port *port, const struct net_addr *client)
 {
-    LIST_FOREACH_ENTRY (struct udp_flow, flow, &router->flows, link) {
+    LIST_FOREACH_ENTRY (struct udp_client_session, flow, &router->flows, link) {
         if (flow->port == port && net_addr_eq(&flow->client, client)) {
             return flow;
         }
     }
     if (router->flow_count >= min_u64(FLOWS_MAX, router->spare_descriptors / 3)) {
-        close_flow(router, CONTAINER_OF(router->flows.next, struct udp_flow, link));
+        close_flow(router, CONTAINER_OF(router->flows.next, struct udp_client_session, link));
     }
-    struct udp_flow *flow = mem_alloc(sizeof(*flow));
-    *flow = (struct udp_flow){.port = port, .client = *client, .turn = port->turn};
+    struct udp_client_session *flow = mem_alloc(sizeof(*flow));
+    *flow = (struct udp_client_session){.port = port, .client = *client, .turn = port->turn};
     flow->watch = (struct router_fd_watch){connect_to_next_target(router, port, &flow->target),
-                                           on_flow_ready};
+                                           forward_udp_response};
     list_init(&flow->link);
     list_push_back(&router->flows, &flow->link);
     router->flow_count++;
@@ -321,7 +321,7 @@ static struct udp_flow *find_or_create_flow(struct router *router, struct router
     return flow;
 }
 
-static void on_datagram(struct router *router, struct router_fd_watch *watch)
+static void handle_client_datagram(struct router *router, struct router_fd_watch *watch)
 {
     struct router_port *port = CONTAINER_OF(watch, struct router_port, watch);
     struct net_addr client = {.len = sizeof(client.sa)};
@@ -335,7 +335,7 @@ static void on_datagram(struct router *router, struct router_fd_watch *watch)
     const struct bytes plan = buf_bytes(&router->plan);
     size_t len =
         port->use == PORT_DNS ? netplan_build_dns_response(plan, datagram, false, response) : 0;
-    struct udp_flow *flow = len == 0 ? find_or_create_flow(router, port, &client) : NULL;
+    struct udp_client_session *flow = len == 0 ? find_or_create_flow(router, port, &client) : NULL;
     if (flow != NULL) {
         flow->used_at = router->now;
         list_move_back(&router->flows, &flow->link);
@@ -351,7 +351,7 @@ static void on_datagram(struct router *router, struct router_fd_watch *watch)
 }
 
 /* True if the flow's target is still one of its port's targets. */
-static bool has_current_target(const struct udp_flow *flow)
+static bool has_current_target(const struct udp_client_session *flow)
 {
     const struct bytes targets = buf_bytes(&flow->port->targets);
     for (size_t i = 0; i < netplan_target_count(targets); i++) {
@@ -370,7 +370,7 @@ void router_relay_tick(struct router *router)
             try_next_target(router, connection);
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct udp_flow, flow, &router->flows, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct udp_client_session, flow, &router->flows, link) {
         const clk_ns idle = router->now - flow->used_at;
         if (flow->port->use == PORT_DNS ? idle >= DNS_TIME
                                         : idle >= FLOW_IDLE_TIME || !has_current_target(flow)) {
@@ -388,7 +388,7 @@ static void close_port(struct router *router, struct router_port *port)
             close_connection(router, connection, true);
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct udp_flow, flow, &router->flows, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct udp_client_session, flow, &router->flows, link) {
         if (flow->port == port) {
             close_flow(router, flow);
         }
@@ -406,7 +406,8 @@ static bool bind_port(struct router *router, struct router_port *port)
     const bool listens = port->use != PORT_HELD && !port->is_udp;
     const int fd = socket(
         AF_INET, (port->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    port->watch = (struct router_fd_watch){fd, port->is_udp ? on_datagram : on_client_connects};
+    port->watch =
+        (struct router_fd_watch){fd, port->is_udp ? handle_client_datagram : on_client_connects};
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){listens}, sizeof(int)) != 0 ||
         bind(fd, &addr.sa.any, addr.len) != 0 || getsockname(fd, &addr.sa.any, &addr.len) != 0) {
         return false;

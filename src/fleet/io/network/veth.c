@@ -168,7 +168,7 @@ static bool enable_forwarding(void)
     return ok;
 }
 
-enum err veth_attach(int home, uint32_t slot, pid_t pid, struct err_note *note)
+enum err veth_create_container_link(int home, uint32_t slot, pid_t pid, struct err_note *note)
 {
     const uint32_t tag = veth_node_tag(home);
     char name[IF_NAMESIZE];
@@ -257,7 +257,7 @@ void veth_read_resolv_conf(const char *keyword, void (*visit)(void *context, str
     buf_done(&file);
 }
 
-static void copy_search_line(void *writer, struct bytes domains)
+static void write_dns_search_line(void *writer, struct bytes domains)
 {
     write_raw(writer, BYTES_LITERAL("search "));
     write_raw(writer, domains);
@@ -269,6 +269,6 @@ enum err veth_write_resolv_conf(struct buf *to)
     struct writer w = writer_of(to);
     /* ndots:0 makes resolvers try a service's name before the search domains. */
     write_raw(&w, BYTES_LITERAL("nameserver " VETH_GATEWAY_TEXT "\noptions ndots:0\n"));
-    veth_read_resolv_conf("search", copy_search_line, &w);
+    veth_read_resolv_conf("search", write_dns_search_line, &w);
     return w.err;
 }

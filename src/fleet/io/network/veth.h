@@ -19,7 +19,8 @@ enum {
 /* Gives the network namespace of the process `pid` an interface eth0 with the address of `slot`,
  * and a default route. `home` is the shims' directory. Requires root. Fails if the node's firewall
  * table is not loaded, because the container could then reach the node's loopback ports. */
-ERR_CHECKED enum err veth_attach(int home, uint32_t slot, pid_t pid, struct err_note *note);
+ERR_CHECKED enum err veth_create_container_link(int home, uint32_t slot, pid_t pid,
+                                                struct err_note *note);
 void veth_address_text(uint32_t slot, char dest[VETH_ADDRESS_MAX]);
 /* Appends the contents of a container's /etc/resolv.conf. Errors: ERR_FULL. */
 ERR_CHECKED enum err veth_write_resolv_conf(struct buf *to);
