@@ -21,7 +21,7 @@ enum rejection_reason {
 };
 
 /* clang-format off */
-const struct place_container_advice PLACE_CONTAINERS[PLACE_CONTAINERS_STATES] = {
+const struct place_container_label_and_hint PLACE_CONTAINERS[PLACE_CONTAINERS_STATES] = {
     [PLACE_CONTAINERS_READY] = {PLACE_CONTAINERS_LABEL "=ready", ""},
     [PLACE_CONTAINERS_NO_ROOT] = {PLACE_CONTAINERS_LABEL "=no-root", "containers need root: start the server as root"},
     [PLACE_CONTAINERS_OLD_SPAWNER] = {PLACE_CONTAINERS_LABEL "=old-spawner", "the spawner predates containers: restart the server once"},
@@ -38,7 +38,7 @@ static uint64_t remaining_capacity(uint64_t all, uint64_t used)
     return all > used ? all - used : 0;
 }
 
-struct place_usage place_instance_usage(const struct manifest *manifest)
+struct place_usage place_resources_per_instance(const struct manifest *manifest)
 {
     return (struct place_usage){manifest->limit.memory, manifest->limit.cpu, 1, 0};
 }
@@ -91,7 +91,8 @@ static struct bytes find_missing_label(const struct place_node *node,
     return BYTES_LITERAL("");
 }
 
-void place_evaluate_labels(struct place_node *nodes, size_t count, const struct manifest *manifest)
+void place_compute_zones_and_labels(struct place_node *nodes, size_t count,
+                                    const struct manifest *manifest)
 {
     for (size_t i = 0; i < count; i++) {
         struct bytes zone = find_node_label(&nodes[i], manifest->place.spread);
@@ -106,7 +107,7 @@ void place_evaluate_labels(struct place_node *nodes, size_t count, const struct 
 
 static enum rejection_reason find_rejection_reason(const struct place_node *node,
                                                    const struct manifest *manifest,
-                                                   enum place_usage_scope scope)
+                                                   enum place_counted_instances scope)
 {
     const struct place_usage *used = &node->used[scope];
     if (node->closed.len > 0) {
@@ -128,12 +129,12 @@ static enum rejection_reason find_rejection_reason(const struct place_node *node
 }
 
 bool place_fits_on_node(const struct place_node *node, const struct manifest *manifest,
-                        enum place_usage_scope scope)
+                        enum place_counted_instances scope)
 {
     return find_rejection_reason(node, manifest, scope) == REJECT_NONE;
 }
 
-static void count_peers_per_zone(struct place_node *nodes, size_t count)
+static void count_group_instances_per_zone(struct place_node *nodes, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         nodes[i].zone_peers = 0;
@@ -173,10 +174,11 @@ static bool is_better_node(const struct place_node *a, const struct place_node *
 }
 
 struct place_node *place_choose_node(struct place_node *nodes, size_t count,
-                                     const struct manifest *manifest, enum place_usage_scope scope)
+                                     const struct manifest *manifest,
+                                     enum place_counted_instances scope)
 {
     struct place_node *best = NULL;
-    count_peers_per_zone(nodes, count);
+    count_group_instances_per_zone(nodes, count);
     for (struct place_node *node = nodes; node < nodes + count; node++) {
         if (place_fits_on_node(node, manifest, scope) &&
             (best == NULL || is_better_node(node, best, manifest->limit.memory > 0))) {
@@ -195,7 +197,7 @@ static bool is_at_least_as_crowded(const struct place_node *node, const struct p
 struct place_node *place_most_crowded_node(struct place_node *nodes, size_t count)
 {
     struct place_node *max = NULL;
-    count_peers_per_zone(nodes, count);
+    count_group_instances_per_zone(nodes, count);
     for (struct place_node *node = nodes; node < nodes + count; node++) {
         if (node->peers > 0 && is_at_least_as_crowded(node, max)) {
             max = node;
@@ -216,7 +218,7 @@ bool place_choose_move(struct place_node *nodes, size_t count, const struct mani
                        struct place_move *ret_move)
 {
     struct place_move best = {NULL, NULL};
-    count_peers_per_zone(nodes, count);
+    count_group_instances_per_zone(nodes, count);
     for (struct place_node *to = nodes; to < nodes + count; to++) {
         if (!place_fits_on_node(to, manifest, PLACE_NOW) ||
             (best.to != NULL && !is_better_node(to, best.to, manifest->limit.memory > 0))) {

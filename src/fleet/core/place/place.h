@@ -14,7 +14,7 @@
 #include "fleet/fleet.h"
 
 /* Selects which of a node's instances count toward its resource usage. */
-enum place_usage_scope {
+enum place_counted_instances {
     PLACE_NOW,              /* all instances */
     PLACE_SOON,             /* all instances except those that are stopping */
     PLACE_WITHOUT_STANDBYS, /* all instances except those that are stopping or are warm standbys */
@@ -35,12 +35,12 @@ enum place_container_support {
 
 #define PLACE_CONTAINERS_LABEL "flotilla.containers"
 
-struct place_container_advice {
+struct place_container_label_and_hint {
     const char *label;  /* the label of a node in this state */
     const char *advice; /* what the node lacks, and the fix; "" if it is ready */
 };
 
-extern const struct place_container_advice PLACE_CONTAINERS[PLACE_CONTAINERS_STATES];
+extern const struct place_container_label_and_hint PLACE_CONTAINERS[PLACE_CONTAINERS_STATES];
 
 struct place_usage {
     uint64_t memory;
@@ -58,26 +58,28 @@ struct place_node {
     struct place_usage used[PLACE_SCOPES];
     uint32_t peers; /* number of instances on this node from the group that is being spread */
     bool has_failed;
-    /* The following fields are set by place_evaluate_labels: */
+    /* The following fields are set by place_compute_zones_and_labels: */
     struct bytes missing_label; /* a required label that the node lacks; empty if it has all */
     size_t zone;                /* index of the first node in the same zone */
     uint32_t zone_peers;
 };
 
 /* Returns the resources that one instance of the manifest uses. `same` is 0 in the result. */
-struct place_usage place_instance_usage(const struct manifest *manifest);
+struct place_usage place_resources_per_instance(const struct manifest *manifest);
 void place_add_usage(struct place_usage *to, struct place_usage use);
 /* Subtracts `use` from `*from`. No field goes below 0. */
 void place_subtract_usage(struct place_usage *from, struct place_usage use);
 
 /* Evaluates the nodes' labels for the manifest. Call this before any function below, and pass those
  * functions the same nodes and manifest. */
-void place_evaluate_labels(struct place_node *nodes, size_t count, const struct manifest *manifest);
+void place_compute_zones_and_labels(struct place_node *nodes, size_t count,
+                                    const struct manifest *manifest);
 bool place_fits_on_node(const struct place_node *node, const struct manifest *manifest,
-                        enum place_usage_scope scope);
+                        enum place_counted_instances scope);
 /* Returns the best node for one more instance, or NULL if the instance fits on no node. */
 struct place_node *place_choose_node(struct place_node *nodes, size_t count,
-                                     const struct manifest *manifest, enum place_usage_scope scope);
+                                     const struct manifest *manifest,
+                                     enum place_counted_instances scope);
 /* Returns the node from which to remove an instance to keep the spread even, or NULL if `peers` is
  * 0 on every node. */
 struct place_node *place_most_crowded_node(struct place_node *nodes, size_t count);

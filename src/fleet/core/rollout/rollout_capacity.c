@@ -117,7 +117,8 @@ static enum err get_release_usage(struct usage_counter *c, uint32_t number,
             return err == ERR_IO ? err : ERR_CORRUPT;
         }
         known = rollout_alloc(&c->arena, sizeof(*known));
-        *known = (struct release_usage){c->releases, number, place_instance_usage(&manifest)};
+        *known =
+            (struct release_usage){c->releases, number, place_resources_per_instance(&manifest)};
         c->releases = known;
     }
     *ret_use = known->use;
@@ -179,7 +180,7 @@ static void update_instance_usage(const struct rollout_evaluation *eval,
 {
     uint32_t scopes =
         rollout_usage_scope_count(&instance->row, instance->report.state, eval->deployment.stable);
-    struct place_usage use = place_instance_usage(instance->release->manifest);
+    struct place_usage use = place_resources_per_instance(instance->release->manifest);
     for (; instance->scopes < scopes; instance->scopes++) {
         place_add_usage(&instance->machine->used[instance->scopes], use);
     }
@@ -259,13 +260,13 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
     if (fleet_role_uses_real_volumes(release->manifest, role, 0)) {
         rollout_restrict_to_volume_node(eval, release->manifest);
     }
-    place_evaluate_labels(round->nodes, round->machine_count, release->manifest);
+    place_compute_zones_and_labels(round->nodes, round->machine_count, release->manifest);
 }
 
 void rollout_subtract_usage(struct rollout_evaluation *eval, const struct rollout_release *release,
                             const struct rollout_instance *instance)
 {
-    struct place_usage use = place_instance_usage(instance->release->manifest);
+    struct place_usage use = place_resources_per_instance(instance->release->manifest);
     use.same = instance->release == release;
     for (uint32_t scope = PLACE_SOON; instance->machine != NULL && scope < instance->scopes;
          scope++) {
@@ -307,7 +308,7 @@ static void evict_warm_standbys(struct rollout_planning_round *round, struct pla
 
 static struct place_node *find_node_with_capacity(struct rollout_planning_round *round,
                                                   const struct manifest *manifest,
-                                                  enum place_usage_scope scope,
+                                                  enum place_counted_instances scope,
                                                   const struct rollout_node_capacity *only)
 {
     if (only == NULL) {
@@ -324,7 +325,7 @@ enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *
 {
     struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = release->manifest;
-    struct place_usage use = place_instance_usage(manifest);
+    struct place_usage use = place_resources_per_instance(manifest);
     struct place_node *node = find_node_with_capacity(round, manifest, PLACE_NOW, only);
     bool fits_now = node != NULL;
     if (fits_now) {

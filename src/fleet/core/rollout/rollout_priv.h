@@ -234,8 +234,8 @@ struct rollout_node_capacity *rollout_find_machine(const struct rollout_planning
 /* Returns a human-readable reason why the machine accepts no instances, or an empty string if it
  * accepts them. */
 struct bytes rollout_ineligibility_reason(const struct rollout_node_capacity *machine);
-/* Returns how many of the usage totals in enum place_usage_scope include this instance, counting
- * from PLACE_NOW. */
+/* Returns how many of the usage totals in enum place_counted_instances include this instance,
+ * counting from PLACE_NOW. */
 uint32_t rollout_usage_scope_count(const struct fleet_instance *instance, uint32_t state,
                                    uint32_t stable);
 /* True if placement should wait briefly for reachable nodes that have not announced their capacity

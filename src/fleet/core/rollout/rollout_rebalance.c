@@ -217,7 +217,7 @@ static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manif
             round->nodes[instance->machine - round->machines].peers++;
         }
     }
-    place_evaluate_labels(round->nodes, round->machine_count, manifest);
+    place_compute_zones_and_labels(round->nodes, round->machine_count, manifest);
     if (!place_choose_move(round->nodes, round->machine_count, manifest, &move)) {
         return false;
     }

@@ -293,7 +293,7 @@ static void remove_from_crowded_nodes(struct group_reconciliation *k,
             round->nodes[instance->machine - round->machines].peers++;
         }
     }
-    place_evaluate_labels(round->nodes, round->machine_count, k->group->release->manifest);
+    place_compute_zones_and_labels(round->nodes, round->machine_count, k->group->release->manifest);
     while (k->counts[kind] > left) {
         struct place_node *node = place_most_crowded_node(round->nodes, round->machine_count);
         struct rollout_node_capacity *machine = &round->machines[node - round->nodes];
