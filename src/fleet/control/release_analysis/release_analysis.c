@@ -69,7 +69,7 @@ void release_analysis_tick(struct release_analysis *analysis, bool all_nodes_up)
     }
     for (size_t node = 0; node <= NODE_ID_MAX; node++) {
         analysis->spans[node] =
-            is_span_long_enough(analysis->spans[node]) ? 0 : analysis->spans[node];
+            is_span_long_enough_for_rate(analysis->spans[node]) ? 0 : analysis->spans[node];
     }
     release_analysis_start_queued(analysis);
 }

@@ -137,7 +137,7 @@ void autoscale_set_backlog(struct analyzed_service *service, const struct backlo
     state->backlog_at = now;
 }
 
-static void request_backlog(struct analyzed_service *service)
+static void request_queue_backlog(struct analyzed_service *service)
 {
     struct autoscale_state *state = service->autoscale;
     const struct bytes queue = buf_bytes(&state->queue);
@@ -171,7 +171,7 @@ static void sum_node_loads(struct analyzed_service *service)
     sample->values[SCALE_IN_FLIGHT] = sample->values[SCALE_RPS] = sample->values[SCALE_CPU] = 0;
     for (uint32_t i = 0; i < state->load_count; i++) {
         struct node_load *of = &state->loads[i];
-        if (is_span_long_enough(analysis->spans[of->node])) {
+        if (is_span_long_enough_for_rate(analysis->spans[of->node])) {
             compute_load_rates(of, analysis->spans[of->node]);
         }
         if (load_report_is_recent_for_node(analysis->cfg.reporter, of->node)) {
@@ -210,7 +210,7 @@ void autoscale_tick(struct analyzed_service *service)
         notify_advice_changed(service);
     }
     if (state->queue.len > 0) {
-        request_backlog(service);
+        request_queue_backlog(service);
     }
-    release_analysis_query_metric(&state->query);
+    release_analysis_run_metric_if_due(&state->query);
 }

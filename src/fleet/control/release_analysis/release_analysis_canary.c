@@ -212,6 +212,6 @@ void canary_analysis_tick(struct analyzed_service *service)
     if (update_canary_verdict(service)) {
         notify_advice_changed(service);
     }
-    release_analysis_query_metric(&canary->query);
+    release_analysis_run_metric_if_due(&canary->query);
     log_error_analysis_tick(service);
 }

@@ -36,7 +36,8 @@ static int64_t wall_clock_ns(const struct analyzed_service *service)
     return (int64_t)CLK_MS(loop_wall_ms(analyzed_service_loop(service)));
 }
 
-static bool is_known_error(const struct log_error_analysis *lines, uint64_t hash)
+static bool is_error_known_from_stable(const struct canary_new_log_error_search *lines,
+                                       uint64_t hash)
 {
     bool is_known = false;
     for (size_t i = 0; i < lines->known_count && i < RELEASE_ANALYSIS_KNOWN_MAX; i++) {
@@ -69,9 +70,9 @@ static bool differ_in_one_word(struct bytes a, struct bytes b)
 
 /* Removes the suspected new errors that `template`, a log template of the stable release, shows to
  * be known. */
-static void drop_known_suspects(struct analyzed_service *service, struct bytes template)
+static void drop_errors_known_from_stable(struct analyzed_service *service, struct bytes template)
 {
-    struct log_error_analysis *lines = &service->canary->log_errors;
+    struct canary_new_log_error_search *lines = &service->canary->log_errors;
     const uint64_t hash = hash_bytes(service->analysis->seed, template);
     for (size_t i = lines->suspect_count; i-- > 0;) {
         struct suspect_error *suspect = &lines->suspects[i];
@@ -90,15 +91,15 @@ static void drop_known_suspects(struct analyzed_service *service, struct bytes t
 /* Returns the suspect that an error line belongs to, or NULL if the stable release logs that error
  * too. Templates that differ in one word count together. If there is no space for a new suspect, it
  * replaces the rarest suspect that was seen longest ago. */
-static struct suspect_error *find_or_add_suspect(struct analyzed_service *service,
-                                                 struct bytes text)
+static struct suspect_error *find_or_add_new_error_template(struct analyzed_service *service,
+                                                            struct bytes text)
 {
-    struct log_error_analysis *lines = &service->canary->log_errors;
+    struct canary_new_log_error_search *lines = &service->canary->log_errors;
     struct suspect_error *rarest = lines->suspects;
     uint8_t scratch[PART_TEMPLATE_BYTES_MAX];
     const struct bytes template = part_derive_template(text, scratch);
     const uint64_t hash = hash_bytes(service->analysis->seed, template);
-    if (is_known_error(lines, hash)) {
+    if (is_error_known_from_stable(lines, hash)) {
         return NULL;
     }
     for (size_t i = 0; i < lines->suspect_count; i++) {
@@ -122,9 +123,9 @@ static struct suspect_error *find_or_add_suspect(struct analyzed_service *servic
 /* Returns a suspect that is frequent enough to fail the candidate, or NULL. Lines are compared with
  * responses. A candidate with few responses, such as a queue consumer, is also judged by the
  * seconds in which it logs the error. */
-static const struct suspect_error *find_frequent_suspect(const struct canary_analysis *canary)
+static const struct suspect_error *find_frequent_new_error(const struct canary_analysis *canary)
 {
-    const struct log_error_analysis *lines = &canary->log_errors;
+    const struct canary_new_log_error_search *lines = &canary->log_errors;
     const uint64_t responses = (uint64_t)((double)lines->responses * lines->covered);
     const uint64_t seconds = (uint64_t)((double)lines->seconds * lines->covered);
     const uint64_t stable = canary->baseline.responses + canary->all.stable.responses;
@@ -144,7 +145,7 @@ static const struct suspect_error *find_frequent_suspect(const struct canary_ana
 static void count_candidate_errors(struct analyzed_service *service,
                                    const struct search_result *result)
 {
-    struct log_error_analysis *lines = &service->canary->log_errors;
+    struct canary_new_log_error_search *lines = &service->canary->log_errors;
     const int64_t now = wall_clock_ns(service);
     const bool is_cut = result->line_count == CANDIDATE_LINES_MAX;
     if (is_cut) {
@@ -160,7 +161,7 @@ static void count_candidate_errors(struct analyzed_service *service,
     }
     for (size_t i = 0; i < result->line_count; i++) {
         const struct search_line *line = &result->lines[i];
-        struct suspect_error *suspect = find_or_add_suspect(service, line->text);
+        struct suspect_error *suspect = find_or_add_new_error_template(service, line->text);
         if (suspect == NULL) {
             continue;
         }
@@ -170,23 +171,24 @@ static void count_candidate_errors(struct analyzed_service *service,
         }
         suspect->settled = line->time < lines->since ? suspect->all : suspect->settled;
     }
-    lines->is_comparing = find_frequent_suspect(service->canary) != NULL;
+    lines->is_comparing = find_frequent_new_error(service->canary) != NULL;
 }
 
 static void compare_with_stable_logs(struct analyzed_service *service,
                                      const struct search_result *result)
 {
-    struct log_error_analysis *lines = &service->canary->log_errors;
+    struct canary_new_log_error_search *lines = &service->canary->log_errors;
     uint8_t scratch[PART_TEMPLATE_BYTES_MAX];
     bool has_more_templates = false;
     for (size_t i = 0; i < result->tally_count; i++) {
-        drop_known_suspects(service, result->tallies[i].key);
+        drop_errors_known_from_stable(service, result->tallies[i].key);
         has_more_templates = has_more_templates || bytes_eq(result->tallies[i].key, OTHER_LINES);
     }
     for (size_t i = 0; i < result->line_count; i++) {
-        drop_known_suspects(service, part_derive_template(result->lines[i].text, scratch));
+        drop_errors_known_from_stable(service,
+                                      part_derive_template(result->lines[i].text, scratch));
     }
-    const struct suspect_error *suspect = find_frequent_suspect(service->canary);
+    const struct suspect_error *suspect = find_frequent_new_error(service->canary);
     lines->has_more_templates = has_more_templates && suspect != NULL;
     if (!has_more_templates && suspect != NULL && !result->is_partial) {
         char why[RELEASE_ANALYSIS_REASON_MAX / 4];
@@ -200,7 +202,7 @@ static void compare_with_stable_logs(struct analyzed_service *service,
 
 static void on_log_search_done(struct analyzed_service *service, const struct search_result *result)
 {
-    struct log_error_analysis *lines = &service->canary->log_errors;
+    struct canary_new_log_error_search *lines = &service->canary->log_errors;
     if (!lines->is_comparing) {
         if (result != NULL) {
             count_candidate_errors(service, result);
@@ -235,7 +237,7 @@ void log_error_analysis_init(struct analyzed_service *service)
 void log_error_analysis_tick(struct analyzed_service *service)
 {
     struct canary_analysis *canary = service->canary;
-    struct log_error_analysis *lines = &canary->log_errors;
+    struct canary_new_log_error_search *lines = &canary->log_errors;
     const int64_t now = wall_clock_ns(service);
     /* Count from the first tick with traffic, and again if the wall clock has stepped back. */
     if (lines->began == 0 || lines->since > now + (int64_t)LINES_LATE) {

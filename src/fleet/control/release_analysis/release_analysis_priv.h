@@ -32,7 +32,7 @@ struct release_analysis {
 
 /* A log or metric search that is repeated periodically. Pauses keep it from running more than a
  * fifth of the time. */
-struct release_analysis_query {
+struct release_analysis_periodic_query {
     struct search search;
     struct analyzed_service *service;
     struct list queue_link;
@@ -55,7 +55,7 @@ struct autoscale_state {
     struct backlog_counts backlog;
     clk_ns backlog_at; /* when `backlog` was received; 0 if it never was */
     bool is_queue_missing;
-    struct release_analysis_query query;
+    struct release_analysis_periodic_query query;
     clk_ns value_until;
 
     /* The load on one node. There is an entry for each node that has reported on this service. */
@@ -82,8 +82,8 @@ struct error_frequency {
 };
 
 /* The state of the search for new errors in a candidate release's logs. */
-struct log_error_analysis {
-    struct release_analysis_query query;
+struct canary_new_log_error_search {
+    struct release_analysis_periodic_query query;
     /* Timestamps, in ns, from which the candidate's logs count, and from which they are still to be
      * searched. Both are 0 until the analysis begins. */
     int64_t began;
@@ -135,8 +135,8 @@ struct canary_analysis {
     struct canary_response_counts all;
     struct canary_counts baseline;
     uint8_t baseline_bytes[CANARY_COUNTS_BYTES];
-    struct log_error_analysis log_errors;
-    struct release_analysis_query query;
+    struct canary_new_log_error_search log_errors;
+    struct release_analysis_periodic_query query;
     enum rollout_canary_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */
     struct buf reason;
 };
@@ -165,25 +165,26 @@ void notify_advice_changed(struct analyzed_service *service);
 
 /* True if `span` is long enough to compute a rate from. Reports that are sent early because of
  * queued requests cover too short a time. */
-static inline bool is_span_long_enough(clk_ns span)
+static inline bool is_span_long_enough_for_rate(clk_ns span)
 {
     return span >= LOAD_REPORT_EVERY / 2;
 }
 
 /* ---- release_analysis_query.c ---------------------------------------------------------------- */
 
-void release_analysis_query_init(struct release_analysis_query *query,
+void release_analysis_query_init(struct release_analysis_periodic_query *query,
                                  struct analyzed_service *service,
                                  void (*done)(struct analyzed_service *service,
                                               const struct search_result *result));
-void release_analysis_query_end(struct release_analysis_query *query);
-bool release_analysis_query_is_due(const struct release_analysis_query *query);
+void release_analysis_query_end(struct release_analysis_periodic_query *query);
+bool release_analysis_query_is_due(const struct release_analysis_periodic_query *query);
 /* Queues a search for query->text, which starts when a slot is free. Only `kind`, `dialect`,
  * `grid`, `limit` and `backward` of `search` are used. */
-void release_analysis_query_start(struct release_analysis_query *query, struct search search);
+void release_analysis_query_start(struct release_analysis_periodic_query *query,
+                                  struct search search);
 /* Queues query->text as a query with a numeric result, if the text is not empty and the query is
  * due. */
-void release_analysis_query_metric(struct release_analysis_query *query);
+void release_analysis_run_metric_if_due(struct release_analysis_periodic_query *query);
 void release_analysis_start_queued(struct release_analysis *analysis);
 
 /* ---- instance counts and verdicts: no-ops without autoscaling or a candidate ----------------- */

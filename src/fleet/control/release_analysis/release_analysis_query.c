@@ -15,17 +15,17 @@ enum {
     QUERY_TEXT_MAX = 2 * MANIFEST_QUERY_MAX
 };
 
-void release_analysis_query_init(struct release_analysis_query *query,
+void release_analysis_query_init(struct release_analysis_periodic_query *query,
                                  struct analyzed_service *service,
                                  void (*done)(struct analyzed_service *service,
                                               const struct search_result *result))
 {
-    *query = (struct release_analysis_query){.service = service, .done = done};
+    *query = (struct release_analysis_periodic_query){.service = service, .done = done};
     list_init(&query->queue_link);
     buf_init(&query->text, QUERY_TEXT_MAX);
 }
 
-void release_analysis_query_end(struct release_analysis_query *query)
+void release_analysis_query_end(struct release_analysis_periodic_query *query)
 {
     query->service->analysis->searches -= query->runs;
     list_remove(&query->queue_link);
@@ -33,13 +33,13 @@ void release_analysis_query_end(struct release_analysis_query *query)
     buf_done(&query->text);
 }
 
-bool release_analysis_query_is_due(const struct release_analysis_query *query)
+bool release_analysis_query_is_due(const struct release_analysis_periodic_query *query)
 {
     return !query->runs && list_empty(&query->queue_link) &&
            loop_now(analyzed_service_loop(query->service)) >= query->due;
 }
 
-static void finish_query(struct release_analysis_query *query, enum err err,
+static void finish_query(struct release_analysis_periodic_query *query, enum err err,
                          const struct search_result *result, const char *why)
 {
     const clk_ns now = loop_now(analyzed_service_loop(query->service));
@@ -58,8 +58,8 @@ static void finish_query(struct release_analysis_query *query, enum err err,
 static void on_search_done(struct search *search, enum err err, const struct search_result *result,
                            const char *why)
 {
-    struct release_analysis_query *query =
-        CONTAINER_OF(search, struct release_analysis_query, search);
+    struct release_analysis_periodic_query *query =
+        CONTAINER_OF(search, struct release_analysis_periodic_query, search);
     struct release_analysis *analysis = query->service->analysis;
     query->runs = false;
     analysis->searches--;
@@ -70,8 +70,8 @@ static void on_search_done(struct search *search, enum err err, const struct sea
 void release_analysis_start_queued(struct release_analysis *analysis)
 {
     while (analysis->searches < SEARCHES_AT_ONCE && !list_empty(&analysis->queries)) {
-        struct release_analysis_query *query =
-            CONTAINER_OF(analysis->queries.next, struct release_analysis_query, queue_link);
+        struct release_analysis_periodic_query *query = CONTAINER_OF(
+            analysis->queries.next, struct release_analysis_periodic_query, queue_link);
         if (search_start(analysis->cfg.searches, analysis->cfg.edge, &query->search) != ERR_OK) {
             return;
         }
@@ -82,7 +82,8 @@ void release_analysis_start_queued(struct release_analysis *analysis)
     }
 }
 
-void release_analysis_query_start(struct release_analysis_query *query, struct search search)
+void release_analysis_query_start(struct release_analysis_periodic_query *query,
+                                  struct search search)
 {
     query->search_text = buf_bytes(&query->text);
     query->search = search;
@@ -93,7 +94,7 @@ void release_analysis_query_start(struct release_analysis_query *query, struct s
     list_push_back(&query->service->analysis->queries, &query->queue_link);
 }
 
-void release_analysis_query_metric(struct release_analysis_query *query)
+void release_analysis_run_metric_if_due(struct release_analysis_periodic_query *query)
 {
     if (query->text.len == 0 || !release_analysis_query_is_due(query)) {
         return;
