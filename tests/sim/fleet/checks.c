@@ -194,7 +194,7 @@ void check_start(struct fleet_simulation *w, const struct sim_instance *proc)
 void check_move(struct fleet_simulation *w, const struct sim_instance *placed)
 {
     const struct sim_service *app = placed->app;
-    if (!rollout_is_replacement(&placed->row)) {
+    if (!rollout_is_rebalance_replacement(&placed->row)) {
         return;
     }
     uint32_t others = 0;
@@ -218,7 +218,7 @@ static void note_failed_moves(struct fleet_simulation *w, const struct sim_insta
                               const struct fleet_instance *row)
 {
     clk_ms *failed_ms = &p->app->move_failed_ms[row->node - 1];
-    if (!rollout_is_replacement(row)) {
+    if (!rollout_is_rebalance_replacement(row)) {
         *failed_ms = 0;
     } else if (row->desired == FLEET_GONE && p->row.desired != FLEET_GONE) {
         *failed_ms = row->desired_ms;
@@ -394,7 +394,7 @@ static void check_service_steady_state(struct fleet_simulation *w, const struct 
     }
     PROCS_FOREACH (w, p) {
         rows += p->app == app && p->has_row && p->row.role != FLEET_TASK &&
-                !(rollout_is_replacement(&p->row) && p->row.release == d->stable);
+                !(rollout_is_rebalance_replacement(&p->row) && p->row.release == d->stable);
         if (p->app == app && p->runs && host_of(w, p)->is_member) {
             running++;
             fresh += p->row.release == d->stable && p->row.desired == FLEET_SERVING &&

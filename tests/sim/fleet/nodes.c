@@ -61,7 +61,7 @@ static enum release_flaw flaw_of(const struct fleet_simulation *w, const struct 
     if (w->are_flaws_fixed) {
         return FLAW_NONE;
     }
-    if (rollout_is_replacement(&p->row) && w->hosts[p->row.node - 1].is_broken) {
+    if (rollout_is_rebalance_replacement(&p->row) && w->hosts[p->row.node - 1].is_broken) {
         return p->number % 2 == 0 ? FLAW_HANG : FLAW_UNUSABLE;
     }
     return p->spec->flaw;

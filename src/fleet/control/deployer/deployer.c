@@ -180,7 +180,7 @@ static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
 }
 
 static void get_scaling_and_canary_advice(void *self, const struct rollout_analysis_input *subject,
-                                          struct rollout_analysis_result *ret_advice)
+                                          struct rollout_scale_and_canary_verdict *ret_advice)
 {
     const struct deployer *deployer = self;
     release_analysis_get_advice(deployer->analysis, subject, ret_advice);
@@ -192,7 +192,7 @@ static void log_rebalance_event(const struct fleet_row *row)
 {
     char id[FLEET_ID_MAX];
     char old_id[FLEET_ID_MAX];
-    if (rollout_is_replacement(&row->instance)) {
+    if (rollout_is_rebalance_replacement(&row->instance)) {
         const struct bytes name = fleet_instance_id(row->name, row->number, id);
         const struct bytes old = fleet_instance_id(row->name, row->instance.task, old_id);
         log_event(row->instance.desired == FLEET_GONE ? LOG_REBALANCE_FAILED
@@ -335,8 +335,8 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms);
     }
-    rollout_postpone_losses(deployer->members, deployer->member_count, deployer->presences,
-                            deployer->lost_ms);
+    rollout_stagger_node_lost_deadlines(deployer->members, deployer->member_count,
+                                        deployer->presences, deployer->lost_ms);
     uint64_t rebalances = 0;
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_FLEET_REBALANCE, &rebalances);

@@ -52,7 +52,7 @@ void autoscale_end(struct analyzed_service *service)
 
 void autoscale_get_advice(struct analyzed_service *service,
                           const struct rollout_analysis_input *subject,
-                          struct rollout_analysis_result *ret_advice)
+                          struct rollout_scale_and_canary_verdict *ret_advice)
 {
     const struct manifest *manifest = subject->leading;
     if (manifest->scale.min == manifest->scale.max || subject->service->pinned) {

@@ -191,7 +191,7 @@ void release_analysis_start_queued(struct release_analysis *analysis);
 
 void autoscale_get_advice(struct analyzed_service *service,
                           const struct rollout_analysis_input *subject,
-                          struct rollout_analysis_result *ret_advice);
+                          struct rollout_scale_and_canary_verdict *ret_advice);
 void autoscale_end(struct analyzed_service *service);
 void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
                         const struct request_load_counts *load);
@@ -201,7 +201,7 @@ void autoscale_tick(struct analyzed_service *service);
 
 void canary_analysis_get_verdict(struct analyzed_service *service,
                                  const struct rollout_analysis_input *subject,
-                                 struct rollout_analysis_result *ret_advice);
+                                 struct rollout_scale_and_canary_verdict *ret_advice);
 void canary_analysis_end(struct analyzed_service *service);
 void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
                                    const struct response_counts *answers);

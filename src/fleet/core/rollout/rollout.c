@@ -11,8 +11,8 @@ enum {
 };
 
 /* An element of the list of services that already have a section in the plan. */
-struct plan_section {
-    struct plan_section *next;
+struct planned_service_name {
+    struct planned_service_name *next;
     struct bytes name;
 };
 
@@ -23,12 +23,12 @@ struct plan_builder {
     size_t begin; /* offset in `to` where the plan starts */
     size_t body;  /* offset in `to` of the plan's first section */
     bool is_full;
-    struct plan_section *sections;
+    struct planned_service_name *sections;
 };
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static enum err copy_release(void *context, const struct fleet_row *row)
+static enum err load_release_into_evaluation(void *context, const struct fleet_row *row)
 {
     struct rollout_evaluation *eval = context;
     struct rollout_release *release = rollout_alloc(&eval->round->service_arena, sizeof(*release));
@@ -39,10 +39,10 @@ static enum err copy_release(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static enum err copy_run(void *context, const struct fleet_row *row)
+static enum err load_job_run_into_evaluation(void *context, const struct fleet_row *row)
 {
     struct rollout_evaluation *eval = context;
-    struct rollout_run *run = rollout_alloc(&eval->round->service_arena, sizeof(*run));
+    struct rollout_job_run *run = rollout_alloc(&eval->round->service_arena, sizeof(*run));
     run->next = eval->runs;
     run->number = row->number;
     run->row = row->run;
@@ -50,7 +50,7 @@ static enum err copy_run(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static enum err copy_instance(void *context, const struct fleet_row *row)
+static enum err load_instance_into_evaluation(void *context, const struct fleet_row *row)
 {
     struct rollout_evaluation *eval = context;
     struct fleet_row report = {.report = {.created_index = 0}};
@@ -65,10 +65,10 @@ static enum err copy_instance(void *context, const struct fleet_row *row)
         .row = row->instance,
         .report = report.report,
         .release = rollout_find_release(eval, row->instance.release),
-        .machine = rollout_find_machine(eval->round, row->instance.node),
+        .machine = rollout_find_node_capacity(eval->round, row->instance.node),
         .old_desired = row->instance.desired,
-        .scopes =
-            rollout_usage_scope_count(&row->instance, report.report.state, eval->deployment.stable),
+        .scopes = rollout_scopes_counting_instance(&row->instance, report.report.state,
+                                                   eval->deployment.stable),
     };
     eval->instances = instance;
     return instance->release == NULL ? ERR_CORRUPT : ERR_OK;
@@ -82,11 +82,12 @@ static bool load_service_rows(struct rollout_evaluation *eval)
     enum err err = fleet_get_row(txn, FLEET_DEPLOYMENT, eval->name, 0, &row);
     eval->deployment = row.deployment;
     if (!rollout_record_error(round, err == ERR_NOT_FOUND ? ERR_OK : err) ||
-        !rollout_record_error(round,
-                              fleet_each_row(txn, FLEET_RELEASE, eval->name, copy_release, eval)) ||
-        !rollout_record_error(round, fleet_each_row(txn, FLEET_RUN, eval->name, copy_run, eval)) ||
-        !rollout_record_error(
-            round, fleet_each_row(txn, FLEET_INSTANCE, eval->name, copy_instance, eval))) {
+        !rollout_record_error(round, fleet_each_row(txn, FLEET_RELEASE, eval->name,
+                                                    load_release_into_evaluation, eval)) ||
+        !rollout_record_error(round, fleet_each_row(txn, FLEET_RUN, eval->name,
+                                                    load_job_run_into_evaluation, eval)) ||
+        !rollout_record_error(round, fleet_each_row(txn, FLEET_INSTANCE, eval->name,
+                                                    load_instance_into_evaluation, eval))) {
         return false;
     }
     eval->stable = rollout_find_release(eval, eval->deployment.stable);
@@ -124,7 +125,7 @@ static enum err append_changed_rows(const struct rollout_evaluation *eval, struc
             TRY(fleet_append_row(&row, to));
         }
     }
-    for (const struct rollout_run *at = eval->runs; at != NULL; at = at->next) {
+    for (const struct rollout_job_run *at = eval->runs; at != NULL; at = at->next) {
         struct fleet_row row = {FLEET_RUN, eval->name, at->number, .run = at->row};
         if (at->is_dropped) {
             TRY(fleet_plan_delete_row(row.kind, row.number, to));
@@ -191,8 +192,8 @@ static void write_service_section(struct plan_builder *p, struct rollout_evaluat
         p->to->len = begin;
         return;
     }
-    struct plan_section *section = rollout_alloc(&p->round.round_arena, sizeof(*section));
-    *section = (struct plan_section){p->sections, eval->name};
+    struct planned_service_name *section = rollout_alloc(&p->round.round_arena, sizeof(*section));
+    *section = (struct planned_service_name){p->sections, eval->name};
     p->sections = section;
     end_section(p, begin, err);
     if (err != ERR_OK) {
@@ -250,7 +251,7 @@ static void evaluate_named_services(struct plan_builder *p)
  * the service that needs the capacity retries later. */
 static void write_standby_eviction(struct plan_builder *p, struct rollout_warm_standby *warm)
 {
-    for (const struct plan_section *section = p->sections; section != NULL;
+    for (const struct planned_service_name *section = p->sections; section != NULL;
          section = section->next) {
         if (bytes_eq(section->name, warm->row.name)) {
             return;
@@ -273,7 +274,7 @@ static void write_standby_eviction(struct plan_builder *p, struct rollout_warm_s
 static enum err delete_departed_node(void *context, const struct fleet_row *row)
 {
     struct plan_builder *p = context;
-    if (!p->is_full && rollout_find_machine(&p->round, row->number) == NULL) {
+    if (!p->is_full && rollout_find_node_capacity(&p->round, row->number) == NULL) {
         size_t begin = p->to->len;
         enum err err = fleet_plan_begin_service_section(BYTES_LITERAL(""), 0, p->to);
         if (err == ERR_OK) {
@@ -294,7 +295,7 @@ static void write_plan_sections(struct plan_builder *p)
         return;
     }
     p->body = p->to->len;
-    rollout_load_machines(round);
+    rollout_load_node_capacities(round);
     rollout_record_error(
         round, fleet_each_row(txn, FLEET_NODE, BYTES_LITERAL(""), delete_departed_node, p));
     if (round->input->names == NULL) {

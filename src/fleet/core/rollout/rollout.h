@@ -18,7 +18,7 @@ enum rollout_canary_verdict {
 
 /* The autoscaling recommendation and the canary verdict for a service. Slices are borrowed until
  * the next call of the `analyze` callback. */
-struct rollout_analysis_result {
+struct rollout_scale_and_canary_verdict {
     bool has_count;
     uint32_t count;
     struct bytes count_reason;
@@ -72,8 +72,8 @@ clk_ms rollout_member_silence_ms(const struct rollout_member_status *member);
 bool rollout_member_is_lost(const struct rollout_member_status *member, clk_ms lost_ms);
 /* Sets `postponed_ms` of all members, to at most `lost_ms`; call before each plan. `histories` is
  * indexed by member ID. */
-void rollout_postpone_losses(struct rollout_member_status *members, size_t count,
-                             struct rollout_outage_history *histories, clk_ms lost_ms);
+void rollout_stagger_node_lost_deadlines(struct rollout_member_status *members, size_t count,
+                                         struct rollout_outage_history *histories, clk_ms lost_ms);
 
 /* Updates a member's outage record; call before each plan. Returns the member's steady_ms, the
  * earliest time at which instances may be moved to it. Each further outage makes the wait
@@ -84,7 +84,7 @@ clk_ms rollout_track_outages(struct rollout_outage_history *history, clk_ms sile
 /* True if the instance was started to rebalance its service and has not taken over yet: the move is
  * in progress or, if the instance is FLEET_GONE, has failed. `task` is the number of the instance
  * that it replaces. */
-static inline bool rollout_is_replacement(const struct fleet_instance *instance)
+static inline bool rollout_is_rebalance_replacement(const struct fleet_instance *instance)
 {
     return instance->role == FLEET_SERVER && instance->task != 0;
 }
@@ -103,7 +103,7 @@ struct rollout_planner_input {
     size_t name_count;
     void *self;
     void (*analyze)(void *self, const struct rollout_analysis_input *subject,
-                    struct rollout_analysis_result *ret_analysis);
+                    struct rollout_scale_and_canary_verdict *ret_analysis);
     /* Called once for each evaluated service, with the time at which to evaluate it again; 0 if no
      * timer is needed. The caller must evaluate the service earlier if its rows, its analysis, the
      * set of nodes or their reachability change. */

@@ -14,8 +14,8 @@ enum {
     AVOIDED_MS = 30 * 60000, /* how long a node is avoided after an instance has failed on it */
 };
 
-struct rollout_node_capacity *rollout_find_machine(const struct rollout_planning_round *round,
-                                                   uint32_t id)
+struct rollout_node_capacity *rollout_find_node_capacity(const struct rollout_planning_round *round,
+                                                         uint32_t id)
 {
     for (size_t i = 0; i < round->machine_count; i++) {
         if (round->machines[i].id == id) {
@@ -25,7 +25,7 @@ struct rollout_node_capacity *rollout_find_machine(const struct rollout_planning
     return NULL;
 }
 
-void rollout_load_machines(struct rollout_planning_round *round)
+void rollout_load_node_capacities(struct rollout_planning_round *round)
 {
     const struct rollout_planner_input *input = round->input;
     size_t count = input->member_count;
@@ -70,8 +70,8 @@ bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
 
 /* ---- capacity in use ------------------------------------------------------------------------- */
 
-uint32_t rollout_usage_scope_count(const struct fleet_instance *instance, uint32_t state,
-                                   uint32_t stable)
+uint32_t rollout_scopes_counting_instance(const struct fleet_instance *instance, uint32_t state,
+                                          uint32_t stable)
 {
     if (fleet_state_is_final(state) || instance->role == FLEET_SMOKE) {
         return 0;
@@ -129,10 +129,11 @@ static enum err add_instance_usage(void *context, const struct fleet_row *row)
 {
     struct usage_counter *c = context;
     struct rollout_planning_round *round = c->round;
-    struct rollout_node_capacity *machine = rollout_find_machine(round, row->instance.node);
+    struct rollout_node_capacity *machine = rollout_find_node_capacity(round, row->instance.node);
     struct fleet_row report = {.report = {.created_index = 0}};
     enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
-    uint32_t scopes = rollout_usage_scope_count(&row->instance, report.report.state, c->stable);
+    uint32_t scopes =
+        rollout_scopes_counting_instance(&row->instance, report.report.state, c->stable);
     struct place_usage use = {0};
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = get_release_usage(c, row->instance.release, &use);
@@ -178,8 +179,8 @@ static void count_cluster_usage(struct rollout_planning_round *round)
 static void update_instance_usage(const struct rollout_evaluation *eval,
                                   struct rollout_instance *instance)
 {
-    uint32_t scopes =
-        rollout_usage_scope_count(&instance->row, instance->report.state, eval->deployment.stable);
+    uint32_t scopes = rollout_scopes_counting_instance(&instance->row, instance->report.state,
+                                                       eval->deployment.stable);
     struct place_usage use = place_resources_per_instance(instance->release->manifest);
     for (; instance->scopes < scopes; instance->scopes++) {
         place_add_usage(&instance->machine->used[instance->scopes], use);
@@ -291,7 +292,7 @@ void rollout_explain_rejections(struct rollout_evaluation *eval,
             }
         }
     }
-    eval->waiting = rollout_finish_text(eval, err);
+    eval->waiting = rollout_copy_formatted_text(eval, err);
 }
 
 static void evict_warm_standbys(struct rollout_planning_round *round, struct place_node *node,

@@ -28,7 +28,7 @@ bool rollout_is_due(struct rollout_evaluation *eval, clk_ms when_ms)
     return when_ms <= eval->now_ms;
 }
 
-struct bytes rollout_finish_text(struct rollout_evaluation *eval, enum err err)
+struct bytes rollout_copy_formatted_text(struct rollout_evaluation *eval, enum err err)
 {
     struct rollout_planning_round *round = eval->round;
     struct bytes text = err == ERR_OK ? buf_bytes(&round->text) : BYTES_LITERAL("(too long)");

@@ -55,7 +55,7 @@ bool rollout_exited_successfully(const struct rollout_instance *instance)
            instance->report.cause == FLEET_EXITED && instance->report.exit_code == 0;
 }
 
-bool rollout_is_at_fault(const struct rollout_instance *instance)
+bool rollout_exited_by_own_fault(const struct rollout_instance *instance)
 {
     uint32_t cause = instance->report.cause;
     return cause != FLEET_NOT_ENDED && cause != FLEET_LEASE_OVER && cause != FLEET_LOST;
@@ -63,7 +63,7 @@ bool rollout_is_at_fault(const struct rollout_instance *instance)
 
 bool rollout_cannot_start(const struct rollout_instance *instance)
 {
-    return instance->report.state == FLEET_GIVEN_UP && !rollout_is_at_fault(instance);
+    return instance->report.state == FLEET_GIVEN_UP && !rollout_exited_by_own_fault(instance);
 }
 
 static bool holds_exclusive_lease(const struct rollout_instance *instance)
@@ -104,8 +104,8 @@ static struct bytes format_instance_and_node(struct rollout_evaluation *eval,
     return ROLLOUT_FORMAT(eval, "%.*s on %.*s", BYTES_PRINT(name), BYTES_PRINT(node));
 }
 
-bool rollout_awaits_predecessor(struct rollout_evaluation *eval,
-                                const struct rollout_release *release)
+bool rollout_awaits_old_instance_exit(struct rollout_evaluation *eval,
+                                      const struct rollout_release *release)
 {
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
@@ -152,7 +152,7 @@ static struct bytes describe_condition(struct rollout_evaluation *eval,
     if (!rollout_has_ended(instance) && rollout_is_lost(instance)) {
         return BYTES_LITERAL("was lost with its node");
     }
-    if (rollout_is_at_fault(instance)) {
+    if (rollout_exited_by_own_fault(instance)) {
         return describe_last_exit(eval, instance);
     }
     if (rollout_has_ended(instance)) {
@@ -228,7 +228,7 @@ static bool is_graceful_exit(const struct fleet_instance_report *report)
 static bool has_notable_failure(const struct rollout_instance *instance)
 {
     return instance->report.state == FLEET_GIVEN_UP || instance->report.restarts > 0 ||
-           (rollout_is_at_fault(instance) && !is_graceful_exit(&instance->report));
+           (rollout_exited_by_own_fault(instance) && !is_graceful_exit(&instance->report));
 }
 
 /* Stops a test that is no longer needed, and deletes a stopped instance's row once it is obsolete.
@@ -238,7 +238,7 @@ static void clean_up_instance(struct rollout_evaluation *eval, struct rollout_in
 {
     bool is_test = instance->row.role == FLEET_GATE || instance->row.role == FLEET_SMOKE;
     bool is_awaited = is_test && instance->release == eval->candidate;
-    if (is_test && !is_awaited && !rollout_command_may_finish(eval, instance)) {
+    if (is_test && !is_awaited && !rollout_should_let_command_finish(eval, instance)) {
         rollout_set_desired(eval, instance, FLEET_GONE);
     }
     if (instance->row.desired != FLEET_GONE || instance->row.role == FLEET_TASK ||

@@ -18,7 +18,7 @@ enum {
     TASKS_KEPT = MANIFEST_COUNT_MAX
 };
 
-struct job_task {
+struct job_task_attempts {
     struct rollout_instance *last; /* the latest attempt; NULL if there has been none */
     uint32_t tries;
 };
@@ -26,9 +26,9 @@ struct job_task {
 /* The tasks of the job's current run, as one evaluation finds them. */
 struct job_run_progress {
     struct rollout_evaluation *eval;
-    struct rollout_run *run;
+    struct rollout_job_run *run;
     struct rollout_release *release;
-    struct job_task *tasks;
+    struct job_task_attempts *tasks;
     bool *has_task; /* per machine: true if it has a task of this run */
     uint32_t alive;
     clk_ms progress_ms;
@@ -36,12 +36,12 @@ struct job_run_progress {
     bool is_full;
 };
 
-static bool has_run_ended(const struct rollout_run *run)
+static bool has_run_ended(const struct rollout_job_run *run)
 {
     return run->row.state == FLEET_RUN_DONE || run->row.state == FLEET_RUN_FAILED;
 }
 
-static void set_run_state(struct rollout_evaluation *eval, struct rollout_run *run,
+static void set_run_state(struct rollout_evaluation *eval, struct rollout_job_run *run,
                           enum fleet_run_state state, struct bytes reason)
 {
     run->row.state = state;
@@ -51,10 +51,10 @@ static void set_run_state(struct rollout_evaluation *eval, struct rollout_run *r
 }
 
 /* Returns the oldest run that has not finished, or NULL if all runs have finished. */
-static struct rollout_run *oldest_unfinished_run(const struct rollout_evaluation *eval)
+static struct rollout_job_run *oldest_unfinished_run(const struct rollout_evaluation *eval)
 {
-    struct rollout_run *oldest = NULL;
-    for (struct rollout_run *run = eval->runs; run != NULL; run = run->next) {
+    struct rollout_job_run *oldest = NULL;
+    for (struct rollout_job_run *run = eval->runs; run != NULL; run = run->next) {
         oldest = has_run_ended(run) ? oldest : run;
     }
     return oldest;
@@ -91,7 +91,7 @@ void rollout_schedule_job_run(struct rollout_evaluation *eval)
      * progress. */
     deployment->scheduled_ms = date_ms;
     if (oldest_unfinished_run(eval) == NULL && eval->service.last_run < UINT32_MAX) {
-        struct rollout_run *run = rollout_alloc(&eval->round->service_arena, sizeof(*run));
+        struct rollout_job_run *run = rollout_alloc(&eval->round->service_arena, sizeof(*run));
         run->next = eval->runs;
         run->number = eval->service.last_run + 1;
         run->row.created_ms = eval->now_ms;
@@ -128,7 +128,7 @@ static void collect_task_attempts(struct job_run_progress *r)
         if (!rollout_has_ended(instance) && rollout_is_lost(instance)) {
             rollout_set_desired(eval, instance, FLEET_GONE);
         }
-        struct job_task *task = &r->tasks[instance->row.task];
+        struct job_task_attempts *task = &r->tasks[instance->row.task];
         task->last = task->tries++ == 0 ? instance : task->last;
         r->alive += rollout_is_alive(instance);
         r->progress_ms =
@@ -143,7 +143,7 @@ static void collect_task_attempts(struct job_run_progress *r)
  * attempt, a machine that has no task yet. Returns NULL if no eligible machine is left for the
  * task. */
 static const struct rollout_node_capacity *machine_for_task(struct job_run_progress *r,
-                                                            const struct job_task *task)
+                                                            const struct job_task_attempts *task)
 {
     const struct rollout_planning_round *round = r->eval->round;
     if (task->last != NULL) {
@@ -158,7 +158,7 @@ static const struct rollout_node_capacity *machine_for_task(struct job_run_progr
     return NULL;
 }
 
-static bool is_attempt_due(struct rollout_evaluation *eval, const struct job_task *task)
+static bool is_attempt_due(struct rollout_evaluation *eval, const struct job_task_attempts *task)
 {
     if (task->last == NULL) {
         return true;
@@ -174,7 +174,7 @@ static bool is_attempt_due(struct rollout_evaluation *eval, const struct job_tas
 static bool start_task_attempt(struct job_run_progress *r, uint32_t number)
 {
     const struct manifest_job *job = &r->release->manifest->job;
-    const struct job_task *task = &r->tasks[number];
+    const struct job_task_attempts *task = &r->tasks[number];
     if (task->tries > job->retries) {
         return false;
     }
@@ -199,7 +199,8 @@ static bool start_task_attempt(struct job_run_progress *r, uint32_t number)
     return true;
 }
 
-static void fail_run(struct job_run_progress *r, const struct job_task *task, uint32_t failed)
+static void fail_run(struct job_run_progress *r, const struct job_task_attempts *task,
+                     uint32_t failed)
 {
     struct rollout_evaluation *eval = r->eval;
     struct bytes what = task->last == NULL ? BYTES_LITERAL("the task's node was removed")
@@ -212,7 +213,7 @@ static void fail_run(struct job_run_progress *r, const struct job_task *task, ui
 
 /* Fails the run if it has made no progress within rollout.deadline. This catches attempts that
  * never start; an attempt that runs too long is ended by its node. */
-static void fail_run_if_overdue(struct job_run_progress *r, const struct job_task *open)
+static void fail_run_if_overdue(struct job_run_progress *r, const struct job_task_attempts *open)
 {
     struct rollout_evaluation *eval = r->eval;
     const struct manifest *manifest = r->release->manifest;
@@ -232,12 +233,12 @@ static void fail_run_if_overdue(struct job_run_progress *r, const struct job_tas
 static void advance_tasks(struct job_run_progress *r)
 {
     /* an unfinished task; preferably a task whose attempt is alive */
-    const struct job_task *open = NULL;
-    const struct job_task *first_failed = NULL;
+    const struct job_task_attempts *open = NULL;
+    const struct job_task_attempts *first_failed = NULL;
     uint32_t failed = 0;
     collect_task_attempts(r);
     for (uint32_t i = 0; i < r->run->row.tasks; i++) {
-        const struct job_task *task = &r->tasks[i];
+        const struct job_task_attempts *task = &r->tasks[i];
         if (task->last != NULL && rollout_is_alive(task->last)) {
             open = task;
         } else if (task->last != NULL && rollout_exited_successfully(task->last)) {
@@ -263,7 +264,7 @@ static void advance_tasks(struct job_run_progress *r)
 
 /* Starts a waiting run. If a new release is still in its gate test, the run keeps waiting: a user
  * that deploys a job and then runs it expects the new release. */
-static void begin_run(struct rollout_evaluation *eval, struct rollout_run *run)
+static void begin_run(struct rollout_evaluation *eval, struct rollout_job_run *run)
 {
     const struct rollout_planning_round *round = eval->round;
     if (eval->candidate != NULL ||
@@ -296,7 +297,7 @@ static void begin_run(struct rollout_evaluation *eval, struct rollout_run *run)
 }
 
 /* Cleans up the tasks of a finished run. Only the last attempt of each task is kept. */
-static void clean_up_tasks(struct rollout_evaluation *eval, struct rollout_run *run,
+static void clean_up_tasks(struct rollout_evaluation *eval, struct rollout_job_run *run,
                            struct rollout_instance *instance)
 {
     bool *is_seen = rollout_alloc(&eval->round->service_arena, run->row.tasks + 1);
@@ -323,7 +324,7 @@ static void delete_old_runs(struct rollout_evaluation *eval)
     struct rollout_instance *instance = eval->instances;
     uint64_t ended = 0;
     uint64_t tasks = 0;
-    for (struct rollout_run *run = eval->runs; run != NULL; run = run->next) {
+    for (struct rollout_job_run *run = eval->runs; run != NULL; run = run->next) {
         if (!has_run_ended(run)) {
             struct rollout_release *release = rollout_find_release(eval, run->row.release);
             if (release != NULL) {
@@ -340,7 +341,7 @@ static void delete_old_runs(struct rollout_evaluation *eval)
         clean_up_tasks(eval, run, instance);
     }
     /* Delete the tasks that were still stopping when their run was deleted. */
-    const struct rollout_run *oldest = eval->runs;
+    const struct rollout_job_run *oldest = eval->runs;
     while (oldest != NULL && oldest->next != NULL) {
         oldest = oldest->next;
     }
@@ -353,7 +354,7 @@ static void delete_old_runs(struct rollout_evaluation *eval)
 
 void rollout_advance_job_runs(struct rollout_evaluation *eval)
 {
-    struct rollout_run *run = oldest_unfinished_run(eval);
+    struct rollout_job_run *run = oldest_unfinished_run(eval);
     for (; run != NULL && eval->service.stopped; run = oldest_unfinished_run(eval)) {
         set_run_state(eval, run, FLEET_RUN_FAILED, BYTES_LITERAL("the job was stopped"));
     }

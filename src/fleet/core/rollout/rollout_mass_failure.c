@@ -20,8 +20,8 @@ bool rollout_member_is_lost(const struct rollout_member_status *member, clk_ms l
     return rollout_member_silence_ms(member) >= lost_ms + member->postponed_ms;
 }
 
-void rollout_postpone_losses(struct rollout_member_status *members, size_t count,
-                             struct rollout_outage_history *histories, clk_ms lost_ms)
+void rollout_stagger_node_lost_deadlines(struct rollout_member_status *members, size_t count,
+                                         struct rollout_outage_history *histories, clk_ms lost_ms)
 {
     uint64_t suspects = 0;
     uint64_t postponed = 0;

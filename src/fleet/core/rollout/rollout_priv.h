@@ -80,8 +80,8 @@ struct rollout_release {
     bool is_dropped;
 };
 
-struct rollout_run {
-    struct rollout_run *next;
+struct rollout_job_run {
+    struct rollout_job_run *next;
     uint32_t number;
     struct fleet_job_run row;
     bool is_changed;
@@ -114,13 +114,13 @@ struct rollout_evaluation {
     struct fleet_service_desired_state service;
     struct fleet_rollout_state deployment;
     struct rollout_release *releases;
-    struct rollout_run *runs;
+    struct rollout_job_run *runs;
     struct rollout_instance *instances;
     /* NULL if there is no stable release. deployment.stable and deployment.candidate are set from
      * this pointer and the next. */
     struct rollout_release *stable;
     struct rollout_release *candidate;
-    struct rollout_analysis_result analysis;
+    struct rollout_scale_and_canary_verdict analysis;
     struct bytes waiting; /* what blocks the service, as found by this evaluation */
 };
 
@@ -175,8 +175,8 @@ bool rollout_record_error(struct rollout_planning_round *round, enum err err);
 bool rollout_is_due(struct rollout_evaluation *eval, clk_ms when_ms);
 /* Formats text like printf. The result is valid until the evaluation of this service ends. */
 #define ROLLOUT_FORMAT(eval, ...)                                                                  \
-    rollout_finish_text(eval, buf_printf(&(eval)->round->text, __VA_ARGS__))
-struct bytes rollout_finish_text(struct rollout_evaluation *eval, enum err err);
+    rollout_copy_formatted_text(eval, buf_printf(&(eval)->round->text, __VA_ARGS__))
+struct bytes rollout_copy_formatted_text(struct rollout_evaluation *eval, enum err err);
 /* Formats a duration, such as "1m30s". The result is valid until the evaluation of this service
  * ends. */
 const char *rollout_duration_text(struct rollout_evaluation *eval, clk_ns span);
@@ -199,7 +199,7 @@ bool rollout_is_serving(const struct rollout_instance *instance);
 bool rollout_exited_successfully(const struct rollout_instance *instance);
 /* True if the instance's last termination was the release's fault, rather than a lost node or an
  * expired lease. */
-bool rollout_is_at_fault(const struct rollout_instance *instance);
+bool rollout_exited_by_own_fault(const struct rollout_instance *instance);
 /* True if the node has given up on the instance for a reason that is not the release's fault. */
 bool rollout_cannot_start(const struct rollout_instance *instance);
 /* Returns whether the instance may still be running. If false, a successor may start, even if
@@ -208,8 +208,8 @@ bool rollout_may_be_running(struct rollout_evaluation *eval,
                             const struct rollout_instance *instance);
 /* True if `exclusive` or a volume requires a new instance of this release to wait until another
  * instance has ended. Records that as the reason for waiting. */
-bool rollout_awaits_predecessor(struct rollout_evaluation *eval,
-                                const struct rollout_release *release);
+bool rollout_awaits_old_instance_exit(struct rollout_evaluation *eval,
+                                      const struct rollout_release *release);
 /* Describes an instance's condition, e.g. "shop-3 on n2 ended with exit code 1: ", followed by the
  * tail of its report's text. */
 struct bytes rollout_describe_instance(struct rollout_evaluation *eval,
@@ -227,17 +227,17 @@ void rollout_clean_up_rows(struct rollout_evaluation *eval);
 
 /* ---- rollout_capacity.c ---------------------------------------------------------------------- */
 
-void rollout_load_machines(struct rollout_planning_round *round);
+void rollout_load_node_capacities(struct rollout_planning_round *round);
 /* Returns the machine with this node ID, or NULL if that node is not a cluster member. */
-struct rollout_node_capacity *rollout_find_machine(const struct rollout_planning_round *round,
-                                                   uint32_t id);
+struct rollout_node_capacity *rollout_find_node_capacity(const struct rollout_planning_round *round,
+                                                         uint32_t id);
 /* Returns a human-readable reason why the machine accepts no instances, or an empty string if it
  * accepts them. */
 struct bytes rollout_ineligibility_reason(const struct rollout_node_capacity *machine);
 /* Returns how many of the usage totals in enum place_counted_instances include this instance,
  * counting from PLACE_NOW. */
-uint32_t rollout_usage_scope_count(const struct fleet_instance *instance, uint32_t state,
-                                   uint32_t stable);
+uint32_t rollout_scopes_counting_instance(const struct fleet_instance *instance, uint32_t state,
+                                          uint32_t stable);
 /* True if placement should wait briefly for reachable nodes that have not announced their capacity
  * yet. */
 bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
@@ -283,8 +283,8 @@ ERR_CHECKED enum err rollout_append_volumes(const struct rollout_instance *insta
 /* True if the instance runs the `release` command. */
 bool rollout_is_release_command(const struct rollout_instance *instance);
 /* True for a running release command, which is left to finish even if its release has ended. */
-bool rollout_command_may_finish(const struct rollout_evaluation *eval,
-                                const struct rollout_instance *instance);
+bool rollout_should_let_command_finish(const struct rollout_evaluation *eval,
+                                       const struct rollout_instance *instance);
 /* True for a release command that may have started, but whose result is unknown. */
 bool rollout_command_is_lost(const struct rollout_instance *instance);
 /* Starts the candidate's release command when needed. Returns true once it has succeeded. */

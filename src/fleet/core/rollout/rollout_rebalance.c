@@ -54,14 +54,14 @@ clk_ms rollout_track_outages(struct rollout_outage_history *history, clk_ms sile
 bool rollout_is_starting_replacement(const struct fleet_instance *instance, uint32_t state,
                                      clk_ms now_ms)
 {
-    return rollout_is_replacement(instance) && instance->desired != FLEET_GONE &&
+    return rollout_is_rebalance_replacement(instance) && instance->desired != FLEET_GONE &&
            state < FLEET_READY && now_ms < instance->desired_ms + ARRIVAL_MS;
 }
 
 bool rollout_is_failed_move(const struct rollout_evaluation *eval,
                             const struct rollout_instance *instance)
 {
-    if (!rollout_is_replacement(&instance->row) || instance->row.desired != FLEET_GONE ||
+    if (!rollout_is_rebalance_replacement(&instance->row) || instance->row.desired != FLEET_GONE ||
         instance->release != eval->stable || instance->machine == NULL) {
         return false;
     }
@@ -91,7 +91,7 @@ static bool is_staying_in_place(const struct rollout_evaluation *eval,
            instance->row.created_index >= eval->service.restarted;
 }
 
-static bool is_desired_server_instance(const struct rollout_instance *instance)
+static bool is_server_not_marked_for_stop(const struct rollout_instance *instance)
 {
     return instance->row.role == FLEET_SERVER && instance->row.desired != FLEET_GONE;
 }
@@ -112,7 +112,7 @@ static bool has_move_failed(struct rollout_evaluation *eval,
     const struct manifest *manifest = instance->release->manifest;
     const clk_ms since_ms = max_u64(instance->row.desired_ms, eval->round->input->led_ms);
     return !rollout_is_serving(instance) &&
-           (!rollout_is_alive(instance) || rollout_is_at_fault(instance) ||
+           (!rollout_is_alive(instance) || rollout_exited_by_own_fault(instance) ||
             instance->report.restarts > 0 ||
             rollout_is_due(eval, since_ms + rollout_to_ms(manifest->rollout.deadline)));
 }
@@ -139,7 +139,7 @@ static void advance_replacement(struct rollout_evaluation *eval,
     bool are_up = true;
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        if (is_desired_server_instance(instance)) {
+        if (is_server_not_marked_for_stop(instance)) {
             old = instance->number == replacement->row.task ? instance : old;
             others += instance != replacement;
             are_in_place = are_in_place && is_staying_in_place(eval, instance);
@@ -163,7 +163,8 @@ void rollout_advance_move(struct rollout_evaluation *eval,
 {
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        if (rollout_is_replacement(&instance->row) && instance->row.desired != FLEET_GONE) {
+        if (rollout_is_rebalance_replacement(&instance->row) &&
+            instance->row.desired != FLEET_GONE) {
             advance_replacement(eval, group, instance);
         }
     }
@@ -213,7 +214,7 @@ static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manif
     }
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        if (is_desired_server_instance(instance)) {
+        if (is_server_not_marked_for_stop(instance)) {
             round->nodes[instance->machine - round->machines].peers++;
         }
     }
@@ -242,7 +243,7 @@ static void start_replacement(struct rollout_evaluation *eval, const struct plac
     for (const struct rollout_instance *instance = eval->instances; prototype.task == 0;
          instance = instance->next) {
         CHECK(instance != NULL);
-        prototype.task = is_desired_server_instance(instance) && instance->machine == from
+        prototype.task = is_server_not_marked_for_stop(instance) && instance->machine == from
                              ? instance->number
                              : 0;
     }
@@ -264,11 +265,11 @@ static bool is_service_steady(struct rollout_evaluation *eval,
     uint32_t count = 0;
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
-        if (is_desired_server_instance(instance) &&
+        if (is_server_not_marked_for_stop(instance) &&
             !(is_staying_in_place(eval, instance) && is_healthy(eval, instance))) {
             return false;
         }
-        count += is_desired_server_instance(instance);
+        count += is_server_not_marked_for_stop(instance);
     }
     return count == group->count;
 }

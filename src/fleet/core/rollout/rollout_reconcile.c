@@ -61,8 +61,8 @@ static void stop_instance(struct group_reconciliation *k, struct rollout_instanc
     set_instance_class(k, instance, SERVER_OTHER);
 }
 
-static bool predates_restart(const struct rollout_evaluation *eval,
-                             const struct rollout_instance *instance)
+static bool predates_restart_command(const struct rollout_evaluation *eval,
+                                     const struct rollout_instance *instance)
 {
     return instance->old_desired != FLEET_DESIRED_STATES &&
            instance->row.created_index < eval->service.restarted;
@@ -73,7 +73,7 @@ static bool can_be_warm_standby(const struct group_reconciliation *k,
 {
     return instance->release == k->eval->stable && k->counts[SERVER_WARM] < k->warm_max &&
            rollout_is_alive(instance) && !instance->machine->is_draining &&
-           !predates_restart(k->eval, instance);
+           !predates_restart_command(k->eval, instance);
 }
 
 /* ---- classifying instances ------------------------------------------------------------------- */
@@ -82,7 +82,7 @@ static bool belongs_to_group(const struct rollout_instance_group *group,
                              const struct rollout_instance *instance)
 {
     return instance->row.role == FLEET_SERVER && instance->row.desired != FLEET_GONE &&
-           !rollout_is_replacement(&instance->row) &&
+           !rollout_is_rebalance_replacement(&instance->row) &&
            (group->is_canary ? instance->release == group->release
                              : instance->release != group->other_release);
 }
@@ -93,12 +93,12 @@ static enum instance_reconcile_class classify_instance(const struct group_reconc
                                                        const struct rollout_instance *instance)
 {
     bool is_current =
-        instance->release == k->group->release && !predates_restart(k->eval, instance);
+        instance->release == k->group->release && !predates_restart_command(k->eval, instance);
     if (rollout_has_ended(instance)) {
         /* A failed instance still counts as fresh: until it is rescheduled, or permanently if it
          * must not be restarted. */
-        return is_current &&
-                       (instance->report.state == FLEET_GIVEN_UP || rollout_is_at_fault(instance))
+        return is_current && (instance->report.state == FLEET_GIVEN_UP ||
+                              rollout_exited_by_own_fault(instance))
                    ? SERVER_FRESH
                    : SERVER_OTHER;
     }
@@ -157,7 +157,8 @@ static void classify_instances(struct group_reconciliation *k)
             rollout_set_desired(k->eval, instance, FLEET_SERVING);
         } else if (instance->kind == SERVER_STALE && group->release != NULL) {
             k->is_urgent = k->is_urgent || instance->release->row.phase > FLEET_STABLE;
-            if (instance->release != group->release || predates_restart(k->eval, instance)) {
+            if (instance->release != group->release ||
+                predates_restart_command(k->eval, instance)) {
                 k->batch =
                     rollout_share_of_count(group->count, group->release->manifest->rollout.batch);
             }
@@ -166,7 +167,7 @@ static void classify_instances(struct group_reconciliation *k)
     k->batch = (uint32_t)max_u64(k->is_urgent ? group->count : k->batch, 1);
 }
 
-static uint32_t count_settled_instances(const struct group_reconciliation *k)
+static uint32_t count_instances_ready_long_enough(const struct group_reconciliation *k)
 {
     const struct rollout_instance_group *group = k->group;
     clk_ms settle_ms = k->is_urgent ? 0 : rollout_to_ms(group->release->manifest->rollout.healthy);
@@ -265,7 +266,8 @@ static void reschedule_failed_instances(struct group_reconciliation *k)
 
 /* ---- removing instances ---------------------------------------------------------------------- */
 
-static void retire_instance(struct group_reconciliation *k, struct rollout_instance *instance)
+static void stop_or_keep_as_warm_standby(struct group_reconciliation *k,
+                                         struct rollout_instance *instance)
 {
     k->group->replaced += instance->kind == SERVER_STALE;
     if (instance->kind == SERVER_STALE && rollout_is_ready(instance) &&
@@ -300,7 +302,7 @@ static void remove_from_crowded_nodes(struct group_reconciliation *k,
         while (machine->cursor->kind != kind || machine->cursor->machine != machine) {
             machine->cursor = machine->cursor->next;
         }
-        retire_instance(k, machine->cursor);
+        stop_or_keep_as_warm_standby(k, machine->cursor);
         node->peers--;
     }
 }
@@ -315,7 +317,7 @@ static void remove_excess_instances(struct group_reconciliation *k,
             if (instance->kind == kind &&
                 (left == 0 ||
                  !(pass == 0 ? rollout_is_ready(instance) : rollout_is_serving(instance)))) {
-                retire_instance(k, instance);
+                stop_or_keep_as_warm_standby(k, instance);
             }
         }
     }
@@ -388,7 +390,7 @@ static void add_instances(struct group_reconciliation *k, uint32_t missing)
     struct rollout_evaluation *eval = k->eval;
     struct rollout_instance_group *group = k->group;
     const struct fleet_instance prototype = {.role = FLEET_SERVER, .desired = group->desired};
-    if (rollout_awaits_predecessor(eval, group->release) ||
+    if (rollout_awaits_old_instance_exit(eval, group->release) ||
         rollout_awaits_node_offers(eval, group->release)) {
         return;
     }
@@ -426,8 +428,8 @@ static uint32_t desired_standby_count(const struct rollout_evaluation *eval,
 
 /* Returns how many canaries to keep. Surplus canaries are kept while the service's other instances
  * are too few. */
-static uint32_t min_canary_count(const struct rollout_evaluation *eval,
-                                 const struct rollout_instance_group *group)
+static uint32_t canary_count_to_keep(const struct rollout_evaluation *eval,
+                                     const struct rollout_instance_group *group)
 {
     uint32_t others = 0;
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
@@ -449,11 +451,11 @@ void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_ins
     };
     rollout_advance_move(eval, group);
     classify_instances(&k);
-    uint32_t min = group->is_canary ? min_canary_count(eval, group) : group->count;
+    uint32_t min = group->is_canary ? canary_count_to_keep(eval, group) : group->count;
     remove_excess_instances(&k, SERVER_FRESH, min);
     if (group->count > 0) {
         reschedule_failed_instances(&k);
-        group->settled = count_settled_instances(&k);
+        group->settled = count_instances_ready_long_enough(&k);
     }
     bool replaces = group->desired == FLEET_SERVING;
     remove_excess_instances(&k, SERVER_STALE,

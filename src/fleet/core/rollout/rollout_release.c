@@ -257,7 +257,7 @@ static void request_analysis(struct rollout_evaluation *eval)
 static void update_instance_count(struct rollout_evaluation *eval, const struct manifest *manifest)
 {
     struct fleet_rollout_state *deployment = &eval->deployment;
-    const struct rollout_analysis_result *analysis = &eval->analysis;
+    const struct rollout_scale_and_canary_verdict *analysis = &eval->analysis;
     uint32_t count = deployment->count;
     struct bytes reason = BYTES_LITERAL("");
     const char *why = "limited by scale.min and scale.max";
@@ -305,7 +305,7 @@ static struct bytes find_test_failure(struct rollout_evaluation *eval)
         unstarted += rollout_cannot_start(instance);
         if (unstarted == UNSTARTED_TRIES || rollout_command_is_lost(instance) ||
             (instance->row.desired != FLEET_GONE && rollout_has_ended(instance) &&
-             rollout_is_at_fault(instance) && !rollout_exited_successfully(instance))) {
+             rollout_exited_by_own_fault(instance) && !rollout_exited_successfully(instance))) {
             struct bytes what = rollout_describe_instance(eval, instance);
             const char *which = instance->row.role == FLEET_GATE ? "test.gate" : "test.smoke";
             return ROLLOUT_FORMAT(eval, "%s failed: %.*s",
@@ -329,10 +329,10 @@ static struct bytes find_instance_failure(struct rollout_evaluation *eval)
             instance->row.desired == FLEET_GONE) {
             continue;
         }
-        if (rollout_has_ended(instance) && rollout_is_at_fault(instance)) {
+        if (rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) {
             return rollout_describe_instance(eval, instance);
         }
-        uint64_t own = max_u64(instance->report.restarts, rollout_is_at_fault(instance));
+        uint64_t own = max_u64(instance->report.restarts, rollout_exited_by_own_fault(instance));
         crashes += own;
         crashed = own > 0 ? instance : crashed;
         unstarted = rollout_cannot_start(instance) ? instance : unstarted;
@@ -490,7 +490,7 @@ static void discard_lost_tests(struct rollout_evaluation *eval)
             rollout_exited_successfully(instance) || rollout_command_is_lost(instance)) {
             continue;
         }
-        bool is_void = rollout_has_ended(instance) ? !rollout_is_at_fault(instance)
+        bool is_void = rollout_has_ended(instance) ? !rollout_exited_by_own_fault(instance)
                                                    : rollout_is_lost(instance);
         if (is_void || (instance->row.role == FLEET_SMOKE && rollout_has_ended(instance) &&
                         !is_ready_by_number(eval, instance->row.task))) {

@@ -13,8 +13,8 @@ bool rollout_is_release_command(const struct rollout_instance *instance)
     return fleet_is_release_command(instance->row.role, instance->row.task);
 }
 
-bool rollout_command_may_finish(const struct rollout_evaluation *eval,
-                                const struct rollout_instance *instance)
+bool rollout_should_let_command_finish(const struct rollout_evaluation *eval,
+                                       const struct rollout_instance *instance)
 {
     return rollout_is_release_command(instance) && rollout_is_alive(instance) &&
            !eval->service.stopped && instance->report.state != FLEET_FETCHING;
@@ -26,7 +26,7 @@ bool rollout_command_is_lost(const struct rollout_instance *instance)
         return false;
     }
     return rollout_has_ended(instance)
-               ? !rollout_is_at_fault(instance) && !rollout_cannot_start(instance)
+               ? !rollout_exited_by_own_fault(instance) && !rollout_cannot_start(instance)
                : rollout_is_lost(instance);
 }
 

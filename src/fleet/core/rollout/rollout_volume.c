@@ -73,7 +73,7 @@ void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
     if (home == 0) {
         return;
     }
-    explain_volume_node_wait(eval, first, rollout_find_machine(round, home));
+    explain_volume_node_wait(eval, first, rollout_find_node_capacity(round, home));
     for (size_t i = 0; i < round->machine_count; i++) {
         struct rollout_node_capacity machine = round->machines[i];
         /* A draining node stays open, because the service can run nowhere else. */

@@ -21,7 +21,7 @@ static int count_lost(struct outage *outage, uint32_t first, uint32_t last, clk_
             outage->members[id - 1].silent_ms = silent_ms;
         }
     }
-    rollout_postpone_losses(outage->members, NODES, outage->histories, LOST_MS);
+    rollout_stagger_node_lost_deadlines(outage->members, NODES, outage->histories, LOST_MS);
     int lost = 0;
     for (size_t i = 0; i < NODES; i++) {
         lost += rollout_member_is_lost(&outage->members[i], LOST_MS);
