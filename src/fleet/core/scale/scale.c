@@ -124,7 +124,8 @@ static const struct load_history_entry *history_entry_at(const struct autoscaler
 /* Estimates how many messages one instance processes per second. The true rate is visible only
  * while messages are waiting; at other times the observed rate is a lower bound. While no message
  * completes, the time spent so far gives an upper bound. */
-static void estimate_message_rate(struct autoscaler *scaler, const struct scale_sample *sample)
+static void estimate_instance_message_rate(struct autoscaler *scaler,
+                                           const struct scale_sample *sample)
 {
     double working = 0;
     double done = 0;
@@ -158,7 +159,7 @@ static void record_sample(struct autoscaler *scaler, const struct scale_sample *
         scaler->worked_at = scaler->now;
     }
     if (scaler->cfg.targets[SCALE_QUEUE] > 0) {
-        estimate_message_rate(scaler, sample);
+        estimate_instance_message_rate(scaler, sample);
     }
 }
 
@@ -166,7 +167,8 @@ static void record_sample(struct autoscaler *scaler, const struct scale_sample *
 
 static struct signal_recommendation recommend_for_signal(const struct autoscaler *scaler,
                                                          const struct scale_sample *sample,
-                                                         enum scale_signal signal, uint32_t span)
+                                                         enum scale_load_metric signal,
+                                                         uint32_t span)
 {
     const double target = scaler->cfg.targets[signal];
     struct signal_recommendation result = {0};
@@ -202,7 +204,7 @@ static uint32_t recommend_instance_count(const struct autoscaler *scaler,
                                          struct signal_recommendation results[SCALE_SIGNALS])
 {
     uint32_t desired = 0;
-    for (enum scale_signal signal = 0; signal < SCALE_SIGNALS; signal++) {
+    for (enum scale_load_metric signal = 0; signal < SCALE_SIGNALS; signal++) {
         results[signal] = scaler->cfg.targets[signal] > 0
                               ? recommend_for_signal(scaler, sample, signal, span)
                               : (struct signal_recommendation){0};
@@ -240,7 +242,7 @@ static bool is_any_signal_missing(const struct autoscaler *scaler,
     /* Request data is always required: requests keep a service from scaling to zero, whichever
      * signals it uses. */
     bool misses = sample->missing[SCALE_IN_FLIGHT];
-    for (enum scale_signal signal = 0; signal < SCALE_SIGNALS; signal++) {
+    for (enum scale_load_metric signal = 0; signal < SCALE_SIGNALS; signal++) {
         misses = misses || (scaler->cfg.targets[signal] > 0 && sample->missing[signal]);
     }
     return misses;
@@ -278,7 +280,7 @@ static enum err explain_signals(const struct autoscaler *scaler, const struct sc
                                                      [SCALE_CPU] = "CPU cores",
                                                      [SCALE_QUERY] = "query value"};
     const char *separator = "";
-    for (enum scale_signal signal = 0; signal < SCALE_SIGNALS; signal++) {
+    for (enum scale_load_metric signal = 0; signal < SCALE_SIGNALS; signal++) {
         const double target = scaler->cfg.targets[signal];
         const double value = results[signal].value;
         const char *gap = sample->missing[signal] ? ", incomplete data" : "";

@@ -23,7 +23,7 @@
 
 struct autoscaler;
 
-enum scale_signal {
+enum scale_load_metric {
     SCALE_IN_FLIGHT, /* requests in progress, averaged over this second */
     SCALE_RPS,
     SCALE_CPU, /* cores in use, summed over the instances that were measured */

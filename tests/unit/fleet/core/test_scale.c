@@ -9,14 +9,14 @@
 /* A service whose instances are ready at once. */
 struct load_trace {
     struct autoscaler *scaler;
-    enum scale_signal signal;
+    enum scale_load_metric signal;
     struct scale_sample sample;
     uint32_t second;
     struct buf counts; /* "61:4 ": each change, with its second */
     struct buf why;    /* of the last change */
 };
 
-static struct load_trace begin_trace(enum scale_signal signal, double target, uint32_t min,
+static struct load_trace begin_trace(enum scale_load_metric signal, double target, uint32_t min,
                                      uint32_t count)
 {
     struct scale_cfg cfg = {min, 100, .window_s = 60, .stabilization_s = 300, .idle_s = 600};
