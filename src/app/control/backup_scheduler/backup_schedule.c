@@ -14,7 +14,7 @@ enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *t
 {
     struct buf text;
     buf_init(&text, BACKUP_SCHEDULE_MAX);
-    const enum err err = secret_manager_decrypt_backup(secrets, txn, &text, note);
+    const enum err err = secret_manager_get_backup_secret(secrets, txn, &text, note);
     json_t *schedule = NULL;
     if (err == ERR_OK && text.len > 0) {
         schedule = json_loadb((const char *)text.data, text.len, 0, NULL);

@@ -58,7 +58,7 @@ static const struct node_call SECRET_MANAGER_CALL = {
 
 /* ---- encryption and decryption --------------------------------------------------------------- */
 
-static struct secret_box_name box_name_of(struct secret_reference name)
+static struct secret_box_name secret_reference_to_box_name(struct secret_reference name)
 {
     return (struct secret_box_name){name.path, name.version};
 }
@@ -67,7 +67,8 @@ static enum err decrypt_secret(struct secret_manager *secrets,
                                const struct encrypted_secret *stored, struct buf *to)
 {
     mutex_lock(&secrets->lock);
-    enum err err = secret_box_decrypt(&secrets->keys, box_name_of(stored->name), stored->boxes, to);
+    enum err err = secret_box_decrypt(&secrets->keys, secret_reference_to_box_name(stored->name),
+                                      stored->boxes, to);
     mutex_unlock(&secrets->lock);
     return err;
 }
@@ -76,7 +77,8 @@ static enum err encrypt_secret(struct secret_manager *secrets, struct secret_ref
                                struct bytes value, struct buf *to)
 {
     mutex_lock(&secrets->lock);
-    enum err err = secret_box_encrypt(&secrets->keys, box_name_of(name), value, to);
+    enum err err =
+        secret_box_encrypt(&secrets->keys, secret_reference_to_box_name(name), value, to);
     mutex_unlock(&secrets->lock);
     return err;
 }
@@ -150,8 +152,8 @@ enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn
     return decrypt_reference(secrets, txn, release, text, to, note);
 }
 
-enum err secret_manager_decrypt_backup(struct secret_manager *secrets, struct table_txn *txn,
-                                       struct buf *to, struct err_note *note)
+enum err secret_manager_get_backup_secret(struct secret_manager *secrets, struct table_txn *txn,
+                                          struct buf *to, struct err_note *note)
 {
     return decrypt_reference(secrets, txn, NULL, BYTES_LITERAL("secret:" SECRET_STORE_BACKUP_PATH),
                              to, note);

@@ -43,9 +43,9 @@ ERR_CHECKED enum err secret_manager_decrypt(struct secret_manager *secrets, stru
                                             const struct fleet_release *release, struct bytes text,
                                             struct buf *to, struct err_note *note);
 /* Like secret_manager_decrypt, for SECRET_STORE_BACKUP_PATH, which that function denies. */
-ERR_CHECKED enum err secret_manager_decrypt_backup(struct secret_manager *secrets,
-                                                   struct table_txn *txn, struct buf *to,
-                                                   struct err_note *note);
+ERR_CHECKED enum err secret_manager_get_backup_secret(struct secret_manager *secrets,
+                                                      struct table_txn *txn, struct buf *to,
+                                                      struct err_note *note);
 
 enum {
     /* Limit (bytes): All variables and secret files of an instance together. Linux also limits the

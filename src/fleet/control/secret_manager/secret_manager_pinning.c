@@ -132,7 +132,7 @@ enum err secret_manager_pin_versions(struct table_txn *txn, struct arena *arena,
 
 /* ---- redeploying when a secret changes ------------------------------------------------------- */
 
-static enum err keep_newest_good_release(void *context, const struct fleet_row *row)
+static enum err pick_newest_unfailed_release(void *context, const struct fleet_row *row)
 {
     if (row->release.phase <= FLEET_STABLE) {
         *(struct fleet_release *)context = row->release;
@@ -169,7 +169,7 @@ enum err secret_manager_redeploy_encode(struct table_txn *txn, struct bytes serv
     struct arena arena;
     enum err err = fleet_get_row(txn, FLEET_SERVICE, service, 0, &row);
     if (err == ERR_OK) {
-        err = fleet_each_row(txn, FLEET_RELEASE, service, keep_newest_good_release, &release);
+        err = fleet_each_row(txn, FLEET_RELEASE, service, pick_newest_unfailed_release, &release);
     }
     const uint32_t pinned = secret_store_pinned_version(release.secrets, path);
     if (err == ERR_OK && pinned > 0) {
