@@ -42,7 +42,7 @@ static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, b
                          BYTES_PRINT(text));
     }
     TRY(err);
-    const size_t size = secret_store_value_size(stored.boxes);
+    const size_t size = secret_store_plaintext_size(stored.boxes);
     if (is_variable && size > MANIFEST_VALUE_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "a secret in \"env\" has %zu bytes, and the limit of a variable is %d; "
@@ -50,7 +50,7 @@ static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, b
                             size, MANIFEST_VALUE_MAX, BYTES_PRINT(text));
     }
     *ret_size = size;
-    secret_store_pin_write(pins, stored.name);
+    secret_store_write_reference(pins, stored.name);
     return pins->err;
 }
 

@@ -341,7 +341,7 @@ static enum err add_manifest_variables(struct launch_context *launch, struct tab
         }
         struct secret_reference pin;
         const uint8_t *start = pins->at;
-        const bool has_pin = secret_store_pin_read(pins, &pin);
+        const bool has_pin = secret_store_read_reference(pins, &pin);
         const struct fleet_release release = {
             .secrets = {start, has_pin ? (size_t)(pins->at - start) : 0}};
         err = secret_manager_decrypt(it->supervisor->deps.secrets, txn, &release, item->text,

@@ -50,7 +50,7 @@ static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id 
         return fleet_restore_encode(key, value, &rows->body);
     }
     if (table == TABLE_SEALED) {
-        *ret_kind = secret_store_restore_kind(key, value);
+        *ret_kind = secret_store_restore_command_kind(key, value);
         return secret_store_restore_encode(key, value, &rows->body);
     }
     return ERR_OK;

@@ -54,13 +54,13 @@ bool secret_store_parse_reference(struct bytes text, struct secret_reference *re
     return true;
 }
 
-void secret_store_pin_write(struct writer *w, struct secret_reference pin)
+void secret_store_write_reference(struct writer *w, struct secret_reference pin)
 {
     write_blob(w, pin.path);
     write_varint(w, pin.version);
 }
 
-bool secret_store_pin_read(struct reader *r, struct secret_reference *ret_pin)
+bool secret_store_read_reference(struct reader *r, struct secret_reference *ret_pin)
 {
     const struct bytes path = read_blob(r, SECRET_STORE_PATH_MAX);
     const uint64_t version = read_varint(r);
@@ -73,7 +73,7 @@ uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path)
     struct reader r = reader_of(pins);
     struct secret_reference pin;
     uint32_t highest = 0;
-    while (secret_store_pin_read(&r, &pin)) {
+    while (secret_store_read_reference(&r, &pin)) {
         highest = pin.version > highest && bytes_eq(pin.path, path) ? pin.version : highest;
     }
     return highest;
@@ -81,8 +81,8 @@ uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path)
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-static struct bytes encode_secret_key(struct secret_reference name,
-                                      uint8_t dest[SECRET_STORE_KEY_MAX])
+static struct bytes encode_secret_row_key(struct secret_reference name,
+                                          uint8_t dest[SECRET_STORE_KEY_MAX])
 {
     CHECK(name.path.len <= SECRET_STORE_PATH_MAX);
     bytes_copy(dest, name.path);
@@ -91,7 +91,7 @@ static struct bytes encode_secret_key(struct secret_reference name,
     return bytes_of(dest, name.path.len + 1 + sizeof(uint32_t));
 }
 
-size_t secret_store_value_size(struct bytes boxes)
+size_t secret_store_plaintext_size(struct bytes boxes)
 {
     const size_t box = boxes.len > 0 && boxes.data[0] > 0 ? (boxes.len - 1) / boxes.data[0] : 0;
     return box - min_u64(box, SECRET_STORE_BOX_OVERHEAD);
@@ -128,7 +128,8 @@ static enum err store_secret_row(struct apply *a, const struct encrypted_secret 
     write_blob(&w, secret->who);
     write_blob(&w, secret->boxes);
     TRY(w.err);
-    return apply_put(a, TABLE_SEALED, encode_secret_key(secret->name, key), buf_bytes(a->record));
+    return apply_put(a, TABLE_SEALED, encode_secret_row_key(secret->name, key),
+                     buf_bytes(a->record));
 }
 
 enum err secret_store_each(struct table_txn *txn, struct secret_reference from,
@@ -137,8 +138,8 @@ enum err secret_store_each(struct table_txn *txn, struct secret_reference from,
     uint8_t key[SECRET_STORE_KEY_MAX];
     struct table_scan scan;
     struct encrypted_secret secret;
-    enum err err =
-        table_scan_from(&scan, txn, TABLE_SEALED, bytes_of(NULL, 0), encode_secret_key(from, key));
+    enum err err = table_scan_from(&scan, txn, TABLE_SEALED, bytes_of(NULL, 0),
+                                   encode_secret_row_key(from, key));
     enum err visited = ERR_OK;
     while (err == ERR_OK && visited == ERR_OK) {
         visited = decode_secret_row(scan.key, scan.value, &secret);
@@ -197,10 +198,10 @@ enum err secret_store_get(struct table_txn *txn, struct secret_reference name,
         name.version = newest_version(&versions);
     }
     if (err == ERR_OK) {
-        err = table_get(txn, TABLE_SEALED, encode_secret_key(name, key_buffer), &value);
+        err = table_get(txn, TABLE_SEALED, encode_secret_row_key(name, key_buffer), &value);
     }
     if (err == ERR_OK) {
-        err = decode_secret_row(encode_secret_key(name, key_buffer), value, ret_secret);
+        err = decode_secret_row(encode_secret_row_key(name, key_buffer), value, ret_secret);
     }
     ret_secret->name = name;
     return err;
@@ -211,7 +212,7 @@ static enum err mark_referenced_versions(void *context, const struct fleet_row *
     struct secret_store_versions *versions = context;
     struct reader r = reader_of(row->release.secrets);
     struct secret_reference pin;
-    while (secret_store_pin_read(&r, &pin)) {
+    while (secret_store_read_reference(&r, &pin)) {
         for (uint32_t i = 0; i < versions->count && bytes_eq(pin.path, versions->path); i++) {
             versions->is_referenced[i] |= versions->at[i] == pin.version;
             versions->referenced_by = row->name;
@@ -229,9 +230,10 @@ static enum err delete_unreferenced_versions(struct apply *a,
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < oldest; i++) {
         if (!versions->is_referenced[i]) {
-            err = apply_delete(
-                a, TABLE_SEALED,
-                encode_secret_key((struct secret_reference){versions->path, versions->at[i]}, key));
+            err =
+                apply_delete(a, TABLE_SEALED,
+                             encode_secret_row_key(
+                                 (struct secret_reference){versions->path, versions->at[i]}, key));
         }
     }
     return err;
@@ -242,7 +244,7 @@ static enum err delete_unreferenced_versions(struct apply *a,
 enum err secret_store_put_encode(const struct encrypted_secret *secret, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    secret_store_pin_write(&w, secret->name);
+    secret_store_write_reference(&w, secret->name);
     write_blob(&w, secret->boxes);
     return w.err;
 }
@@ -265,7 +267,7 @@ static enum err apply_secret_put(struct apply *a, struct reader *r, size_t boxes
     struct encrypted_secret secret = {.created_ms = a->time_ms, .who = a->principal};
     struct secret_store_versions versions;
     struct secret_path_counter count = {.paths = 0};
-    const bool is_named = secret_store_pin_read(r, &secret.name);
+    const bool is_named = secret_store_read_reference(r, &secret.name);
     secret.boxes = read_blob(r, boxes_max);
     if (!is_named || !apply_body_whole(r) || secret.who.len > SECRET_STORE_WHO_MAX) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
@@ -339,7 +341,7 @@ enum err secret_store_reencrypt_encode(const struct encrypted_secret *read, stru
     if (to->len == 0) {
         write_u8(&w, APPLY_BODY_VERSION);
     }
-    secret_store_pin_write(&w, read->name);
+    secret_store_write_reference(&w, read->name);
     write_blob(&w, ciphertext_prefix(read->boxes));
     write_blob(&w, boxes);
     return w.err;
@@ -349,7 +351,7 @@ static bool read_reencrypted_secret(struct reader *r, size_t boxes_max,
                                     struct encrypted_secret *ret_replacement,
                                     struct bytes *ret_old_prefix)
 {
-    const bool is_named = secret_store_pin_read(r, &ret_replacement->name);
+    const bool is_named = secret_store_read_reference(r, &ret_replacement->name);
     *ret_old_prefix = read_blob(r, CIPHERTEXT_PREFIX_BYTES);
     ret_replacement->boxes = read_blob(r, boxes_max);
     return is_named && reader_ok(r);
@@ -386,16 +388,16 @@ enum err secret_store_restore_encode(struct bytes key, struct bytes value, struc
         return ERR_CORRUPT;
     }
     write_u8(&w, APPLY_BODY_VERSION);
-    secret_store_pin_write(&w, secret.name);
+    secret_store_write_reference(&w, secret.name);
     write_raw(&w, bytes_from(value, 1));
     return w.err;
 }
 
-uint16_t secret_store_restore_kind(struct bytes key, struct bytes value)
+uint16_t secret_store_restore_command_kind(struct bytes key, struct bytes value)
 {
     struct encrypted_secret secret;
     return decode_secret_row(key, value, &secret) == ERR_OK &&
-                   secret_store_value_size(secret.boxes) > SECRET_STORE_SMALL_MAX
+                   secret_store_plaintext_size(secret.boxes) > SECRET_STORE_SMALL_MAX
                ? SECRET_STORE_CMD_AGAIN_LARGE
                : SECRET_STORE_CMD_AGAIN;
 }
@@ -404,7 +406,7 @@ static enum err apply_secret_restore(struct apply *a, struct reader *r, size_t b
 {
     struct encrypted_secret secret;
     struct secret_store_versions versions;
-    const bool is_named = secret_store_pin_read(r, &secret.name);
+    const bool is_named = secret_store_read_reference(r, &secret.name);
     secret_store_fields_read(r, boxes_max, &secret);
     if (!is_named || !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);

@@ -68,7 +68,7 @@ struct encrypted_secret {
 };
 
 /* Returns the size of the value that `boxes` holds (see secret_box.h for the format). */
-size_t secret_store_value_size(struct bytes boxes);
+size_t secret_store_plaintext_size(struct bytes boxes);
 
 bool secret_store_path_is_valid(struct bytes path);
 /* Parses a manifest's reference to a secret, such as "secret:shop/db" or "secret:shop/db#3".
@@ -76,9 +76,9 @@ bool secret_store_path_is_valid(struct bytes path);
 bool secret_store_parse_reference(struct bytes text, struct secret_reference *ret_name);
 
 /* Writes a pin: a secret's path and version. A release's `secrets` field is a sequence of pins. */
-void secret_store_pin_write(struct writer *w, struct secret_reference pin);
+void secret_store_write_reference(struct writer *w, struct secret_reference pin);
 /* Reads the next pin (a secret's path and version). Returns false if there are no more pins. */
-bool secret_store_pin_read(struct reader *r, struct secret_reference *ret_pin);
+bool secret_store_read_reference(struct reader *r, struct secret_reference *ret_pin);
 /* Returns the highest version of `path` in `pins`, or 0 if `pins` does not contain the path. */
 uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path);
 
@@ -111,7 +111,7 @@ ERR_CHECKED enum err secret_store_restore_encode(struct bytes key, struct bytes 
                                                  struct buf *to);
 
 /* Returns the kind of that command. */
-uint16_t secret_store_restore_kind(struct bytes key, struct bytes value);
+uint16_t secret_store_restore_command_kind(struct bytes key, struct bytes value);
 
 /* Applies a command on secrets. Each row that it writes or deletes is published on the change
  * feed. */

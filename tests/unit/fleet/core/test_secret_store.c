@@ -39,7 +39,7 @@ static enum err deploy_pinned(struct world *w, uint8_t version, uint64_t follows
     manifest_text("name=shop;run=x", &row);
     const size_t size = row.len;
     struct writer pins = writer_of(&row);
-    secret_store_pin_write(&pins, (struct secret_reference){DB, version});
+    secret_store_write_reference(&pins, (struct secret_reference){DB, version});
     const struct fleet_release release = {.hash = {hash, sizeof(hash)},
                                           .manifest = {row.data, size},
                                           .secrets = bytes_from(buf_bytes(&row), size)};
@@ -121,7 +121,7 @@ static void the_number_of_secrets_is_limited(void **state)
     for (uint32_t i = 1; i < SECRET_STORE_PATHS_MAX; i++) {
         char digits[TEXT_U64_MAX];
         struct writer body = apply_body_begin(&w->body);
-        secret_store_pin_write(&body, (struct secret_reference){text_u64(i, digits), 1});
+        secret_store_write_reference(&body, (struct secret_reference){text_u64(i, digits), 1});
         write_raw(&body, BYTES_LITERAL("\0\0\0")); /* a restored row is not counted first */
         OK(world_run(w, SECRET_STORE_CMD_AGAIN));
     }
@@ -146,7 +146,7 @@ static void only_the_new_commands_take_a_large_secret(void **state)
     OK(secret_store_reencrypt_encode(&sealed, sealed.boxes, &w->body));
     OK(world_run(w, SECRET_STORE_CMD_ANEW_LARGE));
     OK(table_get(&w->txn, TABLE_SEALED, key, &row));
-    assert_int_equal(secret_store_restore_kind(key, row), SECRET_STORE_CMD_AGAIN_LARGE);
+    assert_int_equal(secret_store_restore_command_kind(key, row), SECRET_STORE_CMD_AGAIN_LARGE);
     OK(secret_store_restore_encode(key, row, &w->body));
     OK(world_run(w, SECRET_STORE_CMD_AGAIN_LARGE));
     mem_free(boxes);
