@@ -73,8 +73,8 @@ bool doc_manifest_assigns_port(const struct manifest *manifest)
 }
 
 /* Rejects the names that only a container can have in the mapping `key`. */
-static enum err check_process_variables(const struct doc *root, const char *key,
-                                        struct err_note *note)
+static enum err reject_container_only_var_names(const struct doc *root, const char *key,
+                                                struct err_note *note)
 {
     const struct doc *map = doc_find(root, key);
     for (const struct doc *at = map != NULL && map->kind == DOC_MAP ? map->first : NULL; at != NULL;
@@ -91,14 +91,14 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
                               struct manifest *ret_manifest, struct err_note *note)
 {
     const char *reason = NULL;
-    TRY(doc_manifest_reject_foreign_keys(root, note));
+    TRY(doc_manifest_reject_other_tool_keys(root, note));
     TRY(doc_normalize_service_file(root, arena, note));
     TRY(doc_manifest_rename_window_key(root, arena, note));
     TRY(read_manifest_row(root, arena, ret_fields, note));
     enum err err = manifest_load(*ret_fields, arena, ret_manifest, &reason);
     if (err == ERR_BAD_INPUT && !manifest_is_container(ret_manifest)) {
-        TRY(check_process_variables(root, "env", note));
-        TRY(check_process_variables(root, "files", note));
+        TRY(reject_container_only_var_names(root, "env", note));
+        TRY(reject_container_only_var_names(root, "files", note));
     }
     if (err != ERR_OK) {
         return err == ERR_FULL ? err

@@ -62,7 +62,7 @@ static const struct doc *find_other_tool_key(const struct doc *root,
     return NULL;
 }
 
-enum err doc_manifest_reject_foreign_keys(const struct doc *root, struct err_note *note)
+enum err doc_manifest_reject_other_tool_keys(const struct doc *root, struct err_note *note)
 {
     for (size_t i = 0; i < COUNT_OF(OTHER_TOOL_KEYS); i++) {
         const struct doc *name = find_other_tool_key(root, &OTHER_TOOL_KEYS[i]);

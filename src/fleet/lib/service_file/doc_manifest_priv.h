@@ -6,8 +6,8 @@
 
 /* Returns ERR_BAD_INPUT if the file has a key that is known from another tool. The note then names
  * the equivalent key. */
-ERR_CHECKED enum err doc_manifest_reject_foreign_keys(const struct doc *root,
-                                                      struct err_note *note);
+ERR_CHECKED enum err doc_manifest_reject_other_tool_keys(const struct doc *root,
+                                                         struct err_note *note);
 /* Renames scale.stabilization_window to the schema's name for it. Returns ERR_BAD_INPUT if the file
  * has both names or an unknown key under "scale", or ERR_FULL. */
 ERR_CHECKED enum err doc_manifest_rename_window_key(struct doc *root, struct arena *arena,
