@@ -104,9 +104,9 @@ static void advance_shim_shutdown(struct shim *shim, bool is_late, const char *t
             signal_shim_and_wait(status->shim_pid, SIGTERM);
         }
         shim_remove(shim);
-    } else if (is_late && status->state == SHIM_STOPPING && shim_owner(shim) == NULL) {
+    } else if (is_late && status->state == SHIM_STOPPING && shim_user_data(shim) == NULL) {
         const struct bytes name = shim_name(shim);
-        shim_set_owner(shim, shim); /* marks the shim, so that it is killed only once */
+        shim_set_user_data(shim, shim); /* marks the shim, so that it is killed only once */
         (void)fprintf(stderr, "%s: %.*s did not stop in time and was killed\n", title,
                       BYTES_PRINT(bytes_of(name.data, bytes_find(name, '.'))));
         signal_shim_and_wait(status->shim_pid, SIGKILL);

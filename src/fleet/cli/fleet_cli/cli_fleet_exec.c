@@ -120,7 +120,7 @@ static void on_signal(struct exec_relay *relay)
 
 static void on_stdin_readable(struct exec_relay *relay)
 {
-    const long got = exec_frame_read(&relay->out, EXEC_INPUT, relay->input);
+    const long got = exec_frame_add_from_fd(&relay->out, EXEC_INPUT, relay->input);
     if (got == 0) {
         exec_frame_add(&relay->out, EXEC_INPUT, bytes_of(NULL, 0));
         relay->input = -1;

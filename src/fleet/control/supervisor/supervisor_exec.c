@@ -18,8 +18,8 @@ static enum err start_exec_session(struct shim *shim, struct bytes start, int *r
     }
     buf_init(&frame, EXEC_FRAME_MAX);
     exec_frame_add(&frame, EXEC_START, start);
-    const bool is_sent =
-        exec_send(pair[0], &frame) && frame.len == 0 && shim_exec(shim, pair[1]) == ERR_OK;
+    const bool is_sent = exec_send(pair[0], &frame) && frame.len == 0 &&
+                         shim_send_exec_socket(shim, pair[1]) == ERR_OK;
     buf_done(&frame);
     (void)close(pair[1]);
     if (!is_sent) {

@@ -147,7 +147,8 @@ static void execute_lifecycle_step(struct supervised_instance *it,
         supervised_schedule(it);
         break;
     case LIFECYCLE_RESTART:
-        shim_fail_run(it->shim, step->cause == FLEET_TIMED_OUT ? SHIM_TIMED_OUT : SHIM_NOT_ALIVE);
+        shim_stop_run_as_failed(it->shim,
+                                step->cause == FLEET_TIMED_OUT ? SHIM_TIMED_OUT : SHIM_NOT_ALIVE);
         break;
     case LIFECYCLE_DRAIN:
         drain_instance(it);

@@ -126,18 +126,18 @@ struct launch_context {
     struct err_note *note;
     struct arena texts;
     enum err err;
-    struct buf variables; /* array of struct shim_variable, whose texts are in `texts` */
+    struct buf variables; /* array of struct shim_env_variable, whose texts are in `texts` */
     size_t count;
     json_t *names; /* the set of the variables' names */
     size_t size;   /* bytes in the variables' values */
-    struct shim_socket sockets[MANIFEST_PORTS_MAX];
+    struct shim_inherited_socket sockets[MANIFEST_PORTS_MAX];
     size_t socket_count;
     struct buf writable;
     struct bytes parameters; /* the arguments of a job run; in `texts` */
     struct volume_spec_buffers volumes;
 };
 
-static const struct shim_variable *launch_variables(const struct launch_context *launch)
+static const struct shim_env_variable *launch_variables(const struct launch_context *launch)
 {
     return (const void *)launch->variables.data;
 }
@@ -158,9 +158,9 @@ static void add_variable(struct launch_context *launch, struct bytes name, struc
                                    INSTANCE_ENVIRONMENT_MAX);
         return;
     }
-    const struct shim_variable variable = {bytes_of(arena_dup(&launch->texts, name), name.len),
-                                           bytes_of(arena_dup(&launch->texts, value), value.len),
-                                           form};
+    const struct shim_env_variable variable = {
+        bytes_of(arena_dup(&launch->texts, name), name.len),
+        bytes_of(arena_dup(&launch->texts, value), value.len), form};
     CHECK_OK(buf_append(&launch->variables, bytes_of(&variable, sizeof(variable))));
     check_allocated(json_object_setn_new_nocheck(launch->names, (const char *)name.data, name.len,
                                                  json_true()) == 0);
@@ -414,7 +414,7 @@ static enum err open_inherited_sockets(struct launch_context *launch)
     }
     for (size_t i = 0; i < count_instance_ports(it); i++) {
         const struct net_addr addr = net_addr_with_port(&it->supervisor->host, it->ports[i].number);
-        struct shim_socket *socket = &launch->sockets[i];
+        struct shim_inherited_socket *socket = &launch->sockets[i];
         TRY(net_listen(&addr, false, &socket->fd, launch->note));
         launch->socket_count++;
         socket->name = i > 0 ? it->manifest.ports.at[i - 1].name : bytes_of_str(it->key.name);
@@ -501,7 +501,7 @@ static void free_launch_context(struct launch_context *launch)
         (void)close(launch->sockets[i].fd);
     }
     for (size_t i = 0; i < launch->count; i++) {
-        const struct shim_variable *variable = &launch_variables(launch)[i];
+        const struct shim_env_variable *variable = &launch_variables(launch)[i];
         if (variable->form != SHIM_PLAIN) {
             explicit_bzero((void *)(uintptr_t)variable->value.data, variable->value.len);
         }

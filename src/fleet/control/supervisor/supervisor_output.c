@@ -127,7 +127,7 @@ struct pending_output_batch {
     bool has[2]; /* whether the batch has lines from stdout (index 0) and stderr (index 1) */
 };
 
-static bool extend_batch_by_line(void *context, const struct shim_line *line)
+static bool extend_batch_by_line(void *context, const struct shim_output_line *line)
 {
     struct pending_output_batch *extent = context;
     extent->slot = extent->lines == 0 ? line->unix_ns / SLOT : extent->slot;
@@ -142,12 +142,12 @@ static bool extend_batch_by_line(void *context, const struct shim_line *line)
 
 struct batch_write_context {
     struct output_batch *batch;
-    enum shim_stream stream;
+    enum shim_output_stream stream;
     struct label metadata[3];
     size_t count;
 };
 
-static bool write_batch_line(void *context, const struct shim_line *line)
+static bool write_batch_line(void *context, const struct shim_output_line *line)
 {
     const struct batch_write_context *writing = context;
     struct label metadata[3];
@@ -165,7 +165,7 @@ static bool write_batch_line(void *context, const struct shim_line *line)
 
 /* Adds the lines of one output stream to the batch. Returns false if the spool cannot be read at
  * the moment. */
-static bool write_batch_stream(struct output_batch *batch, enum shim_stream stream)
+static bool write_batch_stream(struct output_batch *batch, enum shim_output_stream stream)
 {
     const struct supervised_output *output = batch->output;
     const struct bytes service = bytes_of_str(output->key.name);
@@ -344,7 +344,7 @@ struct supervised_output *supervised_output_new(struct supervisor *s, struct shi
                                          .task = memo->task};
     list_init(&output->batches);
     list_push_back(&s->outputs, &output->link);
-    shim_set_owner(shim, output);
+    shim_set_user_data(shim, output);
     return output;
 }
 

@@ -231,7 +231,7 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
                    machine.system.machine, s->cfg.labels, PLACE_CONTAINERS[s->containers].label);
     char warning[FLEET_TEXT_MAX];
     const struct bytes shim_warning =
-        s->shims != NULL ? shims_warning(s->shims) : BYTES_LITERAL("");
+        s->shims != NULL ? shims_missing_features_warning(s->shims) : BYTES_LITERAL("");
     const char *gap = *s->deps.isolation_gap;
     const char *network = s->network->warning.text;
     (void)snprintf(warning, sizeof(warning), "%.*s%s%s%s%s", BYTES_PRINT(shim_warning),

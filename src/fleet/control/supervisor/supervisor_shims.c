@@ -109,7 +109,7 @@ static void attach_shim(struct supervised_instance *it, struct shim *shim,
     it->shim = shim;
     it->starts = 0;
     it->measured = 0;
-    it->output = shim_owner(shim);
+    it->output = shim_user_data(shim);
     supervised_output_set_instance(it->output, it);
     lifecycle_set_process_state(&it->lifecycle, process, true, supervised_loop_time(it));
     supervised_schedule(it);
@@ -298,7 +298,7 @@ void supervisor_measure_usage(void *supervisor)
 static void on_shim_changed(void *self, struct shim *shim)
 {
     supervisor_removal_start_monitor(self);
-    struct supervised_output *output = shim_owner(shim);
+    struct supervised_output *output = shim_user_data(shim);
     struct supervised_instance *it = supervised_output_instance(output);
     supervised_output_changed(output);
     if (it != NULL) {
@@ -309,7 +309,7 @@ static void on_shim_changed(void *self, struct shim *shim)
 static void on_shim_probed(void *self, struct shim *shim, const struct shim_probe_result *probed)
 {
     (void)self;
-    struct supervised_instance *it = supervised_output_instance(shim_owner(shim));
+    struct supervised_instance *it = supervised_output_instance(shim_user_data(shim));
     if (it != NULL && probed->probe < LIFECYCLE_PROBES && it->probes[probed->probe].is_pending) {
         const struct bytes silent = BYTES_LITERAL("the probe command failed without output");
         supervised_on_probe_result(it, (enum lifecycle_probe_kind)probed->probe, probed->passed,
@@ -320,8 +320,9 @@ static void on_shim_probed(void *self, struct shim *shim, const struct shim_prob
 static void on_shims_warning(void *self)
 {
     struct supervisor *s = self;
-    if (shims_warning(s->shims).len > 0) {
-        log_event(LOG_FLEET_LIMITED, "detail=%.*s", BYTES_PRINT(shims_warning(s->shims)));
+    if (shims_missing_features_warning(s->shims).len > 0) {
+        log_event(LOG_FLEET_LIMITED, "detail=%.*s",
+                  BYTES_PRINT(shims_missing_features_warning(s->shims)));
     }
     supervisor_schedule_offer(s);
 }

@@ -135,18 +135,20 @@ void supervised_static_release(struct supervised_instance *it)
     it->site = NULL;
 }
 
-static bool add_inherited_fd(struct shim_socket *sockets, struct shim_spec *spec, const char *path)
+static bool add_inherited_fd(struct shim_inherited_socket *sockets, struct shim_spec *spec,
+                             const char *path)
 {
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
-        sockets[spec->socket_count++] = (struct shim_socket){BYTES_LITERAL("static"), fd};
+        sockets[spec->socket_count++] = (struct shim_inherited_socket){BYTES_LITERAL("static"), fd};
     }
     return fd >= 0;
 }
 
 /* /proc/self/exe is the running binary, even if its file has been replaced on disk. */
-static enum err add_own_binary_fd(const struct supervised_instance *it, struct shim_socket *sockets,
-                                  struct shim_spec *spec, struct err_note *note)
+static enum err add_own_binary_fd(const struct supervised_instance *it,
+                                  struct shim_inherited_socket *sockets, struct shim_spec *spec,
+                                  struct err_note *note)
 {
     struct stat status;
     if (!add_inherited_fd(sockets, spec, "/proc/self/exe") || fstat(sockets[0].fd, &status) != 0) {
@@ -162,7 +164,7 @@ static enum err add_own_binary_fd(const struct supervised_instance *it, struct s
 }
 
 enum err supervised_static_fill_spec(const struct supervised_instance *it, struct arena *texts,
-                                     struct shim_socket *sockets, struct shim_spec *spec,
+                                     struct shim_inherited_socket *sockets, struct shim_spec *spec,
                                      struct err_note *note)
 {
     if (!is_file_server(it)) {

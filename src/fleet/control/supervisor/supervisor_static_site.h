@@ -14,7 +14,8 @@ void supervised_static_release(struct supervised_instance *it);
 /* Sets the command of `spec`, allocated in `texts`, and adds the server's descriptors to `sockets`.
  * The caller closes the first `spec->socket_count` of them, also after a failure. */
 ERR_CHECKED enum err supervised_static_fill_spec(const struct supervised_instance *it,
-                                                 struct arena *texts, struct shim_socket *sockets,
+                                                 struct arena *texts,
+                                                 struct shim_inherited_socket *sockets,
                                                  struct shim_spec *spec, struct err_note *note);
 
 #endif

@@ -44,7 +44,7 @@ static void add_exporter_variables(const struct supervised_instance *it,
 }
 
 void supervised_otel_variables(const struct supervised_instance *it,
-                               const struct shim_variable *given, size_t count,
+                               const struct shim_env_variable *given, size_t count,
                                struct telemetry_variables *ret_variables)
 {
     ret_variables->count = 0;
@@ -53,7 +53,7 @@ void supervised_otel_variables(const struct supervised_instance *it,
     }
     bool has_name = false;
     bool has_endpoint = false;
-    for (const struct shim_variable *one = given; one < given + count; one++) {
+    for (const struct shim_env_variable *one = given; one < given + count; one++) {
         has_name |= bytes_eq_str(one->name, "OTEL_RESOURCE_ATTRIBUTES") &&
                     contains_text(one->value, "service.name=");
         has_endpoint |= bytes_has_prefix(one->name, BYTES_LITERAL("OTEL_EXPORTER_OTLP_")) &&

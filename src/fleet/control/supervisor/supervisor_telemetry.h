@@ -24,7 +24,7 @@ struct telemetry_variables {
 /* Returns the defaults that suit the `count` variables in `given`, which take precedence over
  * them. There are none if the node's OTLP/HTTP listener is disabled. */
 void supervised_otel_variables(const struct supervised_instance *it,
-                               const struct shim_variable *given, size_t count,
+                               const struct shim_env_variable *given, size_t count,
                                struct telemetry_variables *ret_variables);
 
 #endif

@@ -36,7 +36,7 @@ struct shim_manager {
     char warning[CLIENT_WARNING_MAX];
 };
 
-struct pending_probe {
+struct pending_probe_command {
     struct wire_probe_message probe;
     char *command; /* the probe's command; NULL once the result has arrived */
     bool is_sent;  /* true if the probe was sent over the current connection */
@@ -71,14 +71,14 @@ struct shim {
     bool is_control_dirty; /* true if `control` has changes that have not been sent to the shim */
     /* true if the status has a change that on_change has not reported yet */
     bool has_status_change;
-    struct pending_probe probes[SHIM_PROBES];
+    struct pending_probe_command probes[SHIM_PROBES];
     struct loop_timer timer;
     clk_ns pause; /* delay before the next retry */
 };
 
 /* Opens the shim's file that has the suffix `ending`. Returns the descriptor, or -1 on failure. */
-int client_open_file(const struct shim *shim, const char *ending, int flags);
-void client_listener_address(const struct shim *shim, struct sockaddr_un *ret_addr);
+int shim_open_file_with_suffix(const struct shim *shim, const char *ending, int flags);
+void shim_socket_address(const struct shim *shim, struct sockaddr_un *ret_addr);
 
 /* Schedule the shim's pending work (connecting, sending, calling on_change) on the event loop:
  * link_schedule_io in the current iteration, link_schedule_retry after a delay that grows with each
@@ -93,11 +93,11 @@ void link_close(struct shim_connection **link);
 ERR_CHECKED enum err link_connect_spawner(struct shim_manager *shims, struct err_note *note);
 /* Schedules a call of on_warning. After shims_close, the deferred call instead frees `shims` and
  * calls on_closed, provided that no connection is left. */
-void link_schedule_callback(struct shim_manager *shims);
+void link_defer_manager_callback(struct shim_manager *shims);
 
 /* Implemented in spawner.c. Call spawner_handle_exit when the spawner's socket has closed.
- * spawner_warning returns a warning for the operator, or "". */
+ * spawner_lost_root_warning returns a warning for the operator, or "". */
 void spawner_handle_exit(struct spawner *spawner);
-const char *spawner_warning(const struct spawner *spawner);
+const char *spawner_lost_root_warning(const struct spawner *spawner);
 
 #endif

@@ -48,7 +48,7 @@ static void add_default_variable(char **variables, struct bytes name, struct byt
 }
 
 enum err container_monitor_prepare(struct instance_context *context,
-                                   const struct spawner_privileges *privileges,
+                                   const struct spawner_user_and_runtime_options *privileges,
                                    struct err_note *note)
 {
     const struct shim_spec *spec = &context->spec;
@@ -77,7 +77,7 @@ enum err container_monitor_prepare(struct instance_context *context,
         .volumes = mem_alloc_array(spec->volume_count, sizeof(struct container_volume)),
         .volume_count = spec->volume_count};
     char **variables = container->variables;
-    for (const struct shim_variable *each = spec->variables;
+    for (const struct shim_env_variable *each = spec->variables;
          each < spec->variables + spec->variable_count; each++) {
         char **slot = &variables[each - spec->variables];
         if (each->form != SHIM_FILE) {
@@ -139,7 +139,7 @@ static const char *build_main_script(const struct shim_spec *spec, bool *ret_is_
 {
     *ret_is_direct = true;
     const char *script =
-        spec->command.len > 0 ? launch_build_script(spec->command, ret_is_direct) : "";
+        spec->command.len > 0 ? launch_build_shell_script(spec->command, ret_is_direct) : "";
     if (*ret_is_direct) {
         return script;
     }
@@ -163,7 +163,7 @@ void container_monitor_exec(const struct instance_context *context, struct bytes
 
 /* ---- the monitor ----------------------------------------------------------------------------- */
 
-static _Noreturn void monitor_container(pid_t init, int lease_timer)
+static _Noreturn void wait_for_container_or_lease_end(pid_t init, int lease_timer)
 {
     sigset_t all;
     (void)sigfillset(&all);
@@ -205,7 +205,7 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
     pid_t init = 0;
     (void)sigfillset(&all);
     (void)prctl(PR_SET_NAME, "flotilla-keeper");
-    launch_reset_process(context);
+    launch_reset_signals_and_oom_score(context);
     if (sigprocmask(SIG_SETMASK, &all, NULL) != 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 ||
         setpgid(0, 0) != 0 || dup2(launch->output[SHIM_STDOUT], STDOUT_FILENO) < 0 ||
         dup2(launch->output[SHIM_STDERR], STDERR_FILENO) < 0) {
@@ -219,7 +219,7 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
     if (wire_send(report, &message, ok ? &fds : NULL) != ERR_OK || !ok) {
         _exit(1);
     }
-    monitor_container(init, launch->lease_timer);
+    wait_for_container_or_lease_end(init, launch->lease_timer);
 }
 
 /* Waits for the monitor's report, and stores the pidfd of the container's process 1. */

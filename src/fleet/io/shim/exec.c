@@ -46,7 +46,7 @@ void exec_frame_add(struct buf *to, enum exec_frame_type type, struct bytes body
     CHECK(w.err == ERR_OK);
 }
 
-long exec_frame_read(struct buf *to, enum exec_frame_type type, int fd)
+long exec_frame_add_from_fd(struct buf *to, enum exec_frame_type type, int fd)
 {
     CHECK_OK(buf_reserve(to, EXEC_FRAME_MAX));
     uint8_t *head = to->data + to->len;
@@ -142,8 +142,8 @@ static void set_terminal_size(const struct exec_session *s, uint16_t rows, uint1
 /* Creates a terminal or three pipes. `child_fds` gets the command's ends, which belong to its user
  * so that it can open /dev/stdout. A container's root can pass them on only if it also has their
  * group. */
-static bool open_streams(struct exec_session *s, const struct instance_context *context,
-                         int child_fds[SESSION_STDERR + 1])
+static bool create_terminal_or_pipes(struct exec_session *s, const struct instance_context *context,
+                                     int child_fds[SESSION_STDERR + 1])
 {
     const uid_t user = context->user.uid;
     const gid_t group =
@@ -216,7 +216,7 @@ static void start_command(struct exec_session *s, const struct instance_runner *
         end_session(s, EXIT_NOT_STARTED, "the shim received an incomplete request");
     }
     s->has_terminal = start.terminal.len > 0;
-    if (s->fds[SESSION_SIGNALS] < 0 || !open_streams(s, &runner->context, child_fds)) {
+    if (s->fds[SESSION_SIGNALS] < 0 || !create_terminal_or_pipes(s, &runner->context, child_fds)) {
         (void)err_note_set(&note, ERR_IO, "cannot create a terminal or pipe for the command: %s",
                            strerrordesc_np(errno));
         end_session(s, EXIT_NOT_STARTED, note.text);
@@ -269,7 +269,7 @@ static void collect_output(struct exec_session *s)
 {
     for (int i = SESSION_STDOUT; i <= SESSION_STDERR; i++) {
         const enum exec_frame_type type = i == SESSION_STDOUT ? EXEC_STDOUT : EXEC_STDERR;
-        const long got = s->fds[i] < 0 ? 0 : exec_frame_read(&s->out, type, s->fds[i]);
+        const long got = s->fds[i] < 0 ? 0 : exec_frame_add_from_fd(&s->out, type, s->fds[i]);
         if (got == 0 || (got < 0 && (errno != EAGAIN || s->exit_code >= 0))) {
             wire_close_fd(&s->fds[i]);
         }

@@ -47,7 +47,7 @@ bool exec_frame_peek(struct bytes from, struct exec_frame *ret_frame);
 void exec_frame_add(struct buf *to, enum exec_frame_type type, struct bytes body);
 /* Reads once from `fd` and appends the bytes to `to` as a frame. Returns the result of read(2), and
  * appends nothing unless that result is positive. */
-long exec_frame_read(struct buf *to, enum exec_frame_type type, int fd);
+long exec_frame_add_from_fd(struct buf *to, enum exec_frame_type type, int fd);
 /* Returns false if `body` is malformed or names no program. */
 bool exec_start_decode(struct bytes body, struct exec_start_request *ret_start);
 

@@ -47,14 +47,16 @@ static enum err read_spec(struct instance_context *context, const struct wire_pa
         return err_note_set(note, ERR_BAD_INPUT, "the shim received an incomplete start request");
     }
     for (size_t i = 0; i < spec->socket_count; i++) {
-        ((struct shim_socket *)(uintptr_t)spec->sockets)[i].fd = fds->fds[WIRE_FD_SOCKETS + i];
+        ((struct shim_inherited_socket *)(uintptr_t)spec->sockets)[i].fd =
+            fds->fds[WIRE_FD_SOCKETS + i];
     }
     return ERR_OK;
 }
 
 /* ---- the user -------------------------------------------------------------------------------- */
 
-static bool is_allowed_user(const struct spawner_privileges *privileges, struct bytes user)
+static bool is_allowed_user(const struct spawner_user_and_runtime_options *privileges,
+                            struct bytes user)
 {
     struct bytes list = bytes_of_str(privileges->users);
     struct bytes item;
@@ -81,7 +83,8 @@ static void copy_passwd_entry(struct instance_user *user, const struct passwd *e
 }
 
 static enum err find_user(struct instance_context *context,
-                          const struct spawner_privileges *privileges, struct err_note *note)
+                          const struct spawner_user_and_runtime_options *privileges,
+                          struct err_note *note)
 {
     struct bytes wanted = context->spec.user;
     char name[LOGIN_NAME_MAX];
@@ -212,7 +215,7 @@ static void open_cgroups(struct cgroup *parent, struct cgroup *group, const char
     }
 }
 
-static void limit_node_memory(struct instance_context *context)
+static void limit_total_memory_of_services(struct instance_context *context)
 {
     const struct cgroup *parent = &context->services_cgroup;
     const uint64_t given = context->spec.node_memory;
@@ -230,7 +233,7 @@ enum err instance_context_apply_limits(struct instance_context *context, struct 
 {
     struct cgroup *group = &context->cgroup;
     open_cgroups(&context->services_cgroup, group, context->tag);
-    limit_node_memory(context);
+    limit_total_memory_of_services(context);
     bool has_cpu =
         cgroup_has_controller(group, CGROUP_CPU) && cgroup_has_controller(group, CGROUP_PIDS);
     context->missing_features |=
@@ -257,7 +260,7 @@ static enum err check_open_files_limit(uint32_t wanted, struct err_note *note)
 }
 
 enum err instance_context_init(struct instance_context *context,
-                               const struct spawner_privileges *privileges,
+                               const struct spawner_user_and_runtime_options *privileges,
                                const struct wire_passed_fds *fds, struct err_note *note)
 {
     context->dir = fds->fds[WIRE_FD_DIR];

@@ -270,8 +270,8 @@ static void measure_usage(struct instance_runner *runner)
     runner->is_unreported = true;
 }
 
-void runner_apply_control(struct instance_runner *runner,
-                          const struct wire_control_request *control)
+void runner_apply_server_request(struct instance_runner *runner,
+                                 const struct wire_control_request *control)
 {
     struct wire_control_request *own = &runner->control;
     own->stop = own->stop || control->stop;
@@ -331,7 +331,7 @@ static void give_up_instance(struct instance_runner *runner, const char *why)
 }
 
 /* Adds a line to the instance's output, where its owner looks for the cause of an exit. */
-static void log_guard_decision(struct instance_runner *runner, const char *text)
+static void log_kill_reason_to_output(struct instance_runner *runner, const char *text)
 {
     char line[sizeof("flotilla: ") + ERR_NOTE_MAX];
     (void)snprintf(line, sizeof(line), "flotilla: %s", text);
@@ -347,9 +347,9 @@ static void evict_instance(struct instance_runner *runner)
     runner->status.is_evicted = true;
     finish_instance(runner, SHIM_GIVEN_UP);
     int home = open(".", FILE_TREE_DIR_FLAGS);
-    disk_guard_release_spare(home);
+    disk_guard_free_spare_file_if_low(home);
     wire_close_fd(&home);
-    log_guard_decision(runner, runner->eviction.text);
+    log_kill_reason_to_output(runner, runner->eviction.text);
     buf_clear(&runner->text);
     output_tail_append(&runner->text, bytes_of_str(runner->eviction.text));
 }
@@ -358,7 +358,8 @@ static void start_run(struct instance_runner *runner)
 {
     struct shim_status *status = &runner->status;
     struct err_note note;
-    if (disk_guard_admit(&runner->disk, &runner->context, &runner->eviction) != ERR_OK) {
+    if (disk_guard_check_before_start(&runner->disk, &runner->context, &runner->eviction) !=
+        ERR_OK) {
         evict_instance(runner);
         return;
     }
@@ -463,7 +464,7 @@ static void on_main_process_exit(struct instance_runner *runner, const siginfo_t
     } else if (runner->main.is_direct) {
         signal_group(runner, runner->context.spec.stop_signal);
     }
-    launch_dismiss_warden(&runner->main);
+    launch_stop_lease_watchdog(&runner->main);
     runner->main.pid = 0;
 }
 
@@ -534,14 +535,14 @@ static void stop_run_at_once(struct instance_runner *runner, enum shim_exit_caus
 }
 
 /* Kills the run without a grace period if it endangers the node. Returns the next deadline. */
-static clk_ns step_guards(struct instance_runner *runner, clk_ns now)
+static clk_ns check_disk_and_memory_guards(struct instance_runner *runner, clk_ns now)
 {
     struct err_note note;
     if (disk_guard_step(&runner->disk, &runner->context, &runner->eviction) != ERR_OK) {
         stop_run_at_once(runner, SHIM_NOT_ENDED);
     } else if (now >= runner->memory_check_at &&
                memory_guard_check(&runner->context, &runner->memory_check_at, &note) != ERR_OK) {
-        log_guard_decision(runner, note.text);
+        log_kill_reason_to_output(runner, note.text);
         stop_run_at_once(runner, SHIM_OUT_OF_MEMORY);
     }
     return min_u64(runner->disk.check_at, runner->memory_check_at);
@@ -561,7 +562,7 @@ static clk_ns step_running(struct instance_runner *runner, clk_ns now)
     } else if (now >= due) {
         stop_run(runner, SHIM_TIMED_OUT, now);
     } else {
-        due = min_u64(due, step_guards(runner, now));
+        due = min_u64(due, check_disk_and_memory_guards(runner, now));
     }
     for (int i = 0; i < SHIM_PROBES; i++) {
         if (now >= runner->probes[i].until) {
@@ -583,7 +584,7 @@ static clk_ns step_stopping(struct instance_runner *runner, clk_ns now)
 }
 
 /* Advances the state machine while the instance has no processes. Returns the next deadline. */
-static clk_ns step_waiting(struct instance_runner *runner, clk_ns now)
+static clk_ns step_without_processes(struct instance_runner *runner, clk_ns now)
 {
     if (runner->control.stop) {
         finish_instance(runner, SHIM_ENDED);
@@ -606,13 +607,14 @@ clk_ns runner_step(struct instance_runner *runner)
         due = state >= SHIM_ENDED      ? CLK_NEVER
               : state == SHIM_RUNNING  ? step_running(runner, shim_boot_clock())
               : state == SHIM_STOPPING ? step_stopping(runner, shim_boot_clock())
-                                       : step_waiting(runner, shim_boot_clock());
+                                       : step_without_processes(runner, shim_boot_clock());
     } while (state != runner->status.state);
     return due;
 }
 
-void runner_init(struct instance_runner *runner, const struct spawner_privileges *privileges,
-                 const char *tag, const struct wire_passed_fds *fds)
+void runner_init(struct instance_runner *runner,
+                 const struct spawner_user_and_runtime_options *privileges, const char *tag,
+                 const struct wire_passed_fds *fds)
 {
     const struct shim_spec *spec = &runner->context.spec;
     struct err_note note = {{0}};

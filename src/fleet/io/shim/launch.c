@@ -67,7 +67,7 @@ static void exit_child_unless(const struct child_process_setup *child, bool ok, 
     }
 }
 
-static bool join_group_and_arm_kill(const struct launched_process *launched, bool has_terminal)
+static bool join_group_and_die_with_shim(const struct launched_process *launched, bool has_terminal)
 {
     /* Inside the instance's own PID namespace, the group leader (the warden process) has PID 1. */
     pid_t group = launched->group > 0 && launched->has_own_pids ? 1 : launched->group;
@@ -153,7 +153,7 @@ static void reset_signals(void)
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
 }
 
-void launch_reset_process(const struct instance_context *context)
+void launch_reset_signals_and_oom_score(const struct instance_context *context)
 {
     reset_oom_score(context);
     reset_signals();
@@ -224,7 +224,7 @@ static bool set_up_environment(const struct instance_context *context, bool is_m
     char **variables = mem_alloc_array(context->spec.variable_count + 1, sizeof(*variables));
     bool ok = true;
     for (size_t i = 0; i < context->spec.variable_count; i++) {
-        const struct shim_variable *variable = &context->spec.variables[i];
+        const struct shim_env_variable *variable = &context->spec.variables[i];
         char file[PATH_MAX];
         instance_secret_file_path(context, i, file, sizeof(file));
         const struct bytes value =
@@ -238,7 +238,7 @@ static bool set_up_environment(const struct instance_context *context, bool is_m
     return ok && volumes_set_variables(context) && (!is_main || set_systemd_variables(context));
 }
 
-const char *launch_build_script(struct bytes command, bool *ret_is_direct)
+const char *launch_build_shell_script(struct bytes command, bool *ret_is_direct)
 {
     struct buf script;
     buf_init(&script, SHELL_SCRIPT_BYTES(command.len));
@@ -279,8 +279,9 @@ static _Noreturn void set_up_and_exec_child(struct child_process_setup *child)
     const struct instance_context *context = child->context;
     const struct launch_options *launch = child->launch;
     bool is_direct = false;
-    const char *script = launch_build_script(child->launch->command, &is_direct);
-    exit_child_unless(child, join_group_and_arm_kill(child->launched, launch->terminal != NULL),
+    const char *script = launch_build_shell_script(child->launch->command, &is_direct);
+    exit_child_unless(child,
+                      join_group_and_die_with_shim(child->launched, launch->terminal != NULL),
                       "create a process group");
     exit_child_unless(child, launch->terminal == NULL || ioctl(launch->input, TIOCSCTTY, 0) == 0,
                       "attach the terminal");
@@ -327,8 +328,8 @@ static _Noreturn void set_up_and_exec_child(struct child_process_setup *child)
  * dies. The warden never accesses a disk, whereas the shim may hang on disk I/O. If the warden is
  * PID 1 of a namespace, its exit kills all processes in that namespace, even when the warden itself
  * is killed. */
-static _Noreturn void run_lease_warden(const struct instance_context *context, int shim,
-                                       int lease_timer)
+static _Noreturn void run_lease_watchdog_process(const struct instance_context *context, int shim,
+                                                 int lease_timer)
 {
     sigset_t signals;
     (void)sigemptyset(&signals);
@@ -370,8 +371,8 @@ bool launch_leave_pid_namespace(void)
     return left;
 }
 
-static bool start_lease_warden(const struct instance_context *context, int lease_timer,
-                               struct launched_process *launched)
+static bool start_lease_watchdog_process(const struct instance_context *context, int lease_timer,
+                                         struct launched_process *launched)
 {
     int self = pidfd_open(getpid(), 0);
     if (self < 0) {
@@ -380,14 +381,14 @@ static bool start_lease_warden(const struct instance_context *context, int lease
     launched->has_own_pids = launch_leave_pid_namespace() && unshare(CLONE_NEWPID) == 0;
     pid_t warden = fork();
     if (warden == 0) {
-        run_lease_warden(context, self, lease_timer);
+        run_lease_watchdog_process(context, self, lease_timer);
     }
     wire_close_fd(&self);
     launched->group = warden;
     return warden > 0 && setpgid(warden, warden) == 0;
 }
 
-void launch_dismiss_warden(const struct launched_process *launched)
+void launch_stop_lease_watchdog(const struct launched_process *launched)
 {
     if (launched->group > 0 && launched->group != launched->pid) {
         (void)kill(launched->group, SIGNAL_DISMISS);
@@ -421,10 +422,10 @@ enum err launch_process(const struct instance_context *context, const struct lau
                                         .is_list = mode == SHELL_MAY_BE_REPLACED,
                                         .has_own_pids = launch->has_own_pids};
     int errors[2] = {-1, -1};
-    bool ok =
-        (launch->lease_timer < 0 || start_lease_warden(context, launch->lease_timer, &launched)) &&
-        socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, launched.lifeline) == 0 &&
-        pipe2(errors, O_CLOEXEC) == 0;
+    bool ok = (launch->lease_timer < 0 ||
+               start_lease_watchdog_process(context, launch->lease_timer, &launched)) &&
+              socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, launched.lifeline) == 0 &&
+              pipe2(errors, O_CLOEXEC) == 0;
     launched.pid = ok ? fork() : -1;
     if (launched.pid == 0) {
         struct child_process_setup child = {context, launch, &launched, errors[1]};

@@ -205,7 +205,7 @@ bool mount_namespace_create(struct instance_context *context)
 }
 
 /* Puts a link to each volume at its place in the private directory. */
-static bool link_volumes(const struct instance_context *context)
+static bool symlink_volumes_into_workdir(const struct instance_context *context)
 {
     bool ok = true;
     for (size_t i = 0; i < context->spec.volume_count && ok; i++) {
@@ -224,12 +224,12 @@ static bool link_volumes(const struct instance_context *context)
 /* Copies the writable directories into the private directory, as the instance's user. With
  * `is_whole`, adds the volumes and the rest of the release. Runs in a child that exits
  * afterwards. */
-static bool fill_private_dir(const struct instance_context *context, bool is_whole)
+static bool copy_into_private_workdir(const struct instance_context *context, bool is_whole)
 {
     const struct instance_user *user = &context->user;
     bool ok = geteuid() != 0 || (setgroups(user->group_count, user->groups) == 0 &&
                                  setgid(user->gid) == 0 && setuid(user->uid) == 0);
-    ok = ok && (!is_whole || link_volumes(context));
+    ok = ok && (!is_whole || symlink_volumes_into_workdir(context));
     for (struct bytes list = context->spec.writable, path;
          ok && writable_next_path(&list, &path);) {
         const int to = writable_open_directory(context->private_dir, path, true);
@@ -241,14 +241,14 @@ static bool fill_private_dir(const struct instance_context *context, bool is_who
                                    context->private_dir, true));
 }
 
-static enum err make_private_dir(struct instance_context *context, bool is_whole,
-                                 struct err_note *note)
+static enum err create_private_workdir_copy(struct instance_context *context, bool is_whole,
+                                            struct err_note *note)
 {
     int status = 0;
-    context->private_dir = state_directory_create_private(context);
+    context->private_dir = state_create_private_workdir(context);
     const pid_t child = context->private_dir >= 0 ? fork() : -1;
     if (child == 0) {
-        _exit(fill_private_dir(context, is_whole) ? 0 : errno != 0 ? errno : EIO);
+        _exit(copy_into_private_workdir(context, is_whole) ? 0 : errno != 0 ? errno : EIO);
     }
     if (child > 0 && waitpid(child, &status, 0) == child && status == 0) {
         return ERR_OK;
@@ -272,7 +272,7 @@ enum err mount_namespace_prepare(struct instance_context *context, struct err_no
     context->private_dir = -1;
     if (geteuid() == 0 && (spec->dir.len > 0 || spec->private_tmp || context->user.is_allocated)) {
         if (spec->writable.len > 0) {
-            TRY(make_private_dir(context, false, note));
+            TRY(create_private_workdir_copy(context, false, note));
         }
         const bool is_made = mount_namespace_create(context);
         wire_close_fd(&context->private_dir);
@@ -282,7 +282,7 @@ enum err mount_namespace_prepare(struct instance_context *context, struct err_no
         context->missing_features |= WIRE_MISSING_MOUNTS;
     }
     if (has_mounts) {
-        TRY(make_private_dir(context, true, note));
+        TRY(create_private_workdir_copy(context, true, note));
         wire_close_fd(&context->dir);
         context->dir = context->private_dir;
     }

@@ -34,7 +34,7 @@ enum {
 };
 
 /* The directories that are measured, in this order. The volumes follow them. */
-enum measured_root {
+enum measured_directory {
     ROOT_STATE,
     ROOT_WRITABLE,
     ROOT_TMP,
@@ -42,7 +42,7 @@ enum measured_root {
     ROOT_VOLUMES
 };
 
-static clk_ns next_check(uint64_t ms)
+static clk_ns next_check_time(uint64_t ms)
 {
     return shim_boot_clock() + max_u64(CLK_MS(min_u64(ms, CHECK_MAX / CLK_MS(1))), CHECK_MIN);
 }
@@ -65,7 +65,7 @@ static void read_free_space(const struct instance_context *context,
 }
 
 /* Returns the time in which the fastest writer could use up the headroom. */
-static uint64_t headroom_ms(const struct eviction_free_disk_space space[GUARD_UNITS])
+static uint64_t min_ms_until_headroom_used(const struct eviction_free_disk_space space[GUARD_UNITS])
 {
     static const uint64_t RATES[GUARD_UNITS] = {BYTES_PER_MS, INODES_PER_MS};
     uint64_t ms = UINT64_MAX;
@@ -77,7 +77,8 @@ static uint64_t headroom_ms(const struct eviction_free_disk_space space[GUARD_UN
     return ms;
 }
 
-static void count_file(struct disk_guard *guard, const struct stat *status, bool is_volume)
+static void add_file_to_disk_usage(struct disk_guard *guard, const struct stat *status,
+                                   bool is_volume)
 {
     const uint64_t links = S_ISDIR(status->st_mode) ? 1 : max_u64(status->st_nlink, 1);
     const uint64_t amounts[GUARD_UNITS] = {(uint64_t)status->st_blocks * S_BLKSIZE / links, 1};
@@ -124,15 +125,15 @@ static void count_deleted_files(struct disk_guard *guard)
             }
             if (at == count) {
                 count++;
-                count_file(guard, &file, false);
+                add_file_to_disk_usage(guard, &file, false);
             }
         }
     }
     buf_done(&pids);
 }
 
-static void enter_root(struct disk_guard *guard, const struct instance_context *context,
-                       size_t root)
+static void start_measuring_directory(struct disk_guard *guard,
+                                      const struct instance_context *context, size_t root)
 {
     char path[PATH_MAX] = "";
     if (root >= ROOT_VOLUMES) {
@@ -154,7 +155,8 @@ static void enter_root(struct disk_guard *guard, const struct instance_context *
 }
 
 /* Returns true when all files have been counted. */
-static bool count_some_files(struct disk_guard *guard, const struct instance_context *context)
+static bool measure_next_batch_of_files(struct disk_guard *guard,
+                                        const struct instance_context *context)
 {
     for (size_t i = 0; i < ENTRIES_AT_ONCE; i++) {
         struct file_tree_entry entry;
@@ -162,7 +164,7 @@ static bool count_some_files(struct disk_guard *guard, const struct instance_con
             if (guard->roots_entered == ROOT_VOLUMES + context->spec.volume_count) {
                 return true;
             }
-            enter_root(guard, context, guard->roots_entered++);
+            start_measuring_directory(guard, context, guard->roots_entered++);
             continue;
         }
         const size_t root = guard->roots_entered - 1;
@@ -170,7 +172,7 @@ static bool count_some_files(struct disk_guard *guard, const struct instance_con
             !state_is_temporary_file(&context->user, &entry)) {
             continue;
         }
-        count_file(guard, &entry.status, root >= ROOT_VOLUMES);
+        add_file_to_disk_usage(guard, &entry.status, root >= ROOT_VOLUMES);
         if (S_ISDIR(entry.status.st_mode)) {
             (void)file_tree_enter(&guard->walk, entry.parent, entry.name);
         }
@@ -180,8 +182,8 @@ static bool count_some_files(struct disk_guard *guard, const struct instance_con
 
 /* Sets space aside, because an instance can take all free space in one call of fallocate, and its
  * volumes are never deleted. */
-static void set_space_aside(const struct instance_context *context,
-                            struct eviction_free_disk_space space)
+static void create_spare_space_file(const struct instance_context *context,
+                                    struct eviction_free_disk_space space)
 {
     if (space.free < 3 * space.reserve || space.reserve == 0 ||
         (context->spec.volume_count == 0 && space.free > SPARE_RESERVES * space.reserve)) {
@@ -195,7 +197,7 @@ static void set_space_aside(const struct instance_context *context,
     wire_close_fd(&fd);
 }
 
-void disk_guard_release_spare(int shims)
+void disk_guard_free_spare_file_if_low(int shims)
 {
     struct stat spare;
     struct statvfs disk;
@@ -211,7 +213,7 @@ static void begin_measurement(struct disk_guard *guard, const struct instance_co
 {
     struct stat home = {0};
     (void)stat(".", &home);
-    set_space_aside(context, space[GUARD_BYTES]);
+    create_spare_space_file(context, space[GUARD_BYTES]);
     file_tree_close(&guard->walk);
     guard->is_measuring = true;
     guard->began = shim_boot_clock();
@@ -239,7 +241,7 @@ static enum err finish_measurement(struct disk_guard *guard, const struct instan
     guard->earliest_at = now + URGENT_PAUSE_FACTOR * took;
     guard->latest_at =
         now + max_u64(limit > 0 ? MEASURE_LIMITED : MEASURE_UNLIMITED, PAUSE_FACTOR * took);
-    guard->check_at = min_u64(next_check(headroom_ms(space)), guard->latest_at);
+    guard->check_at = min_u64(next_check_time(min_ms_until_headroom_used(space)), guard->latest_at);
     if (limit > 0 && guard->bytes > limit) {
         return err_note_set(note, ERR_NO_SPACE,
                             "evicted: the instance uses %" PRIu64 " MiB of disk space, and "
@@ -285,25 +287,28 @@ enum err disk_guard_step(struct disk_guard *guard, const struct instance_context
         struct eviction_free_disk_space space[GUARD_UNITS];
         read_free_space(context, space);
         if (now < (is_measurement_urgent(guard, space) ? guard->earliest_at : guard->latest_at)) {
-            guard->check_at = min_u64(next_check(headroom_ms(space)), guard->latest_at);
+            guard->check_at =
+                min_u64(next_check_time(min_ms_until_headroom_used(space)), guard->latest_at);
             return ERR_OK;
         }
         begin_measurement(guard, context, space);
     }
     guard->check_at = now;
-    return count_some_files(guard, context) ? finish_measurement(guard, context, note) : ERR_OK;
+    return measure_next_batch_of_files(guard, context) ? finish_measurement(guard, context, note)
+                                                       : ERR_OK;
 }
 
-enum err disk_guard_admit(struct disk_guard *guard, const struct instance_context *context,
-                          struct err_note *note)
+enum err disk_guard_check_before_start(struct disk_guard *guard,
+                                       const struct instance_context *context,
+                                       struct err_note *note)
 {
     struct eviction_free_disk_space space[GUARD_UNITS];
     read_free_space(context, space);
-    const bool may_forbid = context->spec.disk_limit > 0 || headroom_ms(space) == 0;
+    const bool may_forbid = context->spec.disk_limit > 0 || min_ms_until_headroom_used(space) == 0;
     begin_measurement(guard, context, space);
     guard->check_at = 0;
     do {
-        if (count_some_files(guard, context)) {
+        if (measure_next_batch_of_files(guard, context)) {
             return finish_measurement(guard, context, note);
         }
     } while (may_forbid);
@@ -325,7 +330,7 @@ enum err memory_guard_check(const struct instance_context *context, clk_ns *chec
         return ERR_OK;
     }
     const uint64_t total = cgroup_unreclaimable_memory(all);
-    *check_at = next_check((threshold - min_u64(total, threshold)) / BYTES_PER_MS);
+    *check_at = next_check_time((threshold - min_u64(total, threshold)) / BYTES_PER_MS);
     if (total < threshold || cgroup_unreclaimable_memory(&context->cgroup) < part) {
         return ERR_OK;
     }

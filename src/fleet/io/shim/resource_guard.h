@@ -16,7 +16,7 @@
 
 struct instance_context;
 
-enum guard_unit {
+enum disk_usage_unit {
     GUARD_BYTES,
     GUARD_INODES,
     GUARD_UNITS
@@ -45,11 +45,11 @@ struct disk_guard {
 ERR_CHECKED enum err disk_guard_step(struct disk_guard *guard,
                                      const struct instance_context *context, struct err_note *note);
 /* Like disk_guard_step, before a run starts. Measures at once if the result may forbid the run. */
-ERR_CHECKED enum err disk_guard_admit(struct disk_guard *guard,
-                                      const struct instance_context *context,
-                                      struct err_note *note);
+ERR_CHECKED enum err disk_guard_check_before_start(struct disk_guard *guard,
+                                                   const struct instance_context *context,
+                                                   struct err_note *note);
 /* Deletes the file GUARD_SPARE_FILE in the directory `shims` if the disk is nearly full. */
-void disk_guard_release_spare(int shims);
+void disk_guard_free_spare_file_if_low(int shims);
 
 /* Returns ERR_FULL, with the reason in `note`, if the instances of the node have nearly used up
  * their memory, and this instance is the largest that has no limit. Always sets `*check_at`. */

@@ -39,7 +39,7 @@ enum {
 };
 
 /* The spawner's command-line arguments, which determine the users that instances may run as. */
-struct spawner_privileges {
+struct spawner_user_and_runtime_options {
     uid_t owner; /* the server's user */
     gid_t group;
     const char *users;
@@ -170,20 +170,21 @@ struct instance_runner {
 
 /* Runs the shim and never returns. Called in a child of the spawner, with all signals blocked;
  * `fds` holds the descriptors of the START request. */
-_Noreturn void shim_main(const struct spawner_privileges *privileges, const char *tag,
+_Noreturn void shim_main(const struct spawner_user_and_runtime_options *privileges, const char *tag,
                          struct wire_passed_fds *fds);
 
 /* ---- instance_runner.c ----------------------------------------------------------------------- */
 
 /* Sets up the instance from the descriptors of the START request. Any failure puts it into the
  * state SHIM_GIVEN_UP. */
-void runner_init(struct instance_runner *runner, const struct spawner_privileges *privileges,
-                 const char *tag, const struct wire_passed_fds *fds);
+void runner_init(struct instance_runner *runner,
+                 const struct spawner_user_and_runtime_options *privileges, const char *tag,
+                 const struct wire_passed_fds *fds);
 /* Advances the instance's state machine according to the server's requests and the current time.
  * Returns the time at which to call this function again. */
 clk_ns runner_step(struct instance_runner *runner);
-void runner_apply_control(struct instance_runner *runner,
-                          const struct wire_control_request *control);
+void runner_apply_server_request(struct instance_runner *runner,
+                                 const struct wire_control_request *control);
 void runner_start_probe(struct instance_runner *runner, const struct wire_probe_message *probe);
 /* Starts an exec session (exec.h) that talks over the socket `caller`. The socket is borrowed. */
 void runner_start_exec_session(struct instance_runner *runner, int caller);
@@ -201,10 +202,10 @@ void runner_set_timer(int timer, clk_ns at);
 
 /* Prepares what all runs of the instance share, such as its user, cgroup and secret files. The
  * caller must set `context->tag` first. */
-ERR_CHECKED enum err instance_context_init(struct instance_context *context,
-                                           const struct spawner_privileges *privileges,
-                                           const struct wire_passed_fds *fds,
-                                           struct err_note *note);
+ERR_CHECKED enum err
+instance_context_init(struct instance_context *context,
+                      const struct spawner_user_and_runtime_options *privileges,
+                      const struct wire_passed_fds *fds, struct err_note *note);
 /* Creates the instance's cgroup if it does not exist, and applies the resource limits to it. */
 ERR_CHECKED enum err instance_context_apply_limits(struct instance_context *context,
                                                    struct err_note *note);
@@ -230,7 +231,7 @@ bool mount_namespace_enter(const struct instance_context *context);
 
 /* Tests whether this process can run services under their own users. Forks a child for the test and
  * waits for it. */
-enum wire_isolation_support service_user_test_isolation(void);
+enum wire_dedicated_user_support service_user_test_isolation(void);
 /* Returns in `*ret_user` the dedicated user of `service`, allocating that user on the first call.
  * `owner` is the user of the server that runs the service. Requires root. */
 ERR_CHECKED enum err service_user_allocate(struct instance_user *ret_user, uid_t owner,
@@ -249,7 +250,7 @@ void state_directory_create(struct instance_context *context);
 void state_directory_remove(const char *tag);
 /* Creates a second directory like $STATE_DIRECTORY, in place of any earlier one.
  * state_directory_remove also removes it. Returns its descriptor, or -1. */
-int state_directory_create_private(const struct instance_context *context);
+int state_create_private_workdir(const struct instance_context *context);
 /* True if this entry of one of RUNNER_TEMPORARY_DIRS was created by the service of `user`. */
 bool state_is_temporary_file(const struct instance_user *user, const struct file_tree_entry *entry);
 /* Removes all such entries. */
@@ -293,9 +294,9 @@ ERR_CHECKED enum err launch_process(const struct instance_context *context,
                                     struct launched_process *ret_launched, struct err_note *note);
 /* Returns the script for /bin/sh that runs `command`. `*ret_is_direct` tells whether the program
  * will replace the shell. Call it in a child process, because the script is never freed. */
-const char *launch_build_script(struct bytes command, bool *ret_is_direct);
+const char *launch_build_shell_script(struct bytes command, bool *ret_is_direct);
 /* Replaces the signal actions, signal mask and OOM score that a child inherits from the shim. */
-void launch_reset_process(const struct instance_context *context);
+void launch_reset_signals_and_oom_score(const struct instance_context *context);
 /* Returns NAME=PREFIXVALUE. The caller owns the string. */
 char *launch_format_variable(struct bytes name, const char *prefix, struct bytes value);
 /* True if the program has replaced the shell by now. */
@@ -311,7 +312,7 @@ void launch_kill_group(struct launched_process *launched);
 bool launch_leave_pid_namespace(void);
 /* Signals the run's warden (the process that enforces its lease), if there is one, to exit as soon
  * as it has no children left. */
-void launch_dismiss_warden(const struct launched_process *launched);
+void launch_stop_lease_watchdog(const struct launched_process *launched);
 /* Sends SIGKILL to all children of this process, except those for which `is_spared` returns true.
  * `is_spared` may be NULL. */
 void launch_kill_children(bool (*is_spared)(pid_t child));
@@ -326,9 +327,10 @@ void launch_measure_usage(pid_t group, clk_ns *cpu, uint64_t *memory);
 /* ---- container_monitor.c --------------------------------------------------------------------- */
 
 /* Sets `context->user` and `context->container` for a spec that has a container. */
-ERR_CHECKED enum err container_monitor_prepare(struct instance_context *context,
-                                               const struct spawner_privileges *privileges,
-                                               struct err_note *note);
+ERR_CHECKED enum err
+container_monitor_prepare(struct instance_context *context,
+                          const struct spawner_user_and_runtime_options *privileges,
+                          struct err_note *note);
 /* Like launch_process, for the main process of a container. Returns once the container runs. */
 ERR_CHECKED enum err container_monitor_start(struct instance_context *context,
                                              const struct launch_options *launch,

@@ -19,7 +19,7 @@ enum {
     GROWTH_MAX = 8
 };
 
-static struct bytes next_secret_piece(struct bytes *rest)
+static struct bytes next_secret_line_fragment(struct bytes *rest)
 {
     size_t len = bytes_find(*rest, '\n');
     struct bytes piece = {rest->data, len < PIECE_MAX ? len : PIECE_MAX};
@@ -32,12 +32,12 @@ static void add_secret(struct secret_redactor *redactor, struct bytes secret)
     size_t min = 1;
     size_t count = 1;
     for (struct bytes rest = secret; rest.len > 0; count++) {
-        min = next_secret_piece(&rest).len >= PIECE_MIN ? PIECE_MIN : min;
+        min = next_secret_line_fragment(&rest).len >= PIECE_MIN ? PIECE_MIN : min;
     }
     redactor->pieces =
         mem_resize(redactor->pieces, (redactor->count + count) * sizeof(*redactor->pieces));
     for (struct bytes rest = secret; rest.len > 0;) {
-        struct bytes piece = next_secret_piece(&rest);
+        struct bytes piece = next_secret_line_fragment(&rest);
         if (piece.len >= min) {
             redactor->pieces[redactor->count++] = piece;
             redactor->key_len = min_u64(redactor->key_len, piece.len);
@@ -77,7 +77,7 @@ static void index_secret_pieces(struct secret_redactor *redactor)
     }
 }
 
-void redactor_init(struct secret_redactor *redactor, const struct shim_variable *variables,
+void redactor_init(struct secret_redactor *redactor, const struct shim_env_variable *variables,
                    size_t count)
 {
     *redactor = (struct secret_redactor){.start_bits = START_BITS_MIN, .key_len = PIECE_MIN};

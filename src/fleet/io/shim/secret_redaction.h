@@ -24,7 +24,7 @@ struct secret_redactor {
     bool has_space; /* true if a piece contains a space, which may appear as + in a line */
 };
 
-void redactor_init(struct secret_redactor *redactor, const struct shim_variable *variables,
+void redactor_init(struct secret_redactor *redactor, const struct shim_env_variable *variables,
                    size_t count);
 void redactor_done(struct secret_redactor *redactor);
 /* Returns one flag for each byte of the line, true where it is part of a secret; NULL when there is

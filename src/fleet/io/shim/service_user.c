@@ -111,7 +111,7 @@ void service_user_add_to_passwd(const struct instance_context *context)
 /* Tests the steps that running a service as its own user requires. These include mounting, which an
  * instance needs to reach its release's files. Call it only in a child process that exits
  * afterwards. */
-static enum wire_isolation_support try_isolation(void)
+static enum wire_dedicated_user_support test_dedicated_user_setup(void)
 {
     static struct instance_context context;
     if (!state_prepare_services_dir()) {
@@ -128,14 +128,14 @@ static enum wire_isolation_support try_isolation(void)
                : WIRE_ISOLATION_NO_IDS;
 }
 
-enum wire_isolation_support service_user_test_isolation(void)
+enum wire_dedicated_user_support service_user_test_isolation(void)
 {
     int status = 0;
     pid_t child = fork();
     if (child == 0) {
-        _exit((int)try_isolation());
+        _exit((int)test_dedicated_user_setup());
     }
     return child > 0 && waitpid(child, &status, 0) == child && WIFEXITED(status)
-               ? (enum wire_isolation_support)WEXITSTATUS(status)
+               ? (enum wire_dedicated_user_support)WEXITSTATUS(status)
                : WIRE_ISOLATION_UNKNOWN;
 }

@@ -30,7 +30,7 @@ enum {
 
 #define DIR_FLAGS (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 
-int client_open_file(const struct shim *shim, const char *ending, int flags)
+int shim_open_file_with_suffix(const struct shim *shim, const char *ending, int flags)
 {
     char file[CLIENT_FILE_MAX];
     (void)snprintf(file, sizeof(file), "%s%s", shim->name, ending);
@@ -39,7 +39,7 @@ int client_open_file(const struct shim *shim, const char *ending, int flags)
 
 /* Builds the address of the shim's socket. The address goes through the directory's descriptor in
  * /proc/self/fd, because a real path could be too long for sun_path. */
-void client_listener_address(const struct shim *shim, struct sockaddr_un *ret_addr)
+void shim_socket_address(const struct shim *shim, struct sockaddr_un *ret_addr)
 {
     *ret_addr = (struct sockaddr_un){.sun_family = AF_UNIX};
     int len = snprintf(ret_addr->sun_path, sizeof(ret_addr->sun_path),
@@ -89,7 +89,7 @@ void shim_remove(struct shim *shim)
     remove_shim_file(shim, CLIENT_LISTENER);
     remove_shim_file(shim, CLIENT_METADATA);
     if ((shim->missing_features & ~shim->shims->missing_features) != 0) {
-        link_schedule_callback(shim->shims);
+        link_defer_manager_callback(shim->shims);
     }
     free_shim(shim);
 }
@@ -112,7 +112,7 @@ static enum err adopt_existing_shim(struct shim_manager *shims, struct bytes fil
     }
     struct shim *shim = add_shim(shims, name);
     shim->is_found = true;
-    int fd = client_open_file(shim, CLIENT_METADATA, O_RDONLY);
+    int fd = shim_open_file_with_suffix(shim, CLIENT_METADATA, O_RDONLY);
     enum err err =
         fd < 0 ? shims_errno_error(shims, note) : file_read_fd(fd, &shim->metadata, note);
     wire_close_fd(&fd);
@@ -157,8 +157,8 @@ enum err shims_open(const struct shim_manager_cfg *cfg, struct shim_manager **re
         shims_close(shims, on_failed_shims_closed);
         return err;
     }
-    if (shims_warning(shims).len > 0) {
-        link_schedule_callback(shims);
+    if (shims_missing_features_warning(shims).len > 0) {
+        link_defer_manager_callback(shims);
     }
     *ret_shims = shims;
     return ERR_OK;
@@ -171,7 +171,7 @@ void shims_close(struct shim_manager *shims, void (*on_closed)(void *self))
     }
     link_close(&shims->spawner);
     shims->on_closed = on_closed;
-    link_schedule_callback(shims);
+    link_defer_manager_callback(shims);
 }
 
 struct shim *shims_next(struct shim_manager *shims, struct shim *after)
@@ -185,11 +185,11 @@ void shims_release_spare_space(const char *data_dir)
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/shims", data_dir);
     int shims = open(path, FILE_TREE_DIR_FLAGS);
-    disk_guard_release_spare(shims);
+    disk_guard_free_spare_file_if_low(shims);
     wire_close_fd(&shims);
 }
 
-struct bytes shims_warning(struct shim_manager *shims)
+struct bytes shims_missing_features_warning(struct shim_manager *shims)
 {
     uint32_t missing = shims->missing_features;
     LIST_FOREACH (link, &shims->all) {
@@ -198,7 +198,7 @@ struct bytes shims_warning(struct shim_manager *shims)
     bool of_cgroups =
         (missing & (WIRE_MISSING_FREEZER | WIRE_MISSING_MEMORY | WIRE_MISSING_CPU)) != 0;
     const char *const parts[] = {
-        spawner_warning(shims->cfg.spawner),
+        spawner_lost_root_warning(shims->cfg.spawner),
         of_cgroups
             ? "instances run without cgroups (the server cannot create cgroups with the memory, "
               "cpu and pids controllers: see flotilla doctor, then restart the instances)"
@@ -233,7 +233,7 @@ static bool write_all_bytes(int fd, struct bytes bytes)
 
 /* Adds `fd` to the request for the spawner, which takes ownership of it. Returns false if `fd` is
  * -1. */
-static bool add_to_request(struct shim *shim, int fd)
+static bool add_fd_to_spawner_request(struct shim *shim, int fd)
 {
     if (fd >= 0) {
         shim->request.fds[shim->request.count++] = fd;
@@ -248,17 +248,18 @@ static bool prepare_start_request(struct shim *shim, const struct shim_spec *spe
 {
     const int *fds = shim->request.fds;
     struct sockaddr_un addr;
-    client_listener_address(shim, &addr);
+    shim_socket_address(shim, &addr);
     remove_shim_file(shim, CLIENT_LISTENER);
     remove_shim_file(shim, CLIENT_SPOOL);
-    bool ok =
-        add_to_request(shim, socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)) &&
-        add_to_request(shim, client_open_file(shim, CLIENT_SPOOL, O_RDWR | O_CREAT | O_EXCL)) &&
-        add_to_request(shim, memfd_create("flotilla-spec", MFD_CLOEXEC)) &&
-        add_to_request(shim, fcntl(shim->shims->dir, F_DUPFD_CLOEXEC, 0)) &&
-        add_to_request(shim, open(dir, DIR_FLAGS));
+    bool ok = add_fd_to_spawner_request(
+                  shim, socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)) &&
+              add_fd_to_spawner_request(shim, shim_open_file_with_suffix(
+                                                  shim, CLIENT_SPOOL, O_RDWR | O_CREAT | O_EXCL)) &&
+              add_fd_to_spawner_request(shim, memfd_create("flotilla-spec", MFD_CLOEXEC)) &&
+              add_fd_to_spawner_request(shim, fcntl(shim->shims->dir, F_DUPFD_CLOEXEC, 0)) &&
+              add_fd_to_spawner_request(shim, open(dir, DIR_FLAGS));
     for (size_t i = 0; i < spec->socket_count; i++) {
-        ok = ok && add_to_request(shim, fcntl(spec->sockets[i].fd, F_DUPFD_CLOEXEC, 0));
+        ok = ok && add_fd_to_spawner_request(shim, fcntl(spec->sockets[i].fd, F_DUPFD_CLOEXEC, 0));
     }
     return ok && write_all_bytes(fds[WIRE_FD_SPEC], encoded) &&
            fchmod(fds[WIRE_FD_LISTENER], 0600) == 0 &&
@@ -280,7 +281,7 @@ static enum err make_shim(struct shim_manager *shims, const struct shim_spec *sp
     struct shim *shim = add_shim(shims, spec->name);
     enum err err = buf_append(&shim->metadata, spec->metadata);
     CHECK(err == ERR_OK);
-    int metadata = client_open_file(shim, CLIENT_METADATA, O_WRONLY | O_CREAT | O_EXCL);
+    int metadata = shim_open_file_with_suffix(shim, CLIENT_METADATA, O_WRONLY | O_CREAT | O_EXCL);
     if (metadata < 0) {
         err = errno == EEXIST ? err_note_set(note, ERR_EXISTS, "%s already has a shim", shim->name)
                               : shims_errno_error(shims, note);
@@ -311,7 +312,7 @@ static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
     size_t total = spec->command.len + spec->parameters.len + spec->container.entrypoint.len +
                    spec->container.args.len;
     for (size_t i = 0; i < spec->variable_count; i++) {
-        const struct shim_variable *variable = &spec->variables[i];
+        const struct shim_env_variable *variable = &spec->variables[i];
         const struct bytes value =
             variable->form != SHIM_FILE ? variable->value : BYTES_LITERAL("");
         const size_t size = variable->name.len + value.len + sizeof("=");
@@ -427,17 +428,17 @@ const struct shim_status *shim_status(const struct shim *shim)
     return &shim->status;
 }
 
-void shim_set_owner(struct shim *shim, void *owner)
+void shim_set_user_data(struct shim *shim, void *owner)
 {
     shim->owner = owner;
 }
 
-void *shim_owner(const struct shim *shim)
+void *shim_user_data(const struct shim *shim)
 {
     return shim->owner;
 }
 
-static struct wire_control_request *edit_control_request(struct shim *shim)
+static struct wire_control_request *mark_control_request_dirty(struct shim *shim)
 {
     shim->is_control_dirty = true;
     link_schedule_io(shim);
@@ -446,36 +447,36 @@ static struct wire_control_request *edit_control_request(struct shim *shim)
 
 void shim_stop(struct shim *shim)
 {
-    edit_control_request(shim)->stop = true;
+    mark_control_request_dirty(shim)->stop = true;
 }
 
-void shim_fail_run(struct shim *shim, enum shim_exit_cause cause)
+void shim_stop_run_as_failed(struct shim *shim, enum shim_exit_cause cause)
 {
-    edit_control_request(shim)->fail = shim->status.starts;
+    mark_control_request_dirty(shim)->fail = shim->status.starts;
     shim->control.cause = cause;
 }
 
 void shim_renew_lease(struct shim *shim, clk_ns from)
 {
     if (from > shim->control.lease_from) {
-        edit_control_request(shim)->lease_from = from;
+        mark_control_request_dirty(shim)->lease_from = from;
     }
 }
 
 void shim_request_status(struct shim *shim)
 {
-    edit_control_request(shim)->status_request = shim_boot_clock();
+    mark_control_request_dirty(shim)->status_request = shim_boot_clock();
 }
 
 void shim_measure_usage(struct shim *shim)
 {
-    edit_control_request(shim)->measure = shim_boot_clock();
+    mark_control_request_dirty(shim)->measure = shim_boot_clock();
 }
 
 void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)
 {
     CHECK(probe < SHIM_PROBES && command.len <= SHIM_PROBE_MAX);
-    struct pending_probe *pending = &shim->probes[probe];
+    struct pending_probe_command *pending = &shim->probes[probe];
     mem_free(pending->command);
     pending->command = mem_dup_bytes(command);
     pending->is_sent = false;
@@ -492,7 +493,7 @@ void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk
 static uint64_t report_read_offset(struct shim *shim, uint64_t offset)
 {
     if (offset >= shim->status.spooled && offset > shim->control.read) {
-        edit_control_request(shim)->read = offset;
+        mark_control_request_dirty(shim)->read = offset;
     }
     return offset;
 }
@@ -505,7 +506,7 @@ uint64_t shim_read_output(struct shim *shim, uint64_t from, shim_line_fn *visit,
         return report_read_offset(shim, from);
     }
     struct spool spool;
-    int fd = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
+    int fd = shim_open_file_with_suffix(shim, CLIENT_SPOOL, O_RDONLY);
     if (fd < 0 && errno != ENOENT) {
         shim->has_status_change = true;
         link_schedule_retry(shim);
@@ -528,9 +529,9 @@ void shim_acknowledge_output(struct shim *shim, uint64_t offset)
         return;
     }
     shim->status.acknowledged = offset;
-    edit_control_request(shim)->acknowledged = offset;
+    mark_control_request_dirty(shim)->acknowledged = offset;
     struct spool spool;
-    int fd = shim->is_cleaned_up ? client_open_file(shim, CLIENT_SPOOL, O_RDWR) : -1;
+    int fd = shim->is_cleaned_up ? shim_open_file_with_suffix(shim, CLIENT_SPOOL, O_RDWR) : -1;
     if (fd >= 0 && spool_load(&spool, fd)) {
         spool_acknowledge(&spool, offset);
     }

@@ -50,13 +50,13 @@ enum shim_variable_kind {
     SHIM_FILE
 };
 
-struct shim_variable {
+struct shim_env_variable {
     struct bytes name;
     struct bytes value;
     enum shim_variable_kind form;
 };
 
-struct shim_socket {
+struct shim_inherited_socket {
     struct bytes name; /* for $LISTEN_FDNAMES */
     int fd; /* listening socket; the caller keeps ownership and closes it after shim_start */
 };
@@ -89,9 +89,9 @@ struct shim_spec {
     /* The instance's environment variables, with distinct names. It also gets the server's PATH,
      * LANG and TZ; USER and LOGNAME; STATE_DIRECTORY, a private directory that lasts from its first
      * run to its last; and HOME, which is STATE_DIRECTORY unless the user has a home directory. */
-    const struct shim_variable *variables;
+    const struct shim_env_variable *variables;
     size_t variable_count;
-    const struct shim_socket *sockets;
+    const struct shim_inherited_socket *sockets;
     size_t socket_count;
     struct cgroup_limits limits;
     enum shim_restart_policy when; /* restart policy */
@@ -178,7 +178,7 @@ struct shim_status {
     uint64_t memory; /* memory use in bytes */
     uint64_t disk;   /* disk space in bytes at the last measurement, which the shim schedules */
     bool is_evicted; /* true if the instance was given up for its disk use; `text` says why */
-    bool can_exec;   /* false for a shim from before shim_exec */
+    bool can_exec;   /* false for a shim from before shim_send_exec_socket */
     /* Set while the instance has no processes: the reason why it cannot start, or the tail of the
      * last run's output. */
     struct bytes text;
@@ -204,7 +204,8 @@ struct shim_manager_cfg {
      * and not again until shim_read_output has reached the end of the spool. */
     void (*on_change)(void *self, struct shim *shim);
     void (*on_probed)(void *self, struct shim *shim, const struct shim_probe_result *probed);
-    /* called when the text of shims_warning may have changed, including its initial value */
+    /* called when the text of shims_missing_features_warning may have changed, including its
+     * initial value */
     void (*on_warning)(void *self);
     void *self;
     uint64_t node_memory; /* replaces that of the spec in shims that are already running */
@@ -224,7 +225,7 @@ struct shim *shims_next(struct shim_manager *shims, struct shim *after);
 /* Returns a warning for the operator about features that this node cannot provide to instances;
  * empty if none are known. Missing cgroup support is known only once a shim has started. The text
  * is valid until control returns to the event loop. */
-struct bytes shims_warning(struct shim_manager *shims);
+struct bytes shims_missing_features_warning(struct shim_manager *shims);
 
 /* Deletes the file in which shims set disk space aside, if the disk of the data directory
  * `data_dir` is nearly full. Call this before the node opens its files. */
@@ -250,8 +251,8 @@ struct bytes shim_get_metadata(const struct shim *shim);
 const struct shim_status *shim_status(const struct shim *shim);
 /* Set and get an opaque pointer that the caller attaches to the shim. The pointer is initially
  * NULL. */
-void shim_set_owner(struct shim *shim, void *owner);
-void *shim_owner(const struct shim *shim);
+void shim_set_user_data(struct shim *shim, void *owner);
+void *shim_user_data(const struct shim *shim);
 
 /* Returns CLOCK_BOOTTIME, which keeps running while the machine is suspended and is the same for
  * all processes on the machine. */
@@ -264,7 +265,7 @@ clk_ns shim_boot_clock(void);
 void shim_stop(struct shim *shim);
 /* Ends the run that the current status shows, with the same signals as shim_stop, and counts that
  * as a failure with `cause`. */
-void shim_fail_run(struct shim *shim, enum shim_exit_cause cause);
+void shim_stop_run_as_failed(struct shim *shim, enum shim_exit_cause cause);
 /* Renews the instance's lease, counting from the shim_boot_clock time `from`. An instance in
  * SHIM_UNLEASED starts. */
 void shim_renew_lease(struct shim *shim, clk_ns from);
@@ -281,7 +282,7 @@ void shim_measure_usage(struct shim *shim);
 void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout);
 /* Asks the shim to serve an exec session (exec.h) on `socket`, which is borrowed. Errors: ERR_FULL,
  * ERR_CLOSED. */
-ERR_CHECKED enum err shim_exec(struct shim *shim, int socket);
+ERR_CHECKED enum err shim_send_exec_socket(struct shim *shim, int socket);
 
 /* These values are exchanged between different versions of Flotilla and must not change. */
 enum shim_volume_action {
@@ -307,21 +308,21 @@ ERR_CHECKED enum err shims_start_volume_job(struct shim_manager *shims,
 /* Reads the result of a job from that descriptor. Returns ERR_INCOMPLETE until it has ended. */
 ERR_CHECKED enum err shim_volume_result(int fd, struct err_note *note);
 
-enum shim_stream {
+enum shim_output_stream {
     SHIM_STDOUT,
     SHIM_STDERR
 };
 
-struct shim_line {
+struct shim_output_line {
     uint64_t unix_ns; /* timestamp; increases from line to line */
-    enum shim_stream stream;
+    enum shim_output_stream stream;
     struct bytes text; /* the line without its line feed */
     uint64_t next;     /* spool offset just past this line */
 };
 
 /* Callback of shim_read_output for each output line. Returns false to stop reading without
  * consuming this line. Must not call shim_remove. */
-typedef bool shim_line_fn(void *context, const struct shim_line *line);
+typedef bool shim_line_fn(void *context, const struct shim_output_line *line);
 /* Calls `visit` for each output line from offset `from` (or from the oldest kept line, if that is
  * later) up to the status's `spooled`. Returns the offset just past the last consumed line. Where
  * lines were dropped, a line on SHIM_STDERR gives their number. Reads the spool file, which is

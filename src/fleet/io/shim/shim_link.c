@@ -74,7 +74,7 @@ static void on_deferred_callback(struct loop_call *call)
     }
 }
 
-void link_schedule_callback(struct shim_manager *shims)
+void link_defer_manager_callback(struct shim_manager *shims)
 {
     loop_defer(shims->cfg.loop, &shims->call, on_deferred_callback);
 }
@@ -85,7 +85,7 @@ static void on_spawner_gone(struct shim_manager *shims)
 {
     link_close(&shims->spawner);
     spawner_handle_exit(shims->cfg.spawner);
-    link_schedule_callback(shims);
+    link_defer_manager_callback(shims);
 }
 
 enum err link_connect_spawner(struct shim_manager *shims, struct err_note *note)
@@ -176,7 +176,7 @@ static void mark_shim_lost(struct shim *shim)
 {
     struct shim_status *status = &shim->status;
     struct spool spool;
-    int fd = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
+    int fd = shim_open_file_with_suffix(shim, CLIENT_SPOOL, O_RDONLY);
     if (fd >= 0 && spool_load(&spool, fd) && spool.end > status->acknowledged) {
         status->spooled = spool.end;
         status->acknowledged =
@@ -195,7 +195,7 @@ static void mark_shim_lost(struct shim *shim)
 static enum err begin_dead_shim_cleanup(struct shim *shim)
 {
     int pair[2];
-    int spool = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
+    int spool = shim_open_file_with_suffix(shim, CLIENT_SPOOL, O_RDONLY);
     if ((spool < 0 && errno == ENOENT) || shim->cleanups == CLEANUPS_MAX) {
         wire_close_fd(&spool);
         mark_shim_lost(shim);
@@ -219,7 +219,7 @@ static enum err begin_dead_shim_cleanup(struct shim *shim)
 bool link_connect(struct shim *shim)
 {
     struct sockaddr_un addr;
-    client_listener_address(shim, &addr);
+    shim_socket_address(shim, &addr);
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0) {
         return false;
@@ -242,7 +242,7 @@ static enum err send_to_shim(struct shim *shim)
     enum err err = shim->is_control_dirty ? wire_send(shim->link->fd, &message, NULL) : ERR_OK;
     shim->is_control_dirty = err != ERR_OK;
     for (int i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
-        struct pending_probe *pending = &shim->probes[i];
+        struct pending_probe_command *pending = &shim->probes[i];
         message = (struct wire_message){.kind = WIRE_PROBE, .probe = pending->probe};
         if (pending->command != NULL && !pending->is_sent) {
             err = wire_send(shim->link->fd, &message, NULL);
@@ -252,7 +252,7 @@ static enum err send_to_shim(struct shim *shim)
     return err;
 }
 
-enum err shim_exec(struct shim *shim, int socket)
+enum err shim_send_exec_socket(struct shim *shim, int socket)
 {
     return shim->link == NULL || shim->cleanups > 0
                ? ERR_CLOSED
@@ -301,12 +301,12 @@ void link_schedule_retry(struct shim *shim)
 /* Locks a $STATE_DIRECTORY that an older spawner created in /var/tmp. A directory in use cannot be
  * moved without losing writes, so it stays there until its instance ends. The lock protects it from
  * systemd-tmpfiles, which skips a locked directory and all its contents (tmpfiles.d(5), "Age"). */
-static void lock_temporary_state(struct shim *shim)
+static void lock_legacy_state_directory(struct shim *shim)
 {
     char tag[WIRE_TAG_MAX];
     char path[sizeof(WIRE_TEMPORARY_STATE) + WIRE_TAG_MAX];
     struct stat status;
-    int spool = client_open_file(shim, CLIENT_SPOOL, O_PATH);
+    int spool = shim_open_file_with_suffix(shim, CLIENT_SPOOL, O_PATH);
     if (spool >= 0 && fstat(spool, &status) == 0) {
         wire_format_instance_tag(shim_name(shim), &status, tag);
         (void)snprintf(path, sizeof(path), WIRE_TEMPORARY_STATE "/%s", tag);
@@ -323,7 +323,7 @@ static void handle_shim_status(struct shim *shim, const struct wire_status_messa
     struct shim_manager *shims = shim->shims;
     struct shim_status *status = &shim->status;
     if (status->state == SHIM_OPENING && shim->state_lock < 0) {
-        lock_temporary_state(shim);
+        lock_legacy_state_directory(shim);
     }
     *status = received->status;
     /* After a downgrade, a shim can be newer than the server and report values that the server does
@@ -340,14 +340,14 @@ static void handle_shim_status(struct shim *shim, const struct wire_status_messa
     uint32_t *missing = shim->is_found ? &shim->missing_features : &shims->missing_features;
     if ((received->missing_features & ~*missing) != 0) {
         *missing |= received->missing_features;
-        link_schedule_callback(shims);
+        link_defer_manager_callback(shims);
     }
     shims->cfg.on_change(shims->cfg.self, shim);
 }
 
 static void handle_probe_result(struct shim *shim, const struct wire_probe_message *received)
 {
-    struct pending_probe *pending =
+    struct pending_probe_command *pending =
         received->probe < SHIM_PROBES ? &shim->probes[received->probe] : NULL;
     if (pending != NULL && pending->command != NULL && received->serial == pending->probe.serial) {
         mem_free(pending->command);
@@ -411,6 +411,6 @@ static void on_link_ready(struct loop_watch *watch, enum err err)
     mem_free(link);
     shims->links--;
     if (shims->on_closed != NULL) {
-        link_schedule_callback(shims);
+        link_defer_manager_callback(shims);
     }
 }

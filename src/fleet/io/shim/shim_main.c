@@ -142,7 +142,7 @@ static void receive_server_messages(struct shim_process *self)
         struct wire_passed_fds fds = {.count = 0};
         err = wire_receive(self->server, packet, &message, &fds);
         if (err == ERR_OK && message.kind == WIRE_CONTROL) {
-            runner_apply_control(&self->runner, &message.control);
+            runner_apply_server_request(&self->runner, &message.control);
         } else if (err == ERR_OK && message.kind == WIRE_PROBE) {
             runner_start_probe(&self->runner, &message.probe);
         } else if (err == ERR_OK && message.kind == WIRE_EXEC && fds.count == 1) {
@@ -276,7 +276,7 @@ static void reopen_in_own_namespace(int fd)
     wire_close_fd(&own);
 }
 
-void shim_main(const struct spawner_privileges *privileges, const char *tag,
+void shim_main(const struct spawner_user_and_runtime_options *privileges, const char *tag,
                struct wire_passed_fds *fds)
 {
     static struct shim_process self;

@@ -82,7 +82,7 @@ static enum err start_spawner(struct spawner *spawner, uid_t owner, gid_t group,
     return ERR_OK;
 }
 
-static enum wire_isolation_support query_isolation_support(struct spawner *spawner)
+static enum wire_dedicated_user_support query_isolation_support(struct spawner *spawner)
 {
     int pair[2];
     uint8_t packet[WIRE_PACKET_MAX];
@@ -197,7 +197,7 @@ enum place_container_support spawner_container_support(const struct spawner *spa
     ": new instances run only as the server's own user and without cgroups until the server is "   \
     "restarted"
 
-const char *spawner_warning(const struct spawner *spawner)
+const char *spawner_lost_root_warning(const struct spawner *spawner)
 {
     if (spawner_has_root(spawner)) {
         return "";

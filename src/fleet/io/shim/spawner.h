@@ -24,7 +24,7 @@ struct spawner {
     /* The remaining fields are private to spawner.c. */
     pid_t child; /* the spawner's PID; 0 if it is not a child of this process */
     const char *users;
-    /* enum wire_isolation_support, as reported by a spawner that runs as root */
+    /* enum wire_dedicated_user_support, as reported by a spawner that runs as root */
     uint32_t isolation;
     bool was_missing; /* true if the previous server had no root spawner to pass on at an upgrade */
     bool is_old;      /* true if a spawner that runs as root is from before containers */

@@ -27,11 +27,11 @@ enum {
 };
 
 static struct {
-    struct spawner_privileges rights;
+    struct spawner_user_and_runtime_options rights;
     char *title; /* memory of the command-line arguments, which ps shows as the process title */
     size_t title_size;
     int signals;
-    enum wire_isolation_support isolation; /* probed at the first request */
+    enum wire_dedicated_user_support isolation; /* probed at the first request */
     struct buf children; /* array of pid_t: the children that the spawner has forked */
 } spawning;
 
@@ -180,8 +180,8 @@ void spawner_main(int argc, char **argv)
     sigset_t signals;
     (void)sigemptyset(&signals);
     (void)sigaddset(&signals, SIGCHLD);
-    spawning.rights = (struct spawner_privileges){(uid_t)owner, (gid_t)group, mem_strdup(argv[2]),
-                                                  mem_strdup(argv[3])};
+    spawning.rights = (struct spawner_user_and_runtime_options){
+        (uid_t)owner, (gid_t)group, mem_strdup(argv[2]), mem_strdup(argv[3])};
     spawning.title = argv[0];
     spawning.title_size = (size_t)(argv[4] - argv[0]) + strlen(argv[4]);
     spawning.signals = signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC);

@@ -56,8 +56,8 @@ enum spool_operation {
 
 /* Reads, writes or punches a hole in `len` bytes of the ring at `offset`. A range that wraps around
  * the end of the ring is handled in two pieces. */
-static bool access_ring(const struct spool *spool, enum spool_operation operation, uint64_t offset,
-                        uint8_t *data, size_t len)
+static bool read_write_or_punch_ring(const struct spool *spool, enum spool_operation operation,
+                                     uint64_t offset, uint8_t *data, size_t len)
 {
     for (size_t done = 0; done < len;) {
         uint64_t index = (offset + done) % spool->size;
@@ -89,7 +89,7 @@ static bool spool_has_space(const struct spool *spool, size_t bytes)
     return spool->end - spool->acknowledged + spool->batch.len + bytes <= spool->size - PAGE;
 }
 
-static void append_record(struct spool *spool, enum shim_stream stream, struct bytes text)
+static void append_record(struct spool *spool, enum shim_output_stream stream, struct bytes text)
 {
     struct timespec now = {0};
     (void)clock_gettime(CLOCK_REALTIME, &now);
@@ -129,7 +129,8 @@ static void append_drop_notice(struct spool *spool, size_t more)
 static void write_batch(struct spool *spool)
 {
     struct buf *batch = &spool->batch;
-    if (batch->len > 0 && access_ring(spool, SPOOL_WRITE, spool->end, batch->data, batch->len) &&
+    if (batch->len > 0 &&
+        read_write_or_punch_ring(spool, SPOOL_WRITE, spool->end, batch->data, batch->len) &&
         write_spool_header(spool, spool->end + batch->len)) {
         spool->end += batch->len;
     } else {
@@ -141,7 +142,7 @@ static void write_batch(struct spool *spool)
     buf_clear(batch);
 }
 
-void spool_add_line(struct spool *spool, enum shim_stream stream, struct bytes text)
+void spool_add_line(struct spool *spool, enum shim_output_stream stream, struct bytes text)
 {
     CHECK(text.len <= SHIM_LINE_MAX);
     append_drop_notice(spool, RECORD_HEAD + text.len);
@@ -172,7 +173,8 @@ void spool_acknowledge(struct spool *spool, uint64_t offset)
     spool->acknowledged = offset;
     if (offset < spool->end || ftruncate(spool->fd, 0) != 0) {
         (void)write_spool_header(spool, spool->end);
-        (void)access_ring(spool, SPOOL_PUNCH, from, NULL, offset - offset % PAGE - from);
+        (void)read_write_or_punch_ring(spool, SPOOL_PUNCH, from, NULL,
+                                       offset - offset % PAGE - from);
     }
     append_drop_notice(spool, 0);
     spool_flush(spool);
@@ -196,10 +198,11 @@ static enum spool_read_result visit_records(struct bytes chunk, uint64_t *from, 
         if (get_u32(chunk.data) != record_crc(*from, chunk.data, len)) {
             return SPOOL_CORRUPT;
         }
-        const struct shim_line line = {.unix_ns = get_u64(chunk.data + 8),
-                                       .stream = chunk.data[16] == 0 ? SHIM_STDOUT : SHIM_STDERR,
-                                       .text = {chunk.data + RECORD_HEAD, len - RECORD_HEAD},
-                                       .next = *from + len};
+        const struct shim_output_line line = {.unix_ns = get_u64(chunk.data + 8),
+                                              .stream =
+                                                  chunk.data[16] == 0 ? SHIM_STDOUT : SHIM_STDERR,
+                                              .text = {chunk.data + RECORD_HEAD, len - RECORD_HEAD},
+                                              .next = *from + len};
         if (!visit(context, &line)) {
             return SPOOL_STOPPED;
         }
@@ -216,7 +219,7 @@ uint64_t spool_read(const struct spool *spool, uint64_t from, shim_line_fn *visi
     while (found == SPOOL_MORE && from < spool->end) {
         size_t len = spool->end - from < RECORD_MAX ? spool->end - from : RECORD_MAX;
         uint8_t *chunk = mem_resize(NULL, len);
-        found = access_ring(spool, SPOOL_READ, from, chunk, len)
+        found = read_write_or_punch_ring(spool, SPOOL_READ, from, chunk, len)
                     ? visit_records(bytes_of(chunk, len), &from, visit, context)
                     : SPOOL_CORRUPT;
         mem_free(chunk);

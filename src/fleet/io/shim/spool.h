@@ -39,7 +39,7 @@ void spool_init(struct spool *spool, int fd, uint64_t size);
 bool spool_load(struct spool *spool, int fd);
 /* Appends a line to the spool. Lines are buffered in memory, and written no later than the next
  * spool_flush. */
-void spool_add_line(struct spool *spool, enum shim_stream stream, struct bytes text);
+void spool_add_line(struct spool *spool, enum shim_output_stream stream, struct bytes text);
 void spool_flush(struct spool *spool);
 void spool_acknowledge(struct spool *spool, uint64_t offset);
 /* Calls `visit` for each line from offset `from` up to `spool->end`, like shim_read_output. A

@@ -138,7 +138,7 @@ void state_directory_create(struct instance_context *context)
     }
 }
 
-int state_directory_create_private(const struct instance_context *context)
+int state_create_private_workdir(const struct instance_context *context)
 {
     char path[PATH_MAX];
     char second[RUNNER_TAG_MAX + sizeof(RUNNER_PRIVATE_SUFFIX)];

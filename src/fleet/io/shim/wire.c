@@ -107,7 +107,8 @@ static uint8_t required_spec_version(const struct shim_spec *spec)
                : WIRE_VERSION;
 }
 
-static void write_wire_head(struct writer *w, enum wire_message_kind kind, const void *from)
+static void write_header_and_integer_fields(struct writer *w, enum wire_message_kind kind,
+                                            const void *from)
 {
     uint64_t count = 0;
     for (const struct wire_message_field *field = FIELDS; field < FIELDS_END; field++) {
@@ -125,7 +126,8 @@ static void write_wire_head(struct writer *w, enum wire_message_kind kind, const
     }
 }
 
-static void write_wire_texts(struct writer *w, enum wire_message_kind kind, const void *from)
+static void write_message_string_fields(struct writer *w, enum wire_message_kind kind,
+                                        const void *from)
 {
     for (const struct wire_message_field *field = FIELDS; field < FIELDS_END; field++) {
         struct bytes text;
@@ -136,7 +138,7 @@ static void write_wire_texts(struct writer *w, enum wire_message_kind kind, cons
     }
 }
 
-static void read_wire_numbers(struct reader *r, enum wire_message_kind kind, void *to)
+static void read_message_integer_fields(struct reader *r, enum wire_message_kind kind, void *to)
 {
     uint64_t count = read_varint(r);
     for (const struct wire_message_field *field = FIELDS; field < FIELDS_END && count > 0;
@@ -153,7 +155,7 @@ static void read_wire_numbers(struct reader *r, enum wire_message_kind kind, voi
     }
 }
 
-static void read_wire_texts(struct reader *r, enum wire_message_kind kind, void *to)
+static void read_message_string_fields(struct reader *r, enum wire_message_kind kind, void *to)
 {
     for (const struct wire_message_field *field = FIELDS; field < FIELDS_END; field++) {
         if (field->kind == kind && field->size == 0 && reader_left(r) > 0) {
@@ -168,7 +170,7 @@ static void read_wire_texts(struct reader *r, enum wire_message_kind kind, void 
 enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to)
 {
     struct writer w = writer_of(to);
-    write_wire_head(&w, WIRE_SPEC, spec);
+    write_header_and_integer_fields(&w, WIRE_SPEC, spec);
     for (size_t i = 0; i < spec->variable_count; i++) {
         write_u8(&w, (uint8_t)spec->variables[i].form);
         write_blob(&w, spec->variables[i].name);
@@ -183,7 +185,7 @@ enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to)
         write_blob(&w, spec->volumes[i].target);
         write_blob(&w, spec->volumes[i].variable);
     }
-    write_wire_texts(&w, WIRE_SPEC, spec);
+    write_message_string_fields(&w, WIRE_SPEC, spec);
     return w.err;
 }
 
@@ -195,15 +197,15 @@ enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
     if (version > WIRE_SPEC_VERSION || read_u8(&r) != WIRE_SPEC) {
         return ERR_UNSUPPORTED;
     }
-    read_wire_numbers(&r, WIRE_SPEC, &spec);
+    read_message_integer_fields(&r, WIRE_SPEC, &spec);
     /* A variable takes at least three bytes, and a volume four. */
     if (spec.variable_count > reader_left(&r) / 3 || spec.socket_count > SHIM_SOCKETS_MAX ||
         spec.volume_count > reader_left(&r) / 4 || spec.stop_signal <= 0 ||
         spec.stop_signal >= SIGRTMIN) {
         return ERR_BAD_INPUT;
     }
-    struct shim_variable *variables = mem_alloc_array(spec.variable_count, sizeof(*variables));
-    struct shim_socket *sockets = mem_alloc_array(spec.socket_count, sizeof(*sockets));
+    struct shim_env_variable *variables = mem_alloc_array(spec.variable_count, sizeof(*variables));
+    struct shim_inherited_socket *sockets = mem_alloc_array(spec.socket_count, sizeof(*sockets));
     struct shim_volume *volumes = mem_alloc_array(spec.volume_count, sizeof(*volumes));
     for (size_t i = 0; i < spec.variable_count; i++) {
         variables[i].form = (enum shim_variable_kind)read_u8(&r);
@@ -219,7 +221,7 @@ enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
         volumes[i].target = read_blob(&r, PATH_MAX);
         volumes[i].variable = read_blob(&r, NAME_MAX);
     }
-    read_wire_texts(&r, WIRE_SPEC, &spec);
+    read_message_string_fields(&r, WIRE_SPEC, &spec);
     if (!reader_ok(&r) || spec.command.len > SHIM_STRING_MAX || spec.user.len > NAME_MAX ||
         spec.dir.len > PATH_MAX) {
         mem_free(variables);
@@ -246,8 +248,8 @@ enum err wire_send(int fd, const struct wire_message *message, const struct wire
     struct buf packet;
     buf_init(&packet, WIRE_PACKET_MAX);
     struct writer w = writer_of(&packet);
-    write_wire_head(&w, message->kind, message);
-    write_wire_texts(&w, message->kind, message);
+    write_header_and_integer_fields(&w, message->kind, message);
+    write_message_string_fields(&w, message->kind, message);
     CHECK(w.err == ERR_OK);
     union fd_control_buffer control = {0};
     struct iovec iov = {packet.data, packet.len};
@@ -275,8 +277,8 @@ static struct wire_message decode_message(struct bytes packet)
     bool is_known = read_u8(&r) <= WIRE_VERSION;
     uint8_t kind = read_u8(&r);
     if (is_known && kind <= WIRE_ROUTER && kind != WIRE_SPEC) {
-        read_wire_numbers(&r, (enum wire_message_kind)kind, &message);
-        read_wire_texts(&r, (enum wire_message_kind)kind, &message);
+        read_message_integer_fields(&r, (enum wire_message_kind)kind, &message);
+        read_message_string_fields(&r, (enum wire_message_kind)kind, &message);
         message.kind = reader_ok(&r) ? (enum wire_message_kind)kind : WIRE_UNKNOWN;
     }
     return message;

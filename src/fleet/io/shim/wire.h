@@ -118,7 +118,7 @@ enum wire_missing_feature {
 };
 
 /* Whether a spawner can give services their own users, or why not. */
-enum wire_isolation_support {
+enum wire_dedicated_user_support {
     WIRE_ISOLATION_UNKNOWN,
     WIRE_ISOLATION_WORKS,
     WIRE_ISOLATION_NO_DIRECTORY,
@@ -142,7 +142,7 @@ struct wire_message {
         struct wire_status_message status;
 
         struct {
-            enum wire_isolation_support isolation;
+            enum wire_dedicated_user_support isolation;
             uint32_t spec_version; /* the spawner's WIRE_SPEC_VERSION; 0 if that is 1 */
         };
 

@@ -100,8 +100,8 @@ static void on_change(void *self, struct shim *shim)
 {
     (void)self;
     rig.changes++;
-    if (shim_owner(shim) == NULL && shim_status(shim)->shim_pid != 0) {
-        shim_set_owner(shim, shim);
+    if (shim_user_data(shim) == NULL && shim_status(shim)->shim_pid != 0) {
+        shim_set_user_data(shim, shim);
         assert_true(rig.watched < WATCHED_MAX);
         rig.pidfds[rig.watched++] = pidfd_open((pid_t)shim_status(shim)->shim_pid, 0);
     }
@@ -200,8 +200,8 @@ static struct shim *start_shim(const char *command, struct shim_spec spec)
 {
     static unsigned count;
     char name[16];
-    struct shim_variable variables[8] = {{BYTES_LITERAL("TEST"), bytes_of_str(rig.program), 0},
-                                         {BYTES_LITERAL("DIR"), bytes_of_str(rig.dir), 0}};
+    struct shim_env_variable variables[8] = {{BYTES_LITERAL("TEST"), bytes_of_str(rig.program), 0},
+                                             {BYTES_LITERAL("DIR"), bytes_of_str(rig.dir), 0}};
     struct shim *shim = NULL;
     struct err_note note = {{0}};
     for (size_t i = 0; i < spec.variable_count; i++) {
@@ -238,7 +238,7 @@ static void await_cause(struct shim *shim, enum shim_exit_cause cause, uint32_t 
     assert_int_equal(status->exit_code, exit_code);
 }
 
-static bool collect_line(void *context, const struct shim_line *line)
+static bool collect_line(void *context, const struct shim_output_line *line)
 {
     (void)context;
     assert_int_equal(buf_printf(&rig.output, "%s%.*s\n", line->stream == SHIM_STDERR ? "!" : "",
@@ -290,7 +290,7 @@ static const char *run_command(const char *command, struct shim_spec spec)
 static void skip_if_lacking(const char *word)
 {
     assert_string_equal(run_command("true", (struct shim_spec){.dir = BYTES_LITERAL("/usr")}), "");
-    struct bytes warning = shims_warning(rig.shims);
+    struct bytes warning = shims_missing_features_warning(rig.shims);
     if (geteuid() != 0 || memmem(warning.data, warning.len, word, strlen(word)) != NULL) {
         skip();
     }
@@ -399,7 +399,7 @@ static void time_watchdog_and_probe_end_a_run_with_their_cause(void **state)
     struct shim *mute =
         start_shim("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .watchdog = 1});
     struct shim *ill = start_shim("sleep 600", (struct shim_spec){0});
-    shim_fail_run(ill, SHIM_NOT_ALIVE);
+    shim_stop_run_as_failed(ill, SHIM_NOT_ALIVE);
     await_cause(slow, SHIM_TIMED_OUT, SIGTERM);
     await_cause(mute, SHIM_TIMED_OUT, SIGTERM);
     LOOP_UNTIL(rig.loop, shim_status(ill)->starts == 2);
@@ -412,8 +412,8 @@ static void an_instance_reports_ready_and_keeps_its_socket(void **state)
     (void)state;
     struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t len = sizeof(addr);
-    struct shim_socket listener = {BYTES_LITERAL("http"),
-                                   socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)};
+    struct shim_inherited_socket listener = {
+        BYTES_LITERAL("http"), socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)};
     assert_int_equal(bind(listener.fd, (struct sockaddr *)&addr, len), 0);
     assert_int_equal(listen(listener.fd, 4), 0);
     assert_int_equal(getsockname(listener.fd, (struct sockaddr *)&addr, &len), 0);
@@ -440,7 +440,8 @@ static void run_probe(struct shim *shim, const char *command, clk_ns timeout)
 static void probes_run_as_the_instance_does(void **state)
 {
     (void)state;
-    const struct shim_variable key = {BYTES_LITERAL("KEY"), BYTES_LITERAL("sesame"), SHIM_SECRET};
+    const struct shim_env_variable key = {BYTES_LITERAL("KEY"), BYTES_LITERAL("sesame"),
+                                          SHIM_SECRET};
     struct shim *shim =
         start_shim("sleep 600", (struct shim_spec){.variables = &key, .variable_count = 1});
     run_probe(shim, "test $KEY = sesame", LONG);
@@ -498,7 +499,7 @@ static void a_process_begins_clean(void **state)
 static void secrets_are_in_memory_and_never_in_the_output(void **state)
 {
     (void)state;
-    const struct shim_variable secrets[] = {
+    const struct shim_env_variable secrets[] = {
         {BYTES_LITERAL("A"), BYTES_LITERAL("sesame"), SHIM_SECRET},
         {BYTES_LITERAL("B"), BYTES_LITERAL("{\n  open\n}\n"), SHIM_FILE}};
     const char *output = run_command("echo $A; cat $B; echo $B",
@@ -787,12 +788,12 @@ static void on_line(struct line_splitter *lines, struct bytes text)
 {
     (void)lines;
     assert_true(text.len <= SHIM_LINE_MAX);
-    (void)collect_line(NULL, &(struct shim_line){.text = text});
+    (void)collect_line(NULL, &(struct shim_output_line){.text = text});
 }
 
 static const char *lines_of(struct bytes output, size_t at_once)
 {
-    const struct shim_variable secrets[] = {
+    const struct shim_env_variable secrets[] = {
         {{0}, BYTES_LITERAL("abcd"), SHIM_SECRET},
         {{0}, BYTES_LITERAL("cdef\n"), SHIM_FILE},
         {{0}, BYTES_LITERAL(""), SHIM_SECRET},
@@ -848,12 +849,12 @@ static void similar_secrets_are_all_found(void **state)
     uint64_t draws = 0;
     for (int round = 0; round < 2000; round++) {
         char texts[8][24];
-        struct shim_variable secrets[7];
+        struct shim_env_variable secrets[7];
         for (size_t i = 0; i < sizeof(texts); i++) {
             texts[i / 24][i % 24] = (char)('a' + hash_u64(++draws) % 2);
         }
         for (size_t i = 0; i < COUNT_OF(secrets); i++) {
-            secrets[i] = (struct shim_variable){
+            secrets[i] = (struct shim_env_variable){
                 {0}, bytes_of(texts[i], 3 + hash_u64(++draws) % 6), SHIM_SECRET};
         }
         const struct bytes line = bytes_of(texts[7], 24);
