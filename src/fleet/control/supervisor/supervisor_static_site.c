@@ -184,8 +184,8 @@ enum err supervised_static_fill_spec(const struct supervised_instance *it, struc
     }
     struct buf command;
     buf_init(&command, SHIM_STRING_MAX);
-    enum err err =
-        static_server_command(&it->manifest.site, artifacts, spec->socket_count, &command);
+    enum err err = static_server_build_command_line(&it->manifest.site, artifacts,
+                                                    spec->socket_count, &command);
     spec->command = bytes_of(arena_dup(texts, buf_bytes(&command)), command.len);
     buf_done(&command);
     TRY(err);

@@ -70,7 +70,7 @@ struct site_file {
 };
 
 /* A response body that is sent from the page cache. */
-struct mapped_body {
+struct mmap_response_body {
     struct http_loan loan;
     struct iovec pieces[PIECES_MAX];
     uint8_t *start;
@@ -236,7 +236,7 @@ static void send_slash_redirect(struct http_request *request)
 
 static void unmap_sent_body(struct http_loan *loan)
 {
-    struct mapped_body *mapping = CONTAINER_OF(loan, struct mapped_body, loan);
+    struct mmap_response_body *mapping = CONTAINER_OF(loan, struct mmap_response_body, loan);
     (void)munmap(mapping->start, mapping->len);
     mem_free(mapping);
 }
@@ -255,11 +255,11 @@ static void send_body(struct http_request *request, const struct http_answer *re
         send_read_error(request);
         return;
     }
-    struct mapped_body *mapping = mem_alloc(sizeof(*mapping));
-    *mapping =
-        (struct mapped_body){.loan = {.pieces = mapping->pieces, .returned = unmap_sent_body},
-                             .start = start,
-                             .len = len};
+    struct mmap_response_body *mapping = mem_alloc(sizeof(*mapping));
+    *mapping = (struct mmap_response_body){
+        .loan = {.pieces = mapping->pieces, .returned = unmap_sent_body},
+        .start = start,
+        .len = len};
     for (size_t at = skipped; at < len; at += PIECE_BYTES) {
         mapping->pieces[mapping->loan.count++] =
             (struct iovec){start + at, min_u64(len - at, PIECE_BYTES)};
@@ -268,8 +268,8 @@ static void send_body(struct http_request *request, const struct http_answer *re
 }
 
 /* Applies the request's preconditions and range. The status may also be 304 or 412. */
-static struct static_site_range select_range(const struct http_request *request, uint64_t size,
-                                             struct bytes etag)
+static struct static_site_range apply_preconditions_and_range(const struct http_request *request,
+                                                              uint64_t size, struct bytes etag)
 {
     const struct bytes if_range = http_request_header(request, BYTES_LITERAL("If-Range"));
     const struct bytes if_match = http_request_header(request, BYTES_LITERAL("If-Match"));
@@ -306,7 +306,7 @@ static void send_file(const struct site_server *site, struct http_request *reque
                    file->coding != NULL ? file->coding : "");
     const struct static_site_range range =
         is_error_page ? (struct static_site_range){404, 0, file->size}
-                      : select_range(request, file->size, bytes_of_str(etag));
+                      : apply_preconditions_and_range(request, file->size, bytes_of_str(etag));
     struct http_field fields[FIELDS_MAX];
     struct http_answer response = {.status = range.status, .fields = fields};
     add_response_header(&response, fields, "Vary", "Accept-Encoding");
@@ -379,8 +379,9 @@ static void on_site_request(struct http_request *request)
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-enum err static_server_command(const struct manifest_static *site, const struct bytes *artifacts,
-                               size_t count, struct buf *to)
+enum err static_server_build_command_line(const struct manifest_static *site,
+                                          const struct bytes *artifacts, size_t count,
+                                          struct buf *to)
 {
     const struct bytes base = site->base.len > 0 ? site->base : BYTES_LITERAL("/");
     TRY(buf_printf(to, "/proc/self/fd/%d " SERVER_FLAG " %s %.*s", FD_BINARY,

@@ -17,9 +17,9 @@ enum {
 
 /* Appends the shell command that starts the server. `artifacts` has `count` hashes: that of the
  * instance's own release, and then one for each directory of an earlier release. */
-ERR_CHECKED enum err static_server_command(const struct manifest_static *site,
-                                           const struct bytes *artifacts, size_t count,
-                                           struct buf *to);
+ERR_CHECKED enum err static_server_build_command_line(const struct manifest_static *site,
+                                                      const struct bytes *artifacts, size_t count,
+                                                      struct buf *to);
 
 /* Runs the server and never returns if the arguments are from such a command. */
 void static_server_main(int argc, char **argv);
