@@ -10,7 +10,8 @@ static void check_path(struct bytes path)
     CHECK(path.data[0] == '/' && bytes_find(path, 0) == path.len);
     CHECK(memmem(path.data, path.len, "//", 2) == NULL);
     CHECK(memmem(path.data, path.len, "/..", 3) == NULL);
-    CHECK(!static_site_is_below(path, BYTES_LITERAL("/a/"), &rest) || rest.len == path.len - 2);
+    CHECK(!static_site_is_path_in_directory(path, BYTES_LITERAL("/a/"), &rest) ||
+          rest.len == path.len - 2);
     (void)static_site_content_type(path);
     (void)static_site_detect_name_hash(path);
 }

@@ -133,7 +133,7 @@ static enum static_site_name_hashing classify_name_hash(const struct site_server
         return STATIC_SITE_UNHASHED;
     }
     for (char **directory = site->immutable; *directory != NULL; directory++) {
-        if (static_site_is_below(path, bytes_of_str(*directory), &rest)) {
+        if (static_site_is_path_in_directory(path, bytes_of_str(*directory), &rest)) {
             return STATIC_SITE_HASHED;
         }
     }
@@ -356,7 +356,7 @@ static void on_site_request(struct http_request *request)
         return;
     }
     struct bytes path = buf_bytes(&site->decoded);
-    (void)static_site_is_below(path, site->base, &path);
+    (void)static_site_is_path_in_directory(path, site->base, &path);
     const bool is_public = err == ERR_OK && !bytes_eq_str(path, SERVICE_FILE);
     err = is_public ? find_file(site, path, &file) : ERR_NOT_FOUND;
     if (err == ERR_NOT_FOUND && is_public && site->is_spa && is_page_request(request, path)) {

@@ -88,7 +88,8 @@ struct bytes static_site_file_name(struct bytes path)
     return suffix_after_last(path, '/');
 }
 
-bool static_site_is_below(struct bytes path, struct bytes directory, struct bytes *ret_rest)
+bool static_site_is_path_in_directory(struct bytes path, struct bytes directory,
+                                      struct bytes *ret_rest)
 {
     directory.len -= directory.len > 0 && directory.data[directory.len - 1] == '/' ? 1 : 0;
     if (!bytes_has_prefix(path, directory) ||

@@ -14,7 +14,8 @@ ERR_CHECKED enum err static_site_decode_path(struct bytes path, struct buf *to);
 struct bytes static_site_file_name(struct bytes path);
 /* True if `path` is `directory` or is below it. `*ret_rest` is then empty or starts with a
  * slash. */
-bool static_site_is_below(struct bytes path, struct bytes directory, struct bytes *ret_rest);
+bool static_site_is_path_in_directory(struct bytes path, struct bytes directory,
+                                      struct bytes *ret_rest);
 /* Returns the content type for the path's extension, or NULL if the extension is unknown. */
 const char *static_site_content_type(struct bytes path);
 
