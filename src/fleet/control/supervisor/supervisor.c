@@ -44,7 +44,7 @@ static void on_node_event(struct controller *controller, enum node_event event)
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
     if (event == NODE_EVENT_LAGGED) {
         supervisor_reread_registry(s);
-        supervisor_reread_rows(s, NULL);
+        supervisor_reread_desired_state(s, NULL);
         supervisor_schedule_network_plan(s);
         supervisor_reread_volumes(s);
     } else if (s->instances.count > 0) {
@@ -88,7 +88,7 @@ static void on_component_closed(void *self)
     supervisor_component_closed(self);
 }
 
-static void on_probes_closed(struct http_client *client)
+static void on_probe_http_client_closed(struct http_client *client)
 {
     struct supervisor *s = CONTAINER_OF(client, struct supervisor, client);
     prober_close(s->prober, on_component_closed, s);
@@ -100,7 +100,7 @@ static void close_after_last_probe(struct loop_timer *timer)
     if (s->probe_requests > 0) {
         loop_timer_after(s->controller.loop, timer, CLK_MS(1), close_after_last_probe);
     } else {
-        http_client_close(&s->client, on_probes_closed);
+        http_client_close(&s->client, on_probe_http_client_closed);
     }
 }
 
@@ -118,7 +118,7 @@ static void close_supervisor(struct controller *controller)
         supervised_free(it);
     }
     map_done(&s->instances);
-    supervisor_rows_close(s);
+    supervisor_stop_desired_state_reads(s);
     supervisor_removal_close(s);
     changed_keys_clear(s, &s->catalog);
     loop_timer_cancel(controller->loop, &s->heartbeat_timer);

@@ -208,7 +208,7 @@ enum err supervised_container_set_probes(struct supervised_instance *it)
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-void supervisor_check_runtime(struct supervisor *s)
+void supervisor_detect_container_runtime(struct supervisor *s)
 {
     const struct spawner *spawner = s->deps.spawner;
     const enum place_container_support state = spawner_container_support(spawner);
@@ -233,7 +233,7 @@ static enum err find_deployment_needing_runtime(void *context, struct table_txn 
                           context);
 }
 
-bool supervisor_is_runtime_awaited(struct supervisor *s)
+bool supervisor_deploy_waits_for_runtime(struct supervisor *s)
 {
     return s->containers >= PLACE_CONTAINERS_NO_RUNTIME &&
            node_peek(s->controller.edge, 0, find_deployment_needing_runtime, s) == ERR_EXISTS;

@@ -43,7 +43,7 @@ void changed_keys_clear(struct supervisor *s, struct changed_instance_keys *keys
 
 /* ---- one instance ---------------------------------------------------------------------------- */
 
-struct instance_rows {
+struct instance_assignment_and_report {
     bool is_here;
     bool has_report;
     struct fleet_instance instance;
@@ -52,10 +52,10 @@ struct instance_rows {
 
 static enum err read_instance_rows(const struct supervisor *s, struct table_txn *txn,
                                    const struct supervised_instance_key *key,
-                                   struct instance_rows *ret_rows)
+                                   struct instance_assignment_and_report *ret_rows)
 {
     struct fleet_row row;
-    *ret_rows = (struct instance_rows){.is_here = false};
+    *ret_rows = (struct instance_assignment_and_report){.is_here = false};
     enum err err = fleet_get_row(txn, FLEET_INSTANCE, bytes_of_str(key->name), key->number, &row);
     if (err == ERR_OK && row.instance.node == node_config(s->controller.node)->id &&
         !s->removal.is_removed) {
@@ -71,7 +71,7 @@ static enum err read_instance_rows(const struct supervisor *s, struct table_txn 
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static bool is_instance_ended_or_absent(const struct instance_rows *rows)
+static bool is_instance_ended_or_absent(const struct instance_assignment_and_report *rows)
 {
     return !rows->is_here || (rows->has_report && fleet_state_is_final(rows->report.state));
 }
@@ -95,7 +95,7 @@ static void load_instance_manifest(struct supervised_instance *it, struct table_
     }
     if (err != ERR_OK) {
         if (it->lifecycle.process == LIFECYCLE_NO_SHIM) {
-            supervised_give_up(it, why);
+            supervised_fail_permanently(it, why);
         }
         return;
     }
@@ -118,7 +118,7 @@ static void set_desired_state(struct supervised_instance *it, enum fleet_desired
 }
 
 static void apply_instance_rows(struct supervised_instance *it, struct table_txn *txn,
-                                uint64_t index, const struct instance_rows *rows)
+                                uint64_t index, const struct instance_assignment_and_report *rows)
 {
     const struct fleet_instance *instance = &rows->instance;
     it->lifecycle.freshness = it->supervisor->trust;
@@ -128,7 +128,7 @@ static void apply_instance_rows(struct supervised_instance *it, struct table_txn
     set_desired_state(it, it->lifecycle.is_end_recorded
                               ? FLEET_GONE
                               : (enum fleet_desired_state)instance->desired);
-    supervised_schedule(it);
+    supervised_schedule_evaluation(it);
     if (it->is_orphan) {
         return;
     }
@@ -140,7 +140,7 @@ static void apply_instance_rows(struct supervised_instance *it, struct table_txn
     it->memo.task = instance->task;
     it->lifecycle.runs_once = instance->role != FLEET_SERVER;
     it->lifecycle.was_started = rows->has_report && rows->report.state != FLEET_FETCHING;
-    supervised_set_stored_report(it, rows->has_report ? &rows->report : NULL);
+    supervised_note_committed_report(it, rows->has_report ? &rows->report : NULL);
     if (it->lifecycle.manifest == NULL) {
         load_instance_manifest(it, txn);
     }
@@ -157,7 +157,7 @@ static enum err sync_instance_with_rows(const struct desired_state_scan *scan,
 {
     struct supervisor *s = scan->supervisor;
     struct supervised_instance *it = supervised_find(s, key);
-    struct instance_rows rows;
+    struct instance_assignment_and_report rows;
     enum err err = read_instance_rows(s, scan->txn, key, &rows);
     if (err != ERR_OK || (it == NULL && is_instance_ended_or_absent(&rows))) {
         return err;
@@ -214,7 +214,7 @@ static enum err sync_changed_instances(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void on_rows_read_due(struct loop_timer *timer)
+static void on_desired_state_read_timer(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, rows.timer);
     enum err err = node_peek(s->controller.edge, 0, sync_changed_instances, s);
@@ -222,11 +222,12 @@ static void on_rows_read_due(struct loop_timer *timer)
         changed_keys_clear(s, &s->rows);
     } else {
         const clk_ns pause = err == ERR_INCOMPLETE ? CLK_MS(1) : READ_PAUSE;
-        loop_timer_after(s->controller.loop, timer, pause, on_rows_read_due);
+        loop_timer_after(s->controller.loop, timer, pause, on_desired_state_read_timer);
     }
 }
 
-void supervisor_reread_rows(struct supervisor *s, const struct supervised_instance_key *key)
+void supervisor_reread_desired_state(struct supervisor *s,
+                                     const struct supervised_instance_key *key)
 {
     if (key == NULL) {
         supervisor_schedule_offer(s);
@@ -234,7 +235,7 @@ void supervisor_reread_rows(struct supervisor *s, const struct supervised_instan
     /* If the shims could not be opened, following the rows would start a duplicate of each running
      * instance. */
     if (s->shims != NULL) {
-        changed_keys_add(s, &s->rows, key, on_rows_read_due);
+        changed_keys_add(s, &s->rows, key, on_desired_state_read_timer);
     }
 }
 
@@ -245,7 +246,7 @@ void supervisor_on_fleet_change(struct controller *controller, const struct appl
     struct fleet_row row;
     s->rows.index = change->index;
     if (change->below) {
-        supervisor_reread_rows(s, NULL);
+        supervisor_reread_desired_state(s, NULL);
         supervisor_reread_volumes(s);
     } else if (!fleet_key_decode(change->key, &row)) {
         return;
@@ -256,7 +257,7 @@ void supervisor_on_fleet_change(struct controller *controller, const struct appl
         supervisor_schedule_offer(s);
     } else if ((row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT) &&
                key_of_fleet_row(&row, &key)) {
-        supervisor_reread_rows(s, &key);
+        supervisor_reread_desired_state(s, &key);
     }
 }
 
@@ -273,7 +274,7 @@ static void renew_instance_lease(struct supervised_instance *it, struct table_tx
 {
     struct supervisor *s = it->supervisor;
     const clk_ns lease = it->manifest.lease;
-    struct instance_rows rows;
+    struct instance_assignment_and_report rows;
     /* Rows restored from a backup do not show a replacement instance that started after the backup,
      * so wait until its lease must have expired. */
     const bool may_have_successor = s->restored != 0 &&
@@ -333,7 +334,7 @@ static void on_quorum_read_done(struct node_reading *reading, enum err err,
         s->trust = LIFECYCLE_NO_QUORUM;
     }
     if (s->trust != before) {
-        supervisor_reread_rows(s, NULL);
+        supervisor_reread_desired_state(s, NULL);
     }
     MAP_FOREACH (node, &s->instances) {
         struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
@@ -360,7 +361,7 @@ void supervisor_request_quorum_read(struct supervisor *s)
     }
 }
 
-void supervisor_rows_close(struct supervisor *s)
+void supervisor_stop_desired_state_reads(struct supervisor *s)
 {
     if (s->is_reading) {
         node_read_cancel(s->controller.edge, &s->reading);

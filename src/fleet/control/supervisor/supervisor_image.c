@@ -106,11 +106,11 @@ static void on_blob_status(struct artifact_sync_local_copy_request *request, enu
     text_hide_controls((uint8_t *)note.text, strlen(note.text));
     blob->is_ready = err == ERR_OK;
     if (err == ERR_OK) {
-        supervised_schedule(it);
+        supervised_schedule_evaluation(it);
     } else if (it->lifecycle.process == LIFECYCLE_NO_SHIM && err == ERR_INCOMPLETE) {
-        supervised_set_message(it, bytes_of_str(note.text));
+        supervised_set_status_message(it, bytes_of_str(note.text));
     } else if (it->lifecycle.process == LIFECYCLE_NO_SHIM) {
-        supervised_give_up(it, note.text);
+        supervised_fail_permanently(it, note.text);
     }
 }
 

@@ -93,20 +93,20 @@ void supervised_free(struct supervised_instance *it)
     mem_free(it);
 }
 
-void supervised_set_message(struct supervised_instance *it, struct bytes text)
+void supervised_set_status_message(struct supervised_instance *it, struct bytes text)
 {
     mem_free(it->text);
     it->text = text.len > 0 ? mem_dup_bytes(text) : NULL;
-    supervised_schedule(it);
+    supervised_schedule_evaluation(it);
 }
 
-void supervised_give_up(struct supervised_instance *it, const char *why)
+void supervised_fail_permanently(struct supervised_instance *it, const char *why)
 {
     it->cause = FLEET_NOT_ENDED;
     it->memo.was_lost = false;
     lifecycle_set_process_state(&it->lifecycle, LIFECYCLE_GIVEN_UP, false,
                                 supervised_loop_time(it));
-    supervised_set_message(it, bytes_of_str(why));
+    supervised_set_status_message(it, bytes_of_str(why));
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
@@ -115,7 +115,7 @@ static void on_instance_drained(struct instance_drain_request *drain)
 {
     struct supervised_instance *it = CONTAINER_OF(drain, struct supervised_instance, drain);
     it->lifecycle.has_requests = false;
-    supervised_schedule(it);
+    supervised_schedule_evaluation(it);
 }
 
 static void drain_instance(struct supervised_instance *it)
@@ -138,13 +138,13 @@ static void execute_lifecycle_step(struct supervised_instance *it,
             (step->action == LIFECYCLE_PREPARE ? supervised_acquire_resources
                                                : supervised_launch)(it);
         }
-        supervised_schedule_at(it, it->retry_at > now ? it->retry_at : CLK_NEVER);
+        supervised_schedule_evaluation_at(it, it->retry_at > now ? it->retry_at : CLK_NEVER);
         break;
     case LIFECYCLE_CLAIM:
         it->lifecycle.is_claimed = true;
         /* evaluate again: an earlier server's claim on this one-shot run may be in the table by
          * now */
-        supervised_schedule(it);
+        supervised_schedule_evaluation(it);
         break;
     case LIFECYCLE_RESTART:
         shim_stop_run_as_failed(it->shim,
@@ -160,12 +160,12 @@ static void execute_lifecycle_step(struct supervised_instance *it,
         break;
     case LIFECYCLE_REPLACE_SHIM:
         supervised_reset_for_new_shim(it);
-        supervised_schedule(it);
+        supervised_schedule_evaluation(it);
         break;
     case LIFECYCLE_END:
         it->cause = step->cause;
         lifecycle_set_process_state(&it->lifecycle, LIFECYCLE_ENDED, false, now);
-        supervised_set_message(
+        supervised_set_status_message(
             it,
             bytes_of_str(step->cause == FLEET_LOST
                              ? "its shim process or its machine was lost, so it is not run again"
@@ -183,10 +183,10 @@ static void evaluate_instance(struct supervised_instance *it)
     loop_timer_cancel(s->controller.loop, &it->timer);
     supervised_restore_readiness(it);
     if (it->shim != NULL) {
-        supervised_static_hold_releases(it);
+        supervised_static_pin_old_releases(it);
     }
     (void)supervised_container_set_probes(it); /* a failure is reported at the launch */
-    supervised_check_passive_ready(it);
+    supervised_mark_ready_without_probe(it);
     /* A removed node can neither deregister an instance nor learn when the gateways have drained
      * its requests. */
     const bool is_member = !s->removal.is_removed;
@@ -196,13 +196,13 @@ static void evaluate_instance(struct supervised_instance *it)
     const struct lifecycle_step step =
         lifecycle_next_step(&it->lifecycle, supervised_loop_time(it));
     if (step.action == LIFECYCLE_FORGET) {
-        supervisor_reread_rows(s, &it->key);
-        supervised_retire_shim(it);
+        supervisor_reread_desired_state(s, &it->key);
+        supervised_detach_and_stop_shim(it);
         supervised_free(it);
         return;
     }
     it->state = step.state;
-    supervised_schedule_at(it, step.action == LIFECYCLE_RESTART ? CLK_NEVER : step.due);
+    supervised_schedule_evaluation_at(it, step.action == LIFECYCLE_RESTART ? CLK_NEVER : step.due);
     supervised_sync_registration(it, step.is_registered);
     execute_lifecycle_step(it, &step);
     supervised_probes_schedule(it);
@@ -224,7 +224,7 @@ static void evaluate_due_instances(struct loop_timer *timer)
     }
 }
 
-void supervised_schedule(struct supervised_instance *it)
+void supervised_schedule_evaluation(struct supervised_instance *it)
 {
     struct supervisor *s = it->supervisor;
     if (!list_linked(&it->due)) {
@@ -237,10 +237,10 @@ void supervised_schedule(struct supervised_instance *it)
 
 static void on_instance_due(struct loop_timer *timer)
 {
-    supervised_schedule(CONTAINER_OF(timer, struct supervised_instance, timer));
+    supervised_schedule_evaluation(CONTAINER_OF(timer, struct supervised_instance, timer));
 }
 
-void supervised_schedule_at(struct supervised_instance *it, clk_ns at)
+void supervised_schedule_evaluation_at(struct supervised_instance *it, clk_ns at)
 {
     if (at < (loop_timer_is_set(&it->timer) ? it->timer.node.key : CLK_NEVER)) {
         loop_timer_set(it->supervisor->controller.loop, &it->timer, at, on_instance_due);

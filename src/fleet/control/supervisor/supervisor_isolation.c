@@ -29,21 +29,22 @@ static void format_data_path(const struct supervisor *s, const char *name, char 
     (void)snprintf(dest, PATH_MAX, "%s/%s", node_config(s->controller.node)->data_dir, name);
 }
 
-static enum err append_shared_release(void *context, const struct fleet_row *row)
+static enum err append_unisolated_release(void *context, const struct fleet_row *row)
 {
     struct writer w = writer_of(context);
     write_u64(&w, row->release.created_ms);
     return w.err;
 }
 
-static enum err append_all_shared_releases(void *context, struct table_txn *txn)
+static enum err append_all_unisolated_releases(void *context, struct table_txn *txn)
 {
-    return fleet_each_row(txn, FLEET_RELEASE, bytes_of(NULL, 0), append_shared_release, context);
+    return fleet_each_row(txn, FLEET_RELEASE, bytes_of(NULL, 0), append_unisolated_release,
+                          context);
 }
 
 /* Saves the list of releases that keep the node's user. Blocks for one fdatasync, which is
  * acceptable because the list rarely changes. */
-static void save_shared_releases(struct supervisor *s)
+static void save_unisolated_releases(struct supervisor *s)
 {
     char draft[PATH_MAX];
     char path[PATH_MAX];
@@ -70,13 +71,13 @@ void supervisor_isolation_open(struct supervisor *s)
     const bool has_run_services = access(path, F_OK) == 0;
     if (!s->is_list_saved && has_run_services &&
         spawner_explain_no_isolation(s->deps.spawner) == NULL &&
-        node_peek(s->controller.edge, 0, append_all_shared_releases, &s->shared_releases) ==
+        node_peek(s->controller.edge, 0, append_all_unisolated_releases, &s->shared_releases) ==
             ERR_OK) {
-        save_shared_releases(s);
+        save_unisolated_releases(s);
     }
 }
 
-static bool is_shared_user_release(const struct supervisor *s, clk_ms made_ms)
+static bool is_unisolated_release(const struct supervisor *s, clk_ms made_ms)
 {
     struct reader r = reader_of(buf_bytes(&s->shared_releases));
     while (reader_left(&r) >= sizeof(uint64_t)) {
@@ -87,7 +88,7 @@ static bool is_shared_user_release(const struct supervisor *s, clk_ms made_ms)
     return false;
 }
 
-struct same_release_search {
+struct identical_release_search {
     const struct supervisor *supervisor;
     struct fleet_release wanted;
     bool is_found;
@@ -95,11 +96,11 @@ struct same_release_search {
 
 static enum err find_same_release(void *context, const struct fleet_row *row)
 {
-    struct same_release_search *search = context;
+    struct identical_release_search *search = context;
     search->is_found =
         search->is_found || (bytes_eq(row->release.manifest, search->wanted.manifest) &&
                              bytes_eq(row->release.artifact, search->wanted.artifact) &&
-                             is_shared_user_release(search->supervisor, row->release.created_ms));
+                             is_unisolated_release(search->supervisor, row->release.created_ms));
     return ERR_OK;
 }
 
@@ -110,7 +111,7 @@ bool supervised_gets_own_user(const struct supervised_instance *it, struct table
         return false;
     }
     const struct bytes name = bytes_of_str(it->key.name);
-    struct same_release_search search = {.supervisor = s};
+    struct identical_release_search search = {.supervisor = s};
     struct fleet_row row;
     enum err err = fleet_get_row(txn, FLEET_RELEASE, name, it->memo.release, &row);
     if (err == ERR_OK) {
@@ -119,12 +120,12 @@ bool supervised_gets_own_user(const struct supervised_instance *it, struct table
     }
     /* Add this release to the list too, because the identical earlier release is not kept
      * forever. */
-    if (err == ERR_OK && search.is_found && !is_shared_user_release(s, row.release.created_ms) &&
-        append_shared_release(&s->shared_releases, &row) == ERR_OK) {
+    if (err == ERR_OK && search.is_found && !is_unisolated_release(s, row.release.created_ms) &&
+        append_unisolated_release(&s->shared_releases, &row) == ERR_OK) {
         s->is_list_saved = false;
     }
     if (!s->is_list_saved) {
-        save_shared_releases(s);
+        save_unisolated_releases(s);
     }
     return !search.is_found;
 }

@@ -37,11 +37,11 @@ static void on_release_files_status(struct artifact_sync_local_copy_request *req
     const bool waits = it->lifecycle.process == LIFECYCLE_NO_SHIM;
     if (err == ERR_OK) {
         it->dir = mem_strdup(text);
-        supervised_schedule(it);
+        supervised_schedule_evaluation(it);
     } else if (waits && err == ERR_INCOMPLETE) {
-        supervised_set_message(it, bytes_of_str(text));
+        supervised_set_status_message(it, bytes_of_str(text));
     } else if (waits) {
-        supervised_give_up(it, text);
+        supervised_fail_permanently(it, text);
     }
 }
 
@@ -59,10 +59,10 @@ static void handle_launch_failure(struct supervised_instance *it, enum err err,
 {
     if (err == ERR_FULL || err == ERR_IN_USE || err == ERR_EXISTS || err == ERR_INCOMPLETE) {
         it->retry_at = supervised_loop_time(it) + SUPERVISOR_RETRY_DELAY;
-        supervised_set_message(it,
-                               bytes_of_str(note->text[0] != '\0' ? note->text : err_text(err)));
+        supervised_set_status_message(
+            it, bytes_of_str(note->text[0] != '\0' ? note->text : err_text(err)));
     } else {
-        supervised_give_up(it, note->text[0] != '\0' ? note->text : err_text(err));
+        supervised_fail_permanently(it, note->text[0] != '\0' ? note->text : err_text(err));
     }
 }
 
@@ -71,7 +71,7 @@ void supervised_acquire_resources(struct supervised_instance *it)
     struct supervisor *s = it->supervisor;
     struct err_note note = {{0}};
     if (s->cfg.is_off) {
-        supervised_give_up(it, "deployments are disabled on this node (--fleet off)");
+        supervised_fail_permanently(it, "deployments are disabled on this node (--fleet off)");
         return;
     }
     if (it->artifact.len > 0 && it->dir == NULL) {
@@ -82,7 +82,7 @@ void supervised_acquire_resources(struct supervised_instance *it)
         }
         return;
     }
-    if (!supervised_image_prepare(it) || !supervised_static_prepare(it) ||
+    if (!supervised_image_prepare(it) || !supervised_static_await_old_releases(it) ||
         !supervised_volumes_prepare(it)) {
         return;
     }
@@ -104,14 +104,14 @@ void supervised_acquire_resources(struct supervised_instance *it)
         }
     }
     it->lifecycle.is_prepared = true;
-    supervised_set_message(it, bytes_of(NULL, 0));
+    supervised_set_status_message(it, bytes_of(NULL, 0));
 }
 
 void supervised_release_resources(struct supervised_instance *it)
 {
     artifact_sync_cancel_request(&it->files_request);
     supervised_image_release(it);
-    supervised_static_release(it);
+    supervised_static_free_old_releases(it);
     mem_free(it->dir);
     supervised_network_release(it);
     for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
@@ -211,25 +211,25 @@ static void add_identity_variables(struct launch_context *launch)
                            it->memo.mapped_count > 0 ? "0.0.0.0" : net_ip_format(&s->host, host));
 }
 
-struct dependency_listener {
+struct listener_for_needs_entry {
     const char *flag;
     const struct net_addr *addr;
 };
 
-static struct dependency_listener frontend_for_dependency(const struct supervisor_deps *deps,
-                                                          struct bytes need)
+static struct listener_for_needs_entry frontend_for_dependency(const struct supervisor_deps *deps,
+                                                               struct bytes need)
 {
     if (bytes_has_prefix(need, MANIFEST_QUEUE)) {
-        return (struct dependency_listener){"nats", &deps->nats};
+        return (struct listener_for_needs_entry){"nats", &deps->nats};
     }
     if (!bytes_has_prefix(need, MANIFEST_REGISTRY)) {
-        return (struct dependency_listener){"gateway", &deps->gateway};
+        return (struct listener_for_needs_entry){"gateway", &deps->gateway};
     }
     const struct bytes protocol = bytes_from(need, MANIFEST_REGISTRY.len);
-    return bytes_eq_str(protocol, "consul") ? (struct dependency_listener){"http", &deps->http}
+    return bytes_eq_str(protocol, "consul") ? (struct listener_for_needs_entry){"http", &deps->http}
            : bytes_eq_str(protocol, "eureka")
-               ? (struct dependency_listener){"eureka", &deps->eureka}
-               : (struct dependency_listener){"zookeeper", &deps->zookeeper};
+               ? (struct listener_for_needs_entry){"eureka", &deps->eureka}
+               : (struct listener_for_needs_entry){"zookeeper", &deps->zookeeper};
 }
 
 const struct net_addr *supervisor_dependency_listener(const struct supervisor *s, struct bytes need)
@@ -240,7 +240,7 @@ const struct net_addr *supervisor_dependency_listener(const struct supervisor *s
 static void add_stable_port_variables(struct launch_context *launch, struct bytes service)
 {
     const struct supervised_instance *it = launch->it;
-    const struct stable_port *link = supervisor_stable_port_find(it->supervisor, service);
+    const struct service_relay_port *link = supervisor_stable_port_find(it->supervisor, service);
     if (link != NULL) {
         const uint32_t host = it->memo.mapped_count > 0 ? NETPLAN_GATEWAY : NETPLAN_LOOPBACK;
         add_formatted_variable(launch, "%.*s_HOST=" NETPLAN_IP, BYTES_PRINT(service),
@@ -262,8 +262,8 @@ static void add_dependency_urls(struct launch_context *launch, uint32_t level)
     char addr[NET_ADDR_TEXT_MAX];
     for (uint32_t i = 0; i < needs.count; i++) {
         const struct bytes need = needs.at[i].name;
-        const struct dependency_listener frontend = frontend_for_dependency(deps, need);
-        const struct net_addr seen = supervised_listener_address(launch->it, frontend.addr);
+        const struct listener_for_needs_entry frontend = frontend_for_dependency(deps, need);
+        const struct net_addr seen = supervised_reachable_listener_addr(launch->it, frontend.addr);
         if (frontend.addr->len == 0) {
             launch->err = err_note_set(launch->note, ERR_UNSUPPORTED,
                                        "the service needs %.*s, but --%s is disabled on this node",
@@ -308,7 +308,8 @@ static enum err add_role_variables(struct launch_context *launch, struct table_t
         }
         if (row.report.address.len > 0) {
             char text[NET_ADDR_TEXT_MAX];
-            const struct bytes seen = supervised_peer_address(launch->it, row.report.address, text);
+            const struct bytes seen =
+                supervised_container_peer_address(launch->it, row.report.address, text);
             add_formatted_variable(launch, "URL=http://%.*s", BYTES_PRINT(seen));
         }
     } else if (it->memo.role == FLEET_TASK) {
@@ -381,7 +382,7 @@ static void add_telemetry_variables(struct launch_context *launch)
 /* Builds the instance's environment. Variables from the service file override all generated
  * variables except the port variables, and both override those of an image. The OTEL_*
  * defaults yield to all others. */
-static enum err make_environment(void *context, struct table_txn *txn)
+static enum err build_instance_env_variables(void *context, struct table_txn *txn)
 {
     struct launch_context *launch = context;
     const struct supervised_instance *it = launch->it;
@@ -516,7 +517,7 @@ static void free_launch_context(struct launch_context *launch)
 static enum err start_shim(struct launch_context *launch)
 {
     struct supervised_instance *it = launch->it;
-    TRY(node_peek(it->supervisor->controller.edge, 0, make_environment, launch));
+    TRY(node_peek(it->supervisor->controller.edge, 0, build_instance_env_variables, launch));
     TRY(open_inherited_sockets(launch));
     struct shim_spec spec = build_shim_spec(launch);
     const enum err err =

@@ -17,14 +17,16 @@
 
 /* ---- stable ports ---------------------------------------------------------------------------- */
 
-static struct stable_port *stable_port_at(const struct supervisor *s, size_t offset)
+static struct service_relay_port *stable_port_at(const struct supervisor *s, size_t offset)
 {
-    return (struct stable_port *)(void *)(s->network->stable_ports.data + offset);
+    return (struct service_relay_port *)(void *)(s->network->stable_ports.data + offset);
 }
 
-struct stable_port *supervisor_stable_port_find(const struct supervisor *s, struct bytes name)
+struct service_relay_port *supervisor_stable_port_find(const struct supervisor *s,
+                                                       struct bytes name)
 {
-    for (size_t at = 0; at < s->network->stable_ports.len; at += sizeof(struct stable_port)) {
+    for (size_t at = 0; at < s->network->stable_ports.len;
+         at += sizeof(struct service_relay_port)) {
         if (bytes_eq_str(name, stable_port_at(s, at)->name)) {
             return stable_port_at(s, at);
         }
@@ -52,7 +54,8 @@ static enum err save_stable_ports(const struct supervisor *s, struct err_note *n
     }
     buf_init(&file, s->network->stable_ports.max);
     struct writer w = writer_of(&file);
-    for (size_t at = 0; at < s->network->stable_ports.len; at += sizeof(struct stable_port)) {
+    for (size_t at = 0; at < s->network->stable_ports.len;
+         at += sizeof(struct service_relay_port)) {
         write_blob(&w, bytes_of_str(stable_port_at(s, at)->name));
         write_u16(&w, stable_port_at(s, at)->port.number);
     }
@@ -70,7 +73,7 @@ static enum err save_stable_ports(const struct supervisor *s, struct err_note *n
 
 static enum err add_stable_port(struct supervisor *s, struct bytes name, struct allocated_port port)
 {
-    struct stable_port link = {.port = port};
+    struct service_relay_port link = {.port = port};
     enum err err = bytes_to_cstr(name, link.name, sizeof(link.name));
     if (err == ERR_OK) {
         err = buf_append(&s->network->stable_ports, bytes_of(&link, sizeof(link)));
@@ -91,7 +94,8 @@ void supervisor_stable_ports_load(struct supervisor *s)
     for (struct reader r = reader_of(buf_bytes(&file)); err == ERR_OK && reader_left(&r) > 0;) {
         const struct bytes name = read_blob(&r, MANIFEST_NAME_MAX);
         const uint16_t number = read_u16(&r);
-        err = number != 0 ? add_stable_port(s, name, ports_reclaim(number)) : ERR_CORRUPT;
+        err = number != 0 ? add_stable_port(s, name, ports_reserve_after_restart(number))
+                          : ERR_CORRUPT;
     }
     buf_done(&file);
 }
@@ -102,11 +106,11 @@ void supervisor_stable_ports_prune(struct supervisor *s)
     const size_t before = links->len;
     for (size_t at = 0; at < links->len;) {
         if (stable_port_at(s, at)->is_used) {
-            at += sizeof(struct stable_port);
+            at += sizeof(struct service_relay_port);
             continue;
         }
         ports_release(&s->ports, &stable_port_at(s, at)->port);
-        links->len -= sizeof(struct stable_port);
+        links->len -= sizeof(struct service_relay_port);
         *stable_port_at(s, at) = *stable_port_at(s, links->len);
     }
     if (links->len != before) {
@@ -147,7 +151,7 @@ static enum err allocate_stable_ports(struct supervised_instance *it, bool *ret_
         err = save_stable_ports(s, note);
     }
     while (err != ERR_OK && links->len > before) {
-        links->len -= sizeof(struct stable_port);
+        links->len -= sizeof(struct service_relay_port);
         ports_release(&s->ports, &stable_port_at(s, links->len)->port);
     }
     return err;
@@ -174,7 +178,7 @@ static bool add_container_port(struct instance_saved_state *memo, struct bytes t
     return true;
 }
 
-static uint16_t lower_tcp_port(uint16_t lowest, struct bytes text)
+static uint16_t min_tcp_port(uint16_t lowest, struct bytes text)
 {
     struct manifest_port port;
     const bool is_lower =
@@ -188,10 +192,10 @@ static uint16_t find_main_port(const struct manifest *m, const struct image_stri
     uint16_t named = 0;
     uint16_t lowest = 0;
     for (size_t i = 0; i < exposed->count; i++) {
-        lowest = lower_tcp_port(lowest, exposed->items[i]);
+        lowest = min_tcp_port(lowest, exposed->items[i]);
     }
     for (uint32_t i = 0; i < m->publish.count; i++) {
-        named = lower_tcp_port(named, m->publish.at[i].name);
+        named = min_tcp_port(named, m->publish.at[i].name);
     }
     return m->port != 0 ? (uint16_t)m->port : lowest != 0 ? lowest : named;
 }
@@ -295,15 +299,15 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
     }
     supervised_network_release(it);
     if (err == ERR_OK || err == ERR_UNSUPPORTED) {
-        supervised_give_up(it, err == ERR_OK ? network->warning.text : note.text);
+        supervised_fail_permanently(it, err == ERR_OK ? network->warning.text : note.text);
     } else {
         it->retry_at = supervised_loop_time(it) + SUPERVISOR_RETRY_DELAY;
-        supervised_set_message(it, bytes_of_str(note.text));
+        supervised_set_status_message(it, bytes_of_str(note.text));
     }
     return false;
 }
 
-bool supervised_is_worker(const struct supervised_instance *it)
+bool supervised_is_portless_worker(const struct supervised_instance *it)
 {
     return it->memo.may_be_worker &&
            supervised_loop_time(it) >= it->lifecycle.process_at + WORKER_AFTER;
@@ -324,8 +328,8 @@ struct bytes supervised_ports_text(const struct supervised_instance *it,
 
 /* ---- addresses as an instance sees them ------------------------------------------------------ */
 
-struct net_addr supervised_listener_address(const struct supervised_instance *it,
-                                            const struct net_addr *listener)
+struct net_addr supervised_reachable_listener_addr(const struct supervised_instance *it,
+                                                   const struct net_addr *listener)
 {
     const bool is_container = it->memo.mapped_count > 0;
     if (!net_addr_is_any(listener) && !(is_container && net_addr_is_loopback(listener))) {
@@ -338,8 +342,8 @@ struct net_addr supervised_listener_address(const struct supervised_instance *it
         .len = sizeof(struct sockaddr_in)};
 }
 
-struct bytes supervised_peer_address(struct supervised_instance *it, struct bytes address,
-                                     char dest[NET_ADDR_TEXT_MAX])
+struct bytes supervised_container_peer_address(struct supervised_instance *it, struct bytes address,
+                                               char dest[NET_ADDR_TEXT_MAX])
 {
     struct net_addr addr;
     if (it->memo.mapped_count == 0 || net_addr_parse(address, &addr) != ERR_OK ||

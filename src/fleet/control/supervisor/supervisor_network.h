@@ -19,7 +19,7 @@ _Static_assert((int)NETWORK_PORTS_TEXT_MAX <= (int)REGISTRY_META_VALUE_MAX,
                "the registry holds all ports of a container");
 
 /* A port of this node that leads to the service `name`, for the instances that need it. */
-struct stable_port {
+struct service_relay_port {
     char name[MANIFEST_NAME_MAX + 1];
     struct allocated_port port;
     bool is_used;
@@ -37,7 +37,7 @@ struct resolved_host {
 /* A node's stable ports, its network plan, and its connection to the router. */
 struct supervisor_network {
     struct supervisor *supervisor;
-    struct buf stable_ports; /* array of struct stable_port */
+    struct buf stable_ports; /* array of struct service_relay_port */
     struct resolver *resolver;
     struct resolved_host *hosts; /* NETWORK_HOSTS_MAX of them; allocated with `resolver` */
     bool has_unknown_address; /* true if the last plan omits an instance whose address is unknown */
@@ -68,18 +68,19 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed);
 void supervised_network_release(struct supervised_instance *it);
 /* True if the instance is a container that names no port and has run for a while, so that it counts
  * as a worker and needs no open port in order to be ready. */
-bool supervised_is_worker(const struct supervised_instance *it);
+bool supervised_is_portless_worker(const struct supervised_instance *it);
 /* Formats the value for NETWORK_META_PORTS. */
 struct bytes supervised_ports_text(const struct supervised_instance *it,
                                    char dest[NETWORK_PORTS_TEXT_MAX]);
 /* Returns the address at which the instance reaches a listener of this node. */
-struct net_addr supervised_listener_address(const struct supervised_instance *it,
-                                            const struct net_addr *listener);
+struct net_addr supervised_reachable_listener_addr(const struct supervised_instance *it,
+                                                   const struct net_addr *listener);
 /* Returns the address at which the instance reaches the instance with the HOST:PORT `address`. */
-struct bytes supervised_peer_address(struct supervised_instance *it, struct bytes address,
-                                     char dest[NET_ADDR_TEXT_MAX]);
+struct bytes supervised_container_peer_address(struct supervised_instance *it, struct bytes address,
+                                               char dest[NET_ADDR_TEXT_MAX]);
 /* Returns the node's stable port for the service `name`, or NULL if it has none. */
-struct stable_port *supervisor_stable_port_find(const struct supervisor *s, struct bytes name);
+struct service_relay_port *supervisor_stable_port_find(const struct supervisor *s,
+                                                       struct bytes name);
 void supervisor_stable_ports_load(struct supervisor *s);
 /* Gives back the stable ports whose `is_used` is false. */
 void supervisor_stable_ports_prune(struct supervisor *s);

@@ -66,7 +66,8 @@ static struct netplan_endpoint target_of_listener(const struct net_addr *listene
 
 /* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
  * 0 and needs no entry. */
-static void plan_listener(struct plan_builder *p, uint16_t slot, const struct net_addr *listener)
+static void plan_container_loopback_access(struct plan_builder *p, uint16_t slot,
+                                           const struct net_addr *listener)
 {
     const struct netplan_endpoint target = target_of_listener(listener);
     if (slot != 0 && netplan_is_loopback(target.address)) {
@@ -78,7 +79,7 @@ static void plan_listener(struct plan_builder *p, uint16_t slot, const struct ne
     }
 }
 
-static void plan_instance(struct plan_builder *p, const struct supervised_instance *it)
+static void plan_instance_ports(struct plan_builder *p, const struct supervised_instance *it)
 {
     const uint16_t slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0;
     for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
@@ -95,13 +96,14 @@ static void plan_instance(struct plan_builder *p, const struct supervised_instan
     }
     for (uint32_t i = 0; it->lifecycle.manifest != NULL && i < it->manifest.needs.count; i++) {
         const struct bytes need = it->manifest.needs.at[i].name;
-        struct stable_port *link = supervisor_stable_port_find(p->supervisor, need);
+        struct service_relay_port *link = supervisor_stable_port_find(p->supervisor, need);
         if (link != NULL) {
             link->is_used = true;
         }
-        plan_listener(p, slot, supervisor_dependency_listener(p->supervisor, need));
+        plan_container_loopback_access(p, slot,
+                                       supervisor_dependency_listener(p->supervisor, need));
     }
-    plan_listener(p, slot, &p->supervisor->deps.otlp);
+    plan_container_loopback_access(p, slot, &p->supervisor->deps.otlp);
 }
 
 /* ---- the instances of a service -------------------------------------------------------------- */
@@ -202,7 +204,8 @@ static struct manifest_port backend_port_at(const struct plan_builder *p, size_t
 /* Writes an entry whose targets are the port `number` of all backends; 0 selects the registered
  * port. A packet is translated only once on a machine, so the target for a container of this
  * machine is the container itself. */
-static void plan_backends(struct plan_builder *p, struct netplan_entry entry, uint16_t number)
+static void write_entry_for_backends(struct plan_builder *p, struct netplan_entry entry,
+                                     uint16_t number)
 {
     struct writer w = writer_from_start(&p->targets);
     for (size_t at = 0; at < p->backends.len; at += sizeof(struct service_backend)) {
@@ -259,7 +262,7 @@ static void plan_virtual_ports(struct plan_builder *p, uint32_t address)
                                             .port = port.number};
         if (!p->is_planned[port.is_udp][port.number]) {
             p->is_planned[port.is_udp][port.number] = true;
-            plan_backends(p, entry, port.number);
+            write_entry_for_backends(p, entry, port.number);
         }
     }
     for (size_t i = 0; i < count; i++) {
@@ -278,7 +281,7 @@ static void plan_published_ports(struct plan_builder *p, struct bytes name)
                                                 .port = port.node_port != 0 ? port.node_port
                                                                             : port.number,
                                                 .name = name};
-            plan_backends(p, entry, port.number);
+            write_entry_for_backends(p, entry, port.number);
         }
     }
 }
@@ -309,7 +312,7 @@ static enum err plan_service(void *context, const struct fleet_row *row)
 {
     struct plan_builder *p = context;
     const struct fleet_rollout_state *d = &row->deployment;
-    struct stable_port *link = supervisor_stable_port_find(p->supervisor, row->name);
+    struct service_relay_port *link = supervisor_stable_port_find(p->supervisor, row->name);
     if (link != NULL) {
         link->is_used = true;
     }
@@ -334,18 +337,19 @@ static enum err plan_service(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static enum err plan_stable_port(struct plan_builder *p, const struct stable_port *link)
+static enum err plan_service_relay_port(struct plan_builder *p,
+                                        const struct service_relay_port *link)
 {
     struct netplan_entry entry = {.kind = NETPLAN_RELAY,
                                   .address = NETPLAN_LOOPBACK,
                                   .port = link->port.number,
                                   .name = bytes_of_str(link->name)};
     TRY(find_backends(p, entry.name));
-    plan_backends(p, entry, 0);
+    write_entry_for_backends(p, entry, 0);
     if (p->has_containers) {
         entry.kind = NETPLAN_SERVICE;
         entry.address = NETPLAN_GATEWAY;
-        plan_backends(p, entry, 0);
+        write_entry_for_backends(p, entry, 0);
     }
     return ERR_OK;
 }
@@ -354,7 +358,7 @@ static enum err plan_from_tables(void *context, struct table_txn *txn)
 {
     struct plan_builder *p = context;
     struct supervisor *s = p->supervisor;
-    struct stable_port *links = (void *)s->network->stable_ports.data;
+    struct service_relay_port *links = (void *)s->network->stable_ports.data;
     uint64_t index = 0;
     TRY(table_applied(txn, &index));
     if (index < s->network->index) {
@@ -366,7 +370,7 @@ static enum err plan_from_tables(void *context, struct table_txn *txn)
         links[i].is_used = false;
     }
     MAP_FOREACH (node, &s->instances) {
-        plan_instance(p, CONTAINER_OF(node, struct supervised_instance, by_key));
+        plan_instance_ports(p, CONTAINER_OF(node, struct supervised_instance, by_key));
     }
     p->own_address = p->has_containers ? resolve_host_ipv4(s, bytes_of_str(s->advertised_host)) : 0;
     if (!s->removal.is_removed) {
@@ -374,7 +378,7 @@ static enum err plan_from_tables(void *context, struct table_txn *txn)
     }
     supervisor_stable_ports_prune(s);
     for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
-        TRY(plan_stable_port(p, &links[i]));
+        TRY(plan_service_relay_port(p, &links[i]));
     }
     return p->plan.err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }

@@ -28,7 +28,7 @@ enum {
 
 struct output_batch {
     struct list link;
-    struct supervised_output *output;
+    struct instance_log_forwarder *output;
     struct ingest_push push;
     uint64_t end;    /* spool offset just past the batch */
     int64_t skew_ns; /* clock skew to subtract from the timestamps of the batch's lines */
@@ -36,7 +36,7 @@ struct output_batch {
 };
 
 /* Forwards one shim's output. It outlives the instance until the output is stored or discarded. */
-struct supervised_output {
+struct instance_log_forwarder {
     struct list link;
     struct supervisor *supervisor;
     struct supervised_instance *instance; /* the instance; NULL if the shim has been retired */
@@ -63,13 +63,13 @@ struct supervised_output {
 
 static void forward_output(struct loop_timer *timer);
 
-static void schedule_forwarding(struct supervised_output *output, clk_ns pause)
+static void schedule_forwarding(struct instance_log_forwarder *output, clk_ns pause)
 {
     struct loop *loop = output->supervisor->controller.loop;
     loop_timer_set(loop, &output->timer, loop_clock() + pause, forward_output);
 }
 
-static void log_lost_lines(const struct supervised_output *output, const char *why)
+static void log_lost_lines(const struct instance_log_forwarder *output, const char *why)
 {
     log_event(LOG_INSTANCE_LINES_LOST, "instance=%s-%u detail=%s", output->key.name,
               output->key.number, why);
@@ -77,7 +77,7 @@ static void log_lost_lines(const struct supervised_output *output, const char *w
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
-static void drop_output_batches(struct supervised_output *output)
+static void drop_output_batches(struct instance_log_forwarder *output)
 {
     LIST_DRAIN (struct output_batch, batch, &output->batches, link) {
         if (batch->push.run != NULL) {
@@ -92,7 +92,7 @@ static void drop_output_batches(struct supervised_output *output)
 static void on_batch_stored(struct ingest_push *push, enum err err)
 {
     struct output_batch *batch = CONTAINER_OF(push, struct output_batch, push);
-    struct supervised_output *output = batch->output;
+    struct instance_log_forwarder *output = batch->output;
     if (err != ERR_OK) {
         drop_output_batches(output);
         schedule_forwarding(output, SUPERVISOR_RETRY_DELAY);
@@ -118,7 +118,7 @@ static void on_batch_stored(struct ingest_push *push, enum err err)
 }
 
 /* Describes the lines that will form the next batch. */
-struct pending_output_batch {
+struct next_batch_extent {
     uint64_t slot;
     size_t bytes;
     size_t lines;
@@ -129,7 +129,7 @@ struct pending_output_batch {
 
 static bool extend_batch_by_line(void *context, const struct shim_output_line *line)
 {
-    struct pending_output_batch *extent = context;
+    struct next_batch_extent *extent = context;
     extent->slot = extent->lines == 0 ? line->unix_ns / SLOT : extent->slot;
     extent->is_closed = line->unix_ns / SLOT != extent->slot || extent->bytes >= OUTPUT_BATCH_BYTES;
     if (!extent->is_closed) {
@@ -167,7 +167,7 @@ static bool write_batch_line(void *context, const struct shim_output_line *line)
  * the moment. */
 static bool write_batch_stream(struct output_batch *batch, enum shim_output_stream stream)
 {
-    const struct supervised_output *output = batch->output;
+    const struct instance_log_forwarder *output = batch->output;
     const struct bytes service = bytes_of_str(output->key.name);
     char id[FLEET_ID_MAX];
     char numbers[3][TEXT_U64_MAX];
@@ -196,7 +196,7 @@ static bool write_batch_stream(struct output_batch *batch, enum shim_output_stre
  * The slot may date from before, during or after the latest skew, so this picks the correction that
  * puts the slot closest to now but not in the future. The skew is rounded to whole seconds, so that
  * a server that rereads the lines builds identical batches. */
-static int64_t clock_skew_of_slot(struct supervised_output *output, uint64_t slot)
+static int64_t clock_skew_of_slot(struct instance_log_forwarder *output, uint64_t slot)
 {
     const int64_t second = (int64_t)CLK_S(1);
     const int64_t now = (int64_t)CLK_MS(clk_wall_ms());
@@ -214,8 +214,8 @@ static int64_t clock_skew_of_slot(struct supervised_output *output, uint64_t slo
 
 /* Sends the batch described by `extent` to the log store. Returns false if the caller must retry
  * later. */
-static bool push_output_batch(struct supervised_output *output,
-                              const struct pending_output_batch *extent, uint64_t end)
+static bool push_output_batch(struct instance_log_forwarder *output,
+                              const struct next_batch_extent *extent, uint64_t end)
 {
     const struct supervisor *s = output->supervisor;
     char name[sizeof("service:") + MANIFEST_NAME_MAX];
@@ -245,7 +245,7 @@ static bool push_output_batch(struct supervised_output *output,
 
 /* ---- a shim's output ------------------------------------------------------------------------- */
 
-static void free_output(struct supervised_output *output)
+static void free_output(struct instance_log_forwarder *output)
 {
     drop_output_batches(output);
     loop_timer_cancel(output->supervisor->controller.loop, &output->timer);
@@ -255,7 +255,7 @@ static void free_output(struct supervised_output *output)
 
 /* True if all lines of the time slot are in the spool, which is certain once the shim has responded
  * after the slot ended. Otherwise schedules the next step towards that response. */
-static bool is_time_slot_complete(struct supervised_output *output, uint64_t slot)
+static bool is_time_slot_complete(struct instance_log_forwarder *output, uint64_t slot)
 {
     if (output->slot != slot) {
         const uint64_t ends = (slot + 1) * SLOT;
@@ -276,7 +276,7 @@ static bool is_time_slot_complete(struct supervised_output *output, uint64_t slo
 
 /* Skips a corrupt part of the spool. Called when no line could be read before offset `end`. Without
  * the skip, the lines after the corruption would never be reached. */
-static void skip_corrupt_spool(struct supervised_output *output, uint64_t end)
+static void skip_corrupt_spool(struct instance_log_forwarder *output, uint64_t end)
 {
     if (output->batch_count == 0 && end > shim_status(output->shim)->acknowledged) {
         log_lost_lines(output, "the instance's log spool is corrupt");
@@ -287,11 +287,12 @@ static void skip_corrupt_spool(struct supervised_output *output, uint64_t end)
 
 static void forward_output(struct loop_timer *timer)
 {
-    struct supervised_output *output = CONTAINER_OF(timer, struct supervised_output, timer);
+    struct instance_log_forwarder *output =
+        CONTAINER_OF(timer, struct instance_log_forwarder, timer);
     struct shim *shim = output->shim;
     const bool is_over = shim_status(shim)->state >= SHIM_ENDED;
     const clk_ns now = loop_now(output->supervisor->controller.loop);
-    struct pending_output_batch extent = {0};
+    struct next_batch_extent extent = {0};
     if (output->batch_count == BATCHES_AT_ONCE) {
         return;
     }
@@ -314,7 +315,7 @@ static void forward_output(struct loop_timer *timer)
     }
 }
 
-void supervised_output_changed(struct supervised_output *output)
+void supervised_output_changed(struct instance_log_forwarder *output)
 {
     const struct shim_status *status = shim_status(output->shim);
     const clk_ns now = loop_now(output->supervisor->controller.loop);
@@ -330,36 +331,36 @@ void supervised_output_changed(struct supervised_output *output)
     }
 }
 
-struct supervised_output *supervised_output_new(struct supervisor *s, struct shim *shim,
-                                                const struct supervised_instance_key *key,
-                                                const struct instance_saved_state *memo)
+struct instance_log_forwarder *supervised_output_new(struct supervisor *s, struct shim *shim,
+                                                     const struct supervised_instance_key *key,
+                                                     const struct instance_saved_state *memo)
 {
-    struct supervised_output *output = mem_alloc(sizeof(*output));
-    *output = (struct supervised_output){.supervisor = s,
-                                         .shim = shim,
-                                         .key = *key,
-                                         .release = memo->release,
-                                         .role = memo->role,
-                                         .run = memo->run,
-                                         .task = memo->task};
+    struct instance_log_forwarder *output = mem_alloc(sizeof(*output));
+    *output = (struct instance_log_forwarder){.supervisor = s,
+                                              .shim = shim,
+                                              .key = *key,
+                                              .release = memo->release,
+                                              .role = memo->role,
+                                              .run = memo->run,
+                                              .task = memo->task};
     list_init(&output->batches);
     list_push_back(&s->outputs, &output->link);
     shim_set_user_data(shim, output);
     return output;
 }
 
-struct supervised_instance *supervised_output_instance(const struct supervised_output *output)
+struct supervised_instance *supervised_output_instance(const struct instance_log_forwarder *output)
 {
     return output->instance;
 }
 
-void supervised_output_set_instance(struct supervised_output *output,
+void supervised_output_set_instance(struct instance_log_forwarder *output,
                                     struct supervised_instance *it)
 {
     output->instance = it;
 }
 
-void supervised_output_retire(struct supervised_output *output)
+void supervised_output_retire(struct instance_log_forwarder *output)
 {
     output->instance = NULL;
     output->moved_at = loop_now(output->supervisor->controller.loop);
@@ -370,6 +371,6 @@ void supervised_output_retire(struct supervised_output *output)
 void supervisor_outputs_close(struct supervisor *s)
 {
     LIST_FOREACH_SAFE (link, after, &s->outputs) {
-        free_output(CONTAINER_OF(link, struct supervised_output, link));
+        free_output(CONTAINER_OF(link, struct instance_log_forwarder, link));
     }
 }

@@ -91,7 +91,7 @@ enum err ports_allocate(struct port_allocator *ports, const struct net_addr *hos
                         ports->first, ports->last);
 }
 
-struct allocated_port ports_reclaim(uint16_t number)
+struct allocated_port ports_reserve_after_restart(uint16_t number)
 {
     struct allocated_port port = {.number = number, .claim = -1};
     enum err err = claim_port(number, &port.claim);

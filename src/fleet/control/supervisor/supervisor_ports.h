@@ -36,7 +36,7 @@ void ports_done(struct port_allocator *ports);
 ERR_CHECKED enum err ports_allocate(struct port_allocator *ports, const struct net_addr *host,
                                     struct allocated_port *ret_port, struct err_note *note);
 /* Claims port `number` again for an instance that is already running. */
-struct allocated_port ports_reclaim(uint16_t number);
+struct allocated_port ports_reserve_after_restart(uint16_t number);
 bool port_is_free(const struct allocated_port *port, const struct net_addr *host);
 /* Releases `port`, which stays claimed for PORTS_COOLING. Does nothing if no port is allocated. */
 void ports_release(struct port_allocator *ports, struct allocated_port *port);

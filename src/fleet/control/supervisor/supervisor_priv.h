@@ -24,7 +24,7 @@
  *   supervisor_output.c         forwarding output to the log store
  *
  * All state belongs to the controller thread. Event handlers only update state and call
- * supervised_schedule. The resulting steps run later from the event loop. */
+ * supervised_schedule_evaluation. The resulting steps run later from the event loop. */
 #ifndef SUPERVISOR_SUPERVISOR_PRIV_H
 #define SUPERVISOR_SUPERVISOR_PRIV_H
 
@@ -148,8 +148,8 @@ struct supervised_instance {
     /* directory of the unpacked release; NULL if it is not available yet or the release has no
      * files */
     char *dir;
-    struct supervised_image *image; /* NULL until a container's image is needed */
-    struct static_site_state *site; /* NULL until a static site's earlier releases are needed */
+    struct supervised_image *image;   /* NULL until a container's image is needed */
+    struct earlier_release_set *site; /* NULL until a static site's earlier releases are needed */
     struct allocated_port ports[MANIFEST_PORTS_MAX];
     struct allocated_port *held; /* the host ports of `memo.mapped`; NULL if there are none */
     uint64_t awaited_plan; /* the network plan that must be in effect before the start; 0 if none */
@@ -157,7 +157,7 @@ struct supervised_instance {
 
     /* State of the instance's shim: */
     /* forwards the shim's output; NULL if the instance has no shim */
-    struct supervised_output *output;
+    struct instance_log_forwarder *output;
     struct shim *shim;
     uint32_t starts;
     bool is_adopted; /* true if the process was started before this server started */
@@ -304,15 +304,15 @@ struct supervised_instance *supervised_find(const struct supervisor *s,
 struct supervised_instance *supervised_add(struct supervisor *s,
                                            const struct supervised_instance_key *key);
 void supervised_free(struct supervised_instance *it);
-void supervised_schedule(struct supervised_instance *it);
+void supervised_schedule_evaluation(struct supervised_instance *it);
 /* Schedules the instance to be evaluated again no later than `at`. Call this only while one of its
  * steps is being executed. */
-void supervised_schedule_at(struct supervised_instance *it, clk_ns at);
+void supervised_schedule_evaluation_at(struct supervised_instance *it, clk_ns at);
 /* Sets the instance's status message to a copy of `text`. An empty `text` clears the message. */
-void supervised_set_message(struct supervised_instance *it, struct bytes text);
+void supervised_set_status_message(struct supervised_instance *it, struct bytes text);
 /* Gives up on an instance that has no shim because this node cannot start one. `why` becomes the
  * status message. */
-void supervised_give_up(struct supervised_instance *it, const char *why);
+void supervised_fail_permanently(struct supervised_instance *it, const char *why);
 
 static inline clk_ns supervised_loop_time(const struct supervised_instance *it)
 {
@@ -328,12 +328,13 @@ void changed_keys_add(struct supervisor *s, struct changed_instance_keys *keys,
 void changed_keys_clear(struct supervisor *s, struct changed_instance_keys *keys);
 /* Schedules a new read of the fleet table rows of the instance `key`, or of all instances if `key`
  * is NULL. */
-void supervisor_reread_rows(struct supervisor *s, const struct supervised_instance_key *key);
+void supervisor_reread_desired_state(struct supervisor *s,
+                                     const struct supervised_instance_key *key);
 void supervisor_on_fleet_change(struct controller *controller, const struct apply_change *change);
 /* Schedules a consistent read, in which a quorum confirms that this node's fleet table is up to
  * date. */
 void supervisor_request_quorum_read(struct supervisor *s);
-void supervisor_rows_close(struct supervisor *s);
+void supervisor_stop_desired_state_reads(struct supervisor *s);
 
 /* supervisor_removal.c */
 /* Checks this node's membership for as long as it has instances. */
@@ -358,9 +359,9 @@ ERR_CHECKED enum err supervised_container_fill_spec(struct supervised_instance *
  * no other readiness probe is given. May be repeated. Fails if the command is too long. */
 enum err supervised_container_set_probes(struct supervised_instance *it);
 /* Finds out whether this node can run containers, and updates `containers` and `container_gap`. */
-void supervisor_check_runtime(struct supervisor *s);
+void supervisor_detect_container_runtime(struct supervisor *s);
 /* True if a release is waiting for a program that this node lacks and may get at any time. */
-bool supervisor_is_runtime_awaited(struct supervisor *s);
+bool supervisor_deploy_waits_for_runtime(struct supervisor *s);
 
 /* supervisor_image.c */
 /* Requests the instance's image. Returns true if its layers are unpacked, or if it has no image.
@@ -388,9 +389,9 @@ ERR_CHECKED enum err supervised_start_shim(struct supervised_instance *it,
                                            const struct shim_spec *spec, struct err_note *note);
 /* Detaches and stops the instance's shim, if it has one. The shim is removed once its output has
  * been stored. */
-void supervised_retire_shim(struct supervised_instance *it);
-/* Retires the instance's shim like supervised_retire_shim, and resets the instance so that it
- * starts again with a new shim. */
+void supervised_detach_and_stop_shim(struct supervised_instance *it);
+/* Retires the instance's shim like supervised_detach_and_stop_shim, and resets the instance so that
+ * it starts again with a new shim. */
 void supervised_reset_for_new_shim(struct supervised_instance *it);
 /* Restores the readiness of a process that was found running after a server restart, using its
  * registry entry or its last report. */
@@ -404,7 +405,7 @@ enum err supervisor_collect_evictions(struct problem_source *source, struct prob
 /* supervisor_probe.c */
 /* Marks a running instance as ready if that needs no active probe: either nothing has to be probed,
  * or the instance has sent READY=1. */
-void supervised_check_passive_ready(struct supervised_instance *it);
+void supervised_mark_ready_without_probe(struct supervised_instance *it);
 /* Schedules or cancels the instance's probes, as the state machine in lifecycle.h requires. */
 void supervised_probes_schedule(struct supervised_instance *it);
 void supervised_probes_cancel(struct supervised_instance *it);
@@ -417,7 +418,7 @@ void supervisor_reread_registry(struct supervisor *s);
 void supervisor_on_registry_change(struct controller *controller,
                                    const struct apply_change *change);
 void supervised_sync_registration(struct supervised_instance *it, bool is_listed);
-bool supervised_is_routed(const struct supervised_instance *it);
+bool supervised_is_ready_and_registered(const struct supervised_instance *it);
 
 /* supervisor_exec.c */
 ERR_CHECKED enum err supervisor_exec_open(struct tunnel_handler *handler,
@@ -427,8 +428,8 @@ ERR_CHECKED enum err supervisor_exec_open(struct tunnel_handler *handler,
 /* supervisor_report.c */
 /* Records the instance's report as it is stored in the fleet table. `report` is NULL if the table
  * has no report. */
-void supervised_set_stored_report(struct supervised_instance *it,
-                                  const struct fleet_instance_report *report);
+void supervised_note_committed_report(struct supervised_instance *it,
+                                      const struct fleet_instance_report *report);
 void supervised_queue_report(struct supervised_instance *it);
 void supervisor_schedule_offer(struct supervisor *s);
 void supervisor_reports_close(struct supervisor *s);
@@ -436,16 +437,16 @@ void supervisor_reports_close(struct supervisor *s);
 /* supervisor_output.c */
 /* Creates the object that forwards a shim's output to the log store, and makes that object the
  * shim's owner. */
-struct supervised_output *supervised_output_new(struct supervisor *s, struct shim *shim,
-                                                const struct supervised_instance_key *key,
-                                                const struct instance_saved_state *memo);
+struct instance_log_forwarder *supervised_output_new(struct supervisor *s, struct shim *shim,
+                                                     const struct supervised_instance_key *key,
+                                                     const struct instance_saved_state *memo);
 /* Returns the instance that the output's shim belongs to, or NULL if the shim has been retired. */
-struct supervised_instance *supervised_output_instance(const struct supervised_output *output);
-void supervised_output_set_instance(struct supervised_output *output,
+struct supervised_instance *supervised_output_instance(const struct instance_log_forwarder *output);
+void supervised_output_set_instance(struct instance_log_forwarder *output,
                                     struct supervised_instance *it);
-void supervised_output_changed(struct supervised_output *output);
+void supervised_output_changed(struct instance_log_forwarder *output);
 /* Stops the shim, and calls shim_remove once all its output has been stored. */
-void supervised_output_retire(struct supervised_output *output);
+void supervised_output_retire(struct instance_log_forwarder *output);
 void supervisor_outputs_close(struct supervisor *s);
 
 #endif

@@ -57,11 +57,11 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
         supervised_probes_schedule(it);
         return;
     }
-    passes = passes || (probe == LIFECYCLE_READY && supervised_is_worker(it) &&
+    passes = passes || (probe == LIFECYCLE_READY && supervised_is_portless_worker(it) &&
                         lifecycle_probe_method(lifecycle, probe) == LIFECYCLE_METHOD_CONNECT);
     lifecycle_record_probe(lifecycle, probe, passes);
     if (passes && lifecycle->is_ready && (!was_ready || it->text != NULL)) {
-        supervised_set_message(it, bytes_of(NULL, 0));
+        supervised_set_status_message(it, bytes_of(NULL, 0));
     }
     const bool matters =
         probe == LIFECYCLE_LIVE ? lifecycle->live_fails >= it->manifest.health.live.fails
@@ -71,7 +71,7 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
         char message[PROBE_MESSAGE_MAX];
         (void)snprintf(message, sizeof(message), "%s: %.*s",
                        probe == LIFECYCLE_LIVE ? "live" : "ready", BYTES_PRINT(text));
-        supervised_set_message(it, bytes_of_str(message));
+        supervised_set_status_message(it, bytes_of_str(message));
     }
     supervised_probes_schedule(it);
 }
@@ -158,7 +158,7 @@ static void close_probe_connection(struct probe_request *request, enum err resul
     }
 }
 
-static void on_probe_accepted(struct tcp_conn *conn, enum err err, struct bytes data)
+static void on_tcp_probe_data_or_eof(struct tcp_conn *conn, enum err err, struct bytes data)
 {
     (void)data;
     close_probe_connection(CONTAINER_OF(conn, struct probe_request, conn),
@@ -172,7 +172,7 @@ static void on_probe_connected(struct tcp_conn *conn, enum err err)
         close_probe_connection(request, err);
     } else if (!tcp_is_closing(conn)) {
         tcp_shutdown(conn);
-        tcp_recv_start(conn, on_probe_accepted);
+        tcp_recv_start(conn, on_tcp_probe_data_or_eof);
     }
 }
 
@@ -299,7 +299,7 @@ static void cancel_probe(struct supervised_probe *probe)
     }
 }
 
-static void count_as_starting(struct supervised_instance *it, bool is_starting)
+static void update_starting_instance_count(struct supervised_instance *it, bool is_starting)
 {
     it->supervisor->starting += (uint32_t)is_starting - (uint32_t)it->is_starting;
     it->is_starting = is_starting;
@@ -309,10 +309,10 @@ void supervised_probes_cancel(struct supervised_instance *it)
 {
     cancel_probe(&it->probes[LIFECYCLE_READY]);
     cancel_probe(&it->probes[LIFECYCLE_LIVE]);
-    count_as_starting(it, false);
+    update_starting_instance_count(it, false);
 }
 
-void supervised_check_passive_ready(struct supervised_instance *it)
+void supervised_mark_ready_without_probe(struct supervised_instance *it)
 {
     if (it->lifecycle.manifest == NULL || it->lifecycle.process != LIFECYCLE_RUNNING ||
         it->lifecycle.was_ready) {
@@ -329,7 +329,8 @@ void supervised_check_passive_ready(struct supervised_instance *it)
 void supervised_probes_schedule(struct supervised_instance *it)
 {
     const clk_ns now = supervised_loop_time(it);
-    count_as_starting(it, it->lifecycle.process == LIFECYCLE_RUNNING && !it->lifecycle.was_ready);
+    update_starting_instance_count(it, it->lifecycle.process == LIFECYCLE_RUNNING &&
+                                           !it->lifecycle.was_ready);
     const clk_ns least = it->is_starting ? it->supervisor->starting * PAUSE_PER_START : 0;
     for (enum lifecycle_probe_kind which = 0; which < LIFECYCLE_PROBES; which++) {
         struct supervised_probe *probe = &it->probes[which];

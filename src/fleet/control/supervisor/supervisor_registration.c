@@ -69,9 +69,9 @@ static uint32_t parse_number_or_zero(struct bytes text)
     return text_parse_u64(text, &number) == ERR_OK ? (uint32_t)number : 0;
 }
 
-static void record_registration(struct supervised_instance *it,
-                                const struct registry_instance *instance,
-                                const struct registry_check *check)
+static void cache_registry_entry(struct supervised_instance *it,
+                                 const struct registry_instance *instance,
+                                 const struct registry_check *check)
 {
     struct supervisor *s = it->supervisor;
     const struct bytes prefix = BYTES_LITERAL(NOTES_PREFIX);
@@ -104,10 +104,10 @@ static enum err read_registration(void *context, struct table_txn *txn)
     enum err err = registry_instance_on(txn, check.node, it->id, &instance);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     list_remove(&it->registered);
-    supervised_schedule(it);
+    supervised_schedule_evaluation(it);
     if (err == ERR_OK && instance.origin == REGISTRY_ORIGIN_FLEET) {
         err = registry_check_get(txn, check.node, check.id, &check);
-        record_registration(it, &instance, &check);
+        cache_registry_entry(it, &instance, &check);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -129,7 +129,7 @@ static enum err adopt_stray_registration(void *context, const struct registry_in
         supervised_find(scan->supervisor, &key) != NULL) {
         return ERR_OK;
     }
-    supervisor_reread_rows(scan->supervisor, &key);
+    supervisor_reread_desired_state(scan->supervisor, &key);
     return read_registration(supervised_add(scan->supervisor, &key), scan->txn);
 }
 
@@ -288,7 +288,7 @@ void supervised_sync_registration(struct supervised_instance *it, bool is_listed
     }
     const clk_ns paced = rate_limiter_next_at(&it->writes, WRITE_PAUSE);
     if (supervised_loop_time(it) < paced) {
-        supervised_schedule_at(it, paced);
+        supervised_schedule_evaluation_at(it, paced);
         return;
     }
     rate_limiter_consume(&it->writes, WRITE_PAUSE, supervised_loop_time(it));
@@ -307,11 +307,11 @@ void supervised_sync_registration(struct supervised_instance *it, bool is_listed
     buf_done(&body);
     it->is_writing = err == ERR_OK;
     if (err != ERR_OK) {
-        supervised_schedule_at(it, supervised_loop_time(it) + WRITE_PAUSE);
+        supervised_schedule_evaluation_at(it, supervised_loop_time(it) + WRITE_PAUSE);
     }
 }
 
-bool supervised_is_routed(const struct supervised_instance *it)
+bool supervised_is_ready_and_registered(const struct supervised_instance *it)
 {
     return it->state == FLEET_READY && it->lifecycle.desired == FLEET_SERVING &&
            is_registration_current(it);

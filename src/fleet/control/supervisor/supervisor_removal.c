@@ -30,7 +30,7 @@
 /* Starts the monitor process. Returns 0 or an errno value. The monitor outlives the server, so it
  * inherits only its socket and the directory of the shims. The server opens that directory, because
  * it may be deleted before the monitor runs. */
-static int spawn_monitor(const struct node_cfg *cfg, int socket, pid_t *ret_pid)
+static int spawn_removal_monitor_process(const struct node_cfg *cfg, int socket, pid_t *ret_pid)
 {
     char name[] = MONITOR_NAME;
     char data[PATH_MAX];
@@ -73,7 +73,8 @@ static void start_monitor(struct supervisor *s)
     int pair[2];
     int cause = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0 ? errno : 0;
     if (cause == 0) {
-        cause = spawn_monitor(node_config(s->controller.node), pair[1], &removal->monitor);
+        cause = spawn_removal_monitor_process(node_config(s->controller.node), pair[1],
+                                              &removal->monitor);
         (void)close(pair[1]);
         removal->socket = pair[0];
         if (cause != 0) {
@@ -139,7 +140,7 @@ static void set_node_removed(struct supervisor *s, bool is_removed)
         s->trust = LIFECYCLE_UNCONFIRMED;
         supervisor_request_quorum_read(s);
     }
-    supervisor_reread_rows(s, NULL);
+    supervisor_reread_desired_state(s, NULL);
 }
 
 static void check_node_removal(struct loop_timer *timer)

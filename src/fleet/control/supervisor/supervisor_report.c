@@ -58,7 +58,7 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
                             .number = it->key.number,
                             .report = {.created_index = it->memo.born,
                                        .state = it->state,
-                                       .routed = supervised_is_routed(it),
+                                       .routed = supervised_is_ready_and_registered(it),
                                        .restarts = it->memo.restarts,
                                        .cause = it->memo.was_lost ? FLEET_LOST : it->cause,
                                        .text = bytes_of_str(it->text != NULL ? it->text : "")}};
@@ -91,8 +91,8 @@ static uint64_t hash_of_report(const struct supervised_instance *it,
     return hash;
 }
 
-void supervised_set_stored_report(struct supervised_instance *it,
-                                  const struct fleet_instance_report *report)
+void supervised_note_committed_report(struct supervised_instance *it,
+                                      const struct fleet_instance_report *report)
 {
     it->reported_hash = report != NULL ? hash_of_report(it, report) : 0;
     it->reported_pid = report != NULL ? report->pid : 0;
@@ -153,7 +153,7 @@ static void on_reports_applied(struct node_proposal *proposal, enum err err,
     s->is_reporting = false;
     for (struct list *link; (link = list_pop_front(&s->reporting)) != NULL;) {
         struct supervised_instance *it = CONTAINER_OF(link, struct supervised_instance, unreported);
-        supervisor_reread_rows(s, &it->key);
+        supervisor_reread_desired_state(s, &it->key);
         if (!is_taken) {
             list_push_back(&s->unreported, link);
         }
@@ -205,7 +205,7 @@ void supervised_queue_report(struct supervised_instance *it)
         return;
     }
     if (supervised_loop_time(it) < paced && !fleet_state_is_final(it->state)) {
-        supervised_schedule_at(it, paced);
+        supervised_schedule_evaluation_at(it, paced);
         return;
     }
     log_instance_state_change(it, &row.report);
@@ -300,7 +300,7 @@ static void propose_resource_offer(struct loop_timer *timer)
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, offer_timer);
     const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL};
     struct resource_offer_check comparison = {.supervisor = s};
-    supervisor_check_runtime(s);
+    supervisor_detect_container_runtime(s);
     *s->deps.isolation_gap = supervisor_isolation_problem(s);
     buf_init(&comparison.body, ROW_BYTES_MAX);
     enum err err = node_peek(s->controller.edge, 0, encode_offer_if_changed, &comparison);
@@ -310,7 +310,7 @@ static void propose_resource_offer(struct loop_timer *timer)
                            &s->offer);
         s->is_offering = err == ERR_OK;
     }
-    if (err != ERR_OK || s->is_offering || supervisor_is_runtime_awaited(s)) {
+    if (err != ERR_OK || s->is_offering || supervisor_deploy_waits_for_runtime(s)) {
         s->offer_at = loop_now(s->controller.loop) +
                       (err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_RETRY_DELAY);
         supervisor_schedule_offer(s);

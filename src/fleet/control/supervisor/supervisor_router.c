@@ -46,7 +46,7 @@ static void record_plan_outcome(struct supervisor_network *network, bool has_fai
     MAP_FOREACH (node, &s->instances) {
         struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         if (it->awaited_plan != 0) {
-            supervised_schedule(it);
+            supervised_schedule_evaluation(it);
         }
     }
 }
@@ -212,7 +212,7 @@ void supervisor_network_open(struct supervisor *s)
     struct supervisor_network *network = mem_alloc(sizeof(*network));
     network->supervisor = s;
     network->router = -1;
-    buf_init(&network->stable_ports, FLEET_SERVICES_MAX * sizeof(struct stable_port));
+    buf_init(&network->stable_ports, FLEET_SERVICES_MAX * sizeof(struct service_relay_port));
     buf_init(&network->plan, NETPLAN_BYTES_MAX);
     s->network = network;
     supervisor_stable_ports_load(s);
@@ -221,7 +221,7 @@ void supervisor_network_open(struct supervisor *s)
         const uint32_t count = it->memo.mapped_count;
         it->held = count > 0 ? mem_alloc_array(count, sizeof(*it->held)) : NULL;
         for (uint32_t i = 0; i < count; i++) {
-            it->held[i] = ports_reclaim(it->memo.mapped[i].node_port);
+            it->held[i] = ports_reserve_after_restart(it->memo.mapped[i].node_port);
         }
     }
     controller_watch(&s->controller, 0, TABLE_FLEET, bytes_of(NULL, 0), on_routing_changed);
@@ -237,7 +237,7 @@ static void on_resolver_closed(void *self)
 void supervisor_network_close(struct supervisor *s)
 {
     struct supervisor_network *network = s->network;
-    struct stable_port *links = (void *)network->stable_ports.data;
+    struct service_relay_port *links = (void *)network->stable_ports.data;
     for (size_t i = 0; i < network->stable_ports.len / sizeof(*links); i++) {
         ports_release(&s->ports, &links[i].port);
     }

@@ -24,7 +24,7 @@ enum {
 
 /* ---- memos ----------------------------------------------------------------------------------- */
 
-static void encode_shim_memo(const struct instance_saved_state *memo, struct buf *to)
+static void encode_instance_saved_state(const struct instance_saved_state *memo, struct buf *to)
 {
     const uint64_t fields[] = {memo->generation, memo->born,     memo->seen,
                                memo->release,    memo->role,     memo->run,
@@ -54,7 +54,7 @@ static void encode_shim_memo(const struct instance_saved_state *memo, struct buf
 }
 
 /* Decodes the data that was saved with a shim. Returns all zeros if the data cannot be decoded. */
-static struct instance_saved_state decode_shim_memo(struct bytes kept)
+static struct instance_saved_state decode_instance_saved_state(struct bytes kept)
 {
     struct instance_saved_state memo = {0};
     struct reader r = reader_of(kept);
@@ -112,7 +112,7 @@ static void attach_shim(struct supervised_instance *it, struct shim *shim,
     it->output = shim_user_data(shim);
     supervised_output_set_instance(it->output, it);
     lifecycle_set_process_state(&it->lifecycle, process, true, supervised_loop_time(it));
-    supervised_schedule(it);
+    supervised_schedule_evaluation(it);
 }
 
 enum err supervised_start_shim(struct supervised_instance *it, const struct shim_spec *spec,
@@ -133,7 +133,7 @@ enum err supervised_start_shim(struct supervised_instance *it, const struct shim
     if (it->ports[0].number != 0 && !net_addr_is_any(&s->host)) {
         (void)net_ip_format(&s->host, it->memo.host);
     }
-    encode_shim_memo(&it->memo, &memo);
+    encode_instance_saved_state(&it->memo, &memo);
     (void)snprintf(name, sizeof(name), "%.*s.%x", BYTES_PRINT(it->id),
                    (unsigned)(s->generation % GENERATIONS));
     struct shim_spec named = *spec;
@@ -145,7 +145,7 @@ enum err supervised_start_shim(struct supervised_instance *it, const struct shim
     return ERR_OK;
 }
 
-void supervised_retire_shim(struct supervised_instance *it)
+void supervised_detach_and_stop_shim(struct supervised_instance *it)
 {
     refresh_isolation_warning(it);
     if (it->output != NULL) {
@@ -163,7 +163,7 @@ void supervised_reset_for_new_shim(struct supervised_instance *it)
     it->lifecycle.is_claimed = false;
     it->lifecycle.is_prepared = false;
     it->lifecycle.is_stopped = false;
-    supervised_retire_shim(it);
+    supervised_detach_and_stop_shim(it);
     lifecycle_set_process_state(&it->lifecycle, LIFECYCLE_NO_SHIM, true, supervised_loop_time(it));
 }
 
@@ -193,15 +193,15 @@ static void apply_shim_status(struct supervised_instance *it)
                                     supervised_loop_time(it));
     } else {
         if (status->ready && !it->lifecycle.was_ready) {
-            supervised_schedule(it);
+            supervised_schedule_evaluation(it);
         }
         return;
     }
     supervised_probes_cancel(it);
     if (it->lifecycle.process == LIFECYCLE_RUNNING) {
-        supervised_set_message(it, bytes_of(NULL, 0));
+        supervised_set_status_message(it, bytes_of(NULL, 0));
     }
-    supervised_schedule(it);
+    supervised_schedule_evaluation(it);
 }
 
 void supervised_restore_readiness(struct supervised_instance *it)
@@ -244,7 +244,7 @@ static struct instance_usage usage_of_shim(struct supervised_instance *it,
 }
 
 /* Asks all shims for a measurement in one round, and publishes their responses in the next. */
-static void run_usage_round(struct supervisor *s)
+static void request_or_publish_instance_usage(struct supervisor *s)
 {
     const uint64_t round = s->meter_rounds++ % LOAD_REPORT_USAGE_ROUNDS;
     if (round > 1) {
@@ -273,7 +273,7 @@ static void run_usage_round(struct supervisor *s)
 void supervisor_measure_usage(void *supervisor)
 {
     struct supervisor *s = supervisor;
-    run_usage_round(s);
+    request_or_publish_instance_usage(s);
     LIST_FOREACH_ENTRY (struct supervised_instance, it, &s->metered, metered) {
         if (!it->lifecycle.is_ready || it->lifecycle.desired != FLEET_SERVING) {
             it->measured = 0;
@@ -298,7 +298,7 @@ void supervisor_measure_usage(void *supervisor)
 static void on_shim_changed(void *self, struct shim *shim)
 {
     supervisor_removal_start_monitor(self);
-    struct supervised_output *output = shim_user_data(shim);
+    struct instance_log_forwarder *output = shim_user_data(shim);
     struct supervised_instance *it = supervised_output_instance(output);
     supervised_output_changed(output);
     if (it != NULL) {
@@ -329,18 +329,18 @@ static void on_shims_warning(void *self)
 
 static void adopt_shim(struct supervisor *s, struct shim *shim)
 {
-    const struct instance_saved_state memo = decode_shim_memo(shim_get_metadata(shim));
+    const struct instance_saved_state memo = decode_instance_saved_state(shim_get_metadata(shim));
     const struct bytes name = shim_name(shim);
     struct supervised_instance_key key = {.name = "unknown"};
     const bool is_named = supervised_key_parse(bytes_of(name.data, bytes_find(name, '.')), &key);
-    struct supervised_output *output = supervised_output_new(s, shim, &key, &memo);
+    struct instance_log_forwarder *output = supervised_output_new(s, shim, &key, &memo);
     struct supervised_instance *it = is_named ? supervised_find(s, &key) : NULL;
     if (!is_named || memo.generation <= (it != NULL ? it->memo.generation : 0)) {
         supervised_output_retire(output);
         return;
     }
     it = it != NULL ? it : supervised_add(s, &key);
-    supervised_retire_shim(it);
+    supervised_detach_and_stop_shim(it);
     s->generation = memo.generation > s->generation ? memo.generation : s->generation;
     it->memo = memo;
     it->lifecycle.runs_once = memo.role != FLEET_SERVER;
@@ -365,7 +365,7 @@ void supervisor_shims_open(struct supervisor *s)
                                          .on_warning = on_shims_warning,
                                          .self = s};
     supervisor_isolation_open(s);
-    supervisor_check_runtime(s);
+    supervisor_detect_container_runtime(s);
     *s->deps.isolation_gap = supervisor_isolation_problem(s);
     if (shims_open(&cfg, &s->shims, &s->broken) != ERR_OK) {
         log_event(LOG_FLEET_LIMITED, "detail=%s", s->broken.text);
@@ -377,7 +377,7 @@ void supervisor_shims_open(struct supervisor *s)
     MAP_FOREACH (node, &s->instances) {
         struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         for (size_t i = 0; i < MANIFEST_PORTS_MAX && it->memo.ports[i] != 0; i++) {
-            it->ports[i] = ports_reclaim(it->memo.ports[i]);
+            it->ports[i] = ports_reserve_after_restart(it->memo.ports[i]);
         }
     }
 }

@@ -21,7 +21,7 @@ struct earlier_release {
     char *dir; /* NULL unless the release is unpacked */
 };
 
-struct static_site_state {
+struct earlier_release_set {
     struct earlier_release earlier[STATIC_SERVER_EARLIER_MAX]; /* newest first */
     size_t count;
     clk_ns deadline;
@@ -61,7 +61,7 @@ static bool should_serve_earlier_release(const struct supervised_instance *it,
 static enum err find_earlier_releases(void *context, struct table_txn *txn)
 {
     struct supervised_instance *it = context;
-    struct static_site_state *site = it->site;
+    struct earlier_release_set *site = it->site;
     for (uint32_t back = 1; back < it->memo.release && back <= FLEET_BACKLOG_MAX &&
                             site->count < STATIC_SERVER_EARLIER_MAX;
          back++) {
@@ -82,7 +82,7 @@ static void on_earlier_release_status(struct artifact_sync_local_copy_request *r
     if (err != ERR_INCOMPLETE) {
         earlier->is_settled = true;
         earlier->dir = err == ERR_OK ? mem_strdup(text) : NULL;
-        supervised_schedule(earlier->it);
+        supervised_schedule_evaluation(earlier->it);
     }
 }
 
@@ -103,29 +103,29 @@ static void request_earlier_releases(struct supervised_instance *it)
     }
 }
 
-void supervised_static_hold_releases(struct supervised_instance *it)
+void supervised_static_pin_old_releases(struct supervised_instance *it)
 {
     if (is_file_server(it) && it->site == NULL) {
         request_earlier_releases(it);
     }
 }
 
-bool supervised_static_prepare(struct supervised_instance *it)
+bool supervised_static_await_old_releases(struct supervised_instance *it)
 {
     if (!is_file_server(it)) {
         return true;
     }
-    supervised_static_hold_releases(it);
+    supervised_static_pin_old_releases(it);
     for (size_t i = 0; i < it->site->count; i++) {
         if (!it->site->earlier[i].is_settled && supervised_loop_time(it) < it->site->deadline) {
-            supervised_schedule_at(it, it->site->deadline);
+            supervised_schedule_evaluation_at(it, it->site->deadline);
             return false;
         }
     }
     return true;
 }
 
-void supervised_static_release(struct supervised_instance *it)
+void supervised_static_free_old_releases(struct supervised_instance *it)
 {
     for (size_t i = 0; it->site != NULL && i < it->site->count; i++) {
         artifact_sync_cancel_request(&it->site->earlier[i].request);

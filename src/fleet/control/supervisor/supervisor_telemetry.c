@@ -28,7 +28,7 @@ static void add_exporter_variables(const struct supervised_instance *it,
                                    struct telemetry_variables *to)
 {
     const struct supervisor *s = it->supervisor;
-    const struct net_addr seen = supervised_listener_address(it, &s->deps.otlp);
+    const struct net_addr seen = supervised_reachable_listener_addr(it, &s->deps.otlp);
     char addr[NET_ADDR_TEXT_MAX];
     char key[TOKEN_CACHE_SENDER_MAX];
     add_default_variable(to, "OTEL_EXPORTER_OTLP_ENDPOINT", "http://%s",

@@ -16,18 +16,18 @@
 #define CREATION_POLL CLK_MS(50)
 
 /* A request to the spawner whose result is awaited. */
-struct volume_job {
+struct spawner_volume_request {
     struct list link;
     struct supervisor *supervisor;
     struct loop_watch watch;
     int fd;
     bool is_stopping;
-    struct volume_directory_task *task; /* at most one of `task` and `tunnel` gets the result */
+    struct volume_create_delete_task *task; /* at most one of `task` and `tunnel` gets the result */
     struct tunnel *tunnel;
 };
 
 /* Creates or deletes one directory at a time, and then records that in the rows. */
-struct volume_directory_task {
+struct volume_create_delete_task {
     struct supervisor *supervisor;
     enum fleet_volume_operation verb; /* FLEET_VOLUME_CREATED or FLEET_VOLUME_DELETED */
 
@@ -50,8 +50,8 @@ struct volume_directory_task {
 
 struct supervisor_volumes {
     struct supervisor *supervisor;
-    struct volume_directory_task creation;
-    struct volume_directory_task deletion;
+    struct volume_create_delete_task creation;
+    struct volume_create_delete_task deletion;
     struct list jobs;
     struct tunnel_handler handler;
 };
@@ -88,10 +88,10 @@ static enum err check_volume_directory(const struct supervisor *s, struct bytes 
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-static void finish_directory_job(struct volume_directory_task *task, enum err err,
+static void finish_directory_job(struct volume_create_delete_task *task, enum err err,
                                  const struct err_note *note);
 
-static void stop_volume_job(struct volume_job *job)
+static void stop_volume_job(struct spawner_volume_request *job)
 {
     job->task = NULL;
     if (!job->is_stopping) {
@@ -102,7 +102,7 @@ static void stop_volume_job(struct volume_job *job)
 
 static void on_volume_job_readable(struct loop_watch *watch, enum err ended)
 {
-    struct volume_job *job = CONTAINER_OF(watch, struct volume_job, watch);
+    struct spawner_volume_request *job = CONTAINER_OF(watch, struct spawner_volume_request, watch);
     struct supervisor *s = job->supervisor;
     struct err_note note = {"cannot wait for the process that handles the volume"};
     if (!job->is_stopping) {
@@ -136,7 +136,7 @@ static void on_volume_job_readable(struct loop_watch *watch, enum err ended)
 }
 
 static enum err start_volume_job(struct supervisor *s, struct shim_volume_job request, int archive,
-                                 struct volume_job **ret_job, struct err_note *note)
+                                 struct spawner_volume_request **ret_job, struct err_note *note)
 {
     int fd = -1;
     if (s->shims == NULL) {
@@ -144,7 +144,7 @@ static enum err start_volume_job(struct supervisor *s, struct shim_volume_job re
     }
     TRY(choose_volume_location(s, &request.in_data, note));
     TRY(shims_start_volume_job(s->shims, &request, archive, &fd, note));
-    struct volume_job *job = mem_alloc(sizeof(*job));
+    struct spawner_volume_request *job = mem_alloc(sizeof(*job));
     job->supervisor = s;
     job->fd = fd;
     list_init(&job->link);
@@ -158,12 +158,12 @@ static enum err start_volume_job(struct supervisor *s, struct shim_volume_job re
 
 static void on_directory_task_due(struct loop_timer *timer);
 
-static void schedule_directory_task(struct volume_directory_task *task, clk_ns pause)
+static void schedule_directory_task(struct volume_create_delete_task *task, clk_ns pause)
 {
     loop_timer_after(task->supervisor->controller.loop, &task->timer, pause, on_directory_task_due);
 }
 
-static void finish_directory_job(struct volume_directory_task *task, enum err err,
+static void finish_directory_job(struct volume_create_delete_task *task, enum err err,
                                  const struct err_note *note)
 {
     if (err != ERR_OK && err != ERR_IN_USE && strcmp(task->failure.text, note->text) != 0) {
@@ -178,8 +178,8 @@ static void finish_directory_job(struct volume_directory_task *task, enum err er
 static void on_directory_result_applied(struct node_proposal *proposal, enum err err,
                                         const struct node_result *result)
 {
-    struct volume_directory_task *task =
-        CONTAINER_OF(proposal, struct volume_directory_task, proposal);
+    struct volume_create_delete_task *task =
+        CONTAINER_OF(proposal, struct volume_create_delete_task, proposal);
     task->state = err == ERR_OK ? DIRECTORY_TASK_IDLE : DIRECTORY_TASK_DONE;
     if (err == ERR_OK) {
         task->index = result->index;
@@ -188,7 +188,7 @@ static void on_directory_result_applied(struct node_proposal *proposal, enum err
     schedule_directory_task(task, err == ERR_OK ? 0 : SUPERVISOR_RETRY_DELAY);
 }
 
-static void propose_directory_result(struct volume_directory_task *task)
+static void propose_directory_result(struct volume_create_delete_task *task)
 {
     const struct supervisor *s = task->supervisor;
     const struct fleet_volume_directory directory = {node_config_of(s)->id, task->id};
@@ -206,9 +206,9 @@ static void propose_directory_result(struct volume_directory_task *task)
     }
 }
 
-static enum err select_row_if_due(void *context, const struct fleet_row *row)
+static enum err select_pending_create_or_delete(void *context, const struct fleet_row *row)
 {
-    struct volume_directory_task *task = context;
+    struct volume_create_delete_task *task = context;
     const bool makes = row->kind == FLEET_VOLUME;
     const struct fleet_volume_directory directory = makes ? row->volume.home : row->discard;
     if (directory.node != node_config_of(task->supervisor)->id ||
@@ -220,9 +220,9 @@ static enum err select_row_if_due(void *context, const struct fleet_row *row)
     return bytes_to_cstr(row->name, task->name, sizeof(task->name));
 }
 
-static enum err find_due_directory(void *context, struct table_txn *txn)
+static enum err find_directory_to_create_or_delete(void *context, struct table_txn *txn)
 {
-    struct volume_directory_task *task = context;
+    struct volume_create_delete_task *task = context;
     uint64_t index = 0;
     TRY(table_applied(txn, &index));
     task->seen = 0;
@@ -230,14 +230,14 @@ static enum err find_due_directory(void *context, struct table_txn *txn)
                ? ERR_INCOMPLETE
                : fleet_each_row(txn,
                                 task->verb == FLEET_VOLUME_CREATED ? FLEET_VOLUME : FLEET_DISCARD,
-                                BYTES_LITERAL(""), select_row_if_due, task);
+                                BYTES_LITERAL(""), select_pending_create_or_delete, task);
 }
 
-static void start_directory_task(struct volume_directory_task *task)
+static void start_directory_task(struct volume_create_delete_task *task)
 {
     char name[VOLUME_DIRECTORY_MAX];
     struct err_note note = {{0}};
-    struct volume_job *job = NULL;
+    struct spawner_volume_request *job = NULL;
     const bool makes = task->verb == FLEET_VOLUME_CREATED;
     task->failures %= task->seen;
     while (task->id == 0) {
@@ -257,11 +257,13 @@ static void start_directory_task(struct volume_directory_task *task)
 
 static void on_directory_task_due(struct loop_timer *timer)
 {
-    struct volume_directory_task *task = CONTAINER_OF(timer, struct volume_directory_task, timer);
+    struct volume_create_delete_task *task =
+        CONTAINER_OF(timer, struct volume_create_delete_task, timer);
     if (task->state == DIRECTORY_TASK_DONE) {
         propose_directory_result(task);
     } else if (task->state == DIRECTORY_TASK_IDLE) {
-        enum err err = node_peek(task->supervisor->controller.edge, 0, find_due_directory, task);
+        enum err err = node_peek(task->supervisor->controller.edge, 0,
+                                 find_directory_to_create_or_delete, task);
         if (err != ERR_OK) {
             schedule_directory_task(task,
                                     err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_RETRY_DELAY);
@@ -281,7 +283,7 @@ void supervisor_reread_volumes(struct supervisor *s)
 
 static void on_tunnel_closed(void *self)
 {
-    struct volume_job *job = self;
+    struct spawner_volume_request *job = self;
     job->tunnel = NULL;
     if (job->fd < 0) {
         mem_free(job);
@@ -301,7 +303,7 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
     const struct shim_volume_job wanted = {
         .action = restores ? SHIM_VOLUME_RESTORE : SHIM_VOLUME_BACKUP,
         .directory = bytes_from(request->argument, min_u64(word.len + 1, request->argument.len))};
-    struct volume_job *job = NULL;
+    struct spawner_volume_request *job = NULL;
     int pair[2];
     if (!restores && !checks && !bytes_eq_str(word, "backup")) {
         return err_note_set(note, ERR_BAD_INPUT, "expected backup, restore or check");
@@ -346,10 +348,11 @@ void supervisor_volumes_open(struct supervisor *s)
 
 void supervisor_volumes_close(struct supervisor *s)
 {
-    struct volume_directory_task *tasks[] = {&s->volumes->creation, &s->volumes->deletion};
+    struct volume_create_delete_task *tasks[] = {&s->volumes->creation, &s->volumes->deletion};
     tunnel_handler_remove(s->deps.tunnels, &s->volumes->handler);
     while (!list_empty(&s->volumes->jobs)) {
-        stop_volume_job(CONTAINER_OF(list_pop_front(&s->volumes->jobs), struct volume_job, link));
+        stop_volume_job(
+            CONTAINER_OF(list_pop_front(&s->volumes->jobs), struct spawner_volume_request, link));
         s->closing++;
     }
     for (size_t i = 0; i < COUNT_OF(tasks); i++) {
@@ -374,7 +377,7 @@ static enum err read_volume_row(void *context, struct table_txn *txn)
 static enum err find_volume_directory(const struct supervisor *s, struct bytes name,
                                       char dest[VOLUME_DIRECTORY_MAX], struct err_note *note)
 {
-    const struct volume_directory_task *making = &s->volumes->creation;
+    const struct volume_create_delete_task *making = &s->volumes->creation;
     struct fleet_row row = {.name = name};
     if (node_peek(s->controller.edge, 0, read_volume_row, &row) != ERR_OK ||
         row.volume.home.node != node_config_of(s)->id) {
@@ -450,7 +453,7 @@ bool supervised_volumes_prepare(struct supervised_instance *it)
     if (err != ERR_OK) {
         it->retry_at = supervised_loop_time(it) +
                        (err == ERR_INCOMPLETE ? CREATION_POLL : SUPERVISOR_RETRY_DELAY);
-        supervised_set_message(it, bytes_of_str(note.text));
+        supervised_set_status_message(it, bytes_of_str(note.text));
     }
     return err == ERR_OK;
 }
