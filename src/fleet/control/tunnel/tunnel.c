@@ -14,7 +14,7 @@ enum {
 };
 
 /* The sender of a request, and the tag that its response must carry. */
-struct tunnel_caller {
+struct tunnel_reply_address {
     struct lanes_address at; /* the node is 0 if no request is pending */
     uint64_t tag;
 };
@@ -27,7 +27,7 @@ struct tunnel {
     uint64_t id;
     raft_node_id via;
     struct tcp_conn conn;
-    struct tunnel_caller pending[PENDING_VERBS];
+    struct tunnel_reply_address pending[PENDING_VERBS];
     struct loop_timer timer;
     bool is_watch_due;
 
@@ -62,7 +62,7 @@ struct tunnel_controller {
 
 /* Sends the response to a pending request. Returns false, and leaves the request pending, if the
  * lane is full. Other failures are reported through the lane's `lost` callback. */
-static bool send_response(struct tunnel_controller *tunnels, struct tunnel_caller *to,
+static bool send_response(struct tunnel_controller *tunnels, struct tunnel_reply_address *to,
                           enum err result, struct bytes body)
 {
     struct buf message;
@@ -81,14 +81,14 @@ static bool send_response(struct tunnel_controller *tunnels, struct tunnel_calle
 
 static void on_socket_data(struct tcp_conn *conn, enum err err, struct bytes data);
 
-static bool respond_input_lost(struct tunnel *tunnel, struct tunnel_caller *to)
+static bool respond_input_lost(struct tunnel *tunnel, struct tunnel_reply_address *to)
 {
     return send_response(
         tunnel->tunnels, to, ERR_CONFLICT,
         BYTES_LITERAL("the receiving process ended before it had read all the data"));
 }
 
-static void serve_read(struct tunnel *tunnel, struct tunnel_caller *reader)
+static void serve_read(struct tunnel *tunnel, struct tunnel_reply_address *reader)
 {
     const struct bytes piece = {tunnel->output.data, min_u64(tunnel->output.len, TUNNEL_PIECE_MAX)};
     if (piece.len > 0 && send_response(tunnel->tunnels, reader, ERR_OK, piece)) {
@@ -112,7 +112,7 @@ static void serve_read(struct tunnel *tunnel, struct tunnel_caller *reader)
 /* Responds to those pending requests of the tunnel whose outcome is known. */
 static void serve_pending_requests(struct tunnel *tunnel)
 {
-    struct tunnel_caller *writer = &tunnel->pending[TUNNEL_WRITE];
+    struct tunnel_reply_address *writer = &tunnel->pending[TUNNEL_WRITE];
     if (tunnel->pending[TUNNEL_READ].at.node != 0) {
         serve_read(tunnel, &tunnel->pending[TUNNEL_READ]);
     }
@@ -185,7 +185,7 @@ static void on_client_timeout(struct loop_timer *timer)
     close_tunnel(CONTAINER_OF(timer, struct tunnel, timer), "the client stopped responding");
 }
 
-static void on_watch_due(struct loop_timer *timer)
+static void on_keepalive_response_due(struct loop_timer *timer)
 {
     struct tunnel *tunnel = CONTAINER_OF(timer, struct tunnel, timer);
     tunnel->is_watch_due = true;
@@ -253,8 +253,9 @@ static void write_input(struct tunnel *tunnel, struct bytes piece)
 }
 
 /* Makes a READ, WRITE or WATCH request pending. Returns false if the request is out of sequence. */
-static bool accept_request(struct tunnel *tunnel, uint8_t verb, const struct tunnel_caller *caller,
-                           uint64_t offset, struct bytes body)
+static bool queue_request_if_in_sequence(struct tunnel *tunnel, uint8_t verb,
+                                         const struct tunnel_reply_address *caller, uint64_t offset,
+                                         struct bytes body)
 {
     if (verb >= PENDING_VERBS || tunnel->pending[verb].at.node != 0 ||
         (verb == TUNNEL_READ && offset != tunnel->output_offset) ||
@@ -267,7 +268,7 @@ static bool accept_request(struct tunnel *tunnel, uint8_t verb, const struct tun
     } else if (verb == TUNNEL_WATCH) {
         tunnel->is_watch_due = false;
         loop_timer_after(tunnel->tunnels->controller.loop, &tunnel->timer, TUNNEL_WATCH_TIME,
-                         on_watch_due);
+                         on_keepalive_response_due);
     }
     serve_pending_requests(tunnel);
     return true;
@@ -290,7 +291,7 @@ static void on_tunnel_request(struct lanes_handler *lane, struct lanes_address f
     struct reader r = reader_of(body);
     struct err_note note = {{0}};
     const uint8_t verb = read_u8(&r);
-    struct tunnel_caller caller = {from, read_u64(&r)};
+    struct tunnel_reply_address caller = {from, read_u64(&r)};
     const uint64_t id = read_u64(&r);
     const uint64_t offset = read_u64(&r);
     struct tunnel *tunnel = find_tunnel(tunnels, id);
@@ -306,7 +307,8 @@ static void on_tunnel_request(struct lanes_handler *lane, struct lanes_address f
                            "client was silent for too long");
     } else if (verb == TUNNEL_CLOSE) {
         close_tunnel(tunnel, "the client closed the stream");
-    } else if (accept_request(tunnel, verb, &caller, offset, read_raw(&r, reader_left(&r)))) {
+    } else if (queue_request_if_in_sequence(tunnel, verb, &caller, offset,
+                                            read_raw(&r, reader_left(&r)))) {
         return;
     } else {
         err = err_note_set(&note, ERR_BAD_INPUT, "a request of the stream was lost or repeated");
@@ -368,13 +370,13 @@ void tunnel_set_result(struct tunnel *tunnel, enum err err, const char *text)
 
 /* ---- startup and shutdown -------------------------------------------------------------------- */
 
-static void open_tunnels(struct controller *controller)
+static void open_tunnel_controller(struct controller *controller)
 {
     lanes_set_handler(node_lanes(controller->edge), LANES_TUNNEL,
                       &CONTAINER_OF(controller, struct tunnel_controller, controller)->lane);
 }
 
-static void close_tunnels(struct controller *controller)
+static void close_tunnel_controller(struct controller *controller)
 {
     struct tunnel_controller *tunnels =
         CONTAINER_OF(controller, struct tunnel_controller, controller);
@@ -387,7 +389,8 @@ static void close_tunnels(struct controller *controller)
 
 enum err tunnels_start(struct node *node, struct tunnel_controller **ret_tunnels)
 {
-    static const struct controller_kind kind = {open_tunnels, NULL, close_tunnels};
+    static const struct controller_kind kind = {open_tunnel_controller, NULL,
+                                                close_tunnel_controller};
     struct tunnel_controller *tunnels = mem_alloc(sizeof(*tunnels));
     tunnels->lane = (struct lanes_handler){
         .message = on_tunnel_request, .writable = on_lane_writable, .lost = on_lane_lost};
