@@ -23,7 +23,7 @@ enum {
     FIELDS_MAX = 4
 };
 
-struct tunnel_fetch {
+struct tunnel_http_request {
     struct http_fetch fetch;
     struct tunnel_client *tunnel;
     enum tunnel_operation verb;
@@ -46,7 +46,7 @@ struct tunnel_client {
 
     /* The remaining fields belong to the thread until it has been joined. */
     struct http_client http;
-    struct tunnel_fetch fetches[TUNNEL_WATCH + 1];
+    struct tunnel_http_request fetches[TUNNEL_WATCH + 1];
     struct tcp_conn conn;
     struct iovec iov;
     struct tcp_send_req send;
@@ -60,7 +60,7 @@ struct tunnel_client {
 
 static void on_fetch_done(struct http_fetch *fetch, enum err err);
 
-static void start_fetch(struct tunnel_fetch *own)
+static void start_fetch(struct tunnel_http_request *own)
 {
     const struct tunnel_client *tunnel = own->tunnel;
     const bool writes = own->verb == TUNNEL_WRITE;
@@ -98,7 +98,7 @@ static void start_fetch(struct tunnel_fetch *own)
 
 static void on_retry_due(struct loop_timer *timer)
 {
-    start_fetch(CONTAINER_OF(timer, struct tunnel_fetch, retry));
+    start_fetch(CONTAINER_OF(timer, struct tunnel_http_request, retry));
 }
 
 /* Records the outcome and ends the thread. Only the first outcome counts. */
@@ -117,7 +117,7 @@ static void on_local_data(struct tcp_conn *conn, enum err err, struct bytes data
 
 static void send_next_input(struct tunnel_client *tunnel)
 {
-    struct tunnel_fetch *writer = &tunnel->fetches[TUNNEL_WRITE];
+    struct tunnel_http_request *writer = &tunnel->fetches[TUNNEL_WRITE];
     const struct bytes piece = {tunnel->input.data, min_u64(tunnel->input.len, TUNNEL_PIECE_MAX)};
     if (tunnel->is_writing || (piece.len == 0 && !tunnel->has_input_ended)) {
         return;
@@ -165,7 +165,7 @@ static bool has_error_reason(const struct http_fetch *fetch, enum err err)
                         err_name(err));
 }
 
-static void on_error_response(struct tunnel_fetch *own)
+static void on_error_response(struct tunnel_http_request *own)
 {
     struct tunnel_client *tunnel = own->tunnel;
     json_t *json = NULL;
@@ -183,7 +183,7 @@ static void on_error_response(struct tunnel_fetch *own)
 
 static void on_fetch_done(struct http_fetch *fetch, enum err err)
 {
-    struct tunnel_fetch *own = CONTAINER_OF(fetch, struct tunnel_fetch, fetch);
+    struct tunnel_http_request *own = CONTAINER_OF(fetch, struct tunnel_http_request, fetch);
     struct tunnel_client *tunnel = own->tunnel;
     own->is_active = false;
     if (err != ERR_OK || tunnel->is_over) {
@@ -229,7 +229,7 @@ static void *run_tunnel_thread(void *self)
     tunnel->is_over = true;
     tcp_close(&tunnel->conn, on_local_closed);
     for (size_t i = 0; i < COUNT_OF(tunnel->fetches); i++) {
-        struct tunnel_fetch *own = &tunnel->fetches[i];
+        struct tunnel_http_request *own = &tunnel->fetches[i];
         loop_timer_cancel(tunnel->loop, &own->retry);
         if (own->is_active) {
             http_fetch_cancel(&own->fetch);
@@ -317,7 +317,7 @@ int tunnel_client_open(const struct client *client, uint32_t node, const char *k
     buf_init(&tunnel->input, 2 * (size_t)TUNNEL_PIECE_MAX);
     for (size_t i = 0; i < COUNT_OF(tunnel->fetches); i++) {
         tunnel->fetches[i] =
-            (struct tunnel_fetch){.tunnel = tunnel, .verb = (enum tunnel_operation)i};
+            (struct tunnel_http_request){.tunnel = tunnel, .verb = (enum tunnel_operation)i};
         buf_init(&tunnel->fetches[i].piece, TUNNEL_PIECE_MAX);
         arena_init(&tunnel->fetches[i].arena, 1024, CLIENT_TARGET_MAX);
     }
