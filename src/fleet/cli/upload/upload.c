@@ -23,7 +23,7 @@ enum {
 
 struct pack_context {
     const struct client *client;
-    struct upload_review review;
+    struct upload_sensitive_file_scan review;
 };
 
 /* One artifact on its way to the node. */
@@ -33,9 +33,9 @@ struct artifact_transfer {
     char target[ARTIFACT_NAME_MAX + 32];
 };
 
-static void review_packed_file(void *self, const char *path, struct bytes start)
+static void check_file_for_secret_or_ignored(void *self, const char *path, struct bytes start)
 {
-    upload_review_file(&((struct pack_context *)self)->review, path, start);
+    upload_review_flag_if_sensitive(&((struct pack_context *)self)->review, path, start);
 }
 
 static void print_pack_warning(void *self, const char *path, const char *text)
@@ -224,7 +224,7 @@ int upload_directory(const struct client *client, const struct upload_source *so
                                                 .only = source->only,
                                                 .only_count = source->only_count,
                                                 .warn = print_pack_warning,
-                                                .review = review_packed_file,
+                                                .review = check_file_for_secret_or_ignored,
                                                 .self = &packing};
     struct upload_result upload = {.sent_bytes = 0};
     struct err_note note = {{0}};
@@ -233,7 +233,7 @@ int upload_directory(const struct client *client, const struct upload_source *so
     CLIENT_TRY(code);
     upload_review_begin(&packing.review, source->dir);
     const enum err err = artifact_pack(&files, fd, &upload.packed, &note);
-    upload_review_end(&packing.review, client);
+    upload_review_print_warnings(&packing.review, client);
     if (err == ERR_OK) {
         code = check_file_count(client, upload.packed.entries);
         if (code == CLIENT_OK) {

@@ -62,7 +62,8 @@ static bool is_probably_secret(struct bytes name, struct bytes start)
     return len > 0 && name_matches_any(name, SECRET_NAMES) && !name_matches_any(name, SAMPLE_NAMES);
 }
 
-void upload_review_file(struct upload_review *review, const char *path, struct bytes start)
+void upload_review_flag_if_sensitive(struct upload_sensitive_file_scan *review, const char *path,
+                                     struct bytes start)
 {
     struct bytes name = bytes_of_str(path);
     size_t ignored_len = 0; /* length of the prefix of `path` that git ignores */
@@ -121,10 +122,10 @@ static void list_git_ignored_paths(const char *dir, struct buf *to)
     }
 }
 
-void upload_review_begin(struct upload_review *review, const char *dir)
+void upload_review_begin(struct upload_sensitive_file_scan *review, const char *dir)
 {
     struct buf listing;
-    *review = (struct upload_review){json_object(), json_object(), json_object()};
+    *review = (struct upload_sensitive_file_scan){json_object(), json_object(), json_object()};
     buf_init(&listing, GIT_LISTING_MAX);
     list_git_ignored_paths(dir, &listing);
     struct bytes rest = buf_bytes(&listing);
@@ -162,7 +163,8 @@ static void warn_of_paths(const struct client *client, json_t *paths, const char
     }
 }
 
-void upload_review_end(struct upload_review *review, const struct client *client)
+void upload_review_print_warnings(struct upload_sensitive_file_scan *review,
+                                  const struct client *client)
 {
     warn_of_paths(client, review->secret, "look secret, and stores them unencrypted",
                   ", and pass secrets with flotilla secret set");

@@ -5,17 +5,19 @@
 
 #include "client/client.h"
 
-struct upload_review {
+struct upload_sensitive_file_scan {
     json_t *git_ignores; /* keys: the paths that git ignores; a directory's path ends with / */
     json_t *secret;      /* keys: the paths to report, in the order of packing */
     json_t *ignored;
 };
 
 /* Asks git what it ignores below `dir`. Without git or a repository, that is nothing. */
-void upload_review_begin(struct upload_review *review, const char *dir);
+void upload_review_begin(struct upload_sensitive_file_scan *review, const char *dir);
 /* Examines a packed file. `start` is the beginning of its content. */
-void upload_review_file(struct upload_review *review, const char *path, struct bytes start);
+void upload_review_flag_if_sensitive(struct upload_sensitive_file_scan *review, const char *path,
+                                     struct bytes start);
 /* Prints the warnings, and frees the review. */
-void upload_review_end(struct upload_review *review, const struct client *client);
+void upload_review_print_warnings(struct upload_sensitive_file_scan *review,
+                                  const struct client *client);
 
 #endif
