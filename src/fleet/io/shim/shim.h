@@ -121,7 +121,7 @@ struct shim_spec {
     struct bytes writable; /* writable directories below `dir`, each followed by a line feed */
     const struct shim_volume *volumes;
     size_t volume_count;
-    struct bytes volume_writer; /* see `writer` in struct volume_user */
+    struct bytes volume_writer; /* see `writer` in struct volume_owner_options */
     bool volumes_in_data;       /* true if the volumes are in the data directory */
     uint64_t disk_limit;        /* bytes that the instance's files may take; 0 for no limit */
 

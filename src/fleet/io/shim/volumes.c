@@ -138,8 +138,9 @@ static enum err attach_volume(struct instance_context *context, uid_t owner, siz
                               struct err_note *note)
 {
     const struct shim_spec *spec = &context->spec;
-    const struct volume_user user = {context->user.uid, context->user.gid,
-                                     container_spec_is_set(&spec->container), spec->volume_writer};
+    const struct volume_owner_options user = {context->user.uid, context->user.gid,
+                                              container_spec_is_set(&spec->container),
+                                              spec->volume_writer};
     char path[PATH_MAX];
     if (spec->volumes[index].directory.len == 0 && !user.is_container) {
         return create_scratch_volume(context, index, &context->volumes[index], note);

@@ -46,7 +46,7 @@ ERR_CHECKED enum err volume_backup(const char *path, int to, struct err_note *no
 /* Creates the directory from an untrusted tar archive, and syncs it. Leaves nothing on failure. */
 ERR_CHECKED enum err volume_restore(const char *path, int from, struct err_note *note);
 
-struct volume_user {
+struct volume_owner_options {
     uid_t uid;
     gid_t gid;
     bool is_container;   /* true to ignore `uid` and `gid` */
@@ -63,7 +63,7 @@ struct volume_attachment {
 
 /* Locks the volume for an instance, and gives the contents to a process's user if they belong to
  * another user. Errors: ERR_NOT_FOUND, ERR_IN_USE and system errors. */
-ERR_CHECKED enum err volume_attach(const char *path, const struct volume_user *user,
+ERR_CHECKED enum err volume_attach(const char *path, const struct volume_owner_options *user,
                                    struct volume_attachment *ret_attachment, struct err_note *note);
 void volume_detach(struct volume_attachment *attachment);
 /* Prepares the attached `contents` for a container. As in Docker, an empty volume gets the owner,

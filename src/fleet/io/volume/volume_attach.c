@@ -45,7 +45,7 @@ static enum err acquire_writer_lock(struct volume_attachment *attachment, struct
 
 /* Lets `user`, and no other unprivileged user, reach and write the contents. Runs as root. */
 static enum err grant_user_access(const struct volume_attachment *attachment,
-                                  const struct volume_user *user, bool is_alone,
+                                  const struct volume_owner_options *user, bool is_alone,
                                   struct err_note *note)
 {
     struct stat status;
@@ -55,9 +55,9 @@ static enum err grant_user_access(const struct volume_attachment *attachment,
     if (fstat(attachment->dir, &status) != 0) {
         return volume_errno_error(note, "read", attachment->path);
     }
-    const bool is_foreign = user->is_container
-                                ? status.st_uid != 0 && !volume_is_container_id(status.st_uid)
-                                : status.st_uid != user->uid;
+    const bool is_foreign =
+        user->is_container ? status.st_uid != 0 && !volume_is_container_uid_or_gid(status.st_uid)
+                           : status.st_uid != user->uid;
     if (is_foreign && !is_alone) {
         return err_note_set(note, ERR_IN_USE,
                             "a service with another user is using it: processes that share a "
@@ -73,7 +73,7 @@ static enum err grant_user_access(const struct volume_attachment *attachment,
                : volume_errno_error(note, "change the owner of", attachment->path);
 }
 
-static enum err lock_and_open_volume(const char *path, const struct volume_user *user,
+static enum err lock_and_open_volume(const char *path, const struct volume_owner_options *user,
                                      struct volume_attachment *attachment, struct err_note *note)
 {
     const bool is_alone = flock(attachment->use_lock, LOCK_EX | LOCK_NB) == 0;
@@ -94,7 +94,7 @@ static enum err lock_and_open_volume(const char *path, const struct volume_user 
     return ERR_OK;
 }
 
-enum err volume_attach(const char *path, const struct volume_user *user,
+enum err volume_attach(const char *path, const struct volume_owner_options *user,
                        struct volume_attachment *ret_attachment, struct err_note *note)
 {
     const size_t size = strlen(path) + sizeof("/" VOLUME_CONTENTS);
@@ -124,8 +124,8 @@ void volume_detach(struct volume_attachment *attachment)
 
 /* ---- the contents of an image ---------------------------------------------------------------- */
 
-static enum err stop_at_first_entry(struct volume_tree_visitor *walk,
-                                    const struct volume_tree_entry *entry)
+static enum err fail_if_directory_not_empty(struct volume_tree_visitor *walk,
+                                            const struct volume_tree_entry *entry)
 {
     (void)walk;
     (void)entry;
@@ -159,8 +159,8 @@ static enum err seed_locked_volume(int parent, int dir, int image_dir, struct er
         return volume_errno_error(note, "open", "the volume");
     }
     const bool is_empty =
-        volume_walk_tree(dir, &(struct volume_tree_visitor){.enter = stop_at_first_entry}) ==
-        ERR_OK;
+        volume_walk_tree(
+            dir, &(struct volume_tree_visitor){.enter = fail_if_directory_not_empty}) == ERR_OK;
     if (image_dir >= 0 && (is_empty || faccessat(parent, SEEDING, F_OK, 0) == 0)) {
         if ((mknodat(parent, SEEDING, S_IFREG | 0600, 0) != 0 && errno != EEXIST) ||
             fsync(parent) != 0) {
@@ -172,7 +172,7 @@ static enum err seed_locked_volume(int parent, int dir, int image_dir, struct er
         if (syncfs(dir) != 0) {
             return volume_errno_error(note, "sync", "the volume");
         }
-    } else if (!volume_is_container_id(status.st_uid)) {
+    } else if (!volume_is_container_uid_or_gid(status.st_uid)) {
         TRY(volume_chown(dir, image.st_uid, image.st_gid, note));
         (void)fchmod(dir, is_empty ? 0755 : status.st_mode & ALLPERMS);
     }

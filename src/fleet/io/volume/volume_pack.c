@@ -65,9 +65,9 @@ static enum err write_long_name(struct volume_packer *p, enum tar_type type, str
     return ERR_OK;
 }
 
-static uint32_t to_archive_id(uint32_t id)
+static uint32_t host_id_to_archive_owner_id(uint32_t id)
 {
-    return volume_is_container_id(id) ? id - MANIFEST_CONTAINER_ID_BASE : id;
+    return volume_is_container_uid_or_gid(id) ? id - MANIFEST_CONTAINER_ID_BASE : id;
 }
 
 static enum err write_tar_header(struct volume_packer *p, const struct volume_tree_entry *entry,
@@ -76,8 +76,8 @@ static enum err write_tar_header(struct volume_packer *p, const struct volume_tr
     const struct stat *status = &entry->status;
     const struct tar_header head = {.type = (uint8_t)type,
                                     .mode = status->st_mode & ALLPERMS,
-                                    .user = to_archive_id(status->st_uid),
-                                    .group = to_archive_id(status->st_gid),
+                                    .user = host_id_to_archive_owner_id(status->st_uid),
+                                    .group = host_id_to_archive_owner_id(status->st_gid),
                                     .time = status->st_mtime > 0 ? (uint64_t)status->st_mtime : 0,
                                     .size = type == TAR_FILE ? (uint64_t)status->st_size : 0,
                                     .name = bytes_of_str(entry->path),

@@ -18,7 +18,7 @@ enum {
     VOLUME_CHUNK_BYTES = 256 * 1024
 };
 
-static inline bool volume_is_container_id(uint32_t id)
+static inline bool volume_is_container_uid_or_gid(uint32_t id)
 {
     return id - (uint32_t)MANIFEST_CONTAINER_ID_BASE < VOLUME_CONTAINER_IDS;
 }

@@ -131,7 +131,7 @@ static enum err read_extension_header(struct volume_unpacker *u, uint8_t type, u
 
 /* Maps an ID from the archive into the containers' range. A process that gets the volume becomes
  * the owner of all files (volume_attach), so its own ID need not be kept. */
-static uint32_t from_archive_id(uint64_t id)
+static uint32_t archive_owner_id_to_host_id(uint64_t id)
 {
     return MANIFEST_CONTAINER_ID_BASE +
            (id < VOLUME_CONTAINER_IDS ? (uint32_t)id : CONTAINER_NOBODY);
@@ -155,8 +155,8 @@ static enum err open_parent(struct volume_unpacker *u, const char *path, int *re
         }
         if (part[0] != '\0' && strcmp(part, ".") != 0) {
             if (mkdirat(at, name, 0755) == 0 && geteuid() == 0) {
-                (void)!fchownat(at, name, from_archive_id(0), from_archive_id(0),
-                                AT_SYMLINK_NOFOLLOW);
+                (void)!fchownat(at, name, archive_owner_id_to_host_id(0),
+                                archive_owner_id_to_host_id(0), AT_SYMLINK_NOFOLLOW);
             }
             const int below = openat(at, name, VOLUME_DIR_FLAGS);
             volume_close_fd(at);
@@ -280,10 +280,10 @@ static enum err create_member(struct volume_unpacker *u, uint8_t type, int paren
 static enum err unpack_member(struct volume_unpacker *u, const struct tar_header *head)
 {
     struct tar_member *m = &u->member;
-    const struct file_attributes a = {head->mode & ALLPERMS,
-                                      from_archive_id(m->user != 0 ? m->user : head->user),
-                                      from_archive_id(m->group != 0 ? m->group : head->group),
-                                      (time_t)min_u64(head->time, UINT32_MAX)};
+    const struct file_attributes a = {
+        head->mode & ALLPERMS, archive_owner_id_to_host_id(m->user != 0 ? m->user : head->user),
+        archive_owner_id_to_host_id(m->group != 0 ? m->group : head->group),
+        (time_t)min_u64(head->time, UINT32_MAX)};
     const char *name = ".";
     int parent = -1;
     if (m->path[0] == '\0') {

@@ -18,14 +18,14 @@ static struct {
     char path[PATH_MAX];
     char copy[PATH_MAX];
     struct err_note note;
-    struct volume_user user;
+    struct volume_owner_options user;
 } s;
 
 static int set_up(void **state)
 {
     (void)state;
     test_make_dir(s.root, sizeof(s.root));
-    s.user = (struct volume_user){geteuid(), getegid(), .writer = BYTES_LITERAL("db")};
+    s.user = (struct volume_owner_options){geteuid(), getegid(), .writer = BYTES_LITERAL("db")};
     OK(volume_resolve_path(geteuid(), s.root, BYTES_LITERAL("data-1"), s.path, &s.note));
     OK(volume_resolve_path(geteuid(), s.root, BYTES_LITERAL("data-2"), s.copy, &s.note));
     OK(volume_create(s.path, &s.note));
