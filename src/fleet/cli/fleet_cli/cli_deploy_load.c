@@ -197,7 +197,7 @@ static int check_time_zone(struct deploy_command *d, const struct deploy_service
     struct manifest manifest = s->manifest;
     struct bytes fields = s->fields;
     struct err_note note = {{0}};
-    const enum err err = zoneinfo_resolve(&manifest, &fields, &d->arena, &note);
+    const enum err err = zoneinfo_add_rules_to_manifest(&manifest, &fields, &d->arena, &note);
     if (err != ERR_OK) {
         return client_fail(&s->work.client, CLIENT_FAILED, "%s: %s", d->path,
                            note.text[0] != '\0' ? note.text : err_text(err));

@@ -40,8 +40,8 @@ static enum err read_zone_rules(struct bytes name, struct buf *to, struct err_no
                             : ZONEINFO_DIR " is missing: install the tzdata package");
 }
 
-enum err zoneinfo_resolve(struct manifest *manifest, struct bytes *fields, struct arena *arena,
-                          struct err_note *note)
+enum err zoneinfo_add_rules_to_manifest(struct manifest *manifest, struct bytes *fields,
+                                        struct arena *arena, struct err_note *note)
 {
     /* The rules are the last field of a row. */
     const size_t given = manifest->timezone_rules.len;

@@ -11,7 +11,7 @@
 /* Sets `timezone_rules` in a loaded manifest and in its encoded `fields`, replacing any rules that
  * they have. The results are allocated in `arena`. Blocks while it reads one small file. Returns
  * ERR_BAD_INPUT with a note if the zone is unknown, or ERR_FULL. */
-ERR_CHECKED enum err zoneinfo_resolve(struct manifest *manifest, struct bytes *fields,
-                                      struct arena *arena, struct err_note *note);
+ERR_CHECKED enum err zoneinfo_add_rules_to_manifest(struct manifest *manifest, struct bytes *fields,
+                                                    struct arena *arena, struct err_note *note);
 
 #endif

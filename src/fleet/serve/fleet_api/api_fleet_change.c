@@ -124,7 +124,7 @@ static enum err parse_service_file(struct deploy_request *self, struct err_note 
     arena_init(&tree, MANIFEST_CHUNK_BYTES, SERVICE_TREE_MAX);
     enum err err = doc_manifest(http->body, &tree, &row, &self->manifest, note);
     if (err == ERR_OK) {
-        err = zoneinfo_resolve(&self->manifest, &row, &tree, note);
+        err = zoneinfo_add_rules_to_manifest(&self->manifest, &row, &tree, note);
     }
     self->release.manifest = bytes_of(err == ERR_OK ? arena_dup(http->arena, row) : NULL, row.len);
     arena_done(&tree);
