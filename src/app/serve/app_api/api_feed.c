@@ -211,7 +211,7 @@ static void respond_to_poll(const struct feed_poll *poll, topic_set changed)
     web_answer_object(&poll->request, &out);
 }
 
-static void reject_poll(const struct feed_poll *poll, enum err err)
+static void reject_too_many_pollers(const struct feed_poll *poll, enum err err)
 {
     web_refuse(poll->request.frontend, poll->request.http, err,
                "too many clients are waiting for changes on this node: try again in a moment, or "
@@ -227,7 +227,7 @@ static bool respond_if_changed(struct feed_poll *poll, bool in_any_case)
     enum err err = change_notify_poll(poll->request.frontend->web->edge, poll->wait.wanted,
                                       &poll->cursor, &changed);
     if (err != ERR_OK) {
-        reject_poll(poll, err);
+        reject_too_many_pollers(poll, err);
     } else if (changed != 0 || in_any_case) {
         respond_to_poll(poll, changed);
     } else {
@@ -238,16 +238,16 @@ static bool respond_if_changed(struct feed_poll *poll, bool in_any_case)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-static void stop_polling(struct feed_poll *poll)
+static void release_poll_timer_and_slot(struct feed_poll *poll)
 {
     loop_timer_cancel(poll->request.frontend->web->loop, &poll->timeout);
     web_waits_count(poll->request.frontend->web, -1);
 }
 
-static void end_poll(struct change_notify_wait *wait)
+static void finish_poll_and_respond(struct change_notify_wait *wait)
 {
     struct feed_poll *poll = CONTAINER_OF(wait, struct feed_poll, wait);
-    stop_polling(poll);
+    release_poll_timer_and_slot(poll);
     web_op_end(&poll->op);
     if (!web_refuse_anew(&poll->request)) {
         (void)respond_if_changed(poll, true);
@@ -258,23 +258,23 @@ static void on_poll_timeout(struct loop_timer *timer)
 {
     struct feed_poll *poll = CONTAINER_OF(timer, struct feed_poll, timeout);
     change_notify_cancel(poll->request.frontend->web->edge, &poll->wait);
-    end_poll(&poll->wait);
+    finish_poll_and_respond(&poll->wait);
 }
 
 static void cancel_poll(struct web_op *op)
 {
     struct feed_poll *poll = CONTAINER_OF(op, struct feed_poll, op);
     change_notify_cancel(op->frontend->web->edge, &poll->wait);
-    stop_polling(poll);
+    release_poll_timer_and_slot(poll);
 }
 
 static void begin_poll(struct feed_poll *poll, uint64_t wait_ms)
 {
     struct web *web = poll->request.frontend->web;
-    poll->wait.changed = end_poll;
+    poll->wait.changed = finish_poll_and_respond;
     enum err err = change_notify_wait(web->edge, &poll->wait);
     if (err != ERR_OK) {
-        reject_poll(poll, err);
+        reject_too_many_pollers(poll, err);
         return;
     }
     poll->op.cancel = cancel_poll;
@@ -286,7 +286,7 @@ static void begin_poll(struct feed_poll *poll, uint64_t wait_ms)
     loop_timer_after(web->loop, &poll->timeout, CLK_MS(wait_ms), on_poll_timeout);
 }
 
-void api_feed(const struct web_ask *request)
+void api_long_poll_changed_topics(const struct web_ask *request)
 {
     struct bytes after;
     uint64_t wait_ms = 0;

@@ -26,8 +26,8 @@ static void write_schedule(struct json_out *out, const json_t *schedule)
     json_out_field_bool(out, "logs", json_is_true(json_object_get(schedule, "logs")));
 }
 
-static enum err render_offsite(struct api_read *read, struct json_out *out,
-                               const struct node_snapshot *snapshot, uint64_t index)
+static enum err render_offsite_backup_status(struct api_read *read, struct json_out *out,
+                                             const struct node_snapshot *snapshot, uint64_t index)
 {
     const struct web *web = read->ask.frontend->web;
     const struct app_api *app = api_context(&read->ask);
@@ -60,7 +60,7 @@ static enum err render_offsite(struct api_read *read, struct json_out *out,
     return ERR_OK;
 }
 
-void api_offsite(const struct web_ask *request)
+void api_get_offsite_backup_status(const struct web_ask *request)
 {
-    api_read_render(request, render_offsite);
+    api_read_render(request, render_offsite_backup_status);
 }

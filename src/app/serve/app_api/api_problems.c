@@ -49,7 +49,8 @@ static bool may_read_problem(const struct web_ask *request, const struct problem
 }
 
 /* Groups after filtering, so that a consequence does not vanish with a hidden cause. */
-static void select_problems(const struct web_ask *request, struct problem_response *response)
+static void select_problems_caller_may_read(const struct web_ask *request,
+                                            struct problem_response *response)
 {
     struct problem_list all;
     problem_list_init(&all);
@@ -126,8 +127,8 @@ static void write_problems(struct problem_response *response, enum problem_sever
     }
 }
 
-static void write_unchecked(struct json_out *out, const char *reason, struct bytes subject,
-                            const char *detail)
+static void write_skipped_check_reason(struct json_out *out, const char *reason,
+                                       struct bytes subject, const char *detail)
 {
     struct err_note text;
     (void)err_note_set(&text, ERR_INCOMPLETE, "%.*s%s", BYTES_PRINT(subject), detail);
@@ -146,17 +147,19 @@ static enum err write_unchecked_member(void *context, const struct member *membe
         return ERR_OK;
     }
     if (peer == NULL || !peer->connected) {
-        write_unchecked(response->out, "node_not_connected", member->name,
-                        " is not connected, so its disk, files and consumers are unknown");
+        write_skipped_check_reason(
+            response->out, "node_not_connected", member->name,
+            " is not connected, so its disk, files and consumers are unknown");
     } else if (peer->level < LEVEL_FOURTH) {
-        write_unchecked(response->out, "node_too_old", member->name,
-                        " runs an older version, which does not report its own problems");
+        write_skipped_check_reason(
+            response->out, "node_too_old", member->name,
+            " runs an older version, which does not report its own problems");
     }
     return ERR_OK;
 }
 
-static enum err write_limitations(struct problem_response *response,
-                                  const struct node_snapshot *snapshot)
+static enum err write_why_list_is_incomplete(struct problem_response *response,
+                                             const struct node_snapshot *snapshot)
 {
     struct json_out *out = response->out;
     uint64_t omitted = 0;
@@ -170,12 +173,14 @@ static enum err write_limitations(struct problem_response *response,
     json_out_object_end(out);
     json_out_field_array(out, "unchecked");
     if (!snapshot->known_leader) {
-        write_unchecked(out, "state_stale", bytes_of(NULL, 0),
-                        "without a leader, the state of services and data groups may be outdated");
+        write_skipped_check_reason(
+            out, "state_stale", bytes_of(NULL, 0),
+            "without a leader, the state of services and data groups may be outdated");
     }
     for (struct bytes rest = buf_bytes(&response->failed); rest.len > 0;) {
         const size_t len = bytes_find(rest, '\n');
-        write_unchecked(out, "source_failed", bytes_of(rest.data, len), " could not be read");
+        write_skipped_check_reason(out, "source_failed", bytes_of(rest.data, len),
+                                   " could not be read");
         rest = bytes_from(rest, min_u64(len + 1, rest.len));
     }
     const enum err err = member_each(snapshot->txn, write_unchecked_member, response);
@@ -193,7 +198,7 @@ static enum err render_problems(struct api_read *read, struct json_out *out,
     buf_init(&response->failed, FAILED_NAMES_MAX);
     buf_init(&response->text, PROBLEM_TEXT_MAX);
     node_status_get(read->ask.frontend->web->edge, &response->status);
-    select_problems(&read->ask, response);
+    select_problems_caller_may_read(&read->ask, response);
     json_out_object(out);
     json_out_field_array(out, "problems");
     if (response->visible.count > 0) {
@@ -201,7 +206,7 @@ static enum err render_problems(struct api_read *read, struct json_out *out,
         write_problems(response, PROBLEM_WARNING);
     }
     json_out_array_end(out);
-    const enum err err = write_limitations(response, snapshot);
+    const enum err err = write_why_list_is_incomplete(response, snapshot);
     json_out_object_end(out);
     problem_list_clear(&response->visible);
     buf_done(&response->failed);

@@ -12,7 +12,7 @@ enum {
     DETAIL_MAX = 512
 };
 
-struct rejection_causes {
+struct publish_rejection_json_context {
     struct json_out *out;
     struct table_txn *txn;
     const struct node_status *status;
@@ -32,7 +32,7 @@ static void write_rejection_cause(struct json_out *out, const char *reason, cons
 
 /* Writes a `disk_low` cause for `node`. `amount` describes how full the disk is, and completes the
  * sentence "the disk of NODE ...". */
-static void write_low_disk_cause(const struct rejection_causes *causes, uint32_t node,
+static void write_low_disk_cause(const struct publish_rejection_json_context *causes, uint32_t node,
                                  const char *amount)
 {
     struct member member;
@@ -45,7 +45,7 @@ static void write_low_disk_cause(const struct rejection_causes *causes, uint32_t
         "consume or purge the streams that have a replica there, or free disk space");
 }
 
-static void write_own_low_disk_cause(const struct rejection_causes *causes)
+static void write_own_low_disk_cause(const struct publish_rejection_json_context *causes)
 {
     const struct node_room *disk = &causes->status->room;
     const uint64_t needed = budget_resume_floor(BUDGET_STREAMS, disk->reserve_bytes);
@@ -56,17 +56,17 @@ static void write_own_low_disk_cause(const struct rejection_causes *causes)
     write_low_disk_cause(causes, causes->status->self, amount);
 }
 
-static void on_low_disk_node(void *context, const struct news_fact *fact)
+static void write_peer_low_disk_cause(void *context, const struct news_fact *fact)
 {
-    const struct rejection_causes *causes = context;
+    const struct publish_rejection_json_context *causes = context;
     if (fact->node != causes->status->self) {
         write_low_disk_cause(causes, fact->node, "is nearly full");
     }
 }
 
-static void on_full_stream(void *context, const struct news_fact *fact)
+static void keep_newest_full_stream_report(void *context, const struct news_fact *fact)
 {
-    struct rejection_causes *causes = context;
+    struct publish_rejection_json_context *causes = context;
     if (fact->age < causes->full_age) {
         causes->full_age = fact->age;
         (void)snprintf(causes->full, sizeof(causes->full), "stream %.*s is full (%.*s, %llu s ago)",
@@ -86,7 +86,7 @@ static enum err check_group_space(void *context, const struct group *group)
 void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
                                   struct table_txn *txn, const struct node_status *status)
 {
-    struct rejection_causes causes = {
+    struct publish_rejection_json_context causes = {
         .out = out, .txn = txn, .status = status, .full_age = CLK_NEVER};
     json_out_key(out, "publishes_rejected");
     json_out_array(out);
@@ -94,13 +94,13 @@ void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
         if (status->room.budget.owes[BUDGET_STREAMS] > 0) {
             write_own_low_disk_cause(&causes);
         }
-        news_each(edge, NEWS_CROWDED, on_low_disk_node, &causes);
+        news_each(edge, NEWS_CROWDED, write_peer_low_disk_cause, &causes);
     }
     if (node_refuses_data(node_edge_node(edge)) == NODE_LACKS_STATE) {
         write_rejection_cause(out, "state_full", "the state has reached its limit on most voters",
                               "delete data or raise --state-limit");
     }
-    news_each(edge, BROADCAST_STREAM_FULL, on_full_stream, &causes);
+    news_each(edge, BROADCAST_STREAM_FULL, keep_newest_full_stream_report, &causes);
     if (causes.full_age != CLK_NEVER) {
         write_rejection_cause(out, "stream_full", causes.full,
                               "consume or purge its messages, or raise its limit");

@@ -29,8 +29,8 @@ extern const struct change_notify_sources API_FEED_TABLE;
 void api_status(const struct web_ask *ask);
 void api_problems(const struct web_ask *request);
 void api_changes(const struct web_ask *request);
-void api_offsite(const struct web_ask *request);
-void api_feed(const struct web_ask *request);
+void api_get_offsite_backup_status(const struct web_ask *request);
+void api_long_poll_changed_topics(const struct web_ask *request);
 /* Implements `api.answer_changes`. */
 void api_respond_changes(const struct web_ask *request, struct bytes service, uint64_t since_ms);
 
