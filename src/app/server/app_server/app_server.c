@@ -28,7 +28,7 @@ static void close_broadcast_hub(void *cluster)
 
 /* Waiting for the broadcast hub also ensures that the change history is open before any frontend
  * reads it. */
-static enum err start_feeds(void *state, struct err_note *note)
+static enum err start_change_history_and_hub(void *state, struct err_note *note)
 {
     struct app_server *self = state;
     (void)note;
@@ -38,7 +38,7 @@ static enum err start_feeds(void *state, struct err_note *note)
     return ERR_OK;
 }
 
-static void stop_feeds(void *state)
+static void stop_change_history_and_hub(void *state)
 {
     struct app_server *self = state;
     changes_stop(self->changes, close_broadcast_hub, self->cluster);
@@ -95,14 +95,14 @@ static void close_change_notify(const struct frontend_instance *at)
     change_notify_close(at->edge);
 }
 
-static void watch_keys(const struct frontend_instance *at)
+static void watch_kv_for_change_history(const struct frontend_instance *at)
 {
     if (node_edge_number(at->edge) == 0) {
         changes_watch_keys(((struct app_server *)at->self)->changes, at->edge);
     }
 }
 
-static void unwatch_keys(const struct frontend_instance *at)
+static void unwatch_kv_for_change_history(const struct frontend_instance *at)
 {
     if (node_edge_number(at->edge) == 0) {
         changes_unwatch_keys(((struct app_server *)at->self)->changes, at->edge);
@@ -129,7 +129,8 @@ static void mount_console(const struct frontend_instance *at)
 }
 
 static const struct server_component COMPONENTS[] = {
-    {300, "changes", COMPONENT_FRONTEND, start_feeds, .stop = stop_feeds},
+    {300, "changes", COMPONENT_FRONTEND, start_change_history_and_hub,
+     .stop = stop_change_history_and_hub},
     {303, "problem sources", COMPONENT_FRONTEND, start_problem_sources,
      .stop = stop_problem_sources, .reload = read_tls_expiry},
     {597, "backups", COMPONENT_CONTROLLER, start_backup_scheduler, .stop = stop_backup_scheduler},
@@ -137,7 +138,7 @@ static const struct server_component COMPONENTS[] = {
 
 static const struct frontend_spec FRONTENDS[] = {
     {20, open_change_notify, .close = close_change_notify},
-    {23, watch_keys, .close = unwatch_keys},
+    {23, watch_kv_for_change_history, .close = unwatch_kv_for_change_history},
     {140, mount_api, .state_size = sizeof(struct app_api)},
     {160, mount_console, .state_size = sizeof(struct web_frontend)},
 };
