@@ -54,7 +54,7 @@ struct backup_scheduler {
 struct backup_view {
     struct table_txn *txn;
     clk_ms configured_ms; /* 0 if no backups are scheduled */
-    struct backup_record record;
+    struct scheduled_backup_status record;
     struct bytes stored;
 };
 
@@ -293,7 +293,7 @@ static enum err find_problems(void *found, struct table_txn *txn)
     struct backup_view view;
     char last[25] = "none";
     TRY(read_view(txn, &view));
-    const struct backup_record *record = &view.record;
+    const struct scheduled_backup_status *record = &view.record;
     if (view.configured_ms == 0) {
         return ERR_OK;
     }

@@ -7,10 +7,10 @@ enum {
     RECORD_VERSION = 1
 };
 
-enum err backup_record_get(struct table_txn *txn, struct backup_record *ret_record,
+enum err backup_record_get(struct table_txn *txn, struct scheduled_backup_status *ret_record,
                            struct bytes *ret_stored)
 {
-    struct backup_record record;
+    struct scheduled_backup_status record;
     struct bytes stored = {NULL, 0};
     TRY(err_ignore(setting_text(txn, BYTES_LITERAL(BACKUP_RECORD_SETTING), &stored),
                    ERR_NOT_FOUND));
@@ -25,12 +25,13 @@ enum err backup_record_get(struct table_txn *txn, struct backup_record *ret_reco
     record.took_ms = read_varint(&r);
     record.progress = read_blob(&r, BACKUP_TEXT_MAX);
     record.error = read_blob(&r, BACKUP_TEXT_MAX);
-    *ret_record = reader_ok(&r) && version == RECORD_VERSION ? record : (struct backup_record){0};
+    *ret_record =
+        reader_ok(&r) && version == RECORD_VERSION ? record : (struct scheduled_backup_status){0};
     *ret_stored = stored;
     return ERR_OK;
 }
 
-enum err backup_record_encode(const struct backup_record *record, struct buf *to)
+enum err backup_record_encode(const struct scheduled_backup_status *record, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, RECORD_VERSION);
@@ -46,7 +47,8 @@ enum err backup_record_encode(const struct backup_record *record, struct buf *to
     return w.err;
 }
 
-bool backup_record_is_due(const struct backup_record *record, clk_ms configured_ms, clk_ms now_ms)
+bool backup_record_is_due(const struct scheduled_backup_status *record, clk_ms configured_ms,
+                          clk_ms now_ms)
 {
     /* After the clock was set back, `next_ms` may be years away. */
     const bool was_set_back = record->started_ms > now_ms + BACKUP_GRACE_MS;
@@ -54,13 +56,13 @@ bool backup_record_is_due(const struct backup_record *record, clk_ms configured_
            (record->configured_ms != configured_ms || now_ms >= record->next_ms || was_set_back);
 }
 
-bool backup_record_is_overdue(const struct backup_record *record, clk_ms now_ms)
+bool backup_record_is_overdue(const struct scheduled_backup_status *record, clk_ms now_ms)
 {
     return record->due_ms > 0 && now_ms > record->due_ms + BACKUP_GRACE_MS + 2 * record->took_ms;
 }
 
-void backup_record_start(struct backup_record *record, clk_ms configured_ms, uint32_t node,
-                         clk_ms now_ms)
+void backup_record_start(struct scheduled_backup_status *record, clk_ms configured_ms,
+                         uint32_t node, clk_ms now_ms)
 {
     if (record->configured_ms != configured_ms || record->due_ms > now_ms) {
         record->due_ms = now_ms;
@@ -74,8 +76,8 @@ void backup_record_start(struct backup_record *record, clk_ms configured_ms, uin
     record->progress = bytes_of(NULL, 0);
 }
 
-void backup_record_finish(struct backup_record *record, struct bytes cron, struct bytes error,
-                          clk_ms now_ms)
+void backup_record_finish(struct scheduled_backup_status *record, struct bytes cron,
+                          struct bytes error, clk_ms now_ms)
 {
     const clk_ms scheduled_ms = cron_next_run(cron, now_ms);
     const clk_ms retry_ms = now_ms + BACKUP_RETRY_MS;

@@ -25,7 +25,7 @@ enum {
     BACKUP_GRACE_MS = 3600 * 1000
 };
 
-struct backup_record {
+struct scheduled_backup_status {
     clk_ms configured_ms; /* when the schedule that the last backup followed was stored */
     uint64_t node;        /* the node that is taking a backup; 0 if none is */
     clk_ms started_ms;    /* of the last backup */
@@ -39,20 +39,23 @@ struct backup_record {
 
 /* Reads the record, which is all zeros if it is missing or malformed. `*ret_stored` is its encoded
  * form. The slices are borrowed from the transaction. */
-ERR_CHECKED enum err backup_record_get(struct table_txn *txn, struct backup_record *ret_record,
+ERR_CHECKED enum err backup_record_get(struct table_txn *txn,
+                                       struct scheduled_backup_status *ret_record,
                                        struct bytes *ret_stored);
 /* Appends the encoded record. Its texts have at most BACKUP_TEXT_MAX bytes each. */
-ERR_CHECKED enum err backup_record_encode(const struct backup_record *record, struct buf *to);
+ERR_CHECKED enum err backup_record_encode(const struct scheduled_backup_status *record,
+                                          struct buf *to);
 
 /* True if the leader should start a backup for the schedule that was stored at `configured_ms`. */
-bool backup_record_is_due(const struct backup_record *record, clk_ms configured_ms, clk_ms now_ms);
-/* True if a scheduled time has passed, by more than a backup takes, without a successful backup. */
-bool backup_record_is_overdue(const struct backup_record *record, clk_ms now_ms);
-void backup_record_start(struct backup_record *record, clk_ms configured_ms, uint32_t node,
-                         clk_ms now_ms);
-/* Records the end of the backup, which has failed unless `error` is empty. */
-void backup_record_finish(struct backup_record *record, struct bytes cron, struct bytes error,
+bool backup_record_is_due(const struct scheduled_backup_status *record, clk_ms configured_ms,
                           clk_ms now_ms);
+/* True if a scheduled time has passed, by more than a backup takes, without a successful backup. */
+bool backup_record_is_overdue(const struct scheduled_backup_status *record, clk_ms now_ms);
+void backup_record_start(struct scheduled_backup_status *record, clk_ms configured_ms,
+                         uint32_t node, clk_ms now_ms);
+/* Records the end of the backup, which has failed unless `error` is empty. */
+void backup_record_finish(struct scheduled_backup_status *record, struct bytes cron,
+                          struct bytes error, clk_ms now_ms);
 
 /* Copies a repository's location, without any user name and password in its URL. */
 void backup_location_redact(struct bytes location, char dest[BACKUP_LOCATION_MAX]);

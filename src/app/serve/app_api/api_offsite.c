@@ -32,7 +32,7 @@ static enum err render_offsite_backup_status(struct api_read *read, struct json_
     const struct web *web = read->ask.frontend->web;
     const struct app_api *app = api_context(&read->ask);
     struct node_status *status = arena_alloc(read->ask.http->arena, sizeof(*status));
-    struct backup_record record;
+    struct scheduled_backup_status record;
     struct bytes stored;
     struct err_note note = {{0}};
     json_t *schedule = NULL;

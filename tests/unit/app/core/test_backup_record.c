@@ -11,9 +11,9 @@
 #define DAILY      BYTES_LITERAL("@daily")
 
 /* Returns the record after a backup that began at MIDNIGHT and took ten minutes. */
-static struct backup_record after_backup(const char *error)
+static struct scheduled_backup_status after_backup(const char *error)
 {
-    struct backup_record record = {0};
+    struct scheduled_backup_status record = {0};
     backup_record_start(&record, CONFIGURED, 1, MIDNIGHT);
     assert_false(backup_record_is_due(&record, CONFIGURED, MIDNIGHT + DAY_MS));
     backup_record_finish(&record, DAILY, bytes_of_str(error), MIDNIGHT + 10 * MINUTE_MS);
@@ -23,7 +23,7 @@ static struct backup_record after_backup(const char *error)
 static void backup_is_due_on_schedule_or_when_the_schedule_is_new(void **state)
 {
     (void)state;
-    const struct backup_record record = after_backup("");
+    const struct scheduled_backup_status record = after_backup("");
     assert_false(backup_record_is_due(&record, CONFIGURED, MIDNIGHT + DAY_MS - 1));
     assert_true(backup_record_is_due(&record, CONFIGURED, MIDNIGHT + DAY_MS));
     assert_true(backup_record_is_due(&record, CONFIGURED + 1, MIDNIGHT + HOUR_MS));
@@ -33,7 +33,7 @@ static void backup_is_due_on_schedule_or_when_the_schedule_is_new(void **state)
 static void failed_backup_is_retried_and_becomes_overdue(void **state)
 {
     (void)state;
-    struct backup_record record = after_backup("no space");
+    struct scheduled_backup_status record = after_backup("no space");
     const clk_ms retry_ms = MIDNIGHT + 70 * MINUTE_MS;
     assert_false(backup_record_is_due(&record, CONFIGURED, retry_ms - 1));
     assert_true(backup_record_is_due(&record, CONFIGURED, retry_ms));
@@ -47,7 +47,7 @@ static void failed_backup_is_retried_and_becomes_overdue(void **state)
 static void backup_that_never_starts_becomes_overdue(void **state)
 {
     (void)state;
-    const struct backup_record record = after_backup("");
+    const struct scheduled_backup_status record = after_backup("");
     assert_false(backup_record_is_overdue(&record, MIDNIGHT + DAY_MS + 80 * MINUTE_MS));
     assert_true(backup_record_is_overdue(&record, MIDNIGHT + DAY_MS + 81 * MINUTE_MS));
 }
