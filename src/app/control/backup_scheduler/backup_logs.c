@@ -16,9 +16,10 @@ static const char PACK_SCRIPT[] =
     "  [ ! -e \"$file\" ] || tar -b 1 -cf - \"$file\" || [ $? = 1 ] || [ ! -e \"$file\" ] || exit\n"
     "done; done";
 
-static void on_packer_exit(struct process *process, int exit_code, int signal)
+static void on_tar_process_exit(struct process *process, int exit_code, int signal)
 {
-    struct backup_logs *logs = CONTAINER_OF(process, struct backup_logs, process);
+    struct backup_log_archive_server *logs =
+        CONTAINER_OF(process, struct backup_log_archive_server, process);
     (void)signal;
     logs->is_running = false;
     if (logs->tunnel != NULL) {
@@ -30,7 +31,7 @@ static void on_packer_exit(struct process *process, int exit_code, int signal)
 
 static void on_logs_tunnel_closed(void *self)
 {
-    struct backup_logs *logs = self;
+    struct backup_log_archive_server *logs = self;
     logs->tunnel = NULL;
     if (logs->is_running) {
         process_signal_group(&logs->process, SIGKILL);
@@ -41,7 +42,8 @@ static enum err open_logs_tunnel(struct tunnel_handler *handler,
                                  const struct tunnel_request *request, int *ret_fd,
                                  struct err_note *note)
 {
-    struct backup_logs *logs = CONTAINER_OF(handler, struct backup_logs, handler);
+    struct backup_log_archive_server *logs =
+        CONTAINER_OF(handler, struct backup_log_archive_server, handler);
     const struct controller *controller = logs->controller;
     int pair[2];
     if (token_cache_verify_proof(controller->node, request->argument,
@@ -63,7 +65,7 @@ static enum err open_logs_tunnel(struct tunnel_handler *handler,
                                       .die_with_parent = true,
                                       .own_group = true};
     const enum err err =
-        process_spawn(&logs->process, controller->loop, &spec, on_packer_exit, note);
+        process_spawn(&logs->process, controller->loop, &spec, on_tar_process_exit, note);
     (void)close(pair[1]);
     if (err != ERR_OK) {
         (void)close(pair[0]);
@@ -76,10 +78,11 @@ static enum err open_logs_tunnel(struct tunnel_handler *handler,
     return ERR_OK;
 }
 
-void backup_logs_init(struct backup_logs *logs, struct controller *controller,
+void backup_logs_init(struct backup_log_archive_server *logs, struct controller *controller,
                       void (*on_idle)(struct controller *controller))
 {
-    *logs = (struct backup_logs){.handler = {.kind = BACKUP_LOGS_TUNNEL, .open = open_logs_tunnel},
-                                 .controller = controller,
-                                 .on_idle = on_idle};
+    *logs = (struct backup_log_archive_server){
+        .handler = {.kind = BACKUP_LOGS_TUNNEL, .open = open_logs_tunnel},
+        .controller = controller,
+        .on_idle = on_idle};
 }

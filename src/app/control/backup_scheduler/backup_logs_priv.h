@@ -8,7 +8,7 @@
 #include "process/process.h"
 #include "tunnel/tunnel.h"
 
-struct backup_logs {
+struct backup_log_archive_server {
     struct tunnel_handler handler;
     struct controller *controller;
     void (*on_idle)(struct controller *controller); /* called after each transfer's process ends */
@@ -18,7 +18,7 @@ struct backup_logs {
 };
 
 /* Fills in the handler, which the caller adds. Removing the handler kills a transfer. */
-void backup_logs_init(struct backup_logs *logs, struct controller *controller,
+void backup_logs_init(struct backup_log_archive_server *logs, struct controller *controller,
                       void (*on_idle)(struct controller *controller));
 
 #endif

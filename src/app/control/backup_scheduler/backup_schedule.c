@@ -3,7 +3,7 @@
 
 #include "cron/cron.h"
 
-struct bytes backup_schedule_text(const json_t *schedule, const char *key)
+struct bytes backup_schedule_string_field(const json_t *schedule, const char *key)
 {
     const char *text = json_string_value(json_object_get(schedule, key));
     return bytes_of_str(text != NULL ? text : "");
@@ -22,7 +22,7 @@ enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *t
     }
     buf_done(&text);
     TRY(err);
-    if (cron_validation_error(backup_schedule_text(schedule, "schedule")) != NULL) {
+    if (cron_validation_error(backup_schedule_string_field(schedule, "schedule")) != NULL) {
         json_decref(schedule);
         return err_note_set(note, ERR_BAD_INPUT,
                             "the schedule is invalid: run flotilla offsite schedule again");

@@ -40,7 +40,7 @@ struct backup_scheduler {
     struct backup_scheduler_cfg cfg;
     struct loop_timer timer;
     struct problem_source problems;
-    struct backup_logs logs;
+    struct backup_log_archive_server logs;
     enum backup_phase phase;
     clk_ms started_ms;
     clk_ns progress_due;
@@ -51,7 +51,7 @@ struct backup_scheduler {
 };
 
 /* What one tick has read. The slices are borrowed from its transaction. */
-struct backup_view {
+struct stored_backup_state {
     struct table_txn *txn;
     clk_ms configured_ms; /* 0 if no backups are scheduled */
     struct scheduled_backup_status record;
@@ -63,7 +63,8 @@ static uint32_t own_id(const struct backup_scheduler *s)
     return node_config(s->controller.node)->id;
 }
 
-static enum err read_view(struct table_txn *txn, struct backup_view *ret_view)
+static enum err read_stored_backup_state(struct table_txn *txn,
+                                         struct stored_backup_state *ret_view)
 {
     const struct secret_reference name = {BYTES_LITERAL(SECRET_STORE_BACKUP_PATH), 0};
     struct encrypted_secret secret = {.created_ms = 0};
@@ -76,7 +77,7 @@ static enum err read_view(struct table_txn *txn, struct backup_view *ret_view)
 /* ---- the child process ----------------------------------------------------------------------- */
 
 /* Returns the last `count` lines of the child's output. */
-static struct bytes last_lines(const struct backup_scheduler *s, int count)
+static struct bytes last_child_output_lines(const struct backup_scheduler *s, int count)
 {
     const struct bytes all = text_trim(capture_output(&s->child, BACKUP_TEXT_MAX));
     size_t start = all.len;
@@ -86,7 +87,7 @@ static struct bytes last_lines(const struct backup_scheduler *s, int count)
     return bytes_from(all, start);
 }
 
-static void end_if_closed(struct controller *controller)
+static void finish_shutdown_if_idle(struct controller *controller)
 {
     const struct backup_scheduler *s = (struct backup_scheduler *)controller;
     if (s->is_closing && s->phase != BACKUP_RUNNING && !s->logs.is_running) {
@@ -108,7 +109,7 @@ static void end_backup(struct backup_scheduler *s, struct bytes error)
 static void on_child_done(void *self)
 {
     struct backup_scheduler *s = self;
-    const struct bytes output = last_lines(s, ERROR_LINES);
+    const struct bytes output = last_child_output_lines(s, ERROR_LINES);
     if (s->child.exit_code == 0) {
         end_backup(s, bytes_of(NULL, 0));
     } else if (s->child.timed_out) {
@@ -118,12 +119,12 @@ static void on_child_done(void *self)
                           ? output
                           : BYTES_LITERAL("the backup's process was killed"));
     }
-    end_if_closed(&s->controller);
+    finish_shutdown_if_idle(&s->controller);
 }
 
 /* Appends the variables for the child, each followed by a zero byte. */
-static enum err write_variables(const struct backup_scheduler *s, const json_t *schedule,
-                                struct buf *to, struct err_note *note)
+static enum err write_child_environment(const struct backup_scheduler *s, const json_t *schedule,
+                                        struct buf *to, struct err_note *note)
 {
     char token[SECRET_TEXT_MAX];
     char address[NET_ADDR_TEXT_MAX];
@@ -163,7 +164,7 @@ static void start_child(struct backup_scheduler *s, struct table_txn *txn)
     struct buf variables;
     buf_init(&variables, 2 * (size_t)BACKUP_SCHEDULE_MAX);
     if (backup_schedule_get(s->cfg.secrets, txn, &schedule, &note) == ERR_OK &&
-        write_variables(s, schedule, &variables, &note) == ERR_OK &&
+        write_child_environment(s, schedule, &variables, &note) == ERR_OK &&
         spawn_child(s, (const char *)variables.data, &note) == ERR_OK) {
         s->phase = BACKUP_RUNNING;
         s->progress_due = loop_now(s->controller.loop);
@@ -176,7 +177,8 @@ static void start_child(struct backup_scheduler *s, struct table_txn *txn)
 
 /* ---- the record ------------------------------------------------------------------------------ */
 
-static enum err encode_change(struct backup_scheduler *s, const struct backup_view *view)
+static enum err encode_backup_record_update(struct backup_scheduler *s,
+                                            const struct stored_backup_state *view)
 {
     const struct bytes name = BYTES_LITERAL(BACKUP_RECORD_SETTING);
     struct buf value;
@@ -191,37 +193,38 @@ static enum err encode_change(struct backup_scheduler *s, const struct backup_vi
     return err;
 }
 
-static enum err record_end(struct backup_scheduler *s, struct backup_view *view, const char *error)
+static enum err record_end(struct backup_scheduler *s, struct stored_backup_state *view,
+                           const char *error)
 {
     json_t *schedule = NULL;
     struct err_note note = {{0}};
     if (view->configured_ms != view->record.configured_ms) {
         view->record.node = 0; /* the result belongs to a schedule that is gone */
-        return encode_change(s, view);
+        return encode_backup_record_update(s, view);
     }
     const bool has_schedule =
         backup_schedule_get(s->cfg.secrets, view->txn, &schedule, &note) == ERR_OK;
     backup_record_finish(&view->record,
-                         backup_schedule_text(has_schedule ? schedule : NULL, "schedule"),
+                         backup_schedule_string_field(has_schedule ? schedule : NULL, "schedule"),
                          bytes_of_str(error), clk_wall_ms());
     json_decref(schedule);
-    return encode_change(s, view);
+    return encode_backup_record_update(s, view);
 }
 
-static enum err record_progress(struct backup_scheduler *s, struct backup_view *view)
+static enum err record_progress(struct backup_scheduler *s, struct stored_backup_state *view)
 {
     const clk_ns now = loop_now(s->controller.loop);
-    const struct bytes line = last_lines(s, 1);
+    const struct bytes line = last_child_output_lines(s, 1);
     if (now < s->progress_due || bytes_eq(line, view->record.progress)) {
         return ERR_OK;
     }
     s->progress_due = now + PROGRESS_EVERY;
     view->record.progress = line;
-    return encode_change(s, view);
+    return encode_backup_record_update(s, view);
 }
 
 /* Handles a record that says that this node is taking a backup. */
-static enum err continue_own_backup(struct backup_scheduler *s, struct backup_view *view)
+static enum err continue_own_backup(struct backup_scheduler *s, struct stored_backup_state *view)
 {
     if (s->phase == BACKUP_IDLE || s->started_ms != view->record.started_ms) {
         return record_end(s, view, "the backup was interrupted by a restart of its node");
@@ -236,8 +239,8 @@ static enum err decide_next_step(void *context, struct table_txn *txn)
 {
     struct backup_scheduler *s = context;
     const struct node *node = s->controller.node;
-    struct backup_view view;
-    TRY(read_view(txn, &view));
+    struct stored_backup_state view;
+    TRY(read_stored_backup_state(txn, &view));
     const raft_node_id runner = (raft_node_id)view.record.node;
     if (s->phase == BACKUP_RUNNING &&
         (runner != own_id(s) || view.configured_ms != view.record.configured_ms)) {
@@ -259,11 +262,11 @@ static enum err decide_next_step(void *context, struct table_txn *txn)
     s->phase = BACKUP_CLAIMING;
     s->started_ms = clk_wall_ms();
     backup_record_start(&view.record, view.configured_ms, own_id(s), s->started_ms);
-    return encode_change(s, &view);
+    return encode_backup_record_update(s, &view);
 }
 
-static void on_change_applied(struct controller *controller, enum err err,
-                              const struct node_result *result)
+static void ignore_proposal_result(struct controller *controller, enum err err,
+                                   const struct node_result *result)
 {
     (void)controller;
     (void)err;
@@ -279,7 +282,7 @@ static void on_tick(struct loop_timer *timer)
     if (!s->controller.is_proposing &&
         node_peek(s->controller.edge, 0, decide_next_step, s) == ERR_OK && s->command.len > 0) {
         const enum err err = controller_propose(&s->controller, &call, SETTING_CMD_PUT,
-                                                buf_bytes(&s->command), on_change_applied);
+                                                buf_bytes(&s->command), ignore_proposal_result);
         (void)err; /* the next tick tries again */
     }
     buf_done(&s->command);
@@ -287,12 +290,12 @@ static void on_tick(struct loop_timer *timer)
 
 /* ---- problems -------------------------------------------------------------------------------- */
 
-static enum err find_problems(void *found, struct table_txn *txn)
+static enum err find_failed_or_overdue_backup(void *found, struct table_txn *txn)
 {
     const clk_ms now_ms = clk_wall_ms();
-    struct backup_view view;
+    struct stored_backup_state view;
     char last[25] = "none";
-    TRY(read_view(txn, &view));
+    TRY(read_stored_backup_state(txn, &view));
     const struct scheduled_backup_status *record = &view.record;
     if (view.configured_ms == 0) {
         return ERR_OK;
@@ -317,7 +320,7 @@ static enum err find_problems(void *found, struct table_txn *txn)
 static enum err collect_problems(struct problem_source *source, struct problem_list *found)
 {
     const struct backup_scheduler *s = CONTAINER_OF(source, struct backup_scheduler, problems);
-    return node_peek(s->controller.edge, 0, find_problems, found);
+    return node_peek(s->controller.edge, 0, find_failed_or_overdue_backup, found);
 }
 
 /* ---- starting and stopping ------------------------------------------------------------------- */
@@ -327,7 +330,7 @@ static void open_scheduler(struct controller *controller)
     struct backup_scheduler *s = (struct backup_scheduler *)controller;
     s->problems = (struct problem_source){.name = "backups", .collect = collect_problems};
     problem_source_add(controller->node, &s->problems);
-    backup_logs_init(&s->logs, controller, end_if_closed);
+    backup_logs_init(&s->logs, controller, finish_shutdown_if_idle);
     tunnel_handler_add(s->cfg.tunnels, &s->logs.handler);
     loop_timer_after(controller->loop, &s->timer, TICK, on_tick);
 }
@@ -342,7 +345,7 @@ static void close_scheduler(struct controller *controller)
     if (s->phase == BACKUP_RUNNING) {
         capture_kill(&s->child);
     }
-    end_if_closed(controller);
+    finish_shutdown_if_idle(controller);
 }
 
 enum err backup_scheduler_start(struct node *node, const struct backup_scheduler_cfg *cfg,

@@ -35,6 +35,6 @@ void backup_scheduler_stop(struct backup_scheduler *scheduler, void (*on_stopped
 ERR_CHECKED enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *txn,
                                          json_t **ret_schedule, struct err_note *note);
 /* Returns a text field of the schedule, or an empty slice. */
-struct bytes backup_schedule_text(const json_t *schedule, const char *key);
+struct bytes backup_schedule_string_field(const json_t *schedule, const char *key);
 
 #endif

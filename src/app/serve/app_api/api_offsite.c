@@ -18,9 +18,9 @@ static void write_backup_time(struct json_out *out, const char *key, clk_ms time
 static void write_schedule(struct json_out *out, const json_t *schedule)
 {
     char location[BACKUP_LOCATION_MAX];
-    backup_location_redact(backup_schedule_text(schedule, "repository"), location);
+    backup_location_redact(backup_schedule_string_field(schedule, "repository"), location);
     json_out_field_str(out, "repository", location);
-    json_out_field_bytes(out, "schedule", backup_schedule_text(schedule, "schedule"));
+    json_out_field_bytes(out, "schedule", backup_schedule_string_field(schedule, "schedule"));
     json_out_field_u64(out, "keep",
                        (uint64_t)json_integer_value(json_object_get(schedule, "keep")));
     json_out_field_bool(out, "logs", json_is_true(json_object_get(schedule, "logs")));
