@@ -38,8 +38,8 @@ static void notify_feed_topics(struct changes *c)
 
 /* Runs the first full scan. It uses a consistent read, because the local state may be far behind
  * after startup. */
-static void on_first_snapshot(struct node_reading *reading, enum err err,
-                              const struct node_snapshot *snapshot)
+static void run_first_full_scan(struct node_reading *reading, enum err err,
+                                const struct node_snapshot *snapshot)
 {
     struct changes *c = CONTAINER_OF(reading, struct changes, reading);
     struct loop *loop = c->controller.loop;
@@ -66,7 +66,7 @@ static void start_first_scan(struct loop_timer *timer)
     c->is_reading = true;
     enum err err = node_read(c->controller.edge, &SYSTEM_CALLER, NODE_CONSISTENT, &c->reading);
     if (err != ERR_OK) {
-        on_first_snapshot(&c->reading, err, NULL);
+        run_first_full_scan(&c->reading, err, NULL);
     }
 }
 
@@ -97,13 +97,13 @@ static void schedule_scan(struct changes *c)
     }
 }
 
-static void on_tick(struct loop_timer *timer)
+static void poll_key_writes_and_conditions(struct loop_timer *timer)
 {
     struct changes *c = CONTAINER_OF(timer, struct changes, tick);
     changes_collect_key_writes(c);
     changes_scan_conditions(c);
     notify_feed_topics(c);
-    loop_timer_after(c->controller.loop, timer, CLK_S(1), on_tick);
+    loop_timer_after(c->controller.loop, timer, CLK_S(1), poll_key_writes_and_conditions);
 }
 
 /* ---- watching tables ------------------------------------------------------------------------- */
@@ -143,8 +143,8 @@ static void on_deployment_row_changed(struct controller *controller,
 }
 
 /* Notes which principal removed an instance. */
-static void on_instance_row_changed(struct controller *controller,
-                                    const struct apply_change *change)
+static void note_who_removed_instance(struct controller *controller,
+                                      const struct apply_change *change)
 {
     struct apply_change removal = *change;
     removal.key = registry_instance_key_id(change->key);
@@ -154,7 +154,8 @@ static void on_instance_row_changed(struct controller *controller,
 }
 
 /* Notes which principal overrode an instance's status. */
-static void on_check_row_changed(struct controller *controller, const struct apply_change *change)
+static void note_who_overrode_status(struct controller *controller,
+                                     const struct apply_change *change)
 {
     struct apply_change override = *change;
     uint32_t node = 0;
@@ -181,14 +182,14 @@ static void open_changes(struct controller *controller)
     const struct bytes all = {NULL, 0};
     char path[PATH_BYTES];
     c->service_summary = service_summary_new();
-    c->reading.done = on_first_snapshot;
+    c->reading.done = run_first_full_scan;
     c->opened_ms = clk_meta_ms();
     buf_init(&c->dirty_rows, DIRTY_KEYS_BYTES_MAX);
     process_random(&c->seed, sizeof(c->seed));
     (void)snprintf(path, sizeof(path), "%s/" CHANGES_FILE, node_config(controller->node)->data_dir);
     changes_store_open(&c->store, loop, path);
-    controller_watch(controller, CATALOG_GROUP, TABLE_INSTANCES, all, on_instance_row_changed);
-    controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, on_check_row_changed);
+    controller_watch(controller, CATALOG_GROUP, TABLE_INSTANCES, all, note_who_removed_instance);
+    controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, note_who_overrode_status);
     controller_watch(controller, CATALOG_GROUP, TABLE_PLACES, all, on_row_changed);
     controller_watch(controller, 0, TABLE_MODES, all, on_row_changed);
     controller_watch(controller, 0, TABLE_MEMBERS, all, on_row_changed);
@@ -199,7 +200,7 @@ static void open_changes(struct controller *controller)
     c->all_changed = true;
     on_scan_timer(&c->timer);
     loop_timer_set(loop, &c->first_scan_timer, loop_now(loop), start_first_scan);
-    loop_timer_after(loop, &c->tick, CLK_S(1), on_tick);
+    loop_timer_after(loop, &c->tick, CLK_S(1), poll_key_writes_and_conditions);
 }
 
 static void close_changes(struct controller *controller)

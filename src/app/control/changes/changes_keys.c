@@ -44,7 +44,7 @@ static struct bytes recordable_key_prefix(struct bytes key)
     return bytes_of(key.data, len);
 }
 
-struct bytes changes_key_folder(struct bytes key)
+struct bytes changes_key_first_segment(struct bytes key)
 {
     const size_t slash = bytes_find(key, '/');
     return bytes_of(key.data, slash < key.len ? slash + 1 : 0);
@@ -52,7 +52,7 @@ struct bytes changes_key_folder(struct bytes key)
 
 /* Returns the pending row for these writes, adding it if necessary. Returns NULL if a limit allows
  * no further row; a row for the empty prefix is always allowed. */
-static struct changes_key_write *find_or_add_pending_write(struct changes_key_tracker *keys,
+static struct changes_key_write *find_or_add_pending_write(struct changes_key_write_collector *keys,
                                                            const struct apply_change *change,
                                                            uint64_t folder)
 {
@@ -84,14 +84,15 @@ static struct changes_key_write *find_or_add_pending_write(struct changes_key_tr
 
 static void on_key_changed(struct node_watch *watch, const struct apply_change *written)
 {
-    struct changes_key_tracker *keys = CONTAINER_OF(watch, struct changes_key_tracker, watch);
+    struct changes_key_write_collector *keys =
+        CONTAINER_OF(watch, struct changes_key_write_collector, watch);
     if (written->index <= atomic_load_explicit(&keys->after_index, memory_order_relaxed)) {
         return;
     }
     struct apply_change change = *written;
     change.key = recordable_key_prefix(written->key);
     change.below = change.below || change.key.len < written->key.len;
-    const struct bytes folder = changes_key_folder(change.key);
+    const struct bytes folder = changes_key_first_segment(change.key);
     const uint64_t folder_hash = hash_bytes(keys->seed, folder);
     mutex_lock(&keys->lock);
     struct changes_key_write *row = find_or_add_pending_write(keys, &change, folder_hash);
@@ -126,17 +127,18 @@ void changes_unwatch_keys(struct changes *changes, struct node_edge *edge)
 
 /* Returns the slot of the entry that `series` continues, or else a slot for a new entry. Updates
  * the slot's series. */
-static size_t extend_write_series(struct changes *c, const struct changes_write_series *series)
+static size_t extend_write_series(struct changes *c,
+                                  const struct changes_repeated_key_writes *series)
 {
     for (size_t slot = 0; slot < CHANGES_KEY_ENTRIES; slot++) {
-        struct changes_write_series *known = &c->keys.series[slot];
+        struct changes_repeated_key_writes *known = &c->keys.series[slot];
         if (known->id == series->id && series->first_ms - known->last_ms <= COALESCE_MS) {
             known->count += series->count;
             known->last_ms = series->last_ms;
             return slot;
         }
     }
-    const size_t slot = changes_store_key_slot(&c->store);
+    const size_t slot = changes_store_allocate_key_slot(&c->store);
     c->keys.series[slot] = *series;
     return slot;
 }
@@ -144,7 +146,7 @@ static size_t extend_write_series(struct changes *c, const struct changes_write_
 static void record_key_write(struct changes *c, const struct changes_key_write *row)
 {
     const size_t slot = extend_write_series(c, &row->series);
-    const struct changes_write_series *series = &c->keys.series[slot];
+    const struct changes_repeated_key_writes *series = &c->keys.series[slot];
     char count[TEXT_U64_MAX];
     char first[CHANGES_TIME_LEN + 1];
     text_utc(series->first_ms, first);
@@ -169,7 +171,7 @@ static int compare_writes_by_index(const void *a, const void *b)
 
 void changes_collect_key_writes(struct changes *c)
 {
-    struct changes_key_tracker *keys = &c->keys;
+    struct changes_key_write_collector *keys = &c->keys;
     mutex_lock(&keys->lock);
     const size_t count = keys->pending_count;
     memcpy(keys->collected, keys->pending, count * sizeof(keys->pending[0]));

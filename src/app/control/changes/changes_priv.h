@@ -78,7 +78,7 @@ void changes_store_close(struct changes_store *store, void (*closed)(void *self)
 void changes_store_add(struct changes_store *store, const struct changes_event *event);
 /* Returns the slot for a new key write, below CHANGES_KEY_ENTRIES, whose entry counts as
  * evicted. */
-size_t changes_store_key_slot(struct changes_store *store);
+size_t changes_store_allocate_key_slot(struct changes_store *store);
 /* Replaces the entry in a slot for key writes. The entry becomes the newest of the history. */
 void changes_store_put_key(struct changes_store *store, size_t slot,
                            const struct changes_event *event);
@@ -100,7 +100,7 @@ enum {
 };
 
 /* Writes, or deletions, of one key or prefix by one principal. */
-struct changes_write_series {
+struct changes_repeated_key_writes {
     uint64_t id; /* hash of the name, the principal and the operation */
     uint64_t count;
     clk_ms first_ms;
@@ -108,7 +108,7 @@ struct changes_write_series {
 };
 
 struct changes_key_write {
-    struct changes_write_series series;
+    struct changes_repeated_key_writes series;
     uint64_t index;  /* log index of the last write */
     uint64_t folder; /* hash of the name's first path segment */
     bool deleted;
@@ -118,7 +118,7 @@ struct changes_key_write {
 };
 
 /* Key writes on their way from the edge thread to the history. */
-struct changes_key_tracker {
+struct changes_key_write_collector {
     struct hash_seed seed;
     /* writes up to this log index happened before the node had caught up, and are not recorded */
     _Atomic uint64_t after_index;
@@ -131,11 +131,11 @@ struct changes_key_tracker {
     struct changes_key_write pending[CHANGES_PENDING_MAX + 2];
     /* Used by the controller thread. */
     struct changes_key_write collected[CHANGES_PENDING_MAX + 2];
-    struct changes_write_series series[CHANGES_KEY_ENTRIES]; /* by slot */
+    struct changes_repeated_key_writes series[CHANGES_KEY_ENTRIES]; /* by slot */
 };
 
 /* Returns the first path segment of a key with its slash, or an empty slice if it has no slash. */
-struct bytes changes_key_folder(struct bytes key);
+struct bytes changes_key_first_segment(struct bytes key);
 /* Moves the writes that the edge thread has seen into the history. */
 void changes_collect_key_writes(struct changes *changes);
 
@@ -207,7 +207,7 @@ struct changes_tracked_member {
 struct changes {
     struct controller controller;
     struct changes_store store;
-    struct changes_key_tracker keys;
+    struct changes_key_write_collector keys;
     struct loop_timer tick;  /* collects key writes and conditions once a second */
     uint64_t notified_entry; /* value of `store.next` when TOPIC_CHANGES was last notified */
     struct loop_timer timer; /* starts the next scan */

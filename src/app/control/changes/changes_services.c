@@ -94,7 +94,7 @@ static void untrack_instance(struct changes *c, struct changes_tracked_instance 
 
 /* The principal that removed or overrode an instance. It is looked up by instance ID only, so if
  * two principals change instances with the same ID between two scans, neither is reported. */
-struct instance_author {
+struct instance_change_principal {
     struct map_node by_id; /* only the hash of the instance ID is stored */
     struct changes_author who;
 };
@@ -108,7 +108,7 @@ static struct bytes find_change_author(const struct changes *c, enum table_id ta
                                        struct bytes id)
 {
     struct map_node *node = map_find_by_hash_only(&c->authors, hash_author_key(c, table, id));
-    return node != NULL ? CONTAINER_OF(node, struct instance_author, by_id)->who.name
+    return node != NULL ? CONTAINER_OF(node, struct instance_change_principal, by_id)->who.name
                         : bytes_of(NULL, 0);
 }
 
@@ -116,9 +116,9 @@ static void add_author(struct changes *c, const struct changes_dirty_row *one)
 {
     uint64_t hash = hash_author_key(c, one->table, one->key);
     struct map_node *node = map_find_by_hash_only(&c->authors, hash);
-    struct instance_author *author = node != NULL
-                                         ? CONTAINER_OF(node, struct instance_author, by_id)
-                                         : mem_alloc(sizeof(*author));
+    struct instance_change_principal *author =
+        node != NULL ? CONTAINER_OF(node, struct instance_change_principal, by_id)
+                     : mem_alloc(sizeof(*author));
     if (node == NULL) {
         map_insert(&c->authors, &author->by_id, hash);
     }
@@ -129,7 +129,8 @@ static void free_authors(struct changes *c)
 {
     struct map_node *next = map_next(&c->authors, NULL);
     while (next != NULL) {
-        struct instance_author *author = CONTAINER_OF(next, struct instance_author, by_id);
+        struct instance_change_principal *author =
+            CONTAINER_OF(next, struct instance_change_principal, by_id);
         next = map_next(&c->authors, next);
         map_remove(&c->authors, &author->by_id);
         mem_free(author);
@@ -379,8 +380,8 @@ static bool is_healthy(unsigned marks)
     return (marks & MARK_CRITICAL) == 0;
 }
 
-static void update_summary_counts(struct changes_tracked_instance *known, bool is_new,
-                                  const struct observed_instance *s)
+static void update_service_instance_counts(struct changes_tracked_instance *known, bool is_new,
+                                           const struct observed_instance *s)
 {
     if (!is_new) {
         service_summary_uncount_instance(&known->service->counts, &known->counted);
@@ -409,7 +410,7 @@ static enum err scan_instance(void *context, const struct registry_instance *ins
     scan->service->healthy_count -= !is_new && is_healthy(known->flags) ? 1 : 0;
     scan->service->healthy_count += is_healthy(s.marks) ? 1 : 0;
     known = is_new ? track_instance(c, &key, instance) : known;
-    update_summary_counts(known, is_new, &s);
+    update_service_instance_counts(known, is_new, &s);
     bool turned = is_healthy(known->flags) != is_healthy(s.marks);
     known->scan_number = c->scan_number;
     known->origin = (uint8_t)instance->origin;
@@ -471,9 +472,9 @@ static enum err scan_instance_key(struct changes *c, struct table_txn *txn, stru
 /* Computes the current value of `changes_tracked_instance.node` for an instance on an external
  * node, by looking up the node's name. Returns ERR_NOT_FOUND if the node or the instance is
  * gone. */
-static enum err resolve_external_node(struct table_txn *txn,
-                                      const struct changes_tracked_instance *known,
-                                      uint32_t *ret_apart)
+static enum err current_external_node_number(struct table_txn *txn,
+                                             const struct changes_tracked_instance *known,
+                                             uint32_t *ret_apart)
 {
     struct registry_instance instance;
     uint32_t node = 0;
@@ -497,7 +498,7 @@ static enum err rekey_external_instances(struct changes *c, struct table_txn *tx
             CONTAINER_OF(link, struct changes_tracked_instance, link);
         uint32_t apart = known->node;
         if (err == ERR_OK && known->external_node != NULL) {
-            err = resolve_external_node(txn, known, &apart);
+            err = current_external_node_number(txn, known, &apart);
         }
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
         if (apart != known->node) {

@@ -24,11 +24,11 @@ enum {
 
 /* ---- slots ----------------------------------------------------------------------------------- */
 
-static uint16_t hash_entry_owner(const char *text, bool is_key)
+static uint16_t hash_entry_service_or_key_prefix(const char *text, bool is_key)
 {
     struct bytes name = changes_entry_field(text, is_key ? "key" : "service");
     if (is_key) {
-        name = changes_key_folder(name.len > 0 ? name : changes_entry_field(text, "prefix"));
+        name = changes_key_first_segment(name.len > 0 ? name : changes_entry_field(text, "prefix"));
     }
     return (uint16_t)(hash_bytes((struct hash_seed){0, 0}, name) % CHANGES_OWNERS +
                       (is_key ? CHANGES_OWNERS : 0));
@@ -43,7 +43,8 @@ static void store_change_in_slot(struct changes_store *store, struct changes_ent
     }
     entry->text = mem_dup_bytes(text);
     entry->number = number;
-    entry->owner = hash_entry_owner(entry->text, entry >= &store->at[CHANGES_ENTRIES]);
+    entry->owner =
+        hash_entry_service_or_key_prefix(entry->text, entry >= &store->at[CHANGES_ENTRIES]);
     store->owned[entry->owner]++;
     store->next = number >= store->next ? number + 1 : store->next;
 }
@@ -93,7 +94,7 @@ static void assume_earlier_evictions(struct changes_store *store, const struct c
     }
 }
 
-size_t changes_store_key_slot(struct changes_store *store)
+size_t changes_store_allocate_key_slot(struct changes_store *store)
 {
     const size_t slot =
         find_free_or_evictable_slot(store, &store->at[CHANGES_ENTRIES], CHANGES_KEY_ENTRIES, 0);
@@ -237,7 +238,7 @@ static struct bytes truncate_text(struct bytes text, size_t most)
 
 /* Returns a service name or an instance ID as entries have it. A long name does not fit in a slot,
  * and becomes its beginning, "..." and a hash that ignores case, so that names stay distinct. */
-static struct bytes abbreviate_text(struct bytes name, char dest[NAME_WHOLE_MAX])
+static struct bytes shorten_name_with_hash(struct bytes name, char dest[NAME_WHOLE_MAX])
 {
     if (name.len <= NAME_WHOLE_MAX) {
         return name;
@@ -274,7 +275,7 @@ static bool format_entry(struct buf *to, uint64_t number, const struct changes_e
         const bool is_long_id =
             field->value.len > TEXT_FIRST && strcmp(field->key, "instance") == 0;
         const struct bytes value =
-            whole || is_long_id ? abbreviate_text(field->value, name) : field->value;
+            whole || is_long_id ? shorten_name_with_hash(field->value, name) : field->value;
         json_out_field_bytes(&out, field->key, whole ? value : truncate_text(value, most));
     }
     json_out_object_end(&out);
@@ -364,7 +365,7 @@ enum err changes_store_read(struct changes_store *store, const struct changes_fi
     buf_init(&quoted, (size_t)2 * CHANGES_ENTRY_BYTES);
     json_out_init(&out, &quoted, false);
     char name[NAME_WHOLE_MAX];
-    json_out_bytes(&out, abbreviate_text(filter->service, name));
+    json_out_bytes(&out, shorten_name_with_hash(filter->service, name));
     mutex_lock(&store->lock);
     enum err err = out.err;
     if (err == ERR_OK) {
