@@ -61,8 +61,8 @@ static void on_shims_closed(void *self)
 
 /* Locks the node's data directory and connects to its shims. If the lock cannot be taken, the shims
  * belong to a running server and are not touched. */
-static void begin_node_cleanup(struct node_cleanup *cleanup, struct loop *loop, const char *dir,
-                               const char *title)
+static void lock_node_and_connect_shims(struct node_cleanup *cleanup, struct loop *loop,
+                                        const char *dir, const char *title)
 {
     char path[PATH_MAX];
     struct err_note note = {{0}};
@@ -114,7 +114,7 @@ static void advance_shim_shutdown(struct shim *shim, bool is_late, const char *t
 }
 
 /* Advances the shutdown of all shims of one node. Returns true if no shims were left. */
-static bool advance_node_shutdown(struct node_cleanup *cleanup, bool is_late)
+static bool advance_shutdown_of_all_shims(struct node_cleanup *cleanup, bool is_late)
 {
     struct shim *shim = cleanup->shims != NULL ? shims_next(cleanup->shims, NULL) : NULL;
     const bool is_clean = shim == NULL;
@@ -151,7 +151,7 @@ void cleanup_stop_services(const char *title, const char *const *dirs, uint32_t 
     struct node_cleanup *nodes = mem_alloc_array(count, sizeof(*nodes));
     process_lift_files(); /* each shim needs a file descriptor */
     for (uint32_t i = 0; i < count; i++) {
-        begin_node_cleanup(&nodes[i], loop, dirs[i], title);
+        lock_node_and_connect_shims(&nodes[i], loop, dirs[i], title);
     }
     const clk_ns late = loop_clock() + CLK_S(CLEANUP_GRACE_S);
     bool is_clean = false;
@@ -159,7 +159,7 @@ void cleanup_stop_services(const char *title, const char *const *dirs, uint32_t 
         loop_turn(loop, CLK_MS(CLEANUP_POLL_MS));
         is_clean = true;
         for (uint32_t i = 0; i < count; i++) {
-            is_clean = advance_node_shutdown(&nodes[i], loop_clock() > late) && is_clean;
+            is_clean = advance_shutdown_of_all_shims(&nodes[i], loop_clock() > late) && is_clean;
         }
     }
     if (!is_clean) {

@@ -35,7 +35,7 @@ enum {
     CONFIRM_AFTER_MS = 300
 };
 
-struct orphan_monitor {
+struct node_removal_monitor {
     const char *data;
     const char *secret_file; /* "" if there is no cluster secret */
     struct identity identity;
@@ -67,7 +67,7 @@ static enum membership_check_result evaluate_membership(const struct identity *o
 
 /* Reads the node's identity, peers and cluster secret. Called before each query, because addresses
  * and secrets can change. */
-static bool read_node_files(struct orphan_monitor *m)
+static bool read_node_files(struct node_removal_monitor *m)
 {
     struct disk_loop *disk = NULL;
     long holder = 0;
@@ -83,7 +83,7 @@ static bool read_node_files(struct orphan_monitor *m)
 
 /* Asks the peers whether this node is still a member. A lagging node may have an outdated member
  * table, so a single MONITOR_MEMBER overrides all other responses. */
-static enum membership_check_result query_peers_for_membership(struct orphan_monitor *m)
+static enum membership_check_result query_peers_for_membership(struct node_removal_monitor *m)
 {
     enum membership_check_result verdict = MONITOR_UNKNOWN;
     const uint32_t count = read_node_files(m) ? m->peers.count : 0;
@@ -106,7 +106,7 @@ static enum membership_check_result query_peers_for_membership(struct orphan_mon
 
 /* Returns the cluster's verdict on this node's membership. A removal is confirmed by a second
  * query, because nodes that replay their logs briefly show old member tables. */
-static enum membership_check_result confirm_membership(struct orphan_monitor *m)
+static enum membership_check_result confirm_membership(struct node_removal_monitor *m)
 {
     const enum membership_check_result verdict = query_peers_for_membership(m);
     if (verdict != MONITOR_REMOVED) {
@@ -170,7 +170,7 @@ static bool has_newer_monitor(DIR *shims)
     return is_locked;
 }
 
-static void watch_stopped_node(struct orphan_monitor *m, DIR *shims, const char *path)
+static void watch_stopped_node(struct node_removal_monitor *m, DIR *shims, const char *path)
 {
     (void)flock(dirfd(shims), LOCK_UN);
     for (uint32_t step = 1;
@@ -200,7 +200,7 @@ void orphans_monitor_main(int argc, char **argv)
     (void)prctl(PR_SET_NAME, MONITOR_NAME);
     /* prevent core dumps and tracing, since this process reads the cluster secret */
     (void)prctl(PR_SET_DUMPABLE, 0);
-    struct orphan_monitor *m = mem_alloc(sizeof(*m));
+    struct node_removal_monitor *m = mem_alloc(sizeof(*m));
     m->data = argv[1];
     m->secret_file = argv[2];
     char path[PATH_MAX];

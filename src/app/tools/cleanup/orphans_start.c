@@ -121,8 +121,8 @@ static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *p
 
 /* Returns whether the directory belonged to a node with this node's address and was renamed after
  * its last use. A rename is detected because it changes the ctime but not the mtime. */
-static bool was_moved_aside(const struct node_cfg *cfg, const struct data_dir_info *dir,
-                            const char *path)
+static bool is_renamed_former_data_dir(const struct node_cfg *cfg, const struct data_dir_info *dir,
+                                       const char *path)
 {
     struct stat status;
     bool had_address = false;
@@ -153,7 +153,7 @@ static bool is_shim_of_predecessor(struct orphan_search *search, pid_t pid)
     }
     /* An empty directory has no cluster ID yet, so addresses identify the node. */
     const bool is_this_node =
-        was_moved_aside(search->cfg, &search->other, path) ||
+        is_renamed_former_data_dir(search->cfg, &search->other, path) ||
         (other->node_id == search->cfg->id && shares_a_peer(search->cfg, &search->other.peers));
     (void)snprintf(path, sizeof(path), "/proc/%d/ns/net", (int)pid);
     return is_this_node && is_same_file(path, "/proc/self/ns/net");
@@ -249,7 +249,7 @@ static bool exits_before_deadline(int handle, clk_ns until)
 
 /* Waits up to GRACE_MS for the orphaned shims to exit, and then kills the remaining shims. The
  * kernel also kills the processes of a killed shim (ADR 0051). */
-static void await_orphans(const struct buf *found)
+static void await_or_kill_orphans(const struct buf *found)
 {
     const clk_ns until = loop_clock() + CLK_MS(GRACE_MS);
     for (size_t at = 0; at < found->len; at += sizeof(int)) {
@@ -283,7 +283,7 @@ static bool resolve_shims_path(const char *data, char *dest, size_t size)
                     (int)len - name, data + name) < (int)size;
 }
 
-static void search_orphans(struct orphan_search *search)
+static void find_and_stop_orphans(struct orphan_search *search)
 {
     DIR *proc = opendir("/proc");
     if (proc == NULL) {
@@ -303,7 +303,7 @@ void orphans_stop_in_dir(int shims_dir)
     struct orphan_search *search = mem_alloc(sizeof(*search));
     (void)snprintf(search->shims, sizeof(search->shims), "/proc/self/fd/%d", shims_dir);
     buf_init(&search->found, ORPHANS_MAX * sizeof(int));
-    search_orphans(search);
+    find_and_stop_orphans(search);
     for (size_t at = 0; at < search->found.len; at += sizeof(int)) {
         (void)close((int)get_u32(search->found.data + at));
     }
@@ -321,8 +321,8 @@ void orphans_stop(const struct node_cfg *cfg)
     read_data_dir(cfg->data_dir, &search->own);
     if (!search->own.is_held &&
         resolve_shims_path(cfg->data_dir, search->shims, sizeof(search->shims))) {
-        search_orphans(search);
-        await_orphans(&search->found);
+        find_and_stop_orphans(search);
+        await_or_kill_orphans(&search->found);
     }
     if (search->own.predecessor != 0) {
         char path[PATH_MAX];
