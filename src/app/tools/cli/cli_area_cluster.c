@@ -41,9 +41,9 @@ static const struct flag FLAGS_DOCTOR[] = {
     {"json", FLAG_SWITCH, NULL, "Print JSON", offsetof(struct cli_doctor_options, json)}};
 static const struct flag FLAGS_CHANGES[] = {
     {"since", FLAG_TEXT, "TIME", "How far back to look, such as 30s, 10m or 2h (default 10m)",
-     offsetof(struct app_cli_options, since)},
+     offsetof(struct cli_changes_options, since)},
     {"all", FLAG_SWITCH, NULL, "Also list the starts and stops of deployed instances",
-     offsetof(struct app_cli_options, all)},
+     offsetof(struct cli_changes_options, all)},
     CLI_FLAGS_COMMON};
 
 static const struct cli_command COMMANDS[] = {

@@ -6,7 +6,7 @@
 /* clang-format off */
 static const struct flag FLAGS_HELP[] = {
     {"man", FLAG_TEXT, "DIR", "Write the man pages to DIR/man1 and DIR/man5",
-     offsetof(struct cli_help_options, man)}};
+     offsetof(struct cli_help_command_flags, man)}};
 
 static const struct cli_command COMMANDS[] = {
     {"help", "[COMMAND...|TOPIC|REASON|all]", "Show help for a command, a topic or a reason code", "",

@@ -56,7 +56,7 @@ static enum err describe_errno(struct backup_verification *self, const char *pat
 
 /* ---- the temporary store --------------------------------------------------------------------- */
 
-static enum err open_scratch(struct backup_verification *self)
+static enum err open_temporary_store(struct backup_verification *self)
 {
     char path[SCRATCH_PATH_MAX + 8];
     struct store_cfg cfg;
@@ -84,7 +84,7 @@ static int remove_entry(const char *path, const struct stat *file, int kind, str
     return 0;
 }
 
-static void close_scratch(struct backup_verification *self)
+static void remove_temporary_store(struct backup_verification *self)
 {
     struct err_note ignored = {{0}};
     (void)!store_close(self->store, false, &ignored);
@@ -94,8 +94,8 @@ static void close_scratch(struct backup_verification *self)
     }
 }
 
-static enum err copy_part(struct backup_verification *self, const struct snapshot_part *part,
-                          const char *to_path)
+static enum err copy_snapshot_part_to_file(struct backup_verification *self,
+                                           const struct snapshot_part *part, const char *to_path)
 {
     const int from = open(self->path, O_RDONLY | O_CLOEXEC);
     if (from < 0) {
@@ -124,7 +124,7 @@ static enum err load_part(struct backup_verification *self, const struct snapsho
     struct snapshot_info loaded;
     snapshot_name_of(info, name);
     (void)snprintf(path, sizeof(path), "%s/%s", self->scratch, name);
-    TRY(copy_part(self, part, path));
+    TRY(copy_snapshot_part_to_file(self, part, path));
     const enum err err = snapshot_load(self->scratch_dir, name, self->store, &loaded, &self->note);
     (void)unlink(path);
     return err;
@@ -201,7 +201,7 @@ static enum err verify_state(struct backup_verification *self)
     enum err err = snapshot_parts_get(dir, name, &self->parts, &self->note);
     if (err == ERR_OK) {
         self->groups = mem_alloc_array(self->parts.count, sizeof(*self->groups));
-        err = open_scratch(self);
+        err = open_temporary_store(self);
     }
     for (uint32_t i = 0; err == ERR_OK && i < self->parts.count; i++) {
         err = verify_part(self, &(struct payloads_backup_part){dir, name, &self->parts.list[i]}, i);
@@ -209,7 +209,7 @@ static enum err verify_state(struct backup_verification *self)
     if (err == ERR_OK) {
         err = store_look(self->store, META_GROUP, check_data_groups, self);
     }
-    close_scratch(self);
+    remove_temporary_store(self);
     snapshot_dir_close(dir);
     return err;
 }

@@ -46,7 +46,7 @@ int cli_changes(const struct cli_work *work)
 {
     char target[TARGET_MAX];
     uint64_t since_ms = 0;
-    const struct app_cli_options *options = work->own;
+    const struct cli_changes_options *options = work->own;
     const char *since = options->since;
     if (text_read_time_ms(bytes_of_str(since), &since_ms) != ERR_OK) {
         return cli_usage(work->call, "--since: \"%s\" is not a duration such as 10m or 2h", since);

@@ -40,7 +40,7 @@ static void write_topic_summary(struct writer *w, const struct cli_topic *area)
     struct cli_command_list list;
     cli_list_commands(area, &list);
     for (size_t i = 0; i < list.count; i++) {
-        struct bytes word = cli_word_after(list.at[i], "");
+        struct bytes word = cli_subcommand_word_in_family(list.at[i], "");
         size_t len = strlen(names);
         if (!bytes_eq(word, last)) {
             (void)snprintf(names + len, sizeof(names) - len, "%.*s ", BYTES_PRINT(word));
@@ -96,7 +96,7 @@ static void write_subcommand_list(struct writer *w, const char *family)
     const struct cli_command *command = NULL;
     CLI_WRITE(w, "Commands:\n");
     for (size_t i = 0; (command = cli_command_at(i)) != NULL; i++) {
-        if (cli_word_after(command, family).len > 0) {
+        if (cli_subcommand_word_in_family(command, family).len > 0) {
             cli_write_help_row(w, command->name, COMMAND_COLUMN, command->about);
         }
     }
@@ -184,7 +184,7 @@ static void write_whole_topic(struct writer *w, const struct cli_topic *topic,
     }
 }
 
-static bool write_reason_help(struct writer *w, const char *code)
+static bool write_error_code_help(struct writer *w, const char *code)
 {
     struct error_help remedy;
     if (!cli_find_reason(bytes_of_str(code), &remedy)) {
@@ -215,7 +215,7 @@ bool cli_write_help(struct writer *w, int argc, char **argv)
     } else if (argc == 1 && strcmp(argv[0], "all") == 0) {
         write_all_commands(w);
     } else {
-        return argc == 1 && write_reason_help(w, argv[0]);
+        return argc == 1 && write_error_code_help(w, argv[0]);
     }
     return true;
 }
@@ -291,7 +291,7 @@ int cli_print_help(int argc, char **argv)
 
 int cli_help_command(const struct cli_call *call)
 {
-    struct cli_help_options options = {NULL};
+    struct cli_help_command_flags options = {NULL};
     struct flag_words args;
     int code = CLIENT_OK;
     int count = 0;

@@ -11,7 +11,7 @@ enum {
     CLI_HELP_MAX = 1024 * 1024
 };
 
-struct cli_help_options {
+struct cli_help_command_flags {
     const char *man;
 };
 

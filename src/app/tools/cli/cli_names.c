@@ -11,9 +11,9 @@ static const struct cli_names *find_placeholder_row(const struct cli_table *tabl
     for (size_t i = 0; i < table->name_count; i++) {
         const char *family = table->names[i].family;
         if (bytes_eq_str(placeholder, table->names[i].placeholder) &&
-            (family == NULL
-                 ? is_own
-                 : strcmp(command->name, family) == 0 || cli_word_after(command, family).len > 0)) {
+            (family == NULL ? is_own
+                            : strcmp(command->name, family) == 0 ||
+                                  cli_subcommand_word_in_family(command, family).len > 0)) {
             return &table->names[i];
         }
     }

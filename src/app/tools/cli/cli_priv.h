@@ -6,7 +6,7 @@
 #include "cli_common/cli_common.h"
 
 /* The flag values of `flotilla changes`. */
-struct app_cli_options {
+struct cli_changes_options {
     struct cli_options common;
     const char *since;
     bool all;

@@ -37,7 +37,7 @@ static const struct cli_table APP_CLI = {
     .topics = {&CLI_TOPIC_START, &CLI_AREA_NODE, &CLI_AREA_CLUSTER, &CLI_AREA_BACKUP,
                &CLI_AREA_MIGRATION, &CLI_AREA_SHELL, &CLI_TOPIC_CONSOLE, &CLI_TOPIC_PORTS,
                &CLI_TOPIC_ENVIRONMENT, &CLI_TOPIC_EXIT_CODES, &CLI_TOPIC_REASONS},
-    CLI_OPTIONS(app_cli_options, .since = "10m"), CLI_REASONS(REASONS)};
+    CLI_OPTIONS(cli_changes_options, .since = "10m"), CLI_REASONS(REASONS)};
 static const struct cli_table SERVERS_CLI = {.topics = {&CLI_AREA_SERVERS}};
 
 /* Where several tables have commands under the same topic, the help lists them in this order. */
@@ -127,7 +127,8 @@ const struct cli_table *cli_table_of(const struct cli_command *command)
 
 /* Inserts `reason` into a list that is ordered by kind. The frontends' codes come from several
  * tables, so they are also ordered by name. */
-static void insert_reason(struct error_help *list, size_t count, struct error_help reason)
+static void insert_error_help_sorted(struct error_help *list, size_t count,
+                                     struct error_help reason)
 {
     CHECK(count < REASONS_MAX);
     for (; count > 0; count--) {
@@ -146,11 +147,11 @@ bool cli_reason_at(size_t number, struct error_help *ret_help)
     struct error_help list[REASONS_MAX];
     size_t count = 0;
     for (struct error_help reason; error_help_at(count, &reason); count++) {
-        insert_reason(list, count, reason);
+        insert_error_help_sorted(list, count, reason);
     }
     for (size_t i = 0; i < COUNT_OF(TABLES); i++) {
         for (size_t k = 0; k < TABLES[i]->reason_count; k++) {
-            insert_reason(list, count++, TABLES[i]->reasons[k]);
+            insert_error_help_sorted(list, count++, TABLES[i]->reasons[k]);
         }
     }
     if (number < count) {
@@ -235,7 +236,7 @@ const struct cli_command *cli_find_command(int argc, char **argv, int *ret_name_
     return found;
 }
 
-struct bytes cli_word_after(const struct cli_command *command, const char *family)
+struct bytes cli_subcommand_word_in_family(const struct cli_command *command, const char *family)
 {
     const char *rest = command->name;
     size_t len = strlen(family);
@@ -251,9 +252,10 @@ struct bytes cli_next_word(const char *family, size_t *next)
     struct cli_command_list all;
     cli_list_commands(NULL, &all);
     for (; *next < all.count; ++*next) {
-        struct bytes word = cli_word_after(all.at[*next], family);
+        struct bytes word = cli_subcommand_word_in_family(all.at[*next], family);
         size_t first = 0;
-        while (word.len > 0 && !bytes_eq(cli_word_after(all.at[first], family), word)) {
+        while (word.len > 0 &&
+               !bytes_eq(cli_subcommand_word_in_family(all.at[first], family), word)) {
             first++;
         }
         if (word.len > 0 && first == *next) {

@@ -119,7 +119,7 @@ const struct cli_topic CLI_TOPIC_EXIT_CODES = {
         "Errors are printed to standard error. A line that starts with \"Next:\" suggests a "
         "fix.\n"};
 
-static void write_reasons_table(struct writer *w)
+static void write_error_codes_table(struct writer *w)
 {
     static const char *const KINDS[ERROR_HELP_KIND_COUNT] = {"All listeners", "Specific APIs",
                                                              "Gateway", "Invalid HTTP"};
@@ -143,4 +143,4 @@ const struct cli_topic CLI_TOPIC_REASONS = {
         "reason codes also appear in its access log and metrics. To look up a code and its fix:\n"
         "  flotilla help no_endpoint\n"
         "\n",
-    .write_table = write_reasons_table};
+    .write_table = write_error_codes_table};
