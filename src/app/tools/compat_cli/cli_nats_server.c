@@ -14,7 +14,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-struct nats_server_command {
+struct nats_server_run_state {
     struct nats_conf conf;
     const struct cli_call *call;
     struct nats_users_loader users;
@@ -72,7 +72,8 @@ static int send_named_signal(const struct cli_call *call, const char *order)
 static enum err read_configured_users(struct nats_users_loader *source,
                                       struct nats_users **ret_users, struct err_note *note)
 {
-    struct nats_server_command *command = CONTAINER_OF(source, struct nats_server_command, users);
+    struct nats_server_run_state *command =
+        CONTAINER_OF(source, struct nats_server_run_state, users);
     const struct cli_call *call = command->call;
     if (command->has_early) {
         *ret_users = command->early;
@@ -109,7 +110,7 @@ static enum err open_log_file(const char *path, struct err_note *note)
 static void reopen_log_file(struct server_command_callbacks *owner)
 {
     struct err_note note = {{0}};
-    if (open_log_file(CONTAINER_OF(owner, struct nats_server_command, owner)->conf.log_file,
+    if (open_log_file(CONTAINER_OF(owner, struct nats_server_run_state, owner)->conf.log_file,
                       &note) != ERR_OK) {
         (void)fprintf(stderr, "cannot reopen the log file: %s\n", note.text);
     }
@@ -133,7 +134,7 @@ static void write_port_url(struct json_out *out, const char *key, const char *sc
 
 /* Writes the file that lists the listening ports. It is renamed into place, so that readers never
  * see a partial file. */
-static void write_ports_file(struct nats_server_command *command)
+static void write_ports_file(struct nats_server_run_state *command)
 {
     const struct nats_cfg *nats = &command->plan.queue.nats;
     char part[PATH_MAX + 8];
@@ -166,7 +167,8 @@ static void write_ports_file(struct nats_server_command *command)
 /* Prints the startup messages of nats-server. Scripts wait for this exact wording. */
 static void announce_server_ready(struct server_command_callbacks *owner)
 {
-    struct nats_server_command *command = CONTAINER_OF(owner, struct nats_server_command, owner);
+    struct nats_server_run_state *command =
+        CONTAINER_OF(owner, struct nats_server_run_state, owner);
     char addr[NET_ADDR_TEXT_MAX];
     nats_conf_write_owner_marker(&command->conf);
     if (command->conf.ports_dir != NULL) {
@@ -180,7 +182,7 @@ static void announce_server_ready(struct server_command_callbacks *owner)
 /* Warns if the store directory holds nats-server's JetStream data, which Flotilla does not read.
  * Without the warning, clients would recreate their streams empty and the loss would go
  * unnoticed. */
-static void warn_of_jetstream_store(const struct nats_server_command *command)
+static void warn_of_jetstream_store(const struct nats_server_run_state *command)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/jetstream", command->conf.store_dir);
@@ -199,7 +201,7 @@ static void print_config_warnings(const struct nats_conf *conf)
     }
 }
 
-static int run_server(struct nats_server_command *command)
+static int run_server(struct nats_server_run_state *command)
 {
     const struct nats_conf *conf = &command->conf;
     struct server_plan *plan = &command->plan;
@@ -244,7 +246,7 @@ static int run_server(struct nats_server_command *command)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static int report_config_test(const struct nats_server_command *command, enum err err,
+static int report_config_test(const struct nats_server_run_state *command, enum err err,
                               const struct err_note *note)
 {
     const struct nats_conf *conf = &command->conf;
@@ -261,7 +263,7 @@ static int report_config_test(const struct nats_server_command *command, enum er
     return 0;
 }
 
-static int execute_command_line(struct nats_server_command *command)
+static int execute_command_line(struct nats_server_run_state *command)
 {
     const struct cli_call *call = command->call;
     struct nats_conf *conf = &command->conf;
@@ -297,7 +299,7 @@ static int execute_command_line(struct nats_server_command *command)
 
 int cli_nats_server(const struct cli_call *call)
 {
-    struct nats_server_command *command = mem_alloc(sizeof(*command));
+    struct nats_server_run_state *command = mem_alloc(sizeof(*command));
     command->call = call;
     nats_conf_init(&command->conf);
     int code = execute_command_line(command);
