@@ -43,7 +43,7 @@ static bool is_program_in_path(const char *name)
 
 /* Returns `path` relative to the current directory if it is below that directory, and otherwise
  * unchanged. */
-static struct bytes shorten_path(struct bytes path)
+static struct bytes path_relative_to_cwd(struct bytes path)
 {
     char here[DEV_PATH_MAX];
     const size_t len = getcwd(here, sizeof(here)) != NULL ? strlen(here) : 0;
@@ -92,7 +92,8 @@ static enum err unpack_demo(struct dev *dev, struct err_note *note)
         }
     }
     (void)snprintf(path, sizeof(path), "%s/" UNPACKED "/demo", dev->dir);
-    return bytes_to_cstr(shorten_path(bytes_of_str(path)), dev->demo_dir, sizeof(dev->demo_dir));
+    return bytes_to_cstr(path_relative_to_cwd(bytes_of_str(path)), dev->demo_dir,
+                         sizeof(dev->demo_dir));
 }
 
 /* Sets dev->demo_dir to the demo's directory, which is next to the build directory or where `make
@@ -107,7 +108,7 @@ static enum err find_demo(struct dev *dev, struct err_note *note)
         char real[PATH_MAX];
         (void)snprintf(file, sizeof(file), "%.*s/%s/hello.yaml", len, dev->exe, PLACES[i]);
         const char *end = realpath(file, real) != NULL ? strrchr(real, '/') : NULL;
-        if (end != NULL && bytes_to_cstr(shorten_path(bytes_of(real, (size_t)(end - real))),
+        if (end != NULL && bytes_to_cstr(path_relative_to_cwd(bytes_of(real, (size_t)(end - real))),
                                          dev->demo_dir, sizeof(dev->demo_dir)) == ERR_OK) {
             return ERR_OK;
         }

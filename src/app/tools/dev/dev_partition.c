@@ -53,8 +53,8 @@ static bool peer_is_same_user(int fd)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-enum err dev_partition_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_SIDES],
-                             struct err_note *note)
+enum err dev_write_network_partition(const char *dir, uint32_t nodes,
+                                     uint8_t ret_sides[PEERS_SIDES], struct err_note *note)
 {
     char path[DEV_PATH_MAX + sizeof("/" DEV_CUTS)];
     uint8_t before[PEERS_SIDES] = {0};
@@ -108,7 +108,7 @@ enum err dev_cuts_open(struct dev *dev, struct err_note *note)
     enum err err =
         fd >= 0 && bind(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0 &&
                 listen(fd, LISTEN_BACKLOG) == 0
-            ? dev_partition_nodes(dev->dir, 0, sides, note)
+            ? dev_write_network_partition(dev->dir, 0, sides, note)
             : note_errno(
                   note,
                   "cannot open the socket for flotilla dev cut, which is named after --port-base");
@@ -200,7 +200,7 @@ enum err dev_cut(uint64_t port_base, const struct flag_words *names, struct err_
     uint32_t nodes = 0;
     TRY(read_cluster_info(port_base, &info, note));
     TRY(parse_node_names(names, info.node_count, &nodes, note));
-    TRY(dev_partition_nodes(info.dir, nodes, sides, note));
+    TRY(dev_write_network_partition(info.dir, nodes, sides, note));
     print_partition_sides(sides, info.node_count);
     return ERR_OK;
 }

@@ -149,8 +149,9 @@ void dev_cuts_close(struct dev *dev);
 /* Partitions the nodes in the bit mask `nodes` (one bit per node ID) from the others; a mask of 0
  * heals all partitions. `ret_sides` receives each node's partition number. May be called from any
  * thread or process. */
-ERR_CHECKED enum err dev_partition_nodes(const char *dir, uint32_t nodes,
-                                         uint8_t ret_sides[PEERS_SIDES], struct err_note *note);
+ERR_CHECKED enum err dev_write_network_partition(const char *dir, uint32_t nodes,
+                                                 uint8_t ret_sides[PEERS_SIDES],
+                                                 struct err_note *note);
 
 /* ---- dev_cleanup.c, only while the process is single-threaded -------------------------------- */
 

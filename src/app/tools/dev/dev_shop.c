@@ -20,7 +20,7 @@ enum {
 
 const char *const DEV_SHOP[DEV_SHOP_SERVICES] = {"orders", "stock", "prices"};
 
-struct shop_demo {
+struct shop_partition_demo_state {
     struct dev *dev;
     uint32_t last; /* index of the last node, from 0 */
     /* instance IDs; "" if the service has no instance on that side */
@@ -35,7 +35,7 @@ struct shop_demo {
 
 /* Records in shop->id an instance of each service on each side of the partition. Returns false if a
  * service has no instance at all. */
-static bool locate_shop_instances(struct shop_demo *shop)
+static bool locate_shop_instances(struct shop_partition_demo_state *shop)
 {
     bool is_placed = true;
     memset(shop->id, 0, sizeof(shop->id));
@@ -71,7 +71,7 @@ static unsigned passing_instance_port(const json_t *all, const char *id)
 
 /* Returns whether every node lists all shop instances as passing. Also records their addresses in
  * shop->at. */
-static bool all_instances_are_passing(struct shop_demo *shop)
+static bool all_instances_are_passing(struct shop_partition_demo_state *shop)
 {
     bool served = true;
     for (uint32_t node = 0; node <= shop->last && served; node++) {
@@ -90,7 +90,7 @@ static bool all_instances_are_passing(struct shop_demo *shop)
 }
 
 /* Makes each instance call the other two services. Returns false if any instance failed. */
-static bool call_all_instances(struct shop_demo *shop)
+static bool call_all_instances(struct shop_partition_demo_state *shop)
 {
     char answer[256];
     bool all = true;
@@ -109,7 +109,8 @@ static bool call_all_instances(struct shop_demo *shop)
 }
 
 /* Polls until `condition` returns true. Returns false on timeout or shutdown. */
-static bool wait_for_condition(struct shop_demo *shop, bool (*condition)(struct shop_demo *shop))
+static bool wait_for_condition(struct shop_partition_demo_state *shop,
+                               bool (*condition)(struct shop_partition_demo_state *shop))
 {
     clk_ns until = dev_now() + CLK_S(SHOP_WAIT_S);
     while (!condition(shop)) {
@@ -123,7 +124,7 @@ static bool wait_for_condition(struct shop_demo *shop, bool (*condition)(struct 
     return true;
 }
 
-static bool shop_is_ready(struct shop_demo *shop)
+static bool shop_is_ready(struct shop_partition_demo_state *shop)
 {
     return locate_shop_instances(shop) && all_instances_are_passing(shop) &&
            call_all_instances(shop);
@@ -132,7 +133,7 @@ static bool shop_is_ready(struct shop_demo *shop)
 bool dev_shop_wait_ready(struct dev *dev)
 {
     char answer[256];
-    struct shop_demo shop = {.dev = dev, .last = dev->node_count - 1};
+    struct shop_partition_demo_state shop = {.dev = dev, .last = dev->node_count - 1};
     /* Enable mirroring, so that ZooKeeper clients see the instances registered through the other
      * protocols. */
     return dev_ask(dev->places[0].http, true, "/v1/flotilla/settings/zookeeper.mirror.plain",
@@ -149,7 +150,7 @@ static bool response_contains(const char *addr, const char *target, const char *
            strstr(answer, text) != NULL;
 }
 
-static bool both_sides_see_partition(struct shop_demo *shop)
+static bool both_sides_see_partition(struct shop_partition_demo_state *shop)
 {
     const struct dev_place *places = shop->dev->places;
     return response_contains(places[0].http, "/v1/flotilla/services?stale", "side=majority") &&
@@ -157,18 +158,18 @@ static bool both_sides_see_partition(struct shop_demo *shop)
                              "side=minority");
 }
 
-static bool set_partition(const struct shop_demo *shop, uint32_t nodes)
+static bool set_partition(const struct shop_partition_demo_state *shop, uint32_t nodes)
 {
     uint8_t sides[PEERS_SIDES];
     struct err_note note = {{0}};
-    enum err err = dev_partition_nodes(shop->dev->dir, nodes, sides, &note);
+    enum err err = dev_write_network_partition(shop->dev->dir, nodes, sides, &note);
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla dev: %s\n", note.text);
     }
     return err == ERR_OK;
 }
 
-static bool demo_partition(struct shop_demo *shop)
+static bool demo_partition(struct shop_partition_demo_state *shop)
 {
     char text[SHOP_LINE_MAX];
     clk_ns began = dev_now();
@@ -182,7 +183,7 @@ static bool demo_partition(struct shop_demo *shop)
 
 /* Registers two services on the isolated node. Checks that the service that was set to AP mode
  * before the partition is accepted, and that the CP service is rejected. */
-static bool demo_minority_registration(const struct shop_demo *shop)
+static bool demo_minority_registration(const struct shop_partition_demo_state *shop)
 {
     const char *small = shop->dev->places[shop->last].http;
     char answer[256];
@@ -200,7 +201,7 @@ static bool demo_minority_registration(const struct shop_demo *shop)
     return dev_say(refused >= 500 && answer[0] != '\0', text) && ok;
 }
 
-static bool demo_calls_during_partition(struct shop_demo *shop)
+static bool demo_calls_during_partition(struct shop_partition_demo_state *shop)
 {
     char text[SHOP_LINE_MAX];
     clk_ns until = dev_now() + CLK_MS(SHOP_CALLS_MS);
@@ -215,7 +216,7 @@ static bool demo_calls_during_partition(struct shop_demo *shop)
     return dev_say(shop->failed[0] + shop->failed[1] == 0, text);
 }
 
-static bool all_nodes_agree(struct shop_demo *shop)
+static bool all_nodes_agree(struct shop_partition_demo_state *shop)
 {
     bool agree = true;
     for (uint32_t node = 0; node <= shop->last && agree; node++) {
@@ -224,11 +225,11 @@ static bool all_nodes_agree(struct shop_demo *shop)
                 response_contains(http, "/v1/catalog/service/ledger", "[]");
     }
     /* Check a copy, so that the calls keep using the same addresses. */
-    struct shop_demo copy = *shop;
+    struct shop_partition_demo_state copy = *shop;
     return agree && all_instances_are_passing(&copy);
 }
 
-static bool demo_partition_healing(struct shop_demo *shop)
+static bool demo_partition_healing(struct shop_partition_demo_state *shop)
 {
     char text[SHOP_LINE_MAX];
     unsigned before = shop->failed[0] + shop->failed[1];
@@ -242,7 +243,7 @@ static bool demo_partition_healing(struct shop_demo *shop)
     return dev_say(agree && failed == 0, text);
 }
 
-static bool last_node_sees_ap_mode(struct shop_demo *shop)
+static bool last_node_sees_ap_mode(struct shop_partition_demo_state *shop)
 {
     return response_contains(shop->dev->places[shop->last].http, "/v1/flotilla/services/cart",
                              "\"AP\"");
@@ -251,7 +252,7 @@ static bool last_node_sees_ap_mode(struct shop_demo *shop)
 bool dev_shop_tour(struct dev *dev)
 {
     char answer[256];
-    struct shop_demo shop = {.dev = dev, .last = dev->node_count - 1};
+    struct shop_partition_demo_state shop = {.dev = dev, .last = dev->node_count - 1};
     bool open = dev_ask(dev->places[0].http, true, "/v1/flotilla/services/cart/mode",
                         "{\"mode\": \"AP\"}", answer, sizeof(answer)) == 200 &&
                 wait_for_condition(&shop, last_node_sees_ap_mode) &&
