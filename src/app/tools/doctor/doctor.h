@@ -58,7 +58,7 @@ struct doctor_port {
     bool in_clear;   /* true if the port is exposed and has no TLS */
 };
 
-struct doctor_limits {
+struct doctor_os_limits_and_features {
     uint64_t files;   /* the server's limit on open files; 0 if unknown */
     uint64_t backlog; /* net.core.somaxconn; 0 if unknown */
     enum doctor_tristate uring;
@@ -116,7 +116,7 @@ struct doctor_certificate {
     int64_t left_s;
 };
 
-struct doctor_backups {
+struct doctor_newest_backup_info {
     char path[256];
     enum err err; /* ERR_NOT_FOUND if there is no backup of this cluster */
     uint64_t age_s;
@@ -124,7 +124,7 @@ struct doctor_backups {
 };
 
 /* The server's list of problems (GET /v1/flotilla/problems). */
-struct doctor_problems {
+struct doctor_server_problem_list {
     bool is_known;
     size_t count;
 
@@ -155,7 +155,7 @@ struct doctor_measurements {
     struct doctor_disk disk;
     size_t port_count;
     struct doctor_port ports[DOCTOR_PORTS_MAX];
-    struct doctor_limits limits;
+    struct doctor_os_limits_and_features limits;
     struct doctor_cluster cluster;
     struct doctor_secret secret;
     size_t certificate_count;
@@ -166,8 +166,8 @@ struct doctor_measurements {
     /* True if remote clients are served while tokens are not required; false if only local clients
      * are. */
     bool serves_all;
-    struct doctor_backups backups;
-    struct doctor_problems problems;
+    struct doctor_newest_backup_info backups;
+    struct doctor_server_problem_list problems;
 };
 
 /* Collects the facts about this machine and its node into `facts`, which must be zeroed. Blocks for
@@ -197,7 +197,8 @@ struct doctor_report {
 struct json_t;
 /* Adds the failures that the status of a server shows to the empty `problems`. It is for servers of
  * feature version 3, which have no list of problems. */
-void doctor_find_status_problems(const struct json_t *status, struct doctor_problems *problems);
+void doctor_find_status_problems(const struct json_t *status,
+                                 struct doctor_server_problem_list *problems);
 
 void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_report *ret_report);
 /* Makes it a failure that a voter is down, or that the voters could not be checked. */

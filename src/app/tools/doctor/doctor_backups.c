@@ -22,7 +22,7 @@ struct backup_search {
     const char *path;
     struct snapshot_dir *dir;
     uint64_t storage_id;
-    struct doctor_backups *backups;
+    struct doctor_newest_backup_info *backups;
     char newest_path[PATH_MAX];
     bool outdated; /* a listed file is gone, so a backup that is not listed may have replaced it */
 };
@@ -58,7 +58,7 @@ static enum err check_backup_ownership(struct backup_search *search, const char 
 static void on_backup_dir_entry(void *context, const char *name)
 {
     struct backup_search *search = context;
-    struct doctor_backups *backups = search->backups;
+    struct doctor_newest_backup_info *backups = search->backups;
     const uint64_t now_s = loop_wall_clock() / 1000;
     const char *ending = strrchr(name, '.');
     char path[PATH_MAX];
@@ -87,7 +87,8 @@ static void on_backup_dir_entry(void *context, const char *name)
     }
 }
 
-void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor_backups *backups)
+void doctor_measure_backups(const char *path, uint64_t storage_id,
+                            struct doctor_newest_backup_info *backups)
 {
     struct backup_search search = {.path = path, .storage_id = storage_id, .backups = backups};
     struct err_note note = {{0}};

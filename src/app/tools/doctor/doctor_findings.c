@@ -69,7 +69,7 @@ static const char *advice_for_skipped_check(const struct doctor_measurements *fa
     return facts->answers ? AS_ROOT : WITH_SERVER;
 }
 
-static void check_server(struct findings_builder *j)
+static void check_settings_and_server_running(struct findings_builder *j)
 {
     const struct doctor_measurements *f = j->facts;
     if (f->settings_err == ERR_DENIED) {
@@ -257,7 +257,8 @@ static void check_ports(struct findings_builder *j)
     }
 }
 
-static void check_io_uring(struct findings_builder *j, const struct doctor_limits *limits)
+static void check_io_uring(struct findings_builder *j,
+                           const struct doctor_os_limits_and_features *limits)
 {
     if (limits->uring == DOCTOR_YES || limits->wants_epoll) {
         add_finding(j, DOCTOR_OK, "loop_fine", "%s",
@@ -273,7 +274,8 @@ static void check_io_uring(struct findings_builder *j, const struct doctor_limit
                                     : "upgrade the kernel, allow io_uring in the container");
 }
 
-static void check_isolation(struct findings_builder *j, const struct doctor_limits *limits)
+static void check_isolation(struct findings_builder *j,
+                            const struct doctor_os_limits_and_features *limits)
 {
     if (limits->isolates == DOCTOR_YES) {
         add_finding(j, DOCTOR_OK, "services_isolated",
@@ -293,7 +295,7 @@ static void check_isolation(struct findings_builder *j, const struct doctor_limi
 
 static void check_limits(struct findings_builder *j)
 {
-    const struct doctor_limits *limits = &j->facts->limits;
+    const struct doctor_os_limits_and_features *limits = &j->facts->limits;
     const char *to_see = advice_for_skipped_check(j->facts);
     if (limits->files == 0) {
         add_finding(j, DOCTOR_SKIPPED, "files_unseen", "cannot read the server's open file limit");
@@ -348,7 +350,7 @@ static void check_limits(struct findings_builder *j)
     }
 }
 
-static void check_peers(struct findings_builder *j)
+static void check_peer_reachability(struct findings_builder *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
     size_t others = 0;
@@ -413,7 +415,7 @@ static void check_versions(struct findings_builder *j)
     }
 }
 
-static void check_members(struct findings_builder *j)
+static void check_voters_and_fault_tolerance(struct findings_builder *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
     uint32_t voters = 0;
@@ -514,7 +516,7 @@ static void check_certificates(struct findings_builder *j)
     }
 }
 
-static void check_tokens(struct findings_builder *j)
+static void check_unauthenticated_exposure(struct findings_builder *j)
 {
     const struct doctor_measurements *f = j->facts;
     const struct doctor_port *exposed = NULL;
@@ -550,7 +552,7 @@ static void check_tokens(struct findings_builder *j)
 
 static void check_backups(struct findings_builder *j)
 {
-    const struct doctor_backups *backups = &j->facts->backups;
+    const struct doctor_newest_backup_info *backups = &j->facts->backups;
     const char *make = "systemctl start flotilla-backup takes a backup now, and its timer takes "
                        "one daily; if backups are stored elsewhere, pass --backups DIR";
     if (backups->err == ERR_NOT_FOUND) {
@@ -588,7 +590,7 @@ static void add_problem(struct findings_builder *j, const struct doctor_problem 
 
 static void check_problems(struct findings_builder *j)
 {
-    const struct doctor_problems *problems = &j->facts->problems;
+    const struct doctor_server_problem_list *problems = &j->facts->problems;
     for (size_t i = 0; i < problems->count; i++) {
         add_problem(j, &problems->at[i]);
     }
@@ -621,12 +623,18 @@ void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_repo
         const char *topic;
         void (*check)(struct findings_builder *j);
         bool of_node;
-    } TOPICS[] = {{"server", check_server, false},   {"members", check_members, false},
-                  {"peers", check_peers, true},      {"clock", check_clock, false},
-                  {"disk", check_disk, true},        {"ports", check_ports, true},
-                  {"limits", check_limits, false},   {"secret", check_secret, true},
-                  {"tls", check_certificates, true}, {"tokens", check_tokens, true},
-                  {"backup", check_backups, false},  {"cluster", check_problems, false}};
+    } TOPICS[] = {{"server", check_settings_and_server_running, false},
+                  {"members", check_voters_and_fault_tolerance, false},
+                  {"peers", check_peer_reachability, true},
+                  {"clock", check_clock, false},
+                  {"disk", check_disk, true},
+                  {"ports", check_ports, true},
+                  {"limits", check_limits, false},
+                  {"secret", check_secret, true},
+                  {"tls", check_certificates, true},
+                  {"tokens", check_unauthenticated_exposure, true},
+                  {"backup", check_backups, false},
+                  {"cluster", check_problems, false}};
 
     ret_report->count = 0;
     for (size_t i = 0; i < COUNT_OF(TOPICS); i++) {

@@ -27,7 +27,7 @@ enum {
     KERNEL_TEXT_MAX = 4096
 };
 
-enum doctor_tristate doctor_measure_clock(void)
+enum doctor_tristate doctor_is_clock_synchronized(void)
 {
     struct timex clock = {.modes = 0};
     int state = adjtimex(&clock);
@@ -71,7 +71,7 @@ static uint64_t read_kernel_number(const char *path, const char *before)
 /* Returns whether the memory, cpu and pids cgroup controllers are available to the server `pid`.
  * File ownership is not checked, because cgroups are created by the spawner, which keeps the user
  * that started the server. */
-static enum doctor_tristate measure_cgroups(long pid)
+static enum doctor_tristate has_required_cgroup_controllers(long pid)
 {
     char path[KERNEL_TEXT_MAX + 64];
     char line[KERNEL_TEXT_MAX];
@@ -94,7 +94,7 @@ static enum doctor_tristate measure_cgroups(long pid)
     return statfs(path, &mount) == 0 && (mount.f_flags & ST_RDONLY) == 0 ? DOCTOR_YES : DOCTOR_NO;
 }
 
-void doctor_measure_limits(long pid, struct doctor_limits *limits)
+void doctor_measure_limits(long pid, struct doctor_os_limits_and_features *limits)
 {
     const struct loop_config cfg = {.backend = LOOP_BACKEND_URING, .recv_chunks = 2};
     struct loop *loop = NULL;
@@ -110,7 +110,7 @@ void doctor_measure_limits(long pid, struct doctor_limits *limits)
         (void)snprintf(path, sizeof(path), "/proc/%ld/limits", pid);
         limits->files = read_kernel_number(path, "Max open files");
         limits->memlock_bytes = read_kernel_number(path, "Max locked memory");
-        limits->cgroups = measure_cgroups(pid);
+        limits->cgroups = has_required_cgroup_controllers(pid);
     }
 }
 

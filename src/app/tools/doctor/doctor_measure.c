@@ -268,7 +268,7 @@ static void measure_as_server_user(struct measurement_context *e)
 
 /* Checks whether the API requires tokens. Sends no token, so the result shows what an anonymous
  * client gets. */
-static void measure_tokens(struct measurement_context *e)
+static void probe_whether_api_requires_tokens(struct measurement_context *e)
 {
     json_t *access = NULL;
     uint16_t status =
@@ -306,9 +306,9 @@ static void fetch_node_status(struct measurement_context *e)
     }
 }
 
-static void measure_isolation(const struct measurement_context *e)
+static void read_service_isolation_support(const struct measurement_context *e)
 {
-    struct doctor_limits *limits = &e->facts->limits;
+    struct doctor_os_limits_and_features *limits = &e->facts->limits;
     const char *gap = json_string_value(json_object_get(e->status, "not_isolated"));
     if (e->status != NULL) {
         COPY_TEXT(limits->isolation_gap,
@@ -317,9 +317,9 @@ static void measure_isolation(const struct measurement_context *e)
     }
 }
 
-static void measure_containers(const struct measurement_context *e)
+static void read_container_support(const struct measurement_context *e)
 {
-    struct doctor_limits *limits = &e->facts->limits;
+    struct doctor_os_limits_and_features *limits = &e->facts->limits;
     const char *gap = json_string_value(json_object_get(e->status, "no_containers"));
     const char *missing =
         PLACE_CONTAINERS[container_check_required_binaries(e->node->config.fleet.runtime)].advice;
@@ -352,12 +352,12 @@ static void measure_node(struct measurement_context *e)
     }
     facts->limits.wants_epoll = node->plan.cluster.node.loop_backend == (int)LOOP_BACKEND_EPOLL;
     facts->limits.runs_services = !text_is_off(bytes_of_str(node->config.fleet.on));
-    measure_isolation(e);
-    measure_containers(e);
+    read_service_isolation_support(e);
+    read_container_support(e);
     measure_ports(e);
     measure_secret_file(e);
     measure_certificates(e);
-    measure_tokens(e);
+    probe_whether_api_requires_tokens(e);
     if (facts->answers) {
         measure_problems(e, &node->plan.cluster.http);
     }
@@ -397,7 +397,7 @@ void doctor_measure(const char *settings, const char *backups, struct doctor_mea
     e->facts = facts;
     COPY_TEXT(facts->settings, settings);
     COPY_TEXT(facts->version, build_version());
-    facts->clock_is_synced = doctor_measure_clock();
+    facts->clock_is_synced = doctor_is_clock_synchronized();
     facts->settings_err = local_node_open(settings, &e->node, &facts->settings_why);
     if (facts->settings_err == ERR_OK) {
         fetch_node_status(e);

@@ -12,7 +12,8 @@ enum {
     PROBLEMS_TIMEOUT_S = 5
 };
 
-static void copy_problem(const json_t *row, bool is_consequence, struct doctor_problems *problems)
+static void copy_problem(const json_t *row, bool is_consequence,
+                         struct doctor_server_problem_list *problems)
 {
     const bool is_critical = strcmp(client_text(row, "severity"), "critical") == 0;
     if (problems->count == DOCTOR_PROBLEMS_MAX) {
@@ -36,7 +37,7 @@ static void copy_problem(const json_t *row, bool is_consequence, struct doctor_p
     bytes_copy(problem->advice, advice);
 }
 
-static void copy_problem_list(const json_t *list, struct doctor_problems *problems)
+static void copy_problem_list(const json_t *list, struct doctor_server_problem_list *problems)
 {
     const json_t *hidden = json_object_get(list, "hidden");
     const json_t *unchecked = json_array_get(json_object_get(list, "unchecked"), 0);
@@ -54,7 +55,7 @@ static void copy_problem_list(const json_t *list, struct doctor_problems *proble
     }
 }
 
-static void add_critical_problem(struct doctor_problems *problems, const char *code,
+static void add_critical_problem(struct doctor_server_problem_list *problems, const char *code,
                                  const char *text, const char *advice)
 {
     struct doctor_problem *problem = &problems->at[problems->count++];
@@ -64,7 +65,7 @@ static void add_critical_problem(struct doctor_problems *problems, const char *c
     (void)snprintf(problem->advice, sizeof(problem->advice), "%s", advice);
 }
 
-void doctor_find_status_problems(const json_t *status, struct doctor_problems *problems)
+void doctor_find_status_problems(const json_t *status, struct doctor_server_problem_list *problems)
 {
     const json_t *groups = json_object_get(status, "groups");
     const json_t *rejection = json_array_get(json_object_get(status, "publishes_rejected"), 0);
@@ -90,7 +91,8 @@ void doctor_find_status_problems(const json_t *status, struct doctor_problems *p
     }
 }
 
-void doctor_measure_problems(const struct net_addr *api, struct doctor_problems *problems)
+void doctor_measure_problems(const struct net_addr *api,
+                             struct doctor_server_problem_list *problems)
 {
     struct client client;
     struct http_reply reply;
