@@ -70,8 +70,9 @@ static int load_cluster_secret(struct join_context *ctx)
 
 /* Fills in ctx->cluster_info from this node's own peer file, for a member that runs an old version
  * and cannot describe its cluster. */
-static void infer_cluster_info(struct join_context *ctx, const char *member,
-                               const struct identity *identity, const struct node_peers *peers)
+static void cluster_info_from_own_peer_file(struct join_context *ctx, const char *member,
+                                            const struct identity *identity,
+                                            const struct node_peers *peers)
 {
     ctx->cluster_info = (struct peers_look){.level = LEVEL_FIRST, .leader = 1};
     for (uint32_t i = 0; i < peers->count; i++) {
@@ -99,7 +100,7 @@ static int query_cluster(struct join_context *ctx, const struct net_addr *member
     }
     ctx->deadline = 0;
     if (err == ERR_UNSUPPORTED) {
-        infer_cluster_info(ctx, net_addr_format(member, text), ret_identity, peers);
+        cluster_info_from_own_peer_file(ctx, net_addr_format(member, text), ret_identity, peers);
     }
     mem_free(peers);
     if (err == ERR_DENIED) {
@@ -117,7 +118,7 @@ static int query_cluster(struct join_context *ctx, const struct net_addr *member
                      note.text, net_addr_port(member));
 }
 
-static int choose_address_for_member(struct join_context *ctx, const struct net_addr *member)
+static int choose_own_address_toward_member(struct join_context *ctx, const struct net_addr *member)
 {
     struct net_addr found = join_current_peer_address(ctx);
     char text[NET_ADDR_TEXT_MAX];
@@ -202,7 +203,8 @@ static const char *format_join_setting(const char *given, const struct net_addr 
     return text;
 }
 
-static int replace_node(struct join_context *ctx, const char *member, uint64_t storage_id)
+static int reset_node_with_join_settings(struct join_context *ctx, const char *member,
+                                         uint64_t storage_id)
 {
     struct err_note note = {{0}};
     const struct local_node_setting settings[] = {
@@ -227,7 +229,7 @@ static int replace_node(struct join_context *ctx, const char *member, uint64_t s
     }
     int code = clear_stopped_node(ctx, storage_id);
     if (code == CLIENT_OK) {
-        code = join_write_files(ctx);
+        code = join_write_secret_and_settings(ctx);
     }
     if (code != CLIENT_OK && ctx->node->unit_pid != 0 &&
         systemd_unit_control("start", &note) != ERR_OK) {
@@ -323,7 +325,7 @@ static int join_cluster(struct join_context *ctx, const char *address)
     struct err_note note = {{0}};
     CLIENT_TRY(join_resolve_address(ctx, address, LOCAL_NODE_PEER_PORT, &member));
     CLIENT_TRY(load_cluster_secret(ctx));
-    CLIENT_TRY(choose_address_for_member(ctx, &member));
+    CLIENT_TRY(choose_own_address_toward_member(ctx, &member));
     CLIENT_TRY(query_cluster(ctx, &member, &identity));
     const char *name = ctx->node->config.cluster.name;
     const struct join_candidate self = {.cluster_id = identity.cluster_id,
@@ -337,8 +339,8 @@ static int join_cluster(struct join_context *ctx, const char *address)
                        ctx->node->plan.cluster.node.peer_addr);
         (void)printf("This machine has already joined; nothing was changed.\n");
     } else if (err == ERR_OK) {
-        CLIENT_TRY(
-            replace_node(ctx, format_join_setting(address, &member, text), identity.storage_id));
+        CLIENT_TRY(reset_node_with_join_settings(ctx, format_join_setting(address, &member, text),
+                                                 identity.storage_id));
     } else {
         return join_fail(ctx, CLIENT_FAILED, "%s", note.text);
     }

@@ -136,7 +136,7 @@ int join_prepare_settings(struct join_context *ctx, const struct local_node_sett
     return CLIENT_OK;
 }
 
-int join_write_files(const struct join_context *ctx)
+int join_write_secret_and_settings(const struct join_context *ctx)
 {
     const struct local_node *node = ctx->node;
     struct err_note note = {{0}};

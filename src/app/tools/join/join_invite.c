@@ -170,7 +170,7 @@ static void print_invitation(const struct join_context *ctx)
                  ctx->own_text, addr, path, addr);
 }
 
-static int invite_others(struct join_context *ctx, const char *word)
+static int prepare_node_to_accept_joins(struct join_context *ctx, const char *word)
 {
     const struct local_node *node = ctx->node;
     const struct net_addr present = join_current_peer_address(ctx);
@@ -187,7 +187,7 @@ static int invite_others(struct join_context *ctx, const char *word)
     if (changes) {
         CLIENT_TRY(check_no_other_members(ctx));
         CLIENT_TRY(join_prepare_settings(ctx, settings, 3));
-        CLIENT_TRY(join_write_files(ctx));
+        CLIENT_TRY(join_write_secret_and_settings(ctx));
         if (!net_addr_eq(&present, &ctx->own)) {
             (void)printf(
                 "Deployed services that listen on a port are restarted on the new address.\n"
@@ -205,5 +205,5 @@ static int invite_others(struct join_context *ctx, const char *word)
 
 int join_invite(const struct join_options *options)
 {
-    return join_run_with_context("flotilla invite", options, invite_others, NULL);
+    return join_run_with_context("flotilla invite", options, prepare_node_to_accept_joins, NULL);
 }

@@ -39,7 +39,7 @@ int join_choose_peer_address(struct join_context *ctx, const struct net_addr *fo
 int join_prepare_settings(struct join_context *ctx, const struct local_node_setting *settings,
                           size_t count);
 /* Writes the cluster secret file and the settings file that join_prepare_settings built. */
-int join_write_files(const struct join_context *ctx);
+int join_write_secret_and_settings(const struct join_context *ctx);
 /* Starts the server through systemd, or prints how to start it manually. Sets `*ret_runs` if the
  * server is running or starting. */
 int join_start_server(const struct join_context *ctx, bool *ret_runs);
