@@ -89,7 +89,7 @@ static int query_cluster(struct join_context *ctx, const struct net_addr *member
     struct err_note note = {{0}};
     char text[NET_ADDR_TEXT_MAX];
     if (local_node_read_identity(ctx->node, ret_identity, peers, &note) != ERR_OK) {
-        /* local_node_user_data checks later whether there is data */
+        /* local_node_describe_user_data checks later whether there is data */
         *ret_identity = (struct identity){0};
     }
     enum err err =
@@ -140,7 +140,7 @@ static int check_node_is_unused(const struct join_context *ctx)
 {
     const char *data = ctx->node->config.cluster.data;
     bool is_kept = ctx->options->move_aside || local_node_is_half_cleared(ctx->node);
-    const char *use = is_kept ? NULL : local_node_user_data(ctx->node);
+    const char *use = is_kept ? NULL : local_node_describe_user_data(ctx->node);
     return use == NULL
                ? CLIENT_OK
                : join_fail(
@@ -207,7 +207,7 @@ static int reset_node_with_join_settings(struct join_context *ctx, const char *m
                                          uint64_t storage_id)
 {
     struct err_note note = {{0}};
-    const struct local_node_setting settings[] = {
+    const struct local_node_setting_change settings[] = {
         {"id", NULL},
         {"peers", NULL},
         {"join", member},

@@ -123,8 +123,8 @@ int join_choose_peer_address(struct join_context *ctx, const struct net_addr *fo
     return CLIENT_OK;
 }
 
-int join_prepare_settings(struct join_context *ctx, const struct local_node_setting *settings,
-                          size_t count)
+int join_prepare_settings(struct join_context *ctx,
+                          const struct local_node_setting_change *settings, size_t count)
 {
     struct err_note note = {{0}};
     enum err err = local_node_settings_edit(buf_bytes(&ctx->node->text), settings, count,

@@ -182,7 +182,7 @@ static int prepare_node_to_accept_joins(struct join_context *ctx, const char *wo
     CLIENT_TRY(join_choose_peer_address(ctx, &found));
     CLIENT_TRY(load_or_create_secret(ctx));
     bool changes = !net_addr_eq(&present, &ctx->own) || node->config.cluster.secret_file == NULL;
-    const struct local_node_setting settings[] = {
+    const struct local_node_setting_change settings[] = {
         {"peers", NULL}, {"peer-listen", ctx->own_text}, {"secret-file", node->secret_path}};
     if (changes) {
         CLIENT_TRY(check_no_other_members(ctx));

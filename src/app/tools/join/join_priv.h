@@ -36,8 +36,8 @@ struct net_addr join_current_peer_address(const struct join_context *ctx);
  * must be free or already in use by this node. */
 int join_choose_peer_address(struct join_context *ctx, const struct net_addr *found);
 /* Builds the new contents of the settings file in ctx->settings, with `settings` applied. */
-int join_prepare_settings(struct join_context *ctx, const struct local_node_setting *settings,
-                          size_t count);
+int join_prepare_settings(struct join_context *ctx,
+                          const struct local_node_setting_change *settings, size_t count);
 /* Writes the cluster secret file and the settings file that join_prepare_settings built. */
 int join_write_secret_and_settings(const struct join_context *ctx);
 /* Starts the server through systemd, or prints how to start it manually. Sets `*ret_runs` if the

@@ -81,7 +81,7 @@ void local_node_free(struct local_node *node)
     }
 }
 
-void local_node_act_as_owner(const struct local_node *node, bool as_owner)
+void local_node_switch_to_data_owner_uid(const struct local_node *node, bool as_owner)
 {
     if (getuid() != 0 || node->owner == 0) {
         return;
@@ -112,7 +112,7 @@ enum err local_node_read_identity(const struct local_node *node, struct identity
 {
     struct disk_loop *disk = NULL;
     long holder = 0;
-    local_node_act_as_owner(node, true);
+    local_node_switch_to_data_owner_uid(node, true);
     enum err err = disk_look_open(node->config.cluster.data, &disk, &holder, note);
     if (err == ERR_OK) {
         err = identity_read(disk_loop_base(disk), ret_identity, note);
@@ -121,7 +121,7 @@ enum err local_node_read_identity(const struct local_node *node, struct identity
         peers->count = 0;
     }
     disk_loop_close(disk);
-    local_node_act_as_owner(node, false);
+    local_node_switch_to_data_owner_uid(node, false);
     return err;
 }
 
@@ -252,9 +252,9 @@ enum err local_node_secret_write(const struct local_node *node, const struct sec
     explicit_bzero(text, sizeof(text));
     if (err == ERR_OK) {
         struct secret_ring again;
-        local_node_act_as_owner(node, true);
+        local_node_switch_to_data_owner_uid(node, true);
         err = secret_file_read(node->secret_path, &again, note);
-        local_node_act_as_owner(node, false);
+        local_node_switch_to_data_owner_uid(node, false);
         secret_forget(&again);
     }
     if (err != ERR_OK) {

@@ -49,7 +49,7 @@ ERR_CHECKED enum err local_node_open(const char *path, struct local_node **ret_n
 void local_node_free(struct local_node *node);
 /* Switches the effective user from root to the data directory's owner, or back if `as_owner` is
  * false. Does nothing for users other than root. */
-void local_node_act_as_owner(const struct local_node *node, bool as_owner);
+void local_node_switch_to_data_owner_uid(const struct local_node *node, bool as_owner);
 /* Returns the pid of the process that has locked the data directory, or 0 if no such process is
  * visible. */
 long local_node_server_pid(const struct local_node *node);
@@ -83,7 +83,7 @@ ERR_CHECKED enum err local_node_settings_write(const struct local_node *node, st
 
 /* ---- local_node_settings.c: pure functions --------------------------------------------------- */
 
-struct local_node_setting {
+struct local_node_setting_change {
     const char *name;
     const char *value; /* NULL to remove the setting */
 };
@@ -92,7 +92,7 @@ struct local_node_setting {
  * is preserved, and replaced values are kept as comments. Fails with ERR_BAD_INPUT if the file does
  * not have one key per line or the result is not a valid configuration, or with ERR_FULL. */
 ERR_CHECKED enum err local_node_settings_edit(struct bytes text,
-                                              const struct local_node_setting *settings,
+                                              const struct local_node_setting_change *settings,
                                               size_t count, struct buf *to, struct err_note *note);
 
 /* ---- local_node_unit.c ----------------------------------------------------------------------- */
@@ -105,10 +105,10 @@ void local_node_unit_find(struct local_node *node);
 /* Returns a short static description of the user data in the node, such as "keys", or NULL if there
  * is no user data or no node. The result is reliable only while no server is running, because a
  * server modifies the files as they are read. */
-const char *local_node_user_data(const struct local_node *node);
-/* Like local_node_user_data for the data directory of a stopped server, but membership in a cluster
- * does not count as user data. */
-const char *local_node_member_user_data(const char *data);
+const char *local_node_describe_user_data(const struct local_node *node);
+/* Like local_node_describe_user_data for the data directory of a stopped server, but membership in
+ * a cluster does not count as user data. */
+const char *local_node_describe_member_data(const char *data);
 /* Returns whether an earlier local_node_clear was interrupted. */
 bool local_node_is_half_cleared(const struct local_node *node);
 /* Removes the node from the data directory and stops its services. Unrelated files stay. If `keep`

@@ -155,18 +155,18 @@ enum err local_node_clear(const struct local_node *node, bool keep, char ret_kep
     bool has_secret = local_node_secret_read(node, &ring, note) == ERR_OK;
     ret_kept[0] = '\0';
     (void)snprintf(path, sizeof(path), "%s/shims", node->config.cluster.data);
-    local_node_act_as_owner(node, true);
+    local_node_switch_to_data_owner_uid(node, true);
     if (faccessat(AT_FDCWD, path, F_OK, AT_EACCESS) == 0) {
         cleanup_stop_services("flotilla join", &node->config.cluster.data, 1);
     }
     enum err err = cleanup_lock_directory(&lock, node->config.cluster.data, "flotilla.pid", note);
-    local_node_act_as_owner(node, false);
+    local_node_switch_to_data_owner_uid(node, false);
     if (err == ERR_OK) {
         /* Check again, since a server could have run until the lock was taken. */
-        keep = keep || local_node_user_data(node) != NULL;
-        local_node_act_as_owner(node, true);
+        keep = keep || local_node_describe_user_data(node) != NULL;
+        local_node_switch_to_data_owner_uid(node, true);
         err = clear_locked_data_dir(node, has_secret ? &ring : NULL, keep, ret_kept, note);
-        local_node_act_as_owner(node, false);
+        local_node_switch_to_data_owner_uid(node, false);
     }
     process_lock_release(&lock);
     secret_forget(&ring);

@@ -45,7 +45,7 @@ static size_t comment_out_setting(struct writer *w, struct bytes lines)
     return end;
 }
 
-static void write_setting(struct writer *w, const struct local_node_setting *setting,
+static void write_setting(struct writer *w, const struct local_node_setting_change *setting,
                           uint32_t column)
 {
     const char *value = setting->value;
@@ -64,7 +64,7 @@ static void write_setting(struct writer *w, const struct local_node_setting *set
 /* Writes `text` to `to` with one setting changed. `root` is the parsed text and must be a non-empty
  * mapping. */
 static enum err rewrite_one_setting(struct bytes text, const struct doc *root,
-                                    const struct local_node_setting *setting, struct buf *to)
+                                    const struct local_node_setting_change *setting, struct buf *to)
 {
     const struct doc *old = doc_find(root, setting->name);
     struct writer w = writer_of(to);
@@ -107,7 +107,7 @@ static bool is_same_setting(const struct doc *a, const struct doc *b)
 }
 
 static bool differs_only_in_setting(const struct doc *before, const struct doc *after,
-                                    const struct local_node_setting *setting)
+                                    const struct local_node_setting_change *setting)
 {
     const struct doc *old = doc_find(before, setting->name);
     const struct doc *new = doc_find(after, setting->name);
@@ -139,7 +139,8 @@ static bool has_one_key_per_line(const struct doc *root)
     return ok;
 }
 
-static enum err apply_setting_edit(struct buf *text, const struct local_node_setting *setting,
+static enum err apply_setting_edit(struct buf *text,
+                                   const struct local_node_setting_change *setting,
                                    struct err_note *note)
 {
     struct arena tree;
@@ -189,8 +190,9 @@ static enum err validate_edited_settings(struct bytes text, struct err_note *not
     return ERR_OK;
 }
 
-enum err local_node_settings_edit(struct bytes text, const struct local_node_setting *settings,
-                                  size_t count, struct buf *to, struct err_note *note)
+enum err local_node_settings_edit(struct bytes text,
+                                  const struct local_node_setting_change *settings, size_t count,
+                                  struct buf *to, struct err_note *note)
 {
     struct buf scratch;
     buf_init(&scratch, LOCAL_NODE_SETTINGS_MAX);

@@ -115,7 +115,7 @@ struct wal_user_data_scan {
     bool ignores_members;
 };
 
-static void on_wal_record(void *context, const struct wal_seen *seen)
+static void check_wal_record_for_user_data(void *context, const struct wal_seen *seen)
 {
     struct wal_user_data_scan *log = context;
     if (log->use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
@@ -138,7 +138,7 @@ static void on_wal_torn_write(void *context, const struct wal_torn *torn)
     (void)torn;
 }
 
-static void on_wal_group(void *context, const struct wal_group_seen *group)
+static void note_nonempty_wal_group(void *context, const struct wal_group_seen *group)
 {
     struct wal_user_data_scan *log = context;
     log->has_groups = log->has_groups || group->last > 0;
@@ -150,8 +150,8 @@ static void on_wal_group(void *context, const struct wal_group_seen *group)
 static const char *scan_wal_for_user_data(struct disk *disk, bool ignores_members)
 {
     struct wal_user_data_scan log = {.ignores_members = ignores_members};
-    const struct wal_inspector inspector = {on_wal_record, on_wal_corruption, on_wal_torn_write,
-                                            on_wal_group, &log};
+    const struct wal_inspector inspector = {check_wal_record_for_user_data, on_wal_corruption,
+                                            on_wal_torn_write, note_nonempty_wal_group, &log};
     struct wal_report report;
     struct err_note note = {{0}};
     enum err err = wal_inspect(disk, 0, &inspector, &report, &note);
@@ -174,14 +174,15 @@ static const char *user_data_in_member_wal(struct disk *disk)
 
 /* ---- log lines ------------------------------------------------------------------------------- */
 
-struct log_store_scan {
+struct log_store_user_data_scan {
     struct part_scan scan;
     struct disk *disk;
     struct part_reader *reader;
     const char *use;
 };
 
-static bool on_log_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool check_log_stream_for_user_data(struct part_scan *scan,
+                                           const struct part_stream_stats *stream)
 {
     struct bytes service = labels_get(stream->labels, LABEL_SERVICE);
     bool is_sample = labels_get(stream->labels, LABEL_METRIC).len > 0;
@@ -191,14 +192,14 @@ static bool on_log_stream(struct part_scan *scan, const struct part_stream_stats
                             bytes_eq_str(service, "flotilla-gateway") ||
                             bytes_eq_str(service, "flotilla-scrape");
     if (!is_own) {
-        CONTAINER_OF(scan, struct log_store_scan, scan)->use = "log entries";
+        CONTAINER_OF(scan, struct log_store_user_data_scan, scan)->use = "log entries";
     }
     return false;
 }
 
-static void on_log_store_file(void *context, const char *name)
+static void check_log_file_for_user_data(void *context, const char *name)
 {
-    struct log_store_scan *lines = context;
+    struct log_store_user_data_scan *lines = context;
     struct err_note note = {{0}};
     const char *dot = strrchr(name, '.');
     struct part_or_segment_file file = {.is_sealed = dot != NULL && strcmp(dot, ".part") == 0};
@@ -215,12 +216,12 @@ static void on_log_store_file(void *context, const char *name)
 
 static const char *user_data_in_log_store(struct disk *disk)
 {
-    struct log_store_scan lines = {
-        .scan = {.from = INT64_MIN, .to = INT64_MAX, .stream = on_log_stream},
+    struct log_store_user_data_scan lines = {
+        .scan = {.from = INT64_MIN, .to = INT64_MAX, .stream = check_log_stream_for_user_data},
         .disk = disk,
         .reader = part_reader_new()};
     struct err_note note = {{0}};
-    enum err err = disk_list(disk, on_log_store_file, &lines, &note);
+    enum err err = disk_list(disk, check_log_file_for_user_data, &lines, &note);
     part_reader_free(lines.reader);
     return more_certain_user_data(lines.use, err == ERR_OK ? NULL : UNREADABLE);
 }
@@ -257,16 +258,16 @@ static const char *user_data_in_data_dir(const char *data, const char *(*of_log)
     return user_data;
 }
 
-const char *local_node_member_user_data(const char *data)
+const char *local_node_describe_member_data(const char *data)
 {
     return user_data_in_data_dir(data, user_data_in_member_wal);
 }
 
-const char *local_node_user_data(const struct local_node *node)
+const char *local_node_describe_user_data(const struct local_node *node)
 {
-    local_node_act_as_owner(node, true);
+    local_node_switch_to_data_owner_uid(node, true);
     const char *user_data = user_data_in_data_dir(node->config.cluster.data, user_data_in_wal);
-    local_node_act_as_owner(node, false);
+    local_node_switch_to_data_owner_uid(node, false);
     long holder = local_node_server_pid(node);
     bool is_changing = holder != 0 && holder != getpid();
     return is_changing && user_data != NULL && strcmp(user_data, UNREADABLE) == 0 ? NULL

@@ -60,7 +60,7 @@ static const char *data_dir(const struct cluster_restore *r)
 static int check_machine_is_empty(const struct cluster_restore *r)
 {
     const struct local_node *node = r->node;
-    const char *use = local_node_is_half_cleared(node) ? NULL : local_node_user_data(node);
+    const char *use = local_node_is_half_cleared(node) ? NULL : local_node_describe_user_data(node);
     const long server = local_node_server_pid(node);
     if (use != NULL || node->config.cluster.join != NULL) {
         (void)client_fail(r->o->client, CLIENT_FAILED,
@@ -159,9 +159,9 @@ static int authenticate_as_node(const struct cluster_restore *r)
 {
     struct err_note note = {{0}};
     char text[SECRET_TEXT_MAX];
-    local_node_act_as_owner(r->node, true);
+    local_node_switch_to_data_owner_uid(r->node, true);
     const enum err err = token_cache_offsite_token(data_dir(r), text, &note);
-    local_node_act_as_owner(r->node, false);
+    local_node_switch_to_data_owner_uid(r->node, false);
     if (err != ERR_OK) {
         return client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
     }

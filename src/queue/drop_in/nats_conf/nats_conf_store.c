@@ -90,7 +90,7 @@ enum err conf_move_aside_foreign_store(const struct nats_conf *conf, const char 
         process_lock_take(&lock, other, &unused) != ERR_OK) {
         return ERR_OK; /* a directory that is in use is reported when the node starts */
     }
-    const char *use = local_node_member_user_data(path);
+    const char *use = local_node_describe_member_data(path);
     if (use != NULL) {
         process_lock_release(&lock);
         (void)fprintf(stderr,

@@ -15,7 +15,7 @@
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
-static const struct local_node_setting JOINING[] = {
+static const struct local_node_setting_change JOINING[] = {
     {"peers", NULL}, {"peer-listen", "[fd00::2]:8300"}, {"secret-file", "/etc/it's"}};
 
 static enum err apply_join_settings(const char *text, struct buf *to, struct err_note *note)
@@ -116,7 +116,7 @@ static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void
     assert_int_equal(local_node_open(text, &site, &note), ERR_OK);
     put_file(dir, "wal-00000001", "no log", 0600);
     /* which holds while a server writes, too */
-    assert_string_equal(local_node_user_data(site), "services");
+    assert_string_equal(local_node_describe_user_data(site), "services");
     assert_int_equal(local_node_clear(site, false, kept, &note), ERR_OK);
     local_node_free(site);
     (void)snprintf(text, sizeof(text), "%s/soft", kept);
