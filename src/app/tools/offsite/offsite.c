@@ -16,44 +16,46 @@
 #define SCHEDULE_TARGET  "/v1/fleet/secrets/" SECRET_STORE_BACKUP_PATH
 #define SCHEDULE_DEFAULT "0 3 * * *"
 
-static int prepare_and_run(struct offsite *o, int (*body)(struct offsite *o))
+static int prepare_and_run(struct offsite_command_context *o,
+                           int (*body)(struct offsite_command_context *o))
 {
     (void)signal(SIGPIPE, SIG_IGN);
     check_allocated(setenv("FLOTILLA_ADDR", o->client->addr_text, 1) == 0 &&
                     setenv("FLOTILLA_TOKEN", offsite_format(o, "%s", client_token()), 1) == 0);
-    CLIENT_TRY(offsite_make_dir(o));
-    if (body != offsite_init) {
-        CLIENT_TRY(offsite_load_repository(o, o->work->words.at[0]));
+    CLIENT_TRY(offsite_make_temp_dir(o));
+    if (body != offsite_init_repository) {
+        CLIENT_TRY(offsite_load_repository_file(o, o->work->words.at[0]));
         CLIENT_TRY(offsite_write_ssh_files(o));
     }
     return body(o);
 }
 
 /* Runs a command whose first argument is a repository file. */
-static int run_with_repository(const struct cli_work *work, int (*body)(struct offsite *o))
+static int run_with_repository(const struct cli_work *work,
+                               int (*body)(struct offsite_command_context *o))
 {
-    struct offsite o = {.work = work,
-                        .client = &work->client,
-                        .options = work->own,
-                        .owned = json_array(),
-                        .secret_file = work->options.secret_file};
+    struct offsite_command_context o = {.work = work,
+                                        .client = &work->client,
+                                        .options = work->own,
+                                        .owned = json_array(),
+                                        .secret_file = work->options.secret_file};
     const int code = prepare_and_run(&o, body);
-    offsite_remove_dir(&o);
+    offsite_remove_temp_dir(&o);
     json_decref(o.owned);
     return code;
 }
 
 /* ---- the schedule ---------------------------------------------------------------------------- */
 
-int offsite_put_schedule(struct offsite *o, json_t *settings)
+int offsite_put_schedule(struct offsite_command_context *o, json_t *settings)
 {
     static const char *const FIELDS[] = {"schedule", "keep", "logs"};
-    json_t *value = offsite_own(o, json_deep_copy(o->repository));
+    json_t *value = offsite_keep_json_until_exit(o, json_deep_copy(o->repository));
     for (size_t i = 0; i < COUNT_OF(FIELDS); i++) {
         (void)json_object_set(value, FIELDS[i], json_object_get(settings, FIELDS[i]));
     }
     /* An unchanged value would not be stored again, and would therefore start no backup. */
-    (void)json_object_set_new(value, "time", json_string(offsite_now(o)));
+    (void)json_object_set_new(value, "time", json_string(offsite_format_current_time(o)));
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_PUT, BYTES_LITERAL(SCHEDULE_TARGET),
                          offsite_json_text(o, value)));
     offsite_print("The cluster takes a backup now, and then on the schedule \"%s\" (UTC). See "
@@ -62,7 +64,7 @@ int offsite_put_schedule(struct offsite *o, json_t *settings)
     return CLIENT_OK;
 }
 
-static int set_schedule(struct offsite *o)
+static int set_schedule(struct offsite_command_context *o)
 {
     const struct offsite_options *options = o->options;
     const char *fault = cron_validation_error(bytes_of_str(options->schedule));
@@ -73,11 +75,12 @@ static int set_schedule(struct offsite *o)
     }
     CLIENT_TRY(offsite_require_remote(o));
     /* A node without this route would store the credentials as an ordinary secret. */
-    CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &unused));
-    CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &unused));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &unused));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &unused));
     return offsite_put_schedule(
-        o, offsite_own(o, json_pack("{s:s,s:I,s:b}", "schedule", options->schedule, "keep",
-                                    (json_int_t)min_u64(keep, UINT32_MAX), "logs", options->logs)));
+        o, offsite_keep_json_until_exit(o, json_pack("{s:s,s:I,s:b}", "schedule", options->schedule,
+                                                     "keep", (json_int_t)min_u64(keep, UINT32_MAX),
+                                                     "logs", options->logs)));
 }
 
 static int run_unschedule(const struct cli_work *work)
@@ -128,7 +131,7 @@ static int run_status(const struct cli_work *work)
 
 /* ---- listing and verifying ------------------------------------------------------------------- */
 
-static const char *cluster_of(const json_t *backup)
+static const char *cluster_id_from_backup_tags(const json_t *backup)
 {
     const json_t *tags = json_object_get(backup, "tags");
     JSON_IN_FOREACH (tag, tags) {
@@ -140,31 +143,31 @@ static const char *cluster_of(const json_t *backup)
     return "";
 }
 
-static int list_backups(struct offsite *o)
+static int list_backups(struct offsite_command_context *o)
 {
     static const char *const HEADINGS[] = {"BACKUP", "FINISHED", "STATE", "CLUSTER"};
     json_t *backups = NULL;
     struct grid grid;
-    CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &backups));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     grid_init(&grid, COUNT_OF(HEADINGS), HEADINGS);
     JSON_IN_FOREACH (backup, backups) {
         grid_cell(&grid, "%s", client_text(backup, "short_id"));
-        grid_cell(&grid, "%s", offsite_age(o, client_text(backup, "time")));
+        grid_cell(&grid, "%s", offsite_format_age(o, client_text(backup, "time")));
         grid_cell(&grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
-        grid_cell(&grid, "%s", cluster_of(backup));
+        grid_cell(&grid, "%s", cluster_id_from_backup_tags(backup));
     }
     return cli_print_grid(o->work, &grid);
 }
 
-static int verify_backup(struct offsite *o)
+static int verify_backup(struct offsite_command_context *o)
 {
     json_t *index = NULL;
     const char *state = NULL;
-    CLIENT_TRY(offsite_read_index(o, o->options->backup, &index));
+    CLIENT_TRY(offsite_read_backup_index(o, o->options->backup, &index));
     CLIENT_TRY(offsite_fetch_state(o, index, &state));
-    struct offsite_child child =
-        offsite_command(o, OFFSITE_ARGS("snapshot", "verify", state), false);
-    size_t failures = offsite_run(o, &child) != CLIENT_OK;
+    struct offsite_child_process_spec child =
+        offsite_flotilla_child_spec(o, OFFSITE_ARGS("snapshot", "verify", state), false);
+    size_t failures = offsite_run_child(o, &child) != CLIENT_OK;
     failures += offsite_verify_parts(o, "volume", json_object_get(index, "volumes"));
     failures += offsite_verify_parts(o, "logs of", json_object_get(index, "logs"));
     const char *id = client_text(index, "id");
@@ -177,7 +180,7 @@ static int verify_backup(struct offsite *o)
                            client_text(index, "failed"));
     }
     offsite_print("Backup %s from %s is intact. Nothing was started.", id,
-                  offsite_age(o, client_text(index, "time")));
+                  offsite_format_age(o, client_text(index, "time")));
     return CLIENT_OK;
 }
 
@@ -188,7 +191,7 @@ static int verify_backup(struct offsite *o)
     {                                                                                              \
         return run_with_repository(work, body);                                                    \
     }
-REPOSITORY_ACTION(run_init, offsite_init)
+REPOSITORY_ACTION(run_init, offsite_init_repository)
 REPOSITORY_ACTION(run_backup, offsite_backup)
 REPOSITORY_ACTION(run_schedule, set_schedule)
 REPOSITORY_ACTION(run_list, list_backups)

@@ -32,7 +32,7 @@ enum {
 };
 
 struct backup_run {
-    struct offsite *o;
+    struct offsite_command_context *o;
     const char *stage;       /* the directory that becomes the main snapshot */
     const char *cluster_tag; /* "cluster:ID" */
     json_t *index;
@@ -46,13 +46,13 @@ struct backup_run {
 /* Copies the secret into the backup, because the state's secrets are encrypted with it. */
 static int add_cluster_secret(struct backup_run *run)
 {
-    struct offsite *o = run->o;
+    struct offsite_command_context *o = run->o;
     const char *given = o->options->cluster_secret;
     const char *path = given != NULL ? given : DEFAULT_SECRET;
     struct err_note note = {{0}};
     json_t *status = NULL;
     struct buf text;
-    CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     run->cluster_tag = offsite_format(o, "cluster:%s", client_text(status, "cluster_id"));
     if (!json_is_true(json_object_get(status, "has_secret"))) {
         return CLIENT_OK;
@@ -66,7 +66,7 @@ static int add_cluster_secret(struct backup_run *run)
     CLIENT_TRY(code);
     if (is_read) {
         CLIENT_TRY(client_secret_file(o->client, o->secret_file));
-        CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &status));
+        CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     }
     if (!json_is_true(json_object_get(status, "secret_matches"))) {
         (void)client_fail(o->client, CLIENT_FAILED, "%s: %s", path,
@@ -79,25 +79,26 @@ static int add_cluster_secret(struct backup_run *run)
 
 /* ---- volumes --------------------------------------------------------------------------------- */
 
-static int store_output(struct offsite *o, const char *label, struct offsite_child producer,
-                        json_t *part)
+static int store_command_output_as_part(struct offsite_command_context *o, const char *label,
+                                        struct offsite_child_process_spec producer, json_t *part)
 {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return client_fail(o->client, CLIENT_FAILED, "%s: %s", label, strerrordesc_np(errno));
     }
     producer.output = ends[1];
-    const pid_t pid = offsite_start(o, &producer);
+    const pid_t pid = offsite_spawn_child(o, &producer);
     (void)close(ends[1]);
     const int code = offsite_store_stream(o, label, ends[0], part);
     (void)close(ends[0]);
-    return offsite_wait(pid) == CLIENT_OK ? code : CLIENT_FAILED;
+    return offsite_wait_for_child(pid) == CLIENT_OK ? code : CLIENT_FAILED;
 }
 
-static struct offsite_child exec_in_service(struct offsite *o, const char *service,
-                                            const char *command)
+static struct offsite_child_process_spec exec_in_service(struct offsite_command_context *o,
+                                                         const char *service, const char *command)
 {
-    return offsite_command(o, OFFSITE_ARGS("exec", service, "--", "/bin/sh", "-c", command), true);
+    return offsite_flotilla_child_spec(
+        o, OFFSITE_ARGS("exec", service, "--", "/bin/sh", "-c", command), true);
 }
 
 static bool is_first_volume(const json_t *file, const char *volume)
@@ -108,8 +109,8 @@ static bool is_first_volume(const json_t *file, const char *volume)
 
 /* Runs the `backup.prepare` command of a running service, and notes its `backup.dump` command in
  * `part`. Clears `*is_consistent` if the service has neither for this volume. */
-static int prepare_service(struct offsite *o, const char *volume, const char *service, json_t *part,
-                           bool *is_consistent)
+static int run_service_backup_prepare_hook(struct offsite_command_context *o, const char *volume,
+                                           const char *service, json_t *part, bool *is_consistent)
 {
     json_t *release = NULL;
     CLIENT_TRY(offsite_current_release(o, service, &release));
@@ -124,18 +125,19 @@ static int prepare_service(struct offsite *o, const char *volume, const char *se
     if (prepare[0] == '\0') {
         return CLIENT_OK;
     }
-    struct offsite_child child = exec_in_service(o, service, prepare);
+    struct offsite_child_process_spec child = exec_in_service(o, service, prepare);
     child.output = STDOUT_FILENO;
-    return offsite_run(o, &child) == CLIENT_OK
+    return offsite_run_child(o, &child) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "backup.prepare of %s has failed", service);
 }
 
-static int store_dump(struct offsite *o, const char *label, json_t *part)
+static int store_service_dump_output(struct offsite_command_context *o, const char *label,
+                                     json_t *part)
 {
     const char *service = client_text(part, "service");
-    const int code =
-        store_output(o, label, exec_in_service(o, service, client_text(part, "dump")), part);
+    const int code = store_command_output_as_part(
+        o, label, exec_in_service(o, service, client_text(part, "dump")), part);
     (void)json_object_set_new(part, "consistent", json_true());
     if (code != CLIENT_OK || client_number(part, "bytes") == 0) {
         return client_fail(o->client, CLIENT_FAILED,
@@ -145,7 +147,7 @@ static int store_dump(struct offsite *o, const char *label, json_t *part)
     return CLIENT_OK;
 }
 
-static int store_volume(struct offsite *o, const json_t *volume, json_t *part)
+static int store_volume(struct offsite_command_context *o, const json_t *volume, json_t *part)
 {
     const char *name = client_text(volume, "name");
     const char *label = offsite_format(o, "volume %s", name);
@@ -163,56 +165,61 @@ static int store_volume(struct offsite *o, const json_t *volume, json_t *part)
             return client_fail(o->client, CLIENT_FAILED, "%s: its restore has not finished", label);
         }
         if (json_is_true(json_object_get(service, "running"))) {
-            CLIENT_TRY(prepare_service(o, name, user, part, &is_consistent));
+            CLIENT_TRY(run_service_backup_prepare_hook(o, name, user, part, &is_consistent));
         }
     }
     if (cli_fleet_field_is_truthy(part, "service")) {
-        return store_dump(o, label, part);
+        return store_service_dump_output(o, label, part);
     }
     (void)json_object_set_new(part, "consistent", json_boolean(is_consistent));
-    return store_output(
-        o, label, offsite_command(o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"), true),
+    return store_command_output_as_part(
+        o, label,
+        offsite_flotilla_child_spec(o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"),
+                                    true),
         part);
 }
 
 /* Returns the part that the previous backup has of this volume, or NULL. */
-static json_t *previous_part(struct backup_run *run, const json_t *volume)
+static json_t *volume_part_in_previous_backup(struct backup_run *run, const json_t *volume)
 {
-    if (run->previous == NULL && offsite_read_index(run->o, NULL, &run->previous) != CLIENT_OK) {
-        run->previous = offsite_own(run->o, json_object());
+    if (run->previous == NULL &&
+        offsite_read_backup_index(run->o, NULL, &run->previous) != CLIENT_OK) {
+        run->previous = offsite_keep_json_until_exit(run->o, json_object());
     }
     json_t *part =
         json_object_get(json_object_get(run->previous, "volumes"), client_text(volume, "name"));
     return cli_fleet_field_is(part, "made", client_text(volume, "made")) ? part : NULL;
 }
 
-static void print_part(struct offsite *o, const char *label, const json_t *part)
+static void print_part(struct offsite_command_context *o, const char *label, const json_t *part)
 {
     offsite_print("%s: stored %s, of which %s is new%s", label,
-                  offsite_size(o, client_number(part, "bytes")),
-                  offsite_size(o, client_number(part, "added")), offsite_consistency_warning(part));
+                  offsite_format_size(o, client_number(part, "bytes")),
+                  offsite_format_size(o, client_number(part, "added")),
+                  offsite_consistency_warning(part));
 }
 
 /* `known` lists the volumes from before the state was saved. The state may lack newer ones. */
 static int add_volumes(struct backup_run *run, const json_t *known)
 {
-    struct offsite *o = run->o;
+    struct offsite_command_context *o = run->o;
     const json_t *volumes = json_object_get(known, "volumes");
     JSON_IN_FOREACH (listed, volumes) {
         const char *name = client_text(listed, "name");
         json_t *current = NULL;
-        CLIENT_TRY(offsite_get(o, CLI_VOLUMES, &current));
+        CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &current));
         const json_t *volume = cli_volume_find(current, name);
         if (client_text(volume, "directory")[0] == '\0') {
             continue; /* it was deleted, or has never had any data */
         }
-        json_t *part = offsite_own(o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"),
-                                                "made", client_text(volume, "made")));
+        json_t *part = offsite_keep_json_until_exit(
+            o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"), "made",
+                         client_text(volume, "made")));
         if (store_volume(o, volume, part) == CLIENT_OK) {
             print_part(o, offsite_format(o, "volume %s", name), part);
         } else {
             run->failed = offsite_format(o, "%s, volume %s", run->failed, name);
-            part = previous_part(run, volume);
+            part = volume_part_in_previous_backup(run, volume);
         }
         (void)json_object_set(json_object_get(run->index, "volumes"), name, part);
     }
@@ -242,7 +249,7 @@ static void add_logs(struct backup_run *run, const json_t *members)
 {
     JSON_IN_FOREACH (member, members) {
         const char *label = offsite_format(run->o, "logs of %s", client_text(member, "name"));
-        json_t *part = offsite_own(run->o, json_object());
+        json_t *part = offsite_keep_json_until_exit(run->o, json_object());
         if (store_logs(run, label, (uint32_t)client_number(member, "id"), part) == CLIENT_OK) {
             print_part(run->o, label, part);
             (void)json_object_set(json_object_get(run->index, "logs"), client_text(member, "name"),
@@ -255,7 +262,7 @@ static void add_logs(struct backup_run *run, const json_t *members)
 
 /* ---- the main snapshot ----------------------------------------------------------------------- */
 
-static const char *add_part_tags(struct offsite *o, const char *tags, json_t *parts)
+static const char *add_part_tags(struct offsite_command_context *o, const char *tags, json_t *parts)
 {
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         tags = offsite_format(o, "%s,part:%s", tags,
@@ -266,7 +273,7 @@ static const char *add_part_tags(struct offsite *o, const char *tags, json_t *pa
 
 static int store_main_snapshot(struct backup_run *run, const char **ret_id)
 {
-    struct offsite *o = run->o;
+    struct offsite_command_context *o = run->o;
     const char *tags = offsite_format(o, OFFSITE_TAG ",%s%s", run->cluster_tag,
                                       run->failed[0] != '\0' ? ",incomplete" : "");
     tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
@@ -278,8 +285,8 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
         return cli_backup_unwritten(o->client, run->stage, strerrordesc_np(errno));
     }
     offsite_print("Uploading the state, streams, release archives and images");
-    return offsite_store(o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."),
-                         run->stage, ret_id);
+    return offsite_run_restic_backup(
+        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."), run->stage, ret_id);
 }
 
 /* Returns the backups of this cluster beyond the newest `keep` complete ones. Moves the others to
@@ -287,7 +294,7 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
 static json_t *select_expired(struct backup_run *run, json_t *backups, const char *new_id,
                               uint64_t keep, json_t *kept)
 {
-    json_t *expired = offsite_own(run->o, json_array());
+    json_t *expired = offsite_keep_json_until_exit(run->o, json_array());
     uint64_t count = 1;
     for (size_t i = 0; i < json_array_size(backups); i++) {
         json_t *backup = json_array_get(backups, i);
@@ -299,7 +306,8 @@ static json_t *select_expired(struct backup_run *run, json_t *backups, const cha
     return expired;
 }
 
-static bool is_part_of(struct offsite *o, const json_t *part, const json_t *backups)
+static bool is_part_referenced_by_backups(struct offsite_command_context *o, const json_t *part,
+                                          const json_t *backups)
 {
     const char *tag = offsite_format(o, "part:%.*s", OFFSITE_ID_LEN, client_text(part, "id"));
     JSON_IN_FOREACH (backup, backups) {
@@ -310,7 +318,7 @@ static bool is_part_of(struct offsite *o, const json_t *part, const json_t *back
     return false;
 }
 
-static bool is_old_orphan(const json_t *part)
+static bool is_older_than_orphan_age(const json_t *part)
 {
     const uint64_t time_ms = cli_fleet_time_field(part, "time");
     return time_ms > 0 && time_ms + ORPHAN_AGE_MS < loop_wall_clock();
@@ -318,16 +326,16 @@ static bool is_old_orphan(const json_t *part)
 
 static int delete_old_backups(struct backup_run *run, const char *new_id, uint64_t keep)
 {
-    struct offsite *o = run->o;
+    struct offsite_command_context *o = run->o;
     json_t *backups = NULL;
     json_t *parts = NULL;
-    json_t *kept = offsite_own(o, json_array());
-    CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &backups));
+    json_t *kept = offsite_keep_json_until_exit(o, json_array());
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     const json_t *expired = select_expired(run, backups, new_id, keep, kept);
     if (json_array_size(expired) == 0) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(offsite_snapshots(o, OFFSITE_PART_TAG, &parts));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_PART_TAG, &parts));
     const char **args =
         mem_alloc_array(json_array_size(expired) + json_array_size(parts) + 4, sizeof(*args));
     size_t count = 0;
@@ -338,29 +346,30 @@ static int delete_old_backups(struct backup_run *run, const char *new_id, uint64
         args[count++] = client_text(backup, "id");
     }
     JSON_IN_FOREACH (part, parts) {
-        if (!is_part_of(o, part, kept) && (is_part_of(o, part, expired) || is_old_orphan(part))) {
+        if (!is_part_referenced_by_backups(o, part, kept) &&
+            (is_part_referenced_by_backups(o, part, expired) || is_older_than_orphan_age(part))) {
             args[count++] = client_text(part, "id");
         }
     }
-    const struct offsite_child restic = offsite_restic(o, args);
+    const struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
     mem_free(args);
     offsite_print("Deleting old backups: %zu", json_array_size(expired));
-    return offsite_run(o, &restic) == CLIENT_OK
+    return offsite_run_child(o, &restic) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED,
                              "backup %s is complete, but restic could not delete the old backups",
                              new_id);
 }
 
-static int add_state(struct backup_run *run)
+static int stage_cluster_state_snapshot(struct backup_run *run)
 {
-    struct offsite *o = run->o;
-    const struct offsite_child child = offsite_command(
+    struct offsite_command_context *o = run->o;
+    const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
         o, OFFSITE_ARGS("backup", offsite_format(o, "%s/state", run->stage), "--timeout", "24h"),
         true);
     offsite_print("Saving the state, streams, release archives and images");
-    const int code = offsite_run(o, &child);
-    const char *state = offsite_find_state(o);
+    const int code = offsite_run_child(o, &child);
+    const char *state = offsite_find_state_snapshot_file(o);
     if (state == NULL) {
         return client_fail(o->client, CLIENT_FAILED, "the cluster's state could not be saved");
     }
@@ -373,24 +382,26 @@ static int add_state(struct backup_run *run)
 
 static int take_backup(struct backup_run *run)
 {
-    struct offsite *o = run->o;
+    struct offsite_command_context *o = run->o;
     json_t *table = NULL;
     json_t *known = NULL;
     const char *id = NULL;
     CLIENT_TRY(add_cluster_secret(run));
-    CLIENT_TRY(offsite_get(o, OFFSITE_MEMBERS, &table));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
     json_t *members = json_object_get(table, "members");
     /* Removes only the locks of restic processes that have died. */
-    const struct offsite_child unlock = offsite_restic(o, OFFSITE_ARGS("unlock", "--quiet"));
-    if (offsite_run(o, &unlock) != CLIENT_OK) {
+    const struct offsite_child_process_spec unlock =
+        offsite_restic_child_spec(o, OFFSITE_ARGS("unlock", "--quiet"));
+    if (offsite_run_child(o, &unlock) != CLIENT_OK) {
         return client_fail(o->client, CLIENT_FAILED, "restic cannot open the repository");
     }
-    run->index = offsite_own(o, json_pack("{s:i,s:s,s:O,s:{},s:{}}", "version", 1, "time",
-                                          offsite_now(o), "members", members, "volumes", "logs"));
+    run->index = offsite_keep_json_until_exit(o, json_pack("{s:i,s:s,s:O,s:{},s:{}}", "version", 1,
+                                                           "time", offsite_format_current_time(o),
+                                                           "members", members, "volumes", "logs"));
     /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
      * after a restore, instead of missing from both the stream and the database. */
-    CLIENT_TRY(offsite_get(o, CLI_VOLUMES, &known));
-    CLIENT_TRY(add_state(run));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &known));
+    CLIENT_TRY(stage_cluster_state_snapshot(run));
     CLIENT_TRY(add_volumes(run, known));
     if (o->options->logs || json_is_true(json_object_get(o->repository, "logs"))) {
         add_logs(run, members);
@@ -407,7 +418,7 @@ static int take_backup(struct backup_run *run)
     return keep > 0 ? delete_old_backups(run, id, keep) : CLIENT_OK;
 }
 
-int offsite_backup(struct offsite *o)
+int offsite_backup(struct offsite_command_context *o)
 {
     struct backup_run run = {.o = o, .stage = offsite_format(o, "%s/main", o->dir), .failed = ""};
     if (mkdir(run.stage, 0700) != 0) {

@@ -57,12 +57,13 @@ struct offsite_options {
 };
 
 /* The state of one command. */
-struct offsite {
+struct offsite_command_context {
     const struct cli_work *work;
     const struct client *client;
     const struct offsite_options *options;
-    json_t *repository;        /* the contents of the repository file */
-    json_t *owned;             /* an array of everything that offsite_own was given */
+    json_t *repository; /* the contents of the repository file */
+    /* an array of everything that offsite_keep_json_until_exit was given */
+    json_t *owned;
     const char *secret_file;   /* passed to child commands; may be NULL */
     char dir[OFFSITE_DIR_MAX]; /* a private directory that is deleted when this process ends */
     pid_t cleaner;
@@ -72,7 +73,7 @@ struct offsite {
 /* ---- offsite_process.c ----------------------------------------------------------------------- */
 
 /* A child process to start. Descriptors that are 0 stand for /dev/null. */
-struct offsite_child {
+struct offsite_child_process_spec {
     const char *const *argv;
     const char *const *envp; /* NULL to inherit the environment */
     const char *cwd;
@@ -82,100 +83,114 @@ struct offsite_child {
 };
 
 /* Takes the reference to `json`, which then lasts until the command ends. Returns `json`. */
-json_t *offsite_own(struct offsite *o, json_t *json);
+json_t *offsite_keep_json_until_exit(struct offsite_command_context *o, json_t *json);
 /* These three return memory that lasts until the command ends. */
-void *offsite_alloc(struct offsite *o, size_t size);
-struct bytes offsite_json_text(struct offsite *o, const json_t *json);
-const char *offsite_format(struct offsite *o, const char *format, ...)
+void *offsite_alloc(struct offsite_command_context *o, size_t size);
+struct bytes offsite_json_text(struct offsite_command_context *o, const json_t *json);
+const char *offsite_format(struct offsite_command_context *o, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Prints a line of progress on standard output. */
 void offsite_print(const char *format, ...) __attribute__((format(printf, 1, 2)));
-const char *offsite_size(struct offsite *o, uint64_t bytes);
+const char *offsite_format_size(struct offsite_command_context *o, uint64_t bytes);
 /* Returns the UTC time `utc` with its age, such as "2026-12-29 03:00:00 UTC (5h2m old)". */
-const char *offsite_age(struct offsite *o, const char *utc);
-const char *offsite_now(struct offsite *o);
+const char *offsite_format_age(struct offsite_command_context *o, const char *utc);
+const char *offsite_format_current_time(struct offsite_command_context *o);
 /* Sends a GET request. The response lasts until the command ends. */
-int offsite_get(struct offsite *o, const char *target, json_t **ret_json);
+int offsite_api_get_json(struct offsite_command_context *o, const char *target, json_t **ret_json);
 
-int offsite_make_dir(struct offsite *o);
-void offsite_remove_dir(struct offsite *o);
+int offsite_make_temp_dir(struct offsite_command_context *o);
+void offsite_remove_temp_dir(struct offsite_command_context *o);
 /* Creates a file with mode 0600, which must not exist. */
-int offsite_write_file(const struct offsite *o, const char *path, struct bytes contents);
+int offsite_write_file(const struct offsite_command_context *o, const char *path,
+                       struct bytes contents);
 
 /* Returns the child's PID, or 0 after printing an error. */
-pid_t offsite_start(const struct offsite *o, const struct offsite_child *child);
+pid_t offsite_spawn_child(const struct offsite_command_context *o,
+                          const struct offsite_child_process_spec *child);
 /* Waits for the child. Returns CLIENT_FAILED if it has failed or `pid` is 0, and prints nothing. */
-int offsite_wait(pid_t pid);
-int offsite_run(const struct offsite *o, const struct offsite_child *child);
+int offsite_wait_for_child(pid_t pid);
+int offsite_run_child(const struct offsite_command_context *o,
+                      const struct offsite_child_process_spec *child);
 /* Returns a child that runs a command of this program. If `is_privileged`, the command gets the
  * cluster secret. */
-struct offsite_child offsite_command(struct offsite *o, const char *const *args,
-                                     bool is_privileged);
+struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_command_context *o,
+                                                              const char *const *args,
+                                                              bool is_privileged);
 /* Copies until the end of `from`, and prints the progress under `label`. Returns false if a read or
  * a write fails. */
-bool offsite_copy(struct offsite *o, const char *label, int from, int to, uint64_t *ret_bytes);
+bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char *label, int from,
+                                   int to, uint64_t *ret_bytes);
 
 /* ---- offsite_repository.c -------------------------------------------------------------------- */
 
 /* Reads and validates the repository file `path`. If `path` is NULL, reads the scheduler's
  * variable instead. */
-int offsite_load_repository(struct offsite *o, const char *path);
+int offsite_load_repository_file(struct offsite_command_context *o, const char *path);
 /* Fails unless the repository may be used on behalf of an API caller. */
-int offsite_require_remote(const struct offsite *o);
+int offsite_require_remote(const struct offsite_command_context *o);
 /* Returns a child that runs restic on the repository. */
-struct offsite_child offsite_restic(struct offsite *o, const char *const *args);
+struct offsite_child_process_spec offsite_restic_child_spec(struct offsite_command_context *o,
+                                                            const char *const *args);
 /* Writes the files that ssh needs into the private directory. */
-int offsite_write_ssh_files(struct offsite *o);
-int offsite_init(struct offsite *o);
+int offsite_write_ssh_files(struct offsite_command_context *o);
+int offsite_init_repository(struct offsite_command_context *o);
 
 /* ---- offsite_restic.c ------------------------------------------------------------------------ */
 
 /* Returns the repository's snapshots with the tag, newest first, as restic describes them. */
-int offsite_snapshots(struct offsite *o, const char *tag, json_t **ret_list);
+int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
+                                  json_t **ret_list);
 bool offsite_has_tag(const json_t *snapshot, const char *tag);
 /* Runs `restic backup` with `args` in the directory `cwd`, and returns the snapshot's ID. */
-int offsite_store(struct offsite *o, const char *const *args, const char *cwd, const char **ret_id);
+int offsite_run_restic_backup(struct offsite_command_context *o, const char *const *args,
+                              const char *cwd, const char **ret_id);
 /* Stores everything that can be read from `from` as a part, and describes it in `part`. */
-int offsite_store_stream(struct offsite *o, const char *label, int from, json_t *part);
+int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
+                         json_t *part);
 /* Writes the contents of a part to `to`, and fails unless they are complete. */
-int offsite_fetch_part(struct offsite *o, const char *label, const json_t *part, int to);
+int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
+                       int to);
 /* Reads every part in `parts`, and returns the number of those that fail. */
-size_t offsite_verify_parts(struct offsite *o, const char *kind, json_t *parts);
+size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind, json_t *parts);
 /* Passes the contents of a part to the standard input of `consumer`. */
-int offsite_feed_part(struct offsite *o, const char *label, const json_t *part,
-                      struct offsite_child consumer);
+int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *label,
+                                 const json_t *part, struct offsite_child_process_spec consumer);
 /* Reads the index of the backup `id`, or of the newest backup if `id` is NULL. Adds the field "id"
  * to it. */
-int offsite_read_index(struct offsite *o, const char *id, json_t **ret_index);
+int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
+                              json_t **ret_index);
 /* Returns the path of the state's file in the private directory, or NULL if there is none. */
-const char *offsite_find_state(struct offsite *o);
+const char *offsite_find_state_snapshot_file(struct offsite_command_context *o);
 /* Returns the end of a line about a part: a warning if its files were in use, otherwise "". */
 const char *offsite_consistency_warning(const json_t *part);
 /* Downloads the main snapshot into the private directory, and returns the path of its state. */
-int offsite_fetch_state(struct offsite *o, const json_t *index, const char **ret_path);
+int offsite_fetch_state(struct offsite_command_context *o, const json_t *index,
+                        const char **ret_path);
 
 /* ---- offsite_volume.c ------------------------------------------------------------------------ */
 
 /* Returns the service's release that runs, or that would run, with its `file`. */
-int offsite_current_release(struct offsite *o, const char *service, json_t **ret_release);
+int offsite_current_release(struct offsite_command_context *o, const char *service,
+                            json_t **ret_release);
 /* Posts `action`, such as "stop", for each service that is a key of `names`. */
-int offsite_act_on_services(struct offsite *o, json_t *names, const char *action);
+int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,
+                                    const char *action);
 /* Removes a member, and waits until it has left. */
-int offsite_remove_member(struct offsite *o, uint64_t id);
+int offsite_remove_member(struct offsite_command_context *o, uint64_t id);
 /* Replaces a volume, whose services are stopped, with `part` on the member `node`. */
-int offsite_restore_part(struct offsite *o, const char *volume, const json_t *part,
-                         const char *node);
+int offsite_restore_volume_from_part(struct offsite_command_context *o, const char *volume,
+                                     const json_t *part, const char *node);
 /* Polls `target` until `is_done` returns true for its response, for at most --wait. */
-int offsite_await(struct offsite *o, const char *what, const char *target,
-                  bool (*is_done)(const json_t *response, const void *context),
-                  const void *context);
-int offsite_restore_volumes(struct offsite *o);
+int offsite_poll_api_until(struct offsite_command_context *o, const char *what, const char *target,
+                           bool (*is_done)(const json_t *response, const void *context),
+                           const void *context);
+int offsite_restore_volumes(struct offsite_command_context *o);
 
 /* ---- the other commands ---------------------------------------------------------------------- */
 
-int offsite_backup(struct offsite *o);
-int offsite_restore(struct offsite *o);
+int offsite_backup(struct offsite_command_context *o);
+int offsite_restore(struct offsite_command_context *o);
 /* Stores the repository, with the fields of `settings`, as the cluster's schedule. */
-int offsite_put_schedule(struct offsite *o, json_t *settings);
+int offsite_put_schedule(struct offsite_command_context *o, json_t *settings);
 
 #endif

@@ -26,13 +26,13 @@ enum {
     EXIT_NOT_STARTED = 127
 };
 
-json_t *offsite_own(struct offsite *o, json_t *json)
+json_t *offsite_keep_json_until_exit(struct offsite_command_context *o, json_t *json)
 {
     (void)json_array_append_new(o->owned, json);
     return json;
 }
 
-void *offsite_alloc(struct offsite *o, size_t size)
+void *offsite_alloc(struct offsite_command_context *o, size_t size)
 {
     void *memory = arena_alloc(o->work->call->arena, size);
     check_allocated(memory != NULL);
@@ -41,7 +41,7 @@ void *offsite_alloc(struct offsite *o, size_t size)
     return memory;
 }
 
-struct bytes offsite_json_text(struct offsite *o, const json_t *json)
+struct bytes offsite_json_text(struct offsite_command_context *o, const json_t *json)
 {
     const size_t len = json_dumpb(json, NULL, 0, JSON_INDENT(2));
     char *text = offsite_alloc(o, len + 1);
@@ -49,7 +49,7 @@ struct bytes offsite_json_text(struct offsite *o, const json_t *json)
     return bytes_of(text, len + 1);
 }
 
-const char *offsite_format(struct offsite *o, const char *format, ...)
+const char *offsite_format(struct offsite_command_context *o, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -76,7 +76,7 @@ void offsite_print(const char *format, ...)
     (void)fflush(stdout);
 }
 
-const char *offsite_size(struct offsite *o, uint64_t bytes)
+const char *offsite_format_size(struct offsite_command_context *o, uint64_t bytes)
 {
     static const char *const UNITS[] = {"KiB", "MiB", "GiB", "TiB"};
     double size = (double)bytes / 1024;
@@ -88,7 +88,7 @@ const char *offsite_size(struct offsite *o, uint64_t bytes)
                         : offsite_format(o, "%.1f %s", size, UNITS[unit]);
 }
 
-const char *offsite_age(struct offsite *o, const char *utc)
+const char *offsite_format_age(struct offsite_command_context *o, const char *utc)
 {
     const uint64_t now_ms = loop_wall_clock();
     uint64_t time_ms = 0;
@@ -102,23 +102,24 @@ const char *offsite_age(struct offsite *o, const char *utc)
     return offsite_format(o, "%.10s %.8s UTC (%s old)", date, date + 11, age);
 }
 
-const char *offsite_now(struct offsite *o)
+const char *offsite_format_current_time(struct offsite_command_context *o)
 {
     char now[25];
     text_utc(loop_wall_clock(), now);
     return offsite_format(o, "%s", now);
 }
 
-int offsite_get(struct offsite *o, const char *target, json_t **ret_json)
+int offsite_api_get_json(struct offsite_command_context *o, const char *target, json_t **ret_json)
 {
     CLIENT_TRY(client_json(o->client, bytes_of_str(target), ret_json));
-    (void)offsite_own(o, *ret_json);
+    (void)offsite_keep_json_until_exit(o, *ret_json);
     return CLIENT_OK;
 }
 
 /* ---- child processes ------------------------------------------------------------------------- */
 
-static void exec_child(const struct offsite *o, const struct offsite_child *child)
+static void exec_child(const struct offsite_command_context *o,
+                       const struct offsite_child_process_spec *child)
 {
     struct err_note note = {{0}};
     const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
@@ -138,7 +139,8 @@ static void exec_child(const struct offsite *o, const struct offsite_child *chil
                       errno == ENOENT ? "; install the package with that name" : "");
 }
 
-pid_t offsite_start(const struct offsite *o, const struct offsite_child *child)
+pid_t offsite_spawn_child(const struct offsite_command_context *o,
+                          const struct offsite_child_process_spec *child)
 {
     (void)fflush(stdout);
     const pid_t pid = fork();
@@ -153,18 +155,21 @@ pid_t offsite_start(const struct offsite *o, const struct offsite_child *child)
     return pid < 0 ? 0 : pid;
 }
 
-int offsite_wait(pid_t pid)
+int offsite_wait_for_child(pid_t pid)
 {
     int status = 0;
     return pid > 0 && waitpid(pid, &status, 0) == pid && status == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-int offsite_run(const struct offsite *o, const struct offsite_child *child)
+int offsite_run_child(const struct offsite_command_context *o,
+                      const struct offsite_child_process_spec *child)
 {
-    return offsite_wait(offsite_start(o, child));
+    return offsite_wait_for_child(offsite_spawn_child(o, child));
 }
 
-struct offsite_child offsite_command(struct offsite *o, const char *const *args, bool is_privileged)
+struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_command_context *o,
+                                                              const char *const *args,
+                                                              bool is_privileged)
 {
     size_t count = 0;
     while (args[count] != NULL) {
@@ -178,10 +183,11 @@ struct offsite_child offsite_command(struct offsite *o, const char *const *args,
         argv[at++] = o->secret_file;
     }
     memcpy(argv + at, args, (count + 1) * sizeof(*argv));
-    return (struct offsite_child){.argv = argv};
+    return (struct offsite_child_process_spec){.argv = argv};
 }
 
-bool offsite_copy(struct offsite *o, const char *label, int from, int to, uint64_t *ret_bytes)
+bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char *label, int from,
+                                   int to, uint64_t *ret_bytes)
 {
     uint8_t *chunk = mem_alloc(COPY_BYTES);
     clk_ns report_at = loop_clock() + PROGRESS_EVERY;
@@ -192,7 +198,7 @@ bool offsite_copy(struct offsite *o, const char *label, int from, int to, uint64
         *ret_bytes += (uint64_t)got;
         if (loop_clock() >= report_at) {
             report_at = loop_clock() + PROGRESS_EVERY;
-            offsite_print("%s: %s so far", label, offsite_size(o, *ret_bytes));
+            offsite_print("%s: %s so far", label, offsite_format_size(o, *ret_bytes));
         }
     }
     const int cause = errno;
@@ -206,7 +212,7 @@ bool offsite_copy(struct offsite *o, const char *label, int from, int to, uint64
 /* ---- the private directory ------------------------------------------------------------------- */
 
 /* Runs in a session of its own, so that the directory is also deleted if the command is killed. */
-static void run_cleaner(const char *dir, int input)
+static void exec_temp_dir_remover(const char *dir, int input)
 {
     if (setsid() >= 0 && dup2(input, STDIN_FILENO) >= 0) {
         (void)execl("/bin/sh", "sh", "-c", "read end; exec /bin/rm -rf -- \"$0\"", dir, NULL);
@@ -214,7 +220,7 @@ static void run_cleaner(const char *dir, int input)
     _exit(EXIT_NOT_STARTED);
 }
 
-int offsite_make_dir(struct offsite *o)
+int offsite_make_temp_dir(struct offsite_command_context *o)
 {
     const char *parent = getenv("TMPDIR");
     int ends[2];
@@ -231,7 +237,7 @@ int offsite_make_dir(struct offsite *o)
     }
     o->cleaner = fork();
     if (o->cleaner == 0) {
-        run_cleaner(o->dir, ends[0]);
+        exec_temp_dir_remover(o->dir, ends[0]);
     }
     (void)close(ends[0]);
     o->cleaner_fd = ends[1];
@@ -239,15 +245,16 @@ int offsite_make_dir(struct offsite *o)
                           : client_fail(o->client, CLIENT_FAILED, "cannot start a process");
 }
 
-void offsite_remove_dir(struct offsite *o)
+void offsite_remove_temp_dir(struct offsite_command_context *o)
 {
     if (o->cleaner > 0) {
         (void)close(o->cleaner_fd);
-        (void)offsite_wait(o->cleaner);
+        (void)offsite_wait_for_child(o->cleaner);
     }
 }
 
-int offsite_write_file(const struct offsite *o, const char *path, struct bytes contents)
+int offsite_write_file(const struct offsite_command_context *o, const char *path,
+                       struct bytes contents)
 {
     const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     const bool is_written = fd >= 0 && file_write_fd(fd, contents) == ERR_OK && fsync(fd) == 0;

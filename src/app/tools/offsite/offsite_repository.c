@@ -76,12 +76,12 @@ static bool parse_sftp(const char *location, struct sftp_target *ret_target)
            ret_target->port > 0 && ret_target->port <= UINT16_MAX;
 }
 
-static const char *location_of(const struct offsite *o)
+static const char *location_of(const struct offsite_command_context *o)
 {
     return client_text(o->repository, "repository");
 }
 
-static const struct backend *backend_of(const struct offsite *o)
+static const struct backend *backend_of(const struct offsite_command_context *o)
 {
     for (size_t i = 0; i < COUNT_OF(BACKENDS); i++) {
         if (bytes_has_prefix(bytes_of_str(location_of(o)), bytes_of_str(BACKENDS[i].prefix))) {
@@ -91,12 +91,12 @@ static const struct backend *backend_of(const struct offsite *o)
     return NULL;
 }
 
-static bool is_sftp(const struct offsite *o)
+static bool is_sftp(const struct offsite_command_context *o)
 {
     return backend_of(o) == &BACKENDS[0];
 }
 
-static int validate_credentials(const struct offsite *o)
+static int validate_credentials(const struct offsite_command_context *o)
 {
     json_t *credentials = json_object_get(o->repository, "credentials");
     const char *const *required = backend_of(o)->required;
@@ -122,7 +122,7 @@ static int validate_credentials(const struct offsite *o)
     return CLIENT_OK;
 }
 
-static int validate_repository(const struct offsite *o)
+static int validate_repository(const struct offsite_command_context *o)
 {
     struct sftp_target target;
     if (backend_of(o) == NULL || client_text(o->repository, "password")[0] == '\0') {
@@ -144,7 +144,7 @@ static int validate_repository(const struct offsite *o)
     return validate_credentials(o);
 }
 
-int offsite_require_remote(const struct offsite *o)
+int offsite_require_remote(const struct offsite_command_context *o)
 {
     return location_of(o)[0] != '/'
                ? CLIENT_OK
@@ -153,15 +153,15 @@ int offsite_require_remote(const struct offsite *o)
                              "may take it: use an sftp:, s3:, b2:, azure: or rest: repository");
 }
 
-int offsite_load_repository(struct offsite *o, const char *path)
+int offsite_load_repository_file(struct offsite_command_context *o, const char *path)
 {
     const char *given = getenv(BACKUP_SCHEDULE_VARIABLE);
     if (path == NULL && given == NULL) {
         return cli_usage(o->work->call, "specify the file that flotilla offsite init has written");
     }
     json_error_t error;
-    o->repository = offsite_own(o, path != NULL ? json_load_file(path, 0, &error)
-                                                : json_loads(given, 0, &error));
+    o->repository = offsite_keep_json_until_exit(o, path != NULL ? json_load_file(path, 0, &error)
+                                                                 : json_loads(given, 0, &error));
     if (!json_is_object(o->repository)) {
         /* The parser's message could quote a credential. */
         return client_fail(o->client, CLIENT_FAILED,
@@ -175,7 +175,7 @@ int offsite_load_repository(struct offsite *o, const char *path)
 
 /* ---- running restic -------------------------------------------------------------------------- */
 
-int offsite_write_ssh_files(struct offsite *o)
+int offsite_write_ssh_files(struct offsite_command_context *o)
 {
     static const char *const FIELDS[] = {"ssh_key", "known_hosts"};
     for (size_t i = 0; i < COUNT_OF(FIELDS) && is_sftp(o); i++) {
@@ -186,7 +186,7 @@ int offsite_write_ssh_files(struct offsite *o)
     return CLIENT_OK;
 }
 
-static const char *sftp_option(struct offsite *o)
+static const char *restic_sftp_command_option(struct offsite_command_context *o)
 {
     struct sftp_target target;
     const bool is_valid = parse_sftp(location_of(o), &target);
@@ -199,7 +199,7 @@ static const char *sftp_option(struct offsite *o)
         o->dir, o->dir, (unsigned)target.port, BYTES_PRINT(target.user), BYTES_PRINT(target.host));
 }
 
-static const char *const *restic_environment(struct offsite *o)
+static const char *const *restic_environment(struct offsite_command_context *o)
 {
     const json_t *credentials = json_object_get(o->repository, "credentials");
     const char **envp = offsite_alloc(o, ENVIRONMENT_MAX * sizeof(*envp));
@@ -225,7 +225,8 @@ static const char *const *restic_environment(struct offsite *o)
     return envp;
 }
 
-struct offsite_child offsite_restic(struct offsite *o, const char *const *args)
+struct offsite_child_process_spec offsite_restic_child_spec(struct offsite_command_context *o,
+                                                            const char *const *args)
 {
     size_t count = 0;
     while (args[count] != NULL) {
@@ -235,15 +236,16 @@ struct offsite_child offsite_restic(struct offsite *o, const char *const *args)
     size_t at = 0;
     argv[at++] = "restic";
     if (is_sftp(o)) {
-        argv[at++] = sftp_option(o);
+        argv[at++] = restic_sftp_command_option(o);
     }
     memcpy(argv + at, args, (count + 1) * sizeof(*argv));
-    return (struct offsite_child){.argv = argv, .envp = restic_environment(o)};
+    return (struct offsite_child_process_spec){.argv = argv, .envp = restic_environment(o)};
 }
 
 /* ---- flotilla offsite init ------------------------------------------------------------------- */
 
-static int embed_file(struct offsite *o, const char *field, const char *path)
+static int embed_file_in_repository_json(struct offsite_command_context *o, const char *field,
+                                         const char *path)
 {
     struct err_note note = {{0}};
     struct buf text;
@@ -260,7 +262,7 @@ static int embed_file(struct offsite *o, const char *field, const char *path)
                                            note.text[0] != '\0' ? note.text : err_text(err), NULL);
 }
 
-static const char *new_password(struct offsite *o)
+static const char *new_password(struct offsite_command_context *o)
 {
     const char *password = "";
     for (int i = 0; i < PASSWORD_PARTS; i++) {
@@ -271,11 +273,12 @@ static const char *new_password(struct offsite *o)
     return password;
 }
 
-static int describe_repository(struct offsite *o, const char *password)
+static int build_repository_json(struct offsite_command_context *o, const char *password)
 {
     json_t *credentials = json_object();
-    o->repository = offsite_own(o, json_pack("{s:s,s:s,s:o}", "repository", o->work->words.at[1],
-                                             "password", password, "credentials", credentials));
+    o->repository = offsite_keep_json_until_exit(
+        o, json_pack("{s:s,s:s,s:o}", "repository", o->work->words.at[1], "password", password,
+                     "credentials", credentials));
     const struct backend *backend = backend_of(o);
     const char *first = backend != NULL ? backend->required[0] : NULL;
     for (size_t i = 0; i < COUNT_OF(CREDENTIALS) && first != NULL; i++) {
@@ -284,22 +287,22 @@ static int describe_repository(struct offsite *o, const char *password)
             (void)json_object_set_new(credentials, CREDENTIALS[i], json_string(value));
         }
     }
-    CLIENT_TRY(embed_file(o, "ssh_key", o->options->ssh_key));
-    CLIENT_TRY(embed_file(o, "known_hosts", o->options->known_hosts));
+    CLIENT_TRY(embed_file_in_repository_json(o, "ssh_key", o->options->ssh_key));
+    CLIENT_TRY(embed_file_in_repository_json(o, "known_hosts", o->options->known_hosts));
     return validate_repository(o);
 }
 
-int offsite_init(struct offsite *o)
+int offsite_init_repository(struct offsite_command_context *o)
 {
     const char *path = o->work->words.at[0];
     const char *existing = getenv("RESTIC_PASSWORD");
-    CLIENT_TRY(describe_repository(o, existing != NULL ? existing : new_password(o)));
+    CLIENT_TRY(build_repository_json(o, existing != NULL ? existing : new_password(o)));
     CLIENT_TRY(offsite_write_ssh_files(o));
     /* The password is on disk before any repository depends on it. */
     CLIENT_TRY(offsite_write_file(o, path, offsite_json_text(o, o->repository)));
-    const struct offsite_child restic = offsite_restic(
+    const struct offsite_child_process_spec restic = offsite_restic_child_spec(
         o, existing != NULL ? OFFSITE_ARGS("cat", "config", "--no-lock") : OFFSITE_ARGS("init"));
-    if (offsite_run(o, &restic) != CLIENT_OK) {
+    if (offsite_run_child(o, &restic) != CLIENT_OK) {
         (void)unlink(path);
         return client_next(client_fail(o->client, CLIENT_FAILED, "restic cannot %s the repository",
                                        existing != NULL ? "open" : "create"),

@@ -15,12 +15,12 @@ enum {
     OUTPUT_MAX = 256 * 1024 * 1024
 };
 
-static int fail_restic(const struct offsite *o, const char *action)
+static int fail_restic(const struct offsite_command_context *o, const char *action)
 {
     return client_fail(o->client, CLIENT_FAILED, "restic could not %s", action);
 }
 
-static int make_pipe(const struct offsite *o, int ends[2])
+static int make_pipe(const struct offsite_command_context *o, int ends[2])
 {
     return pipe2(ends, O_CLOEXEC) == 0
                ? CLIENT_OK
@@ -29,32 +29,36 @@ static int make_pipe(const struct offsite *o, int ends[2])
 }
 
 /* Starts a child whose standard output is kept in memory. */
-static pid_t start_captured(const struct offsite *o, struct offsite_child *child)
+static pid_t start_captured(const struct offsite_command_context *o,
+                            struct offsite_child_process_spec *child)
 {
     child->output = memfd_create("restic", MFD_CLOEXEC);
-    return offsite_start(o, child);
+    return offsite_spawn_child(o, child);
 }
 
 /* Waits for that child, and returns the last line of its output as JSON; NULL on any failure. */
-static json_t *finish_captured(struct offsite *o, const struct offsite_child *child, pid_t pid)
+static json_t *finish_captured(struct offsite_command_context *o,
+                               const struct offsite_child_process_spec *child, pid_t pid)
 {
     json_t *json = NULL;
     struct buf text;
     buf_init(&text, OUTPUT_MAX);
-    if (offsite_wait(pid) == CLIENT_OK && lseek(child->output, 0, SEEK_SET) == 0 &&
+    if (offsite_wait_for_child(pid) == CLIENT_OK && lseek(child->output, 0, SEEK_SET) == 0 &&
         file_read_fd(child->output, &text, NULL) == ERR_OK) {
         struct bytes line = text_trim(buf_bytes(&text));
         while (bytes_find(line, '\n') < line.len) {
             line = bytes_from(line, bytes_find(line, '\n') + 1);
         }
-        json = offsite_own(o, json_loadb((const char *)line.data, line.len, 0, NULL));
+        json =
+            offsite_keep_json_until_exit(o, json_loadb((const char *)line.data, line.len, 0, NULL));
     }
     (void)close(child->output);
     buf_done(&text);
     return json;
 }
 
-static json_t *run_captured(struct offsite *o, struct offsite_child child)
+static json_t *run_captured(struct offsite_command_context *o,
+                            struct offsite_child_process_spec child)
 {
     const pid_t pid = start_captured(o, &child);
     return finish_captured(o, &child, pid);
@@ -67,14 +71,16 @@ static uint64_t time_of(const json_t *snapshot)
     return err == ERR_OK ? time_ms : 0;
 }
 
-int offsite_snapshots(struct offsite *o, const char *tag, json_t **ret_list)
+int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
+                                  json_t **ret_list)
 {
-    json_t *found = run_captured(
-        o, offsite_restic(o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag)));
+    json_t *found =
+        run_captured(o, offsite_restic_child_spec(
+                            o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag)));
     if (!json_is_array(found)) {
         return fail_restic(o, "list the backups");
     }
-    json_t *sorted = offsite_own(o, json_array());
+    json_t *sorted = offsite_keep_json_until_exit(o, json_array());
     for (size_t i = 0; i < json_array_size(found); i++) {
         json_t *snapshot = json_array_get(found, i);
         size_t at = 0;
@@ -98,7 +104,8 @@ bool offsite_has_tag(const json_t *snapshot, const char *tag)
     return false;
 }
 
-static int read_snapshot_id(struct offsite *o, const json_t *summary, const char **ret_id)
+static int read_snapshot_id(struct offsite_command_context *o, const json_t *summary,
+                            const char **ret_id)
 {
     const char *id = client_text(summary, "snapshot_id");
     if (strlen(id) < OFFSITE_ID_LEN) {
@@ -108,27 +115,29 @@ static int read_snapshot_id(struct offsite *o, const json_t *summary, const char
     return CLIENT_OK;
 }
 
-int offsite_store(struct offsite *o, const char *const *args, const char *cwd, const char **ret_id)
+int offsite_run_restic_backup(struct offsite_command_context *o, const char *const *args,
+                              const char *cwd, const char **ret_id)
 {
-    struct offsite_child restic = offsite_restic(o, args);
+    struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
     restic.cwd = cwd;
     return read_snapshot_id(o, run_captured(o, restic), ret_id);
 }
 
-int offsite_store_stream(struct offsite *o, const char *label, int from, json_t *part)
+int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
+                         json_t *part)
 {
-    struct offsite_child restic =
-        offsite_restic(o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", OFFSITE_PART_TAG,
-                                       "--stdin", "--stdin-filename", OFFSITE_PART_PATH));
+    struct offsite_child_process_spec restic = offsite_restic_child_spec(
+        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", OFFSITE_PART_TAG, "--stdin",
+                        "--stdin-filename", OFFSITE_PART_PATH));
     const char *id = NULL;
     uint64_t bytes = 0;
     int ends[2];
     CLIENT_TRY(make_pipe(o, ends));
-    (void)json_object_set_new(part, "time", json_string(offsite_now(o)));
+    (void)json_object_set_new(part, "time", json_string(offsite_format_current_time(o)));
     restic.input = ends[0];
     const pid_t pid = start_captured(o, &restic);
     (void)close(ends[0]);
-    const bool is_copied = offsite_copy(o, label, from, ends[1], &bytes);
+    const bool is_copied = offsite_copy_fd_with_progress(o, label, from, ends[1], &bytes);
     (void)close(ends[1]);
     const json_t *summary = finish_captured(o, &restic, pid);
     CLIENT_TRY(read_snapshot_id(o, is_copied ? summary : NULL, &id));
@@ -139,20 +148,22 @@ int offsite_store_stream(struct offsite *o, const char *label, int from, json_t 
     return CLIENT_OK;
 }
 
-int offsite_fetch_part(struct offsite *o, const char *label, const json_t *part, int to)
+int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
+                       int to)
 {
-    struct offsite_child restic =
-        offsite_restic(o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--",
-                                       client_text(part, "snapshot"), OFFSITE_PART_PATH));
+    struct offsite_child_process_spec restic = offsite_restic_child_spec(
+        o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", client_text(part, "snapshot"),
+                        OFFSITE_PART_PATH));
     uint64_t bytes = 0;
     int ends[2];
     CLIENT_TRY(make_pipe(o, ends));
     restic.output = ends[1];
-    const pid_t pid = offsite_start(o, &restic);
+    const pid_t pid = offsite_spawn_child(o, &restic);
     (void)close(ends[1]);
-    const bool is_copied = offsite_copy(o, label, ends[0], to, &bytes);
+    const bool is_copied = offsite_copy_fd_with_progress(o, label, ends[0], to, &bytes);
     (void)close(ends[0]);
-    if (offsite_wait(pid) != CLIENT_OK || !is_copied || bytes != client_number(part, "bytes")) {
+    if (offsite_wait_for_child(pid) != CLIENT_OK || !is_copied ||
+        bytes != client_number(part, "bytes")) {
         return client_fail(o->client, CLIENT_FAILED, "%s: only %llu of %llu bytes were read", label,
                            (unsigned long long)bytes,
                            (unsigned long long)client_number(part, "bytes"));
@@ -160,7 +171,7 @@ int offsite_fetch_part(struct offsite *o, const char *label, const json_t *part,
     return CLIENT_OK;
 }
 
-size_t offsite_verify_parts(struct offsite *o, const char *kind, json_t *parts)
+size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind, json_t *parts)
 {
     const int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
     size_t failures = 0;
@@ -171,40 +182,41 @@ size_t offsite_verify_parts(struct offsite *o, const char *kind, json_t *parts)
             failures++;
             continue;
         }
-        offsite_print("%s: intact, %s from %s%s", label,
-                      offsite_size(o, client_number(part, "bytes")),
-                      offsite_age(o, client_text(part, "time")), offsite_consistency_warning(part));
+        offsite_print(
+            "%s: intact, %s from %s%s", label, offsite_format_size(o, client_number(part, "bytes")),
+            offsite_format_age(o, client_text(part, "time")), offsite_consistency_warning(part));
     }
     (void)close(null);
     return failures;
 }
 
-int offsite_feed_part(struct offsite *o, const char *label, const json_t *part,
-                      struct offsite_child consumer)
+int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *label,
+                                 const json_t *part, struct offsite_child_process_spec consumer)
 {
     int ends[2];
     CLIENT_TRY(make_pipe(o, ends));
     consumer.input = ends[0];
-    const pid_t pid = offsite_start(o, &consumer);
+    const pid_t pid = offsite_spawn_child(o, &consumer);
     (void)close(ends[0]);
     const int code = offsite_fetch_part(o, label, part, ends[1]);
     (void)close(ends[1]);
-    return offsite_wait(pid) == CLIENT_OK ? code : CLIENT_FAILED;
+    return offsite_wait_for_child(pid) == CLIENT_OK ? code : CLIENT_FAILED;
 }
 
-int offsite_read_index(struct offsite *o, const char *id, json_t **ret_index)
+int offsite_read_backup_index(struct offsite_command_context *o, const char *id, json_t **ret_index)
 {
     json_t *backups = NULL;
     if (id == NULL) {
-        CLIENT_TRY(offsite_snapshots(o, OFFSITE_TAG, &backups));
+        CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
         id = client_text(json_array_get(backups, 0), "short_id");
     }
     if (id[0] == '\0') {
         return client_next(client_fail(o->client, CLIENT_FAILED, "the repository has no backup"),
                            "flotilla offsite backup FILE takes one");
     }
-    json_t *index = run_captured(o, offsite_restic(o, OFFSITE_ARGS("dump", "--quiet", "--no-lock",
-                                                                   "--", id, "/index.json")));
+    json_t *index =
+        run_captured(o, offsite_restic_child_spec(o, OFFSITE_ARGS("dump", "--quiet", "--no-lock",
+                                                                  "--", id, "/index.json")));
     if (client_number(index, "version") != 1) {
         return client_next(
             client_fail(o->client, CLIENT_FAILED,
@@ -216,7 +228,7 @@ int offsite_read_index(struct offsite *o, const char *id, json_t **ret_index)
     return CLIENT_OK;
 }
 
-const char *offsite_find_state(struct offsite *o)
+const char *offsite_find_state_snapshot_file(struct offsite_command_context *o)
 {
     glob_t found = {0};
     const bool is_there =
@@ -226,14 +238,16 @@ const char *offsite_find_state(struct offsite *o)
     return path;
 }
 
-int offsite_fetch_state(struct offsite *o, const json_t *index, const char **ret_path)
+int offsite_fetch_state(struct offsite_command_context *o, const json_t *index,
+                        const char **ret_path)
 {
     const char *target = offsite_format(o, "%s/main", o->dir);
-    const struct offsite_child restic =
-        offsite_restic(o, OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--target", target, "--",
-                                       client_text(index, "id")));
+    const struct offsite_child_process_spec restic =
+        offsite_restic_child_spec(o, OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--target",
+                                                  target, "--", client_text(index, "id")));
     offsite_print("Downloading the state, streams, release archives and images");
-    *ret_path = offsite_run(o, &restic) == CLIENT_OK ? offsite_find_state(o) : NULL;
+    *ret_path =
+        offsite_run_child(o, &restic) == CLIENT_OK ? offsite_find_state_snapshot_file(o) : NULL;
     return *ret_path != NULL ? CLIENT_OK : fail_restic(o, "download the cluster's state");
 }
 

@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 struct cluster_restore {
-    struct offsite *o;
+    struct offsite_command_context *o;
     struct local_node *node;
     json_t *index;
     const char *journal_path;
@@ -112,9 +112,9 @@ static int replace_local_node(const struct cluster_restore *r, const char *state
         offsite_print("The previous node's files were moved to %s.", kept);
     }
     const char *id = offsite_format(r->o, "%u", (unsigned)client_number(r->journal, "node"));
-    const struct offsite_child child = offsite_command(
+    const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
         r->o, OFFSITE_ARGS("snapshot", "restore", state, "--data", data_dir(r), "--id", id), false);
-    return offsite_run(r->o, &child);
+    return offsite_run_child(r->o, &child);
 }
 
 static int restore_state(const struct cluster_restore *r)
@@ -125,7 +125,7 @@ static int restore_state(const struct cluster_restore *r)
     if (pid == 0) {
         _exit(replace_local_node(r, state));
     }
-    CLIENT_TRY(offsite_wait(pid));
+    CLIENT_TRY(offsite_wait_for_child(pid));
     return finish_step(r, "state");
 }
 
@@ -133,15 +133,15 @@ static int restore_state(const struct cluster_restore *r)
 static int restore_logs(const struct cluster_restore *r)
 {
     json_t *parts = json_object_get(r->index, "logs");
-    const struct offsite_child tar = {.argv = OFFSITE_ARGS("tar", "--extract", "--ignore-zeros",
-                                                           "--no-same-owner", "--file=-",
-                                                           "--one-top-level=logs"),
-                                      .cwd = data_dir(r),
-                                      .owner_of = data_dir(r)};
+    const struct offsite_child_process_spec tar = {
+        .argv = OFFSITE_ARGS("tar", "--extract", "--ignore-zeros", "--no-same-owner", "--file=-",
+                             "--one-top-level=logs"),
+        .cwd = data_dir(r),
+        .owner_of = data_dir(r)};
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         const char *label = offsite_format(r->o, "logs of %s", json_object_iter_key(at));
         offsite_print("Restoring the %s", label);
-        CLIENT_TRY(offsite_feed_part(r->o, label, json_object_iter_value(at), tar));
+        CLIENT_TRY(offsite_pipe_part_to_command(r->o, label, json_object_iter_value(at), tar));
     }
     return finish_step(r, "logs");
 }
@@ -171,32 +171,33 @@ static int authenticate_as_node(const struct cluster_restore *r)
 
 static int start_node(const struct cluster_restore *r)
 {
-    struct offsite *o = r->o;
+    struct offsite_command_context *o = r->o;
     const char *address = o->options->peer_listen;
-    struct offsite_child invite =
-        offsite_command(o,
-                        OFFSITE_ARGS("invite", "--config", r->node->path,
-                                     address != NULL ? "--peer-listen" : NULL, address),
-                        false);
+    struct offsite_child_process_spec invite =
+        offsite_flotilla_child_spec(o,
+                                    OFFSITE_ARGS("invite", "--config", r->node->path,
+                                                 address != NULL ? "--peer-listen" : NULL, address),
+                                    false);
     invite.output = STDOUT_FILENO;
-    if (offsite_run(o, &invite) != CLIENT_OK) {
+    if (offsite_run_child(o, &invite) != CLIENT_OK) {
         return client_next(CLIENT_FAILED, "flotilla offsite restore also accepts --peer-listen");
     }
-    CLIENT_TRY(offsite_await(o, "the server to start", "/v1/flotilla/status", has_leader, NULL));
+    CLIENT_TRY(
+        offsite_poll_api_until(o, "the server to start", "/v1/flotilla/status", has_leader, NULL));
     return authenticate_as_node(r);
 }
 
 /* ---- online ---------------------------------------------------------------------------------- */
 
 /* Stops the services and jobs until their data is back, and the backups until there is any. */
-static int pause_cluster(const struct cluster_restore *r)
+static int stop_services_and_backups(const struct cluster_restore *r)
 {
-    struct offsite *o = r->o;
+    struct offsite_command_context *o = r->o;
     json_t *stopped = json_object_get(r->journal, "stopped");
     json_t *list = NULL;
     json_t *status = NULL;
-    CLIENT_TRY(offsite_get(o, CLI_FLEET_SERVICES, &list));
-    CLIENT_TRY(offsite_get(o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_SERVICES, &list));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     const json_t *services = json_object_get(list, "services");
     JSON_IN_FOREACH (service, services) {
         if (json_is_false(json_object_get(json_object_get(service, "release"), "ended"))) {
@@ -213,7 +214,7 @@ static int pause_cluster(const struct cluster_restore *r)
         (void)json_object_set(r->journal, "schedule", status);
     }
     CLIENT_TRY(save_journal(r));
-    CLIENT_TRY(offsite_act_on_services(o, stopped, "stop"));
+    CLIENT_TRY(offsite_post_action_to_services(o, stopped, "stop"));
     if (is_scheduled) {
         CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE,
                              BYTES_LITERAL("/v1/fleet/secrets/" SECRET_STORE_BACKUP_PATH),
@@ -232,7 +233,7 @@ static bool is_old_member(const struct cluster_restore *r, const json_t *member)
 static int remove_old_members(const struct cluster_restore *r)
 {
     json_t *table = NULL;
-    CLIENT_TRY(offsite_get(r->o, OFFSITE_MEMBERS, &table));
+    CLIENT_TRY(offsite_api_get_json(r->o, OFFSITE_MEMBERS, &table));
     const json_t *members = json_object_get(table, "members");
     JSON_IN_FOREACH (member, members) {
         if (is_old_member(r, member)) {
@@ -255,8 +256,8 @@ static bool has_enough_members(const json_t *table, const void *wanted)
 
 /* Returns the new node for the volumes of the node `old`: its namesake, or else the node that has
  * taken over the fewest nodes. */
-static const char *choose_node(const struct cluster_restore *r, const json_t *nodes,
-                               const char *old)
+static const char *choose_new_node_for_volumes(const struct cluster_restore *r, const json_t *nodes,
+                                               const char *old)
 {
     json_t *placement = json_object_get(r->journal, "placement");
     const char *best = "";
@@ -281,7 +282,7 @@ static const char *choose_node(const struct cluster_restore *r, const json_t *no
     return best;
 }
 
-static bool have_nodes_offered(const json_t *list, const void *unused)
+static bool have_live_nodes_reported_labels(const json_t *list, const void *unused)
 {
     const json_t *nodes = json_object_get(list, "nodes");
     (void)unused;
@@ -296,7 +297,7 @@ static bool have_nodes_offered(const json_t *list, const void *unused)
 /* Skips a volume that fails. */
 static int restore_volumes(const struct cluster_restore *r, bool dumps)
 {
-    struct offsite *o = r->o;
+    struct offsite_command_context *o = r->o;
     json_t *parts = json_object_get(r->index, "volumes");
     json_t *list = NULL;
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
@@ -306,12 +307,12 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
         if (cli_fleet_field_is_truthy(part, "service") != dumps || is_step_done(r, step)) {
             continue;
         }
-        CLIENT_TRY(offsite_await(o, "the nodes to accept services", CLI_FLEET_NODES,
-                                 have_nodes_offered, NULL));
-        CLIENT_TRY(offsite_get(o, CLI_FLEET_NODES, &list));
-        const char *node =
-            choose_node(r, json_object_get(list, "nodes"), client_text(part, "node"));
-        if (offsite_restore_part(o, name, part, node) == CLIENT_OK) {
+        CLIENT_TRY(offsite_poll_api_until(o, "the nodes to accept services", CLI_FLEET_NODES,
+                                          have_live_nodes_reported_labels, NULL));
+        CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &list));
+        const char *node = choose_new_node_for_volumes(r, json_object_get(list, "nodes"),
+                                                       client_text(part, "node"));
+        if (offsite_restore_volume_from_part(o, name, part, node) == CLIENT_OK) {
             CLIENT_TRY(finish_step(r, step));
         }
     }
@@ -319,8 +320,8 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
 }
 
 /* Reports each volume whose data is not back, and deletes its services from `services`. */
-static int exclude_unrestored(const struct cluster_restore *r, const json_t *volumes,
-                              json_t *services)
+static int skip_services_missing_volumes(const struct cluster_restore *r, const json_t *volumes,
+                                         json_t *services)
 {
     int code = CLIENT_OK;
     JSON_IN_FOREACH (volume, volumes) {
@@ -343,12 +344,14 @@ static int exclude_unrestored(const struct cluster_restore *r, const json_t *vol
 
 static int start_services(const struct cluster_restore *r)
 {
-    struct offsite *o = r->o;
-    json_t *services = offsite_own(o, json_copy(json_object_get(r->journal, "stopped")));
+    struct offsite_command_context *o = r->o;
+    json_t *services =
+        offsite_keep_json_until_exit(o, json_copy(json_object_get(r->journal, "stopped")));
     json_t *response = NULL;
-    CLIENT_TRY(offsite_get(o, CLI_VOLUMES, &response));
-    const int code = exclude_unrestored(r, json_object_get(response, "volumes"), services);
-    CLIENT_TRY(offsite_act_on_services(o, services, "start"));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &response));
+    const int code =
+        skip_services_missing_volumes(r, json_object_get(response, "volumes"), services);
+    CLIENT_TRY(offsite_post_action_to_services(o, services, "start"));
     offsite_print("Services and jobs started: %zu", json_object_size(services));
     return code;
 }
@@ -386,18 +389,18 @@ static int resume_schedule(const struct cluster_restore *r)
 
 static int run_restore(const struct cluster_restore *r)
 {
-    struct offsite *o = r->o;
+    struct offsite_command_context *o = r->o;
     CLIENT_TRY(is_step_done(r, "state") ? CLIENT_OK : restore_state(r));
     CLIENT_TRY(is_step_done(r, "logs") ? CLIENT_OK : restore_logs(r));
     CLIENT_TRY(start_node(r));
-    CLIENT_TRY(is_step_done(r, "paused") ? CLIENT_OK : pause_cluster(r));
+    CLIENT_TRY(is_step_done(r, "paused") ? CLIENT_OK : stop_services_and_backups(r));
     CLIENT_TRY(is_step_done(r, "members") ? CLIENT_OK : remove_old_members(r));
     if (o->options->nodes > 1) {
         offsite_print("Join the other machines now. The restore continues with %u members.",
                       (unsigned)o->options->nodes);
     }
-    CLIENT_TRY(offsite_await(o, "the other machines to join", OFFSITE_MEMBERS, has_enough_members,
-                             &o->options->nodes));
+    CLIENT_TRY(offsite_poll_api_until(o, "the other machines to join", OFFSITE_MEMBERS,
+                                      has_enough_members, &o->options->nodes));
     CLIENT_TRY(restore_volumes(r, false));
     CLIENT_TRY(restore_volumes(r, true));
     const int code = start_services(r);
@@ -408,21 +411,21 @@ static int run_restore(const struct cluster_restore *r)
 static int finish_restore(const struct cluster_restore *r)
 {
     (void)unlink(r->journal_path);
-    if (offsite_await(r->o, "the services to become ready", CLI_FLEET_SERVICES, are_services_up,
-                      NULL) != CLIENT_OK) {
+    if (offsite_poll_api_until(r->o, "the services to become ready", CLI_FLEET_SERVICES,
+                               are_services_up, NULL) != CLIENT_OK) {
         return client_next(CLIENT_FAILED, "all data was restored; flotilla ps and flotilla why "
                                           "SERVICE show what the services are waiting for");
     }
     offsite_print("Restored the cluster as of %s.",
-                  offsite_age(r->o, client_text(r->index, "time")));
+                  offsite_format_age(r->o, client_text(r->index, "time")));
     return CLIENT_OK;
 }
 
 static int open_journal(struct cluster_restore *r)
 {
-    struct offsite *o = r->o;
+    struct offsite_command_context *o = r->o;
     r->journal_path = offsite_format(o, "%s.restore", r->node->path);
-    r->journal = offsite_own(o, json_load_file(r->journal_path, 0, NULL));
+    r->journal = offsite_keep_json_until_exit(o, json_load_file(r->journal_path, 0, NULL));
     if (r->journal != NULL) {
         const char *id = client_text(r->journal, "backup");
         if (o->options->backup != NULL && strcmp(o->options->backup, id) != 0) {
@@ -434,14 +437,15 @@ static int open_journal(struct cluster_restore *r)
         }
         CLIENT_TRY(cli_confirm(o->work, "Resume the unfinished restore of backup %s?", id));
         offsite_print("Resuming the restore of backup %s.", id);
-        return offsite_read_index(o, id, &r->index);
+        return offsite_read_backup_index(o, id, &r->index);
     }
     CLIENT_TRY(check_machine_is_empty(r));
-    CLIENT_TRY(offsite_read_index(o, o->options->backup, &r->index));
+    CLIENT_TRY(offsite_read_backup_index(o, o->options->backup, &r->index));
     offsite_print("Backup %s is from %s.\n"
                   "The restore starts its services and jobs, so the old cluster must be gone. To "
                   "test a backup, use flotilla offsite verify.",
-                  client_text(r->index, "id"), offsite_age(o, client_text(r->index, "time")));
+                  client_text(r->index, "id"),
+                  offsite_format_age(o, client_text(r->index, "time")));
     if (cli_fleet_field_is_truthy(r->index, "failed")) {
         offsite_print("The backup is incomplete: it has no new copy of %s.",
                       client_text(r->index, "failed"));
@@ -449,14 +453,14 @@ static int open_journal(struct cluster_restore *r)
     CLIENT_TRY(cli_confirm(o->work, "Restore the cluster on this machine?"));
     const uint64_t configured = r->node->plan.cluster.node.id;
     const json_t *first = json_array_get(json_object_get(r->index, "members"), 0);
-    r->journal = offsite_own(
+    r->journal = offsite_keep_json_until_exit(
         o, json_pack("{s:s,s:I,s:{},s:{},s:{}}", "backup", client_text(r->index, "id"), "node",
                      (json_int_t)(configured != 0 ? configured : client_number(first, "id")),
                      "done", "stopped", "placement"));
     return CLIENT_OK;
 }
 
-static int restore_on_node(struct cluster_restore *r, struct client *client)
+static int run_restore_via_local_api(struct cluster_restore *r, struct client *client)
 {
     struct net_addr http = r->node->plan.cluster.http;
     char address[NET_ADDR_TEXT_MAX];
@@ -476,7 +480,7 @@ static int restore_on_node(struct cluster_restore *r, struct client *client)
     return finish_restore(r);
 }
 
-int offsite_restore(struct offsite *o)
+int offsite_restore(struct offsite_command_context *o)
 {
     struct cluster_restore r = {.o = o};
     struct err_note note = {{0}};
@@ -485,7 +489,7 @@ int offsite_restore(struct offsite *o)
         return client_next(client_fail(o->client, CLIENT_FAILED, "%s", note.text),
                            "run the command as root, or specify the server's file with --config");
     }
-    const int code = restore_on_node(&r, &client);
+    const int code = run_restore_via_local_api(&r, &client);
     o->client = &o->work->client;
     local_node_free(r.node);
     return code;

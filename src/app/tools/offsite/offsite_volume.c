@@ -18,38 +18,41 @@
 
 #define WAIT_REPORT_EVERY CLK_S(15)
 
-static const char *service_path(struct offsite *o, const char *service)
+static const char *service_api_path(struct offsite_command_context *o, const char *service)
 {
     return offsite_format(o, CLI_FLEET_SERVICES "/%s", service);
 }
 
-int offsite_current_release(struct offsite *o, const char *service, json_t **ret_release)
+int offsite_current_release(struct offsite_command_context *o, const char *service,
+                            json_t **ret_release)
 {
     json_t *state = NULL;
-    CLIENT_TRY(cli_fleet_get(o->client, service_path(o, service), &state));
-    const json_t *newest = json_object_get(offsite_own(o, state), "release");
+    CLIENT_TRY(cli_fleet_get(o->client, service_api_path(o, service), &state));
+    const json_t *newest = json_object_get(offsite_keep_json_until_exit(o, state), "release");
     const bool has_failed = cli_fleet_field_is(newest, "phase", "failed") ||
                             cli_fleet_field_is(newest, "phase", "rolled_back");
     const unsigned stable = cli_fleet_uint_field(state, "stable");
     const unsigned number =
         has_failed && stable > 0 ? stable : cli_fleet_uint_field(newest, "number");
-    return offsite_get(o, offsite_format(o, "%s/releases/%u", service_path(o, service), number),
-                       ret_release);
+    return offsite_api_get_json(
+        o, offsite_format(o, "%s/releases/%u", service_api_path(o, service), number), ret_release);
 }
 
-int offsite_act_on_services(struct offsite *o, json_t *names, const char *action)
+int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,
+                                    const char *action)
 {
     for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
         const char *target =
-            offsite_format(o, "%s/%s", service_path(o, json_object_iter_key(at)), action);
+            offsite_format(o, "%s/%s", service_api_path(o, json_object_iter_key(at)), action);
         CLIENT_TRY(
             client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0)));
     }
     return CLIENT_OK;
 }
 
-int offsite_await(struct offsite *o, const char *what, const char *target,
-                  bool (*is_done)(const json_t *response, const void *context), const void *context)
+int offsite_poll_api_until(struct offsite_command_context *o, const char *what, const char *target,
+                           bool (*is_done)(const json_t *response, const void *context),
+                           const void *context)
 {
     const clk_ns deadline = loop_clock() + CLK_S(min_u64(o->options->wait_s, UINT32_MAX));
     clk_ns report_at = loop_clock() + WAIT_REPORT_EVERY;
@@ -79,12 +82,12 @@ static bool has_member_left(const json_t *table, const void *id)
     return row == NULL || cli_fleet_field_is(row, "role", "none");
 }
 
-int offsite_remove_member(struct offsite *o, uint64_t id)
+int offsite_remove_member(struct offsite_command_context *o, uint64_t id)
 {
     const char *target = offsite_format(o, OFFSITE_MEMBERS "/%u", (unsigned)id);
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
-    return offsite_await(o, offsite_format(o, "the removal of node %u", (unsigned)id),
-                         OFFSITE_MEMBERS, has_member_left, &id);
+    return offsite_poll_api_until(o, offsite_format(o, "the removal of node %u", (unsigned)id),
+                                  OFFSITE_MEMBERS, has_member_left, &id);
 }
 
 /* ---- loading a dump -------------------------------------------------------------------------- */
@@ -100,17 +103,17 @@ static bool is_service_absent(const json_t *list, const void *name)
     return true;
 }
 
-static int remove_loader(struct offsite *o, const char *loader)
+static int remove_dump_loader_service(struct offsite_command_context *o, const char *loader)
 {
     json_t *list = NULL;
-    CLIENT_TRY(offsite_get(o, CLI_FLEET_SERVICES, &list));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_SERVICES, &list));
     if (is_service_absent(list, loader)) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(service_path(o, loader)),
+    CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(service_api_path(o, loader)),
                          bytes_of(NULL, 0)));
-    return offsite_await(o, offsite_format(o, "%s to stop", loader), CLI_FLEET_SERVICES,
-                         is_service_absent, loader);
+    return offsite_poll_api_until(o, offsite_format(o, "%s to stop", loader), CLI_FLEET_SERVICES,
+                                  is_service_absent, loader);
 }
 
 static bool is_ready_or_failed(const json_t *service, const void *unused)
@@ -119,12 +122,14 @@ static bool is_ready_or_failed(const json_t *service, const void *unused)
     return client_number(service, "ready") > 0 || cli_fleet_field_is(service, "state", "failed");
 }
 
-static int start_loader(struct offsite *o, const char *loader, json_t *release)
+static int deploy_dump_loader_service(struct offsite_command_context *o, const char *loader,
+                                      json_t *release)
 {
     static const char *const OMITTED[] = {"route",   "auth",  "gateway", "aliases",
                                           "publish", "tags",  "test",    "release",
                                           "scale",   "place", "backup"};
-    json_t *file = offsite_own(o, json_deep_copy(json_object_get(release, "file")));
+    json_t *file =
+        offsite_keep_json_until_exit(o, json_deep_copy(json_object_get(release, "file")));
     const char *artifact = client_text(release, "artifact");
     json_t *state = NULL;
     for (size_t i = 0; i < COUNT_OF(OMITTED); i++) {
@@ -135,9 +140,9 @@ static int start_loader(struct offsite *o, const char *loader, json_t *release)
                                         artifact[0] != '\0' ? "&artifact=" : "", artifact);
     CLIENT_TRY(
         client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), offsite_json_text(o, file)));
-    CLIENT_TRY(offsite_await(o, offsite_format(o, "%s to become ready", loader),
-                             service_path(o, loader), is_ready_or_failed, NULL));
-    CLIENT_TRY(offsite_get(o, service_path(o, loader), &state));
+    CLIENT_TRY(offsite_poll_api_until(o, offsite_format(o, "%s to become ready", loader),
+                                      service_api_path(o, loader), is_ready_or_failed, NULL));
+    CLIENT_TRY(offsite_api_get_json(o, service_api_path(o, loader), &state));
     return client_number(state, "ready") > 0
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED,
@@ -145,29 +150,31 @@ static int start_loader(struct offsite *o, const char *loader, json_t *release)
                              loader);
 }
 
-static struct offsite_child volume_restore_command(struct offsite *o, const char *volume,
-                                                   const char *file, const char *node)
+static struct offsite_child_process_spec volume_restore_command(struct offsite_command_context *o,
+                                                                const char *volume,
+                                                                const char *file, const char *node)
 {
-    return offsite_command(
+    return offsite_flotilla_child_spec(
         o, OFFSITE_ARGS("volume", "restore", volume, file, "--node", node, "--yes", "--json"),
         true);
 }
 
-static int empty_volume(struct offsite *o, const char *volume, const char *node)
+static int clear_volume_contents(struct offsite_command_context *o, const char *volume,
+                                 const char *node)
 {
     const char *path = offsite_format(o, "%s/empty.tar", o->dir);
-    const struct offsite_child tar = {.argv = OFFSITE_ARGS("tar", "--create", "--no-recursion",
-                                                           "--owner=0", "--group=0", "--file", path,
-                                                           "."),
-                                      .cwd = o->dir};
-    const struct offsite_child child = volume_restore_command(o, volume, path, node);
-    CLIENT_TRY(offsite_run(o, &tar));
-    return offsite_run(o, &child);
+    const struct offsite_child_process_spec tar = {
+        .argv = OFFSITE_ARGS("tar", "--create", "--no-recursion", "--owner=0", "--group=0",
+                             "--file", path, "."),
+        .cwd = o->dir};
+    const struct offsite_child_process_spec child = volume_restore_command(o, volume, path, node);
+    CLIENT_TRY(offsite_run_child(o, &tar));
+    return offsite_run_child(o, &child);
 }
 
 /* Downloads the whole dump before it changes the volume. `fd` is an empty temporary file. */
-static int load_dump(struct offsite *o, const char *volume, const json_t *part, const char *node,
-                     int fd)
+static int load_dump(struct offsite_command_context *o, const char *volume, const json_t *part,
+                     const char *node, int fd)
 {
     const char *service = client_text(part, "service");
     const char *loader = offsite_format(o, OFFSITE_LOADER "%.*s",
@@ -179,31 +186,32 @@ static int load_dump(struct offsite *o, const char *volume, const json_t *part, 
         client_text(json_object_get(json_object_get(release, "file"), "backup"), "restore");
     command = command[0] != '\0' ? command : client_text(part, "restore");
     CLIENT_TRY(offsite_fetch_part(o, label, part, fd));
-    CLIENT_TRY(remove_loader(o, loader));
-    CLIENT_TRY(empty_volume(o, volume, node));
+    CLIENT_TRY(remove_dump_loader_service(o, loader));
+    CLIENT_TRY(clear_volume_contents(o, volume, node));
     offsite_print("%s: loading the dump in the temporary service %s", label, loader);
-    CLIENT_TRY(start_loader(o, loader, release));
-    struct offsite_child child =
-        offsite_command(o, OFFSITE_ARGS("exec", loader, "--", "/bin/sh", "-c", command), true);
+    CLIENT_TRY(deploy_dump_loader_service(o, loader, release));
+    struct offsite_child_process_spec child = offsite_flotilla_child_spec(
+        o, OFFSITE_ARGS("exec", loader, "--", "/bin/sh", "-c", command), true);
     child.input = fd;
-    if (lseek(fd, 0, SEEK_SET) != 0 || offsite_run(o, &child) != CLIENT_OK) {
+    if (lseek(fd, 0, SEEK_SET) != 0 || offsite_run_child(o, &child) != CLIENT_OK) {
         return client_fail(o->client, CLIENT_FAILED,
                            "backup.restore of %s has failed, so do not start that service; "
                            "flotilla exec %s -- COMMAND runs in the partly loaded copy",
                            service, loader);
     }
-    return remove_loader(o, loader);
+    return remove_dump_loader_service(o, loader);
 }
 
-int offsite_restore_part(struct offsite *o, const char *volume, const json_t *part,
-                         const char *node)
+int offsite_restore_volume_from_part(struct offsite_command_context *o, const char *volume,
+                                     const json_t *part, const char *node)
 {
     const char *label = offsite_format(o, "volume %s", volume);
     offsite_print("%s: restoring %s of %s on %s", label,
-                  offsite_size(o, client_number(part, "bytes")),
-                  offsite_age(o, client_text(part, "time")), node);
+                  offsite_format_size(o, client_number(part, "bytes")),
+                  offsite_format_age(o, client_text(part, "time")), node);
     if (!cli_fleet_field_is_truthy(part, "service")) {
-        return offsite_feed_part(o, label, part, volume_restore_command(o, volume, "-", node));
+        return offsite_pipe_part_to_command(o, label, part,
+                                            volume_restore_command(o, volume, "-", node));
     }
     const int fd = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
     if (fd < 0) {
@@ -217,14 +225,14 @@ int offsite_restore_part(struct offsite *o, const char *volume, const json_t *pa
 /* ---- flotilla offsite restore-volume --------------------------------------------------------- */
 
 /* What the command is going to do. The objects are used as sets of their keys. */
-struct volume_plan {
+struct volume_restore_plan {
     json_t *parts;    /* the part of each volume */
     json_t *nodes;    /* the name of each volume's target node */
     json_t *lost;     /* the ID of each unreachable node, by its name */
     json_t *services; /* the services to stop, and to start afterwards */
 };
 
-static void plan_services(struct volume_plan *plan, const json_t *volume)
+static void add_volume_services_to_plan(struct volume_restore_plan *plan, const json_t *volume)
 {
     const json_t *services = json_object_get(volume, "services");
     JSON_IN_FOREACH (service, services) {
@@ -239,8 +247,8 @@ static void plan_services(struct volume_plan *plan, const json_t *volume)
     }
 }
 
-static int plan_volume(struct offsite *o, struct volume_plan *plan, const char *name, json_t *part,
-                       const json_t *volume)
+static int plan_volume(struct offsite_command_context *o, struct volume_restore_plan *plan,
+                       const char *name, json_t *part, const json_t *volume)
 {
     const bool is_unreachable = cli_fleet_field_is(volume, "state", "node_unreachable");
     const char *node = o->options->node != NULL ? o->options->node : client_text(volume, "node");
@@ -255,7 +263,7 @@ static int plan_volume(struct offsite *o, struct volume_plan *plan, const char *
                            "no reachable node has volume %s: choose one with --node", name);
     }
     offsite_print("The backup of volume %s is from %s. Later changes are lost.", name,
-                  offsite_age(o, client_text(part, "time")));
+                  offsite_format_age(o, client_text(part, "time")));
     if (is_unreachable) {
         offsite_print("Its node %s is unreachable, and will be removed from the cluster.",
                       client_text(volume, "node"));
@@ -269,19 +277,21 @@ static int plan_volume(struct offsite *o, struct volume_plan *plan, const char *
     }
     (void)json_object_set(plan->parts, name, part);
     (void)json_object_set_new(plan->nodes, name, json_string(node));
-    plan_services(plan, volume);
+    add_volume_services_to_plan(plan, volume);
     return CLIENT_OK;
 }
 
 /* Restores dumps after files, because a loader needs all volumes of its service. */
-static int restore_planned_parts(struct offsite *o, const struct volume_plan *plan, bool dumps)
+static int restore_planned_parts(struct offsite_command_context *o,
+                                 const struct volume_restore_plan *plan, bool dumps)
 {
     for (void *at = json_object_iter(plan->parts); at != NULL;
          at = json_object_iter_next(plan->parts, at)) {
         const char *name = json_object_iter_key(at);
         const json_t *part = json_object_iter_value(at);
         if (cli_fleet_field_is_truthy(part, "service") == dumps) {
-            CLIENT_TRY(offsite_restore_part(o, name, part, client_text(plan->nodes, name)));
+            CLIENT_TRY(
+                offsite_restore_volume_from_part(o, name, part, client_text(plan->nodes, name)));
         }
     }
     return CLIENT_OK;
@@ -289,7 +299,8 @@ static int restore_planned_parts(struct offsite *o, const struct volume_plan *pl
 
 /* A removal cannot be undone, so it requires that the backup is readable, and that the nodes are
  * still unreachable after the prompt and the download. */
-static int check_before_removal(struct offsite *o, const struct volume_plan *plan)
+static int check_before_removal(struct offsite_command_context *o,
+                                const struct volume_restore_plan *plan)
 {
     json_t *table = NULL;
     if (json_object_size(plan->lost) == 0) {
@@ -300,7 +311,7 @@ static int check_before_removal(struct offsite *o, const struct volume_plan *pla
                            "the backup cannot be read, so nothing was changed: try again, or "
                            "select another backup with --backup");
     }
-    CLIENT_TRY(offsite_get(o, OFFSITE_MEMBERS, &table));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
     const json_t *members = json_object_get(table, "members");
     JSON_IN_FOREACH (member, members) {
         const char *name = client_text(member, "name");
@@ -315,29 +326,31 @@ static int check_before_removal(struct offsite *o, const struct volume_plan *pla
     return CLIENT_OK;
 }
 
-static int require_live_node(struct offsite *o, const char *node)
+static int require_live_node(struct offsite_command_context *o, const char *node)
 {
     json_t *table = NULL;
     uint64_t id = 0;
     CLIENT_TRY(cli_member_id(o->work, node, &id));
-    CLIENT_TRY(offsite_get(o, OFFSITE_MEMBERS, &table));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
     return cli_fleet_field_is(cli_row(json_object_get(table, "members"), "id", id), "state",
                               "alive")
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "--node: %s is not reachable", node);
 }
 
-int offsite_restore_volumes(struct offsite *o)
+int offsite_restore_volumes(struct offsite_command_context *o)
 {
-    struct volume_plan plan = {offsite_own(o, json_object()), offsite_own(o, json_object()),
-                               offsite_own(o, json_object()), offsite_own(o, json_object())};
+    struct volume_restore_plan plan = {offsite_keep_json_until_exit(o, json_object()),
+                                       offsite_keep_json_until_exit(o, json_object()),
+                                       offsite_keep_json_until_exit(o, json_object()),
+                                       offsite_keep_json_until_exit(o, json_object())};
     json_t *index = NULL;
     json_t *volumes = NULL;
     if (o->options->node != NULL) {
         CLIENT_TRY(require_live_node(o, o->options->node));
     }
-    CLIENT_TRY(offsite_read_index(o, o->options->backup, &index));
-    CLIENT_TRY(offsite_get(o, CLI_VOLUMES, &volumes));
+    CLIENT_TRY(offsite_read_backup_index(o, o->options->backup, &index));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     for (size_t i = 1; i < o->work->words.count; i++) {
         const char *name = o->work->words.at[i];
         CLIENT_TRY(plan_volume(o, &plan, name,
@@ -346,7 +359,7 @@ int offsite_restore_volumes(struct offsite *o)
     }
     CLIENT_TRY(cli_confirm(o->work, "Stop the services, and replace all data of the volumes?"));
     CLIENT_TRY(check_before_removal(o, &plan));
-    CLIENT_TRY(offsite_act_on_services(o, plan.services, "stop"));
+    CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop"));
     for (void *at = json_object_iter(plan.lost); at != NULL;
          at = json_object_iter_next(plan.lost, at)) {
         CLIENT_TRY(
@@ -361,7 +374,7 @@ int offsite_restore_volumes(struct offsite *o)
             "then start any that flotilla ps shows as stopped",
             client_text(index, "id"));
     }
-    CLIENT_TRY(offsite_act_on_services(o, plan.services, "start"));
+    CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "start"));
     offsite_print("The data was restored. Services started: %zu", json_object_size(plan.services));
     return CLIENT_OK;
 }
