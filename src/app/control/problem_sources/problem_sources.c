@@ -17,19 +17,19 @@ static const struct source_kind {
     [SOURCE_NODES] = {"nodes", problem_scan_nodes, 0, 0},
     [SOURCE_STORAGE] = {"storage", problem_scan_storage, 0, 0},
     [SOURCE_DEPLOYMENTS] = {"deployments", problem_scan_deployments, 0, CLK_S(30)},
-    [SOURCE_SERVICES] = {"services", problem_scan_services, CATALOG_GROUP, 0},
+    [SOURCE_SERVICES] = {"services", problem_scan_failing_health_checks, CATALOG_GROUP, 0},
     [SOURCE_TRAFFIC] = {"traffic", problem_scan_traffic, CATALOG_GROUP, 0},
     [SOURCE_CERTIFICATES] = {"certificates", problem_scan_certificates, 0, CLK_S(60)},
 };
 
-struct source_call {
+struct source_scan_context {
     const struct source_kind *kind;
     struct problem_scan scan;
 };
 
-static enum err scan_snapshot(void *context, struct table_txn *txn)
+static enum err run_source_scan(void *context, struct table_txn *txn)
 {
-    struct source_call *call = context;
+    struct source_scan_context *call = context;
     call->scan.txn = txn;
     return call->kind->scan(&call->scan);
 }
@@ -37,9 +37,10 @@ static enum err scan_snapshot(void *context, struct table_txn *txn)
 static enum err collect_from_tables(struct problem_source *source, struct problem_list *found)
 {
     const struct table_source *of = CONTAINER_OF(source, struct table_source, source);
-    struct source_call call = {&SOURCE_KINDS[of - of->sources->at],
-                               {.sources = of->sources, .found = found, .now_ms = clk_wall_ms()}};
-    return node_peek(of->sources->controller.edge, call.kind->group, scan_snapshot, &call);
+    struct source_scan_context call = {
+        &SOURCE_KINDS[of - of->sources->at],
+        {.sources = of->sources, .found = found, .now_ms = clk_wall_ms()}};
+    return node_peek(of->sources->controller.edge, call.kind->group, run_source_scan, &call);
 }
 
 static void on_source_table_change(struct controller *controller, const struct apply_change *change)

@@ -6,19 +6,19 @@
 #include "clk/clk_now.h"
 
 /* Returns the error that keeps the certificate from being obtained, or an empty slice. */
-static struct bytes order_error_of(const struct certificate *row)
+static struct bytes certificate_issuance_error(const struct certificate *row)
 {
     const char *overdue = certificate_overdue_message(row, clk_cluster_ms());
     return row->reason.len > 0 ? row->error : bytes_of_str(overdue != NULL ? overdue : "");
 }
 
-static enum err examine_certificate(void *context, const struct certificate *row)
+static enum err find_certificate_problems(void *context, const struct certificate *row)
 {
     const struct problem_scan *scan = context;
     struct certificate_keys *keys = scan->sources->env.certificate_keys;
     const char *fault = keys != NULL ? certificate_keys_fault(keys, row) : NULL;
     const enum certificate_state state = certificate_state(row, scan->now_ms);
-    const struct bytes error = order_error_of(row);
+    const struct bytes error = certificate_issuance_error(row);
     if (fault != NULL) {
         problem_add(scan->found, &(struct problem){.code = PROBLEM_CERTIFICATE_KEY,
                                                    .subject = row->name,
@@ -50,5 +50,5 @@ static enum err examine_certificate(void *context, const struct certificate *row
 
 enum err problem_scan_certificates(struct problem_scan *scan)
 {
-    return certificate_each(scan->txn, examine_certificate, scan);
+    return certificate_each(scan->txn, find_certificate_problems, scan);
 }

@@ -54,7 +54,7 @@ static enum err read_row_or_zero(const struct service_scan *of, enum fleet_row_k
     return err_ignore(fleet_get_row(of->scan->txn, kind, of->name, number, ret_row), ERR_NOT_FOUND);
 }
 
-static bool is_within(const struct service_scan *of, clk_ms time_ms, clk_ms span_ms)
+static bool happened_recently(const struct service_scan *of, clk_ms time_ms, clk_ms span_ms)
 {
     return time_ms != 0 && time_ms + span_ms > of->now_ms;
 }
@@ -88,7 +88,7 @@ static const struct restart_history *record_restarts(const struct service_scan *
     if (node == NULL) {
         map_insert(&sources->restarts, &history->node, hash);
         /* Of an old instance's earlier restarts, only the last one can be dated. */
-        const bool is_young = is_within(of, row->instance.desired_ms, RESTART_WINDOW_MS);
+        const bool is_young = happened_recently(of, row->instance.desired_ms, RESTART_WINDOW_MS);
         history->restarts = is_young ? 0 : report->restarts - 1;
     }
     const uint32_t first = report->restarts - (uint32_t)min_u64(report->restarts, RESTARTS_KEPT);
@@ -108,7 +108,7 @@ static void count_restarts(struct service_scan *of, const struct fleet_row *row,
     if (report->restarts > 0) {
         const struct restart_history *history = record_restarts(of, row, report);
         for (size_t i = 0; i < RESTARTS_KEPT; i++) {
-            of->restarts += is_within(of, history->times_ms[i], RESTART_WINDOW_MS) ? 1 : 0;
+            of->restarts += happened_recently(of, history->times_ms[i], RESTART_WINDOW_MS) ? 1 : 0;
             last_ms = max_u64(last_ms, history->times_ms[i]);
         }
     }
@@ -122,7 +122,7 @@ static void count_restarts(struct service_scan *of, const struct fleet_row *row,
 }
 
 /* Frees the histories of the instances that the last scan has not visited. */
-static void prune_restarts(struct problem_sources *sources)
+static void free_stale_restart_histories(struct problem_sources *sources)
 {
     for (struct map_node *node = map_next(&sources->restarts, NULL); node != NULL;) {
         struct restart_history *history = CONTAINER_OF(node, struct restart_history, node);
@@ -138,22 +138,23 @@ static void prune_restarts(struct problem_sources *sources)
 
 void problem_sources_forget_restarts(struct problem_sources *sources)
 {
-    prune_restarts(sources); /* no history is current between two scans */
+    free_stale_restart_histories(sources); /* no history is current between two scans */
     map_done(&sources->restarts);
 }
 
-static void find_restarts(const struct service_scan *of)
+static void report_restart_problem(const struct service_scan *of)
 {
     static const char *const EXITS[FLEET_CAUSES] = {[FLEET_EXITED] = "exit status",
                                                     [FLEET_SIGNALED] = "signal",
                                                     [FLEET_OUT_OF_MEMORY] = "out of memory",
                                                     [FLEET_TIMED_OUT] = "timeout",
                                                     [FLEET_NOT_ALIVE] = "failed liveness probe"};
-    if (is_within(of, of->last_memory_kill_ms, RESTART_QUIET_MS)) {
+    if (happened_recently(of, of->last_memory_kill_ms, RESTART_QUIET_MS)) {
         add_service_problem(of, &(struct problem){.code = PROBLEM_OUT_OF_MEMORY,
                                                   .since_ms = of->last_memory_kill_ms});
     }
-    if (of->restarts < LOOP_RESTARTS || !is_within(of, of->last_restart_ms, RESTART_QUIET_MS)) {
+    if (of->restarts < LOOP_RESTARTS ||
+        !happened_recently(of, of->last_restart_ms, RESTART_QUIET_MS)) {
         return;
     }
     const uint32_t cause = of->last_exit.cause < FLEET_CAUSES ? of->last_exit.cause : 0;
@@ -171,7 +172,7 @@ static void find_restarts(const struct service_scan *of)
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
-static bool is_starting_in_order(const struct fleet_instance_report *report)
+static bool is_starting_normally(const struct fleet_instance_report *report)
 {
     /* While an instance is fetching, its text says what blocks it. */
     return report->state == FLEET_FETCHING   ? report->text.len == 0
@@ -204,10 +205,10 @@ static enum err examine_instance(void *context, const struct fleet_row *row)
     } else if (instance->desired == FLEET_SERVING && report->state == FLEET_READY &&
                (report->routed || report->address.len == 0)) {
         of->ready++;
-    } else if (is_gone ? report->state == FLEET_STOPPING : is_starting_in_order(report)) {
+    } else if (is_gone ? report->state == FLEET_STOPPING : is_starting_normally(report)) {
         const clk_ms since_ms = max_u64(instance->desired_ms, report->state_ms);
         of->changing++;
-        of->slow += is_within(of, since_ms, START_GRACE_MS) ? 0 : 1;
+        of->slow += happened_recently(of, since_ms, START_GRACE_MS) ? 0 : 1;
     } else if (!is_gone && report->text.len > 0) {
         of->failure = report->text;
     }
@@ -215,7 +216,7 @@ static enum err examine_instance(void *context, const struct fleet_row *row)
 }
 
 /* True if the service was listed as down or degraded in the last round. */
-static bool was_short(const struct service_scan *of)
+static bool was_down_or_degraded(const struct service_scan *of)
 {
     const struct problem_list *listed = problems_current(of->scan->sources->controller.node);
     return problem_list_find(listed, &(struct problem){.code = PROBLEM_SERVICE_DOWN,
@@ -224,7 +225,7 @@ static bool was_short(const struct service_scan *of)
                                                        .subject = of->name}) != NULL;
 }
 
-static void find_missing_instances(const struct service_scan *of, uint32_t phase)
+static void report_service_down_or_degraded(const struct service_scan *of, uint32_t phase)
 {
     const uint32_t desired = of->service.pinned ? of->service.count : of->deployment.count;
     const bool has_served = of->deployment.stable != 0 || phase == FLEET_WATCHING;
@@ -233,7 +234,7 @@ static void find_missing_instances(const struct service_scan *of, uint32_t phase
     }
     const uint32_t expected = of->ready + of->changing - (of->ready == 0 ? of->slow : 0);
     /* A replacement that is starting does not end a shortage that has been listed. */
-    if (expected >= desired && of->restarts == 0 && !was_short(of)) {
+    if (expected >= desired && of->restarts == 0 && !was_down_or_degraded(of)) {
         return;
     }
     const struct bytes reason = of->failure.len > 0 ? of->failure : of->deployment.waiting;
@@ -247,7 +248,8 @@ static void find_missing_instances(const struct service_scan *of, uint32_t phase
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
 /* Returns how long the manifest lets the current phase last without progress. */
-static clk_ms planned_wait_ms(const struct service_scan *of, const struct fleet_release *release)
+static clk_ms release_phase_time_limit_ms(const struct service_scan *of,
+                                          const struct fleet_release *release)
 {
     struct arena arena;
     struct manifest manifest;
@@ -266,7 +268,7 @@ static clk_ms planned_wait_ms(const struct service_scan *of, const struct fleet_
     return wait / CLK_MS(1);
 }
 
-static void examine_release(const struct service_scan *of, const struct fleet_row *row)
+static void find_rollout_problems(const struct service_scan *of, const struct fleet_row *row)
 {
     const struct fleet_release *release = &row->release;
     const struct fleet_rollout_state *deployment = &of->deployment;
@@ -279,18 +281,20 @@ static void examine_release(const struct service_scan *of, const struct fleet_ro
     if (release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK) {
         problem.code =
             release->phase == FLEET_FAILED ? PROBLEM_RELEASE_FAILED : PROBLEM_RELEASE_ROLLED_BACK;
-        if (deployment->stable == 0 || is_within(of, release->phase_ms, FAILED_RELEASE_MS)) {
+        if (deployment->stable == 0 ||
+            happened_recently(of, release->phase_ms, FAILED_RELEASE_MS)) {
             add_service_problem(of, &problem);
         }
-    } else if (deployment->candidate != 0 && !is_within(of, progress_ms, STUCK_MS) &&
-               !is_within(of, progress_ms, STUCK_MS + planned_wait_ms(of, release))) {
+    } else if (deployment->candidate != 0 && !happened_recently(of, progress_ms, STUCK_MS) &&
+               !happened_recently(of, progress_ms,
+                                  STUCK_MS + release_phase_time_limit_ms(of, release))) {
         problem.code = PROBLEM_ROLLOUT_STUCK;
         add_service_problem(of, &problem);
     }
 }
 
 /* A job's problem lasts until a later run has succeeded. */
-static enum err examine_last_finished_run(const struct service_scan *of)
+static enum err find_failed_job_run(const struct service_scan *of)
 {
     struct fleet_row row;
     for (uint32_t number = of->service.last_run; number > 0; number--) {
@@ -334,10 +338,10 @@ static enum err examine_service(void *context, const struct fleet_row *row)
         /* a grace period can end without a change of the rows */
         problem_source_wake(&of.scan->sources->at[SOURCE_DEPLOYMENTS].source);
     }
-    find_restarts(&of);
-    find_missing_instances(&of, other.release.phase);
-    examine_release(&of, &other);
-    return examine_last_finished_run(&of);
+    report_restart_problem(&of);
+    report_service_down_or_degraded(&of, other.release.phase);
+    find_rollout_problems(&of, &other);
+    return find_failed_job_run(&of);
 }
 
 enum err problem_scan_deployments(struct problem_scan *scan)
@@ -346,6 +350,6 @@ enum err problem_scan_deployments(struct problem_scan *scan)
     struct service_scan all = {.scan = scan, .now_ms = cluster_clock_now_ms(clock, META_GROUP)};
     const enum err err =
         fleet_each_row(scan->txn, FLEET_SERVICE, bytes_of(NULL, 0), examine_service, &all);
-    prune_restarts(scan->sources);
+    free_stale_restart_histories(scan->sources);
     return err;
 }

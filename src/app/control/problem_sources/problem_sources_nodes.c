@@ -84,7 +84,7 @@ static void add_link_problem(const struct member_scan *members, const struct mem
     problem_add(members->scan->found, problem);
 }
 
-static void examine_link(const struct member_scan *members, const struct member *other)
+static void find_peer_link_problems(const struct member_scan *members, const struct member *other)
 {
     const struct node_peer_status *peer =
         node_status_peer(&members->scan->sources->status, other->node);
@@ -165,13 +165,13 @@ static enum err examine_member(void *context, const struct member *member)
     } else if (!is_peer_reachable(&sources->status, member->node)) {
         add_unreachable_node(members->scan, member);
     } else {
-        examine_link(members, member);
+        find_peer_link_problems(members, member);
         examine_reachable_node(members->scan, member);
     }
     return ERR_OK;
 }
 
-static enum err count_group_fate(void *context, const struct group *group)
+static enum err count_group_by_availability(void *context, const struct group *group)
 {
     struct member_scan *members = context;
     if (group->state == GROUP_SERVING) {
@@ -182,7 +182,7 @@ static enum err count_group_fate(void *context, const struct group *group)
 
 static enum err find_unavailable_groups(struct member_scan *members)
 {
-    TRY(group_each(members->scan->txn, count_group_fate, members));
+    TRY(group_each(members->scan->txn, count_group_by_availability, members));
     for (enum group_fate fate = GROUP_WAITS; fate <= GROUP_LOST; fate++) {
         struct problem problem = members->away;
         problem.code = fate == GROUP_LOST ? PROBLEM_GROUPS_LOST : PROBLEM_GROUPS_WAITING;
@@ -203,7 +203,7 @@ static void examine_own_node(const struct member_scan *members)
     if (wait[0] != '\0') {
         struct problem problem = {.code = PROBLEM_MEMBERSHIP_BLOCKED,
                                   .params = {PROBLEM_STRING("detail", wait)}};
-        problem_involve_all(&problem);
+        problem_involve_all_nodes(&problem);
         problem_add(scan->found, &problem);
     }
     for (uint32_t i = 0; i < cfg->left_out_count; i++) {

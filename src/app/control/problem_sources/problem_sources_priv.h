@@ -43,7 +43,7 @@ struct problem_sources {
 enum err problem_scan_nodes(struct problem_scan *scan);
 enum err problem_scan_storage(struct problem_scan *scan);
 enum err problem_scan_deployments(struct problem_scan *scan);
-enum err problem_scan_services(struct problem_scan *scan);
+enum err problem_scan_failing_health_checks(struct problem_scan *scan);
 enum err problem_scan_traffic(struct problem_scan *scan);
 enum err problem_scan_certificates(struct problem_scan *scan);
 
@@ -51,7 +51,7 @@ enum err problem_scan_certificates(struct problem_scan *scan);
 void problem_sources_forget_restarts(struct problem_sources *sources);
 
 /* Makes the problem involve every node, so that the problem of any node can be its cause. */
-static inline void problem_involve_all(struct problem *problem)
+static inline void problem_involve_all_nodes(struct problem *problem)
 {
     memset(problem->nodes, UINT8_MAX, sizeof(problem->nodes));
 }

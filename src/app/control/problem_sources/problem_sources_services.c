@@ -21,8 +21,9 @@ static struct bytes registered_name(struct table_txn *txn, struct bytes key)
     return registry_service_get(txn, key, &service) == ERR_OK ? service.name : key;
 }
 
-static enum err involve_failing_instance(void *context, const struct registry_instance *instance,
-                                         enum registry_status status)
+static enum err add_node_of_failing_instance(void *context,
+                                             const struct registry_instance *instance,
+                                             enum registry_status status)
 {
     if (status != REGISTRY_PASSING && instance->node <= NODE_ID_MAX) {
         problem_add_involved_node(context, instance->node);
@@ -45,14 +46,14 @@ static enum err add_failing_service(const struct problem_scan *scan,
     /* The instances are read only while a lost node may be the cause. */
     if (side.heard < side.members) {
         const struct catalog_ask query = {
-            .service = key, .visit = involve_failing_instance, .context = &problem};
+            .service = key, .visit = add_node_of_failing_instance, .context = &problem};
         TRY(catalog_instances(scan->txn, &query));
     }
     problem_add(scan->found, &problem);
     return ERR_OK;
 }
 
-enum err problem_scan_services(struct problem_scan *scan)
+enum err problem_scan_failing_health_checks(struct problem_scan *scan)
 {
     struct service_summary *summary = changes_service_summary(scan->sources->controller.node);
     struct service_summary_query query = {.states = 1u << SERVICE_SUMMARY_FAILING |
@@ -83,7 +84,7 @@ enum err problem_scan_services(struct problem_scan *scan)
 /* ---- error rates and latency ----------------------------------------------------------------- */
 
 /* Adds the requests of one gateway to the service's problem. */
-static void add_anomaly(void *context, const struct news_fact *fact)
+static void add_error_or_latency_problem(void *context, const struct news_fact *fact)
 {
     const struct problem_scan *scan = context;
     struct anomaly_fact anomaly;
@@ -110,7 +111,7 @@ static void add_anomaly(void *context, const struct news_fact *fact)
 
 /* ---- circuit breakers ------------------------------------------------------------------------ */
 
-struct ejected_instance {
+struct open_breaker_instance_lookup {
     struct table_txn *txn;
     char host[REGISTRY_ADDRESS_MAX + 1];
     uint16_t port;
@@ -121,7 +122,7 @@ struct ejected_instance {
 static enum err name_ejected_instance(void *context, const struct registry_instance *instance,
                                       enum registry_status status)
 {
-    struct ejected_instance *ejected = context;
+    struct open_breaker_instance_lookup *ejected = context;
     struct bytes address;
     (void)status;
     if (instance->port != ejected->port ||
@@ -148,7 +149,7 @@ static void add_open_breaker(void *context, const struct news_fact *fact)
     const size_t end = bytes_find(fact->key, 0);
     const struct bytes service = bytes_of(fact->key.data, end);
     const struct bytes address = bytes_from(fact->key, min_u64(end + 1, fact->key.len));
-    struct ejected_instance ejected = {
+    struct open_breaker_instance_lookup ejected = {
         .txn = scan->txn,
         .problem = {.code = address.len > 0 ? PROBLEM_INSTANCE_EJECTED : PROBLEM_BREAKER_OPEN,
                     .subject = registered_name(scan->txn, service),
@@ -188,7 +189,7 @@ static enum err find_forced_breakers(void *context, struct table_txn *txn)
 enum err problem_scan_traffic(struct problem_scan *scan)
 {
     struct node_edge *edge = scan->sources->controller.edge;
-    news_each_told(edge, NEWS_ANOMALIES, add_anomaly, scan);
+    news_each_told(edge, NEWS_ANOMALIES, add_error_or_latency_problem, scan);
     news_each_told(edge, NEWS_BREAKERS, add_open_breaker, scan);
     return node_peek(edge, 0, find_forced_breakers, scan->found);
 }

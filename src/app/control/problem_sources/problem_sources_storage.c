@@ -28,7 +28,7 @@ static enum err find_rejected_writes(const struct problem_scan *scan)
     const enum err err = group_each(scan->txn, check_publish_space, controller->node);
     if (rejects_data || err == ERR_NO_SPACE) {
         struct problem problem = {.code = PROBLEM_PUBLISHES_REJECTED};
-        problem_involve_all(&problem);
+        problem_involve_all_nodes(&problem);
         if (err == ERR_NO_SPACE) {
             problem_add(scan->found, &problem);
         }
