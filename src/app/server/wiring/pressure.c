@@ -15,14 +15,14 @@
 
 /* Returns how much the counter has grown since the last log event and records a new event, or
  * returns 0 if no event is due. */
-static unsigned long long count_due_for_logging(struct pressure_log_state *report, uint64_t count,
-                                                clk_ns now)
+static unsigned long long count_due_for_logging(struct pressure_log_rate_limit *report,
+                                                uint64_t count, clk_ns now)
 {
     if (count == report->count || now < report->quiet_until) {
         return 0;
     }
     uint64_t grown = count - report->count;
-    *report = (struct pressure_log_state){.count = count, .quiet_until = now + LOG_EVERY};
+    *report = (struct pressure_log_rate_limit){.count = count, .quiet_until = now + LOG_EVERY};
     return grown;
 }
 
@@ -41,7 +41,7 @@ static void log_if_out_of_descriptors(struct pressure *pressure, uint64_t limit)
     }
 }
 
-static void on_pressure_timer(struct loop_timer *timer)
+static void log_overload_counters(struct loop_timer *timer)
 {
     struct pressure *pressure = CONTAINER_OF(timer, struct pressure, timer);
     clk_ns now = loop_now(pressure->loop);
@@ -63,14 +63,14 @@ static void on_pressure_timer(struct loop_timer *timer)
         log_event(LOG_REQUESTS_EVICTED, "count=%llu", evicted);
     }
     log_if_out_of_descriptors(pressure, limit);
-    loop_timer_set(pressure->loop, timer, now + CHECK_EVERY, on_pressure_timer);
+    loop_timer_set(pressure->loop, timer, now + CHECK_EVERY, log_overload_counters);
 }
 
 void pressure_start(struct pressure *pressure, struct loop *loop, uint32_t per_connection)
 {
     *pressure = (struct pressure){.loop = loop, .per_connection = per_connection};
     (void)fd_shares_set_limits(per_connection);
-    loop_timer_after(loop, &pressure->timer, CHECK_EVERY, on_pressure_timer);
+    loop_timer_after(loop, &pressure->timer, CHECK_EVERY, log_overload_counters);
 }
 
 void pressure_stop(struct pressure *pressure)

@@ -10,7 +10,7 @@
 #include "net/fd_share.h"
 
 /* Private state for rate-limiting one kind of log event. */
-struct pressure_log_state {
+struct pressure_log_rate_limit {
     uint64_t count; /* the counter's value at the last log event */
     clk_ns quiet_until;
 };
@@ -20,9 +20,9 @@ struct pressure {
     struct loop *loop;
     struct loop_timer timer;
     uint32_t per_connection;
-    struct pressure_log_state rejected[FD_SHARES_MAX];
-    struct pressure_log_state evicted;
-    struct pressure_log_state exhausted;
+    struct pressure_log_rate_limit rejected[FD_SHARES_MAX];
+    struct pressure_log_rate_limit evicted;
+    struct pressure_log_rate_limit exhausted;
 };
 
 /* Starts the timer. `per_connection` is the number of file descriptors that one connection needs
