@@ -285,7 +285,7 @@ static inline struct writer writer_of(struct buf *to)
 }
 
 /* Empties the buffer and returns a writer for it. */
-static inline struct writer writer_from_start(struct buf *to)
+static inline struct writer writer_of_cleared_buf(struct buf *to)
 {
     buf_clear(to);
     return writer_of(to);

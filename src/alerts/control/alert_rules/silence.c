@@ -125,7 +125,7 @@ static enum err apply_silence(void *context, const char *id, struct bytes value)
     }
     const bool is_open = open_silence_matcher(silence.matchers, &matcher, &note) == ERR_OK;
     for (size_t i = 0; is_open && i < state->alerts->count; i++) {
-        struct writer labels = writer_from_start(&state->labels);
+        struct writer labels = writer_of_cleared_buf(&state->labels);
         bool matches = false;
         write_matchable_labels(buf_bytes(&state->alerts->at[i].labels), &matcher.selector, &labels);
         const enum err err = logql_pipeline_match_stream(

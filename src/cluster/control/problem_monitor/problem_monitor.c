@@ -191,7 +191,7 @@ static void publish_list(struct problem_monitor *monitor, const struct problem_l
     mutex_lock(&monitor->lock);
     problem_list_clear(&monitor->listed);
     monitor->listed = *listed;
-    struct writer failed = writer_from_start(&monitor->failed);
+    struct writer failed = writer_of_cleared_buf(&monitor->failed);
     LIST_FOREACH (link, &monitor->sources) {
         const struct problem_source *source = CONTAINER_OF(link, struct problem_source, link);
         if (source->err != ERR_OK) {

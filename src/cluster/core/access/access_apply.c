@@ -143,7 +143,7 @@ enum err access_restore_row_encode(struct bytes key, struct bytes row, uint32_t 
 
 static enum err store_acl_state(struct apply *a, const struct access_state *state)
 {
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, ROW_VERSION);
     access_write_state(&w, state);
     write_u32(&w, state->tokens);
@@ -211,7 +211,7 @@ static enum err object_put(struct apply *a, const struct access_object *object)
 {
     uint8_t key[ACCESS_KEY_BYTES];
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, ROW_VERSION);
     write_u64(&w, object->create_index);
     write_u64(&w, object->modify_index);

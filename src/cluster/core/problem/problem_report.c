@@ -34,7 +34,7 @@ static void write_problem(struct writer *to, const struct problem *problem)
 
 void problem_report_write(const struct problem_list *found, clk_ns now, struct buf *to)
 {
-    struct writer writer = writer_from_start(to);
+    struct writer writer = writer_of_cleared_buf(to);
     size_t complete = 0;
     for (size_t i = 0; i < found->count; i++) {
         const struct problem *problem = &found->at[i];

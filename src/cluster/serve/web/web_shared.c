@@ -138,7 +138,7 @@ static struct bytes build_cache_key(const struct web_ask *request, bool takes_gz
     const struct access_holder *who = web_caller(request->http);
     struct bytes query = request->http->query.text;
     struct http_param param;
-    struct writer w = writer_from_start(&web->body_key);
+    struct writer w = writer_of_cleared_buf(&web->body_key);
     write_u8(&w,
              (uint8_t)((takes_gzip ? 1 : 0) | (web_asks(request) ? 2 : 0) | (who != NULL ? 4 : 0)));
     if (who != NULL) {

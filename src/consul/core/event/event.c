@@ -119,7 +119,7 @@ enum err event_apply(struct apply *a, uint16_t kind, struct bytes body)
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, EVENT_ROW_VERSION);
     write_u64(&w, a->index);
     encode_event(&w, &event);

@@ -69,7 +69,7 @@ enum err txn_reply_add_service(struct txn_execution *run, const struct registry_
 enum err txn_reply_add_check(struct txn_execution *run, const struct registry_check *check,
                              struct bytes node_name, struct registry_list tags)
 {
-    struct writer w = writer_from_start(&run->scratch);
+    struct writer w = writer_of_cleared_buf(&run->scratch);
     write_u32(&w, tags.count);
     write_blob(&w, tags.items);
     write_u32(&w, check->node);

@@ -56,7 +56,7 @@ enum err coordinate_apply(struct apply *a, uint16_t kind, struct bytes body)
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, err, "the coordinate's node is not in the catalog");
     }
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u64(&w, a->time_ms);
     coordinate_write(&w, &c);
     put_u32_be(key, node);

@@ -62,7 +62,7 @@ enum err external_node_record_departure(struct apply *a, uint32_t node)
                                             .id = old.id,
                                             .address = old.address,
                                             .modify_index = a->index};
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u64(&w, a->time_ms);
     TRY(w.err);
     TRY(external_node_encode(&bare, a->record));

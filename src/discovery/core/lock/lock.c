@@ -160,7 +160,7 @@ enum err lock_session_store(struct apply *a, const struct lock_session *session)
         lock_numbered_row_key(&key, LOCK_ROW_ENDING, lock_session_number(&session->id));
         err = table_put(a->txn, TABLE_LOCKS, lock_key_bytes(&key), bytes_of(NULL, 0));
     }
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     lock_session_write(&w, session);
     lock_session_row_key(&key, lock_session_number(&session->id));
     TRY(err);

@@ -202,7 +202,7 @@ static enum err put_query(struct apply *a, bool is_update, struct bytes body,
     if (err == ERR_OK) {
         err = update_query_indexes(a, &query, true);
     }
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u64(&w, old.create_index);
     write_u64(&w, a->index);
     write_raw(&w, body);

@@ -417,7 +417,7 @@ enum err catalog_apply_ap_record(struct catalog *c, const struct catalog_work *w
         if (record_id.kind == CATALOG_RECORD_INSTANCE && !record->lapsed) {
             change.who = catalog_instance_record_parse(record->value).who;
         }
-        struct writer w = writer_from_start(&c->record);
+        struct writer w = writer_of_cleared_buf(&c->record);
         write_u8(&w, record->lapsed ? 1 : 0);
         write_raw(&w, record->value);
         err = w.err;

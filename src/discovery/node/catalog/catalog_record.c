@@ -109,7 +109,7 @@ bool catalog_check_result_parse(struct bytes value, struct catalog_check_result 
 
 enum err catalog_instance_record_encode(const struct catalog_instance_record *held, struct buf *to)
 {
-    struct writer w = writer_from_start(to);
+    struct writer w = writer_of_cleared_buf(to);
     write_blob(&w, held->who);
     write_raw(&w, held->entry);
     return w.err;

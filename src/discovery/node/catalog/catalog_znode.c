@@ -300,7 +300,7 @@ static enum err schedule_dubbo_rebuild(struct catalog *c, struct bytes key,
     if (znode->who[0] == '\0' && table_get(c->a.txn, TABLE_SOURCES, key, &row) == ERR_OK) {
         return ERR_OK; /* Keep the session of a provider that exists. */
     }
-    struct writer w = writer_from_start(&c->record);
+    struct writer w = writer_of_cleared_buf(&c->record);
     write_blob(&w, bytes_of_str(znode->who));
     write_blob(&w, c->a.principal);
     write_blob(&w, znode->place.name);

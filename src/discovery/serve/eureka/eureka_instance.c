@@ -326,7 +326,7 @@ static enum err derive_eureka_metadata(const struct registry_instance *instance,
             err = registry_pair_add(ret_meta, &pair, &scratch->meta);
         }
     }
-    struct writer w = writer_from_start(&scratch->tags);
+    struct writer w = writer_of_cleared_buf(&scratch->tags);
     struct bytes tag;
     for (struct registry_list all = instance->tags; registry_tag_next(&all, &tag);) {
         write_raw(&w, scratch->tags.len > 0 ? BYTES_LITERAL(",") : BYTES_LITERAL(""));

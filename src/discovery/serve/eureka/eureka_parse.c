@@ -246,7 +246,7 @@ static void read_string_fields(struct instance_parser *r, json_t *object,
 /* Converts appGroupName to upper case in `to`, as Eureka's InstanceInfo.Builder does. */
 static enum err uppercase_app_group(struct bytes *group, struct buf *to, struct err_note *note)
 {
-    struct writer w = writer_from_start(to);
+    struct writer w = writer_of_cleared_buf(to);
     for (size_t i = 0; i < group->len; i++) {
         uint8_t c = group->data[i];
         write_u8(&w, c >= 'a' && c <= 'z' ? (uint8_t)(c - 'a' + 'A') : c);

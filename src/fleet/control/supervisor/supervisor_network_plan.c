@@ -46,7 +46,7 @@ uint32_t supervisor_ipv4_of(const struct net_addr *addr)
 static void write_single_target_entry(struct plan_builder *p, struct netplan_entry entry,
                                       struct netplan_endpoint target)
 {
-    struct writer w = writer_from_start(&p->targets);
+    struct writer w = writer_of_cleared_buf(&p->targets);
     if (target.port != 0) {
         netplan_write_target(&w, target);
     }
@@ -207,7 +207,7 @@ static struct manifest_port backend_port_at(const struct plan_builder *p, size_t
 static void write_entry_for_backends(struct plan_builder *p, struct netplan_entry entry,
                                      uint16_t number)
 {
-    struct writer w = writer_from_start(&p->targets);
+    struct writer w = writer_of_cleared_buf(&p->targets);
     for (size_t at = 0; at < p->backends.len; at += sizeof(struct service_backend)) {
         const struct service_backend *b = (const void *)(p->backends.data + at);
         const bool is_near = b->is_container && (b->at.address == p->own_address ||

@@ -112,7 +112,7 @@ enum err fleet_totals_add(struct apply *a, uint64_t plans, int services)
 enum err fleet_store_row(struct apply *a, const struct fleet_row *row)
 {
     uint8_t key[FLEET_KEY_MAX];
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, FLEET_ROW_VERSION);
     fleet_fields_write(&w, row);
     TRY(w.err);

@@ -122,7 +122,7 @@ static enum err decode_secret_row(struct bytes key, struct bytes value,
 static enum err store_secret_row(struct apply *a, const struct encrypted_secret *secret)
 {
     uint8_t key[SECRET_STORE_KEY_MAX];
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, SECRET_STORE_ROW_VERSION);
     write_varint(&w, secret->created_ms);
     write_blob(&w, secret->who);

@@ -419,7 +419,7 @@ static bool bind_port(struct router *router, struct router_port *port)
 
 static void set_port_service_name(struct router_port *port, struct bytes name)
 {
-    struct writer w = writer_from_start(&port->name);
+    struct writer w = writer_of_cleared_buf(&port->name);
     write_raw(&w, name);
 }
 
@@ -468,7 +468,7 @@ static uint16_t open_dns_port(struct router *router, bool is_udp)
 void router_relay_apply_plan(struct router *router, struct bytes plan)
 {
     struct reader r = reader_of(plan);
-    struct writer kept = writer_from_start(&router->plan);
+    struct writer kept = writer_of_cleared_buf(&router->plan);
     size_t ports = 0;
     LIST_FOREACH_ENTRY (struct router_port, port, &router->ports, link) {
         port->is_planned = false;
@@ -479,7 +479,7 @@ void router_relay_apply_plan(struct router *router, struct bytes plan)
             struct router_port *port =
                 find_or_open_port(router, is_relay ? PORT_RELAY : PORT_HELD, &entry);
             if (port != NULL) {
-                struct writer targets = writer_from_start(&port->targets);
+                struct writer targets = writer_of_cleared_buf(&port->targets);
                 write_raw(&targets, entry.targets);
                 ports++;
             } else {

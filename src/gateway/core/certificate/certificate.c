@@ -212,7 +212,7 @@ static enum err store_certificate(struct apply *a, const struct certificate *row
                 : "a cluster has at most 2048 certificates: remove some with flotilla "
                   "certificate rm");
     }
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, CERTIFICATE_ROW_VERSION);
     write_certificate(&w, row);
     TRY(w.err);

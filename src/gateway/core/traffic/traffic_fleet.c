@@ -40,7 +40,7 @@ static enum err change_fleet_route(struct apply *a, struct bytes key, struct byt
     if ((err != ERR_OK && err != ERR_NOT_FOUND) || bytes_eq(old.fields, fields)) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     if (fields.len > 0) {
         write_u8(&w, TRAFFIC_ROW_VERSION);
         write_varint(&w, old.created);

@@ -318,7 +318,7 @@ static enum err drop_first_marker(struct apply *a)
     struct reader r = reader_of(removed.markers);
     CHECK(read_next_marker(&r, &first));
     bool last = reader_left(&r) == 0;
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, MARKERS_VERSION);
     write_raw(&w, read_raw(&r, reader_left(&r)));
     TRY(w.err);

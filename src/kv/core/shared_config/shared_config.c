@@ -10,7 +10,7 @@ static enum err put_prefixes(struct apply *a, struct bytes list, struct bytes pr
 {
     struct bytes other;
     struct reader r = reader_of(list);
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
     while (shared_config_next_name(&r, &other)) {
         if (!bytes_eq(other, prefix)) {

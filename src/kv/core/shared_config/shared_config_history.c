@@ -147,7 +147,7 @@ enum err shared_config_history_add(struct apply *a, const struct shared_config_e
         }
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
     write_u64(&w, a->time_ms);
     write_u8(&w, (uint8_t)event->origin);

@@ -155,7 +155,7 @@ static enum err join_progress_get(struct table_txn *txn, struct join_progress *r
 
 static enum err join_progress_put(struct apply *a, const struct join_progress *join)
 {
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
     write_u8(&w, (uint8_t)join->keep);
     write_u8(&w, (uint8_t)join->table);

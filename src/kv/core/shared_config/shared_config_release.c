@@ -187,7 +187,7 @@ static enum err store_release(struct release_edit *edit)
 {
     struct apply *a = edit->a;
     const struct shared_config_release *release = &edit->release;
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
     write_u32(&w, release->revision);
     write_u8(&w, release->has_readers ? 1 : 0);

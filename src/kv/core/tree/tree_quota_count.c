@@ -47,7 +47,7 @@ static enum err store_count_progress(struct tree_work *w,
 {
     TREE_TEXT(key);
     key_of_count(progress->path, &key);
-    struct writer value = writer_from_start(w->a->record);
+    struct writer value = writer_of_cleared_buf(w->a->record);
     write_u64(&value, (uint64_t)progress->sum.nodes);
     write_u64(&value, (uint64_t)progress->sum.bytes);
     write_raw(&value, progress->last);

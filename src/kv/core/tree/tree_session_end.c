@@ -204,7 +204,7 @@ static enum err mark_znode_for_deletion(struct tree_work *w, uint64_t session, s
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
-    struct writer value = writer_from_start(w->a->record);
+    struct writer value = writer_of_cleared_buf(w->a->record);
     write_u8(&value, MARKED);
     write_raw(&value, buf_bytes(&w->audience));
     buf_clear(&w->audience);

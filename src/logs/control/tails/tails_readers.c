@@ -232,7 +232,7 @@ static struct tail_encoded_lines *encode_message(struct tail_encoder *encoder)
 {
     const struct search_line *lines = (const void *)encoder->lines.data;
     size_t count = encoder->lines.len / sizeof(*lines);
-    struct writer to = writer_from_start(&encoder->text);
+    struct writer to = writer_of_cleared_buf(&encoder->text);
     write_u64(&to, (uint64_t)lines[0].time);
     write_blob(&to, lines[0].stream);
     size_t first = encoder->text.len;

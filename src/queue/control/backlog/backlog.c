@@ -111,7 +111,7 @@ static enum err count_stream_backlog(void *context, struct table_txn *txn)
 static struct writer begin_backlog_message(struct backlog_service *backlogs, uint8_t what,
                                            struct bytes service)
 {
-    struct writer w = writer_from_start(&backlogs->message);
+    struct writer w = writer_of_cleared_buf(&backlogs->message);
     write_u8(&w, what);
     write_blob(&w, service);
     return w;

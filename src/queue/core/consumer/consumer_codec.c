@@ -225,7 +225,7 @@ bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
 
 enum err consumer_result_write(const struct consumer_op_outcome *outcome, struct buf *to)
 {
-    struct writer w = writer_from_start(to);
+    struct writer w = writer_of_cleared_buf(to);
     write_u8(&w, (uint8_t)outcome->verdict);
     write_varint(&w, outcome->value);
     write_varint(&w, outcome->sampled_ms);

@@ -58,7 +58,7 @@ enum err consumer_filter_index_add(struct consumer_apply_ctx *ctx, const struct 
     struct bytes filter;
     for (uint16_t place = 0; stream_filters_next(&rest, &filter); place++) {
         ctx->admin_rows += CONSUMER_WRITE_ROWS;
-        struct writer w = writer_from_start(a->record);
+        struct writer w = writer_of_cleared_buf(a->record);
         write_u8(&w, CONSUMER_ROW_VERSION);
         write_blob(&w, filter);
         write_raw(&w, consumer->config.name);

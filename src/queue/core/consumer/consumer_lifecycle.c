@@ -98,7 +98,7 @@ static enum err encode_put_continuation(struct consumer_apply_ctx *ctx,
                                         struct stream_handle *handle, struct consumer_op op,
                                         const struct start_seq_search *search)
 {
-    struct writer w = writer_from_start(ctx->a->record);
+    struct writer w = writer_of_cleared_buf(ctx->a->record);
     write_varint(&w, search->filters);
     write_varint(&w, search->none);
     write_varint(&w, search->last.found);

@@ -137,7 +137,7 @@ static void write_page_header(struct writer *w, const struct consumer_pending_pa
 
 static enum err encode_pending_page(const struct consumer_pending_page *page, struct buf *to)
 {
-    struct writer w = writer_from_start(to);
+    struct writer w = writer_of_cleared_buf(to);
     write_page_header(&w, page);
     struct consumer_unacked_msg_entry before = {.seq = page->entries[0].seq};
     for (uint32_t i = 0; i < page->count; i++) {

@@ -80,7 +80,7 @@ enum err consumer_state_get(struct table_txn *txn, uint64_t stream, struct bytes
 
 enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
 {
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, CONSUMER_ROW_VERSION);
     write_u8(&w, (uint8_t)((consumer->is_cursor ? STATE_IS_CURSOR : 0) |
                            (consumer->sender_acks ? STATE_SENDER_ACKS : 0) |
@@ -191,7 +191,7 @@ enum err consumer_totals_get(struct table_txn *txn, uint64_t stream,
 enum err consumer_totals_put(struct apply *a, uint64_t stream,
                              const struct consumer_count_and_last_id *totals)
 {
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, CONSUMER_ROW_VERSION);
     write_varint(&w, totals->count);
     write_varint(&w, totals->last_id);

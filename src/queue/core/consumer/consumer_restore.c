@@ -28,7 +28,7 @@ static enum err stage_highest_pending(struct apply *a, const struct consumer *co
                                       struct bytes name, uint64_t highest)
 {
     struct consumer_row_key key;
-    struct writer w = writer_from_start(a->record);
+    struct writer w = writer_of_cleared_buf(a->record);
     write_u64(&w, highest);
     write_raw(&w, name);
     TRY(w.err);

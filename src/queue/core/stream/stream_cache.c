@@ -32,7 +32,7 @@ static enum err flush_range_slot(struct stream_handle *handle, struct stream_cac
     }
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_row_key key;
-    struct writer w = writer_from_start(&ctx->row);
+    struct writer w = writer_of_cleared_buf(&ctx->row);
     stream_meta_page_encode(&slot->range, &w);
     slot->dirty = false;
     slot->stored = true;
@@ -337,7 +337,7 @@ static enum err flush_cached_subject(struct stream_handle *handle,
                          subject_name_key(&key, handle, cached->state.number)));
         return table_delete(txn, TABLE_STREAM_PARTS, subject_state_key(&key, handle, name));
     }
-    struct writer w = writer_from_start(&ctx->row);
+    struct writer w = writer_of_cleared_buf(&ctx->row);
     stream_subject_state_encode(&cached->state, &w);
     TRY(w.err);
     if (!was_stored) {

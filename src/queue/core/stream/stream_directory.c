@@ -266,7 +266,7 @@ static enum err load_existing_entry(struct directory_change *c, struct bytes nam
 /* Encodes the directory entry into a->record and returns it in the result's `more`. */
 static enum err set_result_entry(struct directory_change *c, const struct stream_dir_entry *entry)
 {
-    struct writer w = writer_from_start(c->a->record);
+    struct writer w = writer_of_cleared_buf(c->a->record);
     stream_dir_entry_write(&w, entry);
     c->result.value = entry->id;
     c->result.more = buf_bytes(c->a->record);

@@ -120,7 +120,7 @@ static enum err history_row_put(struct stream_handle *handle,
     struct stream_row_key key;
     uint64_t index = 0;
     TRY(last_recovery_index(ctx->a->txn, &index));
-    struct writer w = writer_from_start(&ctx->row);
+    struct writer w = writer_of_cleared_buf(&ctx->row);
     write_varint(&w, index);
     stream_history_write(&w, history);
     TRY(w.err);

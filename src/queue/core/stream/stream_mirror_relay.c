@@ -58,7 +58,7 @@ enum err stream_position_get(struct table_txn *txn, uint64_t id,
 static enum err position_put(struct stream_apply_ctx *ctx, struct bytes key,
                              const struct stream_source_copy_position *position)
 {
-    struct writer w = writer_from_start(&ctx->row);
+    struct writer w = writer_of_cleared_buf(&ctx->row);
     write_varint(&w, position->origin);
     write_varint(&w, position->sequence);
     write_varint(&w, position->lag);
@@ -200,7 +200,7 @@ static enum err report_position(struct stream_apply_ctx *ctx,
                                 const struct stream_source_copy_position *position,
                                 uint64_t skipped, struct stream_op_result *result)
 {
-    struct writer w = writer_from_start(&ctx->text);
+    struct writer w = writer_of_cleared_buf(&ctx->text);
     write_varint(&w, skipped);
     result->value = position->sequence;
     result->more = buf_bytes(&ctx->text);

@@ -485,7 +485,7 @@ enum err stream_store_message(struct stream_handle *handle, const struct stream_
         return stream_reject(ret_result, 400, STREAM_E_MESSAGE_SIZE,
                              "message size exceeds maximum allowed");
     }
-    struct writer w = writer_from_start(letter);
+    struct writer w = writer_of_cleared_buf(letter);
     stream_message_write(&w, &publish->message);
     if (w.err != ERR_OK || !stream_message_decode(buf_bytes(letter), &copy.message)) {
         return stream_reject_malformed(ret_result);

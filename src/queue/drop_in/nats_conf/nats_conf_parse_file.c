@@ -219,7 +219,7 @@ static enum err parse_quoted_string(struct conf_parser *p, bool has_escapes, str
 static enum err parse_text(struct conf_parser *p, const char *enders, bool has_escapes,
                            const char **ret_text)
 {
-    struct writer w = writer_from_start(&p->word);
+    struct writer w = writer_of_cleared_buf(&p->word);
     bool is_quoted = peek_byte(p) != 0 && strchr("\"'(", peek_byte(p)) != NULL;
     enum err err = is_quoted ? parse_quoted_string(p, has_escapes, &w) : ERR_OK;
     while (err == ERR_OK && !is_quoted && strchr(enders, peek_byte(p)) == NULL &&

@@ -50,7 +50,7 @@ static enum err append_record_batch(struct block_append_state *a, struct block *
 {
     static const uint8_t no_head[BLOCK_HEAD_BYTES];
     struct block_store *blocks = a->owner->blocks;
-    struct writer w = writer_from_start(&a->records);
+    struct writer w = writer_of_cleared_buf(&a->records);
     write_raw(&w, bytes_of(no_head, block->bytes == 0 ? sizeof(no_head) : 0));
     uint32_t offset = block->bytes + (uint32_t)a->records.len;
     const struct blocks_message *upto = a->next;

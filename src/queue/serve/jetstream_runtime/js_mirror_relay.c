@@ -244,7 +244,7 @@ static struct bytes build_source_headers(struct js_thread_state *edge, struct by
                                          struct bytes name, uint64_t sequence)
 {
     char source[STREAM_NAME_MAX + 32];
-    struct writer w = writer_from_start(&edge->scratch);
+    struct writer w = writer_of_cleared_buf(&edge->scratch);
     struct natsmsg_header_pair field;
     natsmsg_header_begin(&w, 0, "");
     for (size_t at = 0; natsmsg_header_next_field(headers, &at, &field);) {

@@ -45,7 +45,7 @@ void nats_send_info(struct nats_conn *conn)
     struct nats_thread_state *edge = conn->edge;
     char ip[NET_IP_TEXT_MAX];
     struct json_out out;
-    struct writer w = writer_from_start(&edge->line);
+    struct writer w = writer_of_cleared_buf(&edge->line);
     write_raw(&w, BYTES_LITERAL("INFO "));
     json_out_init(&out, &edge->line, false);
     json_out_object(&out);

@@ -33,7 +33,7 @@ static void write_quoted(struct writer *w, const char *before, struct bytes text
 static struct writer begin_permission_error(struct nats_conn *conn, const char *what,
                                             struct bytes subject)
 {
-    struct writer w = writer_from_start(&conn->edge->line);
+    struct writer w = writer_of_cleared_buf(&conn->edge->line);
     metric_add(&conn->edge->metrics.denied, 1);
     write_raw(&w, BYTES_LITERAL("Permissions Violation for "));
     write_quoted(&w, what, subject);
@@ -247,7 +247,7 @@ static struct bytes strip_jetstream_domain(struct nats_thread_state *edge, struc
     if (bytes_has_prefix(rest, BYTES_LITERAL("$KV."))) {
         return rest;
     }
-    struct writer w = writer_from_start(&edge->subject);
+    struct writer w = writer_of_cleared_buf(&edge->subject);
     write_raw(&w, BYTES_LITERAL("$JS.API."));
     write_raw(&w, rest);
     return buf_bytes(w.to);

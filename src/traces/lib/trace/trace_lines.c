@@ -212,7 +212,7 @@ static bool is_failed_request(const struct access_log_line *line)
 static bool join_with_spaces(struct trace_lookup *lookup, const struct bytes *parts, size_t count,
                              struct bytes *ret_text)
 {
-    struct writer to = writer_from_start(&lookup->scratch);
+    struct writer to = writer_of_cleared_buf(&lookup->scratch);
     for (size_t i = 0; i < count; i++) {
         if (parts[i].len > 0 && lookup->scratch.len > 0) {
             write_u8(&to, ' ');

@@ -63,7 +63,7 @@ static void add_json_member_filter(struct trace_lookup *lookup, struct bytes key
     static const char *const ENDS[] = {NULL, ",", "}"};
     struct buf *needle = &lookup->scratch;
     for (size_t i = 0; i < (is_string ? 1 : COUNT_OF(ENDS)); i++) {
-        struct writer to = writer_from_start(needle);
+        struct writer to = writer_of_cleared_buf(needle);
         write_quoted_string(lookup, needle, key);
         write_u8(&to, ':');
         if (ENDS[i] == NULL) {

@@ -53,7 +53,7 @@ static const char *parsed(struct bytes text)
 {
     const struct doc *root = NULL;
     struct err_note note = {{0}};
-    struct writer w = writer_from_start(&shown);
+    struct writer w = writer_of_cleared_buf(&shown);
     arena_reset(&arena);
     if (doc_parse_settings(text, &arena, &root, &note) == ERR_OK) {
         show(root, &w);

@@ -25,7 +25,7 @@ static struct traffic_table *build_table(const char *more, const char *routes)
 static void describe_outcome(const struct guard_outcome *verdict, struct buf *to)
 {
     const struct traffic_guards *guards = &verdict->guards;
-    struct writer w = writer_from_start(to);
+    struct writer w = writer_of_cleared_buf(to);
     if (guards->blocker != NULL) {
         write_raw(&w, BYTES_LITERAL("blocked"));
     } else if (guards->is_ambiguous || guards->needs_https) {

@@ -240,7 +240,7 @@ static void lines_are_read_with_lengths_of_one_two_and_three_bytes(void **state)
     for (size_t i = 0; i < COUNT(sizes) * COUNT(sizes); i++) {
         const size_t text_bytes = sizes[i / COUNT(sizes)];
         const size_t metadata_bytes = sizes[i % COUNT(sizes)];
-        struct writer to = writer_from_start(&encoded);
+        struct writer to = writer_of_cleared_buf(&encoded);
         write_u64(&to, i);
         write_blob(&to, bytes_of(zeros, text_bytes));
         write_blob(&to, bytes_of(zeros, metadata_bytes));
