@@ -168,10 +168,10 @@ static void publish_clocks(struct cluster_clock *self)
 {
     const struct cluster_clock_sync *clocks = &self->clocks;
     clk_publish_cluster_offsets(
-        &(struct clk_cluster_offsets){.wall_base = clocks->wall_base,
-                                      .cluster_base = clocks->cluster_base,
-                                      .offset_ms = clocks->offset_ms,
-                                      .meta_lead_ms = clocks_group_lead_ms(clocks, META_GROUP)});
+        &(struct clk_agreed_clock_bases){.wall_base = clocks->wall_base,
+                                         .cluster_base = clocks->cluster_base,
+                                         .offset_ms = clocks->offset_ms,
+                                         .meta_lead_ms = clocks_group_lead_ms(clocks, META_GROUP)});
     atomic_store(&self->has_leads, clocks->lead_count > 0);
     atomic_store(&self->is_usable, clocks_are_usable(clocks));
 }
