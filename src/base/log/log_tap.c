@@ -33,7 +33,7 @@ static void update_min_tap_level(void)
     atomic_store_explicit(&min_tap_level, least, memory_order_relaxed);
 }
 
-enum err log_tap_open(struct log_tap *tap, enum log_level least)
+enum err log_tap_open(struct log_subscription *tap, enum log_level least)
 {
     CHECK((unsigned)least < LOG_LEVEL_COUNT);
     (void)pthread_mutex_lock(&taps.lock);
@@ -44,13 +44,13 @@ enum err log_tap_open(struct log_tap *tap, enum log_level least)
         }
         taps.by_level[least]++;
         update_min_tap_level();
-        *tap = (struct log_tap){.least = least, .next = taps.given};
+        *tap = (struct log_subscription){.least = least, .next = taps.given};
     }
     (void)pthread_mutex_unlock(&taps.lock);
     return has_free_slot ? ERR_OK : ERR_FULL;
 }
 
-void log_tap_close(struct log_tap *tap)
+void log_tap_close(struct log_subscription *tap)
 {
     (void)pthread_mutex_lock(&taps.lock);
     CHECK(taps.by_level[tap->least] > 0);
@@ -63,7 +63,7 @@ void log_tap_close(struct log_tap *tap)
     (void)pthread_mutex_unlock(&taps.lock);
 }
 
-struct bytes log_tap_read_line(struct log_tap *tap, char dest[LOG_LINE_MAX])
+struct bytes log_tap_read_line(struct log_subscription *tap, char dest[LOG_LINE_MAX])
 {
     size_t len = 0;
     (void)pthread_mutex_lock(&taps.lock);

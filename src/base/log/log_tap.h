@@ -14,7 +14,7 @@ enum {
     LOG_TAPS_MAX = 16
 };
 
-struct log_tap {
+struct log_subscription {
     enum log_level least;
     uint64_t next;   /* sequence number of the next line to read */
     uint64_t missed; /* number of lines overwritten before they were read; the reader resets it */
@@ -22,11 +22,11 @@ struct log_tap {
 
 /* Opens a tap that receives the lines of level `least` or higher that are logged from now on.
  * Returns ERR_FULL if LOG_TAPS_MAX taps are already open. */
-ERR_CHECKED enum err log_tap_open(struct log_tap *tap, enum log_level least);
-void log_tap_close(struct log_tap *tap);
+ERR_CHECKED enum err log_tap_open(struct log_subscription *tap, enum log_level least);
+void log_tap_close(struct log_subscription *tap);
 /* Copies the tap's next line, including its line feed, into `dest` and returns it. Returns an empty
  * slice if no line is available. */
-struct bytes log_tap_read_line(struct log_tap *tap, char dest[LOG_LINE_MAX]);
+struct bytes log_tap_read_line(struct log_subscription *tap, char dest[LOG_LINE_MAX]);
 
 /* Sets a callback that receives each line written to the log file, including its line feed. The
  * callback runs on the logging thread with a lock held, so it must not log. Pass NULL to remove the

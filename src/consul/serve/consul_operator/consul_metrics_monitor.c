@@ -223,7 +223,7 @@ void consul_agent_metrics(const struct web_ask *request)
 struct log_monitor {
     struct web_op op; /* must be the first member */
     struct web_ask request;
-    struct log_tap tap;
+    struct log_subscription tap;
     struct loop_timer timer;
     struct buf line; /* the line that has not been sent to the client yet */
     bool as_json;
