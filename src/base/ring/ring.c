@@ -17,13 +17,13 @@ void ring_init(struct spsc_byte_ring *ring, size_t capacity)
     *ring = (struct spsc_byte_ring){.data = mem_alloc_aligned(64, capacity), .mask = capacity - 1};
 }
 
-void ring_done(struct spsc_byte_ring *ring)
+void ring_free_buffer(struct spsc_byte_ring *ring)
 {
     mem_free(ring->data);
     ring->data = NULL;
 }
 
-size_t ring_record_max(const struct spsc_byte_ring *ring)
+size_t ring_max_record_size(const struct spsc_byte_ring *ring)
 {
     return (ring->mask + 1) / 2 - RECORD_HEAD;
 }
@@ -38,19 +38,19 @@ static bool has_free_bytes(const struct spsc_byte_ring *ring, size_t need)
     return ring->write + need - ring->head_copy <= ring->mask + 1;
 }
 
-void ring_mark_blocked(struct spsc_byte_ring *ring)
+void ring_mark_producer_blocked(struct spsc_byte_ring *ring)
 {
     atomic_store(&ring->producer_blocked, true);
 }
 
-bool ring_is_blocked(const struct spsc_byte_ring *ring)
+bool ring_is_producer_blocked(const struct spsc_byte_ring *ring)
 {
     return atomic_load(&ring->producer_blocked);
 }
 
 /* Returns whether `need` bytes are free, and sets the `producer_blocked` flag if not. The final
- * check and the consumer's ring_release use sequentially consistent atomics, so either the producer
- * sees the freed space or the consumer sees the flag. */
+ * check and the consumer's ring_release_consumed_records use sequentially consistent atomics, so
+ * either the producer sees the freed space or the consumer sees the flag. */
 static bool check_free_space(struct spsc_byte_ring *ring, size_t need)
 {
     if (has_free_bytes(ring, need)) {
@@ -60,14 +60,14 @@ static bool check_free_space(struct spsc_byte_ring *ring, size_t need)
     if (has_free_bytes(ring, need)) {
         return true;
     }
-    ring_mark_blocked(ring);
+    ring_mark_producer_blocked(ring);
     ring->head_copy = atomic_load(&ring->head);
     return has_free_bytes(ring, need);
 }
 
 uint8_t *ring_reserve(struct spsc_byte_ring *ring, size_t len)
 {
-    CHECK(len <= ring_record_max(ring));
+    CHECK(len <= ring_max_record_size(ring));
     size_t need = padded_record_size(len);
     size_t at = ring->write & ring->mask;
     size_t rest = ring->mask + 1 - at;
@@ -113,7 +113,7 @@ bool ring_next(struct spsc_byte_ring *ring, struct bytes *ret_record)
     return true;
 }
 
-bool ring_release(struct spsc_byte_ring *ring)
+bool ring_release_consumed_records(struct spsc_byte_ring *ring)
 {
     if (atomic_load_explicit(&ring->head, memory_order_relaxed) == ring->read) {
         return false;

@@ -50,9 +50,9 @@ static void records_come_out_whole_and_in_order(void **state)
             check_record(record, taken++);
         }
         assert_int_equal(taken, put_count);
-        assert_true(ring_release(&ring)); /* the last put was refused */
+        assert_true(ring_release_consumed_records(&ring)); /* the last put was refused */
     }
-    ring_done(&ring);
+    ring_free_buffer(&ring);
 }
 
 static void unpublished_records_are_invisible(void **state)
@@ -68,8 +68,8 @@ static void unpublished_records_are_invisible(void **state)
     assert_false(ring_publish(&ring));
     assert_true(ring_next(&ring, &record));
     assert_false(ring_next(&ring, &record));
-    assert_false(ring_release(&ring)); /* nobody was refused */
-    ring_done(&ring);
+    assert_false(ring_release_consumed_records(&ring)); /* nobody was refused */
+    ring_free_buffer(&ring);
 }
 
 static void the_longest_record_fits_wherever_the_end_is(void **state)
@@ -79,14 +79,14 @@ static void the_longest_record_fits_wherever_the_end_is(void **state)
     struct bytes record;
     ring_init(&ring, 128);
     for (int round = 0; round < 100; round++) {
-        size_t len = round % 2 == 0 ? ring_record_max(&ring) : (size_t)round % 24;
+        size_t len = round % 2 == 0 ? ring_max_record_size(&ring) : (size_t)round % 24;
         assert_non_null(ring_reserve(&ring, len));
         assert_true(ring_publish(&ring));
         assert_true(ring_next(&ring, &record));
         assert_int_equal(record.len, len);
-        (void)ring_release(&ring);
+        (void)ring_release_consumed_records(&ring);
     }
-    ring_done(&ring);
+    ring_free_buffer(&ring);
 }
 
 static void space_is_reused_only_after_release(void **state)
@@ -101,11 +101,11 @@ static void space_is_reused_only_after_release(void **state)
     assert_true(ring_publish(&ring));
     assert_true(ring_next(&ring, &record));
     assert_null(ring_reserve(&ring, 0));
-    assert_true(ring_release(&ring));
-    assert_false(ring_release(&ring));
+    assert_true(ring_release_consumed_records(&ring));
+    assert_false(ring_release_consumed_records(&ring));
     assert_non_null(ring_reserve(&ring, 24));
     assert_null(ring_reserve(&ring, 0));
-    ring_done(&ring);
+    ring_free_buffer(&ring);
 }
 
 static void *produce(void *argument)
@@ -136,11 +136,11 @@ static void two_threads_hand_over_every_record_once_and_in_order(void **state)
         while (ring_next(&ring, &record)) {
             check_record(record, i++);
         }
-        (void)ring_release(&ring);
+        (void)ring_release_consumed_records(&ring);
         sched_yield();
     }
     assert_int_equal(pthread_join(producer, NULL), 0);
-    ring_done(&ring);
+    ring_free_buffer(&ring);
 }
 
 /* Sleeps when it was refused, until the other one says that there is room. */
@@ -175,7 +175,7 @@ static void a_blocked_producer_is_always_notified(void **state)
         struct bytes record;
         if (ring_next(&sleeper.ring, &record)) {
             check_record(record, i++);
-            if (ring_release(&sleeper.ring)) {
+            if (ring_release_consumed_records(&sleeper.ring)) {
                 atomic_store(&sleeper.notified, true);
             }
         } else {
@@ -183,7 +183,7 @@ static void a_blocked_producer_is_always_notified(void **state)
         }
     }
     assert_int_equal(pthread_join(producer, NULL), 0);
-    ring_done(&sleeper.ring);
+    ring_free_buffer(&sleeper.ring);
 }
 
 int main(void)

@@ -109,7 +109,7 @@ static enum err put_heap_message(struct lanes *lanes, uint32_t edge,
 {
     struct lanes_ring *to = get_or_create_ring(lanes, edge);
     if (atomic_load(&to->heap_bytes) > LANES_HEAP_BYTES_MAX) {
-        ring_mark_blocked(&to->ring);
+        ring_mark_producer_blocked(&to->ring);
         if (atomic_load(&to->heap_bytes) > LANES_HEAP_BYTES_MAX) {
             return ERR_FULL;
         }
@@ -260,7 +260,7 @@ static void read_ring(struct lanes *lanes, struct lanes_ring *from, const struct
     if (count == LANES_READ_MAX) {
         lanes_schedule_turn(lanes);
     }
-    if (ring_release(&from->ring)) {
+    if (ring_release_consumed_records(&from->ring)) {
         loop_wake(sender->cfg.loop);
     }
 }
@@ -310,7 +310,7 @@ void lanes_notify_connected(struct lanes *lanes, raft_node_id node)
 static void notify_if_writable(struct lanes *lanes, uint32_t edge)
 {
     uint32_t kinds = lanes->refused[edge];
-    if (kinds != 0 && !ring_is_blocked(&get_or_create_ring(lanes, edge)->ring)) {
+    if (kinds != 0 && !ring_is_producer_blocked(&get_or_create_ring(lanes, edge)->ring)) {
         lanes->refused[edge] = 0;
         lanes_notify_writable(lanes, lanes->cfg.node, kinds);
     }
@@ -404,7 +404,7 @@ static void free_ring(struct lanes_ring *ring)
             mem_free(heap_body.data);
         }
     }
-    ring_done(&ring->ring);
+    ring_free_buffer(&ring->ring);
     mem_free(ring);
 }
 
