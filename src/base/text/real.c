@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum err real_parse(struct bytes text, double *ret_value)
+enum err real_parse_double(struct bytes text, double *ret_value)
 {
     char copy[REAL_PARSED_MAX];
     if (text.len == 0 || text.data[0] <= ' ' || bytes_to_cstr(text, copy, sizeof(copy)) != ERR_OK) {

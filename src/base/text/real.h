@@ -11,7 +11,7 @@ enum {
 
 /* Parses the whole text as strtod does: "1.5", "-2e-3", "NaN", "Infinity". Returns ERR_BAD_INPUT if
  * the text is malformed or has REAL_PARSED_MAX bytes or more. */
-ERR_CHECKED enum err real_parse(struct bytes text, double *ret_value);
+ERR_CHECKED enum err real_parse_double(struct bytes text, double *ret_value);
 /* Formats `value` with no more digits than are needed to parse back to the same value: "0.1",
  * "1e+21", or "NaN", "+Inf", "-Inf". The result points into `dest` or is a static string. */
 struct bytes real_format(double value, char dest[REAL_TEXT_MAX]);

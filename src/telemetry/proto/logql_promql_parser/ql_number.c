@@ -64,7 +64,7 @@ static bool read_unsigned_number(struct bytes text, double *ret_number)
         return true;
     }
     double number = 0;
-    if (real_parse(text, &number) != ERR_OK || isinf(number)) {
+    if (real_parse_double(text, &number) != ERR_OK || isinf(number)) {
         return false;
     }
     *ret_number = number;

@@ -214,7 +214,7 @@ static bool translate_id(struct writer *out, enum otlp_protobuf_tag tag, struct 
 static bool read_otlp_double(struct bytes text, struct protobuf_field *field)
 {
     double value = 0;
-    const bool is_one = real_parse(text, &value) == ERR_OK;
+    const bool is_one = real_parse_double(text, &value) == ERR_OK;
     memcpy(&field->number, &value, sizeof(value));
     return is_one;
 }

@@ -53,7 +53,7 @@ static uint64_t read_microseconds(struct json_scan *scan)
     if (text_parse_u64(text, &whole) == ERR_OK && whole <= INT64_MAX) {
         return whole;
     }
-    if (real_parse(text, &real) == ERR_OK && real >= 0 && real < 0x1p63) {
+    if (real_parse_double(text, &real) == ERR_OK && real >= 0 && real < 0x1p63) {
         return (uint64_t)real;
     }
     json_scan_fail(scan);
