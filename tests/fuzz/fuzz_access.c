@@ -35,8 +35,8 @@ static bool rule_matches(const struct access_rule *rule, enum access_resource re
         return false;
     }
     struct bytes begin = bytes_of(name.data, rule->name.len);
-    return access_has_no_case(resource) ? bytes_eq_nocase(begin, rule->name)
-                                        : bytes_eq(begin, rule->name);
+    return access_resource_ignores_case(resource) ? bytes_eq_nocase(begin, rule->name)
+                                                  : bytes_eq(begin, rule->name);
 }
 
 static bool has_precedence(const struct access_rule *a, const struct access_rule *b)
@@ -62,7 +62,7 @@ static bool may_by_linear_scan(const struct rules *rules, enum access_resource r
 
 static void compare_with_linear_scan(const struct rules *rules, const struct access_table *table)
 {
-    const struct access_holder *who = access_anonymous(table);
+    const struct access_holder *who = access_anonymous_token(table);
     for (size_t i = 0; i < rules->count; i++) {
         struct bytes name = rules->list[i].name;
         for (size_t len = name.len; len + 2 > name.len && len <= name.len; len--) {
@@ -140,7 +140,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     arena_init(&arena, 4096, 4 * ACCESS_RULES_MAX);
-    enum err err = access_rules_read(text, &arena, collect_rule, &rules, &note);
+    enum err err = access_rules_parse(text, &arena, collect_rule, &rules, &note);
     CHECK(err == ERR_OK || err == ERR_FULL || note.text[0] != '\0');
     if (err == ERR_OK) {
         check_anonymous_policy(&rules, text);

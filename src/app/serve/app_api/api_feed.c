@@ -172,7 +172,7 @@ static topic_set allowed_topics(const struct feed_poll *poll)
     for (int i = 0; i < TOPIC_COUNT; i++) {
         const enum access_resource resource = FEED_TOPICS[i].resource;
         if ((poll->requested & TOPIC_BIT(i)) != 0 &&
-            (access_has_names(resource)
+            (access_resource_has_names(resource)
                  ? web_allows_whole_prefix(&poll->request, resource, ACCESS_READ, all)
                  : web_may(&poll->request, resource, ACCESS_READ, all))) {
             allowed |= TOPIC_BIT(i);

@@ -81,7 +81,7 @@ static void schedule_catch_up(struct token_cache *c)
 static void enforce_acl_requirements(struct token_cache *c)
 {
     if ((c->demand.has_first && !c->has_tokens) || needs_default_deny(c)) {
-        c->table = access_table_lock_down(c->table);
+        c->table = access_table_deny_by_default(c->table);
     }
     if (c->has_tokens && needs_default_deny(c)) {
         schedule_catch_up(c);
@@ -103,7 +103,7 @@ static bool rebuild_acl_table(struct token_cache *c, const struct node_snapshot 
     c->table = table;
     c->has_tokens = access_is_on(table);
     c->has_denied = c->has_denied || (c->is_confirmed && c->has_tokens &&
-                                      !access_allows_rest(access_anonymous(table)));
+                                      !access_allows_rest(access_anonymous_token(table)));
     enforce_acl_requirements(c);
     c->generation++;
     c->notified_index = snapshot->index >= c->notified_index ? 0 : c->notified_index;
@@ -218,7 +218,7 @@ static void propose_default_deny(struct token_cache *c, struct table_txn *txn)
     c->denial.done = on_default_deny_applied;
     buf_init(&body, DENIAL_MAX);
     c->proposes =
-        access_set_encode(&state, &body) == ERR_OK &&
+        access_set_state_encode(&state, &body) == ERR_OK &&
         node_propose(c->edge, &who, ACCESS_CMD_SET, buf_bytes(&body), &c->denial) == ERR_OK;
     buf_done(&body);
 }

@@ -47,7 +47,7 @@ bool access_grant_next(struct bytes *grants, struct access_grant *ret_grant)
     return reader_ok(&r);
 }
 
-bool access_datacenter_next(struct bytes *grants, struct bytes *ret_datacenter)
+bool access_next_datacenter_restriction(struct bytes *grants, struct bytes *ret_datacenter)
 {
     struct bytes left = *grants;
     struct access_grant grant;
@@ -74,7 +74,8 @@ static bool datacenter_matches(struct bytes place, const char *datacenter)
 bool access_applies_in_datacenter(struct bytes grants, const char *datacenter)
 {
     bool is_limited = false;
-    for (struct bytes place; access_datacenter_next(&grants, &place); is_limited = true) {
+    for (struct bytes place; access_next_datacenter_restriction(&grants, &place);
+         is_limited = true) {
         if (datacenter_matches(place, datacenter)) {
             return true;
         }
@@ -84,8 +85,8 @@ bool access_applies_in_datacenter(struct bytes grants, const char *datacenter)
 
 /* ---- objects --------------------------------------------------------------------------------- */
 
-struct bytes access_key(enum access_object_kind kind, const struct access_id *id,
-                        uint8_t dest[ACCESS_KEY_BYTES])
+struct bytes access_object_row_key(enum access_object_kind kind, const struct access_id *id,
+                                   uint8_t dest[ACCESS_KEY_BYTES])
 {
     dest[0] = (uint8_t)kind;
     memcpy(dest + 1, id->bytes, sizeof(id->bytes));
@@ -104,7 +105,7 @@ void access_write_fields(struct writer *w, const struct access_object *object)
     write_u64(w, object->expires_ms);
 }
 
-static size_t rules_max(uint32_t level)
+static size_t max_rules_bytes_at_level(uint32_t level)
 {
     return level >= LEVEL_FOURTH ? ACCESS_RULES_MAX : ACCESS_RELEASED_RULES_MAX;
 }
@@ -121,7 +122,7 @@ bool access_read_fields(struct reader *r, uint32_t level, struct access_object *
         (size_t)(ACCESS_GRANTS_MAX - grants_max(level)) * (ACCESS_NAME_MAX + 3);
     object->name = read_blob(r, ACCESS_NAME_MAX);
     object->description = read_blob(r, ACCESS_TEXT_MAX);
-    object->rules = read_blob(r, rules_max(level));
+    object->rules = read_blob(r, max_rules_bytes_at_level(level));
     object->grants = read_blob(r, grants_bytes_max);
     struct bytes secret = read_raw(r, sizeof(object->secret));
     object->local = read_u8(r) != 0;
@@ -193,7 +194,7 @@ const char *access_validate_at_level(const struct access_object *object, uint32_
     if (!access_name_ok(object->name)) {
         return "a name has letters, digits, - and _, at most 256";
     }
-    if (object->rules.len > rules_max(level)) {
+    if (object->rules.len > max_rules_bytes_at_level(level)) {
         return "the rules are too long: the limit is 524288 bytes";
     }
     return validate_grants(object->grants, level);
@@ -259,7 +260,7 @@ enum err access_row_decode(struct bytes key, struct bytes row, struct access_obj
     return ERR_OK;
 }
 
-enum err access_reply_decode(struct bytes reply, struct access_object *ret_object)
+enum err access_decode_object_from_reply(struct bytes reply, struct access_object *ret_object)
 {
     return reply.len < ACCESS_KEY_BYTES
                ? ERR_CORRUPT
@@ -272,7 +273,7 @@ enum err access_get(struct table_txn *txn, enum access_object_kind kind, const s
 {
     uint8_t bytes[ACCESS_KEY_BYTES];
     struct bytes row;
-    struct bytes key = access_key(kind, id, bytes);
+    struct bytes key = access_object_row_key(kind, id, bytes);
     TRY(table_get(txn, TABLE_ACCESS, key, &row));
     return access_row_decode(key, row, ret_object);
 }
@@ -313,8 +314,8 @@ static enum err match_object_name(void *context, const struct access_object *obj
     return ERR_EXISTS;
 }
 
-enum err access_find(struct table_txn *txn, enum access_object_kind kind, struct bytes name,
-                     struct access_object *ret_object)
+enum err access_find_by_name(struct table_txn *txn, enum access_object_kind kind, struct bytes name,
+                             struct access_object *ret_object)
 {
     struct name_search search = {.name = name};
     enum err err = access_each(txn, kind, match_object_name, &search);

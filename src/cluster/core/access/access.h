@@ -119,7 +119,7 @@ bool access_grant_next(struct bytes *grants, struct access_grant *ret_grant);
 
 /* If the list's first grant is ACCESS_GRANT_ONLY_IN, removes it, stores its data center in
  * *ret_datacenter and returns true. */
-bool access_datacenter_next(struct bytes *grants, struct bytes *ret_datacenter);
+bool access_next_datacenter_restriction(struct bytes *grants, struct bytes *ret_datacenter);
 /* True if the list does not start with ACCESS_GRANT_ONLY_IN grants, or if one of those leading
  * grants names `datacenter`. */
 bool access_applies_in_datacenter(struct bytes grants, const char *datacenter);
@@ -160,15 +160,15 @@ enum access_put_mode {
 /* Encodes the body of ACCESS_CMD_PUT; the object's indices are ignored. The command can be rejected
  * with ERR_BAD_INPUT, ERR_EXISTS, ERR_NOT_FOUND (also if a referenced policy, role or auth method
  * is missing), ERR_FULL (too many objects) or ERR_DENIED (ACCESS_MANAGEMENT cannot be changed).
- * PUT, LOGIN and BEGIN reply with the stored row; see access_reply_decode. */
+ * PUT, LOGIN and BEGIN reply with the stored row; see access_decode_object_from_reply. */
 ERR_CHECKED enum err access_put_encode(enum access_put_mode mode,
                                        const struct access_object *object, struct buf *to);
 /* Adapts an encoded PUT or LOGIN to the cluster's feature level. From LEVEL_FOURTH on, the command
  * gets the current limits. Below it, returns ERR_TOO_LARGE with a note if the object needs them. */
-ERR_CHECKED enum err access_command_at_level(struct buf *body, uint32_t level,
-                                             struct err_note *note);
+ERR_CHECKED enum err access_fit_command_to_feature_level(struct buf *body, uint32_t level,
+                                                         struct err_note *note);
 /* Returns how many objects of this kind a cluster at this feature level can have. */
-uint32_t access_count_max(enum access_object_kind kind, uint32_t level);
+uint32_t access_max_objects_of_kind(enum access_object_kind kind, uint32_t level);
 /* Encodes a login, which creates a token as ACCESS_CREATE does. The command succeeds only if the
  * auth method still has the modify index `method_index` (else ERR_CONFLICT) and there are fewer
  * than ACCESS_LOGINS_UP_TO tokens. `token` must be valid according to access_validate. */
@@ -200,7 +200,7 @@ ERR_CHECKED enum err access_begin_encode(const struct access_object *token, bool
                                          uint64_t proof, struct buf *to);
 /* Encodes a command that stores `state`, except for the counts. It is used to change `allow`, and
  * by a restore to set the other fields too. */
-ERR_CHECKED enum err access_set_encode(const struct access_state *state, struct buf *to);
+ERR_CHECKED enum err access_set_state_encode(const struct access_state *state, struct buf *to);
 
 /* Encodes the command that recreates a backup's row during a restore. `named` counts the backup's
  * policies and roles so far, and starts with zeros. Sets *ret_kind to 0 if no
@@ -224,13 +224,14 @@ ERR_CHECKED enum err access_state_get(struct table_txn *txn, struct access_state
 ERR_CHECKED enum err access_row_decode(struct bytes key, struct bytes row,
                                        struct access_object *ret_object);
 /* Decodes the reply of a BEGIN or PUT command, which is the key followed by the row. */
-ERR_CHECKED enum err access_reply_decode(struct bytes reply, struct access_object *ret_object);
+ERR_CHECKED enum err access_decode_object_from_reply(struct bytes reply,
+                                                     struct access_object *ret_object);
 /* Reads an object by id, or returns ERR_NOT_FOUND. Slices are borrowed from the transaction. */
 ERR_CHECKED enum err access_get(struct table_txn *txn, enum access_object_kind kind,
                                 const struct access_id *id, struct access_object *ret_object);
 /* Finds a policy, role or auth method by name, ignoring case. */
-ERR_CHECKED enum err access_find(struct table_txn *txn, enum access_object_kind kind,
-                                 struct bytes name, struct access_object *ret_object);
+ERR_CHECKED enum err access_find_by_name(struct table_txn *txn, enum access_object_kind kind,
+                                         struct bytes name, struct access_object *ret_object);
 typedef enum err access_visit_fn(void *context, const struct access_object *object);
 /* Calls `visit` for each object of this kind, in order of id. The scan is incremental if the
  * transaction has a table_mark for TABLE_ACCESS. */

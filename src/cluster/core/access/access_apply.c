@@ -41,7 +41,8 @@ static uint8_t command_version_for(const struct access_object *object)
     return fits ? APPLY_BODY_VERSION : LEVEL_FOURTH;
 }
 
-enum err access_command_at_level(struct buf *body, uint32_t level, struct err_note *note)
+enum err access_fit_command_to_feature_level(struct buf *body, uint32_t level,
+                                             struct err_note *note)
 {
     CHECK(body->len > 0);
     if (level >= LEVEL_FOURTH) {
@@ -105,7 +106,7 @@ enum err access_begin_encode(const struct access_object *token, bool allow, uint
     return w.err;
 }
 
-enum err access_set_encode(const struct access_state *state, struct buf *to)
+enum err access_set_state_encode(const struct access_state *state, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     access_write_state(&w, state);
@@ -121,7 +122,7 @@ enum err access_restore_row_encode(struct bytes key, struct bytes row, uint32_t 
         struct reader r = reader_of(row);
         *ret_kind = ACCESS_CMD_SET;
         return read_u8(&r) == ROW_VERSION && access_read_state(&r, &state)
-                   ? access_set_encode(&state, to)
+                   ? access_set_state_encode(&state, to)
                    : ERR_CORRUPT;
     }
     if (key.len == ACCESS_HASH_KEY_BYTES && key.data[0] == 'h') {
@@ -153,7 +154,7 @@ static enum err store_acl_state(struct apply *a, const struct access_state *stat
     return apply_put(a, TABLE_ACCESS, ACCESS_STATE_KEY, buf_bytes(a->record));
 }
 
-uint32_t access_count_max(enum access_object_kind kind, uint32_t level)
+uint32_t access_max_objects_of_kind(enum access_object_kind kind, uint32_t level)
 {
     switch (kind) {
     case ACCESS_TOKEN:
@@ -222,7 +223,7 @@ static enum err object_put(struct apply *a, const struct access_object *object)
                       bytes_of(object->id.bytes, sizeof(object->id.bytes))));
     }
     TRY(apply_area_bump(a, APPLY_AREA_ACCESS));
-    return apply_put(a, TABLE_ACCESS, access_key(object->kind, &object->id, key),
+    return apply_put(a, TABLE_ACCESS, access_object_row_key(object->kind, &object->id, key),
                      buf_bytes(a->record));
 }
 
@@ -232,7 +233,7 @@ static enum err write_object_reply(struct apply *a, const struct access_object *
 {
     uint8_t key[ACCESS_KEY_BYTES];
     struct writer w = writer_of(a->reply);
-    write_raw(&w, access_key(object->kind, &object->id, key));
+    write_raw(&w, access_object_row_key(object->kind, &object->id, key));
     write_raw(&w, buf_bytes(a->record));
     return w.err;
 }
@@ -260,8 +261,8 @@ static enum err resolve_grant_names(struct acl_put_command *put, struct buf *to,
     while (access_grant_next(&left, &grant)) {
         bool of_role = grant.kind == ACCESS_GRANT_ROLE_BY_NAME;
         if (of_role || grant.kind == ACCESS_GRANT_POLICY_BY_NAME) {
-            enum err err =
-                access_find(put->a->txn, of_role ? ACCESS_ROLE : ACCESS_POLICY, grant.text, &found);
+            enum err err = access_find_by_name(put->a->txn, of_role ? ACCESS_ROLE : ACCESS_POLICY,
+                                               grant.text, &found);
             if (err == ERR_NOT_FOUND) {
                 *ret_ok = false;
                 return apply_refuse_about(put->a, ERR_NOT_FOUND,
@@ -295,7 +296,7 @@ static enum err check_duplicate(const struct acl_put_command *put, const char **
     }
     enum err err = object->kind == ACCESS_BINDING
                        ? ERR_NOT_FOUND
-                       : access_find(put->a->txn, object->kind, object->name, &duplicate);
+                       : access_find_by_name(put->a->txn, object->kind, object->name, &duplicate);
     *ret_fault = err == ERR_OK && !access_id_eq(&duplicate.id, &object->id)
                      ? "one of this name is there already"
                      : NULL;
@@ -351,7 +352,7 @@ static enum err store_object(struct acl_put_command *put)
         count = &counted;
         TRY(access_each(a->txn, put->object->kind, count_object, count));
     }
-    if (!put->exists && *count >= access_count_max(put->object->kind, put->version)) {
+    if (!put->exists && *count >= access_max_objects_of_kind(put->object->kind, put->version)) {
         return apply_refuse(a, ERR_FULL, "there are as many as there can be: remove some first");
     }
     a->result->value = 1;
@@ -379,7 +380,7 @@ static enum err check_and_store_object(struct acl_put_command *put)
     }
     if (put->mode == ACCESS_CREATE && belongs_to_auth_method(put->object)) {
         struct access_object method;
-        err = access_find(put->a->txn, ACCESS_METHOD, put->object->name, &method);
+        err = access_find_by_name(put->a->txn, ACCESS_METHOD, put->object->name, &method);
         if (err == ERR_NOT_FOUND) {
             return apply_refuse_about(put->a, err, "No such ACL auth method", put->object->name);
         }
@@ -418,7 +419,7 @@ static enum err apply_login(struct apply *a, struct access_object *token, uint64
     struct access_state state;
     enum err err = access_state_get(a->txn, &state);
     if (err == ERR_OK) {
-        err = access_find(a->txn, ACCESS_METHOD, token->name, &method);
+        err = access_find_by_name(a->txn, ACCESS_METHOD, token->name, &method);
     }
     if (err == ERR_NOT_FOUND || (err == ERR_OK && method.modify_index != method_index)) {
         return apply_refuse(a, ERR_CONFLICT,
@@ -440,7 +441,7 @@ struct auth_method_removal {
     uint32_t tokens; /* number of tokens that remain */
 };
 
-static enum err remove_if_of_method(void *context, const struct access_object *object)
+static enum err remove_if_of_auth_method(void *context, const struct access_object *object)
 {
     struct auth_method_removal *cascade = context;
     uint8_t key[ACCESS_KEY_BYTES];
@@ -449,7 +450,8 @@ static enum err remove_if_of_method(void *context, const struct access_object *o
         cascade->tokens += object->kind == ACCESS_TOKEN ? 1 : 0;
         return ERR_OK;
     }
-    TRY(table_delete(cascade->txn, TABLE_ACCESS, access_key(object->kind, &object->id, key)));
+    TRY(table_delete(cascade->txn, TABLE_ACCESS,
+                     access_object_row_key(object->kind, &object->id, key)));
     return has_secret(object)
                ? table_delete(cascade->txn, TABLE_ACCESS, secret_index_key(object->secret, hash))
                : ERR_OK;
@@ -461,9 +463,9 @@ static enum err remove_method_dependents(struct apply *a, struct bytes method,
     static const uint8_t kinds[] = {ACCESS_BINDING, ACCESS_TOKEN};
     struct auth_method_removal cascade = {.txn = a->txn, .name_len = method.len};
     memcpy(cascade.name, method.data, method.len);
-    enum err err = access_each(a->txn, ACCESS_BINDING, remove_if_of_method, &cascade);
+    enum err err = access_each(a->txn, ACCESS_BINDING, remove_if_of_auth_method, &cascade);
     if (err == ERR_OK) {
-        err = access_each(a->txn, ACCESS_TOKEN, remove_if_of_method, &cascade);
+        err = access_each(a->txn, ACCESS_TOKEN, remove_if_of_auth_method, &cascade);
     }
     state->tokens = cascade.tokens;
     for (size_t i = 0; i < sizeof(kinds); i++) {
@@ -496,7 +498,7 @@ static enum err remove_object(struct apply *a, enum access_object_kind kind,
     if (has_secret(&old)) {
         TRY(table_delete(a->txn, TABLE_ACCESS, secret_index_key(old.secret, hash)));
     }
-    TRY(apply_delete(a, TABLE_ACCESS, access_key(kind, id, key)));
+    TRY(apply_delete(a, TABLE_ACCESS, access_object_row_key(kind, id, key)));
     TRY(apply_area_bump(a, APPLY_AREA_ACCESS));
     a->result->value = 1;
     uint32_t *count = counter_for_object_kind(&state, kind);

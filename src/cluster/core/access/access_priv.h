@@ -19,8 +19,8 @@ static inline bool access_is_kind(enum access_object_kind kind)
 }
 
 /* Builds the key of an object's row in `dest` and returns it. */
-struct bytes access_key(enum access_object_kind kind, const struct access_id *id,
-                        uint8_t dest[ACCESS_KEY_BYTES]);
+struct bytes access_object_row_key(enum access_object_kind kind, const struct access_id *id,
+                                   uint8_t dest[ACCESS_KEY_BYTES]);
 /* Writes all fields of the object except its kind, id and indices. */
 void access_write_fields(struct writer *w, const struct access_object *object);
 /* Reads the fields written by access_write_fields. Returns false if they are malformed, or too long

@@ -60,12 +60,12 @@ const char *access_level_name(enum access_level level)
     return levels[level];
 }
 
-bool access_has_names(enum access_resource resource)
+bool access_resource_has_names(enum access_resource resource)
 {
     return resources[resource].has_names;
 }
 
-bool access_has_no_case(enum access_resource resource)
+bool access_resource_ignores_case(enum access_resource resource)
 {
     return resources[resource].has_no_case;
 }
@@ -198,7 +198,7 @@ static enum err open_bracket(struct rules_parser *p, bool is_list)
 }
 
 /* Resets the path to that of the enclosing object or list, after a value has ended. */
-static void end_value(struct rules_parser *p)
+static void restore_path_of_enclosing_block(struct rules_parser *p)
 {
     const struct nesting_level *level = p->depth == 0 ? NULL : &p->open[p->depth - 1];
     p->names = level == NULL ? 0 : level->names;
@@ -217,7 +217,7 @@ static enum err close_bracket(struct rules_parser *p)
         }
         TRY(note_unknown_resource(p));
     }
-    end_value(p);
+    restore_path_of_enclosing_block(p);
     return next_token(p);
 }
 
@@ -231,7 +231,7 @@ static enum err parse_value(struct rules_parser *p)
         return syntax_error(p, "expected a value after", p->path[p->names - 1]);
     }
     enum err err = emit_rule(p, word);
-    end_value(p);
+    restore_path_of_enclosing_block(p);
     TRY(err);
     return next_token(p);
 }
@@ -271,8 +271,8 @@ static enum err parse_next_item(struct rules_parser *p)
     return parse_value(p);
 }
 
-enum err access_rules_read(struct bytes text, struct arena *arena, access_rule_fn *visit,
-                           void *context, struct err_note *note)
+enum err access_rules_parse(struct bytes text, struct arena *arena, access_rule_fn *visit,
+                            void *context, struct err_note *note)
 {
     struct rules_parser p = {
         .hcl = hcl_lexer_of(text, arena), .note = note, .visit = visit, .context = context};

@@ -56,9 +56,9 @@ enum access_level {
  * string. */
 const char *access_resource_name(enum access_resource resource);
 const char *access_level_name(enum access_level level);
-bool access_has_names(enum access_resource resource);
+bool access_resource_has_names(enum access_resource resource);
 /* True if names of this resource are compared case-insensitively, as in the registry. */
-bool access_has_no_case(enum access_resource resource);
+bool access_resource_ignores_case(enum access_resource resource);
 
 struct access_rule {
     enum access_resource resource;
@@ -73,7 +73,8 @@ typedef enum err access_rule_fn(void *context, const struct access_rule *rule);
  * Returns ERR_BAD_INPUT, with a note such as "line 2: ...", for invalid rules. Returns
  * ERR_UNSUPPORTED, also with a note, if the only problem is resources unknown to this version; all
  * other rules have then been visited. Returns ERR_FULL if the arena is full. */
-ERR_CHECKED enum err access_rules_read(struct bytes text, struct arena *arena,
-                                       access_rule_fn *visit, void *context, struct err_note *note);
+ERR_CHECKED enum err access_rules_parse(struct bytes text, struct arena *arena,
+                                        access_rule_fn *visit, void *context,
+                                        struct err_note *note);
 
 #endif

@@ -158,7 +158,7 @@ static int entry_cmp(const struct compiled_rule *entry, const struct access_rule
     if (entry->is_prefix != rule->is_prefix) {
         return entry->is_prefix ? 1 : -1;
     }
-    return name_cmp(entry->name, rule->name, access_has_no_case(rule->resource));
+    return name_cmp(entry->name, rule->name, access_resource_ignores_case(rule->resource));
 }
 
 /* Returns the number of the policy's entries that sort at or before `rule`. */
@@ -216,7 +216,7 @@ static enum err add_rule(void *context, const struct access_rule *rule)
 static uint32_t find_longest_prefix(const struct access_policy *policy, uint32_t from,
                                     enum access_resource resource, struct bytes name)
 {
-    bool no_case = access_has_no_case(resource);
+    bool no_case = access_resource_ignores_case(resource);
     while (from != NOTHING && !begins_with(name, policy->entries[from].name, no_case)) {
         from = policy->entries[from].above;
     }
@@ -252,7 +252,7 @@ static void sort_rules(struct access_policy *policy)
 }
 
 /* Prepares the policy for lookups, after its last rule has been added. */
-static void finish_policy(struct access_policy *policy)
+static void sort_and_link_prefix_rules(struct access_policy *policy)
 {
     sort_rules(policy);
     for (uint32_t i = 0; i < policy->count; i++) {
@@ -311,7 +311,8 @@ static enum err add_management_rules(struct policy_builder *c)
     for (int i = 0; i < ACCESS_RESOURCES; i++) {
         const struct access_rule rule = {.resource = (enum access_resource)i,
                                          .level = ACCESS_WRITE,
-                                         .is_prefix = access_has_names((enum access_resource)i),
+                                         .is_prefix =
+                                             access_resource_has_names((enum access_resource)i),
                                          .name = BYTES_LITERAL("")};
         TRY(add_rule(c, &rule));
     }
@@ -331,7 +332,7 @@ static enum err add_policy(void *context, const struct access_object *object)
     }
     enum err err = access_id_eq(&object->id, &ACCESS_MANAGEMENT)
                        ? add_management_rules(&c)
-                       : access_rules_read(object->rules, &table->arena, add_rule, &c, &note);
+                       : access_rules_parse(object->rules, &table->arena, add_rule, &c, &note);
     if (err == ERR_FULL) {
         return err;
     }
@@ -339,7 +340,7 @@ static enum err add_policy(void *context, const struct access_object *object)
         /* invalid rules are normally never stored; such a policy allows nothing */
         c.policy->count = 0;
     }
-    finish_policy(c.policy);
+    sort_and_link_prefix_rules(c.policy);
     insert_by_id(&table->policies, &c.policy->known, &object->id);
     return ERR_OK;
 }
@@ -355,7 +356,7 @@ static struct access_policy *compile_template(struct access_table *table,
             return NULL;
         }
     }
-    finish_policy(c.policy);
+    sort_and_link_prefix_rules(c.policy);
     return c.policy;
 }
 
@@ -378,7 +379,7 @@ static enum err add_granted_policy(struct access_table *table, struct access_hol
 {
     const struct access_policy *policy = NULL;
     struct bytes name;
-    enum access_template template = access_template_of(grant, &name);
+    enum access_template template = access_template_from_grant(grant, &name);
     if (grant->kind == ACCESS_GRANT_POLICY) {
         const struct map_node *node = find_by_id(&table->policies, grant->text);
         policy = node == NULL ? NULL : CONTAINER_OF_CONST(node, struct access_policy, known.by_id);
@@ -475,7 +476,7 @@ enum err access_table_build(struct table_txn *txn, const char *datacenter,
     return ERR_OK;
 }
 
-struct access_table *access_table_lock_down(struct access_table *table)
+struct access_table *access_table_deny_by_default(struct access_table *table)
 {
     const struct access_object nobody = {.kind = ACCESS_TOKEN, .id = ACCESS_ANONYMOUS};
     if (table == NULL) {
@@ -542,8 +543,8 @@ const struct access_holder *access_by_secret(const struct access_table *table,
                               CONTAINER_OF_CONST(node, struct compiled_token, by_secret), now_ms);
 }
 
-const struct access_holder *access_by_id(const struct access_table *table,
-                                         const struct access_id *id, clk_ms now_ms)
+const struct access_holder *access_token_by_id(const struct access_table *table,
+                                               const struct access_id *id, clk_ms now_ms)
 {
     const struct map_node *node = map_find(&table->by_id, hash_id(id->bytes), has_id, id);
     return node == NULL ? NULL
@@ -551,7 +552,7 @@ const struct access_holder *access_by_id(const struct access_table *table,
                               CONTAINER_OF_CONST(node, struct compiled_token, by_id), now_ms);
 }
 
-const struct access_holder *access_anonymous(const struct access_table *table)
+const struct access_holder *access_anonymous_token(const struct access_table *table)
 {
     return table->anonymous;
 }
@@ -619,8 +620,8 @@ bool access_may(const struct access_holder *who, enum access_resource resource,
     return level_suffices(who, resource, need, level_by_rules(who, resource, name));
 }
 
-bool access_denies(const struct access_holder *who, enum access_resource resource,
-                   struct bytes name)
+bool access_has_explicit_deny_rule(const struct access_holder *who, enum access_resource resource,
+                                   struct bytes name)
 {
     return level_by_rules(who, resource, name) == ACCESS_DENY;
 }
@@ -631,7 +632,7 @@ static bool allows_all_under_prefix(const struct access_holder *who,
                                     enum access_resource resource, enum access_level need,
                                     struct bytes prefix)
 {
-    bool no_case = access_has_no_case(resource);
+    bool no_case = access_resource_ignores_case(resource);
     for (uint32_t i = 0; i < policy->count; i++) {
         const struct compiled_rule *entry = &policy->entries[i];
         if (entry->resource != resource || !begins_with(entry->name, prefix, no_case)) {

@@ -51,11 +51,11 @@ bool access_is_on(const struct access_table *table);
  * expired at the wall clock time `now_ms`. */
 const struct access_holder *access_by_secret(const struct access_table *table,
                                              const uint8_t hash[ACCESS_HASH_BYTES], clk_ms now_ms);
-const struct access_holder *access_by_id(const struct access_table *table,
-                                         const struct access_id *id, clk_ms now_ms);
+const struct access_holder *access_token_by_id(const struct access_table *table,
+                                               const struct access_id *id, clk_ms now_ms);
 /* Returns the anonymous token, used for requests without a token. Never NULL while access control
  * is enabled. */
-const struct access_holder *access_anonymous(const struct access_table *table);
+const struct access_holder *access_anonymous_token(const struct access_table *table);
 
 /* True if the default policy allows what no rule covers. */
 bool access_allows_rest(const struct access_holder *who);
@@ -64,8 +64,8 @@ bool access_allows_rest(const struct access_holder *who);
 bool access_may(const struct access_holder *who, enum access_resource resource,
                 enum access_level need, struct bytes name);
 /* True if the rule that applies to this name is an explicit deny; false if no rule applies. */
-bool access_denies(const struct access_holder *who, enum access_resource resource,
-                   struct bytes name);
+bool access_has_explicit_deny_rule(const struct access_holder *who, enum access_resource resource,
+                                   struct bytes name);
 /* True if the caller has the access `need` to every name that starts with `prefix`. */
 bool access_allows_whole_prefix(const struct access_holder *who, enum access_resource resource,
                                 enum access_level need, struct bytes prefix);
@@ -77,6 +77,6 @@ bool access_allows_any_name(const struct access_holder *who, enum access_resourc
 /* Locks the table down: enables access control and denies everything that no rule allows. Only the
  * table's owner may call this, before the table is used for checks. If `table` is NULL, creates a
  * table without tokens. Returns the table. */
-struct access_table *access_table_lock_down(struct access_table *table);
+struct access_table *access_table_deny_by_default(struct access_table *table);
 
 #endif

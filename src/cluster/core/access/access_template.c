@@ -65,15 +65,16 @@ size_t access_template_rules(enum access_template template, struct bytes name,
          count++) {
         bool of_all = templates[template].rules[count].scope == OF_ALL;
         enum access_resource resource = templates[template].rules[count].resource;
-        dest[count] = (struct access_rule){.resource = resource,
-                                           .level = templates[template].rules[count].level,
-                                           .is_prefix = of_all && access_has_names(resource),
-                                           .name = of_all ? BYTES_LITERAL("") : name};
+        dest[count] =
+            (struct access_rule){.resource = resource,
+                                 .level = templates[template].rules[count].level,
+                                 .is_prefix = of_all && access_resource_has_names(resource),
+                                 .name = of_all ? BYTES_LITERAL("") : name};
     }
     return count;
 }
 
-bool access_identity_ok(struct bytes name)
+bool access_identity_name_is_valid(struct bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
         uint8_t c = name.data[i];
@@ -85,12 +86,13 @@ bool access_identity_ok(struct bytes name)
     return name.len > 0 && name.len < ACCESS_NAME_MAX;
 }
 
-enum err access_template_grant(struct buf *grants, enum access_template template, struct bytes name)
+enum err access_template_append_grant(struct buf *grants, enum access_template template,
+                                      struct bytes name)
 {
     uint8_t text[ACCESS_NAME_MAX] = {(uint8_t) template};
     struct access_grant grant = {ACCESS_GRANT_TEMPLATE, bytes_of(text, 1)};
     if (access_template_info(template)->needs_name) {
-        if (!access_identity_ok(name)) {
+        if (!access_identity_name_is_valid(name)) {
             return ERR_BAD_INPUT;
         }
         memcpy(text + 1, name.data, name.len);
@@ -99,7 +101,8 @@ enum err access_template_grant(struct buf *grants, enum access_template template
     return access_grant_add(grants, &grant);
 }
 
-enum access_template access_template_of(const struct access_grant *grant, struct bytes *ret_name)
+enum access_template access_template_from_grant(const struct access_grant *grant,
+                                                struct bytes *ret_name)
 {
     if (grant->kind == ACCESS_GRANT_TEMPLATE && grant->text.len > 0 &&
         grant->text.data[0] < ACCESS_TEMPLATES_END) {

@@ -38,14 +38,15 @@ size_t access_template_rules(enum access_template template, struct bytes name,
 
 /* True if Consul accepts `name` for a service or node identity: lowercase letters and digits, with
  * - and _ between them. */
-bool access_identity_ok(struct bytes name);
+bool access_identity_name_is_valid(struct bytes name);
 /* Appends an ACCESS_GRANT_TEMPLATE grant to `grants`. `name` is ignored if the template needs no
  * name. Errors: ERR_BAD_INPUT (the template needs a name and `name` is not valid), ERR_FULL
  * (buffer). */
-ERR_CHECKED enum err access_template_grant(struct buf *grants, enum access_template template,
-                                           struct bytes name);
+ERR_CHECKED enum err access_template_append_grant(struct buf *grants, enum access_template template,
+                                                  struct bytes name);
 /* Returns the template that a template or identity grant refers to, and its name in *ret_name.
  * Returns ACCESS_TEMPLATE_NONE for other grants. */
-enum access_template access_template_of(const struct access_grant *grant, struct bytes *ret_name);
+enum access_template access_template_from_grant(const struct access_grant *grant,
+                                                struct bytes *ret_name);
 
 #endif

@@ -78,7 +78,7 @@ static void on_acl_state_read(struct web_read *read, const struct node_snapshot 
     write->allow = policy_change->allow;
     state.allow = policy_change->allow;
     buf_init(&body, 64);
-    err = access_set_encode(&state, &body);
+    err = access_set_state_encode(&state, &body);
     web_write_start(&write->write, err, ACCESS_CMD_SET, buf_bytes(&body));
     buf_done(&body);
 }

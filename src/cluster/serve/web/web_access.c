@@ -114,7 +114,7 @@ static const struct access_holder *find_caller_without_secret(const struct acces
     struct bytes vouched = http_request_header(request, BYTES_LITERAL(TOKEN_CACHE_VOUCHED));
     struct access_id id;
     if (vouched.len > 0 && token_cache_vouched(web->node, vouched, &id)) {
-        return access_by_id(table, &id, now_ms);
+        return access_token_by_id(table, &id, now_ms);
     }
     const struct access_holder *named =
         token_cache_by_certificate(table, http_request_tls(request), now_ms);
@@ -124,7 +124,7 @@ static const struct access_holder *find_caller_without_secret(const struct acces
         default_token_applies(local, request)) {
         return access_by_secret(table, hash, now_ms);
     }
-    return named != NULL ? named : access_anonymous(table);
+    return named != NULL ? named : access_anonymous_token(table);
 }
 
 static const struct access_holder *find_caller(const struct access_table *table,
@@ -139,7 +139,7 @@ static const struct access_holder *find_caller(const struct access_table *table,
         return NULL; /* a leading zero byte is reserved for token_cache_hash_name */
     }
     if (web_has_offsite_token(request)) {
-        return access_anonymous(table); /* web_may grants the permissions */
+        return access_anonymous_token(table); /* web_may grants the permissions */
     }
     token_cache_hash(secret, hash);
     return access_by_secret(table, hash, now_ms);
@@ -154,7 +154,7 @@ const struct access_holder *web_caller(const struct http_request *request)
     }
     clk_ms now_ms = clk_cluster_ms();
     if (web->caller_of == request) {
-        return access_by_id(table, &web->caller, now_ms);
+        return access_token_by_id(table, &web->caller, now_ms);
     }
     const struct access_holder *who = find_caller(table, request, now_ms);
     if (who != NULL) {
@@ -204,7 +204,7 @@ bool web_challenge_password(const struct web_ask *request)
     const struct web *web = request->frontend->web;
     const struct access_holder *who = web_caller(request->http);
     if (!web->config.passwords || who == NULL ||
-        who != access_anonymous(token_cache_table_nowait(web->edge)) ||
+        who != access_anonymous_token(token_cache_table_nowait(web->edge)) ||
         web_token_secret(request->http).len > 0) {
         return false;
     }
@@ -273,7 +273,7 @@ static bool refuse_by_route(const struct web_ask *request)
         const char *self = node_config(request->frontend->web->node)->name;
         return web_refuse_access(request, route->resource, need, bytes_of_str(self));
     }
-    return access_has_names(route->resource)
+    return access_resource_has_names(route->resource)
                ? web_refuse_access_below(request, route->resource, need, request->rest)
                : web_refuse_access(request, route->resource, need, bytes_of(NULL, 0));
 }

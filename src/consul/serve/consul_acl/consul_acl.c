@@ -66,7 +66,7 @@ static void write_policy_or_role_links(struct json_out *out, struct table_txn *t
 static void write_datacenters(struct json_out *out, struct bytes grants, bool is_one)
 {
     struct bytes place;
-    if (!access_datacenter_next(&grants, &place)) {
+    if (!access_next_datacenter_restriction(&grants, &place)) {
         return;
     }
     if (is_one) {
@@ -76,7 +76,7 @@ static void write_datacenters(struct json_out *out, struct bytes grants, bool is
     json_out_field_array(out, "Datacenters");
     do {
         json_out_bytes(out, place);
-    } while (access_datacenter_next(&grants, &place));
+    } while (access_next_datacenter_restriction(&grants, &place));
     json_out_array_end(out);
 }
 
@@ -104,7 +104,7 @@ static void write_templated_policies(struct json_out *out, struct bytes grants)
     struct bytes name;
     bool any = false;
     while (access_grant_next(&grants, &grant)) {
-        enum access_template template = access_template_of(&grant, &name);
+        enum access_template template = access_template_from_grant(&grant, &name);
         if (grant.kind != ACCESS_GRANT_TEMPLATE || template == ACCESS_TEMPLATE_NONE) {
             continue;
         }

@@ -186,7 +186,7 @@ static enum err grant_role_or_policy(struct binding_evaluation *run, bool is_rol
         return ERR_TOO_LARGE;
     }
     enum err err =
-        access_find(run->binder->txn, is_role ? ACCESS_ROLE : ACCESS_POLICY, name, &found);
+        access_find_by_name(run->binder->txn, is_role ? ACCESS_ROLE : ACCESS_POLICY, name, &found);
     const struct access_grant grant = {is_role ? ACCESS_GRANT_ROLE : ACCESS_GRANT_POLICY,
                                        bytes_of(found.id.bytes, ACCESS_ID_BYTES)};
     if (err != ERR_OK) {
@@ -208,8 +208,9 @@ static enum err grant_by_bind_type(struct binding_evaluation *run, const struct 
     if (is_node || bytes_eq_str(rule->type, "service")) {
         const struct access_grant grant = {is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE,
                                            name};
-        return access_identity_ok(name) ? access_grant_add(to, &grant)
-                                        : err_note_set(note, ERR_BAD_INPUT, "invalid BindName");
+        return access_identity_name_is_valid(name)
+                   ? access_grant_add(to, &grant)
+                   : err_note_set(note, ERR_BAD_INPUT, "invalid BindName");
     }
     if (!bytes_eq_str(rule->type, "templated-policy")) {
         return err_note_set(note, ERR_BAD_INPUT, "unknown BindType \"%.*s\"",
@@ -220,7 +221,7 @@ static enum err grant_by_bind_type(struct binding_evaluation *run, const struct 
         return err_note_set(note, ERR_BAD_INPUT,
                             "invalid BindName: there is no such templated policy");
     }
-    enum err err = access_template_grant(to, template, name);
+    enum err err = access_template_append_grant(to, template, name);
     return err == ERR_BAD_INPUT
                ? err_note_set(note, err, CONSUL_TEMPLATE_NEEDS_NAME, BYTES_PRINT(rule->name))
                : err;
@@ -356,7 +357,7 @@ static enum err validate_binding_rule(const struct web_ask *request, struct tabl
     if (rule->method.len == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "Invalid Binding Rule: no AuthMethod is set");
     }
-    if (access_find(txn, ACCESS_METHOD, rule->method, &found) != ERR_OK) {
+    if (access_find_by_name(txn, ACCESS_METHOD, rule->method, &found) != ERR_OK) {
         return err_note_set(note, ERR_BAD_INPUT, "cannot find auth method with name \"%.*s\"",
                             BYTES_PRINT(rule->method));
     }

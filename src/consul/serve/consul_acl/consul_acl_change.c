@@ -60,7 +60,7 @@ static void respond_with_object(struct web_write *web_write, const struct node_r
                              .secret = bytes_of_str(write->secret)};
     struct node_call call = web_call(request.http);
     log_acl_change(write);
-    enum err err = access_reply_decode(result->reply, &object);
+    enum err err = access_decode_object_from_reply(result->reply, &object);
     web_json_begin(&request, &r.out);
     if (err == ERR_OK) {
         err = node_read(request.frontend->web->edge, &call, NODE_STALE, &r.reading);
@@ -237,7 +237,7 @@ static enum err decode_templated_policy(struct acl_request_body *body, const jso
         return err_note_set(&body->note, ERR_BAD_INPUT,
                             "no such ACL templated policy with Name \"%.*s\"", BYTES_PRINT(called));
     }
-    enum err err = access_template_grant(&body->grants, template, name);
+    enum err err = access_template_append_grant(&body->grants, template, name);
     if (err == ERR_BAD_INPUT) {
         return err_note_set(&body->note, err, CONSUL_TEMPLATE_NEEDS_NAME, BYTES_PRINT(called));
     }
@@ -279,7 +279,7 @@ static enum err ignore_rule(void *context, const struct access_rule *rule)
 
 static enum err check_rules(struct acl_request_body *body, struct arena *arena)
 {
-    enum err err = access_rules_read(body->object.rules, arena, ignore_rule, NULL, &body->note);
+    enum err err = access_rules_parse(body->object.rules, arena, ignore_rule, NULL, &body->note);
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 

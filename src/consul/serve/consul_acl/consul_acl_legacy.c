@@ -281,8 +281,8 @@ static void put_legacy_policy(struct legacy_request *call)
         err = buf_append(&rules, BYTES_LITERAL("\n"));
     }
     if (err == ERR_OK) {
-        err = access_rules_read(wanted->rules, call->request.http->arena, translate_rule, &rules,
-                                &note);
+        err = access_rules_parse(wanted->rules, call->request.http->arena, translate_rule, &rules,
+                                 &note);
     }
     const struct access_object policy = {.kind = ACCESS_POLICY,
                                          .id = wanted->token.id,
@@ -438,7 +438,7 @@ static enum err print_translated(void *context, const struct access_rule *rule)
     const char *level = access_level_name(rule->level);
     enum err err =
         buf_printf(to, "%s%s", to->len > 0 ? "\n\n" : "", access_resource_name(rule->resource));
-    if (!access_has_names(rule->resource)) {
+    if (!access_resource_has_names(rule->resource)) {
         TRY(err);
         return buf_printf(to, " = \"%s\"", level);
     }
@@ -462,7 +462,7 @@ static void respond_with_translated_rules(const struct web_ask *request, struct 
         ACCESS_RULES_MAX, LEGACY_COMMAND_MAX);
     buf_init(&text, LEGACY_COMMAND_MAX);
     if (rules.len > ACCESS_RULES_MAX ||
-        access_rules_read(rules, request->http->arena, print_translated, &text, &note) != ERR_OK) {
+        access_rules_parse(rules, request->http->arena, print_translated, &text, &note) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Failed to parse rules: %s",
                    note.text);
     } else {

@@ -8,7 +8,7 @@ void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t 
 {
     struct err_note note = {{0}};
     const uint32_t level = node_level(write->op.frontend->web->node);
-    if (err == ERR_OK && access_command_at_level(command, level, &note) != ERR_OK) {
+    if (err == ERR_OK && access_fit_command_to_feature_level(command, level, &note) != ERR_OK) {
         web_refuse(write->op.frontend, write->op.request, ERR_BAD_INPUT, "%s", note.text);
     } else {
         web_write_start(write, err, kind, buf_bytes(command));
@@ -17,12 +17,15 @@ void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t 
 
 void consul_acl_refuse_count(struct web_write *write, enum access_object_kind kind)
 {
-    const uint32_t limit = access_count_max(kind, node_level(write->op.frontend->web->node));
+    const uint32_t limit =
+        access_max_objects_of_kind(kind, node_level(write->op.frontend->web->node));
     web_refuse(
         write->op.frontend, write->op.request, ERR_FULL,
         "cannot create the ACL %s: the cluster has reached its limit of %u; remove one first%s",
         consul_acl_kind_name(kind), limit,
-        limit < access_count_max(kind, LEVEL_NEWEST) ? ", or raise the feature version to 4" : "");
+        limit < access_max_objects_of_kind(kind, LEVEL_NEWEST)
+            ? ", or raise the feature version to 4"
+            : "");
 }
 
 bool consul_acl_refuse_certificate(const struct web_ask *request, struct bytes name)

@@ -568,7 +568,7 @@ static void on_auth_method_read(struct web_read *read, const struct node_snapsho
         web_read_start(read); /* a consistent read completes in a later loop turn */
         return;
     }
-    enum err err = access_find(snapshot->txn, ACCESS_METHOD, login->method_name, &stored);
+    enum err err = access_find_by_name(snapshot->txn, ACCESS_METHOD, login->method_name, &stored);
     if (err != ERR_OK) {
         web_refuse(login->request.frontend, login->request.http,
                    err == ERR_NOT_FOUND ? ERR_DENIED : err,

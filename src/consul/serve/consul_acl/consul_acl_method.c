@@ -381,7 +381,7 @@ static void put_method(const struct web_ask *request, struct table_txn *txn)
     method.name = method.name.len > 0 ? method.name : request->rest;
     enum err found = err;
     if (found == ERR_OK) {
-        found = access_find(txn, ACCESS_METHOD, method.name, &old);
+        found = access_find_by_name(txn, ACCESS_METHOD, method.name, &old);
     }
     if (found == ERR_OK) {
         found = parse_top_level_fields(old.rules, &stored, &note);
@@ -413,7 +413,7 @@ static void put_method(const struct web_ask *request, struct table_txn *txn)
 static void remove_method(const struct web_ask *request, struct table_txn *txn)
 {
     struct access_object method;
-    enum err err = access_find(txn, ACCESS_METHOD, request->rest, &method);
+    enum err err = access_find_by_name(txn, ACCESS_METHOD, request->rest, &method);
     if (err == ERR_OK) {
         consul_acl_remove(request, ACCESS_METHOD, &method.id);
     } else if (err == ERR_NOT_FOUND) {

@@ -13,7 +13,7 @@ static enum err render_acl_object(struct consul_read *read, struct consul_view *
     struct access_id id;
     enum err err = ERR_NOT_FOUND;
     if (read->keys) {
-        err = access_find(view->txn, read->acl_kind, read->ask.rest, &object);
+        err = access_find_by_name(view->txn, read->acl_kind, read->ask.rest, &object);
     } else if (access_id_parse(read->ask.rest, &id)) {
         err = access_get(view->txn, read->acl_kind, &id, &object);
     }

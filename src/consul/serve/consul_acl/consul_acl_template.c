@@ -14,7 +14,7 @@ enum err consul_acl_rule_text(const struct access_rule *rule, struct buf *to)
     struct json_out name;
     const char *resource = access_resource_name(rule->resource);
     const char *level = access_level_name(rule->level);
-    if (!access_has_names(rule->resource)) {
+    if (!access_resource_has_names(rule->resource)) {
         return buf_printf(to, "%s = \"%s\"\n", resource, level);
     }
     enum err err = buf_printf(to, "%s%s ", resource, rule->is_prefix ? "_prefix" : "");
@@ -126,7 +126,7 @@ void consul_acl_template_preview(const struct web_ask *request)
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "Failed to decode request body: %s",
                    note.text);
-    } else if (access_template_info(template)->needs_name && !access_identity_ok(name)) {
+    } else if (access_template_info(template)->needs_name && !access_identity_name_is_valid(name)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, CONSUL_TEMPLATE_NEEDS_NAME,
                    BYTES_PRINT(request->rest));
     } else {

@@ -234,8 +234,8 @@ bool migration_policy_restricts(const json_t *policy)
         return false;
     }
     arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
-    enum err err = access_rules_read(json_in_text(json_object_get(policy, "Rules")), &arena,
-                                     require_write_rule, NULL, &note);
+    enum err err = access_rules_parse(json_in_text(json_object_get(policy, "Rules")), &arena,
+                                      require_write_rule, NULL, &note);
     arena_done(&arena);
     return err != ERR_OK;
 }

@@ -187,7 +187,7 @@ static enum err on_snapshot_record(struct migration_record_sink *sink,
     arena_reset(&self->arena);
     enum err refusal = encode_item(self, record, &item, &why);
     if (refusal == ERR_OK && item.thing == RESTORE_ACCESS) {
-        refusal = access_command_at_level(&self->body, self->level, &why);
+        refusal = access_fit_command_to_feature_level(&self->body, self->level, &why);
     }
     item.body = buf_bytes(&self->body);
     enum err err = refusal == ERR_OK ? restore_item_add(&item, self->list) : ERR_OK;

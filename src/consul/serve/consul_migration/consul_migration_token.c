@@ -58,8 +58,8 @@ static void permissions_add(struct token_permissions *self, const json_t *holder
         return;
     }
     arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
-    enum err err = access_rules_read(json_in_text(json_object_get(holder, "Rules")), &arena,
-                                     permissions_add_rule, self, &why);
+    enum err err = access_rules_parse(json_in_text(json_object_get(holder, "Rules")), &arena,
+                                      permissions_add_rule, self, &why);
     arena_done(&arena);
     if (err != ERR_OK && err != ERR_UNSUPPORTED) {
         migration_note_incomplete(&self->unreadable, "%.40s: %.80s",

@@ -118,7 +118,8 @@ static bool load_alias_permissions(struct health *health, struct alias_evaluatio
         node_callers(health->edge) == NULL ? NULL : token_cache_table(health->edge);
     memcpy(id.bytes, token.data, token.len < sizeof(id.bytes) ? token.len : sizeof(id.bytes));
     evaluation->checks_acl = table != NULL && access_is_on(table);
-    evaluation->who = evaluation->checks_acl ? access_by_id(table, &id, clk_cluster_ms()) : NULL;
+    evaluation->who =
+        evaluation->checks_acl ? access_token_by_id(table, &id, clk_cluster_ms()) : NULL;
     if (table == NULL) {
         health_alias_look(health);
     }

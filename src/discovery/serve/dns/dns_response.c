@@ -150,7 +150,7 @@ static enum dns_outcome authorize_request(const struct dns_request *request,
         *ret_who = NULL;
         return is_closed ? DNS_NO_TOKENS_YET : DNS_ANSWERED;
     }
-    *ret_who = edge->token == NULL ? access_anonymous(table)
+    *ret_who = edge->token == NULL ? access_anonymous_token(table)
                                    : access_by_secret(table, edge->token, clk_cluster_ms());
     return DNS_ANSWERED;
 }

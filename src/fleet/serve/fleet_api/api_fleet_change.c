@@ -219,7 +219,7 @@ static bool reject_forbidden_service_name(struct deploy_request *self)
     }
     const struct access_holder *who = web_caller(request->http);
     const bool needs_rule =
-        who == NULL || access_denies(who, ACCESS_SERVICE, m->name) ||
+        who == NULL || access_has_explicit_deny_rule(who, ACCESS_SERVICE, m->name) ||
         (!self->was_listed && node_peek(request->frontend->web->edge, CATALOG_GROUP,
                                         find_registered_service, self) != ERR_NOT_FOUND);
     return needs_rule && web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, m->name);

@@ -60,7 +60,7 @@ enum err syslog_authorize(struct syslog *frontend, const struct tls *tls)
         return ERR_OK;
     }
     const struct access_holder *who = token_cache_by_certificate(table, tls, clk_cluster_ms());
-    who = who != NULL ? who : access_anonymous(table);
+    who = who != NULL ? who : access_anonymous_token(table);
     return access_may(who, ACCESS_LOGS_INTAKE, ACCESS_WRITE, BYTES_LITERAL("")) ? ERR_OK
                                                                                 : ERR_DENIED;
 }

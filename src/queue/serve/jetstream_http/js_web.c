@@ -219,7 +219,7 @@ static bool reject_if_closing_or_no_token(const struct web_ask *request)
         return true;
     }
     if (edge->port.has_users(edge->port.self, edge->self.edge) &&
-        (who == NULL || who == access_anonymous(token_cache_table_nowait(edge->node_edge)))) {
+        (who == NULL || who == access_anonymous_token(token_cache_table_nowait(edge->node_edge)))) {
         web_refuse_status(
             request->frontend, request->http, 403, "token_needed",
             "NATS users are configured on this node, but they cannot sign in over HTTP: provide a "

@@ -114,7 +114,7 @@ static const struct access_holder *find_token_holder(const struct nats_conn *con
     if (holder != NULL || conn->edge->users != NULL) {
         return holder;
     }
-    holder = access_anonymous(table);
+    holder = access_anonymous_token(table);
     return access_allows_any_name(holder, ACCESS_SUBJECT) ? holder : NULL;
 }
 
@@ -143,8 +143,8 @@ static bool authenticate_by_token(struct nats_conn *conn)
 const struct access_holder *nats_token_holder(const struct nats_conn *conn)
 {
     const struct nats_thread_state *edge = conn->edge;
-    return conn->identity.has_token ? access_by_id(token_cache_table_unconfirmed(edge->node),
-                                                   &conn->identity.token, clk_cluster_ms())
+    return conn->identity.has_token ? access_token_by_id(token_cache_table_unconfirmed(edge->node),
+                                                         &conn->identity.token, clk_cluster_ms())
                                     : NULL;
 }
 

@@ -53,7 +53,7 @@ static const struct access_holder *client_token(const struct zk_conn *conn)
     if (conn->ids != NULL && conn->ids->has_token) {
         who = access_by_secret(table, conn->ids->token, clk_cluster_ms());
     }
-    return who != NULL ? who : access_anonymous(table);
+    return who != NULL ? who : access_anonymous_token(table);
 }
 
 struct bytes zk_principal(const struct zk_conn *conn)

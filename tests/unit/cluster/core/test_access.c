@@ -98,7 +98,7 @@ static void read_rules(const char *text, struct rules_text *parsed)
     struct arena arena;
     arena_init(&arena, 4096, 65536);
     *parsed = (struct rules_text){{0}};
-    enum err err = access_rules_read(bytes_of_str(text), &arena, append_rule_text, parsed, &note);
+    enum err err = access_rules_parse(bytes_of_str(text), &arena, append_rule_text, parsed, &note);
     size_t used = strlen(parsed->text);
     if (err != ERR_OK) {
         (void)snprintf(parsed->text + used, sizeof(parsed->text) - used, "%s: %s\n", err_name(err),
@@ -221,7 +221,7 @@ static void the_exact_rule_counts_else_the_longest_prefix_and_deny_before_write(
                          rows[i].may);
         assert_true(access_may(find_holder(table, SECRET), rows[i].resource, rows[i].need,
                                bytes_of_str(rows[i].name)));
-        assert_false(access_may(access_anonymous(table), rows[i].resource, rows[i].need,
+        assert_false(access_may(access_anonymous_token(table), rows[i].resource, rows[i].need,
                                 bytes_of_str(rows[i].name)));
     }
     assert_null(find_holder(table, 8));
@@ -340,7 +340,7 @@ static void an_expired_token_is_not_found(void **state)
     struct access_table *table = build_table(w);
     assert_non_null(access_by_secret(table, secret, 4999));
     assert_null(access_by_secret(table, secret, 5000));
-    assert_null(access_by_id(table, &token.id, 5000));
+    assert_null(access_token_by_id(table, &token.id, 5000));
     access_table_free(table);
 }
 
@@ -358,7 +358,7 @@ static void a_second_bootstrap_requires_a_newer_proof(void **state)
     struct world *w = *state;
     struct access_object first;
     assert_int_equal(bootstrap_acls(w, SECRET, 0), ERR_OK);
-    assert_int_equal(access_reply_decode(w->result.reply, &first), ERR_OK);
+    assert_int_equal(access_decode_object_from_reply(w->result.reply, &first), ERR_OK);
     assert_int_equal(first.id.bytes[0], SECRET);
     assert_int_equal(first.create_index, w->index);
     assert_int_equal(bootstrap_acls(w, 8, 0), ERR_DENIED);
@@ -491,7 +491,7 @@ static enum err create_numbered(struct world *w, enum access_object_kind kind, u
                                    .name = bytes_of_str(kind == ACCESS_TOKEN ? "" : name)};
     put_u32_be(object.id.bytes + 4, n + 1);
     assert_int_equal(access_put_encode(ACCESS_CREATE, &object, &w->body), ERR_OK);
-    assert_int_equal(access_command_at_level(&w->body, level, &note), ERR_OK);
+    assert_int_equal(access_fit_command_to_feature_level(&w->body, level, &note), ERR_OK);
     return world_run(w, ACCESS_CMD_PUT);
 }
 
