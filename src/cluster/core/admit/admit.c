@@ -33,8 +33,8 @@ static bool is_restore_commit(uint16_t kind)
            kind == RESTORE_CMD_COMMIT_SPARING_FOURTH;
 }
 
-static enum err recheck_admission(struct apply *a, uint16_t kind, uint8_t who, struct bytes body,
-                                  machine_apply_fn *apply)
+static enum err recheck_tokenless_command(struct apply *a, uint16_t kind, uint8_t who,
+                                          struct bytes body, machine_apply_fn *apply)
 {
     struct access_state access;
     struct restore restore;
@@ -62,13 +62,15 @@ static enum err recheck_admission(struct apply *a, uint16_t kind, uint8_t who, s
     return apply(a, kind, body);
 }
 
-enum err admit_apply(struct apply *a, uint16_t kind, struct bytes body, machine_apply_fn *apply)
+enum err admit_recheck_and_apply(struct apply *a, uint16_t kind, struct bytes body,
+                                 machine_apply_fn *apply)
 {
     struct reader r = reader_of(body);
     const uint8_t version = read_u8(&r);
     const uint8_t who = read_u8(&r);
     const bool needs_recheck =
         version == ADMITTED_VERSION && (who == ADMIT_OWNER || who == ADMIT_STRANGER);
-    return needs_recheck ? recheck_admission(a, kind, who, bytes_from(body, ADMITTED_HEAD), apply)
-                         : apply(a, kind, body);
+    return needs_recheck
+               ? recheck_tokenless_command(a, kind, who, bytes_from(body, ADMITTED_HEAD), apply)
+               : apply(a, kind, body);
 }

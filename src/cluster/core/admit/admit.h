@@ -10,7 +10,7 @@
  *   2. The owner's command is rejected if tokens were created first, since they may belong to
  *      a stranger.
  *
- * The apply function of each such command calls admit_apply.
+ * The apply function of each such command calls admit_recheck_and_apply.
  *
  * Body of such a command (feature level 2): version u8 = 2 | `who` u8 | the ordinary body. */
 #ifndef ADMIT_ADMIT_H
@@ -33,8 +33,8 @@ ERR_CHECKED enum err admit_encode(enum admit_who who, struct buf *to);
 
 /* Checks the admission header, if the command has one. Then calls `apply` with the ordinary body,
  * or rejects the command. */
-ERR_CHECKED enum err admit_apply(struct apply *a, uint16_t kind, struct bytes body,
-                                 machine_apply_fn *apply);
+ERR_CHECKED enum err admit_recheck_and_apply(struct apply *a, uint16_t kind, struct bytes body,
+                                             machine_apply_fn *apply);
 
 /* Reports whether a service has ever been deployed. Errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err admit_has_ever_deployed(const struct machine_table *machine,

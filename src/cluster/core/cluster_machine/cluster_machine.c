@@ -16,12 +16,12 @@
 
 static enum err apply_admitted_restore(struct apply *a, uint16_t kind, struct bytes body)
 {
-    return admit_apply(a, kind, body, restore_apply);
+    return admit_recheck_and_apply(a, kind, body, restore_apply);
 }
 
 static enum err apply_admitted_bootstrap(struct apply *a, uint16_t kind, struct bytes body)
 {
-    return admit_apply(a, kind, body, access_apply);
+    return admit_recheck_and_apply(a, kind, body, access_apply);
 }
 
 static const struct machine_kind MEMBERS[] = {

@@ -11,7 +11,7 @@
 
 static enum err admit_deploy(struct apply *a, uint16_t kind, struct bytes body)
 {
-    return admit_apply(a, kind, body, fleet_apply);
+    return admit_recheck_and_apply(a, kind, body, fleet_apply);
 }
 
 static const struct machine_kind FLEET[] = {
