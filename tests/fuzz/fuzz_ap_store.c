@@ -103,7 +103,7 @@ static enum err do_step(struct ap_store *store, struct ap_clock_readings now, ui
     case STEP_AMEND:
         return ap_store_put_keeping_stamp(store, now, &write);
     case STEP_RETIRE:
-        ap_store_retire(store, now, write.key);
+        ap_store_remove_keeping_stamp(store, now, write.key);
         return ERR_OK;
     case STEP_RENEW:
         return ap_store_renew_lease(store, now, write.key);

@@ -90,7 +90,7 @@ uint64_t check_lease_expiry(void *self, const struct soft_record *record)
 
 void record_takeovers(struct host *host)
 {
-    const struct ap_write_id last = ap_store_last_write(host->store);
+    const struct ap_write_id last = ap_store_last_local_write_id(host->store);
     if (last.counter == host->counter && last.incarnation == host->incarnation) {
         return;
     }

@@ -70,11 +70,11 @@ static void remove_key(struct host *host, struct client_key *key)
     const uint32_t version = host->views[key->number].version;
     world_trace(world, "client at n%u: key %u is removed", host->id, key->number);
     if (key->number >= INSTANCES + PLAIN_KEYS) {
-        ap_store_retire(host->store, host_now(host), key_bytes(key));
+        ap_store_remove_keeping_stamp(host->store, host_now(host), key_bytes(key));
     } else if (ap_store_remove(host->store, host_now(host), key_bytes(key)) != ERR_OK) {
         world_fail(world, "n%u refuses a removal", host->id);
     } else if (version != 0) {
-        world->versions[version].removed_by = ap_store_last_write(host->store);
+        world->versions[version].removed_by = ap_store_last_local_write_id(host->store);
     }
     note_write(world, key, 0);
 }

@@ -135,7 +135,7 @@ static void deliver(struct world *world, struct event *event)
         world_trace(world, "n%u <- n%u type %u, %zu bytes", link->to, link->from, message->data[0],
                     message->len);
     }
-    ap_store_set_busy(to->store, world->now < to->busy_until);
+    ap_store_set_backpressure(to->store, world->now < to->busy_until);
     if (ap_store_receive(to->store, host_now(to), link->from,
                          bytes_of(message->data, message->len)) != ERR_OK) {
         world_fail(world, "n%u refuses a message of n%u", link->to, link->from);
@@ -273,7 +273,7 @@ void host_start(struct host *host)
     world_trace(world, "n%u starts", host->id);
     host->store = ap_store_new(&cfg, &env, host_now(host));
     /* else it beats like a released version */
-    if (ap_store_last_write(host->store).incarnation % 8 != 0) {
+    if (ap_store_last_local_write_id(host->store).incarnation % 8 != 0) {
         ap_store_allow_short_heartbeats(host->store);
     }
     host->turned = world->now;

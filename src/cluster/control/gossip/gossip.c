@@ -86,7 +86,7 @@ static void on_ap_message(struct lanes_handler *handler, struct lanes_address fr
                           struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);
-    ap_store_set_busy(gossip->store, ap_queue_is_behind(gossip->queue));
+    ap_store_set_backpressure(gossip->store, ap_queue_is_behind(gossip->queue));
     if (ap_store_receive(gossip->store, gossip_now(gossip), from.node, body) != ERR_OK &&
         may_log_warning(gossip)) {
         log_event(LOG_SOFT_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);

@@ -113,7 +113,7 @@ static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
  * then rewritten all its records, and its write counter has restarted. */
 static void reset_on_new_incarnation(struct gossip *gossip)
 {
-    const struct ap_write_id last = ap_store_last_write(gossip->store);
+    const struct ap_write_id last = ap_store_last_local_write_id(gossip->store);
     if (last.incarnation == gossip->incarnation) {
         return;
     }
@@ -204,7 +204,7 @@ void gossip_process_ack_waits(struct gossip *gossip, bool again)
 void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
 {
     reset_on_new_incarnation(gossip);
-    wait->number = ap_store_last_write(gossip->store).counter;
+    wait->number = ap_store_last_local_write_id(gossip->store).counter;
     wait->queued = ap_queue_added_count(gossip->queue);
     wait->deadline = loop_now(gossip->controller.loop) + WAIT_FOR_PEERS;
     list_push_back(&gossip->waits, &wait->link);

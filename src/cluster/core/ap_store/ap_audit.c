@@ -13,7 +13,7 @@ enum {
     MISMATCHES_MAX = 4
 };
 
-static void send_audit(struct ap_store *store, struct ap_peer *peer)
+static void send_record_ids_for_audit(struct ap_store *store, struct ap_peer *peer)
 {
     struct writer w = ap_message_begin(store, &store->message, AP_MSG_AUDIT);
     const struct ap_stored_record *entry;
@@ -41,7 +41,7 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
     struct ap_node_set mismatched = {{0}};
     bool again = false;
     for (uint32_t i = 0; i < store->vector.count; i++) {
-        const struct ap_owner_versions *line = &store->vector.lines[i];
+        const struct ap_version_vector_entry *line = &store->vector.lines[i];
         if (!ap_node_set_has(differing, line->owner)) {
             ap_node_set_add(&peer->agreed, line->owner);
         } else if (ap_owner_covers(ap_vector_get_owner(&peer->vector, line->owner), line)) {
@@ -60,7 +60,7 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
     peer->audited = mismatched;
     peer->audit_cursor = 0;
     peer->audit_end = store->index.arrival;
-    send_audit(store, peer);
+    send_record_ids_for_audit(store, peer);
 }
 
 /* Reads the next (dot, key) pair of an audit message. Returns false at the end of the list, or if
@@ -130,7 +130,7 @@ bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct
         return true;
     }
     if (cursor < peer->audit_end) {
-        send_audit(store, peer);
+        send_record_ids_for_audit(store, peer);
         return true;
     }
     for (size_t i = 0; i < COUNT_OF(peer->agreed.bits); i++) {

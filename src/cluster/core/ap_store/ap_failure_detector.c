@@ -130,7 +130,7 @@ static bool may_be_alive(const struct ap_store *store, uint32_t node)
 
 /* Computes the dead owners whose records this node takes over: all node ids between the previous
  * live member and this node, in circular order. */
-static void find_dead_owners(struct ap_store *store)
+static void find_dead_owners_to_take_over(struct ap_store *store)
 {
     struct ap_node_set dead_owners = {{0}};
     uint32_t node = store->cfg.node;
@@ -176,7 +176,7 @@ static void update_reachability(struct ap_store *store)
     }
     store->reachable = reachable;
     store->unsure = unsure;
-    find_dead_owners(store);
+    find_dead_owners_to_take_over(store);
 }
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
@@ -188,7 +188,7 @@ static void update_reachability(struct ap_store *store)
  * Returns a hash of the vector, the digests and the set of nodes that have recently sent a message.
  * Returns 0 if a node shows signs of life without such a message, since signs of life must then be
  * relayed. */
-static uint64_t heartbeat_summary(const struct ap_store *store)
+static uint64_t hash_of_full_heartbeat(const struct ap_store *store)
 {
     uint64_t sum = 0;
     for (uint32_t node = 1; node <= AP_NODE_MAX; node++) {
@@ -201,7 +201,7 @@ static uint64_t heartbeat_summary(const struct ap_store *store)
         }
     }
     for (uint32_t i = 0; i < store->vector.count; i++) {
-        const struct ap_owner_versions *line = &store->vector.lines[i];
+        const struct ap_version_vector_entry *line = &store->vector.lines[i];
         sum += hash_u64(ap_owner_hash(line) ^ store->index.digests[line->owner]);
     }
     return sum;
@@ -228,12 +228,13 @@ static void send_heartbeats(struct ap_store *store)
 {
     ap_flush_messages(store); /* otherwise peers would pull records that are about to be pushed */
     /* Below feature level 3, heartbeats keep the timing of the released versions. */
-    store->beat_at = store->now + (store->has_short_beats
-                                       ? clk_until_next_period(ap_stamp_clock(store), AP_ROUND)
-                                       : AP_ROUND);
+    store->beat_at =
+        store->now + (store->has_short_beats
+                          ? clk_until_next_period(ap_current_write_timestamp(store), AP_ROUND)
+                          : AP_ROUND);
     store->liveness[store->cfg.node] =
-        (struct ap_node_last_seen){ap_stamp_clock(store), store->now};
-    const uint64_t summary = store->has_short_beats ? heartbeat_summary(store) : 0;
+        (struct ap_node_last_seen){ap_current_write_timestamp(store), store->now};
+    const uint64_t summary = store->has_short_beats ? hash_of_full_heartbeat(store) : 0;
     struct writer w = ap_message_begin(store, &store->message,
                                        store->has_short_beats ? AP_MSG_SUMMARY : AP_MSG_HEARTBEAT);
     if (store->has_short_beats) {
@@ -265,7 +266,8 @@ static void record_liveness(struct ap_store *store, uint32_t node, clk_ms clock)
 
 /* Updates the peer's latest mark whose writes this node has. Also checks the previous heartbeat,
  * because under continuous writes a node is always slightly behind the newest heartbeat. */
-static void update_peer_mark(const struct ap_store *store, struct ap_peer *peer, uint64_t mark)
+static void update_peer_synced_position(const struct ap_store *store, struct ap_peer *peer,
+                                        uint64_t mark)
 {
     if (ap_vector_covers(&store->vector, &store->received_vector)) {
         peer->mark_had = mark;
@@ -329,7 +331,7 @@ static void apply_heartbeat(struct ap_store *store, struct ap_peer *peer,
                             const struct ap_heartbeat *beat)
 {
     record_peer_reachability(store, peer, beat);
-    update_peer_mark(store, peer, beat->mark);
+    update_peer_synced_position(store, peer, beat->mark);
     const struct ap_version_vector before = peer->vector;
     peer->vector = store->received_vector;
     store->received_vector = before;
@@ -351,8 +353,8 @@ bool ap_receive_heartbeat(struct ap_store *store, struct ap_peer *peer, struct r
     return true;
 }
 
-bool ap_receive_summary(struct ap_store *store, struct ap_peer *peer, clk_ms clock,
-                        struct reader *r)
+bool ap_receive_short_heartbeat(struct ap_store *store, struct ap_peer *peer, clk_ms clock,
+                                struct reader *r)
 {
     const uint64_t summary = read_u64(r);
     struct ap_heartbeat beat = read_heartbeat_head(r);
@@ -364,7 +366,7 @@ bool ap_receive_summary(struct ap_store *store, struct ap_peer *peer, clk_ms clo
     record_liveness(store, peer->node, clock);
     if (is_full) {
         apply_heartbeat(store, peer, &beat);
-    } else if (summary == heartbeat_summary(store)) {
+    } else if (summary == hash_of_full_heartbeat(store)) {
         ap_vector_copy(&store->received_vector, &store->vector);
         for (uint32_t i = 0; i < store->received_vector.count; i++) {
             beat.digest += store->index.digests[store->received_vector.lines[i].owner];
@@ -387,12 +389,12 @@ void ap_run_failure_detector(struct ap_store *store)
     }
 }
 
-void ap_store_set_mark(struct ap_store *store, uint64_t mark)
+void ap_store_set_own_log_position(struct ap_store *store, uint64_t mark)
 {
     store->mark = mark > store->mark ? mark : store->mark;
 }
 
-uint32_t ap_store_member_behind_mark(const struct ap_store *store, uint64_t mark)
+uint32_t ap_store_member_behind_position(const struct ap_store *store, uint64_t mark)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
         if (store->peers[store->members[i]]->mark_had < mark) {

@@ -131,7 +131,7 @@ void ap_index_drop(struct ap_store *store, struct ap_stored_record *entry)
     store->must_rewrite |= !entry->record.gone || entry->arrival > store->saved;
     /* Advance the clock, so that future writes of this key win on nodes that still hold the dropped
      * record. */
-    ap_stamp_clock_raise(store, is.stamp + 1);
+    ap_advance_write_timestamp(store, is.stamp + 1);
     unlink_entry(store, entry);
     notify_if_changed(store, &is, entry);
     mem_free(entry);
@@ -161,8 +161,8 @@ static struct ap_stored_record *entry_new(const struct soft_record *record)
     return entry;
 }
 
-void ap_index_install(struct ap_store *store, struct ap_stored_record *old,
-                      const struct soft_record *record, clk_ns until)
+void ap_index_insert_or_replace(struct ap_store *store, struct ap_stored_record *old,
+                                const struct soft_record *record, clk_ns until)
 {
     struct ap_index *records = &store->index;
     struct ap_stored_record *entry = entry_new(record);
@@ -191,7 +191,7 @@ void ap_index_install(struct ap_store *store, struct ap_stored_record *old,
     }
 }
 
-void ap_index_done(struct ap_index *records)
+void ap_index_free(struct ap_index *records)
 {
     for (size_t i = 0; i < records->slot_count; i++) {
         mem_free(records->slots[i].entry);

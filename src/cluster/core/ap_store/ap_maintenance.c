@@ -16,17 +16,18 @@ enum {
     BYTES_PER_WORK = 32
 };
 
-struct maintenance_step {
+struct maintenance_work_budget {
     struct ap_store *store;
     uint64_t work;
 };
 
-static bool step_has_budget(struct maintenance_step *step)
+static bool step_has_budget(struct maintenance_work_budget *step)
 {
     return step->work++ < STEP_WORK;
 }
 
-static void step_charge_write(struct maintenance_step *step, const struct ap_stored_record *entry)
+static void step_charge_write(struct maintenance_work_budget *step,
+                              const struct ap_stored_record *entry)
 {
     step->work += WRITE_WORK + entry->record.value.len / BYTES_PER_WORK;
 }
@@ -37,12 +38,13 @@ static void expire_lease(struct ap_store *store, struct ap_stored_record *entry)
 {
     struct soft_record record = entry->record;
     uint64_t grant_ms = store->env.due(store->env.self, &entry->record);
-    clk_ns until = grant_ms == SOFT_FOR_EVER ? CLK_NEVER : store->lease_now + ap_lease_ns(grant_ms);
+    clk_ns until =
+        grant_ms == SOFT_FOR_EVER ? CLK_NEVER : store->lease_now + ap_lease_ms_to_ns(grant_ms);
     if (grant_ms == 0 || !record.lapsed) {
         store->counts.lapses += !record.lapsed;
         record.lapsed = true;
         record.gone = grant_ms == 0;
-        ap_write_maintenance(store, entry, record, until);
+        ap_rewrite_record_with_next_term(store, entry, record, until);
     } else if (until == CLK_NEVER) {
         heap_remove(&store->index.timers, &entry->timer);
     } else {
@@ -51,7 +53,7 @@ static void expire_lease(struct ap_store *store, struct ap_stored_record *entry)
 }
 
 /* Expires the leases that are due. Returns when the next lease may expire. */
-static clk_ns expire_due_leases(struct maintenance_step *step)
+static clk_ns expire_due_leases(struct maintenance_work_budget *step)
 {
     struct ap_store *store = step->store;
     struct heap_node *timer;
@@ -61,7 +63,7 @@ static clk_ns expire_due_leases(struct maintenance_step *step)
     while ((timer = heap_min(&store->index.timers)) != NULL && timer->key <= store->lease_now &&
            step_has_budget(step)) {
         struct ap_stored_record *entry = CONTAINER_OF(timer, struct ap_stored_record, timer);
-        const clk_ns end = ap_lease_end(store, entry);
+        const clk_ns end = ap_lease_end_with_grace(store, entry);
         if (end > store->lease_now) {
             heap_set(&store->index.timers, timer, end);
         } else {
@@ -75,7 +77,7 @@ static clk_ns expire_due_leases(struct maintenance_step *step)
 /* Confirms this node's confirmed records again after a member became unreachable (rule 3). Skips
  * records whose lease still runs here only because the process was paused, since that lease has
  * expired for all other nodes. */
-static void reconfirm_own_records(struct maintenance_step *step)
+static void reconfirm_own_records(struct maintenance_work_budget *step)
 {
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
@@ -85,7 +87,7 @@ static void reconfirm_own_records(struct maintenance_step *step)
             entry->record.term == 0 && ap_owns_record(store, &entry->record) &&
             ap_lease_expiry_time(store, entry, entry->record.lease_ms) != 0) {
             step_charge_write(step, entry);
-            ap_write_confirmed(store, entry, entry->record, entry->until);
+            ap_rewrite_record_as_alive(store, entry, entry->record, entry->until);
         }
     }
 }
@@ -94,7 +96,7 @@ static void reconfirm_own_records(struct maintenance_step *step)
 
 /* True once a starting node may take over records. The loaded file may be old, so the node must
  * first find out which of its records the other nodes have removed. */
-static bool has_caught_up(const struct ap_store *store)
+static bool may_take_over_after_startup(const struct ap_store *store)
 {
     if (store->now - store->started < AP_SILENCE || store->now - store->started >= CATCH_UP_FOR) {
         return store->now - store->started >= CATCH_UP_FOR;
@@ -111,13 +113,13 @@ static bool has_caught_up(const struct ap_store *store)
     return ap_node_set_is_empty(&store->unsure);
 }
 
-static void take_record_over(struct maintenance_step *step, struct ap_stored_record *entry)
+static void take_record_over(struct maintenance_work_budget *step, struct ap_stored_record *entry)
 {
     struct ap_store *store = step->store;
     step_charge_write(step, entry);
     store->counts.take_overs++;
-    ap_write_maintenance(store, entry, entry->record,
-                         store->lease_now + ap_lease_ns(entry->record.lease_ms));
+    ap_rewrite_record_with_next_term(store, entry, entry->record,
+                                     store->lease_now + ap_lease_ms_to_ns(entry->record.lease_ms));
 }
 
 /* True if this node must take over the record from a dead owner or an earlier incarnation. A record
@@ -131,13 +133,13 @@ static bool is_orphan(const struct ap_store *store, const struct soft_record *re
          !ap_node_set_has(&store->maintenance.dead_owners, dot->owner))) {
         return false;
     }
-    const struct ap_owner_versions *line = ap_vector_get_owner(&store->vector, dot->owner);
+    const struct ap_version_vector_entry *line = ap_vector_get_owner(&store->vector, dot->owner);
     return record->lease_ms != 0 || dot->incarnation <= line->floor ||
            (line->count > AP_INCARNATIONS / 2 &&
             dot->incarnation < line->spans[line->count - AP_INCARNATIONS / 2].incarnation);
 }
 
-static void take_orphans_over(struct maintenance_step *step)
+static void take_orphans_over(struct maintenance_work_budget *step)
 {
     struct ap_store *store = step->store;
     struct ap_stored_record *entry;
@@ -149,7 +151,7 @@ static void take_orphans_over(struct maintenance_step *step)
     }
 }
 
-static bool can_be_pulled(const struct ap_store *store, struct ap_write_id dot)
+static bool reachable_peer_has_write(const struct ap_store *store, struct ap_write_id dot)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
         const struct ap_peer *peer = store->peers[store->members[i]];
@@ -165,7 +167,7 @@ static bool can_be_pulled(const struct ap_store *store, struct ap_write_id dot)
 /* Takes over strays: records whose dot this node's vector does not cover. If the writes before a
  * stray were lost with their owner, or the owner receives no pull requests, no vector will ever
  * cover the stray and no node would pull it from here. */
-static void adopt_uncovered_records(struct maintenance_step *step)
+static void adopt_uncovered_records(struct maintenance_work_budget *step)
 {
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
@@ -178,7 +180,7 @@ static void adopt_uncovered_records(struct maintenance_step *step)
                 maintenance->stray_since = store->now;
             }
             if (store->now - maintenance->stray_since < AP_SILENCE ||
-                can_be_pulled(store, entry->record.dot)) {
+                reachable_peer_has_write(store, entry->record.dot)) {
                 maintenance->strays = cursor - 1;
                 return;
             }
@@ -190,7 +192,7 @@ static void adopt_uncovered_records(struct maintenance_step *step)
 
 /* ---- forgetting removals --------------------------------------------------------------------- */
 
-static bool all_members_have_removals(const struct ap_store *store)
+static bool all_members_have_tombstones(const struct ap_store *store)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
         const struct ap_peer *peer = store->peers[store->members[i]];
@@ -209,7 +211,7 @@ static bool has_all_earlier_writes(const struct ap_store *store, uint32_t owner,
                                    uint64_t incarnation)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
-        struct ap_owner_versions line =
+        struct ap_version_vector_entry line =
             *ap_vector_get_owner(&store->peers[store->members[i]]->vector, owner);
         while (line.count > 0 && line.spans[line.count - 1].incarnation >= incarnation) {
             line.count--;
@@ -225,22 +227,24 @@ static bool has_all_earlier_writes(const struct ap_store *store, uint32_t owner,
  * by the vector covering its origin, but the owner of a stray may have left a permanent gap before
  * that origin. All members have been in contact for a long time, so no more writes from earlier
  * incarnations can arrive. */
-static void seal_old_incarnations(struct ap_store *store)
+static void mark_old_incarnations_covered(struct ap_store *store)
 {
     for (uint32_t i = 0; i <= store->member_count; i++) {
         const struct ap_peer *peer = i > 0 ? store->peers[store->members[i - 1]] : NULL;
         const uint32_t owner = peer != NULL ? peer->node : store->last.owner;
         const uint64_t incarnation = peer != NULL ? peer->incarnation : store->last.incarnation;
         if (has_all_earlier_writes(store, owner, incarnation)) {
-            store->vector_unsaved |= ap_vector_seal(&store->vector, owner, incarnation);
+            store->vector_unsaved |=
+                ap_vector_cover_older_incarnations(&store->vector, owner, incarnation);
         }
     }
 }
 
-/* Marks the writes of nodes that have left the cluster as covered, as seal_old_incarnations does
- * for members. The last incarnation of such a node is covered only as far as the members had seen
- * it when the wait to forget began, because the node may still be running and may be readmitted. */
-static void seal_former_members(struct ap_store *store)
+/* Marks the writes of nodes that have left the cluster as covered, as mark_old_incarnations_covered
+ * does for members. The last incarnation of such a node is covered only as far as the members had
+ * seen it when the wait to forget began, because the node may still be running and may be
+ * readmitted. */
+static void mark_former_members_covered(struct ap_store *store)
 {
     const struct ap_version_vector *known = &store->maintenance.forget_vector;
     for (uint32_t i = 0; i < known->count; i++) {
@@ -249,13 +253,14 @@ static void seal_former_members(struct ap_store *store)
             !has_all_earlier_writes(store, last.owner, last.incarnation + 1)) {
             continue;
         }
-        store->vector_unsaved |= ap_vector_seal(&store->vector, last.owner, last.incarnation) ||
-                                 !ap_vector_has(&store->vector, last);
-        (void)ap_vector_extend(&store->vector, last);
+        store->vector_unsaved |=
+            ap_vector_cover_older_incarnations(&store->vector, last.owner, last.incarnation) ||
+            !ap_vector_has(&store->vector, last);
+        (void)ap_vector_add_write(&store->vector, last);
     }
 }
 
-static void forget_removals(struct maintenance_step *step)
+static void purge_old_tombstones(struct maintenance_work_budget *step)
 {
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
@@ -273,7 +278,7 @@ static void forget_removals(struct maintenance_step *step)
             ap_vector_clear(&maintenance->forget_vector);
             (void)ap_vector_merge(&maintenance->forget_vector, &store->vector);
         }
-        if (!all_members_have_removals(store)) {
+        if (!all_members_have_tombstones(store)) {
             maintenance->forget_at = 0;
             return;
         }
@@ -285,8 +290,8 @@ static void forget_removals(struct maintenance_step *step)
         /* Seal halfway through the wait, so that every member covers the origins before any member
          * forgets the removals. */
         if (!maintenance->is_sealed && store->now >= maintenance->forget_at - REMEMBERED_FOR / 2) {
-            seal_old_incarnations(store);
-            seal_former_members(store);
+            mark_old_incarnations_covered(store);
+            mark_former_members_covered(store);
             maintenance->is_sealed = true;
         }
         if (store->now < maintenance->forget_at) {
@@ -309,16 +314,16 @@ clk_ns ap_run_maintenance(struct ap_store *store)
     if (store->now < maintenance->step_at) {
         return maintenance->step_at;
     }
-    struct maintenance_step step = {store, 0};
+    struct maintenance_work_budget step = {store, 0};
     reconfirm_own_records(&step);
-    maintenance->may_take_over = maintenance->may_take_over || has_caught_up(store);
+    maintenance->may_take_over = maintenance->may_take_over || may_take_over_after_startup(store);
     if (maintenance->may_take_over) {
         take_orphans_over(&step);
         adopt_uncovered_records(&step);
     }
-    forget_removals(&step);
+    purge_old_tombstones(&step);
     /* Leases get their own work budget, so that they expire on time even during a long scan. */
-    struct maintenance_step leases = {store, 0};
+    struct maintenance_work_budget leases = {store, 0};
     clk_ns next = expire_due_leases(&leases);
     if (step.work >= STEP_WORK || leases.work >= STEP_WORK) {
         next = maintenance->step_at = store->now + STEP_PAUSE;

@@ -21,7 +21,7 @@ static size_t lease_duration_bucket(const struct ap_stored_record *entry)
 }
 
 /* True if this node is on the majority side, and several members have just become unreachable. */
-static bool have_members_failed(const struct ap_store *store)
+static bool is_mass_member_failure(const struct ap_store *store)
 {
     uint32_t reachable = 1;
     uint32_t lost = 0;
@@ -37,14 +37,14 @@ static bool have_members_failed(const struct ap_store *store)
 static void count_leases(struct ap_store *store)
 {
     const struct heap *timers = &store->index.timers;
-    struct ap_lease_counts *counts = &store->maintenance.lease_counts;
+    struct ap_mass_expiry_lease_counts *counts = &store->maintenance.lease_counts;
     const uint32_t stride = (uint32_t)(timers->count / SAMPLE_MAX) + 1;
-    *counts = (struct ap_lease_counts){.valid_until = store->now + AP_ROUND};
+    *counts = (struct ap_mass_expiry_lease_counts){.valid_until = store->now + AP_ROUND};
     for (size_t i = 0; i < timers->count; i += stride) {
         const struct ap_stored_record *entry =
             CONTAINER_OF(timers->nodes[i], struct ap_stored_record, timer);
         if (!entry->record.lapsed) {
-            const clk_ns quarter = ap_lease_ns(entry->record.lease_ms) / 4;
+            const clk_ns quarter = ap_lease_ms_to_ns(entry->record.lease_ms) / 4;
             counts->leases[lease_duration_bucket(entry)] += stride;
             counts->suspects[lease_duration_bucket(entry)] +=
                 entry->until <= store->lease_now + quarter ? stride : 0;
@@ -52,9 +52,9 @@ static void count_leases(struct ap_store *store)
     }
 }
 
-static bool have_leases_failed(struct ap_store *store, const struct ap_stored_record *entry)
+static bool is_mass_lease_expiry(struct ap_store *store, const struct ap_stored_record *entry)
 {
-    const struct ap_lease_counts *counts = &store->maintenance.lease_counts;
+    const struct ap_mass_expiry_lease_counts *counts = &store->maintenance.lease_counts;
     if (store->now >= counts->valid_until) {
         count_leases(store);
     }
@@ -62,13 +62,13 @@ static bool have_leases_failed(struct ap_store *store, const struct ap_stored_re
                                      counts->leases[lease_duration_bucket(entry)], SUSPECTS_MIN);
 }
 
-clk_ns ap_lease_end(struct ap_store *store, struct ap_stored_record *entry)
+clk_ns ap_lease_end_with_grace(struct ap_store *store, struct ap_stored_record *entry)
 {
     if (entry->until <= store->lease_now && entry->grace_end <= entry->until &&
         !entry->record.lapsed && store->env.may_postpone != NULL &&
         store->env.may_postpone(store->env.self, &entry->record) &&
-        (have_members_failed(store) || have_leases_failed(store, entry))) {
-        const clk_ns least = min_u64(ap_lease_ns(entry->record.lease_ms), GRACE_MAX / 2);
+        (is_mass_member_failure(store) || is_mass_lease_expiry(store, entry))) {
+        const clk_ns least = min_u64(ap_lease_ms_to_ns(entry->record.lease_ms), GRACE_MAX / 2);
         entry->grace_end = entry->until + least + rnd_below(&store->rnd, least + 1);
     }
     return max_u64(entry->until, entry->grace_end);

@@ -13,7 +13,7 @@ struct writer ap_message_begin(struct ap_store *store, struct buf *to, enum ap_m
     struct writer w = writer_of(to);
     write_u8(&w, (uint8_t)type);
     write_u64(&w, store->last.incarnation);
-    write_varint(&w, ap_stamp_clock(store));
+    write_varint(&w, ap_current_write_timestamp(store));
     return w;
 }
 
@@ -49,7 +49,7 @@ static struct writer begin_or_continue_message(struct ap_store *store, struct bu
     return to->len > 0 ? writer_of(to) : ap_message_begin(store, to, type);
 }
 
-void ap_buffer_push(struct ap_store *store, const struct soft_record *record)
+void ap_queue_record_for_peers(struct ap_store *store, const struct soft_record *record)
 {
     if (store->member_count == 0) {
         return;
@@ -91,9 +91,10 @@ void ap_flush_messages(struct ap_store *store)
  * comparison. But if the sender has seen `old` and holds `record` instead, then the sender has
  * forgotten a removal, and `record` was written after that removal. The exception is a value that
  * this node has already seen, which must come from an old file. */
-static bool follows_forgotten_removal(const struct ap_store *store, const struct ap_peer *peer,
-                                      const struct soft_record *record,
-                                      const struct ap_stored_record *old)
+static bool was_written_after_purged_tombstone(const struct ap_store *store,
+                                               const struct ap_peer *peer,
+                                               const struct soft_record *record,
+                                               const struct ap_stored_record *old)
 {
     if (record->stamp < old->record.stamp) {
         return ap_vector_has(&peer->vector, old->record.origin) &&
@@ -105,8 +106,9 @@ static bool follows_forgotten_removal(const struct ap_store *store, const struct
 /* True if this node has removed `record` and forgotten the removal: it has seen the write that set
  * the value, but holds no record that is as new. The record's owner has missed the removal or has
  * started from an older file; an audit will correct the owner. */
-static bool is_forgotten_removal(const struct ap_store *store, const struct soft_record *record,
-                                 const struct ap_stored_record *old)
+static bool is_deleted_with_purged_tombstone(const struct ap_store *store,
+                                             const struct soft_record *record,
+                                             const struct ap_stored_record *old)
 {
     return (old == NULL || old->record.stamp < record->stamp) &&
            ap_vector_has(&store->vector, record->origin);
@@ -131,19 +133,19 @@ static bool merge_record(struct ap_store *store, const struct ap_peer *peer,
         return true;
     }
     struct ap_stored_record *old = ap_index_find(store, record->key);
-    if (is_forgotten_removal(store, record, old)) {
+    if (is_deleted_with_purged_tombstone(store, record, old)) {
         return true;
     }
     if (old != NULL && !ap_record_supersedes(record, &old->record) &&
         (ap_write_id_eq(record->dot, old->record.dot) ||
-         !follows_forgotten_removal(store, peer, record, old))) {
+         !was_written_after_purged_tombstone(store, peer, record, old))) {
         return true;
     }
     clk_ns alive = old != NULL ? ap_lease_expiry_time(store, old, record->lease_ms) : 0;
     struct soft_record stays = *record;
     if (should_retire_again(store, record, old)) {
         stays.gone = true;
-        ap_write_maintenance(store, old, stays, CLK_NEVER);
+        ap_rewrite_record_with_next_term(store, old, stays, CLK_NEVER);
         return true;
     }
     stays.gone = record->gone && !(alive != 0 && record->lapsed);
@@ -153,7 +155,7 @@ static bool merge_record(struct ap_store *store, const struct ap_peer *peer,
     }
     if (alive != 0 && record->lapsed) {
         /* this node saw a recent renewal (rule 5 in ap_store.h) */
-        ap_write_confirmed(store, old, stays, alive);
+        ap_rewrite_record_as_alive(store, old, stays, alive);
         return true;
     }
     struct ap_peer *owner = store->peers[record->dot.owner];
@@ -163,17 +165,18 @@ static bool merge_record(struct ap_store *store, const struct ap_peer *peer,
         ap_buffer_lease_renewal(store, owner, record->key,
                                 (store->real - old->renewed) / CLK_MS(1));
     }
-    ap_index_install(store, old, record, CLK_NEVER);
+    ap_index_insert_or_replace(store, old, record, CLK_NEVER);
     return true;
 }
 
-static void inherit_lease(struct ap_store *store, struct ap_stored_record *entry, uint64_t age_ms)
+static void apply_peer_lease_renewal(struct ap_store *store, struct ap_stored_record *entry,
+                                     uint64_t age_ms)
 {
-    clk_ns renewed = store->real - ap_lease_ns(age_ms);
+    clk_ns renewed = store->real - ap_lease_ms_to_ns(age_ms);
     entry->renewed = renewed > entry->renewed ? renewed : entry->renewed;
     clk_ns alive = ap_lease_expiry_time(store, entry, entry->record.lease_ms);
     if (alive != 0 && entry->record.lapsed) {
-        ap_write_confirmed(store, entry, entry->record, alive);
+        ap_rewrite_record_as_alive(store, entry, entry->record, alive);
     } else if (alive > entry->until) {
         entry->until = alive;
     }
@@ -191,7 +194,7 @@ static bool receive_lease_renewals(struct ap_store *store, struct reader *r)
         if (age == 0) {
             ap_renew_locally(store, entry);
         } else {
-            inherit_lease(store, entry, age - 1);
+            apply_peer_lease_renewal(store, entry, age - 1);
         }
     }
     return reader_ok(r);
@@ -199,8 +202,8 @@ static bool receive_lease_renewals(struct ap_store *store, struct reader *r)
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-bool ap_page_write(struct ap_store *store, struct writer *w, const struct ap_version_vector *known,
-                   uint64_t *cursor)
+bool ap_encode_page_of_missing_records(struct ap_store *store, struct writer *w,
+                                       const struct ap_version_vector *known, uint64_t *cursor)
 {
     const size_t full = w->to->len + AP_PAGE_BYTES;
     const struct ap_stored_record *entry;
@@ -282,7 +285,7 @@ void ap_pull_if_behind(struct ap_store *store, struct ap_peer *peer,
         return;
     }
     for (uint32_t i = 0; i < peer->vector.count; i++) {
-        struct ap_owner_versions line = peer->vector.lines[i];
+        struct ap_version_vector_entry line = peer->vector.lines[i];
         /* A recent push from a reachable third node may still be in flight, so wait until the next
          * heartbeat before pulling it. */
         if (line.owner != peer->node && line.count > 0 &&
@@ -309,7 +312,7 @@ static bool receive_pull_request(struct ap_store *store, const struct ap_peer *p
     struct writer w = ap_message_begin(store, &store->message, AP_MSG_PAGE);
     write_u64(&w, peer->incarnation);
     write_varint(&w, cursor);
-    (void)ap_page_write(store, &w, &store->received_vector, &cursor);
+    (void)ap_encode_page_of_missing_records(store, &w, &store->received_vector, &cursor);
     ap_message_send(store, peer, &w);
     return true;
 }
@@ -368,8 +371,8 @@ static bool receive_page(struct ap_store *store, struct ap_peer *peer, struct re
  * remaining writes of the evicted incarnation. */
 static bool is_next_write_id(const struct ap_store *store, struct ap_write_id dot)
 {
-    const struct ap_owner_versions *line = ap_vector_get_owner(&store->vector, dot.owner);
-    return ap_owner_counter(line, dot.incarnation) == dot.counter - 1 &&
+    const struct ap_version_vector_entry *line = ap_vector_get_owner(&store->vector, dot.owner);
+    return ap_owner_counter_of_incarnation(line, dot.incarnation) == dot.counter - 1 &&
            (dot.counter > 1 || line->count < AP_INCARNATIONS);
 }
 
@@ -383,7 +386,7 @@ static bool receive_push(struct ap_store *store, struct ap_peer *peer, struct re
         }
         if (merge_record(store, peer, &record) && is_next_write_id(store, record.dot)) {
             store->vector_unsaved = true;
-            if (ap_vector_extend(&store->vector, record.dot)) {
+            if (ap_vector_add_write(&store->vector, record.dot)) {
                 ap_restart_takeover_scans(store);
             }
         }
@@ -418,7 +421,7 @@ static bool dispatch_message(struct ap_store *store, struct ap_peer *peer, uint8
     }
 }
 
-void ap_store_set_busy(struct ap_store *store, bool is_busy)
+void ap_store_set_backpressure(struct ap_store *store, bool is_busy)
 {
     store->is_busy = is_busy;
 }
@@ -439,9 +442,10 @@ enum err ap_store_receive(struct ap_store *store, struct ap_clock_readings now, 
     if (peer == NULL) {
         return ERR_OK;
     }
-    ap_stamp_clock_raise(store, clock);
+    ap_advance_write_timestamp(store, clock);
     ap_peer_record_contact(store, peer, incarnation);
-    const bool is_valid = type == AP_MSG_SUMMARY ? ap_receive_summary(store, peer, clock, &r)
-                                                 : dispatch_message(store, peer, type, &r);
+    const bool is_valid = type == AP_MSG_SUMMARY
+                              ? ap_receive_short_heartbeat(store, peer, clock, &r)
+                              : dispatch_message(store, peer, type, &r);
     return is_valid ? ERR_OK : ERR_BAD_INPUT;
 }

@@ -21,8 +21,8 @@ bool ap_store_save_piece(struct ap_store *store, struct buf *to)
 {
     static const struct ap_version_vector nothing;
     struct writer w = writer_of(to);
-    write_varint(&w, ap_stamp_clock(store));
-    bool is_last = ap_page_write(store, &w, &nothing, &store->saved);
+    write_varint(&w, ap_current_write_timestamp(store));
+    bool is_last = ap_encode_page_of_missing_records(store, &w, &nothing, &store->saved);
     CHECK(w.err == ERR_OK);
     store->vector_unsaved = !is_last;
     return is_last;
@@ -37,14 +37,14 @@ enum err ap_store_load_piece(struct ap_store *store, struct ap_clock_readings no
     ap_advance_clocks(store, now);
     store->started = store->now;
     store->load_refused |= after_gap;
-    ap_stamp_clock_raise(store, read_varint(&r));
+    ap_advance_write_timestamp(store, read_varint(&r));
     while (ap_page_read_record(&r, &record)) {
         ap_reincarnate_above_write(store, record.dot);
         /* The record that is later in the file wins, even if it compares lower, because a removal
          * between the two may have been forgotten. */
         struct ap_stored_record *old = ap_index_find(store, record.key);
         if (ap_index_has_capacity(store, old, &record, 2)) {
-            ap_index_install(store, old, &record, CLK_NEVER);
+            ap_index_insert_or_replace(store, old, &record, CLK_NEVER);
         } else {
             store->counts.refused++;
             store->load_refused = true;

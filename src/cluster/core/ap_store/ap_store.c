@@ -18,14 +18,14 @@ enum {
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
-clk_ms ap_stamp_clock(const struct ap_store *store)
+clk_ms ap_current_write_timestamp(const struct ap_store *store)
 {
     return min_u64(store->clock + (store->real - store->clock_real) / CLK_MS(1), NUMBER_MAX);
 }
 
-void ap_stamp_clock_raise(struct ap_store *store, clk_ms clock)
+void ap_advance_write_timestamp(struct ap_store *store, clk_ms clock)
 {
-    if (clock > ap_stamp_clock(store)) {
+    if (clock > ap_current_write_timestamp(store)) {
         store->clock = min_u64(clock, NUMBER_MAX);
         store->clock_real = store->real;
     }
@@ -52,10 +52,10 @@ void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now)
         store->counts.pauses++;
         store->maintenance.leases_held_until = store->now + AP_SILENCE;
     }
-    ap_stamp_clock_raise(store, min_u64(now.wall, WALL_MAX));
+    ap_advance_write_timestamp(store, min_u64(now.wall, WALL_MAX));
 }
 
-clk_ns ap_lease_ns(uint64_t ms)
+clk_ns ap_lease_ms_to_ns(uint64_t ms)
 {
     return CLK_MS(min_u64(ms, LEASE_MAX));
 }
@@ -63,7 +63,7 @@ clk_ns ap_lease_ns(uint64_t ms)
 clk_ns ap_lease_expiry_time(const struct ap_store *store, const struct ap_stored_record *old,
                             uint64_t lease_ms)
 {
-    clk_ns end = old->renewed + ap_lease_ns(lease_ms);
+    clk_ns end = old->renewed + ap_lease_ms_to_ns(lease_ms);
     return lease_ms != 0 && end > store->real ? store->lease_now + (end - store->real) : 0;
 }
 
@@ -86,21 +86,21 @@ static void write_with_next_id(struct ap_store *store, struct ap_stored_record *
     store->counts.writes++;
     record.dot = store->last;
     record.origin = record.origin.counter != 0 ? record.origin : record.dot;
-    if (ap_vector_extend(&store->vector, record.dot)) {
+    if (ap_vector_add_write(&store->vector, record.dot)) {
         ap_restart_takeover_scans(store);
     }
-    ap_buffer_push(store, &record);
-    ap_index_install(store, old, &record, record.lease_ms != 0 ? until : CLK_NEVER);
+    ap_queue_record_for_peers(store, &record);
+    ap_index_insert_or_replace(store, old, &record, record.lease_ms != 0 ? until : CLK_NEVER);
 }
 
 static uint64_t next_stamp(const struct ap_store *store, const struct soft_record *record)
 {
     uint64_t had = record != NULL ? max_u64(record->stamp, record->seen) : 0;
-    return min_u64(max_u64(ap_stamp_clock(store), had + 1), NUMBER_MAX);
+    return min_u64(max_u64(ap_current_write_timestamp(store), had + 1), NUMBER_MAX);
 }
 
-void ap_write_maintenance(struct ap_store *store, struct ap_stored_record *old,
-                          struct soft_record record, clk_ns until)
+void ap_rewrite_record_with_next_term(struct ap_store *store, struct ap_stored_record *old,
+                                      struct soft_record record, clk_ns until)
 {
     if (record.term == UINT32_MAX) {
         record.seen = min_u64(record.seen + 1, NUMBER_MAX);
@@ -110,8 +110,8 @@ void ap_write_maintenance(struct ap_store *store, struct ap_stored_record *old,
     write_with_next_id(store, old, record, until);
 }
 
-void ap_write_confirmed(struct ap_store *store, struct ap_stored_record *old,
-                        struct soft_record record, clk_ns until)
+void ap_rewrite_record_as_alive(struct ap_store *store, struct ap_stored_record *old,
+                                struct soft_record record, clk_ns until)
 {
     record.seen = next_stamp(store, &record);
     record.term = 0;
@@ -140,7 +140,7 @@ enum err ap_store_put(struct ap_store *store, struct ap_clock_readings now,
     ap_advance_clocks(store, now);
     TRY(prepare_write(store, write, &old, &record));
     record.stamp = next_stamp(store, old != NULL ? &old->record : NULL);
-    write_with_next_id(store, old, record, store->lease_now + ap_lease_ns(record.lease_ms));
+    write_with_next_id(store, old, record, store->lease_now + ap_lease_ms_to_ns(record.lease_ms));
     store->index.slots[store->index.slot_count - 1].entry->renewed = store->real;
     return ERR_OK;
 }
@@ -170,11 +170,13 @@ enum err ap_store_put_keeping_stamp(struct ap_store *store, struct ap_clock_read
         record.seen = old->record.seen;
         record.term = old->record.term;
     }
-    ap_write_maintenance(store, old, record, store->lease_now + ap_lease_ns(record.lease_ms));
+    ap_rewrite_record_with_next_term(store, old, record,
+                                     store->lease_now + ap_lease_ms_to_ns(record.lease_ms));
     return ERR_OK;
 }
 
-void ap_store_retire(struct ap_store *store, struct ap_clock_readings now, struct bytes key)
+void ap_store_remove_keeping_stamp(struct ap_store *store, struct ap_clock_readings now,
+                                   struct bytes key)
 {
     ap_advance_clocks(store, now);
     struct ap_stored_record *old = ap_index_find(store, key);
@@ -186,7 +188,7 @@ void ap_store_retire(struct ap_store *store, struct ap_clock_readings now, struc
     record.lease_ms = record.lapsed ? record.lease_ms : 0;
     record.lapsed = true;
     record.gone = true;
-    ap_write_maintenance(store, old, record, CLK_NEVER);
+    ap_rewrite_record_with_next_term(store, old, record, CLK_NEVER);
 }
 
 static bool is_confirmed(const struct soft_record *record)
@@ -197,12 +199,12 @@ static bool is_confirmed(const struct soft_record *record)
 void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry)
 {
     const struct soft_record *record = &entry->record;
-    clk_ns until = store->lease_now + ap_lease_ns(record->lease_ms);
+    clk_ns until = store->lease_now + ap_lease_ms_to_ns(record->lease_ms);
     entry->renewed = store->real;
     if (is_confirmed(record) && ap_owns_record(store, record)) {
         entry->until = until;
     } else {
-        ap_write_confirmed(store, entry, *record, until);
+        ap_rewrite_record_as_alive(store, entry, *record, until);
     }
 }
 
@@ -306,7 +308,7 @@ void ap_store_free(struct ap_store *store)
     for (uint32_t i = 0; i < store->member_count; i++) {
         ap_peer_free(store->peers[store->members[i]]);
     }
-    ap_index_done(&store->index);
+    ap_index_free(&store->index);
     ap_vector_clear(&store->vector);
     ap_vector_clear(&store->received_vector);
     ap_vector_clear(&store->maintenance.forget_vector);
@@ -347,7 +349,7 @@ uint64_t ap_store_end_cursor(const struct ap_store *store)
     return store->index.arrival;
 }
 
-struct ap_write_id ap_store_last_write(const struct ap_store *store)
+struct ap_write_id ap_store_last_local_write_id(const struct ap_store *store)
 {
     return store->last;
 }

@@ -170,7 +170,8 @@ ERR_CHECKED enum err ap_store_put_keeping_stamp(struct ap_store *store,
                                                 const struct ap_write_request *write);
 /* Removes a record on the node's own initiative; does nothing if the key does not exist. A recent
  * renewal on another node can undo the removal (rule 5) only if the record had lapsed. */
-void ap_store_retire(struct ap_store *store, struct ap_clock_readings now, struct bytes key);
+void ap_store_remove_keeping_stamp(struct ap_store *store, struct ap_clock_readings now,
+                                   struct bytes key);
 /* Renews a record: restarts its lease, if it has one, and clears `lapsed`. Error: ERR_NOT_FOUND. */
 ERR_CHECKED enum err ap_store_renew_lease(struct ap_store *store, struct ap_clock_readings now,
                                           struct bytes key);
@@ -194,13 +195,13 @@ void ap_store_allow_short_heartbeats(struct ap_store *store);
 enum ap_reachability ap_store_reachability(const struct ap_store *store, uint32_t node);
 /* Records this node's position in a sequence that all members go through, such as a log. A mark
  * that is not higher than the previous mark is ignored. */
-void ap_store_set_mark(struct ap_store *store, uint64_t mark);
+void ap_store_set_own_log_position(struct ap_store *store, uint64_t mark);
 /* Returns another member whose records, as of the time when that member reached `mark`, may not all
  * have arrived here. Returns 0 if there is no such member. */
-uint32_t ap_store_member_behind_mark(const struct ap_store *store, uint64_t mark);
+uint32_t ap_store_member_behind_position(const struct ap_store *store, uint64_t mark);
 /* Sets the busy flag. While it is set, records from other nodes are ignored; they are pulled
  * afterwards. */
-void ap_store_set_busy(struct ap_store *store, bool is_busy);
+void ap_store_set_backpressure(struct ap_store *store, bool is_busy);
 /* Processes a message from node `from`. Messages from non-members are ignored. Returns
  * ERR_BAD_INPUT if the message is malformed. */
 ERR_CHECKED enum err ap_store_receive(struct ap_store *store, struct ap_clock_readings now,
@@ -229,7 +230,7 @@ ERR_CHECKED enum err ap_store_load_piece(struct ap_store *store, struct ap_clock
 /* ---- inspection ------------------------------------------------------------------------------ */
 
 /* Returns the id (dot) of this node's last write. Its counter is 0 before the first write. */
-struct ap_write_id ap_store_last_write(const struct ap_store *store);
+struct ap_write_id ap_store_last_local_write_id(const struct ap_store *store);
 /* True if this node has received the write `dot` and all earlier writes of the same owner and
  * incarnation. */
 bool ap_store_has_write(const struct ap_store *store, struct ap_write_id dot);

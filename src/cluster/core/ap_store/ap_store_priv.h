@@ -116,7 +116,7 @@ struct ap_peer {
 };
 
 /* The numbers of running leases and of suspects among them, by a hash of the lease's length. */
-struct ap_lease_counts {
+struct ap_mass_expiry_lease_counts {
     clk_ns valid_until;
     uint32_t leases[AP_LEASE_CLASSES];
     uint32_t suspects[AP_LEASE_CLASSES];
@@ -134,7 +134,7 @@ struct ap_maintenance {
     clk_ns stray_since;
     clk_ns step_at;
     clk_ns leases_held_until;
-    struct ap_lease_counts lease_counts;
+    struct ap_mass_expiry_lease_counts lease_counts;
 
     /* Removals up to this arrival number are the next to be forgotten (rule 7 in ap_store.h). */
     uint64_t forget_end;
@@ -199,24 +199,24 @@ struct ap_store {
 /* ---- ap_store.c ------------------------------------------------------------------------------ */
 
 void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now);
-clk_ms ap_stamp_clock(const struct ap_store *store);
-void ap_stamp_clock_raise(struct ap_store *store, clk_ms clock);
+clk_ms ap_current_write_timestamp(const struct ap_store *store);
+void ap_advance_write_timestamp(struct ap_store *store, clk_ms clock);
 /* Call before accepting a dot or vector from a peer or from the file. If it shows a write by this
  * node that is newer than this node's last write, the node starts a new incarnation above it. */
 void ap_reincarnate_above_write(struct ap_store *store, struct ap_write_id dot);
 void ap_reincarnate_above_vector(struct ap_store *store, const struct ap_version_vector *vector);
 bool ap_owns_record(const struct ap_store *store, const struct soft_record *record);
-clk_ns ap_lease_ns(uint64_t ms);
+clk_ns ap_lease_ms_to_ns(uint64_t ms);
 
 /* The next two functions write `record` with this node's next dot, replacing `old`, which may be
  * NULL. */
 /* Writes the record as a maintenance change (take-over, amendment or retirement), which increments
  * its term. */
-void ap_write_maintenance(struct ap_store *store, struct ap_stored_record *old,
-                          struct soft_record record, clk_ns until);
+void ap_rewrite_record_with_next_term(struct ap_store *store, struct ap_stored_record *old,
+                                      struct soft_record record, clk_ns until);
 /* Writes the record as confirmed alive, with a lease that ends at `until`. */
-void ap_write_confirmed(struct ap_store *store, struct ap_stored_record *old,
-                        struct soft_record record, clk_ns until);
+void ap_rewrite_record_as_alive(struct ap_store *store, struct ap_stored_record *old,
+                                struct soft_record record, clk_ns until);
 /* Returns when the lease that started at old->renewed ends, on the `lease_now` clock. Returns 0 if
  * the lease has already ended. */
 clk_ns ap_lease_expiry_time(const struct ap_store *store, const struct ap_stored_record *old,
@@ -248,11 +248,11 @@ bool ap_index_has_capacity(const struct ap_store *store, const struct ap_stored_
 /* Stores a copy of `record` in place of `old` (which may be NULL), keeping the old entry's
  * `renewed` time. `until` is the end of the lease, or CLK_NEVER if this node monitors no lease for
  * the record. May free other entries that are marked as removed. */
-void ap_index_install(struct ap_store *store, struct ap_stored_record *old,
-                      const struct soft_record *record, clk_ns until);
+void ap_index_insert_or_replace(struct ap_store *store, struct ap_stored_record *old,
+                                const struct soft_record *record, clk_ns until);
 /* Deletes and frees the entry without leaving a removal marker. */
 void ap_index_drop(struct ap_store *store, struct ap_stored_record *entry);
-void ap_index_done(struct ap_index *records);
+void ap_index_free(struct ap_index *records);
 
 /* ---- ap_failure_detector.c ------------------------------------------------------------------- */
 
@@ -261,8 +261,8 @@ void ap_peer_record_contact(struct ap_store *store, struct ap_peer *peer, uint64
 bool ap_can_reach_owner(const struct ap_store *store, struct ap_write_id dot);
 bool ap_receive_heartbeat(struct ap_store *store, struct ap_peer *peer, struct reader *r);
 /* Like ap_receive_heartbeat, for AP_MSG_SUMMARY. `clock` is from the message's header. */
-bool ap_receive_summary(struct ap_store *store, struct ap_peer *peer, clk_ms clock,
-                        struct reader *r);
+bool ap_receive_short_heartbeat(struct ap_store *store, struct ap_peer *peer, clk_ms clock,
+                                struct reader *r);
 /* Updates the members' reachability and sends heartbeats, when these are due. */
 void ap_run_failure_detector(struct ap_store *store);
 
@@ -271,7 +271,7 @@ void ap_run_failure_detector(struct ap_store *store);
 /* Starts a message of the given type in the buffer `to`. */
 struct writer ap_message_begin(struct ap_store *store, struct buf *to, enum ap_message_type type);
 void ap_message_send(struct ap_store *store, const struct ap_peer *peer, const struct writer *w);
-void ap_buffer_push(struct ap_store *store, const struct soft_record *record);
+void ap_queue_record_for_peers(struct ap_store *store, const struct soft_record *record);
 /* Queues a lease message for `peer`. If `age_ms` is UINT64_MAX, it is a renewal. Otherwise the peer
  * takes over a lease that started `age_ms` ago. */
 void ap_buffer_lease_renewal(struct ap_store *store, struct ap_peer *peer, struct bytes key,
@@ -284,8 +284,8 @@ void ap_pull_if_behind(struct ap_store *store, struct ap_peer *peer,
                        const struct ap_version_vector *before);
 /* Writes one page: as many records as fit that follow *cursor and are not covered by `known`, then
  * the new cursor. The last page also carries this node's vector. Returns true for the last page. */
-bool ap_page_write(struct ap_store *store, struct writer *w, const struct ap_version_vector *known,
-                   uint64_t *cursor);
+bool ap_encode_page_of_missing_records(struct ap_store *store, struct writer *w,
+                                       const struct ap_version_vector *known, uint64_t *cursor);
 /* Reads the next record of a page. Returns false after the last record, or if the reader has
  * failed. */
 bool ap_page_read_record(struct reader *r, struct soft_record *ret_record);
@@ -309,7 +309,7 @@ bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct
 /* ---- ap_mass_failure.c --- */
 
 /* Returns when the entry's lease ends. Extends a lease that is due during a mass failure. */
-clk_ns ap_lease_end(struct ap_store *store, struct ap_stored_record *entry);
+clk_ns ap_lease_end_with_grace(struct ap_store *store, struct ap_stored_record *entry);
 
 /* ---- ap_maintenance.c ---------------------------------------------------------------------- */
 

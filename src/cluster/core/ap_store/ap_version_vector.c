@@ -46,25 +46,27 @@ void ap_vector_copy(struct ap_version_vector *vector, const struct ap_version_ve
     }
 }
 
-const struct ap_owner_versions *ap_vector_get_owner(const struct ap_version_vector *vector,
-                                                    uint32_t owner)
+const struct ap_version_vector_entry *ap_vector_get_owner(const struct ap_version_vector *vector,
+                                                          uint32_t owner)
 {
-    static const struct ap_owner_versions empty;
+    static const struct ap_version_vector_entry empty;
     return vector->place[owner] != 0 ? &vector->lines[vector->place[owner] - 1] : &empty;
 }
 
-static struct ap_owner_versions *get_or_add_owner(struct ap_version_vector *vector, uint32_t owner)
+static struct ap_version_vector_entry *get_or_add_owner(struct ap_version_vector *vector,
+                                                        uint32_t owner)
 {
     CHECK(owner >= 1 && owner <= AP_NODE_MAX);
     if (vector->place[owner] == 0) {
         vector->lines = mem_resize(vector->lines, (vector->count + 1) * sizeof(*vector->lines));
-        vector->lines[vector->count++] = (struct ap_owner_versions){.owner = owner};
+        vector->lines[vector->count++] = (struct ap_version_vector_entry){.owner = owner};
         vector->place[owner] = (uint8_t)vector->count;
     }
     return &vector->lines[vector->place[owner] - 1];
 }
 
-uint64_t ap_owner_counter(const struct ap_owner_versions *line, uint64_t incarnation)
+uint64_t ap_owner_counter_of_incarnation(const struct ap_version_vector_entry *line,
+                                         uint64_t incarnation)
 {
     for (uint32_t i = line->count; i > 0; i--) {
         if (line->spans[i - 1].incarnation == incarnation) {
@@ -77,21 +79,23 @@ uint64_t ap_owner_counter(const struct ap_owner_versions *line, uint64_t incarna
 /* Returns the index of the span to evict from a full line. The incarnation just above the floor is
  * kept: it was running when removals were last forgotten, and nothing else shows that its writes
  * were seen. */
-static uint32_t choose_span_to_evict(const struct ap_owner_versions *line)
+static uint32_t choose_span_to_evict(const struct ap_version_vector_entry *line)
 {
     return line->spans[0].incarnation == line->floor + 1 ? 1 : 0;
 }
 
-static bool is_incarnation_too_old(const struct ap_owner_versions *line, uint64_t incarnation)
+static bool is_incarnation_too_old(const struct ap_version_vector_entry *line, uint64_t incarnation)
 {
     return line->count == AP_INCARNATIONS && incarnation != line->floor + 1 &&
            incarnation < line->spans[choose_span_to_evict(line)].incarnation;
 }
 
-bool ap_owner_covers(const struct ap_owner_versions *line, const struct ap_owner_versions *other)
+bool ap_owner_covers(const struct ap_version_vector_entry *line,
+                     const struct ap_version_vector_entry *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (ap_owner_counter(line, other->spans[i].incarnation) < other->spans[i].counter &&
+        if (ap_owner_counter_of_incarnation(line, other->spans[i].incarnation) <
+                other->spans[i].counter &&
             !is_incarnation_too_old(line, other->spans[i].incarnation)) {
             return false;
         }
@@ -101,7 +105,8 @@ bool ap_owner_covers(const struct ap_owner_versions *line, const struct ap_owner
 
 bool ap_vector_has(const struct ap_version_vector *vector, struct ap_write_id dot)
 {
-    return ap_owner_counter(ap_vector_get_owner(vector, dot.owner), dot.incarnation) >= dot.counter;
+    return ap_owner_counter_of_incarnation(ap_vector_get_owner(vector, dot.owner),
+                                           dot.incarnation) >= dot.counter;
 }
 
 bool ap_vector_covers(const struct ap_version_vector *vector, const struct ap_version_vector *other)
@@ -115,7 +120,7 @@ bool ap_vector_covers(const struct ap_version_vector *vector, const struct ap_ve
     return true;
 }
 
-static void raise_incarnation_floor(struct ap_owner_versions *line, uint64_t floor)
+static void raise_incarnation_floor(struct ap_version_vector_entry *line, uint64_t floor)
 {
     if (floor <= line->floor) {
         return;
@@ -129,21 +134,22 @@ static void raise_incarnation_floor(struct ap_owner_versions *line, uint64_t flo
     memmove(line->spans, line->spans + below, line->count * sizeof(line->spans[0]));
 }
 
-bool ap_vector_seal(struct ap_version_vector *vector, uint32_t owner, uint64_t incarnation)
+bool ap_vector_cover_older_incarnations(struct ap_version_vector *vector, uint32_t owner,
+                                        uint64_t incarnation)
 {
-    struct ap_owner_versions *line = get_or_add_owner(vector, owner);
+    struct ap_version_vector_entry *line = get_or_add_owner(vector, owner);
     const bool grows = line->floor < incarnation - 1;
     raise_incarnation_floor(line, incarnation - 1);
     return grows;
 }
 
-bool ap_vector_extend(struct ap_version_vector *vector, struct ap_write_id dot)
+bool ap_vector_add_write(struct ap_version_vector *vector, struct ap_write_id dot)
 {
     if (ap_vector_has(vector, dot) ||
         is_incarnation_too_old(ap_vector_get_owner(vector, dot.owner), dot.incarnation)) {
         return false;
     }
-    struct ap_owner_versions *line = get_or_add_owner(vector, dot.owner);
+    struct ap_version_vector_entry *line = get_or_add_owner(vector, dot.owner);
     uint32_t at = line->count;
     while (at > 0 && line->spans[at - 1].incarnation > dot.incarnation) {
         at--;
@@ -165,7 +171,7 @@ bool ap_vector_extend(struct ap_version_vector *vector, struct ap_write_id dot)
     return true;
 }
 
-static struct ap_write_id last_write_id_of_span(const struct ap_owner_versions *line,
+static struct ap_write_id last_write_id_of_span(const struct ap_version_vector_entry *line,
                                                 struct ap_incarnation_span span)
 {
     return (struct ap_write_id){line->owner, span.incarnation, span.counter};
@@ -176,9 +182,10 @@ static bool is_later_span(struct ap_incarnation_span a, struct ap_incarnation_sp
     return a.incarnation != b.incarnation ? a.incarnation > b.incarnation : a.counter > b.counter;
 }
 
-static bool owner_has_write_past_gap(const struct ap_owner_versions *line)
+static bool owner_has_write_past_gap(const struct ap_version_vector_entry *line)
 {
-    return ap_owner_counter(line, line->past_gap.incarnation) < line->past_gap.counter;
+    return ap_owner_counter_of_incarnation(line, line->past_gap.incarnation) <
+           line->past_gap.counter;
 }
 
 static uint64_t hash_span(uint64_t hash, struct ap_incarnation_span span)
@@ -186,7 +193,7 @@ static uint64_t hash_span(uint64_t hash, struct ap_incarnation_span span)
     return hash_u64(hash_u64(hash ^ span.incarnation) ^ span.counter);
 }
 
-uint64_t ap_owner_hash(const struct ap_owner_versions *line)
+uint64_t ap_owner_hash(const struct ap_version_vector_entry *line)
 {
     uint64_t hash = hash_u64(hash_u64(line->owner | line->count << 8) ^ line->floor);
     for (uint32_t i = 0; i < line->count; i++) {
@@ -217,7 +224,7 @@ bool ap_vector_merge_out_of_order(struct ap_version_vector *vector,
     return grew;
 }
 
-struct ap_write_id ap_owner_newest_write(const struct ap_owner_versions *line)
+struct ap_write_id ap_owner_newest_write(const struct ap_version_vector_entry *line)
 {
     const struct ap_incarnation_span covered =
         line->count > 0 ? line->spans[line->count - 1]
@@ -230,10 +237,10 @@ bool ap_vector_merge(struct ap_version_vector *vector, const struct ap_version_v
 {
     bool grew = false;
     for (uint32_t i = 0; i < other->count; i++) {
-        const struct ap_owner_versions *line = &other->lines[i];
+        const struct ap_version_vector_entry *line = &other->lines[i];
         raise_incarnation_floor(get_or_add_owner(vector, line->owner), line->floor);
         for (uint32_t j = 0; j < line->count; j++) {
-            grew |= ap_vector_extend(vector, last_write_id_of_span(line, line->spans[j]));
+            grew |= ap_vector_add_write(vector, last_write_id_of_span(line, line->spans[j]));
         }
     }
     (void)ap_vector_merge_out_of_order(vector, other);
@@ -250,7 +257,7 @@ void ap_vector_write(struct writer *w, const struct ap_version_vector *vector)
 {
     write_u8(w, (uint8_t)vector->count);
     for (uint32_t i = 0; i < vector->count; i++) {
-        const struct ap_owner_versions *line = &vector->lines[i];
+        const struct ap_version_vector_entry *line = &vector->lines[i];
         write_u8(w, (uint8_t)line->owner);
         write_varint(w, line->floor);
         write_u8(w,
@@ -272,7 +279,7 @@ static bool read_vector_span(struct reader *r, uint64_t above, struct ap_incarna
            (span->incarnation | span->counter) < AP_NUMBER_LIMIT;
 }
 
-static bool read_owner_versions(struct reader *r, struct ap_owner_versions *line)
+static bool read_owner_versions(struct reader *r, struct ap_version_vector_entry *line)
 {
     uint64_t before = line->floor = read_varint(r);
     const uint32_t byte = read_u8(r);

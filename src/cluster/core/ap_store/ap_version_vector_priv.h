@@ -32,7 +32,7 @@ bool ap_node_set_is_empty(const struct ap_node_set *set);
 void ap_node_set_write(struct writer *w, const struct ap_node_set *set);
 void ap_node_set_read(struct reader *r, struct ap_node_set *ret_set);
 
-struct ap_owner_versions {
+struct ap_version_vector_entry {
     uint32_t owner;
     uint32_t count;
     uint64_t floor; /* this incarnation and all earlier incarnations are fully covered */
@@ -48,7 +48,7 @@ struct ap_owner_versions {
 
 /* A version vector: the writes that a node has seen, by owner. A zeroed vector covers nothing. */
 struct ap_version_vector {
-    struct ap_owner_versions *lines;
+    struct ap_version_vector_entry *lines;
     uint32_t count;
     /* 1-based index into `lines` for each owner; 0 if the owner has no line */
     uint8_t place[AP_NODE_MAX + 1];
@@ -59,25 +59,28 @@ void ap_vector_clear(struct ap_version_vector *vector);
 /* Replaces the contents of `vector` with those of `other`. */
 void ap_vector_copy(struct ap_version_vector *vector, const struct ap_version_vector *other);
 /* Returns a hash of everything that ap_vector_write would write of the line. */
-uint64_t ap_owner_hash(const struct ap_owner_versions *line);
+uint64_t ap_owner_hash(const struct ap_version_vector_entry *line);
 /* Returns the vector's line for `owner`, or an empty line if there is none. Never returns NULL. */
-const struct ap_owner_versions *ap_vector_get_owner(const struct ap_version_vector *vector,
-                                                    uint32_t owner);
+const struct ap_version_vector_entry *ap_vector_get_owner(const struct ap_version_vector *vector,
+                                                          uint32_t owner);
 /* Returns the counter up to which the line covers `incarnation`, or UINT64_MAX if it covers the
  * whole incarnation. */
-uint64_t ap_owner_counter(const struct ap_owner_versions *line, uint64_t incarnation);
+uint64_t ap_owner_counter_of_incarnation(const struct ap_version_vector_entry *line,
+                                         uint64_t incarnation);
 /* True if `line` covers every write that `other` covers, ignoring incarnations that do not fit in
  * `line`. */
-bool ap_owner_covers(const struct ap_owner_versions *line, const struct ap_owner_versions *other);
+bool ap_owner_covers(const struct ap_version_vector_entry *line,
+                     const struct ap_version_vector_entry *other);
 bool ap_vector_has(const struct ap_version_vector *vector, struct ap_write_id dot);
 bool ap_vector_covers(const struct ap_version_vector *vector,
                       const struct ap_version_vector *other);
 /* Extends the vector to cover `dot` and all earlier writes of the same incarnation. Returns true if
  * that incarnation is new to the vector, in which case it may have evicted another. */
-bool ap_vector_extend(struct ap_version_vector *vector, struct ap_write_id dot);
+bool ap_vector_add_write(struct ap_version_vector *vector, struct ap_write_id dot);
 /* Extends the vector to cover all incarnations of `owner` before `incarnation`. Returns true if the
  * vector changed. */
-bool ap_vector_seal(struct ap_version_vector *vector, uint32_t owner, uint64_t incarnation);
+bool ap_vector_cover_older_incarnations(struct ap_version_vector *vector, uint32_t owner,
+                                        uint64_t incarnation);
 /* Records that the write `dot` exists, without covering it. Returns true if it became the owner's
  * newest known write beyond a gap (`named`). */
 bool ap_vector_add_out_of_order(struct ap_version_vector *vector, struct ap_write_id dot);
@@ -87,7 +90,7 @@ bool ap_vector_merge_out_of_order(struct ap_version_vector *vector,
                                   const struct ap_version_vector *other);
 /* Returns the newest write that the line covers or holds in `named`. If that is the incarnation
  * `floor`, the counter is UINT64_MAX. */
-struct ap_write_id ap_owner_newest_write(const struct ap_owner_versions *line);
+struct ap_write_id ap_owner_newest_write(const struct ap_version_vector_entry *line);
 /* Merges `other` into `vector`, including the `named` writes. Returns true if the vector gained an
  * incarnation. */
 bool ap_vector_merge(struct ap_version_vector *vector, const struct ap_version_vector *other);

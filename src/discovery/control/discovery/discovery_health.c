@@ -118,8 +118,8 @@ void discovery_withdraw_result(struct node *node, const struct registry_check *c
     struct discovery *d = node_discovery(node);
     const struct catalog_about record_key = catalog_health_record_id(check);
     if (d != NULL) {
-        ap_store_retire(gossip_ap_store(d->gossip), gossip_now(d->gossip),
-                        catalog_record_key(&record_key, key));
+        ap_store_remove_keeping_stamp(gossip_ap_store(d->gossip), gossip_now(d->gossip),
+                                      catalog_record_key(&record_key, key));
     }
 }
 
@@ -131,7 +131,7 @@ bool discovery_reap_ap_instance(struct node *node, const struct registry_check *
     if (d == NULL || ap_store_get(gossip_ap_store(d->gossip), key) == NULL) {
         return false;
     }
-    ap_store_retire(gossip_ap_store(d->gossip), gossip_now(d->gossip), key);
+    ap_store_remove_keeping_stamp(gossip_ap_store(d->gossip), gossip_now(d->gossip), key);
     return true;
 }
 

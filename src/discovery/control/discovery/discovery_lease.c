@@ -231,7 +231,7 @@ static void remove_expired_instances(struct loop_call *call)
         }
         if (removal.about.kind == CATALOG_RECORD_INSTANCE ||
             node_peek(d->edge, CATALOG_GROUP, propose_expired_removal, &removal) == ERR_NOT_FOUND) {
-            ap_store_retire(map, gossip_now(d->gossip), ended.key);
+            ap_store_remove_keeping_stamp(map, gossip_now(d->gossip), ended.key);
         } else if (ap_store_put_keeping_stamp(map, gossip_now(d->gossip), &ended) != ERR_OK) {
             break; /* The AP store is full; the remaining leases become due again. */
         }

@@ -15,7 +15,7 @@
  * A node that does not yet know that a service is CP still accepts AP writes for it. So nothing is
  * copied to the replicated state until every member has reported that it has applied the log up to
  * the mode change, and everything that it wrote before then has arrived here
- * (ap_store_set_mark). */
+ * (ap_store_set_own_log_position). */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 #include "level/level.h"
@@ -67,7 +67,7 @@ static uint64_t applied_index(const struct discovery *d)
 
 void discovery_tend_tick(struct discovery *d)
 {
-    ap_store_set_mark(gossip_ap_store(d->gossip), applied_index(d));
+    ap_store_set_own_log_position(gossip_ap_store(d->gossip), applied_index(d));
     if (loop_now(d->loop) >= d->ageing_at) {
         d->ageing_at = loop_now(d->loop) + RECORD_GRACE;
         d->aged = d->ageing;
@@ -78,14 +78,14 @@ void discovery_tend_tick(struct discovery *d)
 static bool all_members_applied_modes(const struct discovery *d)
 {
     return d->modes_index != 0 &&
-           ap_store_member_behind_mark(gossip_ap_store(d->gossip), d->modes_index) == 0;
+           ap_store_member_behind_position(gossip_ap_store(d->gossip), d->modes_index) == 0;
 }
 
 static void on_mode_wait_timer(struct loop_timer *timer)
 {
     struct discovery *d = CONTAINER_OF(timer, struct discovery, mode_wait_timer);
     const struct ap_store *map = gossip_ap_store(d->gossip);
-    const uint32_t member = ap_store_member_behind_mark(map, d->modes_index);
+    const uint32_t member = ap_store_member_behind_position(map, d->modes_index);
     if (member == 0 || !node_is_leader(d->node)) {
         d->has_logged_wait = false;
         request_reconcile_round(d);
@@ -299,7 +299,8 @@ static enum err delete_orphaned_records(void *context, struct table_txn *txn)
         if (catalog_key_parse(record->key, &record_key) &&
             record_key.kind != CATALOG_RECORD_INSTANCE &&
             discovery_find_record_target(&record_key, txn) == ERR_NOT_FOUND) {
-            ap_store_retire(map, gossip_now(d->gossip), catalog_record_key(&record_key, key));
+            ap_store_remove_keeping_stamp(map, gossip_now(d->gossip),
+                                          catalog_record_key(&record_key, key));
         }
     }
     return ERR_INCOMPLETE;
@@ -383,7 +384,7 @@ static void on_service_mode_changed(struct node_watch *watch, const struct apply
 {
     struct discovery *d = CONTAINER_OF(watch, struct discovery, modes);
     d->modes_index = change->index;
-    ap_store_set_mark(gossip_ap_store(d->gossip), change->index);
+    ap_store_set_own_log_position(gossip_ap_store(d->gossip), change->index);
     request_reconcile_round(d);
 }
 

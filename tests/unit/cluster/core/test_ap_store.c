@@ -279,7 +279,7 @@ static void a_write_is_everywhere_after_one_hop(void **state)
     put(1, "a", "1", 0);
     run_for_ms(1);
     assert_true(all_have("a", "1"));
-    assert_true(ap_store_has_write(store_at(3), ap_store_last_write(store_at(1))));
+    assert_true(ap_store_has_write(store_at(3), ap_store_last_local_write_id(store_at(1))));
     remove_key(2, "a");
     run_for_ms(2);
     assert_true(all_have("a", NULL));
@@ -377,20 +377,20 @@ static void a_mark_counts_when_all_that_was_written_before_it_has_come(void **st
 {
     (void)state;
     start_cluster(3);
-    ap_store_set_mark(store_at(2), 7);
-    ap_store_set_mark(store_at(3), 6);
+    ap_store_set_own_log_position(store_at(2), 7);
+    ap_store_set_own_log_position(store_at(3), 6);
     run_for_ms(300);
-    assert_int_equal(ap_store_member_behind_mark(store_at(1), 6), 0);
-    assert_int_equal(ap_store_member_behind_mark(store_at(1), 7), 3);
-    ap_store_set_busy(store_at(1), true);
+    assert_int_equal(ap_store_member_behind_position(store_at(1), 6), 0);
+    assert_int_equal(ap_store_member_behind_position(store_at(1), 7), 3);
+    ap_store_set_backpressure(store_at(1), true);
     put(3, "a", "1", 0);
-    ap_store_set_mark(store_at(3), 7);
+    ap_store_set_own_log_position(store_at(3), 7);
     run_for_ms(1000);
-    assert_int_equal(ap_store_member_behind_mark(store_at(1), 7), 3);
-    ap_store_set_busy(store_at(1), false);
+    assert_int_equal(ap_store_member_behind_position(store_at(1), 7), 3);
+    ap_store_set_backpressure(store_at(1), false);
     run_for_ms(1600);
     assert_non_null(get(1, "a"));
-    assert_int_equal(ap_store_member_behind_mark(store_at(1), 7), 0);
+    assert_int_equal(ap_store_member_behind_position(store_at(1), 7), 0);
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -494,7 +494,7 @@ static void a_renewal_does_not_undo_a_retirement(void **state)
     start_cluster(3);
     put(1, "a", "1", LEASE_MS);
     run_for_ms(10);
-    ap_store_retire(store_at(2), now_at(2), BYTES_LITERAL("a"));
+    ap_store_remove_keeping_stamp(store_at(2), now_at(2), BYTES_LITERAL("a"));
     run_for_ms(600);
     assert_true(all_have("a", NULL));
 }
@@ -803,12 +803,12 @@ static void no_resurrection_where_the_removal_is_kept_longer(void **state)
     run_for_ms(3000);
     renew(3, "a");
     run_for_ms(1);
-    ap_store_set_busy(store_at(2), true);
+    ap_store_set_backpressure(store_at(2), true);
     net.cut[2][3] = net.cut[3][2] = false;
     run_for_ms(1000);
     const uint32_t changes = net.hosts[1].changes;
     heal_links();
-    ap_store_set_busy(store_at(2), false);
+    ap_store_set_backpressure(store_at(2), false);
     run_for_ms(3000);
     assert_true(all_have("a", NULL));
     assert_int_equal(net.hosts[1].changes, changes);
@@ -906,12 +906,12 @@ static void a_busy_node_pulls_afterwards_what_it_has_passed_over(void **state)
 {
     (void)state;
     start_cluster(2);
-    ap_store_set_busy(store_at(2), true);
+    ap_store_set_backpressure(store_at(2), true);
     put(1, "a", "1", 0);
     run_for_ms(3000);
     assert_null(get(2, "a"));
     assert_int_equal(ap_store_reachability(store_at(2), 1), AP_REACHABLE);
-    ap_store_set_busy(store_at(2), false);
+    ap_store_set_backpressure(store_at(2), false);
     run_for_ms(1300);
     assert_true(all_have("a", "1"));
 }
@@ -967,10 +967,10 @@ static void short_heartbeats_carry_marks_and_stand_for_the_vector(void **state)
     start_cluster(3);
     put(1, "a", "1", 0);
     assert_in_range(settled_beat_bytes(3), 15, 25);
-    ap_store_set_mark(store_at(1), 7);
-    ap_store_set_mark(store_at(2), 7);
+    ap_store_set_own_log_position(store_at(1), 7);
+    ap_store_set_own_log_position(store_at(2), 7);
     run_for_ms(260);
-    assert_int_equal(ap_store_member_behind_mark(store_at(3), 7), 0);
+    assert_int_equal(ap_store_member_behind_position(store_at(3), 7), 0);
     assert_int_equal(ap_store_member_digest(store_at(3), 2), counts_at(2).digest);
 }
 
