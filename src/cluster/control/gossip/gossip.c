@@ -220,7 +220,7 @@ static void continue_loading(struct gossip *gossip)
 {
     loop_timer_cancel(gossip->controller.loop, &gossip->timer);
     while (gossip->skips_catalog_wait ||
-           ap_queue_visible_count(gossip->queue) >= ap_queue_added_count(gossip->queue)) {
+           ap_queue_applied_count(gossip->queue) >= ap_queue_added_count(gossip->queue)) {
         if (gossip->is_loaded) {
             start_gossip_rounds(gossip);
             return;

@@ -50,7 +50,7 @@ struct gossip_peer {
 
     struct gossip_pending_ack {
         struct ap_write_id dot;
-        /* the write is in the catalog once ap_queue_visible_count reaches this count */
+        /* the write is in the catalog once ap_queue_applied_count reaches this count */
         uint64_t queued;
     } pending_acks[GOSSIP_PENDING_ACKS_MAX];
 };

@@ -48,7 +48,7 @@ static void acknowledge_peer_writes(struct gossip *gossip, uint32_t node, struct
     }
     uint32_t shown = 0;
     while (shown < peer->pending_ack_count &&
-           peer->pending_acks[shown].queued <= ap_queue_visible_count(gossip->queue)) {
+           peer->pending_acks[shown].queued <= ap_queue_applied_count(gossip->queue)) {
         shown++;
     }
     if (shown > 0) {
@@ -192,7 +192,7 @@ void gossip_process_ack_waits(struct gossip *gossip, bool again)
             arm_wait_timer(gossip, wait->deadline);
             return;
         }
-        if (ap_queue_visible_count(gossip->queue) < wait->queued) {
+        if (ap_queue_applied_count(gossip->queue) < wait->queued) {
             return;
         }
         more = &wait->link != last;

@@ -64,7 +64,7 @@ uint64_t ap_queue_added_count(const struct soft_queue *queue)
     return queue->added;
 }
 
-uint64_t ap_queue_visible_count(const struct soft_queue *queue)
+uint64_t ap_queue_applied_count(const struct soft_queue *queue)
 {
     return atomic_load_explicit(&queue->visible, memory_order_acquire);
 }
@@ -76,7 +76,7 @@ bool ap_queue_is_behind(const struct soft_queue *queue)
 
 /* No retry timer is needed if the inbox is full: the apply thread then has work, and wakes the
  * controller thread when that is done. */
-void ap_queue_send(struct soft_queue *queue)
+void ap_queue_flush_to_apply_thread(struct soft_queue *queue)
 {
     if (queue->open != NULL && inbox_push(&queue->to_apply, queue->open) == ERR_OK) {
         queue->open = NULL;

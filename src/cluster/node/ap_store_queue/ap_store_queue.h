@@ -1,9 +1,9 @@
 /* The queue that passes AP store updates from the controller thread to the apply thread,
  * which writes them to the catalog.
  *
- *   ap_queue_add_record, ap_queue_add_reachability --ap_queue_send--> soft_queue_take -->
- *   catalog_hooks ap_queue_visible_count <-----------soft_queue_publish----- the transaction has
- *   been committed */
+ *   ap_queue_add_record, ap_queue_add_reachability --ap_queue_flush_to_apply_thread-->
+ *   soft_queue_take --> catalog_hooks ap_queue_applied_count <-----------soft_queue_publish-----
+ *   the transaction has been committed */
 #ifndef AP_STORE_QUEUE_AP_STORE_QUEUE_H
 #define AP_STORE_QUEUE_AP_STORE_QUEUE_H
 
@@ -37,11 +37,11 @@ void ap_queue_add_record(struct soft_queue *queue, const struct soft_record *rec
 void ap_queue_add_reachability(struct soft_queue *queue,
                                const uint8_t reachability[MEMBER_COUNT_MAX + 1]);
 /* Sends the queued updates to the apply thread. The node calls it after each loop iteration. */
-void ap_queue_send(struct soft_queue *queue);
+void ap_queue_flush_to_apply_thread(struct soft_queue *queue);
 /* Returns the total number of calls to ap_queue_add_record and ap_queue_add_reachability. */
 uint64_t ap_queue_added_count(const struct soft_queue *queue);
 /* Returns how many of the updates counted by ap_queue_added_count are visible in the catalog. */
-uint64_t ap_queue_visible_count(const struct soft_queue *queue);
+uint64_t ap_queue_applied_count(const struct soft_queue *queue);
 /* True if so many updates are waiting that the AP store should accept no more for now. */
 bool ap_queue_is_behind(const struct soft_queue *queue);
 
@@ -52,7 +52,7 @@ bool soft_queue_waits(struct soft_queue *queue);
 /* Passes some of the pending updates to the catalog. Returns the errors of hooks->take. */
 ERR_CHECKED enum err soft_queue_take(struct soft_queue *queue, const struct catalog_hooks *hooks,
                                      struct catalog *catalog, const struct catalog_work *work);
-/* Reports that the updates taken so far are committed. Returns true if ap_queue_visible_count
+/* Reports that the updates taken so far are committed. Returns true if ap_queue_applied_count
  * rose. */
 bool soft_queue_publish(struct soft_queue *queue);
 /* Discards the pending updates, after the apply thread has failed. */

@@ -537,7 +537,7 @@ enum node_event {
     NODE_EVENT_LAGGED,
     NODE_EVENT_LEADER, /* the leader has changed, or there is no leader */
     NODE_EVENT_STOPPING,
-    NODE_EVENT_SOFT, /* sent only to the controller thread; see ap_queue_visible_count */
+    NODE_EVENT_SOFT, /* sent only to the controller thread; see ap_queue_applied_count */
 };
 
 struct node_listener {

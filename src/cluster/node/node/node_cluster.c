@@ -123,12 +123,12 @@ struct soft_queue *node_ap_queue(struct node *node)
 
 void node_soft_turn(struct node *node)
 {
-    uint64_t shown = ap_queue_visible_count(&node->soft);
+    uint64_t shown = ap_queue_applied_count(&node->soft);
     if (shown != node->ap_notified_count) {
         node->ap_notified_count = shown;
         node_edge_event(node_duties(node), NODE_EVENT_SOFT);
     }
-    ap_queue_send(&node->soft);
+    ap_queue_flush_to_apply_thread(&node->soft);
 }
 
 void node_note_side(struct node *node, uint32_t reachable, uint32_t members, clk_ns whole_until)

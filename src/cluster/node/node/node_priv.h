@@ -446,7 +446,7 @@ struct node {
     struct discovery *_Atomic discovery;
     struct problem_monitor *_Atomic problem_monitor;
     struct soft_queue soft;
-    uint64_t ap_notified_count; /* ap_queue_visible_count at the last NODE_EVENT_SOFT */
+    uint64_t ap_notified_count; /* ap_queue_applied_count at the last NODE_EVENT_SOFT */
     _Atomic uint64_t side; /* node_side.heard in the high 32 bits, node_side.members in the low */
     _Atomic uint64_t whole_until;
     _Atomic uint64_t restore_bytes[NODE_RESTORE_STAGES];

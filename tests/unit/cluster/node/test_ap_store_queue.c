@@ -52,15 +52,15 @@ static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(v
     assert_int_equal(ap_queue_added_count(&queue), 3);
     assert_false(soft_queue_waits(&queue));
 
-    ap_queue_send(&queue);
+    ap_queue_flush_to_apply_thread(&queue);
     assert_int_equal(soft_queue_take(&queue, &hooks, &catalog, NULL), ERR_OK);
     assert_int_equal(catalog.records, 2);
     assert_true(catalog.gone);
     assert_memory_equal(catalog.liveness, seen, sizeof(seen));
-    assert_int_equal(ap_queue_visible_count(&queue), 0);
+    assert_int_equal(ap_queue_applied_count(&queue), 0);
 
     assert_true(soft_queue_publish(&queue));
-    assert_int_equal(ap_queue_visible_count(&queue), 3);
+    assert_int_equal(ap_queue_applied_count(&queue), 3);
     assert_false(soft_queue_publish(&queue));
     soft_queue_done(&queue);
     loop_free(loop);
