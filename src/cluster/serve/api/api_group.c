@@ -166,7 +166,7 @@ static enum err read_group_row(void *context, struct table_txn *txn)
     return group_get(txn, group->id, group);
 }
 
-void api_group_avoid_full_disk(const struct web_ask *request, struct api_group_place *place)
+void api_group_pick_replica_with_space(const struct web_ask *request, struct api_group_place *place)
 {
     const struct web *web = request->frontend->web;
     const raft_node_id self = node_config(web->node)->id;

@@ -17,7 +17,8 @@ bool api_group_find(const struct web_ask *request, raft_group_id group,
                     struct api_group_place *ret_place);
 /* If the node in `place` has no disk space for messages, and so lacks some, replaces it by a voter
  * that has them all. */
-void api_group_avoid_full_disk(const struct web_ask *request, struct api_group_place *place);
+void api_group_pick_replica_with_space(const struct web_ask *request,
+                                       struct api_group_place *place);
 /* Forwards a read to the node in `place`. `read` holds the parsed read options. If it is NULL, the
  * request is forwarded unchanged and may take minutes. */
 void api_group_read_far(const struct web_read *read, const struct web_ask *request,
@@ -25,6 +26,7 @@ void api_group_read_far(const struct web_read *read, const struct web_ask *reque
 /* Appends the caller's token ID to the target of a request that is relayed to another node, so that
  * the other node knows on whose behalf it runs. Appends nothing if the request has no caller
  * identity. */
-ERR_CHECKED enum err api_add_caller(const struct http_request *request, struct buf *target);
+ERR_CHECKED enum err api_append_caller_identity(const struct http_request *request,
+                                                struct buf *target);
 
 #endif

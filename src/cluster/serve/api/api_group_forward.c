@@ -10,7 +10,7 @@
 #define WAIT_MAX         CLK_S(10)
 #define VERBATIM_TIMEOUT CLK_S(600)
 
-enum err api_add_caller(const struct http_request *request, struct buf *target)
+enum err api_append_caller_identity(const struct http_request *request, struct buf *target)
 {
     const struct access_holder *who = web_caller(request);
     return who == NULL ? ERR_OK : buf_printf(target, " %s", who->text);
@@ -108,7 +108,7 @@ static enum err build_forward_target(const struct forwarded_read *read, clk_ns w
         err = buf_printf(to, "&stale");
     }
     if (err == ERR_OK) {
-        err = api_add_caller(http, to);
+        err = api_append_caller_identity(http, to);
     }
     return err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }

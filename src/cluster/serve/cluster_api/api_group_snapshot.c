@@ -121,7 +121,7 @@ void api_group_snapshot(const struct web_ask *request, raft_group_id group)
         !api_group_find(request, group, &place)) {
         return;
     }
-    api_group_avoid_full_disk(request, &place);
+    api_group_pick_replica_with_space(request, &place);
     if (place.via != 0) {
         api_group_read_far(NULL, request, &place);
         return;

@@ -67,7 +67,7 @@ void api_relay_to_node(const struct web_ask *request)
     enum err err = buf_printf(&target, "/%.*s%s%.*s", BYTES_PRINT(path), query.len > 0 ? "?" : "",
                               BYTES_PRINT(query));
     if (err == ERR_OK) {
-        err = api_add_caller(request->http, &target);
+        err = api_append_caller_identity(request->http, &target);
     }
     struct relayed_read *relayed = NULL;
     if (err != ERR_OK) {
