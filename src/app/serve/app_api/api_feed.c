@@ -37,7 +37,7 @@ static const struct {
     [TOPIC_RULES] = {"rules", ACCESS_LOGS},
 };
 
-static const struct change_topic_rows FEED_SOURCES[] = {
+static const struct change_topic_source_table FEED_SOURCES[] = {
     {.topic = TOPIC_CLUSTER, .table = TABLE_MEMBERS},
     /* member reachability, which changes even without a leader */
     {.topic = TOPIC_CLUSTER, .table = TABLE_MEMBERS, .group = CATALOG_GROUP},

@@ -12,7 +12,7 @@
  * so that a client that moves between edge threads finds each still watching. */
 #define WATCH_IDLE_TIME CLK_S(120)
 
-struct topic_watch {
+struct topic_table_watch {
     struct node_watch watch;
     struct topics *topics;
     topic_set topic;
@@ -39,7 +39,7 @@ struct topics {
     uint64_t digest; /* the last result of table->digest */
     struct loop_call record_changes;
     struct loop_timer idle_timer;
-    struct topic_watch watches[]; /* one for each source */
+    struct topic_table_watch watches[]; /* one for each source */
 };
 
 /* The number of edge threads that watch each topic. While it is 0, change_notify_publish wakes no
@@ -116,7 +116,8 @@ static void mark_topics_changed(struct topics *t, topic_set topics)
 
 static void on_topic_row_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    const struct topic_watch *topic_watch = CONTAINER_OF(watch, struct topic_watch, watch);
+    const struct topic_table_watch *topic_watch =
+        CONTAINER_OF(watch, struct topic_table_watch, watch);
     (void)change;
     mark_topics_changed(topic_watch->topics, topic_watch->topic);
 }
@@ -183,9 +184,9 @@ static enum err watch_topic(struct topics *t, enum change_topic topic)
     t->watched |= TOPIC_BIT(topic);
     (void)atomic_fetch_add(&topic_watchers[topic], 1);
     for (size_t i = 0; i < t->table->source_count && err == ERR_OK; i++) {
-        const struct change_topic_rows *source = &t->table->sources[i];
+        const struct change_topic_source_table *source = &t->table->sources[i];
         if (source->topic == topic) {
-            t->watches[i] = (struct topic_watch){
+            t->watches[i] = (struct topic_table_watch){
                 {.changed = on_topic_row_changed, .group = source->group}, t, TOPIC_BIT(topic)};
             err = node_watch_add(t->edge, &t->watches[i].watch, source->table,
                                  bytes_of_str(source->prefix != NULL ? source->prefix : ""), true);

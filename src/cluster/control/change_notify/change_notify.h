@@ -50,7 +50,7 @@ struct change_notify_cursor {
 };
 
 /* Rows whose changes count as a change of `topic`. */
-struct change_topic_rows {
+struct change_topic_source_table {
     enum change_topic topic;
     enum table_id table;
     raft_group_id group; /* 0 for the replicated state, or CATALOG_GROUP */
@@ -59,7 +59,7 @@ struct change_topic_rows {
 
 /* Describes where the topics' changes come from. */
 struct change_notify_sources {
-    const struct change_topic_rows *sources;
+    const struct change_topic_source_table *sources;
     size_t source_count;
     /* After each broadcast, `digest_topic` has changed if `digest` returns a new value. */
     enum change_topic digest_topic;
