@@ -101,8 +101,8 @@ static int report_extra_argument(const struct cli_call *call, const char *word)
 /* Runs `command`, whose name is the first `name_argc` elements of `argv`. */
 static int run_command(const struct cli_command *command, int name_argc, int argc, char **argv)
 {
-    static const struct cli_program PROGRAM = {cli_print_command_help, report_extra_argument,
-                                               cli_find_reason};
+    static const struct cli_help_callbacks PROGRAM = {cli_print_command_help, report_extra_argument,
+                                                      cli_find_reason};
     const struct cli_table *table = cli_table_of(command);
     char title[2 * CLI_NAME_MAX];
     (void)snprintf(title, sizeof(title), "flotilla %s", command->name);

@@ -13,7 +13,7 @@ struct cli_call;
 struct cli_work;
 
 /* The operations that need the tables of all subsystems. The main program implements them. */
-struct cli_program {
+struct cli_help_callbacks {
     /* Prints the command's help. */
     int (*help)(const struct cli_call *call);
     /* Reports the surplus argument `word` as a usage error, and suggests a similar command. */
@@ -24,7 +24,7 @@ struct cli_program {
 
 /* The arguments passed to a command's `run` function. */
 struct cli_call {
-    const struct cli_program *program;
+    const struct cli_help_callbacks *program;
     const struct cli_command *command;
     const char *title; /* full command name for messages: "flotilla kv get" */
     int argc;          /* arguments after the command's name */

@@ -75,11 +75,11 @@ int cli_begin(const struct cli_call *call, size_t min, size_t max, struct cli_wo
  * action needs permission to deploy: without --secret-file, the client looks for the local node's
  * deployment key. */
 #define CLI_ACTION(...)            CLI_ACTION_RUN_BY(cli_run_action, __VA_ARGS__)
-#define CLI_PRIVILEGED_ACTION(...) CLI_ACTION_RUN_BY(cli_run_privileged_action, __VA_ARGS__)
+#define CLI_PRIVILEGED_ACTION(...) CLI_ACTION_RUN_BY(cli_run_action_with_node_key, __VA_ARGS__)
 #define CLI_ACTION_RUN_BY(runner, function, min, max)                                              \
     .run = (runner), .action = (function), .min_args = (min), .max_args = (max)
 int cli_run_action(const struct cli_call *call);
-int cli_run_privileged_action(const struct cli_call *call);
+int cli_run_action_with_node_key(const struct cli_call *call);
 
 /* True if cli_confirm would prompt: --yes (CLI_FLAG_YES) was not given, and both standard input and
  * standard error are terminals. Use it to skip requests that only the question needs. */

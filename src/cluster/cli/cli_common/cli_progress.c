@@ -45,7 +45,7 @@ static void print_step(long elapsed_s)
 }
 
 /* Releases report.lock meanwhile, because the callback needs it. */
-static void poll_for_step(void)
+static void call_progress_update_callback(void)
 {
     (void)pthread_mutex_unlock(&report.lock);
     (void)pthread_mutex_lock(&report.poll_lock);
@@ -67,7 +67,7 @@ static void *print_until_stopped(void *unused)
         if (pthread_cond_clockwait(&report.stopped, &report.lock, CLOCK_MONOTONIC, &due) ==
                 ETIMEDOUT &&
             report.is_running) {
-            poll_for_step();
+            call_progress_update_callback();
             (void)clock_gettime(CLOCK_MONOTONIC, &due);
             print_step((long)(due.tv_sec - start.tv_sec));
             due.tv_sec += INTERVAL_S;

@@ -45,7 +45,7 @@ int cli_run_action(const struct cli_call *call)
     return work.ended ? code : call->command->action(&work);
 }
 
-int cli_run_privileged_action(const struct cli_call *call)
+int cli_run_action_with_node_key(const struct cli_call *call)
 {
     struct cli_work work;
     const int code = cli_begin(call, call->command->min_args, call->command->max_args, &work);
