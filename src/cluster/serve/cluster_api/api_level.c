@@ -73,7 +73,7 @@ static void raise_feature_level(const struct web_ask *request, struct buf *body)
     web_propose(request, SETTING_CMD_PUT, level_raise_encode(known, body), body);
 }
 
-void api_level(const struct web_ask *request)
+void api_get_or_set_feature_level(const struct web_ask *request)
 {
     if (request->http->method != HTTP1_METHOD_PUT) {
         respond_feature_level(request);

@@ -4,11 +4,12 @@
 #include "web_handlers/web_metrics.h"
 
 static const struct web_route ROUTES[] = {
-    {"/v1/flotilla/access", WEB_GET | WEB_PUT, ACCESS_ACL, WEB_BY_METHOD, api_access},
+    {"/v1/flotilla/access", WEB_GET | WEB_PUT, ACCESS_ACL, WEB_BY_METHOD, api_get_or_set_acl_state},
     {"/v1/flotilla/members", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_members},
     {"/v1/flotilla/members/*", WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_WRITES, api_member},
     {"/v1/flotilla/leader", WEB_PUT, ACCESS_OPERATOR, WEB_WRITES, api_leader},
-    {"/v1/flotilla/level", WEB_GET | WEB_PUT, ACCESS_OPERATOR, WEB_BY_METHOD, api_level},
+    {"/v1/flotilla/level", WEB_GET | WEB_PUT, ACCESS_OPERATOR, WEB_BY_METHOD,
+     api_get_or_set_feature_level},
     {"/v1/flotilla/nodes/*", WEB_GET, ACCESS_OPERATOR, WEB_ASKS, api_relay_to_node},
     {"/v1/flotilla/groups", WEB_GET | WEB_PUT, ACCESS_OPERATOR, WEB_BY_METHOD, api_groups},
     {"/v1/flotilla/groups/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_ASKS, api_group},

@@ -9,11 +9,11 @@
 void cluster_api_mount(struct web *web);
 
 /* The handlers of the routes. */
-void api_access(const struct web_ask *request);
+void api_get_or_set_acl_state(const struct web_ask *request);
 void api_members(const struct web_ask *ask);
 void api_member(const struct web_ask *ask);
 void api_leader(const struct web_ask *ask);
-void api_level(const struct web_ask *request);
+void api_get_or_set_feature_level(const struct web_ask *request);
 void api_relay_to_node(const struct web_ask *request);
 void api_groups(const struct web_ask *ask);
 void api_group(const struct web_ask *ask);
