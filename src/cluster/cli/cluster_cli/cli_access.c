@@ -94,7 +94,7 @@ int cli_access_init(const struct cli_work *work)
                                                              : "/v1/acl/bootstrap");
 }
 
-int cli_access_default(const struct cli_work *work)
+int cli_access_set_default_policy(const struct cli_work *work)
 {
     bool allow = strcmp(work->words.at[0], "allow") == 0;
     if (!allow && strcmp(work->words.at[0], "deny") != 0) {

@@ -27,7 +27,7 @@ static int print_feature_level(const struct cli_work *work, const json_t *level)
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-int cli_members_level(const struct cli_work *work)
+int cli_show_or_raise_feature_level(const struct cli_work *work)
 {
     const struct cluster_cli_options *options = cluster_options(work);
     if (options->raise + options->keep + options->automatic > 1) {

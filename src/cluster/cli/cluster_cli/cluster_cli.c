@@ -97,7 +97,7 @@ static const struct cli_command CLUSTER_COMMANDS[] = {
      "upgraded. From then on, the cluster rejects older binaries.\n",
      "  flotilla members level\n"
      "  flotilla members level --raise\n",
-     FLAGS_OF(FLAGS_LEVEL), CLI_ACTION(cli_members_level, 0, 0)},
+     FLAGS_OF(FLAGS_LEVEL), CLI_ACTION(cli_show_or_raise_feature_level, 0, 0)},
     {"members", "", "List the cluster's members (same as members ls)", "",
      "  flotilla members\n",
      FLAGS_OF(FLAGS_COMMON), .run = cli_members_ls},
@@ -181,7 +181,7 @@ static const struct cli_command TOKENS_COMMANDS[] = {
      FLAGS_OF(FLAGS_ACCESS_INIT), CLI_PRIVILEGED_ACTION(cli_access_init, 0, 0)},
     {"access default", "allow|deny", "Set the default ACL policy", "",
      "  flotilla access default deny\n",
-     FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_access_default, 1, 1)},
+     FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_access_set_default_policy, 1, 1)},
     {"access token ls", "", "List the tokens, without their secrets", "",
      "  flotilla access token ls\n",
      FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_access_tokens, 0, 0)},
