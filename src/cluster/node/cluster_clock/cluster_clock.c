@@ -176,7 +176,7 @@ static void publish_clocks(struct cluster_clock *self)
     atomic_store(&self->is_usable, clocks_are_usable(clocks));
 }
 
-static void set_group_time_lead(struct cluster_clock *self, raft_group_id group, clk_ms lead_ms)
+static void set_group_time_offset(struct cluster_clock *self, raft_group_id group, clk_ms lead_ms)
 {
     mutex_lock(&self->lock);
     clocks_set_group_lead(&self->clocks, group, lead_ms);
@@ -185,7 +185,7 @@ static void set_group_time_lead(struct cluster_clock *self, raft_group_id group,
     publish_clocks(self);
 }
 
-static void watch_skew(struct cluster_clock *self, raft_node_id id, clk_ns turn)
+static void update_skew_alarm(struct cluster_clock *self, raft_node_id id, clk_ns turn)
 {
     struct clock_skew_alarm watched = self->skews[id];
     int64_t skew_ms = 0;
@@ -211,11 +211,11 @@ static void watch_skew(struct cluster_clock *self, raft_node_id id, clk_ns turn)
     }
 }
 
-static void report_clocks(struct cluster_clock *self)
+static void log_clock_skew_and_offset(struct cluster_clock *self)
 {
     const int64_t offset_ms = self->clocks.offset_ms;
     for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
-        watch_skew(self, id, loop_now(self->loop));
+        update_skew_alarm(self, id, loop_now(self->loop));
     }
     if (offset_ms != self->reported_offset_ms) {
         log_event(LOG_CLOCK_STEPPED, "step_ms=%lld offset_ms=%lld",
@@ -231,7 +231,8 @@ static void report_clocks(struct cluster_clock *self)
 static void note_applied_time(void *context, raft_group_id group)
 {
     struct cluster_clock *self = context;
-    (void)cluster_clock_lead_ms(self, group, self->env.applied_time(self->env.self, group));
+    (void)cluster_clock_update_group_offset(self, group,
+                                            self->env.applied_time(self->env.self, group));
 }
 
 static void update_clocks(struct cluster_clock *self, struct clocks_reading now)
@@ -273,7 +274,7 @@ static void on_clock_tick(struct loop_timer *timer)
     }
     const struct clocks_reading now = read_machine_clocks();
     update_clocks(self, now);
-    report_clocks(self);
+    log_clock_skew_and_offset(self);
     save_if_due(self, now);
     const bool samples_all = self->ticks++ % CLOCKS_SLOW_POLL_TICKS == 0;
     for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
@@ -383,7 +384,8 @@ clk_ms cluster_clock_entry_ms(struct cluster_clock *self)
     return cluster_clock_is_usable(self) ? clocks_cluster_ms(clocks, clk_uptime_us()) : 0;
 }
 
-clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, clk_ms last_ms)
+clk_ms cluster_clock_update_group_offset(struct cluster_clock *self, raft_group_id group,
+                                         clk_ms last_ms)
 {
     const clk_ms now_ms = clocks_cluster_ms(&self->clocks, clk_uptime_us());
     const clk_ms lead_ms =
@@ -391,7 +393,7 @@ clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, cl
     if (lead_ms != clocks_group_lead_ms(&self->clocks, group)) {
         log_event(LOG_CLOCK_GROUP_AHEAD, "group=%u lead_ms=%llu", group,
                   (unsigned long long)lead_ms);
-        set_group_time_lead(self, group, lead_ms);
+        set_group_time_offset(self, group, lead_ms);
     }
     return lead_ms;
 }
@@ -399,13 +401,13 @@ clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, cl
 void cluster_clock_group_closed(struct cluster_clock *self, raft_group_id group)
 {
     if (clocks_group_lead_ms(&self->clocks, group) > 0) {
-        set_group_time_lead(self, group, 0);
+        set_group_time_offset(self, group, 0);
     }
 }
 
 /* ---- for any thread -------------------------------------------------------------------------- */
 
-static clk_ms group_time_lead(struct cluster_clock *self, raft_group_id group)
+static clk_ms group_ms_ahead_of_cluster_time(struct cluster_clock *self, raft_group_id group)
 {
     if (!atomic_load(&self->has_leads)) {
         return 0;
@@ -423,12 +425,12 @@ bool cluster_clock_is_usable(struct cluster_clock *self)
 
 clk_ms cluster_clock_now_ms(struct cluster_clock *self, raft_group_id group)
 {
-    return clk_cluster_ms() + group_time_lead(self, group);
+    return clk_cluster_ms() + group_ms_ahead_of_cluster_time(self, group);
 }
 
-int64_t cluster_clock_offset_ms(struct cluster_clock *self, raft_group_id group)
+int64_t cluster_clock_group_to_wall_ms(struct cluster_clock *self, raft_group_id group)
 {
-    return clk_cluster_offset_ms() - (int64_t)group_time_lead(self, group);
+    return clk_cluster_offset_ms() - (int64_t)group_ms_ahead_of_cluster_time(self, group);
 }
 
 struct node_skew cluster_clock_skew(struct cluster_clock *self, raft_node_id id)

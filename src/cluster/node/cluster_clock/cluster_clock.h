@@ -47,7 +47,8 @@ ERR_CHECKED enum err cluster_clock_frame(struct cluster_clock *self, raft_node_i
 clk_ms cluster_clock_entry_ms(struct cluster_clock *self);
 /* Returns how far the group's time is ahead of cluster time, after raising that lead if `last_ms`,
  * the time of the group's last entry, requires it. */
-clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, clk_ms last_ms);
+clk_ms cluster_clock_update_group_offset(struct cluster_clock *self, raft_group_id group,
+                                         clk_ms last_ms);
 void cluster_clock_group_closed(struct cluster_clock *self, raft_group_id group);
 
 /* ---- on any thread --------------------------------------------------------------------------- */
@@ -58,7 +59,7 @@ bool cluster_clock_is_usable(struct cluster_clock *self);
 /* Returns the timestamp that a log entry of the group would get now. */
 clk_ms cluster_clock_now_ms(struct cluster_clock *self, raft_group_id group);
 /* Returns the offset to add to a time stored in the group to convert it to wall clock time. */
-int64_t cluster_clock_offset_ms(struct cluster_clock *self, raft_group_id group);
+int64_t cluster_clock_group_to_wall_ms(struct cluster_clock *self, raft_group_id group);
 
 struct node_skew {
     bool is_known; /* false if the node is not connected, or its version does not exchange clocks */

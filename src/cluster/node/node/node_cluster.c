@@ -106,7 +106,7 @@ void node_clock_start(struct node *node)
 
 clk_ms node_clock_lead_ms(void *context, raft_group_id group, clk_ms last_ms)
 {
-    return cluster_clock_lead_ms(node_clock(context), group, last_ms);
+    return cluster_clock_update_group_offset(node_clock(context), group, last_ms);
 }
 
 struct cluster_clock *node_clock(const struct node *node)

@@ -122,7 +122,7 @@ void js_home_open_or_close(struct js_raft_group_state *group)
 
 static int64_t group_wall_clock_offset_ns(const struct js_thread_state *edge, raft_group_id group)
 {
-    return cluster_clock_offset_ms(node_clock(edge->node), group) * (int64_t)CLK_MS(1);
+    return cluster_clock_group_to_wall_ms(node_clock(edge->node), group) * (int64_t)CLK_MS(1);
 }
 
 clk_ms js_home_cluster_time_ms(const struct js_group_owner_state *home)
