@@ -70,8 +70,9 @@ static const struct machine_kind ACCESS[] = {
     {ACCESS_CMD_LOGIN, 2, "access_login", access_apply, NULL},
 };
 
-static enum err encode_cluster_row(struct restore_rows *rows, enum table_id table, struct bytes key,
-                                   struct bytes value, uint16_t *ret_kind)
+static enum err encode_restore_command_for_row(struct restore_rows *rows, enum table_id table,
+                                               struct bytes key, struct bytes value,
+                                               uint16_t *ret_kind)
 {
     if (table == TABLE_SETTINGS && !bytes_has_prefix(key, bytes_of_str(SETTING_OF_CLUSTER))) {
         *ret_kind = SETTING_CMD_PUT;
@@ -84,7 +85,7 @@ static enum err encode_cluster_row(struct restore_rows *rows, enum table_id tabl
 
 static const struct machine_hooks HOOKS = {
     .gc[4] = {tomb_is_untidy, tomb_tidy},
-    .encode_row = encode_cluster_row,
+    .encode_row = encode_restore_command_for_row,
 };
 
 const struct machine_subsystem CLUSTER_MACHINE = {
