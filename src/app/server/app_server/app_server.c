@@ -17,13 +17,13 @@
 static void open_broadcast_hub(void *cluster)
 {
     news_open(node_duties(((struct cluster_server *)cluster)->node));
-    cluster_server_signal_done(cluster);
+    cluster_server_wake_main_thread(cluster);
 }
 
 static void close_broadcast_hub(void *cluster)
 {
     news_close(node_duties(((struct cluster_server *)cluster)->node));
-    cluster_server_signal_done(cluster);
+    cluster_server_wake_main_thread(cluster);
 }
 
 /* Waiting for the broadcast hub also ensures that the change history is open before any frontend
@@ -42,7 +42,7 @@ static void stop_change_history_and_hub(void *state)
 {
     struct app_server *self = state;
     changes_stop(self->changes, close_broadcast_hub, self->cluster);
-    cluster_server_wait(self->cluster);
+    cluster_server_await_async_step(self->cluster);
 }
 
 /* Reads the expiry of the node's own TLS certificates. A file that cannot be read is skipped,

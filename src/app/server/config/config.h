@@ -22,7 +22,7 @@
 /* The server's settings as the user gave them, before validation. Strings point into the
  * command-line arguments or into `texts`. */
 struct config {
-    struct cluster_settings cluster;
+    struct raw_cluster_settings cluster;
     struct gateway_settings gateway;
     struct zookeeper_settings zookeeper;
     struct discovery_settings discovery;
@@ -42,7 +42,7 @@ struct server_command_callbacks {
 /* The validated settings from which a server starts. config_plan derives them from struct
  * config. */
 struct server_plan {
-    struct cluster_plan cluster;
+    struct validated_cluster_settings cluster;
     struct gateway_plan gateway;
     struct zookeeper_plan zookeeper;
     struct discovery_server_plan discovery;

@@ -29,18 +29,19 @@ static void connect_subsystems(struct server_state *s, struct server_plan *plan,
                                const struct components_cfg *cfg)
 {
     struct cluster_server *cluster = &s->cluster;
-    *s = (struct server_state){.cluster = {cluster, &plan->cluster, CONFIG_SUBSYSTEMS, s,
-                                           listeners_inherited(CONFIG_SUBSYSTEMS, plan),
-                                           cfg->on_fatal, .on_fatal_self = cfg->self},
-                               .gateway = {cluster, .cfg = plan->gateway.cfg},
-                               .zookeeper = {cluster, &plan->zookeeper, .kv = &s->kv},
-                               .discovery = {cluster, .plan = &plan->discovery},
-                               .queue = {cluster, .cfg = &plan->queue.nats},
-                               .logs = {cluster, &plan->logs, .journal = cfg->journal},
-                               .fleet = {cluster, &plan->fleet, &s->gateway, .logs = &s->logs},
-                               .kv = {.cluster = cluster},
-                               .consul = {.cluster = cluster},
-                               .app = {cluster, .fleet = &s->fleet}};
+    *s = (struct server_state){
+        .cluster = {cluster, &plan->cluster, CONFIG_SUBSYSTEMS, s,
+                    listeners_count_inherited_sockets(CONFIG_SUBSYSTEMS, plan), cfg->on_fatal,
+                    .on_fatal_self = cfg->self},
+        .gateway = {cluster, .cfg = plan->gateway.cfg},
+        .zookeeper = {cluster, &plan->zookeeper, .kv = &s->kv},
+        .discovery = {cluster, .plan = &plan->discovery},
+        .queue = {cluster, .cfg = &plan->queue.nats},
+        .logs = {cluster, &plan->logs, .journal = cfg->journal},
+        .fleet = {cluster, &plan->fleet, &s->gateway, .logs = &s->logs},
+        .kv = {.cluster = cluster},
+        .consul = {.cluster = cluster},
+        .app = {cluster, .fleet = &s->fleet}};
     s->fleet.deps = (struct supervisor_deps){.spawner = cfg->spawner,
                                              .gateway = plan->gateway.cfg.addr,
                                              .nats = plan->queue.nats.addr,

@@ -52,7 +52,8 @@ static bool is_listener_disabled(const struct measurement_context *e, const char
 }
 
 static void probe_listener_port(const struct measurement_context *e,
-                                const struct planned_listener *listener, struct doctor_port *port)
+                                const struct configured_listener *listener,
+                                struct doctor_port *port)
 {
     struct net_addr addr = *listener->addr;
     struct ports_holder holder = {.pid = 0};
@@ -79,7 +80,7 @@ static void probe_listener_port(const struct measurement_context *e,
     }
 }
 
-static void measure_port(struct measurement_context *e, struct planned_listener listener)
+static void measure_port(struct measurement_context *e, struct configured_listener listener)
 {
     CHECK(e->facts->port_count < DOCTOR_PORTS_MAX);
     struct doctor_port *port = &e->facts->ports[e->facts->port_count++];
@@ -100,14 +101,14 @@ static void measure_ports(struct measurement_context *e)
     struct subsystem_spec_ref peers = {0};
     subsystem_collect(CONFIG_SUBSYSTEMS, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
-        const struct planned_listener listener = listeners_get(rows.at[i], plan);
+        const struct configured_listener listener = listeners_resolve_spec(rows.at[i], plan);
         if (listener.addr == &plan->cluster.peer) {
             peers = rows.at[i];
         } else if (listener.addr->len > 0 && (listener.row->traits & LISTENER_UNPROBED) == 0) {
             measure_port(e, listener);
         }
     }
-    measure_port(e, listeners_get(peers, plan));
+    measure_port(e, listeners_resolve_spec(peers, plan));
 }
 
 /* ---- members --------------------------------------------------------------------------------- */

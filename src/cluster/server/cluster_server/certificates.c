@@ -60,8 +60,8 @@ static void apply_renewed_context(void *self)
 
 /* Has the edge thread replace the contents of `context` with the reloaded context `by`. Does
  * nothing if `by` is NULL. */
-static void post_renewal(struct node_edge *edge, struct tls_context *context,
-                         struct tls_context *by)
+static void post_tls_context_swap(struct node_edge *edge, struct tls_context *context,
+                                  struct tls_context *by)
 {
     if (by == NULL) {
         return;
@@ -81,11 +81,11 @@ enum err certificates_reload(struct certificates *certificates, struct err_note 
     memset(fresh.outgoing, 0, sizeof(fresh.outgoing));
     TRY(certificates_open(&fresh, note));
     for (uint32_t i = 0; i <= node_edge_count(node); i++) {
-        post_renewal(node_edge_at(node, i), certificates->outgoing[i], fresh.outgoing[i]);
+        post_tls_context_swap(node_edge_at(node, i), certificates->outgoing[i], fresh.outgoing[i]);
     }
     for (uint32_t i = 0; i < node_edge_count(node); i++) {
-        post_renewal(node_edge_at(node, i), certificates->serving[i], fresh.serving[i]);
-        post_renewal(node_edge_at(node, i), certificates->gateway[i], fresh.gateway[i]);
+        post_tls_context_swap(node_edge_at(node, i), certificates->serving[i], fresh.serving[i]);
+        post_tls_context_swap(node_edge_at(node, i), certificates->gateway[i], fresh.gateway[i]);
     }
     return ERR_OK;
 }

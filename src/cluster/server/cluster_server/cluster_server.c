@@ -18,14 +18,14 @@
 
 /* Limits the wait for a consistent read at startup, which never ends without a quorum. */
 #define CATCH_UP_LIMIT CLK_S(5)
-#define PLAN(field)    offsetof(struct cluster_plan, field)
+#define PLAN(field)    offsetof(struct validated_cluster_settings, field)
 
-void cluster_server_signal_done(void *server)
+void cluster_server_wake_main_thread(void *server)
 {
     CHECK(sem_post(&((struct cluster_server *)server)->done) == 0);
 }
 
-void cluster_server_wait(struct cluster_server *server)
+void cluster_server_await_async_step(struct cluster_server *server)
 {
     while (sem_wait(&server->done) != 0) {
         CHECK(errno == EINTR);
@@ -36,12 +36,12 @@ void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge 
                                 void (*fn)(void *self), void *self)
 {
     NODE_EDGE_MUST_POST(edge, fn, self);
-    cluster_server_wait(server);
+    cluster_server_await_async_step(server);
 }
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-struct startup_read {
+struct startup_catch_up_read {
     struct node_reading reading;
     struct cluster_server *server;
 };
@@ -51,18 +51,19 @@ static void on_caught_up(struct node_reading *reading, enum err err,
 {
     (void)err;
     (void)snapshot;
-    cluster_server_signal_done(CONTAINER_OF(reading, struct startup_read, reading)->server);
+    cluster_server_wake_main_thread(
+        CONTAINER_OF(reading, struct startup_catch_up_read, reading)->server);
 }
 
 /* Everything that the previous process applied was committed, so a consistent read includes it. */
 static void start_catch_up_read(void *self)
 {
-    struct startup_read *wait = self;
+    struct startup_catch_up_read *wait = self;
     struct node_edge *edge = node_duties(wait->server->node);
     const struct node_call call = {.principal = BYTES_LITERAL("system:start"),
                                    .deadline = loop_now(node_edge_loop(edge)) + CATCH_UP_LIMIT};
     if (node_read(edge, &call, NODE_CONSISTENT, &wait->reading) != ERR_OK) {
-        cluster_server_signal_done(wait->server);
+        cluster_server_wake_main_thread(wait->server);
     }
 }
 
@@ -83,7 +84,7 @@ static enum err start_node(void *state, struct err_note *note)
     }
     node_on_fatal(self->node, self->on_fatal, self->on_fatal_self);
     if (self->inherited > 0) {
-        struct startup_read wait = {.reading = {.done = on_caught_up}, .server = self};
+        struct startup_catch_up_read wait = {.reading = {.done = on_caught_up}, .server = self};
         cluster_server_run_on_edge(self, node_duties(self->node), start_catch_up_read, &wait);
     }
     return ERR_OK;
@@ -131,7 +132,7 @@ static void stop_node(void *state)
 static enum err open_certificates(void *state, struct err_note *note)
 {
     struct cluster_server *self = state;
-    const struct cluster_plan *plan = self->plan;
+    const struct validated_cluster_settings *plan = self->plan;
     self->certificates = (struct certificates){
         .files = plan->serves_tls ? &plan->tls : NULL,
         .gateway_files = plan->gateway_serves_tls ? &plan->gateway_files : NULL,
@@ -143,7 +144,7 @@ static enum err open_certificates(void *state, struct err_note *note)
 static void reload_certificates(void *state)
 {
     struct cluster_server *self = state;
-    const struct cluster_plan *plan = self->plan;
+    const struct validated_cluster_settings *plan = self->plan;
     struct err_note note = {{0}};
     if (!plan->serves_tls && plan->tls_servers == NULL && plan->gateway_files.clients == NULL) {
         return;

@@ -13,13 +13,13 @@
 struct cluster_server {
     /* The application sets the following fields before the first component starts. */
     struct cluster_server *cluster; /* this struct, for the macros below */
-    const struct cluster_plan *plan;
+    const struct validated_cluster_settings *plan;
     const struct subsystem_entry *subsystems;
     void *servers;      /* the application's struct that holds the state of `subsystems` */
-    uint32_t inherited; /* see listeners_inherited */
+    uint32_t inherited; /* see listeners_count_inherited_sockets */
     void (*on_fatal)(void *self, enum err why, const char *text); /* see node_on_fatal */
     void *on_fatal_self;
-    sem_t done; /* see cluster_server_wait */
+    sem_t done; /* see cluster_server_await_async_step */
 
     /* Cluster secrets, held from the node's start until the last component that adds itself to
      * `on_secret` has started. Those components receive the secrets again after each reload. */
@@ -45,11 +45,12 @@ struct cluster_server {
 
 extern const struct subsystem CLUSTER_SUBSYSTEM;
 
-/* Ends one cluster_server_wait. `server` is a struct cluster_server. Call it on any thread. */
-void cluster_server_signal_done(void *server);
-/* Blocks until cluster_server_signal_done has been called once. */
-void cluster_server_wait(struct cluster_server *server);
-/* Runs `fn` on the thread of `edge`, and waits until cluster_server_signal_done is called. */
+/* Ends one cluster_server_await_async_step. `server` is a struct cluster_server. Call it on any
+ * thread. */
+void cluster_server_wake_main_thread(void *server);
+/* Blocks until cluster_server_wake_main_thread has been called once. */
+void cluster_server_await_async_step(struct cluster_server *server);
+/* Runs `fn` on the thread of `edge`, and waits until cluster_server_wake_main_thread is called. */
 void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge *edge,
                                 void (*fn)(void *self), void *self);
 
@@ -62,8 +63,8 @@ void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge 
     {                                                                                              \
         struct TYPE *self = state;                                                                 \
         if (self->NAME != NULL) {                                                                  \
-            NAME##_stop(self->NAME, cluster_server_signal_done, self->cluster);                    \
-            cluster_server_wait(self->cluster);                                                    \
+            NAME##_stop(self->NAME, cluster_server_wake_main_thread, self->cluster);               \
+            cluster_server_await_async_step(self->cluster);                                        \
         }                                                                                          \
     }
 

@@ -11,7 +11,7 @@
 
 #define PEER_LISTEN_DEFAULT "127.0.0.1:8300"
 #define NAME_CHARS          "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
-#define AT(field)           offsetof(struct cluster_settings, field)
+#define AT(field)           offsetof(struct raw_cluster_settings, field)
 
 enum {
     STATE_LIMIT_MIN = 16, /* MiB */
@@ -70,24 +70,24 @@ static const struct flag PROCESS_FLAGS[] = {
 
 void cluster_settings_init(void *settings)
 {
-    *(struct cluster_settings *)settings =
-        (struct cluster_settings){.id = CONFIG_ID_UNSET,
-                                  .http = "127.0.0.1:8500",
-                                  .loop = "auto",
-                                  .election_priority = RAFT_RELUCTANCE_MAX,
-                                  .read_lease = "off",
-                                  .clock_drift = 10,
-                                  .scrub_rate = 8,
-                                  .scrub_every = 3600,
-                                  .log_level = "info",
-                                  .datacenter = "dc1",
-                                  .drain = 30};
+    *(struct raw_cluster_settings *)settings =
+        (struct raw_cluster_settings){.id = CONFIG_ID_UNSET,
+                                      .http = "127.0.0.1:8500",
+                                      .loop = "auto",
+                                      .election_priority = RAFT_RELUCTANCE_MAX,
+                                      .read_lease = "off",
+                                      .clock_drift = 10,
+                                      .scrub_rate = 8,
+                                      .scrub_every = 3600,
+                                      .log_level = "info",
+                                      .datacenter = "dc1",
+                                      .drain = 30};
 }
 
 /* ---- addresses ------------------------------------------------------------------------------- */
 
-enum err config_plan_address(const char *flag, const char *text, struct net_addr *ret_addr,
-                             struct err_note *note)
+enum err config_parse_address_flag(const char *flag, const char *text, struct net_addr *ret_addr,
+                                   struct err_note *note)
 {
     char host[NET_IP_TEXT_MAX];
     uint16_t port = 0;
@@ -104,10 +104,10 @@ enum err config_plan_address(const char *flag, const char *text, struct net_addr
     return ERR_OK;
 }
 
-enum err planner_listen(struct planner *p, const char *flag, const char *text,
-                        enum listener_auth_method guard, struct net_addr *ret_addr)
+enum err planner_check_listen_address(struct planner *p, const char *flag, const char *text,
+                                      enum listener_auth_method guard, struct net_addr *ret_addr)
 {
-    TRY(config_plan_listener(&p->given, flag, text, ret_addr, p->note));
+    TRY(config_parse_listener_address(&p->given, flag, text, ret_addr, p->note));
     if (guard == PLANNER_CERTIFICATES || guard == PLANNER_PUBLIC ||
         (guard == PLANNER_TOKENS && p->given.secret_file != NULL) || p->given.insecure_clients ||
         net_addr_is_loopback(ret_addr)) {
@@ -130,26 +130,26 @@ enum err planner_need_certificate(struct planner *p, const char *flag)
                : PLANNER_REJECT(p, "--%s requires --tls-certificate and --tls-key", flag);
 }
 
-enum err planner_listen_tls(struct planner *p, const char *flag, const char *text,
-                            const char *credentials, struct net_addr *ret_addr)
+enum err planner_check_tls_listener(struct planner *p, const char *flag, const char *text,
+                                    const char *credentials, struct net_addr *ret_addr)
 {
     if (text == NULL) {
         return ERR_OK;
     }
     TRY(planner_need_certificate(p, flag));
-    return planner_listen(p, flag, text,
-                          credentials != NULL ? PLANNER_CERTIFICATES : PLANNER_UNGUARDED, ret_addr);
+    return planner_check_listen_address(
+        p, flag, text, credentials != NULL ? PLANNER_CERTIFICATES : PLANNER_UNGUARDED, ret_addr);
 }
 
-enum err planner_listen_tls_api(struct planner *p, const char *flag, const char *text,
-                                struct net_addr *ret_addr)
+enum err planner_check_tls_api_listener(struct planner *p, const char *flag, const char *text,
+                                        struct net_addr *ret_addr)
 {
     const char *clients = p->given.tls_clients;
-    return planner_listen_tls(p, flag, text, clients != NULL ? clients : p->given.secret_file,
-                              ret_addr);
+    return planner_check_tls_listener(p, flag, text,
+                                      clients != NULL ? clients : p->given.secret_file, ret_addr);
 }
 
-enum err planner_check_networks(struct planner *p, const char *flag, const char *text)
+enum err planner_check_cidr_list(struct planner *p, const char *flag, const char *text)
 {
     struct ip_set set;
     const enum err err = net_set_parse(text, &set, p->note);
@@ -169,11 +169,11 @@ bool config_may_advertise(const char *host, const struct net_addr *peer)
     return !net_addr_is_any(&addr) && (net_addr_is_loopback(peer) || !net_addr_is_loopback(&addr));
 }
 
-enum err config_plan_node_address(const struct cluster_settings *config, const char *flag,
+enum err config_plan_node_address(const struct raw_cluster_settings *config, const char *flag,
                                   const char *text, struct net_addr *ret_addr,
                                   struct err_note *note)
 {
-    enum err err = config_plan_address(flag, text, ret_addr, note);
+    enum err err = config_parse_address_flag(flag, text, ret_addr, note);
     if (err != ERR_OK || net_addr_is_loopback(ret_addr)) {
         return err;
     }
@@ -196,7 +196,7 @@ enum err config_plan_node_address(const struct cluster_settings *config, const c
 /* Sets the plan's peer address from --peer-listen, or else from this node's entry in --peers. */
 static enum err plan_peer_address(struct planner *p)
 {
-    const struct cluster_settings *given = &p->given;
+    const struct raw_cluster_settings *given = &p->given;
     struct net_addr *addr = &p->cluster->peer;
     struct bytes rest = bytes_of_str(given->peers == NULL ? "" : given->peers);
     char own[NODE_ADDR_MAX + 8];
@@ -227,8 +227,8 @@ static enum err copy_flag_text(const char *flag, const char *text, char *dest, s
 }
 
 /* Some clients connect only to the advertised address, so every client must be able to reach it. */
-enum err planner_advertise(struct planner *p, const char *flag, const char *text,
-                           char dest[NODE_HOST_PORT_MAX])
+enum err planner_check_advertised_address(struct planner *p, const char *flag, const char *text,
+                                          char dest[NODE_HOST_PORT_MAX])
 {
     char host[NODE_HOST_PORT_MAX];
     uint16_t port = 0;
@@ -247,7 +247,7 @@ enum err planner_advertise(struct planner *p, const char *flag, const char *text
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-static enum err check_number_ranges(const struct cluster_settings *config, struct planner *p)
+static enum err check_number_ranges(const struct raw_cluster_settings *config, struct planner *p)
 {
     bool has_id = config->id != CONFIG_ID_UNSET;
     if (has_id && (config->id == 0 || config->id > NODE_ID_MAX)) {
@@ -287,8 +287,8 @@ static enum err copy_dns_name(const char *flag, const char *text, char *dest, st
     return ERR_OK;
 }
 
-static enum err plan_names(const struct cluster_settings *given, struct node_cfg *node,
-                           struct planner *p)
+static enum err copy_data_dir_and_names(const struct raw_cluster_settings *given,
+                                        struct node_cfg *node, struct planner *p)
 {
     if (given->data == NULL) {
         return PLANNER_REJECT(p, "--data DIR is required: the node's data directory");
@@ -302,8 +302,8 @@ static enum err plan_names(const struct cluster_settings *given, struct node_cfg
     return copy_dns_name("datacenter", given->datacenter, node->datacenter, p);
 }
 
-static enum err plan_tuning(const struct cluster_settings *given, struct cluster_plan *plan,
-                            struct planner *p)
+static enum err parse_tuning_settings(const struct raw_cluster_settings *given,
+                                      struct validated_cluster_settings *plan, struct planner *p)
 {
     enum loop_backend backend = LOOP_BACKEND_AUTO;
     bool has_lease = false;
@@ -347,11 +347,11 @@ static enum err plan_advertised_host(const char *text, struct node_cfg *node, st
 
 static enum err check_node_settings(const void *settings, void *dest, struct planner *p)
 {
-    const struct cluster_settings *given = &p->given;
-    struct cluster_plan *plan = dest;
+    const struct raw_cluster_settings *given = &p->given;
+    struct validated_cluster_settings *plan = dest;
     struct node_cfg *node = &plan->node;
     TRY(check_number_ranges(settings, p));
-    TRY(config_resolve_self(&p->given, p->own, p->note));
+    TRY(config_resolve_own_peer_address(&p->given, p->own, p->note));
     node->id = given->id != CONFIG_ID_UNSET ? (raft_node_id)given->id : 0;
     node->cuts_file = given->dev_cuts;
     node->edge_count = (uint32_t)given->edges;
@@ -370,9 +370,9 @@ static enum err check_node_settings(const void *settings, void *dest, struct pla
                                    .key = given->tls_key,
                                    .clients = given->tls_clients};
     plan->tls_servers = given->tls_servers;
-    TRY(plan_names(given, node, p));
-    TRY(plan_tuning(given, plan, p));
-    TRY(planner_listen(p, "http", given->http, PLANNER_TOKENS, &plan->http));
+    TRY(copy_data_dir_and_names(given, node, p));
+    TRY(parse_tuning_settings(given, plan, p));
+    TRY(planner_check_listen_address(p, "http", given->http, PLANNER_TOKENS, &plan->http));
     const char *names = given->http_names;
     if (names != NULL && names[strspn(names, NAME_CHARS ",* :/")] != '\0') {
         return PLANNER_REJECT(p,
@@ -385,9 +385,9 @@ static enum err check_node_settings(const void *settings, void *dest, struct pla
 
 static enum err check_http_tls(const void *settings, void *plan, struct planner *p)
 {
-    return planner_listen_tls_api(p, "http-tls",
-                                  ((const struct cluster_settings *)settings)->http_tls,
-                                  &((struct cluster_plan *)plan)->http_tls);
+    return planner_check_tls_api_listener(p, "http-tls",
+                                          ((const struct raw_cluster_settings *)settings)->http_tls,
+                                          &((struct validated_cluster_settings *)plan)->http_tls);
 }
 
 /* Runs after the steps that set the addresses of listeners. */
@@ -401,13 +401,13 @@ static enum err check_listeners(const void *settings, void *plan, struct planner
 
 static enum err check_peers(const void *settings, void *dest, struct planner *p)
 {
-    const struct cluster_settings *given = settings;
-    struct cluster_plan *plan = dest;
+    const struct raw_cluster_settings *given = settings;
+    struct validated_cluster_settings *plan = dest;
     if (given->dev_cuts != NULL &&
         (plan->node.peer_everywhere || !net_addr_is_loopback(&plan->peer))) {
         return PLANNER_REJECT(p, "--dev-cuts is for clusters on loopback only");
     }
-    return config_plan_peers(&p->given, &plan->node, p->note);
+    return config_parse_peers_or_join(&p->given, &plan->node, p->note);
 }
 
 const struct settings_section CLUSTER_SECTIONS[] = {

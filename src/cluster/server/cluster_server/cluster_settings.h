@@ -13,7 +13,7 @@
 #define CONFIG_ID_UNSET UINT64_MAX
 
 /* The settings as the user gave them, before validation. The strings are borrowed. */
-struct cluster_settings {
+struct raw_cluster_settings {
     const char *config; /* path of the YAML file; NULL if there is no file */
     /* Node ID. If CONFIG_ID_UNSET, the ID comes from the data directory or from the joined cluster,
      * or is 1. */
@@ -82,8 +82,8 @@ struct server_extension {
     struct bytes settings; /* JSON for "DebugConfig" of /v1/agent/self (see struct consul) */
 };
 
-/* The validated settings. The strings are borrowed from struct cluster_settings. */
-struct cluster_plan {
+/* The validated settings. The strings are borrowed from struct raw_cluster_settings. */
+struct validated_cluster_settings {
     struct node_cfg node;
     struct net_addr peer;     /* the address for other nodes, as configured */
     struct net_addr http;     /* len is 0 if the listener is disabled */
@@ -106,9 +106,9 @@ struct cluster_plan {
 
 /* What the validation steps of all subsystems share. */
 struct planner {
-    struct cluster_settings given; /* the first step settles `id` and `peer_listen` */
-    char own[NODE_HOST_PORT_MAX];  /* storage for a settled `given.peer_listen` */
-    struct cluster_plan *cluster;
+    struct raw_cluster_settings given; /* the first step settles `id` and `peer_listen` */
+    char own[NODE_HOST_PORT_MAX];      /* storage for a settled `given.peer_listen` */
+    struct validated_cluster_settings *cluster;
     const struct subsystem_entry *subsystems;
     void *plans; /* the application's struct that holds the plans of `subsystems` */
     struct err_note *note;
@@ -129,22 +129,25 @@ enum listener_auth_method {
 #define PLANNER_REJECT(planner, ...) err_note_set((planner)->note, ERR_BAD_INPUT, __VA_ARGS__)
 
 /* Parses the address of a listener. */
-ERR_CHECKED enum err planner_listen(struct planner *p, const char *flag, const char *text,
-                                    enum listener_auth_method guard, struct net_addr *ret_addr);
+ERR_CHECKED enum err planner_check_listen_address(struct planner *p, const char *flag,
+                                                  const char *text, enum listener_auth_method guard,
+                                                  struct net_addr *ret_addr);
 /* Parses the address of a TLS listener; `text` is NULL if the listener is disabled. The address
  * must be on loopback unless the file `credentials` (client CAs or the cluster secret) is set. */
-ERR_CHECKED enum err planner_listen_tls(struct planner *p, const char *flag, const char *text,
-                                        const char *credentials, struct net_addr *ret_addr);
-/* Like planner_listen_tls, for a listener that checks tokens or --tls-clients. */
-ERR_CHECKED enum err planner_listen_tls_api(struct planner *p, const char *flag, const char *text,
-                                            struct net_addr *ret_addr);
+ERR_CHECKED enum err planner_check_tls_listener(struct planner *p, const char *flag,
+                                                const char *text, const char *credentials,
+                                                struct net_addr *ret_addr);
+/* Like planner_check_tls_listener, for a listener that checks tokens or --tls-clients. */
+ERR_CHECKED enum err planner_check_tls_api_listener(struct planner *p, const char *flag,
+                                                    const char *text, struct net_addr *ret_addr);
 /* Checks that there is a certificate for the TLS that `flag` enables, and has it loaded. */
 ERR_CHECKED enum err planner_need_certificate(struct planner *p, const char *flag);
 /* Validates the HOST:PORT to advertise to clients and copies it to `dest`. */
-ERR_CHECKED enum err planner_advertise(struct planner *p, const char *flag, const char *text,
-                                       char dest[NODE_HOST_PORT_MAX]);
+ERR_CHECKED enum err planner_check_advertised_address(struct planner *p, const char *flag,
+                                                      const char *text,
+                                                      char dest[NODE_HOST_PORT_MAX]);
 /* Validates a list of networks for net_set_parse. `text` is NULL for an empty list. */
-ERR_CHECKED enum err planner_check_networks(struct planner *p, const char *flag, const char *text);
+ERR_CHECKED enum err planner_check_cidr_list(struct planner *p, const char *flag, const char *text);
 
 /* Returns whether the name or address `host` may be advertised to clients for a node whose peer
  * address is `peer`. False if `host` is the unspecified address, or is loopback while `peer` is

@@ -52,8 +52,8 @@ uint32_t config_member_id(const char *data)
 
 /* ---- this machine ---------------------------------------------------------------------------- */
 
-enum err config_local_address(const char *host, uint16_t port, struct net_addr *ret_addr,
-                              struct err_note *note)
+enum err config_resolve_to_local_address(const char *host, uint16_t port, struct net_addr *ret_addr,
+                                         struct err_note *note)
 {
     struct net_addr addrs[RESOLVER_TRIED_MAX];
     const struct net_addr *best = NULL;
@@ -75,7 +75,7 @@ enum err config_local_address(const char *host, uint16_t port, struct net_addr *
 
 /* Finds a replacement for the lost address `former`: the first address of that family on a running
  * interface that is not loopback or IPv6 link-local and that reach_may_replace_addr accepts. */
-static bool find_interface(const struct net_addr *former, struct net_addr *ret_addr)
+static bool find_replacement_local_address(const struct net_addr *former, struct net_addr *ret_addr)
 {
     const int family = former->len > 0 ? former->sa.any.sa_family : AF_INET;
     struct ifaddrs *all = NULL;
@@ -100,7 +100,7 @@ static bool find_interface(const struct net_addr *former, struct net_addr *ret_a
 
 /* Finds the local address on the route to the first entry of `others` ("[ID=]HOST:PORT,...") that
  * is on another machine. */
-static bool local_address_to_peers(const char *others, struct net_addr *ret_addr)
+static bool local_address_toward_peers(const char *others, struct net_addr *ret_addr)
 {
     struct bytes rest = bytes_of_str(others != NULL ? others : "");
     enum err err = ERR_OK;
@@ -125,8 +125,9 @@ static bool local_address_to_peers(const char *others, struct net_addr *ret_addr
     return false;
 }
 
-static bool local_address_to_stored(const struct node_peers *stored, const struct net_addr *former,
-                                    struct net_addr *ret_addr)
+static bool local_address_toward_stored_peers(const struct node_peers *stored,
+                                              const struct net_addr *former,
+                                              struct net_addr *ret_addr)
 {
     for (uint32_t i = 0; i < stored->count; i++) {
         struct net_addr addr;
@@ -154,11 +155,12 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
     }
     bool has_former = reach_is_local_addr(&former);
     bool found = id != 0 && !(has_former && !net_addr_is_loopback(&former)) &&
-                 local_address_to_peers(others, &addr) && reach_may_replace_addr(&former, &addr);
+                 local_address_toward_peers(others, &addr) &&
+                 reach_may_replace_addr(&former, &addr);
     if (!found && id != 0) {
         addr = former;
-        found = has_former || local_address_to_stored(stored, &former, &addr) ||
-                find_interface(&former, &addr);
+        found = has_former || local_address_toward_stored_peers(stored, &former, &addr) ||
+                find_replacement_local_address(&former, &addr);
     }
     mem_free(stored);
     if (found) {
@@ -170,7 +172,7 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
 /* ---- the node's entry in --peers ------------------------------------------------------------- */
 
 /* Parses the next "ID=HOST:PORT" entry of --peers. Returns false at the end of the list. A
- * malformed entry gets the ID 0; config_plan_peers reports the error. */
+ * malformed entry gets the ID 0; config_parse_peers_or_join reports the error. */
 static bool next_peer_entry(struct bytes *rest, uint64_t *ret_id, char text[NODE_HOST_PORT_MAX])
 {
     struct bytes one;
@@ -186,7 +188,7 @@ static bool next_peer_entry(struct bytes *rest, uint64_t *ret_id, char text[NODE
     return true;
 }
 
-static bool find_peer_entry(const struct cluster_settings *config, uint64_t wanted,
+static bool find_peer_entry(const struct raw_cluster_settings *config, uint64_t wanted,
                             char text[NODE_HOST_PORT_MAX])
 {
     struct bytes rest = bytes_of_str(config->peers != NULL ? config->peers : "");
@@ -200,7 +202,7 @@ static bool find_peer_entry(const struct cluster_settings *config, uint64_t want
 
 /* Returns whether the --peers entry `text` refers to the --peer-listen address or, without that
  * flag, is a host name of this machine. */
-static bool is_own_peer_entry(const struct cluster_settings *config, const char *text)
+static bool is_own_peer_entry(const struct raw_cluster_settings *config, const char *text)
 {
     struct err_note unused = {{0}};
     struct net_addr listen;
@@ -210,8 +212,8 @@ static bool is_own_peer_entry(const struct cluster_settings *config, const char 
     if (config->peer_listen != NULL && strcmp(config->peer_listen, text) == 0) {
         return true;
     }
-    if (!config_split_name(text, host, &port) ||
-        config_local_address(host, port, &addr, &unused) != ERR_OK) {
+    if (!config_split_hostname_and_port(text, host, &port) ||
+        config_resolve_to_local_address(host, port, &addr, &unused) != ERR_OK) {
         return false;
     }
     return config->peer_listen == NULL ||
@@ -221,7 +223,7 @@ static bool is_own_peer_entry(const struct cluster_settings *config, const char 
 
 /* Determines this node's ID when --id is not given. The ID in the data directory comes first: if
  * machines have swapped addresses, matching by address would yield another node's ID. */
-static uint64_t find_own_id(const struct cluster_settings *config)
+static uint64_t find_own_id(const struct raw_cluster_settings *config)
 {
     struct bytes rest = bytes_of_str(config->peers);
     char text[NODE_HOST_PORT_MAX];
@@ -241,7 +243,8 @@ static uint64_t find_own_id(const struct cluster_settings *config)
 
 /* ---- the node's address ---------------------------------------------------------------------- */
 
-bool config_split_name(const char *text, char host[NODE_HOST_PORT_MAX], uint16_t *ret_port)
+bool config_split_hostname_and_port(const char *text, char host[NODE_HOST_PORT_MAX],
+                                    uint16_t *ret_port)
 {
     struct net_addr addr;
     struct bytes whole = text_trim(bytes_of_str(text));
@@ -250,13 +253,13 @@ bool config_split_name(const char *text, char host[NODE_HOST_PORT_MAX], uint16_t
            net_addr_make(bytes_of_str(host), *ret_port, &addr) != ERR_OK;
 }
 
-static const char *configured_peer_list(const struct cluster_settings *config)
+static const char *configured_peer_list(const struct raw_cluster_settings *config)
 {
     return config->peers != NULL ? config->peers : config->join;
 }
 
-static bool replace_address(const struct cluster_settings *config, const char *text, uint16_t port,
-                            struct net_addr *ret_addr)
+static bool replace_lost_peer_address(const struct raw_cluster_settings *config, const char *text,
+                                      uint16_t port, struct net_addr *ret_addr)
 {
     char found[NET_ADDR_TEXT_MAX];
     if (!config_member_address(config->data, configured_peer_list(config), port, ret_addr)) {
@@ -269,12 +272,12 @@ static bool replace_address(const struct cluster_settings *config, const char *t
     return true;
 }
 
-static enum err resolve_own_name(const struct cluster_settings *config, const char *host,
+static enum err resolve_own_name(const struct raw_cluster_settings *config, const char *host,
                                  uint16_t port, struct net_addr *ret_addr, struct err_note *note)
 {
     struct net_addr routed;
-    enum err err = config_local_address(host, port, ret_addr, note);
-    if (err != ERR_OK && replace_address(config, host, port, ret_addr)) {
+    enum err err = config_resolve_to_local_address(host, port, ret_addr, note);
+    if (err != ERR_OK && replace_lost_peer_address(config, host, port, ret_addr)) {
         return ERR_OK;
     }
     if (err != ERR_OK && config->starts_server) {
@@ -283,12 +286,12 @@ static enum err resolve_own_name(const struct cluster_settings *config, const ch
     clk_ns until = loop_clock() + CLK_S(OWN_NAME_WAIT_S);
     while (err != ERR_OK && config->starts_server && loop_clock() < until) {
         (void)sleep(1);
-        err = config_local_address(host, port, ret_addr, note);
+        err = config_resolve_to_local_address(host, port, ret_addr, note);
     }
     /* Debian maps the machine's own name to 127.0.1.1, which other nodes cannot reach, so look for
      * a routable address. */
     if (err == ERR_OK && net_addr_is_loopback(ret_addr) && config->secret_file != NULL &&
-        (local_address_to_peers(configured_peer_list(config), &routed) ||
+        (local_address_toward_peers(configured_peer_list(config), &routed) ||
          config_member_address(config->data, NULL, port, &routed)) &&
         !net_addr_is_loopback(&routed)) {
         *ret_addr = net_addr_with_port(&routed, port);
@@ -296,7 +299,8 @@ static enum err resolve_own_name(const struct cluster_settings *config, const ch
     return err;
 }
 
-static bool is_on_lost_address(const struct cluster_settings *config, const struct net_addr *addr)
+static bool is_on_lost_address(const struct raw_cluster_settings *config,
+                               const struct net_addr *addr)
 {
     const struct net_addr lost = net_addr_with_port(&config->lost_addr, net_addr_port(addr));
     return config->lost_addr.len > 0 && net_addr_eq(&lost, addr);
@@ -304,11 +308,12 @@ static bool is_on_lost_address(const struct cluster_settings *config, const stru
 
 /* Only the host of the lost peer address is replaced. Other addresses that the machine lacks remain
  * errors, since they may belong to a different network than the peers use. */
-enum err config_plan_listener(const struct cluster_settings *config, const char *flag,
-                              const char *text, struct net_addr *ret_addr, struct err_note *note)
+enum err config_parse_listener_address(const struct raw_cluster_settings *config, const char *flag,
+                                       const char *text, struct net_addr *ret_addr,
+                                       struct err_note *note)
 {
     struct net_addr peer;
-    enum err err = config_plan_address(flag, text, ret_addr, note);
+    enum err err = config_parse_address_flag(flag, text, ret_addr, note);
     if (err == ERR_OK && is_on_lost_address(config, ret_addr) &&
         net_addr_parse(bytes_of_str(config->peer_listen), &peer) == ERR_OK) {
         *ret_addr = net_addr_with_port(&peer, net_addr_port(ret_addr));
@@ -316,7 +321,7 @@ enum err config_plan_listener(const struct cluster_settings *config, const char 
     return err;
 }
 
-static void note_lost_address(struct cluster_settings *config, const struct net_addr *lost)
+static void note_lost_address(struct raw_cluster_settings *config, const struct net_addr *lost)
 {
     struct net_addr advertised;
     config->lost_addr = *lost;
@@ -327,8 +332,8 @@ static void note_lost_address(struct cluster_settings *config, const struct net_
     }
 }
 
-enum err config_resolve_self(struct cluster_settings *config, char own[NODE_HOST_PORT_MAX],
-                             struct err_note *note)
+enum err config_resolve_own_peer_address(struct raw_cluster_settings *config,
+                                         char own[NODE_HOST_PORT_MAX], struct err_note *note)
 {
     char host[NODE_HOST_PORT_MAX];
     struct err_note why = {{0}};
@@ -342,7 +347,7 @@ enum err config_resolve_self(struct cluster_settings *config, char own[NODE_HOST
     const char *text = config->peer_listen != NULL                ? config->peer_listen
                        : find_peer_entry(config, config->id, own) ? own
                                                                   : NULL;
-    if (text != NULL && config_split_name(text, host, &port)) {
+    if (text != NULL && config_split_hostname_and_port(text, host, &port)) {
         if (resolve_own_name(config, host, port, &addr, &why) != ERR_OK) {
             return err_note_set(note, ERR_BAD_INPUT, "--%s: %s: use this machine's name or address",
                                 flag, why.text);
@@ -350,7 +355,7 @@ enum err config_resolve_self(struct cluster_settings *config, char own[NODE_HOST
     } else if (text == NULL || config->peer_everywhere ||
                net_addr_parse(bytes_of_str(text), &given) != ERR_OK ||
                reach_is_local_addr(&given) ||
-               !replace_address(config, text, net_addr_port(&given), &addr)) {
+               !replace_lost_peer_address(config, text, net_addr_port(&given), &addr)) {
         return ERR_OK;
     } else {
         note_lost_address(config, &given);

@@ -15,8 +15,9 @@ uint32_t config_member_id(const char *data);
 
 /* Resolves `host` to an address of this machine, preferring a non-loopback address. Fails like
  * resolver_resolve, and also with ERR_NOT_FOUND if the name belongs to another machine. */
-ERR_CHECKED enum err config_local_address(const char *host, uint16_t port,
-                                          struct net_addr *ret_addr, struct err_note *note);
+ERR_CHECKED enum err config_resolve_to_local_address(const char *host, uint16_t port,
+                                                     struct net_addr *ret_addr,
+                                                     struct err_note *note);
 
 /* Finds an address for a member whose configured address is unusable. Tries the stored address if
  * the machine still has it, then the local address on the route to the other members, then the

@@ -10,13 +10,13 @@
 
 /* Validates another node's address in `text` and normalizes it in place. A host name is not
  * resolved here; the node resolves it later. */
-static enum err check_peer_address(const struct cluster_settings *config, const char *flag,
+static enum err check_peer_address(const struct raw_cluster_settings *config, const char *flag,
                                    char text[NODE_HOST_PORT_MAX], struct err_note *note)
 {
     char host[NODE_HOST_PORT_MAX];
     struct net_addr addr;
     uint16_t port = 0;
-    if (config_split_name(text, host, &port)) {
+    if (config_split_hostname_and_port(text, host, &port)) {
         (void)snprintf(text, NODE_HOST_PORT_MAX, "%.249s:%u", host, port);
         return ERR_OK;
     }
@@ -25,8 +25,8 @@ static enum err check_peer_address(const struct cluster_settings *config, const 
     return ERR_OK;
 }
 
-static enum err parse_founder(const struct cluster_settings *config, struct bytes text,
-                              struct node_cfg *cfg, struct err_note *note)
+static enum err parse_initial_member(const struct raw_cluster_settings *config, struct bytes text,
+                                     struct node_cfg *cfg, struct err_note *note)
 {
     size_t equals = bytes_find(text, '=');
     uint64_t id = 0;
@@ -57,7 +57,7 @@ static enum err parse_founder(const struct cluster_settings *config, struct byte
 }
 
 /* Sets cfg->id from the --peers entry whose address equals this node's peer address. */
-static enum err plan_own_id(struct node_cfg *cfg, struct err_note *note)
+static enum err derive_own_id_from_peers(struct node_cfg *cfg, struct err_note *note)
 {
     for (uint32_t i = 0; i < cfg->peer_count; i++) {
         if (strcmp(cfg->peers[i].peer_addr, cfg->peer_addr) == 0) {
@@ -81,7 +81,7 @@ static enum err check_own_peer_entry(struct node_cfg *cfg, struct err_note *note
         }
         char host[NODE_HOST_PORT_MAX];
         uint16_t port = 0;
-        if (config_split_name(cfg->peers[i].peer_addr, host, &port)) {
+        if (config_split_hostname_and_port(cfg->peers[i].peer_addr, host, &port)) {
             return ERR_OK;
         }
         if (strcmp(cfg->peers[i].peer_addr, cfg->peer_addr) == 0 ||
@@ -96,8 +96,8 @@ static enum err check_own_peer_entry(struct node_cfg *cfg, struct err_note *note
     return err_note_set(note, ERR_BAD_INPUT, "--peers does not list this node (--id %u)", cfg->id);
 }
 
-static enum err parse_join_addresses(const struct cluster_settings *config, struct node_cfg *cfg,
-                                     struct err_note *note)
+static enum err parse_join_addresses(const struct raw_cluster_settings *config,
+                                     struct node_cfg *cfg, struct err_note *note)
 {
     if (config->peers != NULL) {
         return err_note_set(note, ERR_BAD_INPUT,
@@ -134,8 +134,8 @@ static enum err parse_join_addresses(const struct cluster_settings *config, stru
     return ERR_OK;
 }
 
-enum err config_plan_peers(const struct cluster_settings *config, struct node_cfg *cfg,
-                           struct err_note *note)
+enum err config_parse_peers_or_join(const struct raw_cluster_settings *config, struct node_cfg *cfg,
+                                    struct err_note *note)
 {
     cfg->seeds = config->seeds;
     if (config->join != NULL) {
@@ -152,12 +152,12 @@ enum err config_plan_peers(const struct cluster_settings *config, struct node_cf
     }
     struct bytes rest = bytes_of_str(config->peers);
     for (struct bytes one; text_next_item(&rest, &one);) {
-        TRY(parse_founder(config, one, cfg, note));
+        TRY(parse_initial_member(config, one, cfg, note));
     }
     if (cfg->peer_count != 1 && cfg->peer_count != 3 && cfg->peer_count != 5) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "--peers: a new cluster must have 1, 3 or 5 nodes, not %u",
                             cfg->peer_count);
     }
-    return cfg->id == 0 ? plan_own_id(cfg, note) : check_own_peer_entry(cfg, note);
+    return cfg->id == 0 ? derive_own_id_from_peers(cfg, note) : check_own_peer_entry(cfg, note);
 }

@@ -11,7 +11,7 @@ enum {
     CACHE_LINE = 64
 };
 
-struct edge_frontends {
+struct io_thread_frontends {
     struct web web;
     struct cluster_server *server;
     struct node_edge *edge;
@@ -21,12 +21,12 @@ struct edge_frontends {
 
 struct frontends {
     struct subsystem_merge rows;
-    struct edge_frontends *edges[NODE_EDGES_MAX];
+    struct io_thread_frontends *edges[NODE_EDGES_MAX];
     enum err err; /* the result of listening, explained in `note` */
     struct err_note note;
 };
 
-static void open_frontends_below_rank(struct edge_frontends *edge, uint32_t rank)
+static void open_frontends_below_rank(struct io_thread_frontends *edge, uint32_t rank)
 {
     const struct subsystem_merge *rows = &edge->server->frontends->rows;
     for (; edge->opened < rows->count; edge->opened++) {
@@ -42,11 +42,11 @@ static void open_frontends_below_rank(struct edge_frontends *edge, uint32_t rank
     }
 }
 
-static void on_edge_open(void *self)
+static void open_early_frontends_on_thread(void *self)
 {
-    struct edge_frontends *edge = self;
+    struct io_thread_frontends *edge = self;
     open_frontends_below_rank(edge, FRONTEND_RANK_LATE);
-    cluster_server_signal_done(edge->server);
+    cluster_server_wake_main_thread(edge->server);
 }
 
 enum err frontends_open(void *state, struct err_note *note)
@@ -56,18 +56,18 @@ enum err frontends_open(void *state, struct err_note *note)
     server->frontends = mem_alloc(sizeof(*server->frontends));
     subsystem_rank(server->subsystems, SUBSYSTEM_FRONTENDS, &server->frontends->rows);
     for (uint32_t i = 0; i < node_edge_count(server->node); i++) {
-        struct edge_frontends *edge = mem_alloc_aligned(CACHE_LINE, sizeof(*edge));
+        struct io_thread_frontends *edge = mem_alloc_aligned(CACHE_LINE, sizeof(*edge));
         edge->server = server;
         edge->edge = node_edge_at(server->node, i);
         server->frontends->edges[i] = edge;
-        cluster_server_run_on_edge(server, edge->edge, on_edge_open, edge);
+        cluster_server_run_on_edge(server, edge->edge, open_early_frontends_on_thread, edge);
     }
     return ERR_OK;
 }
 
-static enum err open_http_listeners(struct edge_frontends *edge, struct err_note *note)
+static enum err open_http_listeners(struct io_thread_frontends *edge, struct err_note *note)
 {
-    const struct cluster_plan *plan = edge->server->plan;
+    const struct validated_cluster_settings *plan = edge->server->plan;
     struct tls_context *tls = edge->server->certificates.serving[node_edge_number(edge->edge)];
     if (plan->http.len > 0) {
         TRY(http_server_listen(&edge->web.server, &plan->http, NULL, true, note));
@@ -78,12 +78,12 @@ static enum err open_http_listeners(struct edge_frontends *edge, struct err_note
     return plan->guest != NULL ? plan->guest->open(plan->guest, &edge->web, note) : ERR_OK;
 }
 
-static void on_edge_listen(void *self)
+static void start_listening_on_thread(void *self)
 {
-    struct edge_frontends *edge = self;
+    struct io_thread_frontends *edge = self;
     open_frontends_below_rank(edge, UINT32_MAX);
     edge->server->frontends->err = open_http_listeners(edge, &edge->server->frontends->note);
-    cluster_server_signal_done(edge->server);
+    cluster_server_wake_main_thread(edge->server);
 }
 
 enum err frontends_listen(void *state, struct err_note *note)
@@ -91,7 +91,8 @@ enum err frontends_listen(void *state, struct err_note *note)
     struct cluster_server *server = state;
     struct frontends *all = server->frontends;
     for (uint32_t i = 0; i < node_edge_count(server->node); i++) {
-        cluster_server_run_on_edge(server, all->edges[i]->edge, on_edge_listen, all->edges[i]);
+        cluster_server_run_on_edge(server, all->edges[i]->edge, start_listening_on_thread,
+                                   all->edges[i]);
         if (all->err != ERR_OK) {
             *note = all->note;
             return all->err;
@@ -104,40 +105,40 @@ enum err frontends_listen(void *state, struct err_note *note)
 
 static void on_drained(struct web *web)
 {
-    cluster_server_signal_done(CONTAINER_OF(web, struct edge_frontends, web)->server);
+    cluster_server_wake_main_thread(CONTAINER_OF(web, struct io_thread_frontends, web)->server);
 }
 
-static void on_edge_drain(void *self)
+static void drain_http_server_on_thread(void *self)
 {
-    web_drain(&((struct edge_frontends *)self)->web, on_drained);
+    web_drain(&((struct io_thread_frontends *)self)->web, on_drained);
 }
 
-static void on_edge_close(void *self)
+static void close_frontends_on_thread(void *self)
 {
-    struct edge_frontends *edge = self;
+    struct io_thread_frontends *edge = self;
     for (size_t i = edge->opened; i-- > 0;) {
         const struct frontend_spec *frontend = edge->server->frontends->rows.at[i].row;
         if (frontend->close != NULL) {
             frontend->close(&edge->at[i]);
         }
     }
-    cluster_server_signal_done(edge->server);
+    cluster_server_wake_main_thread(edge->server);
 }
 
 void frontends_close(void *state)
 {
     struct cluster_server *server = state;
-    struct edge_frontends **edges = server->frontends->edges;
+    struct io_thread_frontends **edges = server->frontends->edges;
     const uint32_t count = node_edge_count(server->node);
     for (uint32_t i = 0; i < count; i++) { /* in parallel, because draining takes time */
-        NODE_EDGE_MUST_POST(edges[i]->edge, on_edge_drain, edges[i]);
+        NODE_EDGE_MUST_POST(edges[i]->edge, drain_http_server_on_thread, edges[i]);
     }
     for (uint32_t i = 0; i < count; i++) {
-        cluster_server_wait(server);
+        cluster_server_await_async_step(server);
     }
     /* Until now, a request on any edge thread could read the metrics of all edge threads. */
     for (uint32_t i = 0; i < count; i++) {
-        cluster_server_run_on_edge(server, edges[i]->edge, on_edge_close, edges[i]);
+        cluster_server_run_on_edge(server, edges[i]->edge, close_frontends_on_thread, edges[i]);
     }
 }
 

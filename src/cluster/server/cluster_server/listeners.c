@@ -12,11 +12,11 @@ static bool is_plan_flag_set(void *plan, size_t offset)
     return offset != 0 && *(const bool *)subsystem_member(plan, offset);
 }
 
-struct planned_listener listeners_get(struct subsystem_spec_ref row, void *plans)
+struct configured_listener listeners_resolve_spec(struct subsystem_spec_ref row, void *plans)
 {
     const struct listener *it = row.row;
     void *plan = subsystem_member(plans, row.of->plan);
-    return (struct planned_listener){
+    return (struct configured_listener){
         it, plan, subsystem_member(plan, it->addr), is_plan_flag_set(plan, it->unnamed),
         (it->traits & LISTENER_TLS) != 0 || is_plan_flag_set(plan, it->has_tls)};
 }
@@ -26,10 +26,10 @@ enum err listeners_resolve_conflicts(struct planner *p)
     struct subsystem_merge rows;
     subsystem_rank(p->subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
-        const struct planned_listener it = listeners_get(rows.at[i], p->plans);
+        const struct configured_listener it = listeners_resolve_spec(rows.at[i], p->plans);
         bool yields = it.unnamed && (it.row->traits & LISTENER_YIELDS) != 0;
         for (size_t k = 0; k < i && it.addr->len > 0; k++) {
-            const struct planned_listener other = listeners_get(rows.at[k], p->plans);
+            const struct configured_listener other = listeners_resolve_spec(rows.at[k], p->plans);
             if (yields && other.addr->len > 0 &&
                 net_addr_port(other.addr) == net_addr_port(it.addr)) {
                 it.addr->len = 0;
@@ -45,7 +45,7 @@ enum err listeners_resolve_conflicts(struct planner *p)
     return ERR_OK;
 }
 
-static enum err probe_listener(const struct planned_listener *it, struct node_cfg *node,
+static enum err probe_listener(const struct configured_listener *it, struct node_cfg *node,
                                struct err_note *note)
 {
     char addr[NET_ADDR_TEXT_MAX];
@@ -74,7 +74,7 @@ static enum err probe_listener(const struct planned_listener *it, struct node_cf
     return ERR_OK;
 }
 
-static enum err probe_peer_port(struct cluster_plan *plan, struct err_note *note)
+static enum err probe_peer_port(struct validated_cluster_settings *plan, struct err_note *note)
 {
     struct node_cfg *node = &plan->node;
     struct net_addr addr;
@@ -101,12 +101,12 @@ static enum err probe_peer_port(struct cluster_plan *plan, struct err_note *note
 }
 
 enum err listeners_probe(const struct subsystem_entry *subsystems, void *plans,
-                         struct cluster_plan *cluster, struct err_note *note)
+                         struct validated_cluster_settings *cluster, struct err_note *note)
 {
     struct subsystem_merge rows;
     subsystem_collect(subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
-        const struct planned_listener it = listeners_get(rows.at[i], plans);
+        const struct configured_listener it = listeners_resolve_spec(rows.at[i], plans);
         TRY(probe_listener(&it, &cluster->node, note));
         if (it.row->probed != NULL) {
             it.row->probed(it.plan, &cluster->node);
@@ -115,13 +115,13 @@ enum err listeners_probe(const struct subsystem_entry *subsystems, void *plans,
     return probe_peer_port(cluster, note);
 }
 
-uint32_t listeners_inherited(const struct subsystem_entry *subsystems, void *plans)
+uint32_t listeners_count_inherited_sockets(const struct subsystem_entry *subsystems, void *plans)
 {
     struct subsystem_merge rows;
     uint32_t count = 0;
     subsystem_collect(subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count && count == 0; i++) {
-        const struct planned_listener it = listeners_get(rows.at[i], plans);
+        const struct configured_listener it = listeners_resolve_spec(rows.at[i], plans);
         count = (it.row->traits & LISTENER_PER_EDGE) != 0 ? net_handed(it.addr) : 0;
     }
     return count;

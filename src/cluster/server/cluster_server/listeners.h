@@ -10,7 +10,7 @@
 
 /* A listener's definition, with the address and the TLS setting that the subsystem's validated
  * settings (its plan; see subsystem.h) give it. */
-struct planned_listener {
+struct configured_listener {
     const struct listener *row;
     void *plan;            /* the plan of its subsystem */
     struct net_addr *addr; /* points into `plan` */
@@ -19,7 +19,7 @@ struct planned_listener {
 };
 
 /* Looks up a row of SUBSYSTEM_LISTENERS in `plans`, the application's struct of all plans. */
-struct planned_listener listeners_get(struct subsystem_spec_ref row, void *plans);
+struct configured_listener listeners_resolve_spec(struct subsystem_spec_ref row, void *plans);
 /* Disables the listeners that yield their default port to another listener, and publishes the
  * addresses of the rest. Fails with ERR_BAD_INPUT if two listeners have the same address. */
 ERR_CHECKED enum err listeners_resolve_conflicts(struct planner *p);
@@ -27,10 +27,11 @@ ERR_CHECKED enum err listeners_resolve_conflicts(struct planner *p);
  * and a note that names the setting and the process if a configured port is in use, or with an
  * error of net_settle. */
 ERR_CHECKED enum err listeners_probe(const struct subsystem_entry *subsystems, void *plans,
-                                     struct cluster_plan *cluster, struct err_note *note);
+                                     struct validated_cluster_settings *cluster,
+                                     struct err_note *note);
 /* Returns how many sockets the first LISTENER_PER_EDGE listener that has any has inherited from the
  * previous process. */
-uint32_t listeners_inherited(const struct subsystem_entry *subsystems, void *plans);
+uint32_t listeners_count_inherited_sockets(const struct subsystem_entry *subsystems, void *plans);
 /* Logs that the listener `name` is open, unless `addr` is disabled. */
 void listeners_log(const char *name, const struct net_addr *addr);
 

@@ -167,7 +167,7 @@ static enum err shorten_name(struct agent_conf *conf, const char *key, const cha
 
 enum err agent_conf_shorten_names(struct agent_conf *conf, struct err_note *note)
 {
-    struct cluster_settings *cluster = &conf->config.cluster;
+    struct raw_cluster_settings *cluster = &conf->config.cluster;
     TRY(shorten_name(conf, "datacenter", &cluster->datacenter, MEMBER_NAME_MAX, note));
     return shorten_name(conf, "node_name", &cluster->name,
                         conf->server ? MEMBER_NAME_MAX : EXTERNAL_NODE_NAME_MAX, note);

@@ -33,9 +33,9 @@ static enum err plan_eureka_settings(const void *settings, void *dest, struct pl
     p->cluster->node.catalog = &CATALOG_HOOKS; /* needed whether or not Eureka is enabled */
     plan->eureka.peers = given->eureka_peers;
     plan->eureka_unnamed = given->eureka == NULL && given->eureka_peers == NULL;
-    TRY(planner_listen_tls_api(p, "eureka-tls", given->eureka_tls, &plan->eureka.secure));
+    TRY(planner_check_tls_api_listener(p, "eureka-tls", given->eureka_tls, &plan->eureka.secure));
     if (!text_is_off(bytes_of_str(text))) {
-        TRY(planner_listen(p, "eureka", text, PLANNER_TOKENS, &plan->eureka.addr));
+        TRY(planner_check_listen_address(p, "eureka", text, PLANNER_TOKENS, &plan->eureka.addr));
     }
     if (given->eureka_peers == NULL) {
         return ERR_OK;
@@ -86,7 +86,7 @@ static enum err plan_dns_list_settings(const struct dns_settings *given, struct 
         return err_note_wrap(p->note, ERR_BAD_INPUT, "--dns-service-ttl");
     }
     cfg->clients = given->clients;
-    return planner_check_networks(p, "dns-clients", given->clients);
+    return planner_check_cidr_list(p, "dns-clients", given->clients);
 }
 
 static enum err plan_dns_settings(const void *settings, void *dest, struct planner *p)
@@ -102,7 +102,7 @@ static enum err plan_dns_settings(const void *settings, void *dest, struct plann
      * it must not be skipped when its port is in use. */
     plan->dns_unnamed = given->addr == NULL && given->recursors == NULL;
     if (!text_is_off(bytes_of_str(text))) {
-        TRY(planner_listen(p, "dns", text, PLANNER_TOKENS, &plan->dns.addr));
+        TRY(planner_check_listen_address(p, "dns", text, PLANNER_TOKENS, &plan->dns.addr));
     }
     TRY(plan_dns_numeric_settings(given, &plan->dns, p));
     return plan_dns_list_settings(given, &plan->dns, p);

@@ -35,9 +35,10 @@ static enum err plan_public_listeners(struct gateway_plan *plan, struct planner 
     struct net_addr local;
     cfg->is_public = true;
     if (net_addr_is_loopback(&cfg->addr)) {
-        return planner_listen(p, "public", PUBLIC_HTTP, PLANNER_PUBLIC, &cfg->public_addr);
+        return planner_check_listen_address(p, "public", PUBLIC_HTTP, PLANNER_PUBLIC,
+                                            &cfg->public_addr);
     }
-    TRY(planner_listen(p, "gateway", GATEWAY_DEFAULT, PLANNER_UNGUARDED, &local));
+    TRY(planner_check_listen_address(p, "gateway", GATEWAY_DEFAULT, PLANNER_UNGUARDED, &local));
     if (!net_addr_is_any(&cfg->addr) || net_addr_port(&cfg->addr) != net_addr_port(&local)) {
         cfg->public_addr = cfg->addr;
         cfg->addr = local;
@@ -52,18 +53,19 @@ static enum err check_gateway_settings(const void *settings, void *dest, struct 
     struct gateway_plan *plan = dest;
     plan->unnamed = given->addr == NULL;
     plan->access_log = text_is_off(bytes_of_str(given->access_log)) ? NULL : given->access_log;
-    TRY(planner_check_networks(p, "gateway-proxies", given->proxies));
-    TRY(planner_check_networks(p, "gateway-trusted-proxies", given->trusted_proxies));
-    TRY(planner_check_networks(p, "gateway-tls-proxies", given->tls_proxies));
-    TRY(planner_check_networks(p, "gateway-callers", given->callers));
+    TRY(planner_check_cidr_list(p, "gateway-proxies", given->proxies));
+    TRY(planner_check_cidr_list(p, "gateway-trusted-proxies", given->trusted_proxies));
+    TRY(planner_check_cidr_list(p, "gateway-tls-proxies", given->tls_proxies));
+    TRY(planner_check_cidr_list(p, "gateway-callers", given->callers));
     plan->cfg.peers =
         (struct gateway_trusted_peers){.proxies = given->proxies,
                                        .tls_proxies = given->tls_proxies,
                                        .trusted = given->trusted_proxies,
                                        .callers = given->callers,
                                        .need_certificates = given->tls_clients != NULL};
-    TRY(planner_listen(p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
-                       given->is_public ? PLANNER_PUBLIC : PLANNER_UNGUARDED, &plan->cfg.addr));
+    TRY(planner_check_listen_address(
+        p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
+        given->is_public ? PLANNER_PUBLIC : PLANNER_UNGUARDED, &plan->cfg.addr));
     return given->is_public ? plan_public_listeners(plan, p) : ERR_OK;
 }
 
@@ -83,8 +85,8 @@ static enum err check_tls_settings(const void *settings, void *plan, struct plan
     enum listener_auth_method guard = given->is_public             ? PLANNER_PUBLIC
                                       : given->tls_clients != NULL ? PLANNER_CERTIFICATES
                                                                    : PLANNER_UNGUARDED;
-    return planner_listen(p, "gateway-tls", addr, guard,
-                          &((struct gateway_plan *)plan)->cfg.secure);
+    return planner_check_listen_address(p, "gateway-tls", addr, guard,
+                                        &((struct gateway_plan *)plan)->cfg.secure);
 }
 
 static enum err check_tcp_settings(const void *settings, void *plan, struct planner *p)
@@ -175,11 +177,12 @@ static void stop_gateway(void *state)
 {
     struct gateway_server *self = state;
     if (self->patience > 0) {
-        gateway_retire(self->gateway, self->patience, cluster_server_signal_done, self->cluster);
+        gateway_retire(self->gateway, self->patience, cluster_server_wake_main_thread,
+                       self->cluster);
     } else {
-        gateway_stop(self->gateway, cluster_server_signal_done, self->cluster);
+        gateway_stop(self->gateway, cluster_server_wake_main_thread, self->cluster);
     }
-    cluster_server_wait(self->cluster);
+    cluster_server_await_async_step(self->cluster);
 }
 
 COMPONENT_RELEASE(gateway_server, gateway)

@@ -67,7 +67,7 @@ enum err gateway_plan_tcp(struct planner *p, const char *text,
     struct subsystem_merge rows;
     subsystem_collect(p->subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
-        const struct planned_listener it = listeners_get(rows.at[i], p->plans);
+        const struct configured_listener it = listeners_resolve_spec(rows.at[i], p->plans);
         TRY(check_listener_conflict(p, &ranges, it.row->name, it.addr));
     }
     TRY(check_listener_conflict(p, &ranges, "peer-listen", &p->cluster->peer));

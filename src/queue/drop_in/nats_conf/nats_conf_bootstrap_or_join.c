@@ -80,7 +80,7 @@ enum err conf_await_bootstrap_or_join(const struct nats_conf *conf,
                                       const struct conf_route_servers *mesh, bool *ret_bootstraps,
                                       struct err_note *note)
 {
-    const struct cluster_settings *cluster = &conf->config.cluster;
+    const struct raw_cluster_settings *cluster = &conf->config.cluster;
     struct route_quorum_wait wait = {.mesh = mesh};
     const struct peers_bootstrap_cfg lobby = {.secret = &wait.ring,
                                               .listen = mesh->listen,

@@ -111,8 +111,8 @@ static enum err plan_nats_websocket(const struct queue_settings *given, struct n
     }
     cfg->websocket_tls = given->websocket_tls;
     cfg->origins = given->origins;
-    return planner_listen(p, "nats-websocket", given->websocket, listener_auth_kind(cfg),
-                          &cfg->websocket);
+    return planner_check_listen_address(p, "nats-websocket", given->websocket,
+                                        listener_auth_kind(cfg), &cfg->websocket);
 }
 
 static enum err plan_nats_listeners(const void *settings, void *dest, struct planner *p)
@@ -143,11 +143,12 @@ static enum err plan_nats_listeners(const void *settings, void *dest, struct pla
     cfg->limits = given->limits;
     TRY(check_nats_limits(&cfg->limits, p));
     TRY(plan_nats_tls(given, cfg, p));
-    TRY(planner_listen(p, "nats", text, listener_auth_kind(cfg), &cfg->addr));
+    TRY(planner_check_listen_address(p, "nats", text, listener_auth_kind(cfg), &cfg->addr));
     /* The default monitoring port is opened only if the NATS listener also uses its default
      * address. */
     if (has_monitor && (given->monitor != NULL || given->addr == NULL)) {
-        TRY(planner_listen(p, "nats-monitor", monitor, PLANNER_TOKENS, &cfg->monitor));
+        TRY(planner_check_listen_address(p, "nats-monitor", monitor, PLANNER_TOKENS,
+                                         &cfg->monitor));
     }
     plan->has_tls = cfg->tls != NATS_TLS_OFF;
     plan->monitor_unnamed = given->monitor == NULL;
@@ -171,7 +172,8 @@ static enum err plan_advertised_address(const void *settings, void *plan, struct
     if (configured != NULL) {
         return text_is_off(bytes_of_str(configured))
                    ? ERR_OK
-                   : planner_advertise(p, "nats-advertise", configured, node->nats_advertised);
+                   : planner_check_advertised_address(p, "nats-advertise", configured,
+                                                      node->nats_advertised);
     }
     const char *host = !net_addr_is_any(addr)        ? net_ip_format(addr, ip)
                        : node->advertised[0] != '\0' ? node->advertised

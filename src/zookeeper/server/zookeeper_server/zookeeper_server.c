@@ -48,21 +48,22 @@ static enum err plan_zookeeper_settings(const void *settings, void *dest, struct
     plan->limits.clients_per_address = (uint32_t)given->clients;
     plan->cfg = (struct zookeeper_cfg){
         .super_digest = given->super, .users_file = given->users, .words = given->words};
-    TRY(planner_listen(p, "zookeeper", text, PLANNER_UNGUARDED, &plan->cfg.addr));
+    TRY(planner_check_listen_address(p, "zookeeper", text, PLANNER_UNGUARDED, &plan->cfg.addr));
     if (given->advertise != NULL) {
-        TRY(planner_advertise(p, "zookeeper-advertise", given->advertise,
-                              p->cluster->node.zookeeper_advertised));
+        TRY(planner_check_advertised_address(p, "zookeeper-advertise", given->advertise,
+                                             p->cluster->node.zookeeper_advertised));
     }
-    return given->commands != NULL ? planner_listen(p, "zookeeper-commands", given->commands,
-                                                    PLANNER_UNGUARDED, &plan->cfg.commands)
-                                   : ERR_OK;
+    return given->commands != NULL
+               ? planner_check_listen_address(p, "zookeeper-commands", given->commands,
+                                              PLANNER_UNGUARDED, &plan->cfg.commands)
+               : ERR_OK;
 }
 
 static enum err plan_tls_listener(const void *settings, void *plan, struct planner *p)
 {
-    return planner_listen_tls(p, "zookeeper-tls",
-                              ((const struct zookeeper_settings *)settings)->tls,
-                              p->given.tls_clients, &((struct zookeeper_plan *)plan)->cfg.secure);
+    return planner_check_tls_listener(
+        p, "zookeeper-tls", ((const struct zookeeper_settings *)settings)->tls,
+        p->given.tls_clients, &((struct zookeeper_plan *)plan)->cfg.secure);
 }
 
 /* ---- components ------------------------------------------------------------------------------ */
