@@ -5,7 +5,7 @@
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
-static void on_controller_event(struct node_listener *listener, enum node_event event)
+static void resync_on_lag_or_leader_change(struct node_listener *listener, enum node_event event)
 {
     struct controller *controller = CONTAINER_OF(listener, struct controller, listener);
     if (controller->kind->resync != NULL &&
@@ -14,7 +14,7 @@ static void on_controller_event(struct node_listener *listener, enum node_event 
     }
 }
 
-static void on_controller_change(struct node_watch *watch, const struct apply_change *change)
+static void dispatch_watched_row_change(struct node_watch *watch, const struct apply_change *change)
 {
     const struct controller_watch *of = CONTAINER_OF(watch, struct controller_watch, watch);
     of->changed(of->controller, change);
@@ -26,7 +26,7 @@ void controller_watch(struct controller *controller, raft_group_id group, enum t
     CHECK(controller->watch_count < CONTROLLER_WATCHES_MAX);
     struct controller_watch *of = &controller->watches[controller->watch_count++];
     *of = (struct controller_watch){
-        {.changed = on_controller_change, .group = group}, controller, changed};
+        {.changed = dispatch_watched_row_change, .group = group}, controller, changed};
     /* the controller thread is far below the watch limit */
     CHECK_OK(node_watch_add(controller->edge, &of->watch, table, prefix, true));
 }
@@ -61,7 +61,7 @@ void controller_propose_cancel(struct controller *controller)
 static void open_controller(void *self)
 {
     struct controller *controller = self;
-    controller->listener.event = on_controller_event;
+    controller->listener.event = resync_on_lag_or_leader_change;
     node_listen(controller->edge, &controller->listener);
     controller->kind->open(controller);
 }
