@@ -48,7 +48,7 @@ static void write_low_disk_cause(const struct publish_rejection_json_context *ca
 static void write_own_low_disk_cause(const struct publish_rejection_json_context *causes)
 {
     const struct node_room *disk = &causes->status->room;
-    const uint64_t needed = budget_resume_floor(BUDGET_STREAMS, disk->reserve_bytes);
+    const uint64_t needed = budget_free_bytes_to_resume_writes(BUDGET_STREAMS, disk->reserve_bytes);
     char amount[128];
     (void)snprintf(amount, sizeof(amount), "has %llu MiB free, and streams need %llu MiB",
                    (unsigned long long)(disk->free_bytes / MIB),

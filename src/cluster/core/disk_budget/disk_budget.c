@@ -16,16 +16,18 @@ static uint64_t min_free_bytes(enum disk_budget_category use, uint64_t reserve_b
     return reserve_bytes + (reserve_bytes / 4 * MORE_QUARTERS[use]);
 }
 
-uint64_t budget_resume_floor(enum disk_budget_category use, uint64_t reserve_bytes)
+uint64_t budget_free_bytes_to_resume_writes(enum disk_budget_category use, uint64_t reserve_bytes)
 {
     return min_free_bytes(use, reserve_bytes) + (reserve_bytes / ENOUGH_PART);
 }
 
-void budget_see(struct disk_budget *budget, uint64_t free_bytes, uint64_t reserve_bytes)
+void budget_see(struct disk_budget_bytes_to_free *budget, uint64_t free_bytes,
+                uint64_t reserve_bytes)
 {
     for (enum disk_budget_category use = 0; use < BUDGET_USES; use++) {
-        uint64_t floor = budget->owes[use] > 0 ? budget_resume_floor(use, reserve_bytes)
-                                               : min_free_bytes(use, reserve_bytes);
+        uint64_t floor = budget->owes[use] > 0
+                             ? budget_free_bytes_to_resume_writes(use, reserve_bytes)
+                             : min_free_bytes(use, reserve_bytes);
         budget->owes[use] = free_bytes < floor ? floor - free_bytes : 0;
     }
 }
@@ -36,11 +38,11 @@ static uint64_t free_after_allowance(uint64_t free_bytes, uint64_t allowance, ui
     return free_bytes > least + allowance ? free_bytes - allowance : least;
 }
 
-uint64_t budget_release_floor(uint64_t free_bytes, uint64_t reserve_bytes)
+uint64_t budget_min_free_for_new_release(uint64_t free_bytes, uint64_t reserve_bytes)
 {
     uint64_t small_bytes = reserve_bytes / SMALL_RELEASE_PART;
     small_bytes = small_bytes > SMALL_RELEASE_MIN ? small_bytes : SMALL_RELEASE_MIN;
-    uint64_t large = budget_resume_floor(BUDGET_STREAMS, reserve_bytes);
+    uint64_t large = budget_free_bytes_to_resume_writes(BUDGET_STREAMS, reserve_bytes);
     uint64_t medium = free_after_allowance(free_bytes, reserve_bytes / 4, reserve_bytes);
     uint64_t small = free_after_allowance(free_bytes, small_bytes, reserve_bytes / 4);
     uint64_t floor = medium < large ? medium : large;

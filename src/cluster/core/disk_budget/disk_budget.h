@@ -12,7 +12,7 @@
  *          |  logs shrink |  releases go |  no publishes |  no data  |  the node stops
  *
  * A release that is needed now is the exception, because it may be the fix that drains a full
- * queue: see budget_release_floor. */
+ * queue: see budget_min_free_for_new_release. */
 #ifndef DISK_BUDGET_DISK_BUDGET_H
 #define DISK_BUDGET_DISK_BUDGET_H
 
@@ -28,22 +28,23 @@ enum disk_budget_category {
 };
 
 /* How much space each use of the disk must free. Initialize with zeroes. */
-struct disk_budget {
+struct disk_budget_bytes_to_free {
     /* Bytes that each use must free; 0 if the use may grow. Once a use must free space, it
      * continues until slightly more than the required minimum is free. */
     uint64_t owes[BUDGET_USES];
 };
 
 /* Updates the budget from the disk's current free space and reserve. */
-void budget_see(struct disk_budget *budget, uint64_t free_bytes, uint64_t reserve_bytes);
+void budget_see(struct disk_budget_bytes_to_free *budget, uint64_t free_bytes,
+                uint64_t reserve_bytes);
 /* Returns how many bytes must be free before a use that had to free space may grow again. */
-uint64_t budget_resume_floor(enum disk_budget_category use, uint64_t reserve_bytes);
+uint64_t budget_free_bytes_to_resume_writes(enum disk_budget_category use, uint64_t reserve_bytes);
 /* Returns how many bytes must stay free when a needed release is written. The release may use the
  * largest of:
  *   - all the space that the streams do not need in order to accept publishes;
  *   - a quarter of the reserve's size, as long as the reserve stays free;
  *   - a sixteenth of the reserve (at least 8 MiB), as long as a quarter of the reserve stays
  *     free. */
-uint64_t budget_release_floor(uint64_t free_bytes, uint64_t reserve_bytes);
+uint64_t budget_min_free_for_new_release(uint64_t free_bytes, uint64_t reserve_bytes);
 
 #endif

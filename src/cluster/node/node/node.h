@@ -677,7 +677,7 @@ struct node_status {
         uint64_t free_bytes;    /* 0 if not measured yet */
         uint64_t reserve_bytes; /* space reserved for the Raft log and the state */
         /* how much each use of the disk must free, given the two fields above */
-        struct disk_budget budget;
+        struct disk_budget_bytes_to_free budget;
         uint64_t state_bytes;
         uint64_t state_limit_bytes;
         bool disk_is_short; /* less than `reserve_bytes` is free */

@@ -39,8 +39,9 @@ void artifact_sync_set_disk_limits(struct node_edge *edge, bool may_evict,
                                    struct artifact_store_op *task)
 {
     const struct node_room space = get_disk_space(edge);
-    task->min_free_bytes = may_evict ? budget_release_floor(space.free_bytes, space.reserve_bytes)
-                                     : budget_resume_floor(BUDGET_LOGS, space.reserve_bytes);
+    task->min_free_bytes =
+        may_evict ? budget_min_free_for_new_release(space.free_bytes, space.reserve_bytes)
+                  : budget_free_bytes_to_resume_writes(BUDGET_LOGS, space.reserve_bytes);
     task->space_timeout = may_evict ? EVICTION_WAIT : 0;
 }
 

@@ -257,7 +257,7 @@ static void update_store_disk_limit(struct logstore_controller *logs,
     if (statvfs(logs->path, &fs) == 0 ||
         statvfs(node_config(logs->controller.node)->data_dir, &fs) == 0) {
         /* On a full disk, the budget's deficit (`owes`) equals the space that must stay free. */
-        struct disk_budget of_full_disk = {0};
+        struct disk_budget_bytes_to_free of_full_disk = {0};
         budget_see(&of_full_disk, 0, status->room.reserve_bytes);
         const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
         const uint64_t all = logstore_used_bytes(logs->store) + (uint64_t)fs.f_bavail * fs.f_frsize;

@@ -8,7 +8,8 @@ enum {
 };
 
 /* The uses that owe something. */
-static unsigned uses_that_must_free_space(struct disk_budget *budget, uint64_t free_bytes)
+static unsigned uses_that_must_free_space(struct disk_budget_bytes_to_free *budget,
+                                          uint64_t free_bytes)
 {
     unsigned uses = 0;
     budget_see(budget, free_bytes, RESERVE);
@@ -21,7 +22,7 @@ static unsigned uses_that_must_free_space(struct disk_budget *budget, uint64_t f
 static void each_use_frees_space_before_the_next(void **state)
 {
     (void)state;
-    struct disk_budget budget = {{0}};
+    struct disk_budget_bytes_to_free budget = {{0}};
     const unsigned logs = 1u << BUDGET_LOGS;
     const unsigned releases = logs | 1u << BUDGET_RELEASES;
     const unsigned streams = releases | 1u << BUDGET_STREAMS;
@@ -36,7 +37,7 @@ static void each_use_frees_space_before_the_next(void **state)
 static void a_use_frees_slightly_more_than_required(void **state)
 {
     (void)state;
-    struct disk_budget budget = {{0}};
+    struct disk_budget_bytes_to_free budget = {{0}};
     budget_see(&budget, RESERVE - 1, RESERVE);
     assert_int_equal(budget.owes[BUDGET_STATE], 1);
     budget_see(&budget, RESERVE, RESERVE);
@@ -52,11 +53,11 @@ static void a_needed_release_fits_when_publishes_are_rejected(void **state)
     (void)state;
     const uint64_t mib = (uint64_t)1024 * 1024;
     const uint64_t reserve = 128 * mib;
-    assert_int_equal(budget_release_floor(1000 * mib, reserve), 164 * mib);
-    assert_int_equal(budget_release_floor(170 * mib, reserve), 138 * mib);
-    assert_int_equal(budget_release_floor(150 * mib, reserve), reserve);
-    assert_int_equal(budget_release_floor(100 * mib, reserve), 92 * mib);
-    assert_int_equal(budget_release_floor(1 * mib, reserve), 32 * mib);
+    assert_int_equal(budget_min_free_for_new_release(1000 * mib, reserve), 164 * mib);
+    assert_int_equal(budget_min_free_for_new_release(170 * mib, reserve), 138 * mib);
+    assert_int_equal(budget_min_free_for_new_release(150 * mib, reserve), reserve);
+    assert_int_equal(budget_min_free_for_new_release(100 * mib, reserve), 92 * mib);
+    assert_int_equal(budget_min_free_for_new_release(1 * mib, reserve), 32 * mib);
 }
 
 int main(void)
