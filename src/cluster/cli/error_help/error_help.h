@@ -16,7 +16,7 @@
 
 #define ERROR_HELP_THE_REQUEST "fix the client, because the same request will always be rejected"
 
-enum error_help_kind {
+enum error_help_origin {
     ERROR_HELP_OF_NODE,
     ERROR_HELP_OF_FRONTEND,
     ERROR_HELP_OF_GATEWAY,
@@ -26,7 +26,7 @@ enum error_help_kind {
 
 /* The explanation of one reason code. The strings stay valid forever. */
 struct error_help {
-    enum error_help_kind kind;
+    enum error_help_origin kind;
     const char *code;
     const char *means;
     const char *next;
