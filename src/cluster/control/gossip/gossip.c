@@ -33,7 +33,7 @@ void gossip_keep(struct gossip *gossip, struct gossip_keeper *hooks)
     gossip->hooks = hooks;
 }
 
-void gossip_publish_record(struct gossip *gossip, struct bytes key)
+void gossip_queue_record_for_catalog(struct gossip *gossip, struct bytes key)
 {
     const struct soft_record none = {.key = key, .gone = true};
     const struct soft_record *record = ap_store_get(gossip->store, key);
@@ -51,8 +51,8 @@ static bool send_by_lane(void *self, uint32_t to, struct bytes message)
     return err == ERR_OK;
 }
 
-static void on_record_changed(void *self, const struct soft_record *is,
-                              const struct soft_record *was)
+static void queue_changed_record_for_catalog(void *self, const struct soft_record *is,
+                                             const struct soft_record *was)
 {
     struct gossip *gossip = self;
     if (gossip->hooks == NULL || gossip->hooks->changed(gossip->hooks, is, was)) {
@@ -95,13 +95,13 @@ static void on_ap_message(struct lanes_handler *handler, struct lanes_address fr
 
 /* ---- work per loop iteration and per round --------------------------------------------------- */
 
-static void on_store_timer(struct loop_timer *timer)
+static void on_wakeup_timer(struct loop_timer *timer)
 {
-    /* on_gossip_turn does the work at the end of this loop iteration */
+    /* run_due_work_at_loop_end does the work at the end of this loop iteration */
     CONTAINER_OF(timer, struct gossip, timer)->timer_at = 0;
 }
 
-static void on_gossip_turn(struct loop_hook *hook)
+static void run_due_work_at_loop_end(struct loop_hook *hook)
 {
     struct gossip *gossip = CONTAINER_OF(hook, struct gossip, hook);
     uint64_t given = ap_queue_added_count(gossip->queue);
@@ -115,7 +115,7 @@ static void on_gossip_turn(struct loop_hook *hook)
     }
     if (at != gossip->timer_at) {
         gossip->timer_at = at;
-        loop_timer_set(gossip->controller.loop, &gossip->timer, at, on_store_timer);
+        loop_timer_set(gossip->controller.loop, &gossip->timer, at, on_wakeup_timer);
     }
 }
 
@@ -174,7 +174,7 @@ static void on_gossip_round(struct loop_timer *timer)
     struct gossip *gossip = CONTAINER_OF(timer, struct gossip, round);
     struct ap_store_stats counts;
     ap_store_get_counts(gossip->store, &counts);
-    gossip_members_round(gossip, &counts);
+    gossip_publish_member_status(gossip, &counts);
     gossip_process_ack_waits(gossip, true);
     gossip_file_save(gossip);
     update_gossip_metrics(gossip, &counts);
@@ -189,7 +189,7 @@ static void on_gossip_round(struct loop_timer *timer)
     loop_timer_round(gossip->controller.loop, timer, AP_ROUND, on_gossip_round);
 }
 
-static enum err collect_overload(struct problem_source *source, struct problem_list *found)
+static enum err collect_overload_problem(struct problem_source *source, struct problem_list *found)
 {
     const struct loop *loop = CONTAINER_OF(source, struct gossip, overload)->controller.loop;
     if (suspicion_is_overloaded(loop_suspicion_clock(loop), loop_now(loop))) {
@@ -205,14 +205,14 @@ static void start_gossip_rounds(struct gossip *gossip)
     node_unlisten(gossip->controller.edge, &gossip->listener);
     gossip->messages.message = on_ap_message;
     lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP, &gossip->messages);
-    gossip_members_start(gossip);
-    gossip_waits_start(gossip);
-    loop_hook_add(gossip->controller.loop, &gossip->hook, on_gossip_turn);
+    gossip_watch_member_table(gossip);
+    gossip_ack_waits_start(gossip);
+    loop_hook_add(gossip->controller.loop, &gossip->hook, run_due_work_at_loop_end);
     on_gossip_round(&gossip->round);
     CHECK(sem_post(&gossip->started) == 0);
 }
 
-static void on_catalog_timeout(struct loop_timer *timer);
+static void load_without_waiting_for_catalog(struct loop_timer *timer);
 
 /* Continues loading the AP store's file, no faster than the catalog consumes the records, so that
  * the whole store is never in memory twice. */
@@ -228,17 +228,17 @@ static void continue_loading(struct gossip *gossip)
         gossip->is_loaded = gossip_file_load(gossip);
     }
     loop_timer_set(gossip->controller.loop, &gossip->timer, loop_clock() + CATALOG_TIMEOUT,
-                   on_catalog_timeout);
+                   load_without_waiting_for_catalog);
 }
 
-static void on_catalog_timeout(struct loop_timer *timer)
+static void load_without_waiting_for_catalog(struct loop_timer *timer)
 {
     struct gossip *gossip = CONTAINER_OF(timer, struct gossip, timer);
     gossip->skips_catalog_wait = true;
     continue_loading(gossip);
 }
 
-static void on_catalog_event(struct node_listener *listener, enum node_event event)
+static void resume_loading_after_catalog(struct node_listener *listener, enum node_event event)
 {
     struct gossip *gossip = CONTAINER_OF(listener, struct gossip, listener);
     if (event == NODE_EVENT_SOFT) {
@@ -252,12 +252,13 @@ static void open_gossip(struct controller *controller)
     struct rnd *rnd = loop_rnd(gossip->controller.loop);
     const struct ap_cfg cfg = {.node = node_config(gossip->controller.node)->id,
                                .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
-    const struct ap_host_callbacks env = {gossip, send_by_lane, on_record_changed, on_lease_expired,
-                                          may_postpone_expiry};
+    const struct ap_host_callbacks env = {gossip, send_by_lane, queue_changed_record_for_catalog,
+                                          on_lease_expired, may_postpone_expiry};
     gossip->store = ap_store_new(&cfg, &env, gossip_now(gossip));
-    gossip->listener.event = on_catalog_event;
+    gossip->listener.event = resume_loading_after_catalog;
     node_listen(gossip->controller.edge, &gossip->listener);
-    gossip->overload = (struct problem_source){.name = "overload", .collect = collect_overload};
+    gossip->overload =
+        (struct problem_source){.name = "overload", .collect = collect_overload_problem};
     problem_source_add(controller->node, &gossip->overload);
     gossip_file_open(gossip);
     continue_loading(gossip);
@@ -275,7 +276,7 @@ static void close_gossip(struct controller *controller)
     struct gossip *gossip = CONTAINER_OF(controller, struct gossip, controller);
     gossip->is_stopping = true;
     problem_source_remove(controller->node, &gossip->overload);
-    gossip_waits_stop(gossip);
+    gossip_ack_waits_stop(gossip);
     (void)ap_store_run_due_work(gossip->store, gossip_now(gossip));
     lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP, NULL);
     loop_hook_remove(&gossip->hook);

@@ -38,7 +38,7 @@ struct ap_clock_readings gossip_now(const struct gossip *gossip);
  * struct ap_host_callbacks. If none are set, every lease that expires is extended by one second. */
 struct gossip_keeper {
     /* Called when a record has changed. Returns false if the catalog does not need the change now;
-     * gossip_publish_record can pass it on later. */
+     * gossip_queue_record_for_catalog can pass it on later. */
     bool (*changed)(struct gossip_keeper *hooks, const struct soft_record *is,
                     const struct soft_record *was);
     uint64_t (*due)(struct gossip_keeper *hooks, const struct soft_record *record);
@@ -49,7 +49,7 @@ struct gossip_keeper {
 /* Sets the callbacks for the AP store's records. NULL removes them. */
 void gossip_keep(struct gossip *gossip, struct gossip_keeper *hooks);
 /* Passes the current value of the record with this key to the catalog. */
-void gossip_publish_record(struct gossip *gossip, struct bytes key);
+void gossip_queue_record_for_catalog(struct gossip *gossip, struct bytes key);
 
 /* A wait until all of this node's writes so far are visible in its own catalog and in the catalog
  * of every reachable member. A member that takes longer than half a second is skipped, by this wait

@@ -44,13 +44,13 @@ static void learn_cluster_id(struct gossip *gossip)
     }
 }
 
-static void close_store_file(struct gossip_file *file)
+static void close_store_file(struct gossip_store_file_state *file)
 {
     disk_close(file->file);
     file->file = NULL;
 }
 
-void gossip_file_close(struct gossip_file *file)
+void gossip_file_close(struct gossip_store_file_state *file)
 {
     close_store_file(file);
     buf_done(&file->pieces);
@@ -82,7 +82,7 @@ enum err gossip_file_bequeath(struct disk *disk, uint64_t cluster_id, struct err
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static void log_file_corruption(const struct gossip_file *file, const char *detail)
+static void log_file_corruption(const struct gossip_store_file_state *file, const char *detail)
 {
     log_event(LOG_SOFT_FILE_DAMAGED, "offset=%llu detail=%s", (unsigned long long)file->size,
               detail);
@@ -90,7 +90,7 @@ static void log_file_corruption(const struct gossip_file *file, const char *deta
 
 /* Reads the next `size` bytes of the file. Returns false on a read error, or if the file ends
  * early, as it does after a crash during a write. */
-static bool read_from_file(struct gossip_file *file, void *dest, size_t size)
+static bool read_from_file(struct gossip_store_file_state *file, void *dest, size_t size)
 {
     size_t got = 0;
     if (disk_read(file->file, file->size, dest, size, &got, &file->note) != ERR_OK) {
@@ -103,7 +103,7 @@ static bool read_from_file(struct gossip_file *file, void *dest, size_t size)
 
 void gossip_file_open(struct gossip *gossip)
 {
-    struct gossip_file *file = &gossip->file;
+    struct gossip_store_file_state *file = &gossip->file;
     uint8_t head[HEAD_BYTES] = {0};
     uint8_t expected[HEAD_BYTES];
     buf_init(&file->pieces, HEAD_BYTES + BATCH_BYTES + FRAME_BYTES + AP_MESSAGE_MAX);
@@ -133,7 +133,7 @@ void gossip_file_open(struct gossip *gossip)
 static bool load_next_piece(struct gossip *gossip)
 {
     static const uint8_t zeros[FRAME_BYTES];
-    struct gossip_file *file = &gossip->file;
+    struct gossip_store_file_state *file = &gossip->file;
     uint8_t frame[FRAME_BYTES];
     if (!read_from_file(file, frame, sizeof(frame)) || memcmp(frame, zeros, sizeof(zeros)) == 0) {
         return false;
@@ -160,7 +160,7 @@ static bool load_next_piece(struct gossip *gossip)
 
 bool gossip_file_load(struct gossip *gossip)
 {
-    struct gossip_file *file = &gossip->file;
+    struct gossip_store_file_state *file = &gossip->file;
     const uint64_t end = file->size + BATCH_BYTES;
     while (file->file != NULL && file->size < end) {
         if (!load_next_piece(gossip)) {
@@ -172,7 +172,7 @@ bool gossip_file_load(struct gossip *gossip)
 
 /* ---- saving ---------------------------------------------------------------------------------- */
 
-static enum err create_temporary_file(struct disk *disk, struct gossip_file *file)
+static enum err create_temporary_file(struct disk *disk, struct gossip_store_file_state *file)
 {
     close_store_file(file);
     TRY(err_ignore(disk_remove(disk, NEW_NAME, &file->note), ERR_NOT_FOUND));
@@ -182,7 +182,7 @@ static enum err create_temporary_file(struct disk *disk, struct gossip_file *fil
 static void write_file_pieces(struct job *job)
 {
     struct gossip *gossip = CONTAINER_OF(job, struct gossip, file.job);
-    struct gossip_file *file = &gossip->file;
+    struct gossip_store_file_state *file = &gossip->file;
     struct disk *disk = node_disk(gossip->controller.node);
     enum err err = file->size == 0 ? create_temporary_file(disk, file) : ERR_OK;
     if (err == ERR_OK) {
@@ -210,7 +210,7 @@ static void write_file_pieces(struct job *job)
 static void on_pieces_written(struct job *job)
 {
     struct gossip *gossip = CONTAINER_OF(job, struct gossip, file.job);
-    struct gossip_file *file = &gossip->file;
+    struct gossip_store_file_state *file = &gossip->file;
     file->is_busy = false;
     file->size += file->pieces.len;
     file->is_new = file->is_new && !file->is_complete;
@@ -232,7 +232,7 @@ static void on_pieces_written(struct job *job)
 
 static bool needs_file_rewrite(const struct gossip *gossip, bool has_lost_records)
 {
-    const struct gossip_file *file = &gossip->file;
+    const struct gossip_store_file_state *file = &gossip->file;
     struct ap_store_stats counts;
     ap_store_get_counts(gossip->store, &counts);
     uint64_t map_bytes =
@@ -246,7 +246,7 @@ static bool needs_file_rewrite(const struct gossip *gossip, bool has_lost_record
 
 static void encode_file_pieces(struct gossip *gossip, bool rewrite)
 {
-    struct gossip_file *file = &gossip->file;
+    struct gossip_store_file_state *file = &gossip->file;
     struct writer w = writer_of(&file->pieces);
     buf_clear(&file->pieces);
     if (rewrite) {
@@ -271,7 +271,7 @@ static void encode_file_pieces(struct gossip *gossip, bool rewrite)
 
 void gossip_file_save(struct gossip *gossip)
 {
-    struct gossip_file *file = &gossip->file;
+    struct gossip_store_file_state *file = &gossip->file;
     bool has_lost_records;
     if (file->is_busy ||
         (!gossip->is_stopping && loop_now(gossip->controller.loop) < file->save_at)) {

@@ -67,7 +67,7 @@ static void on_member_changed(struct controller *controller, const struct apply_
     CONTAINER_OF(controller, struct gossip, controller)->members_at = 0;
 }
 
-void gossip_members_start(struct gossip *gossip)
+void gossip_watch_member_table(struct gossip *gossip)
 {
     controller_watch(&gossip->controller, 0, TABLE_MEMBERS, bytes_of(NULL, 0), on_member_changed);
 }
@@ -165,7 +165,7 @@ static void publish_ap_status(struct gossip *gossip, const struct ap_store_stats
     node_note_soft(gossip->controller.edge, &status);
 }
 
-void gossip_members_round(struct gossip *gossip, const struct ap_store_stats *counts)
+void gossip_publish_member_status(struct gossip *gossip, const struct ap_store_stats *counts)
 {
     if (node_level(gossip->controller.node) == LEVEL_FIRST) {
         gossip->level_1_until = loop_now(gossip->controller.loop) + AP_SILENCE + AP_ROUND;

@@ -35,7 +35,7 @@ enum {
 };
 
 /* The state of write acknowledgements between this node and one peer, in both directions. */
-struct gossip_peer {
+struct gossip_peer_ack_state {
     /* Counters of this node's writes: the last that the peer was requested to acknowledge, and the
      * last that it did acknowledge. */
     uint64_t requested;
@@ -56,7 +56,7 @@ struct gossip_peer {
 };
 
 /* The state of loading and saving the AP store's file. */
-struct gossip_file {
+struct gossip_store_file_state {
     struct disk_file *file; /* NULL if the next save must start a new file */
     uint64_t cluster_id;    /* the cluster ID in the file header */
     uint64_t size;
@@ -98,12 +98,12 @@ struct gossip {
     clk_ns level_1_until; /* until this time, ignore the AP store's reports of dead members */
     uint8_t reachability[NODE_ID_MAX + 1];
 
-    struct gossip_peer *peers[NODE_ID_MAX + 1];
+    struct gossip_peer_ack_state *peers[NODE_ID_MAX + 1];
     struct list waits;
     struct loop_timer wait_timer;
     uint64_t incarnation; /* the incarnation to which the counters in `peers` and `waits` belong */
 
-    struct gossip_file file;
+    struct gossip_store_file_state file;
     uint64_t cluster_id;
 
     struct ap_store_stats last_counts; /* the store's counters at the last round */
@@ -123,18 +123,18 @@ struct gossip {
 void gossip_finish_stop(struct gossip *gossip);
 
 /* Defined in gossip_members.c. */
-void gossip_members_start(struct gossip *gossip);
-void gossip_members_round(struct gossip *gossip, const struct ap_store_stats *counts);
+void gossip_watch_member_table(struct gossip *gossip);
+void gossip_publish_member_status(struct gossip *gossip, const struct ap_store_stats *counts);
 /* Reports changes in the members' reachability to the catalog. Called after each
  * ap_store_run_due_work. */
 void gossip_members_refresh(struct gossip *gossip);
 
 /* Defined in gossip_wait.c. */
-void gossip_waits_start(struct gossip *gossip);
+void gossip_ack_waits_start(struct gossip *gossip);
 /* Exchanges acknowledgements with the peers and completes the waits that are satisfied. If `again`
  * is true, also resends requests that have no response yet. */
 void gossip_process_ack_waits(struct gossip *gossip, bool again);
-void gossip_waits_stop(struct gossip *gossip);
+void gossip_ack_waits_stop(struct gossip *gossip);
 
 /* Opens the AP store's file for loading (gossip_file.c). */
 void gossip_file_open(struct gossip *gossip);
@@ -144,6 +144,6 @@ bool gossip_file_load(struct gossip *gossip);
 /* Saves the AP store's changes if a save is due. While gossip is stopping, saves everything and
  * then calls gossip_finish_stop. */
 void gossip_file_save(struct gossip *gossip);
-void gossip_file_close(struct gossip_file *file);
+void gossip_file_close(struct gossip_store_file_state *file);
 
 #endif

@@ -16,16 +16,16 @@ enum {
     WAIT_MESSAGE_BYTES = 17
 };
 
-static struct gossip_peer *get_or_create_peer(struct gossip *gossip, uint32_t node)
+static struct gossip_peer_ack_state *get_or_create_peer(struct gossip *gossip, uint32_t node)
 {
     if (gossip->peers[node] == NULL) {
-        gossip->peers[node] = mem_alloc(sizeof(struct gossip_peer));
+        gossip->peers[node] = mem_alloc(sizeof(struct gossip_peer_ack_state));
     }
     return gossip->peers[node];
 }
 
-static bool send_wait_message(struct gossip *gossip, uint32_t to, uint8_t type,
-                              struct ap_write_id dot)
+static bool send_ack_protocol_message(struct gossip *gossip, uint32_t to, uint8_t type,
+                                      struct ap_write_id dot)
 {
     uint8_t message[WAIT_MESSAGE_BYTES] = {type};
     put_u64(message + 1, dot.incarnation);
@@ -37,7 +37,8 @@ static bool send_wait_message(struct gossip *gossip, uint32_t to, uint8_t type,
 
 /* ---- acknowledging the writes of peers ------------------------------------------------------- */
 
-static void acknowledge_peer_writes(struct gossip *gossip, uint32_t node, struct gossip_peer *peer)
+static void acknowledge_peer_writes(struct gossip *gossip, uint32_t node,
+                                    struct gossip_peer_ack_state *peer)
 {
     if (peer->wanted.counter != 0 && ap_store_has_write(gossip->store, peer->wanted)) {
         /* if the array is full, the newer write replaces the last entry */
@@ -53,7 +54,7 @@ static void acknowledge_peer_writes(struct gossip *gossip, uint32_t node, struct
     }
     if (shown > 0) {
         /* if this is lost, the peer repeats its request */
-        (void)send_wait_message(gossip, node, WAIT_ACK, peer->pending_acks[shown - 1].dot);
+        (void)send_ack_protocol_message(gossip, node, WAIT_ACK, peer->pending_acks[shown - 1].dot);
         peer->pending_ack_count -= shown;
         memmove(peer->pending_acks, peer->pending_acks + shown,
                 peer->pending_ack_count * sizeof(peer->pending_acks[0]));
@@ -62,13 +63,14 @@ static void acknowledge_peer_writes(struct gossip *gossip, uint32_t node, struct
 
 /* ---- waiting for this node's writes ---------------------------------------------------------- */
 
-static void mark_peer_behind(struct gossip *gossip, struct gossip_peer *peer)
+static void mark_peer_behind(struct gossip *gossip, struct gossip_peer_ack_state *peer)
 {
     peer->behind_at = peer->requested;
     peer->behind_since = loop_now(gossip->controller.loop);
 }
 
-static void record_peer_ack(struct gossip *gossip, struct gossip_peer *peer, uint64_t counter)
+static void record_peer_ack(struct gossip *gossip, struct gossip_peer_ack_state *peer,
+                            uint64_t counter)
 {
     peer->acknowledged = counter > peer->acknowledged ? counter : peer->acknowledged;
     if (peer->behind_at == 0 || counter < peer->behind_at) {
@@ -82,14 +84,14 @@ static void record_peer_ack(struct gossip *gossip, struct gossip_peer *peer, uin
     }
 }
 
-static void on_wait_message(struct lanes_handler *handler, struct lanes_address from,
-                            struct bytes body)
+static void on_ack_request_or_response(struct lanes_handler *handler, struct lanes_address from,
+                                       struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
     if (body.len != WAIT_MESSAGE_BYTES || !ap_store_is_member(gossip->store, from.node)) {
         return;
     }
-    struct gossip_peer *peer = get_or_create_peer(gossip, from.node);
+    struct gossip_peer_ack_state *peer = get_or_create_peer(gossip, from.node);
     const struct ap_write_id dot = {from.node, get_u64(body.data + 1), get_u64(body.data + 9)};
     if (body.data[0] == WAIT_ACK_REQUEST) {
         /* the previously requested write may have arrived by now */
@@ -103,7 +105,7 @@ static void on_wait_message(struct lanes_handler *handler, struct lanes_address 
 static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
-    struct gossip_peer *peer = node <= NODE_ID_MAX ? gossip->peers[node] : NULL;
+    struct gossip_peer_ack_state *peer = node <= NODE_ID_MAX ? gossip->peers[node] : NULL;
     if (peer != NULL && peer->acknowledged < peer->requested) {
         mark_peer_behind(gossip, peer);
     }
@@ -119,7 +121,7 @@ static void reset_on_new_incarnation(struct gossip *gossip)
     }
     gossip->incarnation = last.incarnation;
     for (uint32_t node = 1; node <= NODE_ID_MAX; node++) {
-        struct gossip_peer *peer = gossip->peers[node];
+        struct gossip_peer_ack_state *peer = gossip->peers[node];
         if (peer != NULL) {
             peer->requested = peer->acknowledged = peer->behind_at = 0;
         }
@@ -129,8 +131,8 @@ static void reset_on_new_incarnation(struct gossip *gossip)
     }
 }
 
-static void request_peer_ack(struct gossip *gossip, uint32_t node, struct gossip_peer *peer,
-                             bool again)
+static void request_peer_ack(struct gossip *gossip, uint32_t node,
+                             struct gossip_peer_ack_state *peer, bool again)
 {
     struct ap_write_id dot = {0, gossip->incarnation, peer->requested};
     if (!list_empty(&gossip->waits)) {
@@ -138,7 +140,7 @@ static void request_peer_ack(struct gossip *gossip, uint32_t node, struct gossip
     }
     if (dot.counter > peer->requested || (again && dot.counter > peer->acknowledged)) {
         peer->requested = dot.counter;
-        if (!send_wait_message(gossip, node, WAIT_ACK_REQUEST, dot)) {
+        if (!send_ack_protocol_message(gossip, node, WAIT_ACK_REQUEST, dot)) {
             mark_peer_behind(gossip, peer);
         }
     }
@@ -147,7 +149,7 @@ static void request_peer_ack(struct gossip *gossip, uint32_t node, struct gossip
 static bool peers_have_acknowledged(struct gossip *gossip, const struct gossip_wait *wait)
 {
     for (uint32_t i = 0; i < gossip->member_count; i++) {
-        struct gossip_peer *peer = gossip->peers[gossip->members[i]];
+        struct gossip_peer_ack_state *peer = gossip->peers[gossip->members[i]];
         if (peer == NULL || peer->acknowledged >= wait->number || peer->behind_at != 0 ||
             ap_store_reachability(gossip->store, gossip->members[i]) != AP_REACHABLE) {
             continue;
@@ -212,15 +214,15 @@ void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
     arm_wait_timer(gossip, loop_now(gossip->controller.loop));
 }
 
-void gossip_waits_start(struct gossip *gossip)
+void gossip_ack_waits_start(struct gossip *gossip)
 {
     list_init(&gossip->waits);
     gossip->waits_handler =
-        (struct lanes_handler){.message = on_wait_message, .lost = on_lane_lost};
+        (struct lanes_handler){.message = on_ack_request_or_response, .lost = on_lane_lost};
     lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP_WAIT, &gossip->waits_handler);
 }
 
-void gossip_waits_stop(struct gossip *gossip)
+void gossip_ack_waits_stop(struct gossip *gossip)
 {
     LIST_DRAIN (struct gossip_wait, wait, &gossip->waits, link) {
         wait->done(wait);

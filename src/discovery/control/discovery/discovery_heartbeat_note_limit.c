@@ -62,7 +62,7 @@ void discovery_calm_tick(struct discovery *d, clk_ns now)
             continue;
         }
         if (limit->has_pending_note && now != CLK_NEVER) {
-            gossip_publish_record(d->gossip, bytes_of(limit->key, limit->len));
+            gossip_queue_record_for_catalog(d->gossip, bytes_of(limit->key, limit->len));
             limit->has_pending_note = false;
             limit->until = now + limit->pause;
         } else {
