@@ -93,8 +93,8 @@ static void on_level_snapshot(struct node_reading *reading, enum err err,
 
 /* ---- reporting and raising the feature level ------------------------------------------------- */
 
-static void publish_level_wait(struct members *members, const struct feature_level_scan *scan,
-                               clk_ns now)
+static void publish_why_level_raise_waits(struct members *members,
+                                          const struct feature_level_scan *scan, clk_ns now)
 {
     struct node_rise rise = {.known = scan->view.known};
     const struct level_raise_inputs *view = &scan->view;
@@ -150,7 +150,7 @@ void members_level_tick(struct members *members)
     }
     level_supported_update(&members->all_know, scan.view.known, now);
     scan.view.known_since = members->all_know.since;
-    publish_level_wait(members, &scan, now);
+    publish_why_level_raise_waits(members, &scan, now);
     if (!members->raising && node_is_leader(members->node) && level_raise_is_due(&scan.view, now)) {
         propose_level_raise(members, scan.view.known);
     }
