@@ -153,8 +153,8 @@ static void write_member_metrics(struct metrics_page *page, struct table_txn *tx
 
 /* ---- the complete metrics page --------------------------------------------------------------- */
 
-static void on_state_snapshot(struct node_reading *reading, enum err err,
-                              const struct node_snapshot *snapshot)
+static void write_replicated_state_metrics(struct node_reading *reading, enum err err,
+                                           const struct node_snapshot *snapshot)
 {
     struct metrics_page *page = CONTAINER_OF(reading, struct metrics_page, reading);
     if (err != ERR_OK || page->err != ERR_OK) {
@@ -181,7 +181,7 @@ enum err metrics_export_print(struct node_edge *edge, struct buf *to)
 {
     struct metrics_page page = {.edge = edge, .out = to};
     struct node_call call = {.principal = BYTES_LITERAL("system:metrics")};
-    page.reading.done = on_state_snapshot;
+    page.reading.done = write_replicated_state_metrics;
     page.err = metrics_print(node_metrics(node_edge_node(edge)), page.out);
     write_process_metrics(&page);
     write_machine_metrics(&page);
