@@ -636,8 +636,8 @@ ERR_CHECKED enum err node_ask_start(struct node_edge *edge, raft_node_id to, str
 /* Requests that the node `leader` transfers the leadership of group 1, as by node_transfer_start.
  * The `status` of the response is the enum err of the transfer. The request fails with
  * ERR_UNSUPPORTED if that node's binary is below feature level 4. */
-ERR_CHECKED enum err node_transfer_forward(struct node_edge *edge, raft_node_id leader,
-                                           raft_node_id to, struct node_ask *request);
+ERR_CHECKED enum err node_forward_leadership_transfer(struct node_edge *edge, raft_node_id leader,
+                                                      raft_node_id to, struct node_ask *request);
 /* Cancels the request's callback. */
 void node_remote_cancel(struct node_ask *request);
 

@@ -116,15 +116,15 @@ void node_add_scrub_stats(struct node *node, uint64_t bytes, uint64_t found, uin
  * few times a second. */
 enum node_lack node_room_look(struct node_edge *edge);
 
-enum node_space_status {
+enum node_storage_space_status {
     NODE_ROOM_UNKNOWN, /* the node is unreachable */
     NODE_ROOM_SHORT,   /* the node reports NODE_LACKS_DISK */
     NODE_ROOM_ENOUGH,
     NODE_ROOM_FULL /* the node reports NODE_LACKS_STATE */
 };
 
-/* Sets the free-space status of all nodes for node_lacks_room: one enum node_space_status per node
- * id. */
+/* Sets the free-space status of all nodes for node_lacks_room: one enum node_storage_space_status
+ * per node id. */
 void node_note_rooms(struct node_edge *edge, const uint8_t rooms[NODE_ID_MAX + 1]);
 /* Sets, for each node id, whether that node must free disk space for BUDGET_STREAMS.
  * node_refuses_messages uses these flags. */

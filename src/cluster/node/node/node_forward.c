@@ -134,7 +134,7 @@ enum err node_group_place(struct node_edge *edge, raft_group_id group, raft_node
 
 /* ---- forwarding writes ----------------------------------------------------------------------- */
 
-struct outgoing_write {
+struct write_forwarded_to_peer {
     struct list link; /* in edge->passes */
     struct node_ask request;
     uint64_t id; /* id of the proposal */
@@ -156,7 +156,8 @@ static bool decode_write_result(struct bytes body, struct node_result *ret_resul
 static void on_forward_response(struct node_ask *request, enum err err, uint16_t status,
                                 struct bytes body)
 {
-    struct outgoing_write *outgoing = CONTAINER_OF(request, struct outgoing_write, request);
+    struct write_forwarded_to_peer *outgoing =
+        CONTAINER_OF(request, struct write_forwarded_to_peer, request);
     struct node_edge *edge = request->edge;
     uint64_t id = outgoing->id;
     struct node_result result;
@@ -180,7 +181,7 @@ enum err node_pass(struct node_edge *edge, const struct node_call *call, uint16_
     clk_ns now = loop_now(edge->loop);
     struct buf frame;
     buf_init(&frame, HEAD_MAX + body.len);
-    struct outgoing_write *outgoing = mem_alloc(sizeof(*outgoing));
+    struct write_forwarded_to_peer *outgoing = mem_alloc(sizeof(*outgoing));
     list_init(&outgoing->link);
     outgoing->id = id;
     outgoing->request.done = on_forward_response;
@@ -207,7 +208,7 @@ enum err node_pass(struct node_edge *edge, const struct node_call *call, uint16_
 
 /* ---- handling writes forwarded by other nodes ------------------------------------------------ */
 
-struct incoming_write {
+struct write_forwarded_from_peer {
     struct list link; /* in the controller thread's `guests` list */
     struct node_edge *edge;
     struct node_proposal proposal;
@@ -242,7 +243,8 @@ static void send_write_result(struct node_edge *edge, raft_node_id to, uint64_t 
 static void on_incoming_write_done(struct node_proposal *proposal, enum err err,
                                    const struct node_result *result)
 {
-    struct incoming_write *incoming = CONTAINER_OF(proposal, struct incoming_write, proposal);
+    struct write_forwarded_from_peer *incoming =
+        CONTAINER_OF(proposal, struct write_forwarded_from_peer, proposal);
     send_write_result(incoming->edge, incoming->from, incoming->tag, err, result);
     list_remove(&incoming->link);
     mem_free(incoming);
@@ -266,7 +268,7 @@ static void on_incoming_write(struct node_frame_handler *handler, raft_node_id f
         return;
     }
     memcpy(call.trace_id, trace.data, trace.len);
-    struct incoming_write *incoming = mem_alloc(sizeof(*incoming));
+    struct write_forwarded_from_peer *incoming = mem_alloc(sizeof(*incoming));
     incoming->edge = edge;
     incoming->proposal.done = on_incoming_write_done;
     incoming->from = from;
@@ -288,11 +290,11 @@ void node_pass_start(struct node *node)
 
 void node_pass_done(struct node_edge *edge)
 {
-    LIST_DRAIN (struct outgoing_write, outgoing, &edge->passes, link) {
+    LIST_DRAIN (struct write_forwarded_to_peer, outgoing, &edge->passes, link) {
         node_remote_cancel(&outgoing->request);
         mem_free(outgoing);
     }
-    LIST_DRAIN (struct incoming_write, incoming, &edge->guests, link) {
+    LIST_DRAIN (struct write_forwarded_from_peer, incoming, &edge->guests, link) {
         node_propose_cancel(edge, &incoming->proposal);
         mem_free(incoming);
     }

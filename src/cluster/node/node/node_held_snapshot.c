@@ -58,9 +58,10 @@ static struct node_held *find_held_snapshot(const struct node_edge *edge,
 
 /* Creates a held snapshot by taking the view's reader and giving the view `fresh`. The caller's
  * snapshot stays valid until its callback returns, because it shows the held state. */
-static struct node_held *hold_view_reader(struct node_edge *edge,
-                                          const struct node_snapshot *snapshot,
-                                          struct edge_view *view, struct store_reader *fresh)
+static struct node_held *move_view_reader_to_held_snapshot(struct node_edge *edge,
+                                                           const struct node_snapshot *snapshot,
+                                                           struct edge_view *view,
+                                                           struct store_reader *fresh)
 {
     struct node_held *held = mem_alloc(sizeof(*held));
     held->reader = view->reader;
@@ -89,7 +90,7 @@ enum err node_hold(struct node_edge *edge, const struct node_snapshot *snapshot,
             return ERR_FULL;
         }
         TRY(store_reader_new(edge->node->store, &fresh));
-        held = hold_view_reader(edge, snapshot, view, fresh);
+        held = move_view_reader_to_held_snapshot(edge, snapshot, view, fresh);
     }
     held->holders++;
     *ret_held = held;

@@ -90,8 +90,8 @@ enum err node_ask_start(struct node_edge *edge, raft_node_id to, struct bytes ta
     return err;
 }
 
-enum err node_transfer_forward(struct node_edge *edge, raft_node_id leader, raft_node_id to,
-                               struct node_ask *request)
+enum err node_forward_leadership_transfer(struct node_edge *edge, raft_node_id leader,
+                                          raft_node_id to, struct node_ask *request)
 {
     CHECK(request->done != NULL && leader != edge->node->cfg.id);
     struct buf question;
@@ -171,8 +171,8 @@ void node_ask_lost(struct node_edge *edge, raft_node_id peer)
 /* ---- on the core thread ---------------------------------------------------------------------- */
 
 /* Passes the outcome of a request to the node `peer` to the edge that the tag names. */
-static void complete_on_edge(struct node *node, raft_node_id peer, uint64_t tag, enum err err,
-                             struct bytes response)
+static void post_response_to_requester_thread(struct node *node, raft_node_id peer, uint64_t tag,
+                                              enum err err, struct bytes response)
 {
     struct edge_msg *msg = node_core_edge_msg_new(EDGE_ANSWER, response.len);
     msg->from = peer;
@@ -200,7 +200,7 @@ void node_ask_on_msg(struct node *node, const struct core_msg *msg)
         err = ERR_FULL;
     }
     if (err != ERR_OK) {
-        complete_on_edge(node, msg->to, msg->tag, err, (struct bytes){NULL, 0});
+        post_response_to_requester_thread(node, msg->to, msg->tag, err, (struct bytes){NULL, 0});
     }
 }
 
@@ -241,7 +241,7 @@ enum err node_ask_answered(struct node *node, raft_node_id from, struct bytes fr
     }
     /* The response may be for an earlier process that had more edge threads. */
     if (edge <= node->edge_count) {
-        complete_on_edge(node, from, tag, ERR_OK, bytes_from(frame, TAG_BYTES));
+        post_response_to_requester_thread(node, from, tag, ERR_OK, bytes_from(frame, TAG_BYTES));
     }
     return ERR_OK;
 }

@@ -105,9 +105,9 @@ void web_lead(const struct web_ask *request, raft_node_id to, const char *field_
     lead->word = field_name;
     lead->leader = node_leader(web->node);
     lead->is_forwarded = lead->leader != 0 && lead->leader != node_config(web->node)->id;
-    enum err err = lead->is_forwarded
-                       ? node_transfer_forward(web->edge, lead->leader, to, &lead->remote)
-                       : node_transfer_start(web->edge, 1, to, &lead->transfer);
+    enum err err = lead->is_forwarded ? node_forward_leadership_transfer(web->edge, lead->leader,
+                                                                         to, &lead->remote)
+                                      : node_transfer_start(web->edge, 1, to, &lead->transfer);
     if (err != ERR_OK) {
         web_op_end(&lead->op);
         web_refuse(request->frontend, request->http, err, NULL);
