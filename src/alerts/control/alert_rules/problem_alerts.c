@@ -31,7 +31,7 @@ void problem_inhibitions_free(struct problem_alert_inhibitions *state)
 
 /* ---- labels, values and annotations ---------------------------------------------------------- */
 
-static const char *subject_label(enum problem_subject subject)
+static const char *subject_label(enum problem_subject_kind subject)
 {
     return subject == PROBLEM_OF_NODE      ? "instance"
            : subject == PROBLEM_OF_SERVICE ? "service"
@@ -45,7 +45,7 @@ static void make_series(const struct problem *problem,
                         const struct builtin_legacy_rule_traits *override,
                         struct problem_series *ret_series)
 {
-    const enum problem_subject subject = problem_kind_of(problem)->subject;
+    const enum problem_subject_kind subject = problem_kind_of(problem)->subject;
     const bool has_consumer = subject == PROBLEM_OF_STREAM;
     struct label labels[] = {
         {bytes_of_str(subject_label(subject)), problem->subject},
@@ -70,7 +70,7 @@ static void append_consequences(const struct problem_list *problems, const struc
         const struct problem *problem = &problems->at[i];
         if (problem->root == cause && count++ < CONSEQUENCES_NAMED) {
             CHECK_OK(buf_printf(to, "%s", count > 1 ? "; " : ""));
-            CHECK_OK(problem_text(problem, problem_kind_of(problem)->summary, to));
+            CHECK_OK(problem_expand_text_template(problem, problem_kind_of(problem)->summary, to));
         }
     }
     if (count > CONSEQUENCES_NAMED) {
@@ -82,14 +82,14 @@ static void annotate_alert(const struct problem_list *problems, const struct pro
                            struct alert *alert)
 {
     static const char *const NAMES[] = {"summary", "description", "next_step", "consequences"};
-    const struct problem_kind *kind = problem_kind_of(problem);
+    const struct problem_code_definition *kind = problem_kind_of(problem);
     const char *const patterns[] = {kind->summary, kind->cause, kind->next_step};
     struct buf texts[COUNT_OF(NAMES)];
     struct label annotations[COUNT_OF(NAMES)];
     for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
         buf_init(&texts[i], (size_t)(CONSEQUENCES_NAMED + 1) * PROBLEM_TEXT_MAX);
         if (i < COUNT_OF(patterns)) {
-            CHECK_OK(problem_text(problem, patterns[i], &texts[i]));
+            CHECK_OK(problem_expand_text_template(problem, patterns[i], &texts[i]));
         } else {
             append_consequences(problems, problem, &texts[i]);
         }

@@ -24,7 +24,7 @@ struct problem_response {
 
 static bool may_read_problem(const struct web_ask *request, const struct problem *problem)
 {
-    const struct problem_kind *kind = problem_kind_of(problem);
+    const struct problem_code_definition *kind = problem_kind_of(problem);
     const struct bytes none = bytes_of(NULL, 0);
     switch (kind->subject) {
     case PROBLEM_OF_SERVICE:
@@ -63,7 +63,7 @@ static void select_problems_caller_may_read(const struct web_ask *request,
         }
     }
     memcpy(response->visible.omitted, all.omitted, sizeof(all.omitted));
-    problem_list_group(&response->visible);
+    problem_list_group_by_root_cause(&response->visible);
     problem_list_clear(&all);
 }
 
@@ -71,13 +71,13 @@ static void write_problem_text(struct problem_response *response, const struct p
                                const char *key, const char *pattern)
 {
     buf_clear(&response->text);
-    CHECK_OK(problem_text(problem, pattern, &response->text));
+    CHECK_OK(problem_expand_text_template(problem, pattern, &response->text));
     json_out_field_bytes(response->out, key, text_trim(buf_bytes(&response->text)));
 }
 
 static void write_problem_fields(struct problem_response *response, const struct problem *problem)
 {
-    const struct problem_kind *kind = problem_kind_of(problem);
+    const struct problem_code_definition *kind = problem_kind_of(problem);
     struct json_out *out = response->out;
     char id[sizeof("0123456789abcdef")];
     char since[sizeof("2026-01-01T00:00:00.000Z")];

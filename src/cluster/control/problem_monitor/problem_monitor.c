@@ -84,7 +84,7 @@ static void add_from_source(const struct problem_monitor *monitor,
     const struct node_cfg *cfg = node_config(monitor->controller.node);
     for (size_t i = 0; i < source->found.count; i++) {
         struct problem problem = source->found.at[i];
-        const struct problem_kind *kind = problem_kind_of(&problem);
+        const struct problem_code_definition *kind = problem_kind_of(&problem);
         if (kind->subject == PROBLEM_OF_NODE && problem.subject.len == 0) {
             problem.subject = bytes_of_str(cfg->name);
         }
@@ -108,8 +108,8 @@ static void collect_problems(struct problem_monitor *monitor, clk_ns now)
         poll_source(source, now);
         add_from_source(monitor, source, &found);
     }
-    problem_list_carry_over(&found, &monitor->found, now, clk_wall_ms());
-    problem_list_group(&found);
+    problem_list_inherit_start_times(&found, &monitor->found, now, clk_wall_ms());
+    problem_list_group_by_root_cause(&found);
     problem_list_clear(&monitor->found);
     monitor->found = found;
 }
@@ -159,7 +159,7 @@ static void add_due_problems(const struct problem_list *found, clk_ns now,
 {
     for (size_t i = 0; i < found->count; i++) {
         const struct problem *problem = &found->at[i];
-        if (problem_is_due(problem, now)) {
+        if (problem_is_ready_to_report(problem, now)) {
             problem_add(listed, problem);
         }
     }
@@ -183,7 +183,7 @@ static void build_list(struct problem_monitor *monitor, clk_ns now, struct probl
             monitor->reports[id] = NULL;
         }
     }
-    problem_list_group(listed);
+    problem_list_group_by_root_cause(listed);
 }
 
 static void publish_list(struct problem_monitor *monitor, const struct problem_list *listed)

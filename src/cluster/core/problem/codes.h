@@ -1,9 +1,9 @@
 /* Lists all problem codes as X(id, name, subject, severity, delay, traits, summary, cause, next).
  *
- * `name` is public and never changes. `subject` is an enum problem_subject and `severity` an enum
- * problem_severity, without their prefixes. `delay` is the number of seconds for which the state
- * must last before it is listed. `traits` is a set of enum problem_grouping_flag. The three texts
- * are templates for problem_text.
+ * `name` is public and never changes. `subject` is an enum problem_subject_kind and `severity` an
+ * enum problem_severity, without their prefixes. `delay` is the number of seconds for which the
+ * state must last before it is listed. `traits` is a set of enum problem_grouping_flag. The three
+ * texts are templates for problem_expand_text_template.
  *
  * A problem is grouped only under a problem of an earlier row, so causes come first. */
 #ifndef PROBLEM_CODES_H

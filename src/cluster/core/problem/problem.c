@@ -4,7 +4,7 @@
 #include "map/map.h"
 #include "text/text.h"
 
-const struct problem_kind PROBLEM_KINDS[PROBLEM_CODE_COUNT] = {
+const struct problem_code_definition PROBLEM_KINDS[PROBLEM_CODE_COUNT] = {
 #define X(id, name, subject, severity, delay, traits, summary, cause, next)                        \
     [id] = {name, PROBLEM_OF_##subject, PROBLEM_##severity, delay, traits, summary, cause, next},
     PROBLEM_CODES(X)
@@ -16,7 +16,7 @@ const char *problem_severity_name(enum problem_severity severity)
     return severity == PROBLEM_CRITICAL ? "critical" : "warning";
 }
 
-const char *problem_subject_name(enum problem_subject subject)
+const char *problem_subject_name(enum problem_subject_kind subject)
 {
     static const char *const NAMES[] = {"cluster", "node",        "service",
                                         "stream",  "certificate", "alerting"};
@@ -48,7 +48,8 @@ struct display_unit {
 
 /* Writes the value in the largest unit of which it has nearly two or more. `units` ends with size
  * 1. */
-static enum err append_scaled(uint64_t value, const struct display_unit *units, struct buf *to)
+static enum err append_in_largest_unit(uint64_t value, const struct display_unit *units,
+                                       struct buf *to)
 {
     while (units->size > 1 && value < 2 * units->size - units->size / 100) {
         units++;
@@ -62,7 +63,7 @@ static bool has_suffix(struct bytes name, struct bytes suffix)
     return name.len >= suffix.len && bytes_eq(bytes_from(name, name.len - suffix.len), suffix);
 }
 
-static bool is_plain_argument(struct bytes text)
+static bool is_shell_safe(struct bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
         const uint8_t lower = text.data[i] | 0x20;
@@ -75,9 +76,9 @@ static bool is_plain_argument(struct bytes text)
 }
 
 /* Clients choose the names, and an operator pastes the command into a shell. */
-static enum err append_argument(struct bytes text, struct buf *to)
+static enum err append_shell_quoted(struct bytes text, struct buf *to)
 {
-    if (is_plain_argument(text)) {
+    if (is_shell_safe(text)) {
         return buf_append(to, text);
     }
     TRY(buf_append(to, BYTES_LITERAL("'")));
@@ -88,8 +89,8 @@ static enum err append_argument(struct bytes text, struct buf *to)
     return buf_append(to, BYTES_LITERAL("'"));
 }
 
-static enum err append_value(const struct problem *problem, struct bytes name, bool is_in_command,
-                             struct buf *to)
+static enum err append_problem_param(const struct problem *problem, struct bytes name,
+                                     bool is_in_command, struct buf *to)
 {
     static const struct display_unit SIZES[] = {
         {1 << 30, " GiB"}, {1 << 20, " MiB"}, {1 << 10, " KiB"}, {1, " B"}};
@@ -97,7 +98,7 @@ static enum err append_value(const struct problem *problem, struct bytes name, b
         {86400000, " days"}, {3600000, " h"}, {60000, " min"}, {1000, " s"}, {1, " ms"}};
     static const struct display_unit PLAIN[] = {{1, ""}};
     if (bytes_eq_str(name, "subject")) {
-        return is_in_command ? append_argument(problem->subject, to)
+        return is_in_command ? append_shell_quoted(problem->subject, to)
                              : buf_append(to, problem->subject);
     }
     if (bytes_eq_str(name, "part")) {
@@ -108,13 +109,14 @@ static enum err append_value(const struct problem *problem, struct bytes name, b
         return buf_append(to, param == NULL ? BYTES_LITERAL("?") : param->text);
     }
     if (has_suffix(name, BYTES_LITERAL("_bytes"))) {
-        return append_scaled(param->number, SIZES, to);
+        return append_in_largest_unit(param->number, SIZES, to);
     }
-    return append_scaled(param->number, has_suffix(name, BYTES_LITERAL("_ms")) ? DURATIONS : PLAIN,
-                         to);
+    return append_in_largest_unit(param->number,
+                                  has_suffix(name, BYTES_LITERAL("_ms")) ? DURATIONS : PLAIN, to);
 }
 
-enum err problem_text(const struct problem *problem, const char *pattern, struct buf *to)
+enum err problem_expand_text_template(const struct problem *problem, const char *pattern,
+                                      struct buf *to)
 {
     const size_t start = to->len;
     struct bytes rest = bytes_of_str(pattern);
@@ -126,7 +128,7 @@ enum err problem_text(const struct problem *problem, const char *pattern, struct
         TRY(buf_append(to, bytes_of(rest.data, open)));
         rest = bytes_from(rest, open + 1);
         const size_t close = bytes_find(rest, '}');
-        TRY(append_value(problem, bytes_of(rest.data, close), is_in_command, to));
+        TRY(append_problem_param(problem, bytes_of(rest.data, close), is_in_command, to));
         rest = bytes_from(rest, close + 1);
     }
     TRY(buf_append(to, rest));

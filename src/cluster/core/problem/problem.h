@@ -22,7 +22,7 @@ enum problem_severity {
 };
 
 /* The kind of a problem's subject. It decides which permission a token needs to see the problem. */
-enum problem_subject {
+enum problem_subject_kind {
     PROBLEM_OF_CLUSTER, /* the subject is empty */
     PROBLEM_OF_NODE,
     PROBLEM_OF_SERVICE, /* a registered or deployed service, or a job */
@@ -54,9 +54,9 @@ enum problem_grouping_flag {
 };
 
 /* One row of codes.h. */
-struct problem_kind {
+struct problem_code_definition {
     const char *name;
-    enum problem_subject subject;
+    enum problem_subject_kind subject;
     enum problem_severity severity;
     uint32_t delay_s;
     unsigned traits;
@@ -65,12 +65,12 @@ struct problem_kind {
     const char *next_step;
 };
 
-extern const struct problem_kind PROBLEM_KINDS[PROBLEM_CODE_COUNT];
+extern const struct problem_code_definition PROBLEM_KINDS[PROBLEM_CODE_COUNT];
 
 enum {
     PROBLEM_PARAMS_MAX = 6,
     PROBLEM_VALUE_MAX = 512, /* bytes of a subject, a part or a text parameter; the rest is cut */
-    PROBLEM_TEXT_MAX = 8192, /* enough for every result of problem_text */
+    PROBLEM_TEXT_MAX = 8192, /* enough for every result of problem_expand_text_template */
     PROBLEM_NODE_SET_LEN = 4
 };
 
@@ -116,7 +116,7 @@ static inline void problem_add_involved_node(struct problem *problem, uint32_t n
     problem->nodes[node / 64] |= UINT64_C(1) << (node % 64);
 }
 
-static inline const struct problem_kind *problem_kind_of(const struct problem *problem)
+static inline const struct problem_code_definition *problem_kind_of(const struct problem *problem)
 {
     return &PROBLEM_KINDS[problem->code];
 }
@@ -124,7 +124,7 @@ static inline const struct problem_kind *problem_kind_of(const struct problem *p
 /* Returns "warning" or "critical". */
 const char *problem_severity_name(enum problem_severity severity);
 /* Returns "cluster", "node", "service", "stream", "certificate" or "alerting". */
-const char *problem_subject_name(enum problem_subject subject);
+const char *problem_subject_name(enum problem_subject_kind subject);
 /* Returns the parameter with this name, or NULL. */
 const struct problem_param *problem_param(const struct problem *problem, struct bytes name);
 /* Returns a hash of the code's name, the subject and the part. It is the same on all nodes. */
@@ -133,7 +133,7 @@ uint64_t problem_id(const struct problem *problem);
  * replaced. A number whose name ends in _bytes or _ms is written as a size or a duration. Control
  * characters are replaced, and a subject within double quotes is quoted for the shell. Error:
  * ERR_FULL. */
-ERR_CHECKED enum err problem_text(const struct problem *problem, const char *pattern,
-                                  struct buf *to);
+ERR_CHECKED enum err problem_expand_text_template(const struct problem *problem,
+                                                  const char *pattern, struct buf *to);
 
 #endif

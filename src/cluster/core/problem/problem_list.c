@@ -105,8 +105,9 @@ void problem_add(struct problem_list *list, const struct problem *problem)
     list->at[at] = copy;
 }
 
-void problem_list_carry_over(struct problem_list *list, const struct problem_list *previous,
-                             clk_ns now, clk_ms now_ms)
+void problem_list_inherit_start_times(struct problem_list *list,
+                                      const struct problem_list *previous, clk_ns now,
+                                      clk_ms now_ms)
 {
     for (size_t i = 0; i < list->count; i++) {
         struct problem *problem = &list->at[i];
@@ -119,17 +120,18 @@ void problem_list_carry_over(struct problem_list *list, const struct problem_lis
     }
 }
 
-static bool has_lasted(const struct problem *problem, clk_ns now)
+static bool has_outlasted_report_delay(const struct problem *problem, clk_ns now)
 {
     return now >= problem->found_at + CLK_S(problem_kind_of(problem)->delay_s);
 }
 
-bool problem_is_due(const struct problem *problem, clk_ns now)
+bool problem_is_ready_to_report(const struct problem *problem, clk_ns now)
 {
     const struct problem *root = problem->root;
     const bool waits_for_root = root != NULL && root->found_at <= problem->found_at &&
                                 (problem_kind_of(root)->traits & (IS_NODE | IS_QUORUM)) != 0;
-    return has_lasted(problem, now) && (!waits_for_root || has_lasted(root, now));
+    return has_outlasted_report_delay(problem, now) &&
+           (!waits_for_root || has_outlasted_report_delay(root, now));
 }
 
 static bool shares_node(const struct problem *a, const struct problem *b)
@@ -150,7 +152,7 @@ static bool is_cause_of_problem(const struct problem *cause, const struct proble
            ((links & IS_SERVICE) != 0 && bytes_eq(cause->subject, problem->subject));
 }
 
-void problem_list_group(struct problem_list *list)
+void problem_list_group_by_root_cause(struct problem_list *list)
 {
     for (size_t i = 0; i < list->count; i++) {
         struct problem *problem = &list->at[i];

@@ -31,12 +31,13 @@ void problem_add(struct problem_list *list, const struct problem *problem);
 const struct problem *problem_list_find(const struct problem_list *list, const struct problem *key);
 /* Sets `found_at` and any missing `since_ms`: from `previous`, the list of the last round,
  * or to the present for a problem that is new. */
-void problem_list_carry_over(struct problem_list *list, const struct problem_list *previous,
-                             clk_ns now, clk_ms now_ms);
+void problem_list_inherit_start_times(struct problem_list *list,
+                                      const struct problem_list *previous, clk_ns now,
+                                      clk_ms now_ms);
 /* True if the problem has lasted for its code's delay. In a grouped list, a consequence of a lost
  * node or quorum is not due before its cause, so that it never appears as a problem of its own. */
-bool problem_is_due(const struct problem *problem, clk_ns now);
+bool problem_is_ready_to_report(const struct problem *problem, clk_ns now);
 /* Sets `root` and `group_severity`. Add nothing afterwards. */
-void problem_list_group(struct problem_list *list);
+void problem_list_group_by_root_cause(struct problem_list *list);
 
 #endif

@@ -38,7 +38,7 @@ void problem_report_write(const struct problem_list *found, clk_ns now, struct b
     size_t complete = 0;
     for (size_t i = 0; i < found->count; i++) {
         const struct problem *problem = &found->at[i];
-        if (!problem_is_due(problem, now)) {
+        if (!problem_is_ready_to_report(problem, now)) {
             continue;
         }
         if (to->len == 0) {
@@ -86,8 +86,8 @@ static void read_problem(struct reader *from, struct problem_list *listed)
 }
 
 /* `ids` has the ID of each problem of `found`. */
-static void read_start(struct reader *from, const struct problem_list *found, const uint64_t *ids,
-                       struct problem_list *listed)
+static void read_problem_start_time(struct reader *from, const struct problem_list *found,
+                                    const uint64_t *ids, struct problem_list *listed)
 {
     const uint64_t id = read_u64(from);
     const clk_ms since_ms = read_u64(from);
@@ -115,7 +115,7 @@ void problem_report_read(struct bytes report, const struct problem_list *found,
     while (reader_ok(&from) && reader_left(&from) > 0) {
         const uint8_t record = read_u8(&from);
         if (record == RECORD_START) {
-            read_start(&from, found, ids, listed);
+            read_problem_start_time(&from, found, ids, listed);
         } else if (record == RECORD_PROBLEM) {
             read_problem(&from, listed);
         } else {

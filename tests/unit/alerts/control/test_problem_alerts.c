@@ -48,7 +48,7 @@ static size_t evaluate(struct fixture *fixture, enum problem_severity quorum, cl
     if (quorum != 0) {
         problem_add(&list, &(struct problem){.code = PROBLEM_NO_QUORUM, .severity = quorum});
     }
-    problem_list_group(&list);
+    problem_list_group_by_root_cause(&list);
     const struct problem_rule_inputs evaluation = {&list,   &fixture->rule,  is_notified_of,
                                                    fixture, NOON + after_ms, after_ms};
     (void)problem_alerts_apply(&fixture->state, &evaluation, &fixture->alerts);

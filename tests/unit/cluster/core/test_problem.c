@@ -48,7 +48,7 @@ static void assert_text(const char *expected)
  * subject. */
 static void assert_groups(const char *expected)
 {
-    problem_list_group(&list);
+    problem_list_group_by_root_cause(&list);
     for (size_t i = 0; i < list.count; i++) {
         const struct problem *one = &list.at[i];
         const struct bytes root = one->root != NULL ? one->root->subject : BYTES_LITERAL("");
@@ -108,17 +108,17 @@ static void a_problem_waits_for_its_delay_and_keeps_its_start(void **state)
     (void)state;
     const clk_ns delay = CLK_S(PROBLEM_KINDS[PROBLEM_NODE_UNREACHABLE].delay_s);
     add(&other, PROBLEM_NODE_UNREACHABLE, "n3", 3);
-    problem_list_carry_over(&other, &list, CLK_S(100), 5000);
+    problem_list_inherit_start_times(&other, &list, CLK_S(100), 5000);
     add(&list, PROBLEM_NODE_UNREACHABLE, "n3", 3);
     add(&list, PROBLEM_INSTANCE_EJECTED, "pay", 3);
     add(&list, PROBLEM_INSTANCE_EJECTED, "search", 2);
-    problem_list_carry_over(&list, &other, CLK_S(102), 7000);
-    problem_list_group(&list);
+    problem_list_inherit_start_times(&list, &other, CLK_S(102), 7000);
+    problem_list_group_by_root_cause(&list);
     assert_int_equal(list.at[0].since_ms, 5000);
     assert_int_equal(list.at[1].since_ms, 7000);
     for (size_t i = 0; i < 3; i++) {
-        assert_int_equal(problem_is_due(&list.at[i], CLK_S(100) + delay - 1), i == 2);
-        assert_true(problem_is_due(&list.at[i], CLK_S(100) + delay));
+        assert_int_equal(problem_is_ready_to_report(&list.at[i], CLK_S(100) + delay - 1), i == 2);
+        assert_true(problem_is_ready_to_report(&list.at[i], CLK_S(100) + delay));
     }
 }
 
@@ -145,10 +145,11 @@ static void texts_have_units_and_no_control_characters(void **state)
                                     .params = {PROBLEM_NUMBER("free_bytes", 10 << 20),
                                                PROBLEM_NUMBER("lag_ms", 7199600),
                                                PROBLEM_NUMBER("files", 3)}};
-    assert_int_equal(problem_text(&problem, "{free_bytes}, {lag_ms}, {files}, {none}", &text),
-                     ERR_OK);
+    assert_int_equal(
+        problem_expand_text_template(&problem, "{free_bytes}, {lag_ms}, {files}, {none}", &text),
+        ERR_OK);
     assert_text("10 MiB, 2 h, 3, ?");
-    assert_int_equal(problem_text(&problem, "{subject}", &text), ERR_OK);
+    assert_int_equal(problem_expand_text_template(&problem, "{subject}", &text), ERR_OK);
     assert_int_equal(bytes_find(buf_bytes(&text), '\033'), text.len);
 }
 
@@ -156,11 +157,13 @@ static void a_subject_in_a_command_is_quoted_for_the_shell(void **state)
 {
     (void)state;
     const char *pattern = "{subject}: \"why {subject}\"";
-    assert_int_equal(
-        problem_text(&(struct problem){.subject = BYTES_LITERAL("a;'b")}, pattern, &text), ERR_OK);
+    assert_int_equal(problem_expand_text_template(
+                         &(struct problem){.subject = BYTES_LITERAL("a;'b")}, pattern, &text),
+                     ERR_OK);
     assert_text("a;'b: \"why 'a;'\\''b'\"");
-    assert_int_equal(
-        problem_text(&(struct problem){.subject = BYTES_LITERAL("Pay-2")}, pattern, &text), ERR_OK);
+    assert_int_equal(problem_expand_text_template(
+                         &(struct problem){.subject = BYTES_LITERAL("Pay-2")}, pattern, &text),
+                     ERR_OK);
     assert_text("Pay-2: \"why Pay-2\"");
 }
 
@@ -174,10 +177,10 @@ static void a_report_has_local_problems_and_the_starts_of_others(void **state)
                                           .params = {PROBLEM_NUMBER("free_bytes", 7)}});
     add(&other, PROBLEM_SERVICE_DOWN, "pay", 0);
     add(&other, PROBLEM_SERVICE_DOWN, "recovered", 0);
-    problem_list_carry_over(&other, &list, 0, 1000);
+    problem_list_inherit_start_times(&other, &list, 0, 1000);
     problem_report_write(&other, CLK_S(100), &text);
     add(&list, PROBLEM_SERVICE_DOWN, "pay", 0);
-    problem_list_carry_over(&list, &listed, CLK_S(100), 9000);
+    problem_list_inherit_start_times(&list, &listed, CLK_S(100), 9000);
     for (size_t len = 0; len <= text.len; len++) {
         problem_list_clear(&listed);
         problem_report_read(bytes_of(text.data, len), &list, &listed);
