@@ -384,7 +384,7 @@ static void open_rules_controller(struct controller *controller)
                      on_rule_change);
     rules->problem_source =
         (struct problem_source){.name = "alerting", .collect = alert_rules_collect_problems};
-    problem_source_add(controller->node, &rules->problem_source);
+    problem_source_register(controller->node, &rules->problem_source);
     schedule_rules_reload(rules);
 }
 

@@ -329,7 +329,7 @@ static void open_scheduler(struct controller *controller)
 {
     struct backup_scheduler *s = (struct backup_scheduler *)controller;
     s->problems = (struct problem_source){.name = "backups", .collect = collect_problems};
-    problem_source_add(controller->node, &s->problems);
+    problem_source_register(controller->node, &s->problems);
     backup_logs_init(&s->logs, controller, finish_shutdown_if_idle);
     tunnel_handler_add(s->cfg.tunnels, &s->logs.handler);
     loop_timer_after(controller->loop, &s->timer, TICK, on_tick);

@@ -47,7 +47,7 @@ static void on_source_table_change(struct controller *controller, const struct a
 {
     struct problem_sources *sources = CONTAINER_OF(controller, struct problem_sources, controller);
     const bool is_certificate = change->table == TABLE_CERTIFICATES;
-    problem_source_wake(
+    problem_source_poll_next_round(
         &sources->at[is_certificate ? SOURCE_CERTIFICATES : SOURCE_DEPLOYMENTS].source);
 }
 
@@ -56,7 +56,7 @@ static void on_sources_resync(struct controller *controller, enum node_event eve
     struct problem_sources *sources = CONTAINER_OF(controller, struct problem_sources, controller);
     (void)event;
     for (size_t i = 0; i < SOURCE_COUNT; i++) {
-        problem_source_wake(&sources->at[i].source);
+        problem_source_poll_next_round(&sources->at[i].source);
     }
 }
 
@@ -68,7 +68,7 @@ static void open_sources(struct controller *controller)
                                                 .collect = collect_from_tables,
                                                 .every = SOURCE_KINDS[i].every},
                                                sources};
-        problem_source_add(controller->node, &sources->at[i].source);
+        problem_source_register(controller->node, &sources->at[i].source);
     }
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(NULL, 0), on_source_table_change);
     controller_watch(controller, 0, TABLE_MEMBERS, bytes_of(NULL, 0), on_source_table_change);

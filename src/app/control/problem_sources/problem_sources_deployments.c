@@ -336,7 +336,7 @@ static enum err examine_service(void *context, const struct fleet_row *row)
     }
     if (of.changing > 0) {
         /* a grace period can end without a change of the rows */
-        problem_source_wake(&of.scan->sources->at[SOURCE_DEPLOYMENTS].source);
+        problem_source_poll_next_round(&of.scan->sources->at[SOURCE_DEPLOYMENTS].source);
     }
     report_restart_problem(&of);
     report_service_down_or_degraded(&of, other.release.phase);

@@ -259,7 +259,7 @@ static void open_gossip(struct controller *controller)
     node_listen(gossip->controller.edge, &gossip->listener);
     gossip->overload =
         (struct problem_source){.name = "overload", .collect = collect_overload_problem};
-    problem_source_add(controller->node, &gossip->overload);
+    problem_source_register(controller->node, &gossip->overload);
     gossip_file_open(gossip);
     continue_loading(gossip);
 }

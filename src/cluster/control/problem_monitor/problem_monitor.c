@@ -41,7 +41,7 @@ struct problem_monitor {
 
 /* ---- sources --------------------------------------------------------------------------------- */
 
-void problem_source_add(struct node *node, struct problem_source *source)
+void problem_source_register(struct node *node, struct problem_source *source)
 {
     struct problem_monitor *monitor = node_problem_monitor(node);
     if (monitor != NULL) {
@@ -68,7 +68,7 @@ static void poll_source(struct problem_source *source, clk_ns now)
     source->due = source->every > PROBLEM_ROUND ? now + source->every - PROBLEM_ROUND / 2 : 0;
     source->err = source->collect(source, &found);
     if (source->err != ERR_OK) {
-        problem_source_wake(source);
+        problem_source_poll_next_round(source);
         problem_list_clear(&found);
         return;
     }
@@ -154,8 +154,8 @@ static void on_report(struct node_frame_handler *handler, raft_node_id from, str
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
-static void add_due_problems(const struct problem_list *found, clk_ns now,
-                             struct problem_list *listed)
+static void add_problems_past_their_delay(const struct problem_list *found, clk_ns now,
+                                          struct problem_list *listed)
 {
     for (size_t i = 0; i < found->count; i++) {
         const struct problem *problem = &found->at[i];
@@ -169,13 +169,14 @@ static void add_due_problems(const struct problem_list *found, clk_ns now,
 }
 
 /* Nodes are taken in the order of their IDs, so that all nodes merge equal problems alike. */
-static void build_list(struct problem_monitor *monitor, clk_ns now, struct problem_list *listed)
+static void merge_problems_of_all_nodes(struct problem_monitor *monitor, clk_ns now,
+                                        struct problem_list *listed)
 {
     const raft_node_id self = node_config(monitor->controller.node)->id;
     for (raft_node_id id = 1; id <= NODE_ID_MAX; id++) {
         struct peer_problem_report *report = monitor->reports[id];
         if (id == self) {
-            add_due_problems(&monitor->found, now, listed);
+            add_problems_past_their_delay(&monitor->found, now, listed);
         } else if (report != NULL && now - report->received_at < REPORT_LIFETIME) {
             problem_report_read(bytes_of(report->bytes, report->len), &monitor->found, listed);
         } else {
@@ -210,7 +211,7 @@ static void run_round(struct loop_timer *timer)
     problem_list_init(&listed);
     collect_problems(monitor, now);
     send_report(monitor, now);
-    build_list(monitor, now, &listed);
+    merge_problems_of_all_nodes(monitor, now, &listed);
     publish_list(monitor, &listed);
     loop_timer_after(monitor->controller.loop, timer,
                      clk_until_next_period(clk_wall_ms(), PROBLEM_ROUND), run_round);

@@ -36,11 +36,11 @@ struct problem_source {
 
 /* Adds a source, which must stay valid until it is removed. Both functions do nothing on a node
  * without a monitor, as in unit tests. */
-void problem_source_add(struct node *node, struct problem_source *source);
+void problem_source_register(struct node *node, struct problem_source *source);
 void problem_source_remove(struct node *node, struct problem_source *source);
 
 /* Has the source called in the next round, whatever its `every` is. */
-static inline void problem_source_wake(struct problem_source *source)
+static inline void problem_source_poll_next_round(struct problem_source *source)
 {
     source->due = 0;
 }

@@ -70,7 +70,7 @@ static void open_supervisor(struct controller *controller)
     tunnel_handler_add(s->deps.tunnels, &s->exec);
     s->problem_source =
         (struct problem_source){.name = "evictions", .collect = supervisor_collect_evictions};
-    problem_source_add(controller->node, &s->problem_source);
+    problem_source_register(controller->node, &s->problem_source);
     supervisor_shims_open(s);
     supervisor_network_open(s);
     on_node_event(controller, NODE_EVENT_LAGGED);

@@ -98,7 +98,7 @@ static void add_problem_source(void *self)
     struct jetstream *jetstream = self;
     jetstream->problems =
         (struct problem_source){.name = "queues", .collect = collect_queue_problems};
-    problem_source_add(jetstream->node, &jetstream->problems);
+    problem_source_register(jetstream->node, &jetstream->problems);
 }
 
 static void remove_problem_source(void *self)

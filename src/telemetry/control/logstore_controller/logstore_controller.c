@@ -393,7 +393,7 @@ static void on_controller_open(struct controller *controller)
         node_watch_add(controller->edge, &logs->watch, TABLE_MEMBERS, bytes_of(NULL, 0), true));
     logs->problems =
         (struct problem_source){.name = "log storage", .collect = collect_log_problems};
-    problem_source_add(controller->node, &logs->problems);
+    problem_source_register(controller->node, &logs->problems);
     on_periodic_update(&logs->round);
 }
 
