@@ -106,7 +106,8 @@ static void prepare_components_stop(struct components *all)
  * only let go of it. */
 static void stop_components_by_stage(struct components *all, bool let_go)
 {
-    for (enum component_stage stage = COMPONENT_FRONTEND; stage <= COMPONENT_BASE; stage++) {
+    for (enum component_shutdown_stage stage = COMPONENT_FRONTEND; stage <= COMPONENT_BASE;
+         stage++) {
         for (size_t i = all->started; i-- > 0;) {
             const struct server_component *it = component_at(all, i);
             void (*end)(void *) = let_go && it->let_go != NULL ? it->let_go : it->stop;

@@ -99,7 +99,7 @@ static void measure_ports(struct measurement_context *e)
     struct server_plan *plan = &e->node->plan;
     struct subsystem_merge rows;
     struct subsystem_spec_ref peers = {0};
-    subsystem_collect(CONFIG_SUBSYSTEMS, SUBSYSTEM_LISTENERS, &rows);
+    subsystem_merge_tables(CONFIG_SUBSYSTEMS, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
         const struct configured_listener listener = listeners_resolve_spec(rows.at[i], plan);
         if (listener.addr == &plan->cluster.peer) {

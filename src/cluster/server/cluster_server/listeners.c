@@ -104,7 +104,7 @@ enum err listeners_probe(const struct subsystem_entry *subsystems, void *plans,
                          struct validated_cluster_settings *cluster, struct err_note *note)
 {
     struct subsystem_merge rows;
-    subsystem_collect(subsystems, SUBSYSTEM_LISTENERS, &rows);
+    subsystem_merge_tables(subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
         const struct configured_listener it = listeners_resolve_spec(rows.at[i], plans);
         TRY(probe_listener(&it, &cluster->node, note));
@@ -119,7 +119,7 @@ uint32_t listeners_count_inherited_sockets(const struct subsystem_entry *subsyst
 {
     struct subsystem_merge rows;
     uint32_t count = 0;
-    subsystem_collect(subsystems, SUBSYSTEM_LISTENERS, &rows);
+    subsystem_merge_tables(subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count && count == 0; i++) {
         const struct configured_listener it = listeners_resolve_spec(rows.at[i], plans);
         count = (it.row->traits & LISTENER_PER_EDGE) != 0 ? net_handed(it.addr) : 0;

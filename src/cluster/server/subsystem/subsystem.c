@@ -5,8 +5,8 @@
 
 #include <stdlib.h>
 
-void subsystem_collect(const struct subsystem_entry *list, enum subsystem_table_kind table,
-                       struct subsystem_merge *ret_rows)
+void subsystem_merge_tables(const struct subsystem_entry *list, enum subsystem_table_kind table,
+                            struct subsystem_merge *ret_rows)
 {
     ret_rows->count = 0;
     for (; list->subsystem != NULL; list++) {
@@ -30,6 +30,6 @@ static int compare_ranks(const void *a, const void *b)
 void subsystem_rank(const struct subsystem_entry *list, enum subsystem_table_kind table,
                     struct subsystem_merge *ret_rows)
 {
-    subsystem_collect(list, table, ret_rows);
+    subsystem_merge_tables(list, table, ret_rows);
     qsort(ret_rows->at, ret_rows->count, sizeof(ret_rows->at[0]), compare_ranks);
 }

@@ -50,7 +50,7 @@ struct listener {
 };
 
 /* Stages stop in this order, so that no client uses a component that has already stopped. */
-enum component_stage {
+enum component_shutdown_stage {
     COMPONENT_FRONTEND,
     COMPONENT_CONTROLLER,
     COMPONENT_BASE
@@ -61,7 +61,7 @@ enum component_stage {
 struct server_component {
     uint32_t rank;
     const char *name; /* shown if `start` fails without a note */
-    enum component_stage stage;
+    enum component_shutdown_stage stage;
     enum err (*start)(void *self, struct err_note *note); /* leaves nothing running on failure */
     void (*stop)(void *self);
     /* Frees memory that edge threads may use until the node has stopped. */
@@ -142,9 +142,9 @@ struct subsystem_merge {
 };
 
 /* Collects the rows of one table from all subsystems, in the order of `list`. */
-void subsystem_collect(const struct subsystem_entry *list, enum subsystem_table_kind table,
-                       struct subsystem_merge *ret_rows);
-/* Like subsystem_collect, but sorts the rows by rank. */
+void subsystem_merge_tables(const struct subsystem_entry *list, enum subsystem_table_kind table,
+                            struct subsystem_merge *ret_rows);
+/* Like subsystem_merge_tables, but sorts the rows by rank. */
 void subsystem_rank(const struct subsystem_entry *list, enum subsystem_table_kind table,
                     struct subsystem_merge *ret_rows);
 

@@ -65,7 +65,7 @@ enum err gateway_plan_tcp(struct planner *p, const char *text,
             text, strlen(text) > 80 ? "..." : "", GATEWAY_PORT_RANGES_MAX);
     }
     struct subsystem_merge rows;
-    subsystem_collect(p->subsystems, SUBSYSTEM_LISTENERS, &rows);
+    subsystem_merge_tables(p->subsystems, SUBSYSTEM_LISTENERS, &rows);
     for (size_t i = 0; i < rows.count; i++) {
         const struct configured_listener it = listeners_resolve_spec(rows.at[i], p->plans);
         TRY(check_listener_conflict(p, &ranges, it.row->name, it.addr));

@@ -14,7 +14,7 @@ static void rows_are_collected_by_subsystem_and_ranked_across_subsystems(void **
     const struct subsystem_entry list[] = {
         {.subsystem = &first}, {.subsystem = &empty}, {.subsystem = &second}, {0}};
     struct subsystem_merge rows;
-    subsystem_collect(list, SUBSYSTEM_FRONTENDS, &rows);
+    subsystem_merge_tables(list, SUBSYSTEM_FRONTENDS, &rows);
     assert_int_equal(rows.count, 3);
     assert_true(rows.at[0].row == &odd[0] && rows.at[1].row == &odd[1] && rows.at[2].row == even);
     subsystem_rank(list, SUBSYSTEM_FRONTENDS, &rows);
