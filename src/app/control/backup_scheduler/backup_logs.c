@@ -46,8 +46,8 @@ static enum err open_logs_tunnel(struct tunnel_handler *handler,
         CONTAINER_OF(handler, struct backup_log_archive_server, handler);
     const struct controller *controller = logs->controller;
     int pair[2];
-    if (token_cache_verify_proof(controller->node, request->argument,
-                                 loop_wall_ms(controller->loop)) == 0) {
+    if (token_cache_verify_secret_proof(controller->node, request->argument,
+                                        loop_wall_ms(controller->loop)) == 0) {
         return err_note_set(note, ERR_DENIED,
                             "a backup of logs requires a cluster secret: run flotilla invite");
     }

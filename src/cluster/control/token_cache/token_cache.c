@@ -35,7 +35,7 @@ struct token_cache {
     /* the replicated default policy was deny at some time since `believed` was set */
     bool has_denied;
     struct token_cache_demand demand;
-    struct token_cache_local *local;
+    struct token_cache_consul_agent_settings *local;
     struct node_proposal denial;
     bool proposes;
     /* Index of the last change notification; 0 if `table` includes all notified changes. */
@@ -53,15 +53,15 @@ struct token_cache {
     struct loop_timer next_attempt;
     clk_ns since; /* time of the first attempt; 0 if no attempt has failed */
     bool is_catching_up;
-    struct list waits; /* struct token_cache_wait entries served by the read in progress */
-    struct list later; /* struct token_cache_wait entries that need the next read */
+    struct list waits; /* struct token_cache_catch_up_wait entries served by the read in progress */
+    struct list later; /* struct token_cache_catch_up_wait entries that need the next read */
 };
 
 static const struct node_call who = {.principal = {(const uint8_t *)"system:access", 13}};
 
 /* ---- compiling the ACL table ----------------------------------------------------------------- */
 
-static void on_next_attempt(struct loop_timer *timer);
+static void retry_leader_read(struct loop_timer *timer);
 
 /* True if the configuration requires default deny and the replicated state has not had it yet. Once
  * the state has had it, an operator may switch back to "allow". */
@@ -74,11 +74,11 @@ static void schedule_catch_up(struct token_cache *c)
 {
     struct loop *loop = node_edge_loop(c->edge);
     if (!c->is_catching_up && !loop_timer_is_set(&c->next_attempt)) {
-        loop_timer_after(loop, &c->next_attempt, ATTEMPT_PAUSE, on_next_attempt);
+        loop_timer_after(loop, &c->next_attempt, ATTEMPT_PAUSE, retry_leader_read);
     }
 }
 
-static void enforce_acl_requirements(struct token_cache *c)
+static void lock_down_if_acl_config_unmet(struct token_cache *c)
 {
     if ((c->demand.has_first && !c->has_tokens) || needs_default_deny(c)) {
         c->table = access_table_deny_by_default(c->table);
@@ -104,7 +104,7 @@ static bool rebuild_acl_table(struct token_cache *c, const struct node_snapshot 
     c->has_tokens = access_is_on(table);
     c->has_denied = c->has_denied || (c->is_confirmed && c->has_tokens &&
                                       !access_allows_rest(access_anonymous_token(table)));
-    enforce_acl_requirements(c);
+    lock_down_if_acl_config_unmet(c);
     c->generation++;
     c->notified_index = snapshot->index >= c->notified_index ? 0 : c->notified_index;
     return true;
@@ -117,8 +117,8 @@ static void on_refresh_timer(struct loop_timer *timer)
     refresh_acl_table(CONTAINER_OF(timer, struct token_cache, refresh_timer));
 }
 
-static void on_local_read(struct node_reading *reading, enum err err,
-                          const struct node_snapshot *snapshot)
+static void rebuild_table_after_local_read(struct node_reading *reading, enum err err,
+                                           const struct node_snapshot *snapshot)
 {
     struct token_cache *c = CONTAINER_OF(reading, struct token_cache, local_read);
     bool built = err != ERR_OK || rebuild_acl_table(c, snapshot);
@@ -134,7 +134,7 @@ static void refresh_acl_table(struct token_cache *c)
     c->is_outdated = false;
     enum err err = node_read(c->edge, &who, NODE_STALE, &c->local_read);
     if (err != ERR_OK && err != ERR_STOPPING) {
-        on_local_read(&c->local_read, err, NULL);
+        rebuild_table_after_local_read(&c->local_read, err, NULL);
     }
 }
 
@@ -186,12 +186,12 @@ static void complete_waits(struct token_cache *c, enum err err)
     while ((link = list_pop_front(&c->waits)) != NULL) {
         list_push_back(&now, link);
     }
-    LIST_DRAIN (struct token_cache_wait, wait, &now, link) {
+    LIST_DRAIN (struct token_cache_catch_up_wait, wait, &now, link) {
         wait->done(wait, err);
     }
 }
 
-static void on_next_attempt(struct loop_timer *timer)
+static void retry_leader_read(struct loop_timer *timer)
 {
     start_leader_read(CONTAINER_OF(timer, struct token_cache, next_attempt));
 }
@@ -223,8 +223,8 @@ static void propose_default_deny(struct token_cache *c, struct table_txn *txn)
     buf_done(&body);
 }
 
-static void on_leader_read(struct node_reading *reading, enum err err,
-                           const struct node_snapshot *snapshot)
+static void finish_catch_up_with_leader(struct node_reading *reading, enum err err,
+                                        const struct node_snapshot *snapshot)
 {
     struct token_cache *c = CONTAINER_OF(reading, struct token_cache, leader_read);
     struct loop *loop = node_edge_loop(c->edge);
@@ -242,7 +242,7 @@ static void on_leader_read(struct node_reading *reading, enum err err,
     c->since = c->since == 0 ? loop_now(loop) : c->since;
     if (err != ERR_OK && err != ERR_STOPPING && !alone &&
         loop_now(loop) - c->since < CATCH_UP_TIMEOUT) {
-        loop_timer_after(loop, &c->next_attempt, ATTEMPT_PAUSE, on_next_attempt);
+        loop_timer_after(loop, &c->next_attempt, ATTEMPT_PAUSE, retry_leader_read);
         return;
     }
     c->since = 0;
@@ -253,7 +253,7 @@ static void on_leader_read(struct node_reading *reading, enum err err,
     }
     if (!list_empty(&c->waits) || (!c->is_confirmed && err != ERR_STOPPING)) {
         loop_timer_after(loop, &c->next_attempt, err == ERR_OK ? 0 : ATTEMPT_PAUSE,
-                         on_next_attempt);
+                         retry_leader_read);
     } else if (c->has_tokens && needs_default_deny(c) && err != ERR_STOPPING) {
         schedule_catch_up(c);
     }
@@ -266,27 +266,28 @@ static void start_leader_read(struct token_cache *c)
     c->is_catching_up = true;
     enum err err = node_read(c->edge, &call, NODE_CONSISTENT, &c->leader_read);
     if (err != ERR_OK) {
-        on_leader_read(&c->leader_read, err, NULL);
+        finish_catch_up_with_leader(&c->leader_read, err, NULL);
     }
 }
 
-void token_cache_catch_up(struct node_edge *edge, struct token_cache_wait *wait)
+void token_cache_catch_up_with_leader(struct node_edge *edge,
+                                      struct token_cache_catch_up_wait *wait)
 {
     struct token_cache *c = node_callers(edge);
     struct loop *loop = node_edge_loop(edge);
     CHECK(c != NULL && wait->done != NULL);
     list_push_back(c->is_catching_up ? &c->later : &c->waits, &wait->link);
     if (!c->is_catching_up && !loop_timer_is_set(&c->next_attempt)) {
-        loop_timer_set(loop, &c->next_attempt, loop_now(loop), on_next_attempt);
+        loop_timer_set(loop, &c->next_attempt, loop_now(loop), retry_leader_read);
     }
 }
 
-void token_cache_cancel(struct token_cache_wait *wait)
+void token_cache_cancel_wait(struct token_cache_catch_up_wait *wait)
 {
     list_remove(&wait->link);
 }
 
-const struct access_table *token_cache_table(struct node_edge *edge)
+const struct access_table *token_cache_acl_table(struct node_edge *edge)
 {
     struct token_cache *c = node_callers(edge);
     if (c == NULL) {
@@ -305,7 +306,7 @@ const struct access_table *token_cache_table(struct node_edge *edge)
 
 const struct access_table *token_cache_table_nowait(struct node_edge *edge)
 {
-    const struct access_table *table = token_cache_table(edge);
+    const struct access_table *table = token_cache_acl_table(edge);
     const struct token_cache *c = node_callers(edge);
     return table == NULL && c->was_alone && !c->demand.has_first ? c->table : table;
 }
@@ -315,7 +316,7 @@ void token_cache_set_requirements(struct node_edge *edge, const struct token_cac
     struct token_cache *c = node_callers(edge);
     c->demand = *demand;
     c->generation++;
-    enforce_acl_requirements(c);
+    lock_down_if_acl_config_unmet(c);
 }
 
 const struct token_cache_demand *token_cache_unmet(struct node_edge *edge)
@@ -325,30 +326,33 @@ const struct token_cache_demand *token_cache_unmet(struct node_edge *edge)
                                                                                  : NULL;
 }
 
-void token_cache_local_attach(struct node_edge *edge, struct token_cache_local *local)
+void token_cache_attach_agent_settings(struct node_edge *edge,
+                                       struct token_cache_consul_agent_settings *local)
 {
     struct token_cache *c = node_callers(edge);
     c->local = local;
 }
 
-struct token_cache_local *token_cache_local(struct node_edge *edge)
+struct token_cache_consul_agent_settings *token_cache_local(struct node_edge *edge)
 {
     const struct token_cache *c = node_callers(edge);
     return c == NULL ? NULL : c->local;
 }
 
-void token_cache_default_set(struct token_cache_local *local, struct bytes secret)
+void token_cache_set_default_token(struct token_cache_consul_agent_settings *local,
+                                   struct bytes secret)
 {
     bool is_token = secret.len > 0 && !bytes_eq_str(secret, "anonymous");
     (void)pthread_mutex_lock(&local->lock);
     if (is_token) {
-        token_cache_hash(secret, local->hash);
+        token_cache_hash_secret(secret, local->hash);
     }
     atomic_store(&local->has_default, is_token);
     (void)pthread_mutex_unlock(&local->lock);
 }
 
-bool token_cache_default_get(struct token_cache_local *local, uint8_t ret_hash[ACCESS_HASH_BYTES])
+bool token_cache_get_default_token_hash(struct token_cache_consul_agent_settings *local,
+                                        uint8_t ret_hash[ACCESS_HASH_BYTES])
 {
     if (local == NULL || !atomic_load(&local->has_default)) {
         return false;
@@ -380,8 +384,8 @@ void token_cache_open(struct node_edge *edge)
     c->edge = edge;
     c->watch.changed = on_acl_row_changed;
     c->listener.event = on_node_event;
-    c->local_read.done = on_local_read;
-    c->leader_read.done = on_leader_read;
+    c->local_read.done = rebuild_table_after_local_read;
+    c->leader_read.done = finish_catch_up_with_leader;
     list_init(&c->refresh.link);
     list_init(&c->waits);
     list_init(&c->later);
@@ -391,7 +395,7 @@ void token_cache_open(struct node_edge *edge)
     CHECK_OK(node_watch_add(edge, &c->watch, TABLE_ACCESS, (struct bytes){NULL, 0}, true));
     loop_hook_add(loop, &c->turn_end, on_turn_end);
     refresh_acl_table(c);
-    loop_timer_set(loop, &c->next_attempt, loop_now(loop), on_next_attempt);
+    loop_timer_set(loop, &c->next_attempt, loop_now(loop), retry_leader_read);
 }
 
 void token_cache_close(struct node_edge *edge)

@@ -9,7 +9,7 @@
  *
  * After startup the local state may date from before ACLs were enabled. So a node that finds no
  * tokens does not trust that result until a linearizable read has confirmed it, or until no leader
- * is possible. Requests must wait until then; see token_cache_catch_up. */
+ * is possible. Requests must wait until then; see token_cache_catch_up_with_leader. */
 #ifndef TOKEN_CACHE_TOKEN_CACHE_H
 #define TOKEN_CACHE_TOKEN_CACHE_H
 
@@ -32,13 +32,13 @@ void token_cache_open(struct node_edge *edge);
 void token_cache_close(struct node_edge *edge);
 
 /* Returns the current ACL table, valid until the end of this event loop iteration. Returns NULL if
- * the table is not known yet; call token_cache_catch_up then. On an edge without a token cache,
- * returns a table with ACLs disabled. */
-const struct access_table *token_cache_table(struct node_edge *edge);
-/* Like token_cache_table, for code that cannot wait to catch up, such as an already admitted
+ * the table is not known yet; call token_cache_catch_up_with_leader then. On an edge without a
+ * token cache, returns a table with ACLs disabled. */
+const struct access_table *token_cache_acl_table(struct node_edge *edge);
+/* Like token_cache_acl_table, for code that cannot wait to catch up, such as an already admitted
  * request or a DNS query. A node that started without a quorum uses its local state. When it
- * reconnects, token_cache_table returns NULL again until the leader responds, whereas this function
- * keeps returning the local table. */
+ * reconnects, token_cache_acl_table returns NULL again until the leader responds, whereas this
+ * function keeps returning the local table. */
 const struct access_table *token_cache_table_nowait(struct node_edge *edge);
 
 /* Returns the ACL table of this node's local state, even if the leader has not confirmed it. For a
@@ -67,26 +67,27 @@ const struct token_cache_demand *token_cache_unmet(struct node_edge *edge);
 /* Returns a number that changes whenever the ACL table changes. */
 uint64_t token_cache_generation(struct node_edge *edge);
 
-struct token_cache_wait {
+struct token_cache_catch_up_wait {
     /* Called on the edge thread. ERR_OK means that the ACL table includes every change made before
      * the wait began, as far as this node can know. Otherwise `err` is ERR_NO_LEADER or a similar
      * error. */
-    void (*done)(struct token_cache_wait *wait, enum err err);
+    void (*done)(struct token_cache_catch_up_wait *wait, enum err err);
     /* The remaining field is private. */
     struct list link;
 };
 
 /* Calls `wait->done` once the ACL table has caught up with the leader. Use it for an unknown token,
  * which may have been created on another node a moment ago. */
-void token_cache_catch_up(struct node_edge *edge, struct token_cache_wait *wait);
+void token_cache_catch_up_with_leader(struct node_edge *edge,
+                                      struct token_cache_catch_up_wait *wait);
 /* Cancels a wait; its done() callback will not be called. */
-void token_cache_cancel(struct token_cache_wait *wait);
+void token_cache_cancel_wait(struct token_cache_catch_up_wait *wait);
 
 /* Computes the hash by which a token's secret is looked up. */
-void token_cache_hash(struct bytes secret, uint8_t ret_hash[ACCESS_HASH_BYTES]);
+void token_cache_hash_secret(struct bytes secret, uint8_t ret_hash[ACCESS_HASH_BYTES]);
 /* Computes the lookup hash of a token whose clients present a certificate with this name instead of
  * a secret. */
-void token_cache_hash_name(struct bytes name, uint8_t ret_hash[ACCESS_HASH_BYTES]);
+void token_cache_hash_certificate_name(struct bytes name, uint8_t ret_hash[ACCESS_HASH_BYTES]);
 
 /* ---- callers authenticated by another node --------------------------------------------------- */
 
@@ -119,7 +120,8 @@ void token_cache_prove(const struct secret *secret, clk_ms now_ms,
                        char dest[TOKEN_CACHE_PROOF_MAX]);
 /* Verifies a TOKEN_CACHE_PROOF header value. Returns the proof's time in ms, or 0 if the proof is
  * not valid for this node. Reads the cluster secret's file. */
-uint64_t token_cache_verify_proof(const struct node *node, struct bytes field, clk_ms now_ms);
+uint64_t token_cache_verify_secret_proof(const struct node *node, struct bytes field,
+                                         clk_ms now_ms);
 
 /* ---- proving read access to this node's files ------------------------------------------------ */
 
@@ -130,9 +132,10 @@ uint64_t token_cache_verify_proof(const struct node *node, struct bytes field, c
 #define TOKEN_CACHE_KEY_FILE "fleet.key"
 
 /* Creates TOKEN_CACHE_KEY_FILE if it does not exist. Returns the same errors as secret_file_new. */
-ERR_CHECKED enum err token_cache_key_create(const struct node *node, struct err_note *note);
+ERR_CHECKED enum err token_cache_ensure_node_key_file(const struct node *node,
+                                                      struct err_note *note);
 /* True if the header value `field` matches the key in TOKEN_CACHE_KEY_FILE. Reads the file on each
  * call. */
-bool token_cache_key_matches(const struct node *node, struct bytes field);
+bool token_cache_matches_node_key(const struct node *node, struct bytes field);
 
 #endif

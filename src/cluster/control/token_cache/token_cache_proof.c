@@ -29,7 +29,7 @@ enum {
     CODE_HEX = 2 * SHA256_DIGEST_LENGTH
 };
 
-void token_cache_hash(struct bytes secret, uint8_t ret_hash[ACCESS_HASH_BYTES])
+void token_cache_hash_secret(struct bytes secret, uint8_t ret_hash[ACCESS_HASH_BYTES])
 {
     _Static_assert(ACCESS_HASH_BYTES == SHA256_DIGEST_LENGTH, "SHA-256");
     (void)SHA256(secret.data, secret.len, ret_hash);
@@ -37,12 +37,12 @@ void token_cache_hash(struct bytes secret, uint8_t ret_hash[ACCESS_HASH_BYTES])
 
 /* Hashes a certificate name with a leading zero byte. No secret begins with a zero byte, so a
  * secret cannot match a name's hash. */
-void token_cache_hash_name(struct bytes name, uint8_t ret_hash[ACCESS_HASH_BYTES])
+void token_cache_hash_certificate_name(struct bytes name, uint8_t ret_hash[ACCESS_HASH_BYTES])
 {
     uint8_t text[1 + ACCESS_NAME_MAX] = {0};
     size_t len = name.len < ACCESS_NAME_MAX ? name.len : ACCESS_NAME_MAX;
     bytes_copy(text + 1, bytes_of(name.data, len));
-    token_cache_hash(bytes_of(text, 1 + len), ret_hash);
+    token_cache_hash_secret(bytes_of(text, 1 + len), ret_hash);
 }
 
 static void write_hex(const uint8_t *bytes, size_t count, char *dest)
@@ -107,7 +107,7 @@ static bool is_proof_recent(uint64_t time_ms, clk_ms now_ms)
     return time_ms + PROOF_AGE_MS > now_ms && time_ms < now_ms + PROOF_AGE_MS;
 }
 
-uint64_t token_cache_verify_proof(const struct node *node, struct bytes field, clk_ms now_ms)
+uint64_t token_cache_verify_secret_proof(const struct node *node, struct bytes field, clk_ms now_ms)
 {
     const char *path = node_config(node)->secret_file;
     struct secret_ring ring = {0};
@@ -164,14 +164,14 @@ static bool key_file_matches(const char *path, struct bytes field)
     return fits;
 }
 
-enum err token_cache_key_create(const struct node *node, struct err_note *note)
+enum err token_cache_ensure_node_key_file(const struct node *node, struct err_note *note)
 {
     char path[KEY_PATH_MAX];
     format_key_path(node, path);
     return create_key_file(path, note);
 }
 
-bool token_cache_key_matches(const struct node *node, struct bytes field)
+bool token_cache_matches_node_key(const struct node *node, struct bytes field)
 {
     char path[KEY_PATH_MAX];
     format_key_path(node, path);
@@ -202,8 +202,8 @@ bool token_cache_offsite_token_matches(const struct node *node, struct bytes fie
 
 /* ---- sender keys ----------------------------------------------------------------------------- */
 
-static enum err derive_sender_key(const struct node *node, struct bytes service,
-                                  char dest[TOKEN_CACHE_SENDER_MAX])
+static enum err derive_service_telemetry_key(const struct node *node, struct bytes service,
+                                             char dest[TOKEN_CACHE_SENDER_MAX])
 {
     char path[KEY_PATH_MAX];
     char label[sizeof("flotilla sender ") + SENDER_NAME_MAX];
@@ -222,18 +222,19 @@ static enum err derive_sender_key(const struct node *node, struct bytes service,
     return ERR_OK;
 }
 
-enum err token_cache_sender_key(const struct node *node, struct bytes service,
-                                char dest[TOKEN_CACHE_SENDER_MAX])
+enum err token_cache_service_telemetry_key(const struct node *node, struct bytes service,
+                                           char dest[TOKEN_CACHE_SENDER_MAX])
 {
-    TRY(token_cache_key_create(node, NULL));
-    return derive_sender_key(node, service, dest);
+    TRY(token_cache_ensure_node_key_file(node, NULL));
+    return derive_service_telemetry_key(node, service, dest);
 }
 
-struct bytes token_cache_sender_of(const struct node *node, struct bytes key)
+struct bytes token_cache_telemetry_key_service(const struct node *node, struct bytes key)
 {
     const struct bytes service = bytes_of(key.data, bytes_find(key, '.'));
     char wanted[TOKEN_CACHE_SENDER_MAX];
-    const bool fits = service.len > 0 && derive_sender_key(node, service, wanted) == ERR_OK &&
+    const bool fits = service.len > 0 &&
+                      derive_service_telemetry_key(node, service, wanted) == ERR_OK &&
                       equals_constant_time(key, wanted);
     return fits ? service : bytes_of(NULL, 0);
 }

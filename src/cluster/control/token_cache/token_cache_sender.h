@@ -16,11 +16,12 @@ enum {
 };
 
 /* Writes the sender key of a service, and creates the node's key file if necessary. Returns the
- * errors of token_cache_key_create, or ERR_TOO_LARGE if the name is too long. */
-ERR_CHECKED enum err token_cache_sender_key(const struct node *node, struct bytes service,
-                                            char dest[TOKEN_CACHE_SENDER_MAX]);
+ * errors of token_cache_ensure_node_key_file, or ERR_TOO_LARGE if the name is too long. */
+ERR_CHECKED enum err token_cache_service_telemetry_key(const struct node *node,
+                                                       struct bytes service,
+                                                       char dest[TOKEN_CACHE_SENDER_MAX]);
 /* Returns the service's name, borrowed from `key`, or an empty slice if `key` is not a sender key
  * of this node. Reads the node's key file unless `key` is empty. */
-struct bytes token_cache_sender_of(const struct node *node, struct bytes key);
+struct bytes token_cache_telemetry_key_service(const struct node *node, struct bytes key);
 
 #endif

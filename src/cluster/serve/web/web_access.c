@@ -92,7 +92,7 @@ struct bytes web_token_secret(const struct http_request *request)
 
 /* True if the server's default token applies to this request. It applies only to the server's
  * direct clients of the Consul API, because an agent has its own default token. */
-static bool default_token_applies(const struct token_cache_local *local,
+static bool default_token_applies(const struct token_cache_consul_agent_settings *local,
                                   const struct http_request *request)
 {
     const struct tls *tls = http_request_tls(request);
@@ -119,8 +119,8 @@ static const struct access_holder *find_caller_without_secret(const struct acces
     const struct access_holder *named =
         token_cache_by_certificate(table, http_request_tls(request), now_ms);
     uint8_t hash[ACCESS_HASH_BYTES];
-    struct token_cache_local *local = token_cache_local(web->edge);
-    if (named == NULL && token_cache_default_get(local, hash) &&
+    struct token_cache_consul_agent_settings *local = token_cache_local(web->edge);
+    if (named == NULL && token_cache_get_default_token_hash(local, hash) &&
         default_token_applies(local, request)) {
         return access_by_secret(table, hash, now_ms);
     }
@@ -136,12 +136,12 @@ static const struct access_holder *find_caller(const struct access_table *table,
         return find_caller_without_secret(table, request, now_ms);
     }
     if (secret.data[0] == 0) {
-        return NULL; /* a leading zero byte is reserved for token_cache_hash_name */
+        return NULL; /* a leading zero byte is reserved for token_cache_hash_certificate_name */
     }
     if (web_has_offsite_token(request)) {
         return access_anonymous_token(table); /* web_may grants the permissions */
     }
-    token_cache_hash(secret, hash);
+    token_cache_hash_secret(secret, hash);
     return access_by_secret(table, hash, now_ms);
 }
 
@@ -284,16 +284,16 @@ static bool refuse_by_route(const struct web_ask *request)
  * web_op_new. */
 struct catch_up_request {
     struct web_op op; /* must be the first member */
-    struct token_cache_wait wait;
+    struct token_cache_catch_up_wait wait;
     struct web_ask request;
 };
 
 static void cancel_catch_up(struct web_op *op)
 {
-    token_cache_cancel(&CONTAINER_OF(op, struct catch_up_request, op)->wait);
+    token_cache_cancel_wait(&CONTAINER_OF(op, struct catch_up_request, op)->wait);
 }
 
-static void on_caught_up(struct token_cache_wait *wait, enum err err)
+static void on_caught_up(struct token_cache_catch_up_wait *wait, enum err err)
 {
     struct catch_up_request *waiting = CONTAINER_OF(wait, struct catch_up_request, wait);
     struct web_ask request = waiting->request;
@@ -318,7 +318,7 @@ void web_catch_up(const struct web_ask *request)
     waiting->op.cancel = cancel_catch_up;
     waiting->op.for_client_only = true;
     web_op_begin(&waiting->op);
-    token_cache_catch_up(request->frontend->web->edge, &waiting->wait);
+    token_cache_catch_up_with_leader(request->frontend->web->edge, &waiting->wait);
 }
 
 static void flag_certificate_name(void *self, enum tls_name kind, struct bytes name)
@@ -375,7 +375,7 @@ static void refuse_unknown_token(const struct web_ask *request)
 
 bool web_refuse_anew(const struct web_ask *request)
 {
-    const struct access_table *table = token_cache_table(request->frontend->web->edge);
+    const struct access_table *table = token_cache_acl_table(request->frontend->web->edge);
     if (table == NULL || !access_is_on(table) || request->route->verb == WEB_OPEN) {
         return false;
     }
@@ -435,12 +435,12 @@ static bool has_valid_sender_key(const struct web_ask *request)
         return false;
     }
     const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    return token_cache_sender_of(request->frontend->web->node, key).len > 0;
+    return token_cache_telemetry_key_service(request->frontend->web->node, key).len > 0;
 }
 
 void web_admit(const struct web_ask *request)
 {
-    const struct access_table *table = token_cache_table(request->frontend->web->edge);
+    const struct access_table *table = token_cache_acl_table(request->frontend->web->edge);
     bool is_open = request->route->verb == WEB_OPEN;
     if (request->frontend->refuses != NULL && request->frontend->refuses(request)) {
         return;

@@ -39,7 +39,7 @@ bool web_has_cluster_secret(const struct web_ask *request)
 {
     const struct web *web = request->frontend->web;
     struct bytes proof = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_PROOF));
-    return token_cache_verify_proof(web->node, proof, loop_wall_ms(web->loop)) > 0;
+    return token_cache_verify_secret_proof(web->node, proof, loop_wall_ms(web->loop)) > 0;
 }
 
 bool web_has_offsite_token(const struct http_request *request)
@@ -54,7 +54,7 @@ bool web_has_offsite_token(const struct http_request *request)
 static bool has_node_key(const struct web_ask *request)
 {
     struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_KEY));
-    return token_cache_key_matches(request->frontend->web->node, key) ||
+    return token_cache_matches_node_key(request->frontend->web->node, key) ||
            web_has_offsite_token(request->http);
 }
 

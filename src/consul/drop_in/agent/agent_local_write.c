@@ -65,7 +65,7 @@ bool agent_request_may_use_entry(const struct agent *agent, struct http_request 
     }
     /* Compare hashes, so that timing reveals nothing about the stored token. */
     for (size_t i = 0; i < COUNT_OF(tokens); i++) {
-        token_cache_hash(tokens[i].len > 0 ? tokens[i] : agent->default_token, hashes[i]);
+        token_cache_hash_secret(tokens[i].len > 0 ? tokens[i] : agent->default_token, hashes[i]);
     }
     return !agent_entry_has_flag(entry, "adopted") &&
            memcmp(hashes[0], hashes[1], sizeof(hashes[0])) == 0;

@@ -50,7 +50,7 @@ struct agent_server {
     struct agent_conf *conf;
     const struct agent_conf_plan *plan;
     struct server_list servers;
-    struct token_cache_local local;
+    struct token_cache_consul_agent_settings local;
     struct keyring *keyring;
     /* True if the cluster has just been created, so no agent can be known only to other servers. */
     bool bootstraps;
@@ -395,7 +395,7 @@ static void on_set_default_token(const struct web_ask *request)
     if (err == ERR_OK) {
         const struct node_call call = web_call(request->http);
         log_event(LOG_ACCESS_CHANGED, "change=default_token who=%.*s", BYTES_PRINT(call.principal));
-        token_cache_default_set(&server_of_request(request)->local, secret);
+        token_cache_set_default_token(&server_of_request(request)->local, secret);
         web_answer_text(request, 200, NULL, "");
     } else {
         web_refuse(request->frontend, request->http, err, "Request decode failed: %s", note.text);
@@ -428,12 +428,12 @@ static void configure_acl_defaults(struct server_extension *guest, struct web *w
 {
     struct agent_server *self = CONTAINER_OF(guest, struct agent_server, guest);
     const struct agent_conf *conf = self->conf;
-    token_cache_local_attach(web->edge, &self->local);
+    token_cache_attach_agent_settings(web->edge, &self->local);
     bool denies = conf->acl_default != NULL && strcmp(conf->acl_default, "deny") == 0;
     struct token_cache_demand demand = {
         .denies = denies, .allows = !denies, .has_first = conf->first_token != NULL};
     if (demand.has_first) {
-        token_cache_hash(bytes_of_str(conf->first_token), demand.first);
+        token_cache_hash_secret(bytes_of_str(conf->first_token), demand.first);
     }
     if (conf->acl == AGENT_CONF_YES) {
         token_cache_set_requirements(web->edge, &demand);
@@ -607,11 +607,12 @@ int agent_server_run(struct agent_conf *conf, const struct agent_conf_plan *plan
     server->files = (struct health_files){is_script_in_config};
     server->conf = conf;
     server->plan = plan;
-    server->local = (struct token_cache_local){.directory = conf->is_scratch ? "." : conf->data_dir,
-                                               .has_http = plan->http_count > 0,
-                                               .lock = PTHREAD_MUTEX_INITIALIZER};
-    token_cache_default_set(&server->local,
-                            bytes_of_str(conf->default_token != NULL ? conf->default_token : ""));
+    server->local = (struct token_cache_consul_agent_settings){
+        .directory = conf->is_scratch ? "." : conf->data_dir,
+        .has_http = plan->http_count > 0,
+        .lock = PTHREAD_MUTEX_INITIALIZER};
+    token_cache_set_default_token(
+        &server->local, bytes_of_str(conf->default_token != NULL ? conf->default_token : ""));
     buf_init(&server->saved_servers, SERVER_LIST_FILE_MAX);
     server_list_init(&server->servers, &self, conf->config.cluster.datacenter);
     enum err err = loop_new(&loop, &server->loop, &note);

@@ -480,8 +480,8 @@ static bool token_matches_secret(struct bytes shown, const char *secret)
     if (shown.len == 0 || secret == NULL) {
         return false;
     }
-    token_cache_hash(shown, hashes[0]);
-    token_cache_hash(bytes_of_str(secret), hashes[1]);
+    token_cache_hash_secret(shown, hashes[0]);
+    token_cache_hash_secret(bytes_of_str(secret), hashes[1]);
     return memcmp(hashes[0], hashes[1], sizeof(hashes[0])) == 0;
 }
 

@@ -59,7 +59,8 @@ static uint64_t consume_bootstrap_reset_file(const struct web_ask *request)
     struct buf text;
     uint64_t index = 0;
     struct err_note note = {{0}};
-    const struct token_cache_local *local = token_cache_local(request->frontend->web->edge);
+    const struct token_cache_consul_agent_settings *local =
+        token_cache_local(request->frontend->web->edge);
     if (local == NULL) {
         return 0;
     }
@@ -98,7 +99,7 @@ static bool reject_wrong_initial_token(const struct web_ask *request, struct byt
 {
     const struct token_cache_demand *demand = token_cache_unmet(request->frontend->web->edge);
     uint8_t hash[ACCESS_HASH_BYTES];
-    token_cache_hash(given.len > 0 ? given : BYTES_LITERAL(""), hash);
+    token_cache_hash_secret(given.len > 0 ? given : BYTES_LITERAL(""), hash);
     if (demand == NULL || !demand->has_first || memcmp(hash, demand->first, sizeof(hash)) == 0) {
         return false;
     }
@@ -168,8 +169,8 @@ void consul_acl_bootstrap(const struct web_ask *request)
         consul_acl_set_secret(write, given, &token);
         write->write.refused = reject_repeated_bootstrap;
         struct bytes proof = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_PROOF));
-        uint64_t proved = token_cache_verify_proof(request->frontend->web->node, proof,
-                                                   loop_wall_ms(request->frontend->web->loop));
+        uint64_t proved = token_cache_verify_secret_proof(
+            request->frontend->web->node, proof, loop_wall_ms(request->frontend->web->loop));
         proved = proved > 0 || initial.len > 0 ? proved : consume_bootstrap_reset_file(request);
         const bool allows = bytes_eq_str(word, "allow");
         err = admit_encode(classify_bootstrap_caller(request), &command);

@@ -376,7 +376,7 @@ enum err consul_acl_encode_restore(const json_t *root, enum access_object_kind k
     object->created_ms = clk_shift(object->created_ms, -clk_meta_offset_ms());
     keep_accessor_id_case(object, body.id);
     if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
-        token_cache_hash(body.secret, object->secret);
+        token_cache_hash_secret(body.secret, object->secret);
     }
     if (err == ERR_OK && access_validate(object) != NULL) {
         err = err_note_set(&body.note, ERR_BAD_INPUT, "%s", access_validate(object));
@@ -425,7 +425,7 @@ void consul_acl_set_secret(struct acl_write *write, struct bytes given, struct a
     } else {
         CHECK_OK(bytes_to_cstr(given, write->secret, sizeof(write->secret)));
     }
-    token_cache_hash(bytes_of_str(write->secret), token->secret);
+    token_cache_hash_secret(bytes_of_str(write->secret), token->secret);
 }
 
 /* Sets a new token's expiry from ExpirationTTL or ExpirationTime. With neither, the token never
@@ -475,7 +475,7 @@ static void create_acl_object(const struct web_ask *request, enum access_object_
     if (write != NULL) {
         if (kind == ACCESS_TOKEN) {
             if (body.certificate.len > 0) {
-                token_cache_hash_name(body.certificate, body.object.secret);
+                token_cache_hash_certificate_name(body.certificate, body.object.secret);
             } else {
                 consul_acl_set_secret(write, body.secret, &body.object);
             }

@@ -93,7 +93,7 @@ static enum err find_legacy_token(const struct web_ask *request, struct table_tx
     struct web *web = request->frontend->web;
     struct access_object token;
     uint8_t hash[ACCESS_HASH_BYTES];
-    token_cache_hash(secret, hash);
+    token_cache_hash_secret(secret, hash);
     const struct access_holder *who =
         access_by_secret(token_cache_table_unconfirmed(web->edge), hash, clk_cluster_ms());
     const struct access_id *id = bytes_eq_str(secret, "anonymous") ? &ACCESS_ANONYMOUS
@@ -242,7 +242,7 @@ static void put_legacy_token(struct web_write *write, const struct node_result *
     (void)result;
     buf_init(&grants, ACCESS_TEXT_MAX);
     buf_init(&body, LEGACY_COMMAND_MAX);
-    token_cache_hash(wanted->secret, token.secret);
+    token_cache_hash_secret(wanted->secret, token.secret);
     enum err err = access_grant_add(&grants, wanted->manages ? &all : &own);
     token.grants = buf_bytes(&grants);
     if (err == ERR_OK) {

@@ -150,7 +150,7 @@ enum err consul_query_encode_restore(const json_t *root, struct buf *to, struct 
     enum err err = decode_query(root, &input, note);
     query->has_token = input.token.len > 0;
     if (query->has_token) {
-        token_cache_hash(input.token, query->token);
+        token_cache_hash_secret(input.token, query->token);
     }
     bool has_ids = access_id_parse(input.id, &query->id) &&
                    (!query->has_session || access_id_parse(input.session, &query->session));
@@ -215,7 +215,7 @@ static enum err set_query_token(const struct web_ask *request, struct query_inpu
     input->query.has_token = input->token.len > 0;
     if (!bytes_eq_str(input->token, CONSUL_HIDDEN_TOKEN)) {
         if (input->query.has_token) {
-            token_cache_hash(input->token, input->query.token);
+            token_cache_hash_secret(input->token, input->query.token);
         }
         return ERR_OK;
     }

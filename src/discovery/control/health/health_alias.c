@@ -115,7 +115,7 @@ static bool load_alias_permissions(struct health *health, struct alias_evaluatio
     }
     health->aliases_need_tokens = true;
     const struct access_table *table =
-        node_callers(health->edge) == NULL ? NULL : token_cache_table(health->edge);
+        node_callers(health->edge) == NULL ? NULL : token_cache_acl_table(health->edge);
     memcpy(id.bytes, token.data, token.len < sizeof(id.bytes) ? token.len : sizeof(id.bytes));
     evaluation->checks_acl = table != NULL && access_is_on(table);
     evaluation->who =

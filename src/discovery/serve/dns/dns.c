@@ -86,7 +86,7 @@ static void on_dns_listener_closed(struct tcp_listener *listener)
 static void stop_dns_edge(void *self)
 {
     struct dns_thread_state *edge = self;
-    token_cache_cancel(&edge->tokens);
+    token_cache_cancel_wait(&edge->tokens);
     dns_lookups_abort(edge);
     dns_conns_close(edge);
     if (edge->has_udp) {
@@ -128,7 +128,7 @@ static void post_done_semaphore(void *self)
 
 /* Starts receiving queries once the ACL tokens are loaded. Until then queries stay queued in the
  * kernel, including queries that arrive during an upgrade. */
-static void on_tokens_loaded(struct token_cache_wait *wait, enum err err)
+static void on_tokens_loaded(struct token_cache_catch_up_wait *wait, enum err err)
 {
     struct dns_thread_state *edge = CONTAINER_OF(wait, struct dns_thread_state, tokens);
     (void)err; /* after an error, responses report "not ready" */
@@ -151,10 +151,10 @@ static enum err listen_on_edge(struct dns_thread_state *edge, struct err_note *n
         edge->message = mem_resize(NULL, DNSMSG_MESSAGE_MAX);
         tcp_listener_pause(&edge->listener);
     }
-    if (err == ERR_OK && token_cache_table(edge->node) != NULL) {
+    if (err == ERR_OK && token_cache_acl_table(edge->node) != NULL) {
         on_tokens_loaded(&edge->tokens, ERR_OK);
     } else if (err == ERR_OK) {
-        token_cache_catch_up(edge->node, &edge->tokens);
+        token_cache_catch_up_with_leader(edge->node, &edge->tokens);
     }
     return err;
 }
@@ -225,7 +225,7 @@ static enum err read_dns_token(const char *path, uint8_t ret_hash[ACCESS_HASH_BY
         err = err_note_set(note, ERR_BAD_INPUT, "expected one line that contains a token secret");
     }
     if (err == ERR_OK) {
-        token_cache_hash(secret, ret_hash);
+        token_cache_hash_secret(secret, ret_hash);
     }
     buf_done(&text);
     if (err != ERR_OK) {

@@ -66,7 +66,7 @@ struct dns_thread_state {
     struct node_edge *node;
     struct loop *loop;
     struct dns_zone zone;
-    struct token_cache_wait tokens;
+    struct token_cache_catch_up_wait tokens;
     struct udp_socket udp;
     struct tcp_listener listener;
     bool has_udp;

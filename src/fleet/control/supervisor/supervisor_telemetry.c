@@ -38,7 +38,8 @@ static void add_exporter_variables(const struct supervised_instance *it,
     add_default_variable(to, "OTEL_LOGS_EXPORTER", "none");
     /* The key is given even without ACLs, because they may be enabled while the instance runs. An
      * unreadable key file must not keep the instance from starting. */
-    if (token_cache_sender_key(s->controller.node, bytes_of_str(it->key.name), key) == ERR_OK) {
+    if (token_cache_service_telemetry_key(s->controller.node, bytes_of_str(it->key.name), key) ==
+        ERR_OK) {
         add_default_variable(to, "OTEL_EXPORTER_OTLP_HEADERS", TOKEN_CACHE_SENDER "=%s", key);
     }
 }

@@ -188,7 +188,7 @@ void api_fleet_create_and_locate_key(const struct web_ask *request)
     if (!http_request_is_from_afar(request->http)) {
         err = realpath(node_config(node)->data_dir, directory) == NULL
                   ? ERR_IO
-                  : token_cache_key_create(node, &note);
+                  : token_cache_ensure_node_key_file(node, &note);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "%s", note.text);

@@ -128,7 +128,7 @@ static void stop_syslog_frontend(void *self)
 {
     struct syslog *frontend = self;
     frontend->stop_by = loop_now(frontend->loop) + SYSLOG_STOP_TIME;
-    token_cache_cancel(&frontend->tokens);
+    token_cache_cancel_wait(&frontend->tokens);
     if (frontend->has_udp) {
         udp_close(&frontend->udp, on_syslog_udp_closed);
     }
@@ -166,7 +166,7 @@ static void signal_waiting_thread(void *self)
 
 /* Starts receiving datagrams once the ACL tokens are loaded. Until then, datagrams wait in the
  * kernel's socket buffer. */
-static void on_acl_tokens_loaded(struct token_cache_wait *wait, enum err err)
+static void on_acl_tokens_loaded(struct token_cache_catch_up_wait *wait, enum err err)
 {
     struct syslog *frontend = CONTAINER_OF(wait, struct syslog, tokens);
     (void)err; /* After an error, syslog_authorize reports that the node is not ready. */
@@ -212,10 +212,10 @@ static void start_syslog_frontend(void *self)
         frontend->err =
             open_tcp_listener(frontend, &cfg->secure, cfg->tls[node_edge_number(frontend->edge)]);
     }
-    if (token_cache_table(frontend->edge) != NULL) {
+    if (token_cache_acl_table(frontend->edge) != NULL) {
         on_acl_tokens_loaded(&frontend->tokens, ERR_OK);
     } else {
-        token_cache_catch_up(frontend->edge, &frontend->tokens);
+        token_cache_catch_up_with_leader(frontend->edge, &frontend->tokens);
     }
     signal_waiting_thread(frontend);
 }

@@ -52,7 +52,7 @@ struct syslog {
     size_t zone_len;
     struct node_edge *edge;
     struct loop *loop;
-    struct token_cache_wait tokens;
+    struct token_cache_catch_up_wait tokens;
     struct udp_socket udp;
     bool has_udp;
     /* the kernel's count of dropped datagrams, as last added to the metrics */

@@ -40,7 +40,7 @@ static void on_certificate_name(void *self, enum tls_name kind, struct bytes nam
     if (found->table == NULL && found->user == NULL && name.len > 0) {
         found->user = find_user_by_name(edge->users, name, false);
     } else if (found->table != NULL && found->holder == NULL && name.len <= ACCESS_NAME_MAX) {
-        token_cache_hash_name(name, hash);
+        token_cache_hash_certificate_name(name, hash);
         found->holder = access_by_secret(found->table, hash, clk_cluster_ms());
     }
 }
@@ -228,7 +228,7 @@ void nats_login_end(struct nats_conn *conn, bool is_admitted)
     }
 }
 
-static void on_login_tokens_refreshed(struct token_cache_wait *wait, enum err err)
+static void on_login_tokens_refreshed(struct token_cache_catch_up_wait *wait, enum err err)
 {
     struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
     bool is_admitted = conn->state == NATS_OPEN && authenticate_by_token(conn);
@@ -259,10 +259,10 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
     }
     identity->is_admitted = identity->has_token = false;
     identity->expires_ms = 0;
-    /* a leading zero byte is reserved for token_cache_hash_name */
+    /* a leading zero byte is reserved for token_cache_hash_certificate_name */
     identity->has_secret = secret.len > 0 && secret.data[0] != 0;
     if (identity->has_secret) {
-        token_cache_hash(secret, identity->secret);
+        token_cache_hash_secret(secret, identity->secret);
     }
     identity->user = users == NULL ? NULL : find_user_by_credentials(conn, credentials, &is_slow);
     identity->is_default_user = identity->user != NULL && !users->by_certificate &&
@@ -284,7 +284,7 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
     } else if (access_is_on(table)) {
         suspend_login(conn); /* another node may have just created the token */
         conn->wait.done = on_login_tokens_refreshed;
-        token_cache_catch_up(conn->edge->node, &conn->wait);
+        token_cache_catch_up_with_leader(conn->edge->node, &conn->wait);
     } else {
         nats_login_end(conn, false);
     }
@@ -348,7 +348,7 @@ void nats_reauthorize(struct nats_conn *conn)
 
 void nats_auth_free_conn_state(struct nats_conn *conn)
 {
-    token_cache_cancel(&conn->wait);
+    token_cache_cancel_wait(&conn->wait);
     nats_bcrypt_request_free(conn);
     nats_clear_reply_grants(conn);
 }

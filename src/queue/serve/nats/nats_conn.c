@@ -466,13 +466,13 @@ static void on_token_load_wait_timeout(struct loop_timer *timer)
     open_conn_and_send_info(conn);
 }
 
-static void on_tokens_loaded(struct token_cache_wait *wait, enum err err)
+static void on_tokens_loaded(struct token_cache_catch_up_wait *wait, enum err err)
 {
     struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
     if (conn->state >= NATS_LEAVING) {
         return;
     }
-    if (err != ERR_OK || token_cache_table(conn->edge->node) == NULL) {
+    if (err != ERR_OK || token_cache_acl_table(conn->edge->node) == NULL) {
         nats_conn_abort(conn, NATS_END_NO_LEADER);
     } else if (conn->is_early) {
         nats_auth_on_tokens_loaded(conn);
@@ -488,9 +488,9 @@ static void admit_client(struct nats_conn *conn)
     if (conn->is_over_limit) {
         nats_send_info(conn);
         nats_conn_close(conn, NATS_END_CLIENTS);
-    } else if (token_cache_table(edge->node) == NULL) {
+    } else if (token_cache_acl_table(edge->node) == NULL) {
         loop_timer_after(edge->loop, &conn->timer, GREET_EARLY, on_token_load_wait_timeout);
-        token_cache_catch_up(edge->node, &conn->wait);
+        token_cache_catch_up_with_leader(edge->node, &conn->wait);
     } else {
         open_conn_and_send_info(conn);
     }

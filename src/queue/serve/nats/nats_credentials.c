@@ -70,7 +70,7 @@ static bool is_cached_as_correct(struct nats_bcrypt_verifier *verifier,
                                  const struct bcrypt_attempt *attempt,
                                  uint8_t ret_digest[ACCESS_HASH_BYTES])
 {
-    token_cache_hash(bytes_of(attempt, sizeof(*attempt)), ret_digest);
+    token_cache_hash_secret(bytes_of(attempt, sizeof(*attempt)), ret_digest);
     return CRYPTO_memcmp(verifier->verified[ret_digest[0]], ret_digest, ACCESS_HASH_BYTES) == 0;
 }
 

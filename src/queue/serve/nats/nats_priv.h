@@ -198,7 +198,7 @@ struct nats_conn {
     struct nats_identity identity;
     struct nats_bcrypt_request *password; /* password waiting for a bcrypt check, or NULL */
     uint64_t info_version; /* value of edge->info_version when the last INFO was sent */
-    struct token_cache_wait wait;
+    struct token_cache_catch_up_wait wait;
 
     struct buf in; /* input received but not yet processed */
     /* total size of the first operation in `in`; 0 if its control line is incomplete */

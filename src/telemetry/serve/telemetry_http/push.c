@@ -381,7 +381,8 @@ static bool reject_spans_if_unsupported(const struct web_ask *request)
 static struct bytes sender_name_for_quota(const struct web_ask *request)
 {
     const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    const struct bytes service = token_cache_sender_of(request->frontend->web->node, key);
+    const struct bytes service =
+        token_cache_telemetry_key_service(request->frontend->web->node, key);
     return service.len > 0 ? service : web_registrar(request->http).principal;
 }
 

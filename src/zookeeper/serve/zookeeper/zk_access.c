@@ -27,7 +27,7 @@ void zk_token_shown(struct zk_conn *conn, struct bytes secret)
 {
     uint8_t hash[ACCESS_HASH_BYTES];
     if (secret.len > 0 && secret.data[0] != 0) {
-        token_cache_hash(secret, hash);
+        token_cache_hash_secret(secret, hash);
         store_token_hash(conn, hash);
     }
 }
@@ -36,7 +36,7 @@ void zk_token_named(struct zk_conn *conn, struct bytes name)
 {
     uint8_t hash[ACCESS_HASH_BYTES];
     if (name.len <= ACCESS_NAME_MAX) { /* no token has a longer name */
-        token_cache_hash_name(name, hash);
+        token_cache_hash_certificate_name(name, hash);
         store_token_hash(conn, hash);
     }
 }
