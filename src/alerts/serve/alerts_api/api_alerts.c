@@ -186,9 +186,9 @@ static void on_test_notification_done(struct web_fetch *visit, enum err err, str
                           note->text[0] != '\0' ? note->text : err_text(err));
         return;
     }
-    web_object_begin(&test->request, &out);
+    web_json_object_begin(&test->request, &out);
     json_out_field_str(&out, "format", RECEIVER_FORMATS[test->format]);
-    web_answer_object(&test->request, &out);
+    web_send_json_object(&test->request, &out);
 }
 
 void alerts_api_test_notification(const struct web_ask *request)

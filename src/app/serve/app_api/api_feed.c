@@ -204,11 +204,11 @@ static void respond_to_poll(const struct feed_poll *poll, topic_set changed)
                         (unsigned long long)poll->cursor.reported[i]);
     }
     struct json_out out;
-    web_object_begin(&poll->request, &out);
+    web_json_object_begin(&poll->request, &out);
     json_out_field_str(&out, "cursor", cursor);
     write_topics(&out, "changed", changed);
     write_topics(&out, "denied", poll->requested & ~poll->wait.wanted);
-    web_answer_object(&poll->request, &out);
+    web_send_json_object(&poll->request, &out);
 }
 
 static void reject_too_many_pollers(const struct feed_poll *poll, enum err err)

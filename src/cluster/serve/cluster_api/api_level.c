@@ -30,9 +30,9 @@ static void respond_feature_level(const struct web_ask *request)
     const struct node_status *status = get_node_status(request);
     struct json_out out;
     if (status != NULL) {
-        web_object_begin(request, &out);
+        web_json_object_begin(request, &out);
         api_write_level(&out, request->frontend->web->node, status);
-        web_answer_object(request, &out);
+        web_send_json_object(request, &out);
     }
 }
 

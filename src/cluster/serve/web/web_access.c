@@ -83,7 +83,7 @@ struct bytes web_presented_token(const struct http_request *request, bool in_que
     return secret.len > 0 ? secret : authorization_value(request, BYTES_LITERAL("Bearer "));
 }
 
-struct bytes web_token_secret(const struct http_request *request)
+struct bytes web_request_token_secret(const struct http_request *request)
 {
     const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
     struct bytes secret = web_presented_token(request, !web->config.passwords);
@@ -100,7 +100,7 @@ static bool default_token_applies(const struct token_cache_consul_agent_settings
            !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/flotilla/")) &&
            !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/fleet/")) &&
            (tls == NULL ? local->has_http : tls_key_id(tls) == NULL) &&
-           web_token_secret(request).len == 0 &&
+           web_request_token_secret(request).len == 0 &&
            http_request_header(request, BYTES_LITERAL(WEB_BY_AGENT)).len == 0;
 }
 
@@ -130,7 +130,7 @@ static const struct access_holder *find_caller_without_secret(const struct acces
 static const struct access_holder *find_caller(const struct access_table *table,
                                                const struct http_request *request, clk_ms now_ms)
 {
-    struct bytes secret = web_token_secret(request);
+    struct bytes secret = web_request_token_secret(request);
     uint8_t hash[ACCESS_HASH_BYTES];
     if (secret.len == 0 || bytes_eq_str(secret, "anonymous")) {
         return find_caller_without_secret(table, request, now_ms);
@@ -181,7 +181,8 @@ bool web_may(const struct web_ask *request, enum access_resource resource, enum 
              struct bytes name)
 {
     if (!requires_tokens(request->frontend->web)) {
-        return resource != ACCESS_FLEET || need < ACCESS_WRITE || web_is_owner(request);
+        return resource != ACCESS_FLEET || need < ACCESS_WRITE ||
+               web_has_node_key_or_cluster_secret(request);
     }
     const struct access_holder *who = web_caller(request->http);
     return (who != NULL && access_may(who, resource, need, name)) ||
@@ -199,13 +200,13 @@ bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource
            web_has_offsite_token(request->http);
 }
 
-bool web_challenge_password(const struct web_ask *request)
+bool web_send_basic_auth_challenge(const struct web_ask *request)
 {
     const struct web *web = request->frontend->web;
     const struct access_holder *who = web_caller(request->http);
     if (!web->config.passwords || who == NULL ||
         who != access_anonymous_token(token_cache_table_nowait(web->edge)) ||
-        web_token_secret(request->http).len > 0) {
+        web_request_token_secret(request->http).len > 0) {
         return false;
     }
     web_refuse_status(request->frontend, request->http, 401, "password_needed",
@@ -224,7 +225,7 @@ static void deny_permission(const struct web_ask *request, enum access_resource 
                           ", or with a token that has fleet = write");
         return;
     }
-    if (web_challenge_password(request)) {
+    if (web_send_basic_auth_challenge(request)) {
         return;
     }
     const struct access_holder *who = web_caller(request->http);
@@ -258,7 +259,7 @@ bool web_refuse_access_below(const struct web_ask *request, enum access_resource
 
 /* ---- the permission that a route requires ---------------------------------------------------- */
 
-static bool refuse_by_route(const struct web_ask *request)
+static bool reject_if_route_not_permitted(const struct web_ask *request)
 {
     const struct web_route *route = request->route;
     bool reads =
@@ -282,7 +283,7 @@ static bool refuse_by_route(const struct web_ask *request)
 
 /* A request that waits until this edge thread has caught up with the leader. Allocated by
  * web_op_new. */
-struct catch_up_request {
+struct request_awaiting_acl_sync {
     struct web_op op; /* must be the first member */
     struct token_cache_catch_up_wait wait;
     struct web_ask request;
@@ -290,12 +291,13 @@ struct catch_up_request {
 
 static void cancel_catch_up(struct web_op *op)
 {
-    token_cache_cancel_wait(&CONTAINER_OF(op, struct catch_up_request, op)->wait);
+    token_cache_cancel_wait(&CONTAINER_OF(op, struct request_awaiting_acl_sync, op)->wait);
 }
 
 static void on_caught_up(struct token_cache_catch_up_wait *wait, enum err err)
 {
-    struct catch_up_request *waiting = CONTAINER_OF(wait, struct catch_up_request, wait);
+    struct request_awaiting_acl_sync *waiting =
+        CONTAINER_OF(wait, struct request_awaiting_acl_sync, wait);
     struct web_ask request = waiting->request;
     request.caught_up = true;
     web_op_end(&waiting->op);
@@ -308,7 +310,7 @@ static void on_caught_up(struct token_cache_catch_up_wait *wait, enum err err)
 
 void web_catch_up(const struct web_ask *request)
 {
-    struct catch_up_request *waiting =
+    struct request_awaiting_acl_sync *waiting =
         web_op_new(request->frontend, request->http, sizeof(*waiting));
     if (waiting == NULL) {
         return;
@@ -321,7 +323,7 @@ void web_catch_up(const struct web_ask *request)
     token_cache_catch_up_with_leader(request->frontend->web->edge, &waiting->wait);
 }
 
-static void flag_certificate_name(void *self, enum tls_name kind, struct bytes name)
+static void set_has_certificate_flag(void *self, enum tls_name kind, struct bytes name)
 {
     (void)kind;
     (void)name;
@@ -341,7 +343,7 @@ static bool is_unauthenticated_remote(const struct web_ask *request)
         return false;
     }
     if (tls != NULL) {
-        tls_names(tls, flag_certificate_name, &has_certificate);
+        tls_names(tls, set_has_certificate_flag, &has_certificate);
     }
     if (has_certificate || (tls != NULL && tls_key_id(tls) != NULL)) {
         return false;
@@ -383,7 +385,7 @@ bool web_refuse_anew(const struct web_ask *request)
         refuse_unknown_token(request);
         return true;
     }
-    return refuse_by_route(request);
+    return reject_if_route_not_permitted(request);
 }
 
 static bool has_any_permission(const struct access_holder *who)
@@ -429,7 +431,7 @@ static void run_handler(const struct web_ask *request)
 }
 
 /* True if a deployed service of this node sends telemetry with its sender key. */
-static bool has_valid_sender_key(const struct web_ask *request)
+static bool has_valid_telemetry_key(const struct web_ask *request)
 {
     if (request->route->resource != ACCESS_LOGS_INTAKE) {
         return false;
@@ -445,14 +447,14 @@ void web_admit(const struct web_ask *request)
     if (request->frontend->refuses != NULL && request->frontend->refuses(request)) {
         return;
     }
-    if (has_valid_sender_key(request)) {
+    if (has_valid_telemetry_key(request)) {
         run_handler(request);
         return;
     }
     if (table != NULL && (!access_is_on(table) ||
                           (is_open && token_cache_unmet(request->frontend->web->edge) != NULL))) {
         if (!web_refuse_remote_caller(request) &&
-            (request->route->resource != ACCESS_FLEET || !refuse_by_route(request))) {
+            (request->route->resource != ACCESS_FLEET || !reject_if_route_not_permitted(request))) {
             run_handler(request);
         }
     } else if (is_open && (table != NULL || !is_unauthenticated_remote(request))) {
@@ -465,7 +467,7 @@ void web_admit(const struct web_ask *request)
         } else {
             refuse_unknown_token(request);
         }
-    } else if (!refuse_by_route(request)) {
+    } else if (!reject_if_route_not_permitted(request)) {
         run_handler(request);
     }
 }

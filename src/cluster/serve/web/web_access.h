@@ -51,7 +51,7 @@ bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource
                              enum access_level need, struct bytes prefix);
 /* Responds with a 401 challenge and returns true if the port accepts passwords and the caller
  * presented no credentials. Some clients send their password only after a challenge. */
-bool web_challenge_password(const struct web_ask *request);
+bool web_send_basic_auth_challenge(const struct web_ask *request);
 /* Checks a permission like web_may. If the caller lacks it, rejects the request with a message that
  * names the permission, and returns true. */
 bool web_refuse_access(const struct web_ask *request, enum access_resource resource,
@@ -70,10 +70,10 @@ bool web_refuse_remote_caller(const struct web_ask *request);
 const struct access_holder *web_caller(const struct http_request *request);
 /* Returns the token secret as the client sent it, or an empty slice if there is none. The result is
  * borrowed from the request. */
-struct bytes web_token_secret(const struct http_request *request);
+struct bytes web_request_token_secret(const struct http_request *request);
 
-/* Like web_token_secret, but ignores Basic passwords and also works on ports that have no struct
- * web. Accepts ?token= only if `in_query` is true. */
+/* Like web_request_token_secret, but ignores Basic passwords and also works on ports that have no
+ * struct web. Accepts ?token= only if `in_query` is true. */
 struct bytes web_presented_token(const struct http_request *request, bool in_query);
 
 #endif

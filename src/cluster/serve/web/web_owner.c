@@ -6,16 +6,16 @@
 #include "token_cache/token_cache_offsite.h"
 #include "web/web_access.h"
 
-struct deployment_check {
+struct ever_deployed_read {
     struct node_reading reading;
     const struct machine_table *machine;
     enum err err; /* ERR_EXISTS if a service was ever deployed; ERR_OK if not */
 };
 
-static void on_deployment_check(struct node_reading *reading, enum err err,
-                                const struct node_snapshot *snapshot)
+static void on_ever_deployed_read(struct node_reading *reading, enum err err,
+                                  const struct node_snapshot *snapshot)
 {
-    struct deployment_check *use = CONTAINER_OF(reading, struct deployment_check, reading);
+    struct ever_deployed_read *use = CONTAINER_OF(reading, struct ever_deployed_read, reading);
     bool has_fleet = false;
     if (err == ERR_OK) {
         err = admit_has_ever_deployed(use->machine, snapshot->txn, &has_fleet);
@@ -28,9 +28,9 @@ static void on_deployment_check(struct node_reading *reading, enum err err,
 static enum err check_ever_deployed(const struct web_ask *request)
 {
     const struct node_call call = web_call(request->http);
-    struct deployment_check use = {.reading.done = on_deployment_check,
-                                   .machine = node_config(request->frontend->web->node)->machine,
-                                   .err = ERR_UNKNOWN};
+    struct ever_deployed_read use = {.reading.done = on_ever_deployed_read,
+                                     .machine = node_config(request->frontend->web->node)->machine,
+                                     .err = ERR_UNKNOWN};
     TRY(node_read(request->frontend->web->edge, &call, NODE_STALE, &use.reading));
     return use.err;
 }
@@ -58,7 +58,7 @@ static bool has_node_key(const struct web_ask *request)
            web_has_offsite_token(request->http);
 }
 
-bool web_is_owner(const struct web_ask *request)
+bool web_has_node_key_or_cluster_secret(const struct web_ask *request)
 {
     return has_node_key(request) || web_has_cluster_secret(request);
 }
@@ -77,12 +77,14 @@ bool web_is_backup_with_node_key(const struct web_ask *request)
 
 enum admit_who web_admitted_as(const struct web_ask *request)
 {
-    return web_asks(request) ? ADMIT_TOKEN : web_is_owner(request) ? ADMIT_OWNER : ADMIT_STRANGER;
+    return web_asks(request)                             ? ADMIT_TOKEN
+           : web_has_node_key_or_cluster_secret(request) ? ADMIT_OWNER
+                                                         : ADMIT_STRANGER;
 }
 
 bool web_may_bring_services(const struct web_ask *request)
 {
-    return web_is_owner(request) ||
+    return web_has_node_key_or_cluster_secret(request) ||
            (web_asks(request) && check_ever_deployed(request) == ERR_EXISTS);
 }
 

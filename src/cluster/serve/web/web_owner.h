@@ -24,7 +24,7 @@ bool web_has_cluster_secret(const struct web_ask *request);
 /* True if the request has this node's token for scheduled backups and restores, which has every
  * permission and includes the rights of the node's key (token_cache_offsite.h). */
 bool web_has_offsite_token(const struct http_request *request);
-bool web_is_owner(const struct web_ask *request);
+bool web_has_node_key_or_cluster_secret(const struct web_ask *request);
 /* True if the request downloads a backup and presents this node's key. Such a caller can read the
  * node's files anyway, so it needs no token. */
 bool web_is_backup_with_node_key(const struct web_ask *request);

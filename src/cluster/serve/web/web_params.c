@@ -3,8 +3,8 @@
 
 #include "text/text.h"
 
-bool web_params_text(const struct web_ask *request, const char *name, size_t max,
-                     struct bytes *value)
+bool web_params_parse_text(const struct web_ask *request, const char *name, size_t max,
+                           struct bytes *value)
 {
     if (http_query_has(request->http->query, name) && !web_param(request, name, value)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
@@ -19,8 +19,8 @@ bool web_params_text(const struct web_ask *request, const char *name, size_t max
     return true;
 }
 
-bool web_params_count(const struct web_ask *request, const char *name, uint64_t max,
-                      uint64_t *value)
+bool web_params_parse_number(const struct web_ask *request, const char *name, uint64_t max,
+                             uint64_t *value)
 {
     struct bytes text;
     if (http_query_has(request->http->query, name) &&

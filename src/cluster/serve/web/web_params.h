@@ -9,11 +9,11 @@
 
 /* Gets a decoded text parameter of at most `max` bytes, borrowed from the request. Returns false if
  * it has rejected the request. */
-bool web_params_text(const struct web_ask *request, const char *name, size_t max,
-                     struct bytes *value);
+bool web_params_parse_text(const struct web_ask *request, const char *name, size_t max,
+                           struct bytes *value);
 /* Gets an integer parameter in the range 1 to `max`. Returns false if it has rejected the
  * request. */
-bool web_params_count(const struct web_ask *request, const char *name, uint64_t max,
-                      uint64_t *value);
+bool web_params_parse_number(const struct web_ask *request, const char *name, uint64_t max,
+                             uint64_t *value);
 
 #endif

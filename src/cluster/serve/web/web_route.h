@@ -85,14 +85,14 @@ void web_answer_json(const struct web_ask *ask, const struct json_out *out,
 void web_json_begin(const struct web_ask *ask, struct json_out *ret_out);
 
 /* Calls web_json_begin and opens the top-level object. */
-static inline void web_object_begin(const struct web_ask *request, struct json_out *ret_out)
+static inline void web_json_object_begin(const struct web_ask *request, struct json_out *ret_out)
 {
     web_json_begin(request, ret_out);
     json_out_object(ret_out);
 }
 
 /* Closes the top-level object and sends it with web_answer_json, without extra headers. */
-static inline void web_answer_object(const struct web_ask *request, struct json_out *out)
+static inline void web_send_json_object(const struct web_ask *request, struct json_out *out)
 {
     json_out_object_end(out);
     web_answer_json(request, out, NULL, 0);

@@ -18,7 +18,8 @@ static bool has_time_budget(struct web *web)
     return now < web->turn_until;
 }
 
-static enum err run_slice_parts(struct web_slice *slice, const struct node_snapshot *snapshot)
+static enum err run_slice_until_time_is_up(struct web_slice *slice,
+                                           const struct node_snapshot *snapshot)
 {
     enum err err = ERR_INCOMPLETE;
     do {
@@ -63,7 +64,7 @@ static void run_ready_slices(struct loop_timer *timer)
     bool more = true;
     while (more && !list_empty(&web->slices)) { /* slices may have been cancelled meanwhile */
         struct web_slice *slice = CONTAINER_OF(web->slices.next, struct web_slice, link);
-        enum err err = run_slice_parts(slice, node_held_snapshot(slice->held));
+        enum err err = run_slice_until_time_is_up(slice, node_held_snapshot(slice->held));
         if (err != ERR_INCOMPLETE) {
             finish_slice(slice, err);
         } else if (list_linked(&slice->link)) {
@@ -85,7 +86,7 @@ enum err web_slice_start(struct web *web, struct web_slice *slice,
     slice->web = web;
     list_init(&slice->link);
     list_push_back(&web->slices, &slice->link);
-    enum err err = run_slice_parts(slice, snapshot);
+    enum err err = run_slice_until_time_is_up(slice, snapshot);
     if (err == ERR_INCOMPLETE) {
         err = web->long_count == LONG_MAX ? ERR_FULL : node_hold(web->edge, snapshot, &slice->held);
         if (err == ERR_OK) {

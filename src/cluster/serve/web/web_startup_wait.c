@@ -5,7 +5,7 @@
 #define POLL_INTERVAL CLK_MS(5)
 #define HOLD_TIMEOUT  CLK_S(10)
 
-struct held_request {
+struct write_held_during_startup {
     struct web_op op;
     struct loop_timer timer;
     clk_ns until;
@@ -13,13 +13,14 @@ struct held_request {
 
 static void cancel_held_request(struct web_op *op)
 {
-    struct held_request *held = CONTAINER_OF(op, struct held_request, op);
+    struct write_held_during_startup *held = CONTAINER_OF(op, struct write_held_during_startup, op);
     loop_timer_cancel(op->frontend->web->loop, &held->timer);
 }
 
 static void poll_startup_wait(struct loop_timer *timer)
 {
-    struct held_request *held = CONTAINER_OF(timer, struct held_request, timer);
+    struct write_held_during_startup *held =
+        CONTAINER_OF(timer, struct write_held_during_startup, timer);
     struct web_frontend *frontend = held->op.frontend;
     struct http_request *request = held->op.request;
     clk_ns now = loop_now(frontend->web->loop);
@@ -48,7 +49,7 @@ bool web_hold_young(struct web_frontend *frontend, struct http_request *request)
     if (!node_is_young(web->node) || is_read_only_method(request) || request->in_pieces) {
         return false;
     }
-    struct held_request *held = web_op_new(frontend, request, sizeof(*held));
+    struct write_held_during_startup *held = web_op_new(frontend, request, sizeof(*held));
     if (held != NULL) {
         held->op.cancel = cancel_held_request;
         held->op.for_client_only = true;

@@ -68,9 +68,9 @@ static void finish_transfer(struct leader_transfer_op *lead, enum err err)
         return;
     }
     struct json_out out;
-    web_object_begin(&request, &out);
+    web_json_object_begin(&request, &out);
     json_out_field_bool(&out, lead->word, true);
-    web_answer_object(&request, &out);
+    web_send_json_object(&request, &out);
 }
 
 static void on_transfer_started(struct node_transfer *transfer, enum err err)

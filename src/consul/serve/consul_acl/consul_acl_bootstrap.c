@@ -117,7 +117,7 @@ static enum admit_who classify_bootstrap_caller(const struct web_ask *request)
     if (demand != NULL && demand->has_first) {
         return ADMIT_TOKEN;
     }
-    return web_is_owner(request) ? ADMIT_OWNER : ADMIT_STRANGER;
+    return web_has_node_key_or_cluster_secret(request) ? ADMIT_OWNER : ADMIT_STRANGER;
 }
 
 void consul_acl_bootstrap(const struct web_ask *request)

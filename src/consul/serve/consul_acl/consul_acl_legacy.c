@@ -152,7 +152,7 @@ static enum err write_legacy_row(void *context, const struct access_object *toke
         bool is_own = who != NULL && access_id_eq(&who->id, &token->id);
         write_legacy_token(rows->view->out, &found,
                            is_anonymous ? BYTES_LITERAL("anonymous")
-                           : is_own     ? web_token_secret(request)
+                           : is_own     ? web_request_token_secret(request)
                                         : BYTES_LITERAL("<hidden>"));
     }
     return err;
@@ -222,9 +222,9 @@ static void respond_with_secret(struct web_write *write, const struct node_resul
     struct json_out out;
     (void)result;
     log_legacy_change(call, call->exists ? "token_updated" : "token_created");
-    web_object_begin(&call->request, &out);
+    web_json_object_begin(&call->request, &out);
     json_out_field_bytes(&out, "ID", call->wanted.secret);
-    web_answer_object(&call->request, &out);
+    web_send_json_object(&call->request, &out);
 }
 
 static void put_legacy_token(struct web_write *write, const struct node_result *result)

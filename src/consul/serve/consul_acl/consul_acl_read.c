@@ -127,7 +127,7 @@ void consul_acl_self(const struct web_ask *request)
         struct bytes id = bytes_of_str(who->text);
         const uint8_t *copy = arena_dup(request->http->arena, id);
         read->ask.rest = bytes_of(copy, copy == NULL ? 0 : id.len);
-        read->secret = web_token_secret(request->http);
+        read->secret = web_request_token_secret(request->http);
         read->acl_kind = ACCESS_TOKEN;
         read->render = render_acl_object;
         read->missing = "ACL not found: there is no token ";

@@ -71,12 +71,12 @@ void consul_acl_templates(const struct web_ask *request)
     if (consul_acl_is_off(request)) {
         return;
     }
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     for (size_t i = ACCESS_TEMPLATE_SERVICE; i < ACCESS_TEMPLATES_END; i++) {
         json_out_key(&out, access_template_info((enum access_template)i)->name);
         write_template(&out, (enum access_template)i);
     }
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 void consul_acl_template(const struct web_ask *request)
@@ -98,14 +98,14 @@ static void respond_with_preview(const struct web_ask *request, enum access_temp
     char id[17];
     text_hex64(hash_bytes((struct hash_seed){template, 0}, name), id);
     (void)err_note_set(&title, ERR_OK, "synthetic-policy-%s", id);
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_field_str(&out, "ID", id);
     json_out_field_str(&out, "Name", title.text);
     json_out_field_str(&out, "Description", access_template_info(template)->description);
     write_template_rules(&out, "Rules", template, name);
     json_out_field_u64(&out, "CreateIndex", 0);
     json_out_field_u64(&out, "ModifyIndex", 0);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 void consul_acl_template_preview(const struct web_ask *request)

@@ -201,8 +201,8 @@ static enum err find_named_instance(void *context, struct table_txn *txn)
 static uint32_t resolve_named_instance(const struct web_ask *request, struct bytes id)
 {
     struct named_instance named = {.id = id};
-    if (!web_params_text(request, "service", SIZE_MAX, &named.service) ||
-        !web_params_text(request, "node", SIZE_MAX, &named.node) ||
+    if (!web_params_parse_text(request, "service", SIZE_MAX, &named.service) ||
+        !web_params_parse_text(request, "node", SIZE_MAX, &named.node) ||
         web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, named.service)) {
         return 0;
     }
@@ -231,7 +231,7 @@ static enum err find_named_node(void *context, struct table_txn *txn)
 static uint32_t node_by_name(const struct web_ask *request)
 {
     struct named_instance named = {.number = 0};
-    if (!web_params_text(request, "node", SIZE_MAX, &named.node)) {
+    if (!web_params_parse_text(request, "node", SIZE_MAX, &named.node)) {
         return 0;
     }
     enum err err = node_peek(request->frontend->web->edge, CATALOG_GROUP, find_named_node, &named);

@@ -492,9 +492,9 @@ static void on_session_created(struct web_write *write, const struct node_result
     char id[ACCESS_ID_TEXT];
     struct json_out out;
     access_id_text(&op->id, id);
-    web_object_begin(&op->request, &out);
+    web_json_object_begin(&op->request, &out);
     json_out_field_str(&out, "ID", id);
-    web_answer_object(&op->request, &out);
+    web_send_json_object(&op->request, &out);
 }
 
 static void propose_session(struct session_op *op, struct lock_session *session)

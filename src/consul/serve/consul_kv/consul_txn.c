@@ -125,7 +125,7 @@ static void send_txn_response(const struct web_ask *web_request, struct bytes re
     char contact[TEXT_U64_MAX];
     struct http_field fields[2];
     enum err err = ERR_OK;
-    web_object_begin(web_request, &answer.out);
+    web_json_object_begin(web_request, &answer.out);
     json_out_key(&answer.out, "Results");
     if (failed) {
         write_errors(&answer);

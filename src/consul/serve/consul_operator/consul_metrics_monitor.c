@@ -173,7 +173,7 @@ static void respond_with_json_metrics(const struct web_ask *request, struct byte
     char stamp[64];
     text_utc(loop_wall_ms(request->frontend->web->loop), now);
     (void)snprintf(stamp, sizeof(stamp), "%.10s %.8s +0000 UTC", now, now + 11);
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_field_str(&out, "Timestamp", stamp);
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
         json_out_field_array(&out, lists[i][0]);
@@ -185,7 +185,7 @@ static void respond_with_json_metrics(const struct web_ask *request, struct byte
         }
         json_out_array_end(&out);
     }
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 static bool accepts_media_type(const struct web_ask *request, const char *type)
@@ -353,7 +353,7 @@ void consul_agent_host(const struct web_ask *request)
     struct json_out out;
     clk_ms now_ms = loop_wall_ms(request->frontend->web->loop);
     process_machine_resources(consul_cfg(request)->data_dir, &machine);
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_field_object(&out, "Memory");
     write_usage_fields(&out, machine.memory_bytes, machine.memory_free_bytes,
                        machine.memory_bytes - machine.memory_available_bytes);
@@ -385,5 +385,5 @@ void consul_agent_host(const struct web_ask *request)
     json_out_field_u64(&out, "CollectionTime", now_ms * 1000 * 1000);
     json_out_key(&out, "Errors");
     json_out_null(&out);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }

@@ -128,7 +128,7 @@ static void respond_raft_configuration(const struct web_ask *request,
                                        const struct raft_servers *servers)
 {
     struct json_out out;
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_field_array(&out, "Servers");
     for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
@@ -145,7 +145,7 @@ static void respond_raft_configuration(const struct web_ask *request,
     }
     json_out_array_end(&out);
     json_out_field_u64(&out, "Index", servers->status.meta.config_index);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 void consul_raft_configuration(const struct web_ask *request)
@@ -392,7 +392,7 @@ static void write_server_health(struct json_out *out, const struct node_status *
 static void begin_autopilot_response(const struct web_ask *request,
                                      const struct raft_servers *servers, struct json_out *out)
 {
-    web_object_begin(request, out);
+    web_json_object_begin(request, out);
     json_out_field_bool(out, "Healthy", servers->autopilot.is_healthy);
     json_out_field_u64(out, "FailureTolerance", servers->autopilot.failure_tolerance);
     json_out_key(out, "Servers");
@@ -455,7 +455,7 @@ static void respond_autopilot_state(const struct web_ask *request,
         }
     }
     json_out_array_end(&out);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 void consul_autopilot_state(const struct web_ask *request)

@@ -214,7 +214,7 @@ static void respond_to_explain(struct web_read *web_read, const struct node_snap
         return;
     }
     consul_headers_make(&read->headers, read, snapshot, snapshot->index);
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_key(&out, "Query");
     write_query(&out, &query);
     write_query_meta(&out, read, snapshot);

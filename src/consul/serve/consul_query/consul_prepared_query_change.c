@@ -240,9 +240,9 @@ static void on_query_changed(struct web_write *write, const struct node_result *
         return;
     }
     access_id_text(&change->id, id);
-    web_object_begin(&change->request, &out);
+    web_json_object_begin(&change->request, &out);
     json_out_field_str(&out, "ID", id);
-    web_answer_object(&change->request, &out);
+    web_send_json_object(&change->request, &out);
 }
 
 static bool refuse_query_write(const struct web_ask *request, const struct prepared_query *query)

@@ -37,7 +37,7 @@ static enum err write_responses(void *self, struct table_txn *txn)
 {
     const struct replication_batch *batch = self;
     struct json_out out;
-    web_object_begin(&batch->request, &out);
+    web_json_object_begin(&batch->request, &out);
     json_out_field_array(&out, "responseList");
     for (size_t i = 0; i < batch->count; i++) {
         const struct eureka_change *change = &batch->items[i].change;
@@ -214,7 +214,7 @@ void eureka_handle_batch(const struct web_ask *request)
     struct bytes body;
     json_t *tree = NULL;
     if ((!web_allows_whole_prefix(request, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0)) &&
-         web_challenge_password(request)) ||
+         web_send_basic_auth_challenge(request)) ||
         !eureka_request_body(request, &body)) {
         return;
     }

@@ -604,7 +604,7 @@ void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind rea
     /* Request a password rather than send a filtered list: a client that authenticates only after a
      * challenge would take the partial list for the complete list. */
     if (app.len > 0 ? web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, app)
-                    : !may_all && web_challenge_password(request)) {
+                    : !may_all && web_send_basic_auth_challenge(request)) {
         return;
     }
     struct read_request *reader = web_op_new(request->frontend, request->http, sizeof(*reader));

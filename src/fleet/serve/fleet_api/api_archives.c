@@ -139,7 +139,7 @@ void api_archive_download(const struct web_ask *request)
     struct bytes text;
     uint64_t offset = 0;
     /* Without ACLs any client may download the state, but not the code of the services. */
-    if (!web_asks(request) && !web_is_owner(request)) {
+    if (!web_asks(request) && !web_has_node_key_or_cluster_secret(request)) {
         web_refuse_status(request->frontend, request->http, 403, "may_not_deploy",
                           "only the cluster's owner may back up release archives: " WEB_AS_OWNER);
     } else if (!artifact_name_parse(request->rest, &hash)) {

@@ -51,9 +51,9 @@ static void on_artifact_stored(struct artifact_sync_replicated_put *put, enum er
         web_refuse(upload->op.frontend, upload->op.request, err, "%s", text);
         return;
     }
-    web_object_begin(&upload->request, &out);
+    web_json_object_begin(&upload->request, &out);
     json_out_field_bytes(&out, "artifact", upload->request.rest);
-    web_answer_object(&upload->request, &out);
+    web_send_json_object(&upload->request, &out);
 }
 
 static void cancel_artifact_upload(struct web_op *op)
@@ -153,11 +153,11 @@ static void respond_with_frame_index(struct api_look *read_job)
                        : err_text(read_job->err));
         return;
     }
-    web_object_begin(&read_job->ask, &out);
+    web_json_object_begin(&read_job->ask, &out);
     json_out_field_str(&out, "artifact", artifact_format_name(&self->hash, name));
     json_out_field_base64(&out, "frames", buf_bytes(&self->entries));
     free_frame_index(read_job);
-    web_answer_object(&read_job->ask, &out);
+    web_send_json_object(&read_job->ask, &out);
 }
 
 void api_artifact_get_patch_base_index(const struct web_ask *request)

@@ -195,7 +195,7 @@ void api_fleet_create_and_locate_key(const struct web_ask *request)
         return;
     }
     struct json_out out;
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_field_str(&out, "directory", directory);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }

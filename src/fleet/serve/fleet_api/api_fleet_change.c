@@ -48,14 +48,14 @@ static void respond_to_fleet_write(struct web_write *write, const struct node_re
     const struct fleet_write_request *self = CONTAINER_OF(write, struct fleet_write_request, write);
     const struct web_ask request = {.frontend = write->op.frontend, .http = write->op.request};
     struct json_out out;
-    web_object_begin(&request, &out);
+    web_json_object_begin(&request, &out);
     json_out_field_u64(&out, "index", result->index);
     json_out_field_bytes(&out, "service", self->name);
     if (self->result_field != NULL) {
         json_out_field_u64(&out, self->result_field, result->verdict.value);
         json_out_field_bool(&out, "new", result->verdict.value != self->before);
     }
-    web_answer_object(&request, &out);
+    web_send_json_object(&request, &out);
 }
 
 /* ---- deploy ---------------------------------------------------------------------------------- */
@@ -192,11 +192,11 @@ static void respond_to_dry_run(const struct deploy_request *self)
 {
     const struct web_ask *request = &self->job.ask;
     struct json_out out;
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_field_bytes(&out, "service", self->manifest.name);
     json_out_key(&out, "file");
     out.err = manifest_show(&self->manifest, &out);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 static enum err find_registered_service(void *context, struct table_txn *txn)

@@ -139,7 +139,7 @@ static void begin_secret_response(struct secret_set_request *set)
     }
     set->is_set = true;
     set->tries = 0;
-    web_object_begin(&set->request, &set->out);
+    web_json_object_begin(&set->request, &set->out);
     json_out_field_bytes(&set->out, "path", set->request.rest);
     json_out_field_u64(&set->out, "version", set->version);
     json_out_field_bool(&set->out, "changed", set->is_new);
@@ -262,7 +262,7 @@ static void on_secret_read(struct node_reading *reading, enum err err,
     if (err == ERR_OK) {
         web_op_end(&set->op);
         json_out_array_end(&set->out);
-        web_answer_object(&set->request, &set->out);
+        web_send_json_object(&set->request, &set->out);
     } else if (err == ERR_DENIED) {
         reject_secret_request(set, ERR_CONFLICT, SECRET_MANAGER_KEYLESS);
     } else if (err != ERR_INCOMPLETE) {

@@ -79,9 +79,9 @@ static void finish_tunnel_request(struct forwarded_tunnel_request *own, enum err
     if (err != ERR_OK) {
         web_refuse(own->op.frontend, own->op.request, err, "%.*s", BYTES_PRINT(body));
     } else if (own->verb == TUNNEL_OPEN) {
-        web_object_begin(&own->request, &out);
+        web_json_object_begin(&own->request, &out);
         json_out_field_u64(&out, "tunnel", own->id);
-        web_answer_object(&own->request, &out);
+        web_send_json_object(&own->request, &out);
     } else {
         const struct http_answer answer = {
             .status = 200, .content_type = BYTES_LITERAL("application/octet-stream"), .body = body};

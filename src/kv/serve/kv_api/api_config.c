@@ -60,7 +60,7 @@ struct config_write {
 
 static void send_response(struct api_config_task *task)
 {
-    web_answer_object(&task->base.ask, &task->out);
+    web_send_json_object(&task->base.ask, &task->out);
 }
 
 static void on_config_written(struct web_write *write, const struct node_result *result)
@@ -113,7 +113,7 @@ struct api_config_task *api_config_task_new(const struct web_ask *request,
     task->base.done = free_task_command;
     task->base.lasts = !reads;
     buf_init(&task->command, SHARED_CONFIG_COMMAND_MAX);
-    web_object_begin(request, &task->out);
+    web_json_object_begin(request, &task->out);
     return task;
 }
 

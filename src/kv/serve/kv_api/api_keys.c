@@ -108,9 +108,9 @@ void api_keys(const struct web_ask *request)
     struct bytes prefix = {NULL, 0};
     struct bytes from = {NULL, 0};
     uint64_t limit = KEYS_LISTED_DEFAULT;
-    if (!web_params_text(request, "prefix", KV_KEY_MAX, &prefix) ||
-        !web_params_text(request, "from", KV_KEY_MAX, &from) ||
-        !web_params_count(request, "limit", KEYS_LISTED_MAX, &limit)) {
+    if (!web_params_parse_text(request, "prefix", KV_KEY_MAX, &prefix) ||
+        !web_params_parse_text(request, "from", KV_KEY_MAX, &from) ||
+        !web_params_parse_number(request, "limit", KEYS_LISTED_MAX, &limit)) {
         return;
     }
     struct api_read *read = api_read_new(request);

@@ -99,7 +99,7 @@ static void respond_jsz(struct js_stream_states_query *query)
     struct json_out out;
     node_status_get(edge->node_edge, status);
     web_op_end(&jsz->op);
-    web_object_begin(request, &out);
+    web_json_object_begin(request, &out);
     json_out_field_str(&out, "server_id", edge->server_id);
     js_out_time(&out, "now", CLK_MS(loop_wall_ms(edge->loop)));
     json_out_field_object(&out, "config");

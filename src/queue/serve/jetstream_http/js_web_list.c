@@ -150,7 +150,7 @@ static void respond_queue_list(struct js_stream_states_query *query)
         CONTAINER_OF(query, struct queue_list_or_info_request, query);
     struct json_out out;
     web_op_end(&queues->op);
-    web_object_begin(&queues->request, &out);
+    web_json_object_begin(&queues->request, &out);
     json_out_field_u64(&out, "total", queues->total);
     if (queues->next.len > 0) {
         json_out_field_bytes(&out, "next", queues->next);
@@ -165,7 +165,7 @@ static void respond_queue_list(struct js_stream_states_query *query)
         }
     }
     json_out_array_end(&out);
-    web_answer_object(&queues->request, &out);
+    web_send_json_object(&queues->request, &out);
 }
 
 static int compare_streams_by_name(const void *a, const void *b)
@@ -181,8 +181,8 @@ void js_web_list_streams(const struct web_ask *request)
     uint64_t limit = QUEUES_LISTED_MAX;
     if (web_refuse_access(request, ACCESS_SUBJECT, ACCESS_WRITE,
                           BYTES_LITERAL("$JS.API.STREAM.LIST")) ||
-        !web_params_text(request, "from", STREAM_NAME_MAX, &from) ||
-        !web_params_count(request, "limit", QUEUES_LISTED_MAX, &limit)) {
+        !web_params_parse_text(request, "from", STREAM_NAME_MAX, &from) ||
+        !web_params_parse_number(request, "limit", QUEUES_LISTED_MAX, &limit)) {
         return;
     }
     struct queue_list_or_info_request *queues =
@@ -225,7 +225,7 @@ static void respond_queue_info(struct js_stream_states_query *query)
                        : "the stream's data group is not responding: see flotilla groups");
         return;
     }
-    web_object_begin(&queues->request, &out);
+    web_json_object_begin(&queues->request, &out);
     out_queue_row(&out, &queues->request, stream, query->states);
     js_out_stream_info(&out, stream, state);
     if (may_show_consumers(&queues->request, stream, state)) {
@@ -234,7 +234,7 @@ static void respond_queue_info(struct js_stream_states_query *query)
                                ? BYTES_LITERAL("[]")
                                : bytes_of(query->lists.data + state->list_at, state->list_len));
     }
-    web_answer_object(&queues->request, &out);
+    web_send_json_object(&queues->request, &out);
 }
 
 void js_web_stream_info(const struct web_ask *request, struct bytes name)

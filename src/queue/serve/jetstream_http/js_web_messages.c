@@ -117,9 +117,9 @@ static void request_next_message(struct peek_or_replay_request *scan)
  * response. */
 static bool parse_scan_params(const struct web_ask *request, struct peek_or_replay_request *options)
 {
-    return web_params_count(request, "from", INT64_MAX, &options->from) &&
-           web_params_count(request, "to", INT64_MAX, &options->to) &&
-           web_params_count(request, "limit", SCAN_LIMIT_MAX, &options->remaining);
+    return web_params_parse_number(request, "from", INT64_MAX, &options->from) &&
+           web_params_parse_number(request, "to", INT64_MAX, &options->to) &&
+           web_params_parse_number(request, "limit", SCAN_LIMIT_MAX, &options->remaining);
 }
 
 /* Starts an iteration with the given parameters and opens the response's array. Returns NULL after
@@ -173,8 +173,8 @@ void js_web_peek_messages(const struct web_ask *request, struct bytes stream)
                                              .data_max = PEEKED_DATA_DEFAULT,
                                              .visit = out_peeked_message};
     if (!parse_scan_params(request, &options) ||
-        !web_params_count(request, "bytes", STREAM_MESSAGE_MAX, &options.data_max) ||
-        !web_params_text(request, "subject", STREAM_SUBJECT_MAX, &options.filter)) {
+        !web_params_parse_number(request, "bytes", STREAM_MESSAGE_MAX, &options.data_max) ||
+        !web_params_parse_text(request, "subject", STREAM_SUBJECT_MAX, &options.filter)) {
         return;
     }
     if (!subject_is_filter(options.filter)) {
@@ -243,7 +243,7 @@ void js_web_replay_dead_letters(const struct web_ask *request, struct bytes stre
     struct bytes consumer = BYTES_LITERAL(">");
     char dead[STREAM_NAME_MAX + sizeof("-dead")];
     if (!parse_scan_params(request, &options) ||
-        !web_params_text(request, "consumer", JS_NAME_MAX, &consumer)) {
+        !web_params_parse_text(request, "consumer", JS_NAME_MAX, &consumer)) {
         return;
     }
     if (options.to == 0 || (!bytes_eq_str(consumer, ">") && !stream_name_is_valid(consumer))) {
@@ -296,8 +296,8 @@ void js_web_publish(const struct web_ask *request, struct bytes name)
 {
     struct js_msg msg = {.data = request->http->body};
     struct bytes id = {NULL, 0};
-    if (!web_params_text(request, "subject", STREAM_SUBJECT_MAX, &msg.subject) ||
-        !web_params_text(request, "id", STREAM_MSG_ID_MAX, &id)) {
+    if (!web_params_parse_text(request, "subject", STREAM_SUBJECT_MAX, &msg.subject) ||
+        !web_params_parse_text(request, "id", STREAM_MSG_ID_MAX, &id)) {
         return;
     }
     if (!subject_is_literal(msg.subject)) {

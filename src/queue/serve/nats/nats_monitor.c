@@ -89,7 +89,7 @@ static void handle_routez(const struct web_ask *request)
     uint64_t count = count_and_write_routes(request, &out);
     json_out_array_end(&out);
     json_out_field_u64(&out, "num_routes", count);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 /* ---- /varz ----------------------------------------------------------------------------------- */
@@ -213,7 +213,7 @@ static void handle_varz(const struct web_ask *request)
     json_out_field_u64(&out, "remotes", routes);
     json_out_field_u64(&out, "leafnodes", 0);
     write_frontend_counts(nats, &out);
-    web_answer_object(request, &out);
+    web_send_json_object(request, &out);
 }
 
 /* ---- other endpoints ------------------------------------------------------------------------- */

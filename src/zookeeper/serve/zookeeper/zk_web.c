@@ -69,7 +69,7 @@ static bool parse_path_and_caller(const struct web_ask *request, enum access_lev
     const struct zookeeper_tree *tree =
         CONTAINER_OF(request->frontend, struct zookeeper_tree, frontend);
     struct bytes coded = http_request_header(request->http, BYTES_LITERAL("X-Flotilla-Digest"));
-    if (!web_params_text(request, "path", TREE_PATH_MAX, &caller->path)) {
+    if (!web_params_parse_text(request, "path", TREE_PATH_MAX, &caller->path)) {
         return false;
     }
     if (!tree_path_is_valid(caller->path, false)) {
@@ -219,7 +219,7 @@ static void respond_with_znode(struct web_read *read, const struct node_snapshot
     znode_read->txn = snapshot->txn;
     enum err err = tree_get(znode_read->txn, znode_read->caller.path, &node);
     if (err == ERR_OK) {
-        web_object_begin(&znode_read->request, out);
+        web_json_object_begin(&znode_read->request, out);
         json_out_field_bytes(out, "path", znode_read->caller.path);
         write_znode_stat(out, &node);
         if (tree_may(node.acl, client, TREE_READ | TREE_ADMIN)) {
@@ -246,8 +246,8 @@ static void handle_znode_read(const struct web_ask *request)
     }
     znode_read->left = CHILDREN_LISTED_DEFAULT;
     if (parse_path_and_caller(request, ACCESS_READ, &znode_read->caller) &&
-        web_params_text(request, "from", TREE_PATH_MAX, &znode_read->from) &&
-        web_params_count(request, "limit", CHILDREN_LISTED_MAX, &znode_read->left)) {
+        web_params_parse_text(request, "from", TREE_PATH_MAX, &znode_read->from) &&
+        web_params_parse_number(request, "limit", CHILDREN_LISTED_MAX, &znode_read->left)) {
         znode_read->request = *request;
         znode_read->read.consistency = web_flag(request, "stale") ? NODE_STALE : NODE_CONSISTENT;
         znode_read->read.answer = respond_with_znode;
