@@ -73,7 +73,7 @@ static void finish_transfer(struct leader_transfer_op *lead, enum err err)
     web_send_json_object(&request, &out);
 }
 
-static void on_transfer_started(struct node_transfer *transfer, enum err err)
+static void on_local_transfer_result(struct node_transfer *transfer, enum err err)
 {
     finish_transfer(CONTAINER_OF(transfer, struct leader_transfer_op, transfer), err);
 }
@@ -99,7 +99,7 @@ void web_lead(const struct web_ask *request, raft_node_id to, const char *field_
     }
     lead->op.cancel = cancel_leader_transfer;
     web_op_begin(&lead->op);
-    lead->transfer.done = on_transfer_started;
+    lead->transfer.done = on_local_transfer_result;
     lead->remote.done = on_leader_response;
     lead->to = to;
     lead->word = field_name;
