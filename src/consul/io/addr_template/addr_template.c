@@ -93,7 +93,7 @@ static bool consume_keyword(struct template_interpreter *run, const char *keywor
     return bytes_eq_str(peek_word(run), keyword) && consume_token(run, keyword);
 }
 
-static enum err close_action(struct template_interpreter *run)
+static enum err consume_closing_braces(struct template_interpreter *run)
 {
     if (consume_token(run, "-}}")) {
         skip_spaces(run);
@@ -172,19 +172,19 @@ static struct bytes consume_assignment_target(struct template_interpreter *run, 
 
 /* ---- pipelines ------------------------------------------------------------------------------- */
 
-static enum err read_pipeline(struct template_interpreter *run, struct addr_value *value);
+static enum err evaluate_pipeline(struct template_interpreter *run, struct addr_value *value);
 
 static bool is_function(struct bytes word)
 {
     return word.len > 0 && isalpha(word.data[0]);
 }
 
-static enum err read_operand(struct template_interpreter *run, struct addr_value *value)
+static enum err evaluate_operand(struct template_interpreter *run, struct addr_value *value)
 {
     *value = (struct addr_value){.kind = ADDR_TEXT, .text = BYTES_LITERAL("")};
-    TRY(addr_charge_budget(&run->env, 1));
+    TRY(addr_charge_eval_steps(&run->env, 1));
     if (consume_token(run, "(")) {
-        TRY(read_pipeline(run, value));
+        TRY(evaluate_pipeline(run, value));
         return consume_token(run, ")") ? ERR_OK : fail_expected(run, ")");
     }
     if (consume_token(run, "\"")) {
@@ -217,7 +217,8 @@ static enum err read_operand(struct template_interpreter *run, struct addr_value
 }
 
 /* Reads a function call. If `is_piped`, `*value` is passed as the last argument. */
-static enum err read_call(struct template_interpreter *run, bool is_piped, struct addr_value *value)
+static enum err evaluate_function_call(struct template_interpreter *run, bool is_piped,
+                                       struct addr_value *value)
 {
     struct addr_value args[ADDR_ARGS_MAX + 1];
     size_t count = 0;
@@ -230,26 +231,26 @@ static enum err read_call(struct template_interpreter *run, bool is_piped, struc
         if (count == ADDR_ARGS_MAX) {
             return fail_expected(run, "fewer arguments");
         }
-        TRY(read_operand(run, &args[count++]));
+        TRY(evaluate_operand(run, &args[count++]));
     }
     args[count] = *value;
     count += is_piped ? 1 : 0;
     return run->active ? addr_call_function(&run->env, name, args, count, value) : ERR_OK;
 }
 
-static enum err read_pipeline(struct template_interpreter *run, struct addr_value *value)
+static enum err evaluate_pipeline(struct template_interpreter *run, struct addr_value *value)
 {
     *value = (struct addr_value){.kind = ADDR_TEXT, .text = BYTES_LITERAL("")};
     if (++run->depth > DEPTH_MAX) {
         return ERR_FULL;
     }
     if (is_function(peek_word(run))) {
-        TRY(read_call(run, false, value));
+        TRY(evaluate_function_call(run, false, value));
     } else {
-        TRY(read_operand(run, value));
+        TRY(evaluate_operand(run, value));
     }
     while (consume_token(run, "|")) {
-        TRY(read_call(run, true, value));
+        TRY(evaluate_function_call(run, true, value));
     }
     run->depth--;
     return ERR_OK;
@@ -257,19 +258,19 @@ static enum err read_pipeline(struct template_interpreter *run, struct addr_valu
 
 /* ---- actions --------------------------------------------------------------------------------- */
 
-static enum err read_block(struct template_interpreter *run, enum block_terminator *ret_stop);
-static enum err read_control_action(struct template_interpreter *run, struct bytes keyword);
+static enum err evaluate_block(struct template_interpreter *run, enum block_terminator *ret_stop);
+static enum err evaluate_control_action(struct template_interpreter *run, struct bytes keyword);
 
 /* Reads a block with its own variables and `dot`, and evaluates the block if `is_taken`. */
-static enum err read_branch(struct template_interpreter *run, bool is_taken, struct addr_value dot,
-                            enum block_terminator *ret_stop)
+static enum err evaluate_branch(struct template_interpreter *run, bool is_taken,
+                                struct addr_value dot, enum block_terminator *ret_stop)
 {
     bool was_active = run->active;
     struct addr_value outer_dot = run->dot;
     size_t outer_count = run->variable_count;
     run->active = was_active && is_taken;
     run->dot = dot;
-    TRY(read_block(run, ret_stop));
+    TRY(evaluate_block(run, ret_stop));
     run->active = was_active;
     run->dot = outer_dot;
     run->variable_count = outer_count;
@@ -277,8 +278,9 @@ static enum err read_branch(struct template_interpreter *run, bool is_taken, str
 }
 
 /* Reads the body of a range. `index` and `item` name its variables, and may be empty. */
-static enum err read_range(struct template_interpreter *run, struct bytes index, struct bytes item,
-                           struct addr_value over, enum block_terminator *ret_stop)
+static enum err evaluate_range_loop(struct template_interpreter *run, struct bytes index,
+                                    struct bytes item, struct addr_value over,
+                                    enum block_terminator *ret_stop)
 {
     struct bytes body = run->rest;
     size_t outer_count = run->variable_count;
@@ -298,31 +300,31 @@ static enum err read_range(struct template_interpreter *run, struct bytes index,
         TRY(declare_variable(run, index, number));
         TRY(declare_variable(run, item, one));
         run->rest = body;
-        TRY(read_branch(run, i < count, one, ret_stop));
-        TRY(addr_charge_budget(&run->env, (body.len - run->rest.len) / 8));
+        TRY(evaluate_branch(run, i < count, one, ret_stop));
+        TRY(addr_charge_eval_steps(&run->env, (body.len - run->rest.len) / 8));
         run->variable_count = outer_count;
     }
     return ERR_OK;
 }
 
 /* Reads from after the word "else" to the end of the control action. */
-static enum err read_else(struct template_interpreter *run, bool is_taken,
-                          enum block_terminator *ret_stop)
+static enum err evaluate_else_branch(struct template_interpreter *run, bool is_taken,
+                                     enum block_terminator *ret_stop)
 {
     if (bytes_eq_str(peek_word(run), "if") || bytes_eq_str(peek_word(run), "with")) {
         bool was_active = run->active;
         run->active = was_active && is_taken;
-        TRY(read_control_action(run, consume_word(run)));
+        TRY(evaluate_control_action(run, consume_word(run)));
         run->active = was_active;
         *ret_stop = STOP_END;
         return ERR_OK;
     }
-    TRY(close_action(run));
-    return read_branch(run, is_taken, run->dot, ret_stop);
+    TRY(consume_closing_braces(run));
+    return evaluate_branch(run, is_taken, run->dot, ret_stop);
 }
 
 /* Reads from after the word "if", "with" or "range" to the matching {{ end }}. */
-static enum err read_control_action(struct template_interpreter *run, struct bytes keyword)
+static enum err evaluate_control_action(struct template_interpreter *run, struct bytes keyword)
 {
     bool is_range = bytes_eq_str(keyword, "range");
     struct bytes index = is_range ? consume_assignment_target(run, ",") : BYTES_LITERAL("");
@@ -331,17 +333,17 @@ static enum err read_control_action(struct template_interpreter *run, struct byt
     struct addr_value value;
     enum block_terminator stop = STOP_TEXT;
     run->depth++;
-    TRY(read_pipeline(run, &value));
-    TRY(close_action(run));
+    TRY(evaluate_pipeline(run, &value));
+    TRY(consume_closing_braces(run));
     if (is_range) {
-        TRY(read_range(run, index, name, value, &stop));
+        TRY(evaluate_range_loop(run, index, name, value, &stop));
     } else {
         TRY(declare_variable(run, name, value));
-        TRY(read_branch(run, addr_is_true(&value), bytes_eq_str(keyword, "with") ? value : run->dot,
-                        &stop));
+        TRY(evaluate_branch(run, addr_value_is_truthy(&value),
+                            bytes_eq_str(keyword, "with") ? value : run->dot, &stop));
     }
     if (stop == STOP_ELSE) {
-        TRY(read_else(run, !addr_is_true(&value), &stop));
+        TRY(evaluate_else_branch(run, !addr_value_is_truthy(&value), &stop));
     }
     run->depth--;
     run->variable_count = outer_count;
@@ -349,25 +351,25 @@ static enum err read_control_action(struct template_interpreter *run, struct byt
 }
 
 /* Reads an action other than "else" and "end", after its opening braces. */
-static enum err read_action(struct template_interpreter *run)
+static enum err evaluate_action(struct template_interpreter *run)
 {
     struct bytes word = peek_word(run);
     if (bytes_eq_str(word, "if") || bytes_eq_str(word, "with") || bytes_eq_str(word, "range")) {
-        return read_control_action(run, consume_word(run));
+        return evaluate_control_action(run, consume_word(run));
     }
     if (consume_token(run, "/*")) {
         while (run->rest.len > 0 && !consume_token(run, "*/")) {
             run->rest = bytes_from(run->rest, min_u64(run->rest.len, 1));
         }
-        return close_action(run);
+        return consume_closing_braces(run);
     }
     struct bytes declared = consume_assignment_target(run, ":=");
     struct bytes assigned =
         declared.len == 0 ? consume_assignment_target(run, "=") : BYTES_LITERAL("");
     struct addr_value value;
     size_t index = 0;
-    TRY(read_pipeline(run, &value));
-    TRY(close_action(run));
+    TRY(evaluate_pipeline(run, &value));
+    TRY(consume_closing_braces(run));
     TRY(declare_variable(run, declared, value));
     if (assigned.len > 0) {
         TRY(find_variable(run, assigned, &index));
@@ -377,7 +379,7 @@ static enum err read_action(struct template_interpreter *run)
     return prints ? addr_print(&run->env, &value, run->out) : ERR_OK;
 }
 
-static enum err read_block(struct template_interpreter *run, enum block_terminator *ret_stop)
+static enum err evaluate_block(struct template_interpreter *run, enum block_terminator *ret_stop)
 {
     for (;;) {
         const uint8_t *open =
@@ -399,9 +401,9 @@ static enum err read_block(struct template_interpreter *run, enum block_terminat
         }
         if (consume_keyword(run, "end")) {
             *ret_stop = STOP_END;
-            return close_action(run);
+            return consume_closing_braces(run);
         }
-        TRY(read_action(run));
+        TRY(evaluate_action(run));
     }
 }
 
@@ -418,7 +420,7 @@ enum err addr_template_render(struct bytes text, struct addr_list all, struct bu
                                        .variable_count = 1};
     enum block_terminator stop = STOP_TEXT;
     arena_init(&run.env.arena, 16 * 1024, ARENA_MAX);
-    enum err err = read_block(&run, &stop);
+    enum err err = evaluate_block(&run, &stop);
     arena_done(&run.env.arena);
     if (err == ERR_OK && stop != STOP_TEXT) {
         return err_note_set(note, ERR_BAD_INPUT,

@@ -17,7 +17,7 @@ struct function_call {
     struct buf text;       /* the result of a function that returns a text or a number */
 };
 
-bool addr_is_true(const struct addr_value *value)
+bool addr_value_is_truthy(const struct addr_value *value)
 {
     return value->kind == ADDR_LIST     ? value->list.count > 0
            : value->kind == ADDR_NUMBER ? !bytes_eq_str(value->text, "0")
@@ -30,7 +30,7 @@ static enum err join_attribute_values(struct addr_eval_context *env, struct addr
 {
     for (size_t i = 0; i < list.count; i++) {
         char text[ADDR_TEXT_MAX];
-        TRY(addr_attribute(env, &list.at[i], attribute, text));
+        TRY(addr_format_attribute(env, &list.at[i], attribute, text));
         TRY(buf_append(to, i > 0 ? separator : BYTES_LITERAL("")));
         TRY(buf_append(to, bytes_of_str(text)));
     }
@@ -67,8 +67,8 @@ static enum err parse_integer_argument(const struct function_call *call, size_t 
 static enum err filter_addresses(struct function_call *call, const char *selector,
                                  const char *wanted, bool include)
 {
-    return addr_select(call->env, bytes_of_str(selector), bytes_of_str(wanted), include,
-                       &call->list);
+    return addr_include_or_exclude(call->env, bytes_of_str(selector), bytes_of_str(wanted), include,
+                                   &call->list);
 }
 
 static enum err call_all_interfaces(struct function_call *call)
@@ -124,7 +124,8 @@ static enum err call_private_or_public_ips(struct function_call *call)
 /* Link-local IPv6 addresses are left out, because a listener cannot bind them without a zone. */
 static enum err filter_by_interface(struct function_call *call)
 {
-    TRY(addr_select(call->env, BYTES_LITERAL("name"), call->args[0].text, true, &call->list));
+    TRY(addr_include_or_exclude(call->env, BYTES_LITERAL("name"), call->args[0].text, true,
+                                &call->list));
     TRY(filter_addresses(call, "network", "fe80::/10", false));
     return addr_sort(call->env, BYTES_LITERAL("type,size"), &call->list);
 }
@@ -155,8 +156,8 @@ static enum err call_interface_ip(struct function_call *call)
 
 static enum err call_include_or_exclude(struct function_call *call)
 {
-    return addr_select(call->env, call->args[0].text, call->args[1].text,
-                       bytes_eq_str(call->name, "include"), &call->list);
+    return addr_include_or_exclude(call->env, call->args[0].text, call->args[1].text,
+                                   bytes_eq_str(call->name, "include"), &call->list);
 }
 
 static enum err call_sort(struct function_call *call)
@@ -213,7 +214,7 @@ static enum err call_unique(struct function_call *call)
     TRY(addr_copy_list(call->env, &call->list));
     for (size_t i = 0; i < call->list.count; i++) {
         char text[ADDR_TEXT_MAX] = "";
-        TRY(addr_attribute(call->env, &call->list.at[i], attribute, text));
+        TRY(addr_format_attribute(call->env, &call->list.at[i], attribute, text));
         call->list.at[kept] = call->list.at[i];
         kept += strcmp(text, before) != 0 ? 1 : 0;
         memcpy(before, text, sizeof(before));
@@ -242,14 +243,14 @@ static void set_host_part(struct addr_interface_address *entry, int64_t number)
     struct addr_interface_address host = {.len = entry->len};
     add_to_address(&host, number);
     struct addr_interface_address overflow = host;
-    addr_mask(&overflow, entry->bits);
-    addr_mask(entry, entry->bits);
+    addr_clear_host_bits(&overflow, entry->bits);
+    addr_clear_host_bits(entry, entry->bits);
     for (size_t i = 0; i < entry->len; i++) {
         entry->ip[i] |= (uint8_t)(host.ip[i] ^ overflow.ip[i]);
     }
 }
 
-static enum err call_math(struct function_call *call)
+static enum err call_address_arithmetic(struct function_call *call)
 {
     struct bytes operation = call->args[0].text;
     int64_t number = 0;
@@ -263,7 +264,7 @@ static enum err call_math(struct function_call *call)
             set_host_part(entry, number);
         } else if (bytes_eq_nocase(operation, BYTES_LITERAL("mask")) &&
                    (uint64_t)number <= entry->len * UINT64_C(8)) {
-            addr_mask(entry, (unsigned)number);
+            addr_clear_host_bits(entry, (unsigned)number);
             entry->bits = (uint8_t)min_u64(entry->bits, (uint64_t)number);
         } else {
             return err_note_set(call->env->note, ERR_BAD_INPUT,
@@ -273,7 +274,7 @@ static enum err call_math(struct function_call *call)
     return ERR_OK;
 }
 
-static enum err call_attr(struct function_call *call)
+static enum err call_first_address_attribute(struct function_call *call)
 {
     call->list.count = min_u64(call->list.count, 1);
     return join_attribute_values(call->env, call->list, call->args[0].text, BYTES_LITERAL(""),
@@ -297,7 +298,7 @@ static enum err call_len(struct function_call *call)
 
 static enum err call_not(struct function_call *call)
 {
-    return buf_printf(&call->text, "%d", !addr_is_true(&call->args[0]));
+    return buf_printf(&call->text, "%d", !addr_value_is_truthy(&call->args[0]));
 }
 
 static enum err call_equal(struct function_call *call)
@@ -372,8 +373,8 @@ static const struct template_function FUNCTIONS[] = {
     {"limit",                "tl",  ADDR_LIST,   call_limit},
     {"offset",               "tl",  ADDR_LIST,   call_offset},
     {"unique",               "tl",  ADDR_LIST,   call_unique},
-    {"math",                 "ttl", ADDR_LIST,   call_math},
-    {"attr",                 "tl",  ADDR_TEXT,   call_attr},
+    {"math",                 "ttl", ADDR_LIST,   call_address_arithmetic},
+    {"attr",                 "tl",  ADDR_TEXT,   call_first_address_attribute},
     {"join",                 "ttl", ADDR_TEXT,   call_join},
     {"index",                "lt",  ADDR_LIST,   call_index},
     {"len",                  "a",   ADDR_NUMBER, call_len},
@@ -432,7 +433,7 @@ enum err addr_call_function(struct addr_eval_context *env, struct bytes name,
     bool is_or = bytes_eq_str(name, "or");
     if ((is_or || bytes_eq_str(name, "and")) && count > 0) {
         size_t deciding = 0;
-        while (deciding + 1 < count && addr_is_true(&args[deciding]) != is_or) {
+        while (deciding + 1 < count && addr_value_is_truthy(&args[deciding]) != is_or) {
             deciding++;
         }
         *ret_value = args[deciding];

@@ -19,7 +19,7 @@ enum {
     ROUTE_MASK = 7
 };
 
-struct interface_address {
+struct sortable_interface_address {
     struct addr_interface_address entry;
     unsigned interface; /* the interface's index */
     size_t position;    /* in the result of getifaddrs */
@@ -36,7 +36,7 @@ static struct bytes take_until(struct bytes *text, uint8_t separator)
 /* Returns the name of the interface that has the default route, or an empty slice. Prefers a route
  * with a gateway, because go-sockaddr reads only such routes. Source: proc_net(5); the kernel lists
  * its preferred route first. */
-static struct bytes default_interface(struct bytes routes)
+static struct bytes find_default_route_interface(struct bytes routes)
 {
     struct bytes direct = BYTES_LITERAL("");
     while (routes.len > 0) {
@@ -78,8 +78,8 @@ static struct addr_interface_address entry_from_ifaddr(const struct ifaddrs *one
 /* getifaddrs lists all IPv4 addresses first, so the position also orders the two families. */
 static int compare_by_interface(const void *left, const void *right)
 {
-    const struct interface_address *a = left;
-    const struct interface_address *b = right;
+    const struct sortable_interface_address *a = left;
+    const struct sortable_interface_address *b = right;
     if (a->interface != b->interface) {
         return a->interface < b->interface ? -1 : 1;
     }
@@ -100,17 +100,17 @@ struct addr_list addr_template_local_addresses(void)
     }
     buf_init(&routes, ROUTES_BYTES_MAX);
     struct bytes default_name = file_read("/proc/net/route", &routes, &note) == ERR_OK
-                                    ? default_interface(buf_bytes(&routes))
+                                    ? find_default_route_interface(buf_bytes(&routes))
                                     : BYTES_LITERAL("");
-    struct interface_address *found = mem_alloc_array(count + 1, sizeof(*found));
+    struct sortable_interface_address *found = mem_alloc_array(count + 1, sizeof(*found));
     struct addr_list list = {.at = mem_alloc_array(count + 1, sizeof(*list.at))};
     for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
         int family = one->ifa_addr != NULL ? one->ifa_addr->sa_family : AF_UNSPEC;
         if (family == AF_INET || family == AF_INET6) {
             found[list.count] =
-                (struct interface_address){.entry = entry_from_ifaddr(one, default_name),
-                                           .interface = if_nametoindex(one->ifa_name),
-                                           .position = list.count};
+                (struct sortable_interface_address){.entry = entry_from_ifaddr(one, default_name),
+                                                    .interface = if_nametoindex(one->ifa_name),
+                                                    .position = list.count};
             list.count++;
         }
     }

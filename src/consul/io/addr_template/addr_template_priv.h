@@ -33,28 +33,29 @@ struct addr_eval_context {
 };
 
 /* Subtracts the cost of `count` operations on addresses from the budget. */
-ERR_CHECKED enum err addr_charge_budget(struct addr_eval_context *env, uint64_t count);
+ERR_CHECKED enum err addr_charge_eval_steps(struct addr_eval_context *env, uint64_t count);
 /* Calls the template function `name`. */
 ERR_CHECKED enum err addr_call_function(struct addr_eval_context *env, struct bytes name,
                                         const struct addr_value *args, size_t count,
                                         struct addr_value *ret_value);
 /* Returns whether a value counts as true: any value that is not empty or zero. */
-bool addr_is_true(const struct addr_value *value);
+bool addr_value_is_truthy(const struct addr_value *value);
 /* Appends a value as text. A list becomes its addresses, separated by spaces. */
 ERR_CHECKED enum err addr_print(struct addr_eval_context *env, const struct addr_value *value,
                                 struct buf *to);
 
 /* Formats the attribute `name` of an address, such as "address" or "name". */
-ERR_CHECKED enum err addr_attribute(struct addr_eval_context *env,
-                                    const struct addr_interface_address *entry, struct bytes name,
-                                    char dest[ADDR_TEXT_MAX]);
+ERR_CHECKED enum err addr_format_attribute(struct addr_eval_context *env,
+                                           const struct addr_interface_address *entry,
+                                           struct bytes name, char dest[ADDR_TEXT_MAX]);
 /* Clears all but the first `bits` bits of an address. */
-void addr_mask(struct addr_interface_address *entry, unsigned bits);
+void addr_clear_host_bits(struct addr_interface_address *entry, unsigned bits);
 /* Replaces `*list` with a copy in the arena, which the caller may change. */
 ERR_CHECKED enum err addr_copy_list(struct addr_eval_context *env, struct addr_list *list);
 /* Replaces `*list` with the addresses that match, or if `include` is false, that do not match. */
-ERR_CHECKED enum err addr_select(struct addr_eval_context *env, struct bytes selector,
-                                 struct bytes wanted, bool include, struct addr_list *list);
+ERR_CHECKED enum err addr_include_or_exclude(struct addr_eval_context *env, struct bytes selector,
+                                             struct bytes wanted, bool include,
+                                             struct addr_list *list);
 /* Replaces `*list` with a copy that is sorted by keys such as "default,-size". Is stable. */
 ERR_CHECKED enum err addr_sort(struct addr_eval_context *env, struct bytes keys,
                                struct addr_list *list);

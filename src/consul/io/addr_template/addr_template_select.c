@@ -23,7 +23,7 @@ enum {
 #define MULTICAST  "224.0.0.0/4,ff00::/8"
 
 /* A named class of addresses. */
-struct addr_class {
+struct named_address_class {
     const char *selector;
     const char *name;
     const char *networks; /* NULL if only the interface's flag matters */
@@ -32,7 +32,7 @@ struct addr_class {
 };
 
 /* clang-format off */
-static const struct addr_class CLASSES[] = {
+static const struct named_address_class CLASSES[] = {
     {"type", "ip",   "0.0.0.0/0,::/0", false, 0},
     {"type", "ipv4", "0.0.0.0/0", false, 0},
     {"type", "ipv6", "::/0", false, 0},
@@ -67,7 +67,7 @@ static const struct addr_class CLASSES[] = {
 
 /* clang-format on */
 
-enum err addr_charge_budget(struct addr_eval_context *env, uint64_t count)
+enum err addr_charge_eval_steps(struct addr_eval_context *env, uint64_t count)
 {
     if (env->budget < count * OPERATION_STEPS) {
         return ERR_FULL;
@@ -85,7 +85,7 @@ enum err addr_copy_list(struct addr_eval_context *env, struct addr_list *list)
     }
     bytes_copy(copy, bytes_of(list->at, size));
     list->at = copy;
-    return addr_charge_budget(env, list->count);
+    return addr_charge_eval_steps(env, list->count);
 }
 
 static bool equals_ignoring_case(struct bytes text, const char *word)
@@ -95,20 +95,22 @@ static bool equals_ignoring_case(struct bytes text, const char *word)
 
 /* ---- attributes ------------------------------------------------------------------------------ */
 
-void addr_mask(struct addr_interface_address *entry, unsigned bits)
+void addr_clear_host_bits(struct addr_interface_address *entry, unsigned bits)
 {
     for (unsigned i = bits / 8; i < entry->len; i++) {
         entry->ip[i] &= (uint8_t)(i == bits / 8 ? 0xff00u >> bits % 8 : 0);
     }
 }
 
-enum err addr_attribute(struct addr_eval_context *env, const struct addr_interface_address *entry,
-                        struct bytes name, char dest[ADDR_TEXT_MAX])
+enum err addr_format_attribute(struct addr_eval_context *env,
+                               const struct addr_interface_address *entry, struct bytes name,
+                               char dest[ADDR_TEXT_MAX])
 {
     char ip[INET6_ADDRSTRLEN];
     struct addr_interface_address shown = *entry;
     bool is_v4 = entry->len == ADDR_IPV4_BYTES;
-    addr_mask(&shown, equals_ignoring_case(name, "network") ? entry->bits : entry->len * 8u);
+    addr_clear_host_bits(&shown,
+                         equals_ignoring_case(name, "network") ? entry->bits : entry->len * 8u);
     (void)inet_ntop(is_v4 ? AF_INET : AF_INET6, shown.ip, ip, sizeof(ip));
     if (equals_ignoring_case(name, "string") && entry->bits < entry->len * 8) {
         (void)snprintf(dest, ADDR_TEXT_MAX, "%s/%u", ip, entry->bits);
@@ -127,7 +129,7 @@ enum err addr_attribute(struct addr_eval_context *env, const struct addr_interfa
                             "name, type or mask_bits",
                             BYTES_PRINT(name));
     }
-    return addr_charge_budget(env, 1);
+    return addr_charge_eval_steps(env, 1);
 }
 
 /* ---- include and exclude --------------------------------------------------------------------- */
@@ -148,7 +150,7 @@ static bool parse_network(struct bytes text, struct addr_interface_address *ret_
         return false;
     }
     network.bits = (uint8_t)bits;
-    addr_mask(&network, network.bits);
+    addr_clear_host_bits(&network, network.bits);
     *ret_network = network;
     return true;
 }
@@ -158,7 +160,7 @@ static bool is_in_networks(const struct addr_interface_address *entry, struct by
     struct addr_interface_address network;
     for (struct bytes one; text_next_item(&networks, &one) && parse_network(one, &network);) {
         struct addr_interface_address masked = *entry;
-        addr_mask(&masked, network.bits);
+        addr_clear_host_bits(&masked, network.bits);
         if (masked.len == network.len && memcmp(masked.ip, network.ip, masked.len) == 0) {
             return true;
         }
@@ -179,7 +181,7 @@ struct address_matcher {
     uint64_t bits; /* if has_bits is set, an address matches if its prefix has this length */
 };
 
-static const struct addr_class *find_class(const char *selector, struct bytes name)
+static const struct named_address_class *find_class(const char *selector, struct bytes name)
 {
     for (size_t i = 0; i < COUNT_OF(CLASSES); i++) {
         if (strcmp(CLASSES[i].selector, selector) == 0 &&
@@ -199,11 +201,11 @@ static struct bytes next_alternative(struct bytes *list)
 }
 
 /* Returns the interface flags that a list such as "up|broadcast" names. */
-static unsigned named_flags(struct bytes list)
+static unsigned parse_interface_flags(struct bytes list)
 {
     unsigned flags = 0;
     while (list.len > 0) {
-        const struct addr_class *named = find_class("flag", next_alternative(&list));
+        const struct named_address_class *named = find_class("flag", next_alternative(&list));
         flags |= named != NULL ? named->flag : 0;
     }
     return flags;
@@ -230,11 +232,11 @@ static enum err parse_next_matcher(struct addr_eval_context *env, const char *se
         struct bytes pattern = *wanted;
         *wanted = bytes_of(NULL, 0);
         test->attribute = bytes_of_str(selector[0] == 'n' ? "name" : "string");
-        TRY(addr_charge_budget(env, pattern.len));
+        TRY(addr_charge_eval_steps(env, pattern.len));
         return regex_compile(pattern, &env->arena, &test->regex, env->note);
     }
     struct bytes item = next_alternative(wanted);
-    const struct addr_class *named = find_class(selector, item);
+    const struct named_address_class *named = find_class(selector, item);
     struct addr_interface_address network;
     if (named != NULL) {
         test->networks = bytes_of_str(named->networks != NULL ? named->networks : "");
@@ -257,7 +259,7 @@ static enum err match_address(struct addr_eval_context *env, const struct addres
 {
     char text[ADDR_TEXT_MAX];
     if (test->regex != NULL) {
-        TRY(addr_attribute(env, entry, test->attribute, text));
+        TRY(addr_format_attribute(env, entry, test->attribute, text));
         enum err err = regex_search(test->regex, bytes_of_str(text), &env->budget, ret_matches);
         return err == ERR_OK ? err : ERR_FULL;
     }
@@ -265,13 +267,13 @@ static enum err match_address(struct addr_eval_context *env, const struct addres
                    (test->is_down && (entry->flags & IFF_UP) == 0) ||
                    (test->has_bits && entry->bits == test->bits) ||
                    is_in_networks(entry, test->networks) != test->is_outside;
-    return addr_charge_budget(env, 1 + test->networks.len / 8);
+    return addr_charge_eval_steps(env, 1 + test->networks.len / 8);
 }
 
 /* As in go-sockaddr, networks and RFCs order the result: the matches of the first alternative come
  * first. */
-enum err addr_select(struct addr_eval_context *env, struct bytes selector, struct bytes wanted,
-                     bool include, struct addr_list *list)
+enum err addr_include_or_exclude(struct addr_eval_context *env, struct bytes selector,
+                                 struct bytes wanted, bool include, struct addr_list *list)
 {
     const char *known = find_selector(selector);
     if (known == NULL) {
@@ -281,7 +283,7 @@ enum err addr_select(struct addr_eval_context *env, struct bytes selector, struc
                             BYTES_PRINT(selector));
     }
     bool is_ordered = include && (strcmp(known, "network") == 0 || strcmp(known, "rfc") == 0);
-    unsigned flags = strcmp(known, "flag") == 0 ? named_flags(wanted) : 0;
+    unsigned flags = strcmp(known, "flag") == 0 ? parse_interface_flags(wanted) : 0;
     struct addr_list kept = *list;
     bool *matched = arena_alloc(&env->arena, list->count + 1);
     if (matched == NULL) {
@@ -344,7 +346,7 @@ static enum err sorts_before(struct addr_eval_context *env, struct bytes keys,
                              const struct addr_interface_address *b, bool *ret_before)
 {
     int decided = 0;
-    TRY(addr_charge_budget(env, 1 + keys.len / 8));
+    TRY(addr_charge_eval_steps(env, 1 + keys.len / 8));
     for (struct bytes key; text_next_item(&keys, &key);) {
         bool descends = bytes_has_prefix(key, BYTES_LITERAL("-"));
         bool has_sign = descends || bytes_has_prefix(key, BYTES_LITERAL("+"));
