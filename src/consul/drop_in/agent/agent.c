@@ -29,8 +29,8 @@ static void on_heartbeat_timer(struct loop_timer *timer);
 
 /* Sends a PUT with the body `json` to a server, or a GET if `json` is NULL. Takes over the
  * reference to `json`. */
-static void send_node_request(struct agent *agent, const char *target, json_t *json,
-                              void (*on_done)(struct agent_rpc *rpc, enum err err))
+static void send_join_or_heartbeat_request(struct agent *agent, const char *target, json_t *json,
+                                           void (*on_done)(struct agent_rpc *rpc, enum err err))
 {
     struct buf *text = &agent->heartbeat.text;
     buf_clear(text);
@@ -82,7 +82,7 @@ static void on_heartbeat_response(struct agent_rpc *rpc, enum err err)
     } else if (err == ERR_REFUSED && agent->is_known && !agent->is_disconnected) {
         log_event(LOG_SERVER_UNHEARD, "detail=%s", "no server accepted the heartbeat");
     } else if (done && agent->step != AGENT_JOINED) {
-        agent_adopt_registrations(agent, rpc->fetch.answer);
+        agent_import_catalog_registrations(agent, rpc->fetch.answer);
         agent->step = agent->step == AGENT_REGISTERS && agent->store.is_complete
                           ? AGENT_ADDS_HEARTBEAT
                           : agent->step + 1;
@@ -115,30 +115,31 @@ static void on_heartbeat_timer(struct loop_timer *timer)
     (void)snprintf(target, sizeof(target), "%s%s", CONSUL_AGENT_CLAIM, ip);
     switch (agent->step) {
     case AGENT_CLAIMS_NAME:
-        send_node_request(agent, target, NULL, on_heartbeat_response);
+        send_join_or_heartbeat_request(agent, target, NULL, on_heartbeat_response);
         break;
     case AGENT_REGISTERS:
-        send_node_request(agent, "/v1/catalog/register",
-                          json_pack("{sssssos{ssss}}", "Node", agent->conf->config.cluster.name,
-                                    "Address", ip, "NodeMeta", json_deep_copy(agent->conf->meta),
-                                    "TaggedAddresses", "lan", ip, "wan", ip),
-                          on_heartbeat_response);
+        send_join_or_heartbeat_request(agent, "/v1/catalog/register",
+                                       json_pack("{sssssos{ssss}}", "Node",
+                                                 agent->conf->config.cluster.name, "Address", ip,
+                                                 "NodeMeta", json_deep_copy(agent->conf->meta),
+                                                 "TaggedAddresses", "lan", ip, "wan", ip),
+                                       on_heartbeat_response);
         break;
     case AGENT_ADOPTS_SERVICES:
-        send_node_request(agent, "/v1/agent/services", NULL, on_heartbeat_response);
+        send_join_or_heartbeat_request(agent, "/v1/agent/services", NULL, on_heartbeat_response);
         break;
     case AGENT_ADOPTS_CHECKS:
-        send_node_request(agent, "/v1/agent/checks", NULL, on_heartbeat_response);
+        send_join_or_heartbeat_request(agent, "/v1/agent/checks", NULL, on_heartbeat_response);
         break;
     case AGENT_ADOPTS_REST:
-        send_node_request(agent, CONSUL_AGENT_CHECKS, NULL, on_heartbeat_response);
+        send_join_or_heartbeat_request(agent, CONSUL_AGENT_CHECKS, NULL, on_heartbeat_response);
         break;
     case AGENT_ADDS_HEARTBEAT:
-        send_node_request(agent, "/v1/agent/check/register",
-                          json_pack("{ssssssss}", "ID", CONSUL_AGENT_BEAT, "Name",
-                                    "Serf Health Status", "TTL", HEARTBEAT_TTL, "Status",
-                                    "passing"),
-                          on_heartbeat_response);
+        send_join_or_heartbeat_request(agent, "/v1/agent/check/register",
+                                       json_pack("{ssssssss}", "ID", CONSUL_AGENT_BEAT, "Name",
+                                                 "Serf Health Status", "TTL", HEARTBEAT_TTL,
+                                                 "Status", "passing"),
+                                       on_heartbeat_response);
         break;
     case AGENT_JOINED:
         agent_report_check_status(agent, &agent->heartbeat, BYTES_LITERAL(CONSUL_AGENT_BEAT),
@@ -164,7 +165,7 @@ void agent_rejoin(struct agent *agent)
 
 /* ---- the syncer ------------------------------------------------------------------------------ */
 
-static bool on_sync_round(void *self)
+static bool wake_agent_after_sync_round(void *self)
 {
     struct agent *agent = self;
     struct net_addr addresses[SERVER_LIST_MAX];
@@ -179,7 +180,7 @@ static bool on_sync_round(void *self)
 
 /* Refetches the checks after each round of the syncer, which may have registered something or
  * reloaded the allowed scripts. The round may also have found more servers. */
-static void agent_on_turn_end(struct loop_hook *hook)
+static void refetch_checks_after_sync_round(struct loop_hook *hook)
 {
     struct agent *agent = CONTAINER_OF(hook, struct agent, hook);
     if (atomic_exchange(&agent->sync_round_done, false)) {
@@ -263,10 +264,10 @@ static void disconnect_from_cluster(struct agent *agent)
     }
     wait_for_pending_rpcs(agent);
     agent_sync_stop_registering(agent->syncer);
-    if (agent->step > AGENT_REGISTERS && agent->leaves && agent_store_can_restore(agent)) {
-        send_node_request(agent, "/v1/catalog/deregister",
-                          json_pack("{ss}", "Node", agent->conf->config.cluster.name),
-                          on_leave_response);
+    if (agent->step > AGENT_REGISTERS && agent->leaves && agent_store_can_reregister_all(agent)) {
+        send_join_or_heartbeat_request(agent, "/v1/catalog/deregister",
+                                       json_pack("{ss}", "Node", agent->conf->config.cluster.name),
+                                       on_leave_response);
     } else if (agent->step == AGENT_JOINED) {
         agent_report_check_status(agent, &agent->heartbeat, BYTES_LITERAL(CONSUL_AGENT_BEAT),
                                   REGISTRY_CRITICAL, BYTES_LITERAL("The agent was stopped"),
@@ -315,7 +316,7 @@ static enum err run_until_stopped(struct agent *agent, const struct agent_sync_c
     agent->syncer = agent_sync_start(cfg);
     agent_store_open(agent);
     if (err == ERR_OK) {
-        loop_hook_add(agent->loop, &agent->hook, agent_on_turn_end);
+        loop_hook_add(agent->loop, &agent->hook, refetch_checks_after_sync_round);
         loop_timer_set(agent->loop, &agent->heartbeat_timer, 0, on_heartbeat_timer);
         check_note_started();
         loop_run(agent->loop);
@@ -374,7 +375,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
                                  .servers = &agent->servers,
                                  .argc = argc,
                                  .argv = argv,
-                                 .on_round = on_sync_round,
+                                 .on_round = wake_agent_after_sync_round,
                                  .self = agent};
     struct err_note note = {{0}};
     agent->conf = conf;

@@ -7,7 +7,7 @@
 #include "registry/registry_entry.h"
 
 /* Stores those of `entries` that neither the store nor the files have. Takes over `entries`. */
-static void adopt_entries(struct agent *agent, json_t *entries)
+static void import_catalog_entries_to_store(struct agent *agent, json_t *entries)
 {
     const char *key = NULL;
     json_t *entry = NULL;
@@ -67,12 +67,13 @@ static void adopt_services_or_checks(struct agent *agent, struct bytes answer, b
             err = agent_entries_decode(entries, row, false, &note);
         }
     }
-    (void)err; /* adopt_listing keeps the name of whatever could not be read here */
-    adopt_entries(agent, entries);
+    /* import_checks_from_catalog_list keeps the name of whatever could not be read here */
+    (void)err;
+    import_catalog_entries_to_store(agent, entries);
     json_decref(rows);
 }
 
-static void adopt_listing(struct agent *agent, struct bytes listing)
+static void import_checks_from_catalog_list(struct agent *agent, struct bytes listing)
 {
     struct reader r = reader_of(listing);
     struct registry_check row;
@@ -87,16 +88,16 @@ static void adopt_listing(struct agent *agent, struct bytes listing)
         row.status = REGISTRY_CRITICAL; /* a later registration must not start as passing */
         agent_entries_add_check(checks, &row);
     }
-    adopt_entries(agent, checks);
-    adopt_entries(agent, names);
+    import_catalog_entries_to_store(agent, checks);
+    import_catalog_entries_to_store(agent, names);
     agent->store.is_complete = reader_ok(&r);
     agent->store.save_due = true;
 }
 
-void agent_adopt_registrations(struct agent *agent, struct bytes answer)
+void agent_import_catalog_registrations(struct agent *agent, struct bytes answer)
 {
     if (agent->step == AGENT_ADOPTS_REST) {
-        adopt_listing(agent, answer);
+        import_checks_from_catalog_list(agent, answer);
     } else if (agent->step == AGENT_ADOPTS_SERVICES || agent->step == AGENT_ADOPTS_CHECKS) {
         adopt_services_or_checks(agent, answer, agent->step == AGENT_ADOPTS_CHECKS);
     }

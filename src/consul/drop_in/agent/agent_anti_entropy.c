@@ -15,7 +15,7 @@ enum {
 
 /* ---- comparing ------------------------------------------------------------------------------- */
 
-void agent_catalog_mark_lost(json_t *entry)
+void agent_mark_for_reregistration(json_t *entry)
 {
     agent_entry_set_flag(entry, "dirty", true);
     agent_entry_set_flag(entry, "seen", false);
@@ -116,7 +116,7 @@ static void handle_missing_entry(struct agent *agent, const char *key, struct ar
         agent_store_remove(agent, key, false);
         agent->store.save_due = true;
     } else {
-        agent_catalog_mark_lost(entry);
+        agent_mark_for_reregistration(entry);
     }
 }
 
@@ -146,7 +146,7 @@ static void deregister_unknown_entries(struct agent *agent, json_t *listed)
     agent->store.sweep_ms = agent_now_ms(agent) + SWEEP_EVERY_MS;
 }
 
-void agent_catalog_compare(struct agent *agent, struct bytes listing)
+void agent_reconcile_with_catalog(struct agent *agent, struct bytes listing)
 {
     json_t *listed = parse_listed_keys(listing);
     json_t *missing = json_array();
@@ -223,7 +223,7 @@ static void on_catalog_update_response(struct agent_rpc *rpc, enum err err)
     if (status == 200 && !store->sent_status) {
         mark_sent_entries_synced(agent);
     } else if (store->sent_status && status == 404) {
-        agent_catalog_mark_lost(entry);
+        agent_mark_for_reregistration(entry);
     } else if (status != 200) {
         if (is_refused && !agent_entry_has_flag(entry, "refused")) {
             log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%.*s", store->sent_key,
@@ -265,7 +265,7 @@ static json_t *catalog_service_body(struct agent_store *store, struct bytes id, 
     return body;
 }
 
-static enum err catalog_maintenance_target(const json_t *entry, struct buf *to)
+static enum err build_maintenance_request_url(const json_t *entry, struct buf *to)
 {
     struct bytes service = agent_entry_text(entry, "service");
     TRY(buf_printf(to,
@@ -302,9 +302,10 @@ static void catalog_send_entry(struct agent *agent, const char *key, json_t *ent
     if (is_gone) {
         CHECK_OK(buf_printf(text, "/v1/catalog/deregister"));
         body = json_pack("{ss so}", "Node", agent->conf->config.cluster.name,
-                         is_check ? "CheckID" : "ServiceID", agent_json_text(agent_key_id(key)));
+                         is_check ? "CheckID" : "ServiceID",
+                         agent_json_string_from_bytes(agent_key_id(key)));
     } else if (is_check && agent_is_maintenance(agent_key_id(key))) {
-        text->len = catalog_maintenance_target(entry, text) == ERR_OK ? text->len : 0;
+        text->len = build_maintenance_request_url(entry, text) == ERR_OK ? text->len : 0;
     } else {
         CHECK_OK(buf_printf(text, "/v1/agent/%s/register", is_check ? "check" : "service"));
         body = is_check ? json_incref(json_object_get(entry, "body"))
@@ -348,7 +349,7 @@ static int update_priority(const struct agent *agent, const char *key, const jso
     return agent_entry_has_flag(service, "dirty") ? 0 : 2;
 }
 
-void agent_catalog_update(struct agent *agent)
+void agent_send_next_catalog_update(struct agent *agent)
 {
     struct agent_store *store = &agent->store;
     const char *next = NULL;

@@ -159,7 +159,7 @@ static void move_checks_to_list(struct agent *agent, struct list *to)
     }
 }
 
-void agent_checks_run_stored(struct agent *agent)
+void agent_checks_start_from_store(struct agent *agent)
 {
     struct list before;
     struct arena arena;
@@ -199,11 +199,11 @@ static enum err apply_check_listing(struct agent *agent, struct bytes answer)
         start_or_reuse_check(agent, &before, &row);
     }
     free_all_checks(&before);
-    agent_catalog_compare(agent, answer);
+    agent_reconcile_with_catalog(agent, answer);
     return ERR_OK;
 }
 
-static void on_listing_response(struct agent_rpc *rpc, enum err err)
+static void on_check_list_response(struct agent_rpc *rpc, enum err err)
 {
     struct agent *agent = CONTAINER_OF(rpc, struct agent, listing.rpc);
     if (agent->stopping) {
@@ -234,5 +234,6 @@ void agent_checks_fetch(struct agent *agent)
     }
     buf_clear(text);
     CHECK_OK(buf_printf(text, "%s?known=%s", CONSUL_AGENT_CHECKS, agent->listing_etag));
-    agent_own_rpc_start(agent, &agent->listing, HTTP1_METHOD_GET, text->len, on_listing_response);
+    agent_own_rpc_start(agent, &agent->listing, HTTP1_METHOD_GET, text->len,
+                        on_check_list_response);
 }

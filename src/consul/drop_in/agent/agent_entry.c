@@ -24,7 +24,7 @@ const char *agent_key_from_listing(struct bytes name, char key[AGENT_KEY_MAX])
                            bytes_from(name, slash < name.len ? slash + 1 : slash), key);
 }
 
-json_t *agent_json_text(struct bytes text)
+json_t *agent_json_string_from_bytes(struct bytes text)
 {
     text.len = bytes_find(text, 0); /* json_in_parse would reject the whole file */
     json_t *string = text.len > 0 ? json_stringn((const char *)text.data, text.len) : NULL;
@@ -32,7 +32,7 @@ json_t *agent_json_text(struct bytes text)
 }
 
 /* Uses the wall clock, because a TTL keeps running while the agent is stopped. */
-static uint64_t entry_wall_ms(void)
+static uint64_t machine_wall_clock_ms(void)
 {
     return (uint64_t)clk_machine_us() / 1000;
 }
@@ -44,8 +44,8 @@ void agent_entry_set_status(json_t *entry, enum registry_status status, struct b
         output = registry_output_shorten(output, PROBER_OUTPUT_KEPT, text);
     }
     (void)json_object_set_new(entry, "status", json_string(registry_status_name(status)));
-    (void)json_object_set_new(entry, "output", agent_json_text(output));
-    agent_entry_set_ms(entry, "status_ms", entry_wall_ms());
+    (void)json_object_set_new(entry, "output", agent_json_string_from_bytes(output));
+    agent_entry_set_ms(entry, "status_ms", machine_wall_clock_ms());
 }
 
 /* ---- encoding -------------------------------------------------------------------------------- */
@@ -53,7 +53,7 @@ void agent_entry_set_status(json_t *entry, enum registry_status status, struct b
 static void entry_add_text(json_t *body, const char *name, struct bytes text)
 {
     if (text.len > 0) {
-        (void)json_object_set_new(body, name, agent_json_text(text));
+        (void)json_object_set_new(body, name, agent_json_string_from_bytes(text));
     }
 }
 
@@ -71,17 +71,17 @@ static void entry_add_duration(json_t *body, const char *name, uint64_t ms)
     }
 }
 
-static void entry_append(json_t *object, struct bytes name, struct bytes text)
+static void append_to_json_array_member(json_t *object, struct bytes name, struct bytes text)
 {
     if (json_object_getn(object, (const char *)name.data, name.len) == NULL) {
         (void)json_object_setn_new(object, (const char *)name.data, name.len, json_array());
     }
     (void)json_array_append_new(json_object_getn(object, (const char *)name.data, name.len),
-                                agent_json_text(text));
+                                agent_json_string_from_bytes(text));
 }
 
 /* Adds the fields that say what a check probes. */
-static void entry_add_target(json_t *body, const struct registry_check *check)
+static void entry_add_probe_target(json_t *body, const struct registry_check *check)
 {
     static const char *const FIELDS[REGISTRY_CHECK_ALIAS + 1][2] = {
         [REGISTRY_CHECK_TCP] = {"TCP", "TCPUseTLS"},
@@ -96,7 +96,7 @@ static void entry_add_target(json_t *body, const struct registry_check *check)
     if (check->type == REGISTRY_CHECK_HTTP) {
         json_t *headers = json_object();
         for (struct registry_pair pair; registry_pair_next(&def.headers, &pair);) {
-            entry_append(headers, pair.key, pair.value);
+            append_to_json_array_member(headers, pair.key, pair.value);
         }
         (void)json_object_set_new(body, "Header", headers);
         entry_add_text(body, "HTTP", def.http);
@@ -105,7 +105,7 @@ static void entry_add_target(json_t *body, const struct registry_check *check)
         agent_entry_set_flag(body, "DisableRedirects", def.stays);
     }
     for (struct bytes arg; registry_tag_next(&def.args, &arg);) {
-        entry_append(body, BYTES_LITERAL("Args"), arg);
+        append_to_json_array_member(body, BYTES_LITERAL("Args"), arg);
     }
     entry_add_text(body, "AliasNode", def.alias_node);
     entry_add_text(body, "AliasService", def.alias_service);
@@ -133,10 +133,10 @@ void agent_entries_add_check(json_t *to, const struct registry_check *check)
     entry_add_count(body, "FailuresBeforeWarning", def->failures_before_warning);
     entry_add_count(body, "FailuresBeforeCritical", def->failures_before_critical);
     entry_add_count(body, "OutputMaxSize", def->output_max);
-    entry_add_target(body, check);
-    json_t *entry =
-        json_pack("{so so ss*}", "body", body, "service", agent_json_text(check->instance_id),
-                  "name", check->instance_id.len == 0 ? "" : NULL);
+    entry_add_probe_target(body, check);
+    json_t *entry = json_pack("{so so ss*}", "body", body, "service",
+                              agent_json_string_from_bytes(check->instance_id), "name",
+                              check->instance_id.len == 0 ? "" : NULL);
     agent_entry_set_status(entry, check->status, BYTES_LITERAL(""));
     (void)json_object_set_new(to, agent_store_key(true, check->id, key), entry);
 }
@@ -176,9 +176,9 @@ static enum err entries_decode_service(json_t *to, const json_t *body, struct ar
             (void)json_object_del(bare, field);
         }
     }
-    (void)json_object_set_new(
-        to, agent_store_key(false, found.instance.id, key),
-        json_pack("{so so}", "body", bare, "name", agent_json_text(found.instance.service)));
+    (void)json_object_set_new(to, agent_store_key(false, found.instance.id, key),
+                              json_pack("{so so}", "body", bare, "name",
+                                        agent_json_string_from_bytes(found.instance.service)));
     for (uint32_t i = 0; i < found.check_count; i++) {
         struct registry_check check = found.checks[i];
         uint8_t id[REGISTRY_CHECK_ID_MAX];
@@ -274,7 +274,7 @@ bool agent_entry_decode_check(const json_t *entry, struct arena *arena,
     (void)registry_status_parse(agent_entry_text(entry, "status"), &check.status);
     check.output = agent_entry_text(entry, "output");
     if (check.type == REGISTRY_CHECK_TTL &&
-        entry_wall_ms() > agent_entry_get_ms(entry, "status_ms") + check.def.ttl_ms) {
+        machine_wall_clock_ms() > agent_entry_get_ms(entry, "status_ms") + check.def.ttl_ms) {
         check.status = REGISTRY_CRITICAL;
         check.output = BYTES_LITERAL("TTL expired");
     }

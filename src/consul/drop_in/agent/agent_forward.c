@@ -68,7 +68,7 @@ static bool path_has_prefix(const struct http_request *request, const char *path
 
 /* ---- requests that the agent executes locally ------------------------------------------------ */
 
-static bool is_local_command(const struct http_request *request)
+static bool is_handled_by_agent_itself(const struct http_request *request)
 {
     return request->method == HTTP1_METHOD_PUT &&
            (bytes_has_prefix(request->path, JOIN_PATH) ||
@@ -200,14 +200,15 @@ static void on_forward_response(struct agent_rpc *rpc, enum err err)
     struct http_request *request = forward->request;
     struct http_field fields[HTTP1_OWN_COUNT_MAX];
     request->on_gone = NULL;
-    if (agent_local_after_forward(forward->agent, request, err == ERR_OK ? rpc->fetch.status : 0)) {
+    if (agent_apply_forwarded_write(forward->agent, request,
+                                    err == ERR_OK ? rpc->fetch.status : 0)) {
         return;
     }
     if (err != ERR_OK) {
         respond_with_forward_error(request, err);
         return;
     }
-    if (rpc->fetch.status == 200 && is_local_command(request)) {
+    if (rpc->fetch.status == 200 && is_handled_by_agent_itself(request)) {
         run_local_command(forward->agent, request);
         return;
     }
@@ -226,7 +227,7 @@ static void on_forward_response(struct agent_rpc *rpc, enum err err)
 /* Prepares the retry of a blocking query so that the next server waits only for the remaining time.
  * The new `wait` parameter is put first, because the first of two duplicate parameters takes
  * effect. */
-static void on_blocking_query_retry(struct agent_rpc *rpc)
+static void set_remaining_wait_for_retry(struct agent_rpc *rpc)
 {
     struct forwarded_request *forward = CONTAINER_OF(rpc, struct forwarded_request, rpc);
     const struct http_request *request = forward->request;
@@ -274,7 +275,7 @@ static bool is_idempotent_request(const struct http_request *request)
                                         "/v1/agent/check/fail/",      "/v1/agent/check/update/",
                                         "/v1/session/renew/"};
     bool is = request->method == HTTP1_METHOD_GET || request->method == HTTP1_METHOD_HEAD ||
-              is_local_command(request);
+              is_handled_by_agent_itself(request);
     for (size_t i = 0; i < COUNT_OF(PATHS); i++) {
         is = is || path_has_prefix(request, PATHS[i]);
     }
@@ -313,7 +314,7 @@ void agent_forward(struct agent *agent, struct http_request *request)
         arena_alloc(request->arena, ((size_t)head->field_count + OWN_FIELDS_MAX) * sizeof(*fields));
     char *target = arena_alloc(request->arena, capacity);
     if (forward == NULL || fields == NULL || target == NULL) {
-        if (!agent_local_after_forward(agent, request, 429)) {
+        if (!agent_apply_forwarded_write(agent, request, 429)) {
             respond_with_forward_error(request, ERR_FULL);
         }
         return;
@@ -347,7 +348,7 @@ void agent_forward(struct agent *agent, struct http_request *request)
             waited < WRITE_RETRY_TIMEOUT ? WRITE_RETRY_TIMEOUT - waited : 0;
         forward->rpc.fetch.timeout = FORWARD_RETRY_TIMEOUT;
     }
-    forward->rpc.on_retry = wait > 0 ? on_blocking_query_retry : NULL;
+    forward->rpc.on_retry = wait > 0 ? set_remaining_wait_for_retry : NULL;
     forward->rpc.on_done = on_forward_response;
     request->user = forward;
     request->on_gone = on_client_disconnected;
@@ -375,15 +376,15 @@ void agent_on_request(struct http_request *request)
                                  "an agent logs only to its standard error");
     } else if (is_plain && !agent->reached_server && agent_sync_is_self_request(request)) {
         agent_sync_describe_self(agent->conf, agent->plan, request);
-    } else if (is_plain && is_local_command(request) &&
+    } else if (is_plain && is_handled_by_agent_itself(request) &&
                agent_sync_authorize_locally(agent->conf, request) &&
                (!agent->reached_server || agent->conf->acl == AGENT_CONF_YES)) {
         /* no server is known yet, or the local token check is sufficient */
         run_local_command(agent, request);
-    } else if (!agent->reached_server && is_local_command(request) &&
+    } else if (!agent->reached_server && is_handled_by_agent_itself(request) &&
                agent->conf->acl == AGENT_CONF_YES) {
         agent_sync_respond_error(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
-    } else if (!agent_local_before_forward(agent, request)) {
+    } else if (!agent_try_serving_locally(agent, request)) {
         agent_forward(agent, request);
     }
 }

@@ -108,8 +108,9 @@ static bool may_store_entries(const struct agent *agent, struct http_request *re
 
 /* Returns ERR_OK if the request may use the service or check `id`, ERR_NOT_FOUND if the agent
  * certainly has no such ID, and ERR_DENIED if only the servers can decide. */
-static enum err authorize_id(const struct agent *agent, struct http_request *request, bool is_check,
-                             struct bytes id, struct err_note *note)
+static enum err authorize_service_or_check_id(const struct agent *agent,
+                                              struct http_request *request, bool is_check,
+                                              struct bytes id, struct err_note *note)
 {
     const json_t *entry = agent_store_find(agent, is_check, id);
     if (entry != NULL) {
@@ -127,11 +128,11 @@ static enum err authorize_change(const struct agent *agent, struct http_request 
                                  const struct registration_change *change, struct err_note *note)
 {
     if (change->service.len > 0) {
-        TRY(authorize_id(agent, request, false, change->service, note));
+        TRY(authorize_service_or_check_id(agent, request, false, change->service, note));
     }
     if (change->key[0] != '\0') {
-        enum err err = authorize_id(agent, request, agent_key_is_check(change->key),
-                                    agent_key_id(change->key), note);
+        enum err err = authorize_service_or_check_id(
+            agent, request, agent_key_is_check(change->key), agent_key_id(change->key), note);
         return err == ERR_NOT_FOUND && change->may_be_absent ? ERR_OK : err;
     }
     return may_store_entries(agent, request, change->entries) ? ERR_OK : ERR_DENIED;
@@ -167,7 +168,7 @@ static bool local_is_for_other_node(const struct agent *agent, struct http_reque
            !bytes_eq_nocase(node, bytes_of_str(agent->conf->config.cluster.name));
 }
 
-static bool local_is_write(struct http_request *request)
+static bool is_registration_change_request(struct http_request *request)
 {
     struct bytes id = {NULL, 0};
     return request->method == HTTP1_METHOD_PUT &&
@@ -354,7 +355,7 @@ static bool apply_ttl_update_locally(struct agent *agent, struct http_request *r
     if (!may_serve_client_locally(agent, request) || !parse_ttl_update(request, &update)) {
         return false;
     }
-    enum err err = authorize_id(agent, request, true, update.id, &note);
+    enum err err = authorize_service_or_check_id(agent, request, true, update.id, &note);
     if (err != ERR_OK) {
         return respond_unless_denied(request, err, &note);
     }
@@ -365,7 +366,7 @@ static bool apply_ttl_update_locally(struct agent *agent, struct http_request *r
     agent_store_set_check_status(agent, update.id, update.status, update.output);
     agent_entry_set_flag(entry, "tell", true);
     if (is_lost) {
-        agent_catalog_mark_lost(entry);
+        agent_mark_for_reregistration(entry);
     }
     http_respond(request, &(struct http_answer){.status = 200});
     agent_store_run_next_op(agent);
@@ -374,13 +375,13 @@ static bool apply_ttl_update_locally(struct agent *agent, struct http_request *r
 
 /* ---- before and after forwarding ------------------------------------------------------------- */
 
-bool agent_local_before_forward(struct agent *agent, struct http_request *request)
+bool agent_try_serving_locally(struct agent *agent, struct http_request *request)
 {
     if (!bytes_has_prefix(request->path, BYTES_LITERAL("/v1/agent/")) ||
         local_is_for_other_node(agent, request)) {
         return false;
     }
-    if (local_is_write(request)) {
+    if (is_registration_change_request(request)) {
         struct agent_queued_write *write = arena_alloc(request->arena, sizeof(*write));
         if (write == NULL) {
             agent_sync_respond_error(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
@@ -400,7 +401,7 @@ bool agent_local_before_forward(struct agent *agent, struct http_request *reques
            may_serve_client_locally(agent, request) && agent_local_read(agent, request);
 }
 
-bool agent_local_after_forward(struct agent *agent, struct http_request *request, uint16_t status)
+bool agent_apply_forwarded_write(struct agent *agent, struct http_request *request, uint16_t status)
 {
     bool is_undecided = !agent->stopping && (status == 0 || status == 404 || status >= 500);
     struct ttl_update update = {.status = REGISTRY_CRITICAL};

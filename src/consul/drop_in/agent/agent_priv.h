@@ -101,7 +101,7 @@ struct agent_store {
     json_t *entries;
     bool is_complete;       /* the registrations in the catalog have been adopted */
     uint64_t files_version; /* see agent_sync_copy_definitions */
-    bool probes_due;        /* the checks have changed since agent_checks_run_stored */
+    bool probes_due;        /* the checks have changed since agent_checks_start_from_store */
 
     struct list writes;          /* struct agent_write */
     struct http_request *writer; /* the write in progress, or NULL */
@@ -206,15 +206,16 @@ void agent_stop(struct agent *agent, bool leaves);
 /* Handles a client's HTTP request, usually by forwarding it to a server. Defined in
  * agent_forward.c. */
 void agent_on_request(struct http_request *request);
-/* Forwards a request to a server, and calls agent_local_after_forward before it relays the
+/* Forwards a request to a server, and calls agent_apply_forwarded_write before it relays the
  * response. */
 void agent_forward(struct agent *agent, struct http_request *request);
 
 /* These functions return true if the store takes over responding to the request. The first is
  * called before a request is forwarded. The second is called afterwards, with the server's status,
  * or with 0 if no server responded. Defined in agent_local_write.c. */
-bool agent_local_before_forward(struct agent *agent, struct http_request *request);
-bool agent_local_after_forward(struct agent *agent, struct http_request *request, uint16_t status);
+bool agent_try_serving_locally(struct agent *agent, struct http_request *request);
+bool agent_apply_forwarded_write(struct agent *agent, struct http_request *request,
+                                 uint16_t status);
 
 /* Loads the store; a file that cannot be read is logged. Defined in agent_store.c. */
 void agent_store_open(struct agent *agent);
@@ -226,14 +227,14 @@ void agent_store_run_next_op(struct agent *agent);
 void agent_store_set_check_status(struct agent *agent, struct bytes id, enum registry_status status,
                                   struct bytes output);
 /* True if the agent could register all of its node's services and checks again. */
-bool agent_store_can_restore(const struct agent *agent);
+bool agent_store_can_reregister_all(const struct agent *agent);
 /* Takes the server's response in an adoption step; does nothing in other steps. Defined in
  * agent_adopt.c. */
-void agent_adopt_registrations(struct agent *agent, struct bytes answer);
+void agent_import_catalog_registrations(struct agent *agent, struct bytes answer);
 /* Schedules the registration of the whole store. Defined in agent_anti_entropy.c. */
 void agent_catalog_resync_all(struct agent *agent);
 /* Schedules the updates that a valid response to CONSUL_AGENT_CHECKS shows to be necessary. */
-void agent_catalog_compare(struct agent *agent, struct bytes listing);
+void agent_reconcile_with_catalog(struct agent *agent, struct bytes listing);
 
 /* Opens the agent's DNS port, and counts the opened sockets in agent->open. Fails like tcp_listen.
  * Defined in agent_dns.c. */
@@ -244,7 +245,7 @@ void agent_dns_close(struct agent *agent);
  * starts after its response. Defined in agent_checks.c. */
 void agent_checks_fetch(struct agent *agent);
 /* Runs the checks in the store, for as long as no server lists the node's checks. */
-void agent_checks_run_stored(struct agent *agent);
+void agent_checks_start_from_store(struct agent *agent);
 /* Stops all of the agent's health checks. */
 void agent_checks_stop(struct agent *agent);
 

@@ -19,7 +19,7 @@ static uint32_t overload_timeout_factor(const struct agent *agent)
     return agent->slow_heartbeats > 1 ? agent->slow_heartbeats : 1;
 }
 
-static void record_attempt_speed(struct agent_rpc *rpc, enum err err, clk_ns took)
+static void track_slow_server_attempts(struct agent_rpc *rpc, enum err err, clk_ns took)
 {
     struct agent *agent = rpc->agent;
     const bool is_slow = err == ERR_TIMEOUT && rpc->fetch.connected;
@@ -132,7 +132,7 @@ static void on_attempt_done(struct http_fetch *fetch, enum err err)
         err == ERR_TOO_LARGE || err == ERR_FULL ||
         (err == ERR_BAD_INPUT && fetch->reason == HTTP1_REASON_NONE && fetch->refusal[0] == '\0');
     rpc->is_sent = false;
-    record_attempt_speed(rpc, err, now - rpc->began);
+    track_slow_server_attempts(rpc, err, now - rpc->began);
     agent->reached_server = agent->reached_server || err == ERR_OK;
     if (rpc->canceled || own_fault) {
         finish_rpc(rpc, rpc->canceled ? ERR_CANCELED : err);

@@ -45,7 +45,7 @@ void agent_store_put(struct agent *agent, json_t *entries, struct bytes token, c
         for (size_t i = 0; i < COUNT_OF(KEPT); i++) {
             (void)json_object_set(entry, KEPT[i], json_object_get(old, KEPT[i]));
         }
-        (void)json_object_set_new(entry, "token", agent_json_text(token));
+        (void)json_object_set_new(entry, "token", agent_json_string_from_bytes(token));
         agent_entry_set_ms(entry, "since_ms", agent_now_ms(agent));
         if (flag != NULL) {
             agent_entry_set_flag(entry, flag, true);
@@ -126,7 +126,7 @@ void agent_store_load_definitions(struct agent *agent)
     json_decref(defined);
 }
 
-bool agent_store_can_restore(const struct agent *agent)
+bool agent_store_can_reregister_all(const struct agent *agent)
 {
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         if (agent_entry_has_flag(entry, "adopted") && !agent_entry_has_flag(entry, "gone") &&
@@ -232,12 +232,12 @@ void agent_store_run_next_op(struct agent *agent)
     }
     if (agent->is_disconnected && store->probes_due) {
         store->probes_due = false;
-        agent_checks_run_stored(agent);
+        agent_checks_start_from_store(agent);
     }
     if (!store_is_busy(store) && store->save_due) {
         agent_store_save(agent);
     } else if (!store_is_busy(store) && agent->is_known && !agent->is_disconnected) {
-        agent_catalog_update(agent);
+        agent_send_next_catalog_update(agent);
     }
 }
 

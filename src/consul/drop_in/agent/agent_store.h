@@ -133,7 +133,7 @@ bool agent_entry_decode_check(const json_t *entry, struct arena *arena,
 void agent_entry_set_status(json_t *entry, enum registry_status status, struct bytes output);
 /* Returns a new JSON string with `text` up to its first zero byte. The string is empty if that text
  * is not UTF-8. */
-json_t *agent_json_text(struct bytes text);
+json_t *agent_json_string_from_bytes(struct bytes text);
 
 /* ---- the store: agent_store.c ---------------------------------------------------------------- */
 
@@ -168,10 +168,10 @@ bool agent_local_read(struct agent *agent, struct http_request *request);
 /* ---- anti-entropy: agent_anti_entropy.c ------------------------------------------------------ */
 
 /* Sends the next change that the catalog lacks, if there is any. */
-void agent_catalog_update(struct agent *agent);
+void agent_send_next_catalog_update(struct agent *agent);
 /* True if the catalog lacks a change that the servers have not rejected. */
 bool agent_catalog_is_behind(const struct agent *agent);
 /* Schedules the registration of an entry that the catalog has lost. */
-void agent_catalog_mark_lost(json_t *entry);
+void agent_mark_for_reregistration(json_t *entry);
 
 #endif
