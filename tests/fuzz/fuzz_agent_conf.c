@@ -17,6 +17,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(err == ERR_OK || err == ERR_TOO_LARGE || strncmp(note.text, "line ", 5) == 0);
     CHECK(json_in_write(conf.defined, &text) == ERR_OK);
     buf_done(&text);
-    agent_conf_done(&conf);
+    agent_conf_free(&conf);
     return 0;
 }

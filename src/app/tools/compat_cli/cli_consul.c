@@ -87,7 +87,7 @@ void cli_pid_file_remove(const char *path)
 }
 
 static int run_server_or_agent(const struct cli_call *call, struct agent_conf *conf,
-                               const struct agent_conf_plan *plan,
+                               const struct agent_conf_derived_endpoints *plan,
                                const struct server_plan *settings)
 {
     struct err_note note = {{0}};
@@ -118,7 +118,7 @@ static int run_server_or_agent(const struct cli_call *call, struct agent_conf *c
 int cli_consul_agent(const struct cli_call *call)
 {
     struct agent_conf conf;
-    struct agent_conf_plan plan;
+    struct agent_conf_derived_endpoints plan;
     struct server_plan *server = mem_alloc(sizeof(*server));
     struct err_note note = {{0}};
     char scratch[PATH_MAX] = "";
@@ -140,13 +140,13 @@ int cli_consul_agent(const struct cli_call *call)
                    ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
                    : run_server_or_agent(call, &conf, &plan, server);
     cli_temp_dir_remove(scratch);
-    agent_conf_done(&conf);
+    agent_conf_free(&conf);
     mem_free(server);
     return code;
 }
 
 static void print_validated_config(const struct agent_conf *conf,
-                                   const struct agent_conf_plan *plan)
+                                   const struct agent_conf_derived_endpoints *plan)
 {
     char addr[NET_ADDR_TEXT_MAX];
     (void)printf("%s %s of %s, at %s\n", conf->server ? "server" : "agent",
@@ -173,7 +173,7 @@ static void print_validated_config(const struct agent_conf *conf,
 int cli_consul_validate(const struct cli_call *call)
 {
     struct agent_conf conf;
-    struct agent_conf_plan plan;
+    struct agent_conf_derived_endpoints plan;
     struct server_plan *server = mem_alloc(sizeof(*server));
     struct err_note note = {{0}};
     agent_conf_init(&conf);
@@ -192,7 +192,7 @@ int cli_consul_validate(const struct cli_call *call)
     } else if (!helps && !conf.quiet) {
         print_validated_config(&conf, &plan);
     }
-    agent_conf_done(&conf);
+    agent_conf_free(&conf);
     mem_free(server);
     return helps                                  ? cli_help(call)
            : err == ERR_OK && fflush(stdout) == 0 ? CLIENT_OK

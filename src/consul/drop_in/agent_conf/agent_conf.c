@@ -30,7 +30,7 @@ void agent_conf_init(struct agent_conf *conf)
     buf_init(&conf->ignored, SIZE_MAX);
 }
 
-void agent_conf_done(struct agent_conf *conf)
+void agent_conf_free(struct agent_conf *conf)
 {
     config_done(&conf->config);
     json_decref(conf->places);
@@ -63,7 +63,7 @@ void agent_conf_note_ignored(struct agent_conf *conf, struct bytes name, const c
     CHECK_OK(buf_printf(passed, "%s%s", passed->len > 0 ? ", " : "", line));
 }
 
-bool agent_conf_same_name(struct bytes name, const char *known)
+bool agent_conf_key_matches_loosely(struct bytes name, const char *known)
 {
     size_t at = 0;
     for (;; at++, known++) {

@@ -27,7 +27,7 @@ enum {
     AGENT_CONF_PORT_OFF = -1
 };
 
-struct agent_conf_list {
+struct agent_conf_string_list {
     const char *at[AGENT_CONF_LIST_MAX];
     size_t count;
 };
@@ -65,8 +65,8 @@ struct agent_conf {
     int32_t dns_port;
     int32_t serf_port;
     int32_t server_port;
-    struct agent_conf_list joins;
-    struct agent_conf_list recursors;
+    struct agent_conf_string_list joins;
+    struct agent_conf_string_list recursors;
     const char *domain;
     const char *alt_domain;
     json_t *service_ttls;
@@ -111,7 +111,7 @@ struct agent_conf {
 };
 
 /* The addresses and keys that agent_conf_plan derives in addition to the node's settings. */
-struct agent_conf_plan {
+struct agent_conf_derived_endpoints {
     struct net_addr own; /* address at which others reach this machine, with the agent port */
     /* where a server listens for agents and for discovery by other servers */
     struct net_addr frontend;
@@ -123,7 +123,7 @@ struct agent_conf_plan {
 };
 
 void agent_conf_init(struct agent_conf *conf);
-void agent_conf_done(struct agent_conf *conf);
+void agent_conf_free(struct agent_conf *conf);
 /* Reads the arguments and the configuration files that they name. Fails with ERR_BAD_INPUT or
  * another error, with a note that gives the flag, or the file, line and column. */
 ERR_CHECKED enum err agent_conf_read(struct agent_conf *conf, int argc, char **argv,
@@ -136,7 +136,8 @@ void agent_conf_log_warnings(const struct agent_conf *conf);
 /* Validates the settings, fills in `ret_plan`, and completes conf->config except for the list of
  * other servers. Inspects this machine's addresses, and reads the cluster secret if there is one.
  * Fails with ERR_BAD_INPUT and a note that says what to set. */
-ERR_CHECKED enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_plan,
+ERR_CHECKED enum err agent_conf_plan(struct agent_conf *conf,
+                                     struct agent_conf_derived_endpoints *ret_plan,
                                      struct err_note *note);
 /* Runs config_plan on a configuration that has passed agent_conf_plan. Listeners that Consul does
  * not have stay disabled by default. */
@@ -144,8 +145,8 @@ ERR_CHECKED enum err agent_conf_server_plan(const struct agent_conf *conf,
                                             struct server_plan *ret_plan, struct err_note *note);
 /* Derives the agent port's TLS key from `text`, a base64 key as in the `encrypt` setting. Fails
  * with ERR_BAD_INPUT and a note. */
-ERR_CHECKED enum err agent_conf_gossip_key(struct bytes text, struct tls_key *ret_key,
-                                           struct err_note *note);
+ERR_CHECKED enum err agent_conf_tls_key_from_gossip_key(struct bytes text, struct tls_key *ret_key,
+                                                        struct err_note *note);
 /* Resolves `join`, an entry of conf->joins, to addresses. Blocks if it is a host name. Fails with
  * ERR_BAD_INPUT or an error of net_resolve. */
 ERR_CHECKED enum err agent_conf_resolve_join(const char *join, uint16_t port,

@@ -116,7 +116,7 @@ void agent_conf_clamp_value(struct agent_conf *conf, const char *key)
 }
 
 enum err agent_conf_add_addresses(struct agent_conf *conf, const char *key, struct bytes text,
-                                  struct agent_conf_list *list, struct err_note *note)
+                                  struct agent_conf_string_list *list, struct err_note *note)
 {
     size_t most = list == &conf->recursors ? DNS_RECURSORS_MAX : AGENT_CONF_LIST_MAX;
     struct buf expanded;

@@ -415,7 +415,7 @@ static const struct setting_spec *find_setting_by_key(const char *path, bool *re
     *ret_block = strcmp(path, "flotilla") == 0;
     for (size_t i = 0; i < SETTING_COUNT; i++) {
         const char *key = SETTINGS[i].key;
-        if (key != NULL && agent_conf_same_name(bytes_of_str(path), key)) {
+        if (key != NULL && agent_conf_key_matches_loosely(bytes_of_str(path), key)) {
             return &SETTINGS[i];
         }
         *ret_block =

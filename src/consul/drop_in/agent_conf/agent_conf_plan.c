@@ -75,7 +75,7 @@ enum err agent_conf_resolve_join(const char *join, uint16_t port, struct net_add
 
 /* ---- role, ACLs and metadata ----------------------------------------------------------------- */
 
-static enum err agent_conf_plan_role(struct agent_conf *conf, struct err_note *note)
+static enum err agent_conf_resolve_role_and_name(struct agent_conf *conf, struct err_note *note)
 {
     char host[HOST_NAME_MAX + 1] = "";
     conf->server = conf->server || conf->dev;
@@ -105,7 +105,7 @@ static enum err agent_conf_plan_role(struct agent_conf *conf, struct err_note *n
 
 /* Validates the ACL settings. The initial management token is checked here because, if the cluster
  * rejected it later, the cluster would stay open to all clients. */
-static enum err agent_conf_plan_acl(struct agent_conf *conf, struct err_note *note)
+static enum err agent_conf_validate_acl(struct agent_conf *conf, struct err_note *note)
 {
     if (conf->acl == AGENT_CONF_UNSET && conf->acl_datacenter != NULL) {
         conf->acl = AGENT_CONF_YES;
@@ -122,7 +122,7 @@ static enum err agent_conf_plan_acl(struct agent_conf *conf, struct err_note *no
     return ERR_OK;
 }
 
-static enum err agent_conf_plan_meta(struct agent_conf *conf, struct err_note *note)
+static enum err agent_conf_convert_node_meta(struct agent_conf *conf, struct err_note *note)
 {
     struct buf pairs;
     buf_init(&pairs, MEMBER_META_MAX);
@@ -165,7 +165,7 @@ static void derive_tls_key(const struct secret *secret, struct tls_key *ret_key)
 
 /* Decodes base64 as Go does: unlike text_base64_decode, ignores the unused bits of the last digit
  * before the padding. */
-static enum err agent_conf_decode_key(struct bytes text, struct buf *key)
+static enum err agent_conf_decode_base64_key(struct bytes text, struct buf *key)
 {
     static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     size_t digits = bytes_find(text, '=');
@@ -183,11 +183,12 @@ static enum err agent_conf_decode_key(struct bytes text, struct buf *key)
 
 /* The decoded key is used directly as a secret, which is safe because `consul keygen` generates
  * random bytes. */
-enum err agent_conf_gossip_key(struct bytes text, struct tls_key *ret_key, struct err_note *note)
+enum err agent_conf_tls_key_from_gossip_key(struct bytes text, struct tls_key *ret_key,
+                                            struct err_note *note)
 {
     struct secret_ring ring = {.count = 1};
     struct buf key = {.data = ring.at[0].bytes, .cap = SECRET_BYTES, .max = SECRET_BYTES};
-    bool is_key = agent_conf_decode_key(text_trim(text), &key) == ERR_OK &&
+    bool is_key = agent_conf_decode_base64_key(text_trim(text), &key) == ERR_OK &&
                   key.len >= GOSSIP_KEY_MIN && key.len % 8 == 0;
     if (is_key) {
         derive_tls_key(&ring.at[0], ret_key);
@@ -199,8 +200,8 @@ enum err agent_conf_gossip_key(struct bytes text, struct tls_key *ret_key, struc
                                  "\"consul keygen\" or \"openssl rand -base64 32\"");
 }
 
-static enum err agent_conf_plan_keys(struct agent_conf *conf, struct tls_keys *keys,
-                                     struct err_note *note)
+static enum err agent_conf_derive_tls_keys(struct agent_conf *conf, struct tls_keys *keys,
+                                           struct err_note *note)
 {
     struct secret_ring ring = {.count = 0};
     struct config *config = &conf->config;
@@ -211,7 +212,8 @@ static enum err agent_conf_plan_keys(struct agent_conf *conf, struct tls_keys *k
     }
     if (conf->encrypt != NULL) {
         keys->count = 1;
-        return agent_conf_gossip_key(bytes_of_str(conf->encrypt), &keys->at[0], note) == ERR_OK
+        return agent_conf_tls_key_from_gossip_key(bytes_of_str(conf->encrypt), &keys->at[0],
+                                                  note) == ERR_OK
                    ? ERR_OK
                    : err_note_wrap(note, ERR_BAD_INPUT, "-encrypt");
     }
@@ -247,8 +249,9 @@ static enum err fail_missing_secret(const struct agent_conf *conf, const char *f
 
 /* Resolves the join addresses, and sets `*ret_far` to the first address that is not on loopback.
  * Its len is 0 if no such address resolves yet. */
-static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct agent_conf_plan *plan,
-                                      struct net_addr *ret_far, struct err_note *note)
+static enum err agent_conf_resolve_join_addresses(const struct agent_conf *conf,
+                                                  struct agent_conf_derived_endpoints *plan,
+                                                  struct net_addr *ret_far, struct err_note *note)
 {
     *ret_far = (struct net_addr){.len = 0};
     for (size_t i = 0; i < conf->joins.count; i++) {
@@ -273,7 +276,7 @@ static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct agen
 
 /* Sets config.seeds to the hosts of -retry-join. The ports are dropped, because they are agent
  * ports and not peer ports. */
-static void agent_conf_plan_seeds(struct agent_conf *conf)
+static void agent_conf_seeds_from_retry_join(struct agent_conf *conf)
 {
     struct buf list;
     buf_init(&list, (size_t)AGENT_CONF_LIST_MAX * (JOIN_HOST_MAX + 1));
@@ -314,12 +317,13 @@ static enum err detect_own_address(struct agent_conf *conf, const struct net_add
     return parse_single_address("bind", "127.0.0.1", ret_own, note);
 }
 
-static enum err plan_bind_and_advertise(struct agent_conf *conf, struct agent_conf_plan *plan,
+static enum err plan_bind_and_advertise(struct agent_conf *conf,
+                                        struct agent_conf_derived_endpoints *plan,
                                         struct err_note *note)
 {
     struct net_addr far;
     bool guarded = conf->server ? conf->config.cluster.secret_file != NULL : plan->keys.count > 0;
-    TRY(agent_conf_plan_joins(conf, plan, &far, note));
+    TRY(agent_conf_resolve_join_addresses(conf, plan, &far, note));
     TRY(parse_single_address("bind", conf->bind != NULL ? conf->bind : "0.0.0.0", &plan->frontend,
                              note));
     if (far.len > 0 && !guarded) {
@@ -350,9 +354,9 @@ static enum err plan_bind_and_advertise(struct agent_conf *conf, struct agent_co
 
 /* Determines the addresses of a client listener. `host` is the setting for this listener only; if
  * it is NULL, -client or 127.0.0.1 is used. */
-static enum err agent_conf_client_addresses(struct agent_conf *conf, const char *host,
-                                            struct net_addr *ret_addrs, size_t *ret_count,
-                                            struct err_note *note)
+static enum err agent_conf_client_listen_addresses(struct agent_conf *conf, const char *host,
+                                                   struct net_addr *ret_addrs, size_t *ret_count,
+                                                   struct err_note *note)
 {
     const char *text = host != NULL ? host : conf->client != NULL ? conf->client : "127.0.0.1";
     enum err err =
@@ -371,7 +375,8 @@ static enum err agent_conf_client_addresses(struct agent_conf *conf, const char 
     return ERR_OK;
 }
 
-static enum err agent_conf_plan_http(struct agent_conf *conf, struct agent_conf_plan *plan,
+static enum err agent_conf_plan_http(struct agent_conf *conf,
+                                     struct agent_conf_derived_endpoints *plan,
                                      struct err_note *note)
 {
     const struct config *config = &conf->config;
@@ -379,7 +384,8 @@ static enum err agent_conf_plan_http(struct agent_conf *conf, struct agent_conf_
     if (conf->http_port < 0) {
         return ERR_OK;
     }
-    TRY(agent_conf_client_addresses(conf, conf->http_host, plan->http, &plan->http_count, note));
+    TRY(agent_conf_client_listen_addresses(conf, conf->http_host, plan->http, &plan->http_count,
+                                           note));
     bool guarded = conf->server ? config->cluster.secret_file != NULL : plan->keys.count > 0;
     for (size_t i = 0; i < plan->http_count; i++) {
         plan->http[i] = net_addr_with_port(&plan->http[i], (uint16_t)conf->http_port);
@@ -400,12 +406,14 @@ static enum err agent_conf_plan_http(struct agent_conf *conf, struct agent_conf_
 
 /* Sets `*ret_text` to the address of a listener that supports only one address (HTTPS or DNS).
  * Leaves it unchanged if the port is disabled. */
-static enum err plan_single_listener(struct agent_conf *conf, const char *host, int32_t port,
-                                     const char **ret_text, struct err_note *note)
+static enum err choose_single_listen_address(struct agent_conf *conf, const char *host,
+                                             int32_t port, const char **ret_text,
+                                             struct err_note *note)
 {
     struct net_addr addrs[AGENT_CONF_HTTP_MAX];
     size_t count = 0;
-    enum err err = port < 0 ? ERR_OK : agent_conf_client_addresses(conf, host, addrs, &count, note);
+    enum err err =
+        port < 0 ? ERR_OK : agent_conf_client_listen_addresses(conf, host, addrs, &count, note);
     if (err == ERR_OK && count > 0) {
         *ret_text = agent_conf_address_text(conf, &addrs[0], port);
     }
@@ -454,8 +462,8 @@ static enum err agent_conf_plan_tls(struct agent_conf *conf, struct err_note *no
     config->cluster.tls_clients = wanted && verifies ? clients : config->cluster.tls_clients;
     config->cluster.tls_servers = conf->checks_trust_ca ? first_non_null(conf->ca_file, clients)
                                                         : config->cluster.tls_servers;
-    return plan_single_listener(conf, conf->https_host, conf->https_port, &config->cluster.http_tls,
-                                note);
+    return choose_single_listen_address(conf, conf->https_host, conf->https_port,
+                                        &config->cluster.http_tls, note);
 }
 
 /* Copies the contents of `list`, without the leading comma, to `*ret_text` and clears `list`. An
@@ -503,7 +511,7 @@ static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *no
                             "the DNS settings are too long: the limit is %d bytes for each list",
                             DNS_LIST_MAX);
     }
-    return plan_single_listener(conf, conf->dns_host, conf->dns_port, &dns->addr, note);
+    return choose_single_listen_address(conf, conf->dns_host, conf->dns_port, &dns->addr, note);
 }
 
 /* Warns about settings that apply only to the other role (server or client agent). */
@@ -515,23 +523,23 @@ static void warn_unused_role_settings(struct agent_conf *conf)
     }
 }
 
-enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_plan,
+enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_derived_endpoints *ret_plan,
                          struct err_note *note)
 {
-    struct agent_conf_plan plan = {.http_count = 0};
+    struct agent_conf_derived_endpoints plan = {.http_count = 0};
     struct config *config = &conf->config;
-    enum err err = agent_conf_plan_role(conf, note);
+    enum err err = agent_conf_resolve_role_and_name(conf, note);
     config->cluster.data =
         config->cluster.data != NULL ? config->cluster.data : data_dir_path(conf, "flotilla");
     TRY(err);
-    TRY(agent_conf_plan_acl(conf, note));
-    TRY(agent_conf_plan_meta(conf, note));
-    TRY(agent_conf_plan_keys(conf, &plan.keys, note));
+    TRY(agent_conf_validate_acl(conf, note));
+    TRY(agent_conf_convert_node_meta(conf, note));
+    TRY(agent_conf_derive_tls_keys(conf, &plan.keys, note));
     TRY(plan_bind_and_advertise(conf, &plan, note));
     TRY(agent_conf_plan_http(conf, &plan, note));
     TRY(agent_conf_plan_tls(conf, note));
     TRY(agent_conf_plan_dns(conf, note));
-    agent_conf_plan_seeds(conf);
+    agent_conf_seeds_from_retry_join(conf);
     config->zookeeper.addr = config->zookeeper.addr != NULL ? config->zookeeper.addr : "off";
     config->discovery.eureka = config->discovery.eureka != NULL ? config->discovery.eureka : "off";
     config->queue.addr = config->queue.addr != NULL ? config->queue.addr : "off";

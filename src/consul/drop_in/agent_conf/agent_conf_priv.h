@@ -13,7 +13,7 @@ const char *agent_conf_copy_string(struct agent_conf *conf, struct bytes text);
  * applies instead, or is NULL. */
 void agent_conf_note_ignored(struct agent_conf *conf, struct bytes name, const char *why);
 /* Returns whether `name` equals `known`, ignoring case and underscores. */
-bool agent_conf_same_name(struct bytes name, const char *known);
+bool agent_conf_key_matches_loosely(struct bytes name, const char *known);
 
 /* Looks up a flag and sets `*ret_has_value` to whether it takes a value, which may be the next
  * argument. Fails with ERR_NOT_FOUND and a note for an unknown flag. Defined in
@@ -50,7 +50,8 @@ void agent_conf_clamp_value(struct agent_conf *conf, const char *key);
 /* Appends a host, or the addresses that a template yields, to the list of the setting `key`. Skips
  * what does not fit, with a warning. */
 ERR_CHECKED enum err agent_conf_add_addresses(struct agent_conf *conf, const char *key,
-                                              struct bytes text, struct agent_conf_list *list,
+                                              struct bytes text,
+                                              struct agent_conf_string_list *list,
                                               struct err_note *note);
 /* Shortens the names of the node and the datacenter if they are too long for the node's role. */
 ERR_CHECKED enum err agent_conf_shorten_names(struct agent_conf *conf, struct err_note *note);

@@ -266,7 +266,8 @@ static enum err convert_block(struct definition_parser *self, const struct doc *
     }
     for (const struct doc *value = block->first; value != NULL; value = value->next) {
         const struct definition_field *field = fields;
-        while (field->name != NULL && !agent_conf_same_name(value->name->text, field->name)) {
+        while (field->name != NULL &&
+               !agent_conf_key_matches_loosely(value->name->text, field->name)) {
             field++;
         }
         if (field->name == NULL) {

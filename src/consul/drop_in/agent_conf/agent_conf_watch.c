@@ -51,8 +51,8 @@ static bool watch_list_has(const char *list, struct bytes name)
     return false;
 }
 
-static enum err watch_check_keys(json_t *watch, const struct watch_type *type,
-                                 struct err_note *note)
+static enum err validate_watch_fields(json_t *watch, const struct watch_type *type,
+                                      struct err_note *note)
 {
     for (void *at = json_object_iter(watch); at != NULL; at = json_object_iter_next(watch, at)) {
         struct bytes key = bytes_of_str(json_object_iter_key(at));
@@ -73,7 +73,7 @@ static enum err watch_check_keys(json_t *watch, const struct watch_type *type,
 }
 
 /* Validates an http_handler_config block, and adds its "method" and "timeout_ms". */
-static enum err watch_check_http(json_t *http, struct err_note *note)
+static enum err validate_http_handler_config(json_t *http, struct err_note *note)
 {
     struct bytes timeout = watch_string_field(http, "timeout");
     uint64_t ms = HANDLER_TIMEOUT_MS;
@@ -101,7 +101,7 @@ static enum err watch_check_http(json_t *http, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err watch_check_handler(json_t *watch, struct err_note *note)
+static enum err validate_watch_handler(json_t *watch, struct err_note *note)
 {
     struct bytes kind = watch_string_field(watch, "handler_type");
     json_t *http = json_object_get(watch, "http_handler_config");
@@ -120,7 +120,7 @@ static enum err watch_check_handler(json_t *watch, struct err_note *note)
                             "a watch requires exactly one of args, handler and handler_type "
                             "\"http\"");
     }
-    return is_http ? watch_check_http(http, note) : ERR_OK;
+    return is_http ? validate_http_handler_config(http, note) : ERR_OK;
 }
 
 static enum err watch_write_path(const json_t *watch, const struct watch_type *type, struct buf *to)
@@ -150,8 +150,8 @@ static enum err watch_write_parameter(const char *name, struct bytes value, stru
     return buf_printf(to, "&");
 }
 
-static enum err watch_write_target(const json_t *watch, const struct watch_type *type,
-                                   struct buf *to)
+static enum err write_watch_query_url(const json_t *watch, const struct watch_type *type,
+                                      struct buf *to)
 {
     TRY(watch_write_path(watch, type, to));
     TRY(buf_printf(to, "?%s%s%s", strcmp(type->name, "keyprefix") == 0 ? "recurse&" : "",
@@ -181,11 +181,11 @@ enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch, struct err
                             "the type of a watch must be key, keyprefix, services, nodes, service, "
                             "checks or event");
     }
-    TRY(watch_check_keys(watch, &WATCH_TYPES[row], note));
-    TRY(watch_check_handler(watch, note));
+    TRY(validate_watch_fields(watch, &WATCH_TYPES[row], note));
+    TRY(validate_watch_handler(watch, note));
     struct buf target;
     buf_init(&target, WATCH_TARGET_MAX);
-    enum err err = watch_write_target(watch, &WATCH_TYPES[row], &target);
+    enum err err = write_watch_query_url(watch, &WATCH_TYPES[row], &target);
     if (err == ERR_OK) {
         (void)json_object_set_new(watch, "target",
                                   json_stringn((const char *)target.data, target.len));

@@ -48,7 +48,7 @@ struct agent_server {
     struct server_extension guest;
     struct health_files files;
     struct agent_conf *conf;
-    const struct agent_conf_plan *plan;
+    const struct agent_conf_derived_endpoints *plan;
     struct server_list servers;
     struct token_cache_consul_agent_settings local;
     struct keyring *keyring;
@@ -186,7 +186,7 @@ static void on_signals_stopped(struct process_signals *signals)
  * arrives. */
 static enum err wait_for_cluster(struct agent_server *self, struct err_note *note)
 {
-    const struct agent_conf_plan *plan = self->plan;
+    const struct agent_conf_derived_endpoints *plan = self->plan;
     struct listener_tls_keys keys;
     http_server_init(&self->startup_http, self->loop, &HTTP_LIMITS_DEFAULT, on_startup_request);
     listener_keys_open(&keys, self->keyring, &self->startup_http, self->conf->encrypt != NULL);
@@ -444,7 +444,7 @@ static enum err open_agent_listeners(struct server_extension *guest, struct web 
                                      struct err_note *note)
 {
     struct agent_server *self = CONTAINER_OF(guest, struct agent_server, guest);
-    const struct agent_conf_plan *plan = self->plan;
+    const struct agent_conf_derived_endpoints *plan = self->plan;
     struct agent_port_thread_state *edge = &self->edges[node_edge_number(web->edge)];
     bool rotates = self->conf->encrypt != NULL;
     *edge = (struct agent_port_thread_state){
@@ -584,8 +584,8 @@ static enum err find_cluster_and_run(struct agent_server *self, int argc, char *
     return err;
 }
 
-int agent_server_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int argc,
-                     char **argv)
+int agent_server_run(struct agent_conf *conf, const struct agent_conf_derived_endpoints *plan,
+                     int argc, char **argv)
 {
     struct agent_server *server = mem_alloc(sizeof(*server));
     struct known_server self = {.frontend = plan->own,

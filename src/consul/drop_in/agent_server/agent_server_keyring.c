@@ -133,7 +133,7 @@ static void key_change_start(const struct web_ask *web_request, struct keyring *
     }
     uint16_t status = err == ERR_OK ? 500 : 400;
     if (err == ERR_OK) {
-        err = agent_conf_gossip_key(text, &key, &note);
+        err = agent_conf_tls_key_from_gossip_key(text, &key, &note);
     }
     if (err == ERR_OK) {
         err = bytes_to_cstr(text_trim(text), change->key, sizeof(change->key));

@@ -202,7 +202,7 @@ static enum err reload_config_files(struct agent_sync *syncer, struct err_note *
     } else {
         log_event(LOG_FILES_REFUSED, "detail=%s", note->text);
     }
-    agent_conf_done(conf);
+    agent_conf_free(conf);
     mem_free(conf);
     return err;
 }

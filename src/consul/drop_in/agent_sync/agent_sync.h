@@ -16,8 +16,8 @@ struct http_request;
 
 /* Configuration of the syncer. All pointers are borrowed until agent_sync_stop. */
 struct agent_sync_cfg {
-    const struct agent_conf *conf; /* must have passed agent_conf_plan */
-    const struct agent_conf_plan *plan;
+    const struct agent_conf *conf; /* must have passed agent_conf_derived_endpoints */
+    const struct agent_conf_derived_endpoints *plan;
     struct loop *loop; /* a new loop, which only the syncer thread runs */
     struct server_list *servers;
     struct keyring *keyring;
@@ -82,7 +82,8 @@ bool agent_sync_authorize_locally(const struct agent_conf *conf,
 bool agent_sync_is_self_request(const struct http_request *request);
 /* Responds to a request for /v1/agent/self or /v1/agent/members while no cluster is known, showing
  * this process as the only member. */
-void agent_sync_describe_self(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+void agent_sync_describe_self(const struct agent_conf *conf,
+                              const struct agent_conf_derived_endpoints *plan,
                               struct http_request *request);
 
 enum {
@@ -92,10 +93,10 @@ enum {
 /* Appends the "DebugConfig" object of /v1/agent/self as JSON to `to`, whose size limit must be
  * AGENT_SYNC_SETTINGS_MAX. */
 void agent_sync_write_debug_config(const struct agent_conf *conf,
-                                   const struct agent_conf_plan *plan, struct buf *to);
+                                   const struct agent_conf_derived_endpoints *plan, struct buf *to);
 /* Returns the "DebugConfig" object of /v1/agent/self as a JSON value that the caller owns. */
 json_t *agent_sync_debug_config_json(const struct agent_conf *conf,
-                                     const struct agent_conf_plan *plan);
+                                     const struct agent_conf_derived_endpoints *plan);
 /* Sends an error response on a port that has no running node behind it. `reason` is a reason code,
  * as for web_refuse_status. */
 void agent_sync_respond_error(struct http_request *request, uint16_t status, const char *reason,

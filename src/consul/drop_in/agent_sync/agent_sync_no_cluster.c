@@ -24,7 +24,8 @@ bool agent_sync_is_self_request(const struct http_request *request)
             bytes_eq_str(request->path, "/v1/agent/members"));
 }
 
-static json_t *build_member_json(const struct agent_conf *conf, const struct agent_conf_plan *plan)
+static json_t *build_member_json(const struct agent_conf *conf,
+                                 const struct agent_conf_derived_endpoints *plan)
 {
     char ip[NET_IP_TEXT_MAX];
     return json_pack("{ss ss si si si s{ss ss ss ss}}", "Name", conf->config.cluster.name, "Addr",
@@ -35,8 +36,8 @@ static json_t *build_member_json(const struct agent_conf *conf, const struct age
 }
 
 /* Builds the response of /v1/agent/self. Takes over the reference to `member`. */
-static json_t *build_self_json(const struct agent_conf *conf, const struct agent_conf_plan *plan,
-                               json_t *member)
+static json_t *build_self_json(const struct agent_conf *conf,
+                               const struct agent_conf_derived_endpoints *plan, json_t *member)
 {
     const struct config *config = &conf->config;
     return json_pack("{s{ss ss ss ss sb ss ss} so sn so s{s{ss ss}} so}", "Config", "Datacenter",
@@ -48,7 +49,8 @@ static json_t *build_self_json(const struct agent_conf *conf, const struct agent
                      "Meta", json_deep_copy(conf->meta));
 }
 
-void agent_sync_describe_self(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+void agent_sync_describe_self(const struct agent_conf *conf,
+                              const struct agent_conf_derived_endpoints *plan,
                               struct http_request *request)
 {
     if (!agent_sync_authorize_locally(conf, request)) {

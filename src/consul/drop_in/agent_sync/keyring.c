@@ -54,7 +54,7 @@ static enum err keyring_add(struct versioned_keys *ring, struct bytes text, stru
 {
     struct tls_key key;
     uint32_t count = ring->keys.count;
-    enum err err = agent_conf_gossip_key(text, &key, note);
+    enum err err = agent_conf_tls_key_from_gossip_key(text, &key, note);
     if (err != ERR_OK || find_key_index(&ring->keys, key.id) < count) {
         return err;
     }
@@ -140,8 +140,9 @@ static enum err keyring_read(struct keyring *keyring, struct err_note *note)
     return err;
 }
 
-enum err keyring_open(const struct agent_conf *conf, const struct agent_conf_plan *plan,
-                      struct keyring **ret_keyring, struct err_note *note)
+enum err keyring_open(const struct agent_conf *conf,
+                      const struct agent_conf_derived_endpoints *plan, struct keyring **ret_keyring,
+                      struct err_note *note)
 {
     struct keyring *keyring = mem_alloc(sizeof(*keyring));
     *keyring =
@@ -304,7 +305,7 @@ static enum err apply_key_operation(struct versioned_keys *ring, enum keyring_op
 {
     const struct versioned_keys old = *ring;
     struct tls_key key;
-    TRY(agent_conf_gossip_key(bytes_of_str(text), &key, note));
+    TRY(agent_conf_tls_key_from_gossip_key(bytes_of_str(text), &key, note));
     uint32_t place = find_key_index(&old.keys, key.id);
     bool is_there = place < old.keys.count;
     if (step == KEYRING_USE && !is_there) {

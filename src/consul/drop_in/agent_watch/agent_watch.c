@@ -75,7 +75,7 @@ static void hand_specs_to_thread(struct agent_watches *watches)
 }
 
 struct agent_watches *agent_watches_new(const struct agent_conf *conf,
-                                        const struct agent_conf_plan *plan)
+                                        const struct agent_conf_derived_endpoints *plan)
 {
     struct agent_watches *watches = mem_alloc(sizeof(*watches));
     const char *https = conf->config.cluster.http_tls;

@@ -12,9 +12,10 @@
 
 struct agent_watches;
 
-/* Prepares the watches of `conf`, which must have passed agent_conf_plan. Nothing is borrowed. */
+/* Prepares the watches of `conf`, which must have passed agent_conf_derived_endpoints. Nothing is
+ * borrowed. */
 struct agent_watches *agent_watches_new(const struct agent_conf *conf,
-                                        const struct agent_conf_plan *plan);
+                                        const struct agent_conf_derived_endpoints *plan);
 /* Starts the watches. Call it once the process serves its API; further calls have no effect. */
 void agent_watches_start(struct agent_watches *watches);
 /* Replaces all watches with those of `conf`. As in Consul, each of them then runs its handler. */

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 static struct agent_conf conf;
-static struct agent_conf_plan plan;
+static struct agent_conf_derived_endpoints plan;
 static struct err_note note;
 
 static int open_agent_conf(void **state)
@@ -20,7 +20,7 @@ static int open_agent_conf(void **state)
 static int close_agent_conf(void **state)
 {
     (void)state;
-    agent_conf_done(&conf);
+    agent_conf_free(&conf);
     return 0;
 }
 
@@ -222,9 +222,11 @@ static void spare_bits_do_not_change_a_gossip_key(void **state)
     for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
         struct tls_key typed;
         struct tls_key canonical;
-        assert_int_equal(agent_conf_gossip_key(bytes_of_str(KEYS[i][0]), &typed, &note), ERR_OK);
-        assert_int_equal(agent_conf_gossip_key(bytes_of_str(KEYS[i][1]), &canonical, &note),
-                         ERR_OK);
+        assert_int_equal(
+            agent_conf_tls_key_from_gossip_key(bytes_of_str(KEYS[i][0]), &typed, &note), ERR_OK);
+        assert_int_equal(
+            agent_conf_tls_key_from_gossip_key(bytes_of_str(KEYS[i][1]), &canonical, &note),
+            ERR_OK);
         assert_memory_equal(typed.key, canonical.key, sizeof(typed.key));
     }
 }
