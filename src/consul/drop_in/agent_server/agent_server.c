@@ -35,7 +35,7 @@
 /* The routes and TLS keys of the agent port on one edge thread. */
 struct agent_port_thread_state {
     struct web_frontend frontend;
-    struct agent_server *server;
+    struct consul_server_mode_state *server;
     struct listener_tls_keys keys;
 };
 
@@ -44,7 +44,7 @@ struct agent_port_thread_state {
  *   waiting (temporary listeners) --the syncer sets `runs`--> running (the node serves)
  *
  * A server whose data directory already belongs to a cluster starts as running. */
-struct agent_server {
+struct consul_server_mode_state {
     struct server_extension guest;
     struct health_files files;
     struct agent_conf *conf;
@@ -74,7 +74,8 @@ struct agent_server {
 
 /* ---- requests handled both while waiting and while running ----------------------------------- */
 
-static bool is_trusted_peer(const struct agent_server *self, struct http_request *request)
+static bool is_trusted_peer(const struct consul_server_mode_state *self,
+                            struct http_request *request)
 {
     const struct tls *tls = http_request_tls(request);
     return self->plan->keys.count > 0
@@ -83,8 +84,8 @@ static bool is_trusted_peer(const struct agent_server *self, struct http_request
                      http_request_header(request, BYTES_LITERAL("Origin")).len == 0;
 }
 
-static void serve_discovery_request(struct agent_server *self, struct http_request *request,
-                                    const struct raft_config *members)
+static void serve_discovery_request(struct consul_server_mode_state *self,
+                                    struct http_request *request, const struct raft_config *members)
 {
     struct err_note note = {{0}};
     if (!is_trusted_peer(self, request) || consul_agent_of(request).len > 0) {
@@ -111,7 +112,7 @@ static void serve_discovery_request(struct agent_server *self, struct http_reque
 
 /* Handles a join request. A server that is still waiting for its cluster responds immediately,
  * because its temporary listener closes once the cluster is found. */
-static void handle_join_request(struct agent_server *self, struct http_request *request,
+static void handle_join_request(struct consul_server_mode_state *self, struct http_request *request,
                                 struct bytes address)
 {
     bool waits = request->server == &self->startup_http;
@@ -129,9 +130,10 @@ static void handle_join_request(struct agent_server *self, struct http_request *
 
 /* Handles a request while the server waits for its cluster. No tokens exist yet, so the agent API
  * is served only to local clients, unless insecure-clients is set. */
-static void on_startup_request(struct http_request *request)
+static void serve_request_before_cluster(struct http_request *request)
 {
-    struct agent_server *self = CONTAINER_OF(request->server, struct agent_server, startup_http);
+    struct consul_server_mode_state *self =
+        CONTAINER_OF(request->server, struct consul_server_mode_state, startup_http);
     struct bytes path = request->path;
     struct bytes address = {NULL, 0};
     bool leader = bytes_eq_str(path, "/v1/status/leader");
@@ -163,7 +165,8 @@ static void on_startup_request(struct http_request *request)
 
 static void on_startup_signal(struct process_signals *signals, int signal)
 {
-    struct agent_server *self = CONTAINER_OF(signals, struct agent_server, signals);
+    struct consul_server_mode_state *self =
+        CONTAINER_OF(signals, struct consul_server_mode_state, signals);
     if (signal == SIGHUP || signal == SIGUSR1) {
         agent_sync_reload(self->syncer);
     } else {
@@ -174,21 +177,22 @@ static void on_startup_signal(struct process_signals *signals, int signal)
 
 static void on_startup_http_closed(struct http_server *server)
 {
-    CONTAINER_OF(server, struct agent_server, startup_http)->open--;
+    CONTAINER_OF(server, struct consul_server_mode_state, startup_http)->open--;
 }
 
 static void on_signals_stopped(struct process_signals *signals)
 {
-    CONTAINER_OF(signals, struct agent_server, signals)->open--;
+    CONTAINER_OF(signals, struct consul_server_mode_state, signals)->open--;
 }
 
 /* Serves requests on temporary listeners until the syncer has found the cluster or a signal
  * arrives. */
-static enum err wait_for_cluster(struct agent_server *self, struct err_note *note)
+static enum err wait_for_cluster(struct consul_server_mode_state *self, struct err_note *note)
 {
     const struct agent_conf_derived_endpoints *plan = self->plan;
     struct listener_tls_keys keys;
-    http_server_init(&self->startup_http, self->loop, &HTTP_LIMITS_DEFAULT, on_startup_request);
+    http_server_init(&self->startup_http, self->loop, &HTTP_LIMITS_DEFAULT,
+                     serve_request_before_cluster);
     listener_keys_open(&keys, self->keyring, &self->startup_http, self->conf->encrypt != NULL);
     enum err err = process_signals_start(&self->signals, self->loop, on_startup_signal);
     self->open = err == ERR_OK ? 2 : 1;
@@ -216,16 +220,16 @@ static enum err wait_for_cluster(struct agent_server *self, struct err_note *not
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static const char *node_file_path(const struct agent_server *self, const char *name,
+static const char *node_file_path(const struct consul_server_mode_state *self, const char *name,
                                   char path[PATH_MAX])
 {
     (void)snprintf(path, PATH_MAX, "%s/%s", self->conf->config.cluster.data, name);
     return path;
 }
 
-static bool on_sync_round(void *self)
+static bool start_if_cluster_is_found(void *self)
 {
-    struct agent_server *server = self;
+    struct consul_server_mode_state *server = self;
     if (!atomic_load(&server->runs) &&
         server_list_choose_cluster(&server->servers, loop_clock(), &server->cluster)) {
         atomic_store(&server->runs, true);
@@ -238,7 +242,8 @@ static bool on_sync_round(void *self)
     return !atomic_load(&server->runs);
 }
 
-static enum err write_bootstrap_file(const struct agent_server *self, struct err_note *note)
+static enum err write_bootstrap_file(const struct consul_server_mode_state *self,
+                                     struct err_note *note)
 {
     char path[PATH_MAX];
     char text[sizeof(self->cluster) + NET_ADDR_TEXT_MAX + 4];
@@ -251,7 +256,7 @@ static enum err write_bootstrap_file(const struct agent_server *self, struct err
 
 /* Reads the file "founding", and sets self->runs if the data directory already belongs to a
  * cluster. Sets `*ret_moved` if the node's address has changed since the file was written. */
-static enum err read_bootstrap_file(struct agent_server *self, bool *ret_moved,
+static enum err read_bootstrap_file(struct consul_server_mode_state *self, bool *ret_moved,
                                     struct err_note *note)
 {
     char path[PATH_MAX];
@@ -284,7 +289,7 @@ static enum err read_bootstrap_file(struct agent_server *self, bool *ret_moved,
 
 /* ---- running --------------------------------------------------------------------------------- */
 
-static struct agent_server *server_of_request(const struct web_ask *request)
+static struct consul_server_mode_state *server_of_request(const struct web_ask *request)
 {
     return CONTAINER_OF(request->frontend, struct agent_port_thread_state, frontend)->server;
 }
@@ -296,7 +301,7 @@ struct initial_member_filter {
 
 /* Drops the founders whose address has changed from the member list in `context`. They count as
  * removed, so that a new server at a founder's former address cannot take its identity. */
-static enum err drop_moved_founders(void *context, struct table_txn *txn)
+static enum err drop_readdressed_initial_members(void *context, struct table_txn *txn)
 {
     const struct initial_member_filter *view = context;
     struct raft_config *members = view->members;
@@ -319,8 +324,9 @@ static void on_discovery_request(const struct web_ask *request)
     node_status_get(request->frontend->web->edge, status);
     struct initial_member_filter view = {server_of_request(request)->cluster.founders,
                                          &status->meta.config};
-    bool is_known = status->meta.commit > 0 && node_peek(request->frontend->web->edge, 0,
-                                                         drop_moved_founders, &view) == ERR_OK;
+    bool is_known =
+        status->meta.commit > 0 && node_peek(request->frontend->web->edge, 0,
+                                             drop_readdressed_initial_members, &view) == ERR_OK;
     serve_discovery_request(server_of_request(request), request->http,
                             is_known ? &status->meta.config : NULL);
     mem_free(status);
@@ -405,7 +411,7 @@ static void on_set_default_token(const struct web_ask *request)
 
 static void on_keyring_request(const struct web_ask *request)
 {
-    const struct agent_server *self = server_of_request(request);
+    const struct consul_server_mode_state *self = server_of_request(request);
     agent_server_handle_keyring(request, self->keyring,
                                 self->serves_since +
                                     (self->bootstraps ? CLK_S(1) : KEYRING_CONTACT_PERIOD));
@@ -426,7 +432,8 @@ static const struct web_route SERVER_ROUTES[] = {
 
 static void configure_acl_defaults(struct server_extension *guest, struct web *web)
 {
-    struct agent_server *self = CONTAINER_OF(guest, struct agent_server, guest);
+    struct consul_server_mode_state *self =
+        CONTAINER_OF(guest, struct consul_server_mode_state, guest);
     const struct agent_conf *conf = self->conf;
     token_cache_attach_agent_settings(web->edge, &self->local);
     bool denies = conf->acl_default != NULL && strcmp(conf->acl_default, "deny") == 0;
@@ -443,7 +450,8 @@ static void configure_acl_defaults(struct server_extension *guest, struct web *w
 static enum err open_agent_listeners(struct server_extension *guest, struct web *web,
                                      struct err_note *note)
 {
-    struct agent_server *self = CONTAINER_OF(guest, struct agent_server, guest);
+    struct consul_server_mode_state *self =
+        CONTAINER_OF(guest, struct consul_server_mode_state, guest);
     const struct agent_conf_derived_endpoints *plan = self->plan;
     struct agent_port_thread_state *edge = &self->edges[node_edge_number(web->edge)];
     bool rotates = self->conf->encrypt != NULL;
@@ -477,24 +485,26 @@ static enum err open_agent_listeners(struct server_extension *guest, struct web 
 static void close_listener_keys(struct server_extension *guest, struct web *web)
 {
     struct agent_port_thread_state *edge =
-        &CONTAINER_OF(guest, struct agent_server, guest)->edges[node_edge_number(web->edge)];
+        &CONTAINER_OF(guest, struct consul_server_mode_state, guest)
+             ->edges[node_edge_number(web->edge)];
     listener_keys_close(&edge->keys);
 }
 
 static void on_reload_signal(struct server_extension *guest)
 {
-    agent_sync_reload(CONTAINER_OF(guest, struct agent_server, guest)->syncer);
+    agent_sync_reload(CONTAINER_OF(guest, struct consul_server_mode_state, guest)->syncer);
 }
 
 static bool is_script_in_config(struct health_files *files, struct registry_list args)
 {
-    return agent_sync_defines_script(CONTAINER_OF(files, struct agent_server, files)->syncer, args);
+    return agent_sync_defines_script(
+        CONTAINER_OF(files, struct consul_server_mode_state, files)->syncer, args);
 }
 
 /* Runs the server once its cluster is known. A node whose address has changed (`moved`) gets
  * neither --peers nor --join: it already knows its cluster, and the founders' list would give it
  * the wrong identity. */
-static enum err run_node(struct agent_server *self, bool moved, int argc, char **argv,
+static enum err run_node(struct consul_server_mode_state *self, bool moved, int argc, char **argv,
                          int *ret_code, struct err_note *note)
 {
     struct config *config = &self->conf->config;
@@ -532,7 +542,8 @@ static enum err run_node(struct agent_server *self, bool moved, int argc, char *
 
 /* Checks that the agent port and the HTTP ports are free. The edge threads open them as shared
  * ports, so binding would not fail if another server had them open. */
-static enum err check_ports_are_free(const struct agent_server *self, struct err_note *note)
+static enum err check_ports_are_free(const struct consul_server_mode_state *self,
+                                     struct err_note *note)
 {
     if (self->conf->config.cluster.take_over) {
         return ERR_OK;
@@ -550,7 +561,7 @@ static enum err check_ports_are_free(const struct agent_server *self, struct err
     return ERR_OK;
 }
 
-static enum err find_cluster_and_run(struct agent_server *self, int argc, char **argv,
+static enum err find_cluster_and_run(struct consul_server_mode_state *self, int argc, char **argv,
                                      int *ret_code, struct err_note *note)
 {
     bool moved = false;
@@ -565,7 +576,7 @@ static enum err find_cluster_and_run(struct agent_server *self, int argc, char *
                                        .keyring = self->keyring,
                                        .argc = argc,
                                        .argv = argv,
-                                       .on_round = on_sync_round,
+                                       .on_round = start_if_cluster_is_found,
                                        .self = self};
     self->syncer = agent_sync_start(&cfg);
     enum err err = ERR_OK;
@@ -587,7 +598,7 @@ static enum err find_cluster_and_run(struct agent_server *self, int argc, char *
 int agent_server_run(struct agent_conf *conf, const struct agent_conf_derived_endpoints *plan,
                      int argc, char **argv)
 {
-    struct agent_server *server = mem_alloc(sizeof(*server));
+    struct consul_server_mode_state *server = mem_alloc(sizeof(*server));
     struct known_server self = {.frontend = plan->own,
                                 .expects = (uint32_t)conf->expects,
                                 .never_votes = conf->config.cluster.worker};

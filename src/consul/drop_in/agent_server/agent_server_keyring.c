@@ -56,7 +56,7 @@ void listener_keys_close(struct listener_tls_keys *keys)
 /* ---- the route ------------------------------------------------------------------------------- */
 
 /* State of a request that changes the keyring, allocated in the request's arena. */
-struct key_change {
+struct keyring_change_request {
     struct loop_timer timer;
     struct keyring *keyring;
     struct http_request *request;
@@ -72,14 +72,15 @@ struct key_change {
 
 static void on_client_disconnected(struct http_request *request)
 {
-    struct key_change *change = request->user;
+    struct keyring_change_request *change = request->user;
     loop_timer_cancel(request->server->loop, &change->timer);
     http_request_cancel(request);
 }
 
 static void poll_key_change(struct loop_timer *timer)
 {
-    struct key_change *change = CONTAINER_OF(timer, struct key_change, timer);
+    struct keyring_change_request *change =
+        CONTAINER_OF(timer, struct keyring_change_request, timer);
     struct loop *loop = change->request->server->loop;
     struct err_note note = {.text = "not all members have responded yet"};
     bool is_agreed =
@@ -110,7 +111,7 @@ static void key_change_start(const struct web_ask *web_request, struct keyring *
                              clk_ns known_from)
 {
     struct http_request *request = web_request->http;
-    struct key_change *change = arena_alloc(request->arena, sizeof(*change));
+    struct keyring_change_request *change = arena_alloc(request->arena, sizeof(*change));
     struct bytes text = BYTES_LITERAL("");
     const struct web_field field = {"key", WEB_STRING, &text};
     struct err_note note = {{0}};
@@ -120,13 +121,14 @@ static void key_change_start(const struct web_ask *web_request, struct keyring *
         web_refuse(web_request->frontend, request, ERR_FULL, NULL);
         return;
     }
-    *change = (struct key_change){.keyring = keyring,
-                                  .request = request,
-                                  .step = request->method == HTTP1_METHOD_POST  ? KEYRING_INSTALL
-                                          : request->method == HTTP1_METHOD_PUT ? KEYRING_USE
-                                                                                : KEYRING_REMOVE,
-                                  .from = known_from,
-                                  .until = request->since + CHANGE_TIMEOUT};
+    *change = (struct keyring_change_request){
+        .keyring = keyring,
+        .request = request,
+        .step = request->method == HTTP1_METHOD_POST  ? KEYRING_INSTALL
+                : request->method == HTTP1_METHOD_PUT ? KEYRING_USE
+                                                      : KEYRING_REMOVE,
+        .from = known_from,
+        .until = request->since + CHANGE_TIMEOUT};
     enum err err = web_json_parse(request->body, &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields(root, &field, 1, &note);
