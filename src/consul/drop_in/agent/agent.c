@@ -413,7 +413,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_derived_end
     buf_done(&agent->listing.text);
     buf_done(&agent->report.text);
     buf_done(&agent->saved_servers);
-    server_list_done(&agent->servers);
+    server_list_destroy(&agent->servers);
     keyring_close(agent->keyring);
     mem_free(agent);
     return err == ERR_OK ? 0 : 1;

@@ -135,7 +135,7 @@ struct agent {
     /* contents of the file `doors` (known servers); used only by the syncer thread */
     struct buf saved_servers;
     struct server_list servers;
-    struct agent_sync *syncer;
+    struct agent_sync_thread_state *syncer;
     atomic_bool sync_round_done; /* set by the syncer thread after each round */
     struct loop_hook hook;
     unsigned open; /* number of objects that still have to finish closing */

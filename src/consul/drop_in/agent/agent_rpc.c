@@ -70,8 +70,8 @@ static void fail_over_from_server(struct agent *agent, const struct net_addr *fr
     if (!net_addr_eq(frontend, &agent->server)) {
         return;
     }
-    CHECK_OK(server_list_handle_response(&agent->servers, frontend, BYTES_LITERAL(""),
-                                         loop_now(agent->loop), NULL));
+    CHECK_OK(server_list_apply_discovery_reply(&agent->servers, frontend, BYTES_LITERAL(""),
+                                               loop_now(agent->loop), NULL));
     choose_server(agent);
     /* Wake the syncer only if no server is left, so that slow servers are not flooded with
      * greetings from all agents. */

@@ -170,7 +170,8 @@ static void store_write(struct job *job)
     struct agent_store *store = &agent->store;
     char path[PATH_MAX];
     if (store->save_err == ERR_OK && store_path(agent, path)) {
-        store->save_err = agent_sync_write_file(path, buf_bytes(&store->text), &store->save_note);
+        store->save_err =
+            agent_sync_replace_file_atomically(path, buf_bytes(&store->text), &store->save_note);
     }
 }
 

@@ -55,9 +55,9 @@ struct consul_server_mode_state {
     /* True if the cluster has just been created, so no agent can be known only to other servers. */
     bool bootstraps;
     clk_ns serves_since;
-    struct agent_sync *syncer;
+    struct agent_sync_thread_state *syncer;
     struct loop *syncer_loop;
-    struct cluster_bootstrap cluster; /* owned by the syncer thread until `runs` is set */
+    struct cluster_peers_or_join_list cluster; /* owned by the syncer thread until `runs` is set */
     atomic_bool runs;
     /* contents of the file `doors` (known servers); owned by the syncer thread */
     struct buf saved_servers;
@@ -93,14 +93,14 @@ static void serve_discovery_request(struct consul_server_mode_state *self,
                                  "this endpoint is only for servers and agents, on their own port");
         return;
     }
-    enum err err = server_list_handle_request(&self->servers, request->body, members, loop_clock(),
-                                              request->out, &note);
+    enum err err = server_list_serve_discovery_request(&self->servers, request->body, members,
+                                                       loop_clock(), request->out, &note);
     if (err != ERR_OK) {
         agent_sync_respond_error(request, 400, err_name(err), note.text);
         return;
     }
     char ring[KEYRING_TEXT_MAX];
-    keyring_handle_request(self->keyring, request, ring);
+    keyring_exchange_with_peer(self->keyring, request, ring);
     const struct http_field field = {BYTES_LITERAL(KEYRING_FIELD), bytes_of_str(ring)};
     http_respond(request, &(struct http_answer){.status = 200,
                                                 .fields = &field,
@@ -116,7 +116,7 @@ static void handle_join_request(struct consul_server_mode_state *self, struct ht
                                 struct bytes address)
 {
     bool waits = request->server == &self->startup_http;
-    enum err err = waits ? agent_sync_join(self->syncer, address)
+    enum err err = waits ? agent_sync_add_join_address(self->syncer, address)
                          : agent_sync_handle_join(self->syncer, request, address, NULL);
     if (err != ERR_OK) {
         agent_sync_respond_error(request, err == ERR_FULL ? 429 : 400, err_name(err),
@@ -231,7 +231,7 @@ static bool start_if_cluster_is_found(void *self)
 {
     struct consul_server_mode_state *server = self;
     if (!atomic_load(&server->runs) &&
-        server_list_choose_cluster(&server->servers, loop_clock(), &server->cluster)) {
+        server_list_join_or_bootstrap(&server->servers, loop_clock(), &server->cluster)) {
         atomic_store(&server->runs, true);
         loop_stop(server->loop);
     }
@@ -251,7 +251,8 @@ static enum err write_bootstrap_file(const struct consul_server_mode_state *self
                    self->conf->config.cluster.peer_listen);
     /* if this fails, writing the file reports the error */
     (void)mkdir(self->conf->config.cluster.data, 0700);
-    return agent_sync_write_file(node_file_path(self, "founding", path), bytes_of_str(text), note);
+    return agent_sync_replace_file_atomically(node_file_path(self, "founding", path),
+                                              bytes_of_str(text), note);
 }
 
 /* Reads the file "founding", and sets self->runs if the data directory already belongs to a
@@ -310,7 +311,7 @@ static enum err drop_readdressed_initial_members(void *context, struct table_txn
         struct net_addr addr;
         bool moved = member_get(txn, members->members[i].node, &row) == ERR_OK &&
                      net_addr_parse(row.peer_address, &addr) == ERR_OK &&
-                     server_list_founder_id(bytes_of_str(view->founders), &addr) != row.node;
+                     server_list_initial_member_id(bytes_of_str(view->founders), &addr) != row.node;
         if (moved) {
             members->members[i].node = 0; /* no node has this id */
         }
@@ -516,7 +517,8 @@ static enum err run_node(struct consul_server_mode_state *self, bool moved, int 
     enum err err = ERR_OK;
     if (self->conf->dns_token != NULL && config->discovery.dns.token_file == NULL) {
         config->discovery.dns.token_file = node_file_path(self, "dns-token", token_file);
-        err = agent_sync_write_file(token_file, bytes_of_str(self->conf->dns_token), note);
+        err = agent_sync_replace_file_atomically(token_file, bytes_of_str(self->conf->dns_token),
+                                                 note);
     }
     if (err == ERR_OK) {
         err = agent_conf_server_plan(self->conf, plan, note);
@@ -641,7 +643,7 @@ int agent_server_run(struct agent_conf *conf, const struct agent_conf_derived_en
     loop_free(server->loop);
     buf_done(&settings);
     buf_done(&server->saved_servers);
-    server_list_done(&server->servers);
+    server_list_destroy(&server->servers);
     keyring_close(server->keyring);
     mem_free(server);
     return err == ERR_OK ? code : 1;

@@ -27,7 +27,7 @@ enum {
 
 /* ---- contacting the servers ------------------------------------------------------------------ */
 
-static void record_successful_join(struct agent_sync *syncer, const char *frontend)
+static void record_successful_join(struct agent_sync_thread_state *syncer, const char *frontend)
 {
     json_t *joins = json_object_get(syncer->joins_at, frontend);
     (void)pthread_mutex_lock(&syncer->lock);
@@ -40,8 +40,8 @@ static void record_successful_join(struct agent_sync *syncer, const char *fronte
 
 /* Records that the join address `join` resolved to `frontend`. A server does not contact itself, so
  * its own address counts as joined immediately. */
-static void record_resolved_join(struct agent_sync *syncer, const struct net_addr *frontend,
-                                 const char *join)
+static void record_resolved_join(struct agent_sync_thread_state *syncer,
+                                 const struct net_addr *frontend, const char *join)
 {
     char text[NET_ADDR_TEXT_MAX];
     if (json_object_get(syncer->joins_at, net_addr_format(frontend, text)) == NULL) {
@@ -55,7 +55,7 @@ static void record_resolved_join(struct agent_sync *syncer, const struct net_add
 
 /* Resolves the join addresses and adds the results to the server list. Names are resolved in every
  * round, so that servers are found after their addresses change. */
-static void resolve_join_addresses(struct agent_sync *syncer, struct err_note *note)
+static void resolve_join_addresses(struct agent_sync_thread_state *syncer, struct err_note *note)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     json_t *joins = json_deep_copy(syncer->joins);
@@ -75,18 +75,19 @@ static void resolve_join_addresses(struct agent_sync *syncer, struct err_note *n
     json_decref(joins);
 }
 
-static void handle_discovery_result(struct agent_sync *syncer, const struct net_addr *frontend,
+static void handle_discovery_result(struct agent_sync_thread_state *syncer,
+                                    const struct net_addr *frontend,
                                     const struct http_result *result, struct err_note *note)
 {
     char text[NET_ADDR_TEXT_MAX];
     struct bytes body = result->err == ERR_OK ? buf_bytes(&result->reply.body) : BYTES_LITERAL("");
     bool answered = result->err == ERR_OK && result->reply.status == 200;
-    enum err err = server_list_handle_response(
+    enum err err = server_list_apply_discovery_reply(
         syncer->cfg.servers, frontend, answered ? body : BYTES_LITERAL(""), loop_clock(), note);
     (void)net_addr_format(frontend, text);
     if (answered) {
-        keyring_handle_response(syncer->cfg.keyring,
-                                http_reply_header(&result->reply, BYTES_LITERAL(KEYRING_FIELD)));
+        keyring_adopt_if_newer(syncer->cfg.keyring,
+                               http_reply_header(&result->reply, BYTES_LITERAL(KEYRING_FIELD)));
     }
     if (result->err == ERR_DENIED || result->err == ERR_MISMATCH || result->err == ERR_BAD_INPUT) {
         (void)err_note_set(note, result->err,
@@ -104,7 +105,8 @@ static void handle_discovery_result(struct agent_sync *syncer, const struct net_
     }
 }
 
-struct http_caller *agent_sync_http_caller(struct agent_sync *syncer, const struct tls_keys *keys)
+struct http_caller *agent_sync_http_caller(struct agent_sync_thread_state *syncer,
+                                           const struct tls_keys *keys)
 {
     if (syncer->caller == NULL || memcmp(keys, &syncer->caller_keys, sizeof(*keys)) != 0) {
         http_caller_free(syncer->caller);
@@ -116,8 +118,8 @@ struct http_caller *agent_sync_http_caller(struct agent_sync *syncer, const stru
 
 /* Doubles a client agent's timeout while all greetings time out. An overloaded server would
  * otherwise spend its time on TLS handshakes that the agents have already abandoned. */
-static void adapt_greeting_timeout(struct agent_sync *syncer, const struct http_result *results,
-                                   size_t count)
+static void adapt_discovery_timeout(struct agent_sync_thread_state *syncer,
+                                    const struct http_result *results, size_t count)
 {
     bool all_timed_out = count > 0 && !syncer->cfg.conf->server;
     for (size_t i = 0; i < count; i++) {
@@ -132,12 +134,12 @@ static void adapt_greeting_timeout(struct agent_sync *syncer, const struct http_
 
 /* Sends a greeting (discovery request) to every known server. Returns true if the responses
  * revealed more servers. If a server did not respond, `note` says why. */
-static bool discover_servers(struct agent_sync *syncer, struct err_note *note)
+static bool discover_servers(struct agent_sync_thread_state *syncer, struct err_note *note)
 {
     struct net_addr addresses[SERVER_LIST_MAX];
     const struct tls_keys keys = keyring_keys(syncer->cfg.keyring);
     char ring[KEYRING_TEXT_MAX];
-    keyring_write_request_header(syncer->cfg.keyring, ring);
+    keyring_format_fingerprint_header(syncer->cfg.keyring, ring);
     const struct http_field field = {BYTES_LITERAL(KEYRING_FIELD), bytes_of_str(ring)};
     struct buf greeting;
     resolve_join_addresses(syncer, note);
@@ -146,7 +148,7 @@ static bool discover_servers(struct agent_sync *syncer, struct err_note *note)
         return false;
     }
     buf_init(&greeting, SERVER_LIST_MESSAGE_MAX);
-    CHECK_OK(server_list_write_request(syncer->cfg.servers, loop_clock(), &greeting));
+    CHECK_OK(server_list_write_discovery_request(syncer->cfg.servers, loop_clock(), &greeting));
     struct http_call *calls = mem_alloc_array(count, sizeof(*calls));
     struct http_result *results = mem_alloc_array(count, sizeof(*results));
     size_t called = 0;
@@ -170,7 +172,7 @@ static bool discover_servers(struct agent_sync *syncer, struct err_note *note)
                                .body_max = SERVER_LIST_MESSAGE_MAX};
     }
     http_caller_run(agent_sync_http_caller(syncer, &keys), calls, called, results);
-    adapt_greeting_timeout(syncer, results, called);
+    adapt_discovery_timeout(syncer, results, called);
     for (size_t i = 0; i < called; i++) {
         handle_discovery_result(syncer, &calls[i].addr, &results[i], note);
         http_reply_done(&results[i].reply);
@@ -183,7 +185,7 @@ static bool discover_servers(struct agent_sync *syncer, struct err_note *note)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-static enum err reload_config_files(struct agent_sync *syncer, struct err_note *note)
+static enum err reload_config_files(struct agent_sync_thread_state *syncer, struct err_note *note)
 {
     struct agent_conf *conf = mem_alloc(sizeof(*conf));
     enum log_level level = LOG_LEVEL_INFO;
@@ -209,7 +211,7 @@ static enum err reload_config_files(struct agent_sync *syncer, struct err_note *
 
 /* Runs one round of the syncer (reload, register definitions, contact the servers) and returns the
  * delay until the next round. */
-static clk_ns run_sync_round(struct agent_sync *syncer, bool reloads, bool serves)
+static clk_ns run_sync_round(struct agent_sync_thread_state *syncer, bool reloads, bool serves)
 {
     struct err_note note = {{0}};
     struct err_note trouble = {{0}};
@@ -245,7 +247,7 @@ static clk_ns run_sync_round(struct agent_sync *syncer, bool reloads, bool serve
 
 static void *sync_thread_main(void *self)
 {
-    struct agent_sync *syncer = self;
+    struct agent_sync_thread_state *syncer = self;
     (void)pthread_mutex_lock(&syncer->lock);
     while (!syncer->stopping) {
         bool reloads = syncer->reload_due;
@@ -268,14 +270,14 @@ static void *sync_thread_main(void *self)
     return NULL;
 }
 
-struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
+struct agent_sync_thread_state *agent_sync_start(const struct agent_sync_cfg *cfg)
 {
-    struct agent_sync *syncer = mem_alloc(sizeof(*syncer));
-    *syncer = (struct agent_sync){.cfg = *cfg,
-                                  .lock = PTHREAD_MUTEX_INITIALIZER,
-                                  .joins = json_array(),
-                                  .joined = json_object(),
-                                  .joins_at = json_object()};
+    struct agent_sync_thread_state *syncer = mem_alloc(sizeof(*syncer));
+    *syncer = (struct agent_sync_thread_state){.cfg = *cfg,
+                                               .lock = PTHREAD_MUTEX_INITIALIZER,
+                                               .joins = json_array(),
+                                               .joined = json_object(),
+                                               .joins_at = json_object()};
     for (size_t i = 0; i < cfg->conf->joins.count; i++) {
         (void)json_array_append_new(syncer->joins, json_string(cfg->conf->joins.at[i]));
     }
@@ -287,7 +289,7 @@ struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
 }
 
 /* Sets `*flag`, a member guarded by the syncer's lock, and wakes the syncer for a new round. */
-static void set_flag_and_wake(struct agent_sync *syncer, bool *flag)
+static void set_flag_and_wake(struct agent_sync_thread_state *syncer, bool *flag)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     *flag = true;
@@ -296,7 +298,7 @@ static void set_flag_and_wake(struct agent_sync *syncer, bool *flag)
     (void)pthread_mutex_unlock(&syncer->lock);
 }
 
-void agent_sync_stop(struct agent_sync *syncer)
+void agent_sync_stop(struct agent_sync_thread_state *syncer)
 {
     set_flag_and_wake(syncer, &syncer->stopping);
     (void)pthread_join(syncer->thread, NULL);
@@ -311,12 +313,12 @@ void agent_sync_stop(struct agent_sync *syncer)
     mem_free(syncer);
 }
 
-void agent_sync_wake(struct agent_sync *syncer)
+void agent_sync_wake(struct agent_sync_thread_state *syncer)
 {
     set_flag_and_wake(syncer, &syncer->due);
 }
 
-void agent_sync_start_registering(struct agent_sync *syncer, const char *vouched)
+void agent_sync_start_registering(struct agent_sync_thread_state *syncer, const char *vouched)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     (void)snprintf(syncer->vouched, sizeof(syncer->vouched), "%s", vouched);
@@ -326,19 +328,19 @@ void agent_sync_start_registering(struct agent_sync *syncer, const char *vouched
     agent_watches_start(syncer->watches);
 }
 
-void agent_sync_stop_registering(struct agent_sync *syncer)
+void agent_sync_stop_registering(struct agent_sync_thread_state *syncer)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     syncer->serves = false;
     (void)pthread_mutex_unlock(&syncer->lock);
 }
 
-void agent_sync_reload(struct agent_sync *syncer)
+void agent_sync_reload(struct agent_sync_thread_state *syncer)
 {
     set_flag_and_wake(syncer, &syncer->reload_due);
 }
 
-enum err agent_sync_join(struct agent_sync *syncer, struct bytes address)
+enum err agent_sync_add_join_address(struct agent_sync_thread_state *syncer, struct bytes address)
 {
     json_t *text = address.len == 0 || address.len > JOIN_TEXT_MAX
                        ? NULL
@@ -362,9 +364,9 @@ enum err agent_sync_join(struct agent_sync *syncer, struct bytes address)
 
 /* State of a join request that waits for its result by polling with a timer. Allocated in the
  * request's arena. */
-struct join_wait {
+struct pending_join_request {
     struct loop_timer timer;
-    struct agent_sync *syncer;
+    struct agent_sync_thread_state *syncer;
     struct http_request *request;
     struct bytes address;
     bool (*is_member)(void *self);
@@ -373,15 +375,15 @@ struct join_wait {
 
 static void on_join_client_gone(struct http_request *request)
 {
-    struct join_wait *wait = request->user;
+    struct pending_join_request *wait = request->user;
     loop_timer_cancel(request->server->loop, &wait->timer);
     http_request_cancel(request);
 }
 
 static void poll_join_result(struct loop_timer *timer)
 {
-    struct join_wait *wait = CONTAINER_OF(timer, struct join_wait, timer);
-    struct agent_sync *syncer = wait->syncer;
+    struct pending_join_request *wait = CONTAINER_OF(timer, struct pending_join_request, timer);
+    struct agent_sync_thread_state *syncer = wait->syncer;
     struct loop *loop = wait->request->server->loop;
     (void)pthread_mutex_lock(&syncer->lock);
     bool answered =
@@ -400,20 +402,21 @@ static void poll_join_result(struct loop_timer *timer)
     }
 }
 
-enum err agent_sync_handle_join(struct agent_sync *syncer, struct http_request *request,
-                                struct bytes address, bool (*is_member)(void *self))
+enum err agent_sync_handle_join(struct agent_sync_thread_state *syncer,
+                                struct http_request *request, struct bytes address,
+                                bool (*is_member)(void *self))
 {
-    struct join_wait *wait = arena_alloc(request->arena, sizeof(*wait));
+    struct pending_join_request *wait = arena_alloc(request->arena, sizeof(*wait));
     clk_ns began = loop_clock();
     if (wait == NULL) {
         return ERR_FULL;
     }
-    TRY(agent_sync_join(syncer, address));
-    *wait = (struct join_wait){.syncer = syncer,
-                               .request = request,
-                               .address = address,
-                               .is_member = is_member,
-                               .began = began};
+    TRY(agent_sync_add_join_address(syncer, address));
+    *wait = (struct pending_join_request){.syncer = syncer,
+                                          .request = request,
+                                          .address = address,
+                                          .is_member = is_member,
+                                          .began = began};
     request->user = wait;
     request->on_gone = on_join_client_gone;
     poll_join_result(&wait->timer);
@@ -424,23 +427,23 @@ enum err agent_sync_handle_join(struct agent_sync *syncer, struct http_request *
 
 /* State of a reload request that waits for its result, allocated in the request's arena. It polls
  * with a timer, so that the syncer needs no reference to a loop that may no longer exist. */
-struct reload_wait {
+struct pending_reload_request {
     struct loop_timer timer;
-    struct agent_sync *syncer;
+    struct agent_sync_thread_state *syncer;
     struct http_request *request;
     uint64_t number; /* sequence number of the awaited reload */
 };
 
 static void on_reload_client_gone(struct http_request *request)
 {
-    struct reload_wait *wait = request->user;
+    struct pending_reload_request *wait = request->user;
     loop_timer_cancel(request->server->loop, &wait->timer);
     http_request_cancel(request);
 }
 
 static void poll_reload_result(struct loop_timer *timer)
 {
-    struct reload_wait *wait = CONTAINER_OF(timer, struct reload_wait, timer);
+    struct pending_reload_request *wait = CONTAINER_OF(timer, struct pending_reload_request, timer);
     struct loop *loop = wait->request->server->loop;
     (void)pthread_mutex_lock(&wait->syncer->lock);
     bool ended = wait->syncer->reloads_ended >= wait->number;
@@ -455,15 +458,15 @@ static void poll_reload_result(struct loop_timer *timer)
     }
 }
 
-void agent_sync_handle_reload(struct agent_sync *syncer, struct http_request *request)
+void agent_sync_handle_reload(struct agent_sync_thread_state *syncer, struct http_request *request)
 {
-    struct reload_wait *wait = arena_alloc(request->arena, sizeof(*wait));
+    struct pending_reload_request *wait = arena_alloc(request->arena, sizeof(*wait));
     if (wait == NULL) {
         agent_sync_respond_error(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
         return;
     }
     (void)pthread_mutex_lock(&syncer->lock);
-    *wait = (struct reload_wait){
+    *wait = (struct pending_reload_request){
         .syncer = syncer, .request = request, .number = syncer->reloads_begun + 1};
     (void)pthread_mutex_unlock(&syncer->lock);
     request->user = wait;

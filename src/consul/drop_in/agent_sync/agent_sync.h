@@ -11,7 +11,7 @@
 #include "agent_sync/keyring.h"
 #include "agent_sync/server_list.h"
 
-struct agent_sync;
+struct agent_sync_thread_state;
 struct http_request;
 
 /* Configuration of the syncer. All pointers are borrowed until agent_sync_stop. */
@@ -29,44 +29,47 @@ struct agent_sync_cfg {
     void *self;
 };
 
-struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg);
+struct agent_sync_thread_state *agent_sync_start(const struct agent_sync_cfg *cfg);
 /* Stops and frees the syncer. Waits for a request in progress, which takes a few seconds at
  * most. */
-void agent_sync_stop(struct agent_sync *syncer);
+void agent_sync_stop(struct agent_sync_thread_state *syncer);
 /* Makes the syncer start its next round immediately. */
-void agent_sync_wake(struct agent_sync *syncer);
+void agent_sync_wake(struct agent_sync_thread_state *syncer);
 /* Tells the syncer that the cluster accepts requests. The syncer then registers all services and
  * checks from the files, including those it has registered before. `vouched` is the value by which
  * a server recognizes requests from its own syncer (see token_cache_make_node_token); it is
  * copied. */
-void agent_sync_start_registering(struct agent_sync *syncer, const char *vouched);
+void agent_sync_start_registering(struct agent_sync_thread_state *syncer, const char *vouched);
 /* Stops the syncer from registering or deregistering anything more. Does not wait. */
-void agent_sync_stop_registering(struct agent_sync *syncer);
+void agent_sync_stop_registering(struct agent_sync_thread_state *syncer);
 /* Adds `address` ("HOST" or "HOST:PORT") to the servers to contact, like an entry of -retry-join.
  * Fails with ERR_FULL or ERR_BAD_INPUT. */
-ERR_CHECKED enum err agent_sync_join(struct agent_sync *syncer, struct bytes address);
-/* Adds a join address like agent_sync_join and, on success, takes over responding to `request`. The
- * response is sent once a server has responded at that address and `is_member` (if not NULL)
- * returns true for cfg.self, or after a timeout of a few seconds. Call it on the thread of the
- * request's loop. `address` is borrowed until the response is sent. */
-ERR_CHECKED enum err agent_sync_handle_join(struct agent_sync *syncer, struct http_request *request,
-                                            struct bytes address, bool (*is_member)(void *self));
+ERR_CHECKED enum err agent_sync_add_join_address(struct agent_sync_thread_state *syncer,
+                                                 struct bytes address);
+/* Adds a join address like agent_sync_add_join_address and, on success, takes over responding to
+ * `request`. The response is sent once a server has responded at that address and `is_member` (if
+ * not NULL) returns true for cfg.self, or after a timeout of a few seconds. Call it on the thread
+ * of the request's loop. `address` is borrowed until the response is sent. */
+ERR_CHECKED enum err agent_sync_handle_join(struct agent_sync_thread_state *syncer,
+                                            struct http_request *request, struct bytes address,
+                                            bool (*is_member)(void *self));
 
 /* Makes the syncer reload the configuration files. If they contain an error, nothing changes. */
-void agent_sync_reload(struct agent_sync *syncer);
+void agent_sync_reload(struct agent_sync_thread_state *syncer);
 /* Sends SIGHUP to this process, whose handler must call agent_sync_reload, and responds to
  * `request` when the reload has finished. Call it on the thread of the request's loop. */
-void agent_sync_handle_reload(struct agent_sync *syncer, struct http_request *request);
+void agent_sync_handle_reload(struct agent_sync_thread_state *syncer, struct http_request *request);
 
 /* Returns whether the configuration files define `name`, which is "service/ID" or "check/ID". */
-bool agent_sync_has_definition(struct agent_sync *syncer, struct bytes name);
+bool agent_sync_has_definition(struct agent_sync_thread_state *syncer, struct bytes name);
 /* Returns whether the files defined `name` when this process started, or in its previous run. */
-bool agent_sync_defined_at_start(const struct agent_sync *syncer, const char *name);
+bool agent_sync_defined_at_start(const struct agent_sync_thread_state *syncer, const char *name);
 /* Returns a copy of the files' definitions (agent_conf.defined, with all tokens filled in), which
  * the caller owns, and updates `*version`. Returns NULL if `*version` is current; start with 0. */
-json_t *agent_sync_copy_definitions(struct agent_sync *syncer, uint64_t *version);
+json_t *agent_sync_copy_definitions(struct agent_sync_thread_state *syncer, uint64_t *version);
 /* Returns whether the configuration files define a script check with exactly this command. */
-bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list command);
+bool agent_sync_defines_script(struct agent_sync_thread_state *syncer,
+                               struct registry_list command);
 
 #define AGENT_SYNC_NOT_ADMITTED                                                                    \
     "Permission denied: until the agent has joined a cluster, use the configured "                 \
@@ -104,7 +107,7 @@ void agent_sync_respond_error(struct http_request *request, uint16_t status, con
 
 /* Replaces a small file atomically and durably, making it readable only by its owner. Errors are
  * derived from errno, with a note that names the file. */
-ERR_CHECKED enum err agent_sync_write_file(const char *path, struct bytes text,
-                                           struct err_note *note);
+ERR_CHECKED enum err agent_sync_replace_file_atomically(const char *path, struct bytes text,
+                                                        struct err_note *note);
 
 #endif

@@ -24,27 +24,27 @@ enum {
 
 /* Writes the path of the file that lists the registered definitions. Returns false if the process
  * has no data directory. */
-static bool definitions_path(const struct agent_sync *syncer, char path[PATH_MAX])
+static bool definitions_path(const struct agent_sync_thread_state *syncer, char path[PATH_MAX])
 {
     const char *dir = syncer->cfg.conf->data_dir;
     (void)snprintf(path, PATH_MAX, "%s/flotilla.defined", dir != NULL ? dir : "");
     return dir != NULL;
 }
 
-static void save_registered_definitions(const struct agent_sync *syncer)
+static void save_registered_definitions(const struct agent_sync_thread_state *syncer)
 {
     char path[PATH_MAX];
     struct err_note note = {{0}};
     struct buf text;
     buf_init(&text, REGISTERED_FILE_MAX);
     if (definitions_path(syncer, path) && json_in_write(syncer->registered, &text) == ERR_OK &&
-        agent_sync_write_file(path, buf_bytes(&text), &note) != ERR_OK) {
+        agent_sync_replace_file_atomically(path, buf_bytes(&text), &note) != ERR_OK) {
         log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
     }
     buf_done(&text);
 }
 
-static void mark_all_pending(struct agent_sync *syncer)
+static void mark_all_pending(struct agent_sync_thread_state *syncer)
 {
     (void)json_object_clear(syncer->pending);
     for (void *at = json_object_iter(syncer->wanted); at != NULL;
@@ -53,7 +53,8 @@ static void mark_all_pending(struct agent_sync *syncer)
     }
 }
 
-void agent_sync_set_definitions(struct agent_sync *syncer, const struct agent_conf *conf)
+void agent_sync_set_definitions(struct agent_sync_thread_state *syncer,
+                                const struct agent_conf *conf)
 {
     const char *token = conf->files_token != NULL     ? conf->files_token
                         : conf->default_token != NULL ? conf->default_token
@@ -81,7 +82,7 @@ void agent_sync_set_definitions(struct agent_sync *syncer, const struct agent_co
     mark_all_pending(syncer);
 }
 
-void agent_sync_definitions_open(struct agent_sync *syncer)
+void agent_sync_definitions_open(struct agent_sync_thread_state *syncer)
 {
     char path[PATH_MAX];
     struct buf text;
@@ -100,12 +101,12 @@ void agent_sync_definitions_open(struct agent_sync *syncer)
     syncer->defined_at_start = json_deep_copy(syncer->registered);
 }
 
-bool agent_sync_defined_at_start(const struct agent_sync *syncer, const char *name)
+bool agent_sync_defined_at_start(const struct agent_sync_thread_state *syncer, const char *name)
 {
     return json_object_get(syncer->defined_at_start, name) != NULL;
 }
 
-json_t *agent_sync_copy_definitions(struct agent_sync *syncer, uint64_t *version)
+json_t *agent_sync_copy_definitions(struct agent_sync_thread_state *syncer, uint64_t *version)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     json_t *copy = *version != syncer->wanted_version ? json_deep_copy(syncer->wanted) : NULL;
@@ -114,7 +115,7 @@ json_t *agent_sync_copy_definitions(struct agent_sync *syncer, uint64_t *version
     return copy;
 }
 
-bool agent_sync_has_definition(struct agent_sync *syncer, struct bytes name)
+bool agent_sync_has_definition(struct agent_sync_thread_state *syncer, struct bytes name)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     bool defines = json_object_getn(syncer->wanted, (const char *)name.data, name.len) != NULL;
@@ -128,7 +129,7 @@ static bool check_runs_command(const json_t *check, const json_t *args)
            json_equal(json_object_get(check, "script_args"), args);
 }
 
-bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list command)
+bool agent_sync_defines_script(struct agent_sync_thread_state *syncer, struct registry_list command)
 {
     json_t *args = json_array();
     bool whole = true;
@@ -162,7 +163,7 @@ struct api_request {
     const json_t *body; /* NULL for a request without a body */
 };
 
-static bool may_send_requests(struct agent_sync *syncer)
+static bool may_send_requests(struct agent_sync_thread_state *syncer)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     bool may = syncer->serves && !syncer->stopping;
@@ -172,7 +173,8 @@ static bool may_send_requests(struct agent_sync *syncer)
 
 /* Chooses the address to send an API request to: a server uses its own agent port, and a client
  * agent any running server. Returns false if no server is available. */
-static bool choose_api_address(struct agent_sync *syncer, struct net_addr *ret_frontend)
+static bool choose_api_address(struct agent_sync_thread_state *syncer,
+                               struct net_addr *ret_frontend)
 {
     struct net_addr addresses[SERVER_LIST_MAX];
     *ret_frontend = syncer->cfg.plan->frontend;
@@ -186,7 +188,7 @@ static bool choose_api_address(struct agent_sync *syncer, struct net_addr *ret_f
     return count > 0;
 }
 
-static enum err call_server(struct agent_sync *syncer, const struct tls_keys *keys,
+static enum err call_server(struct agent_sync_thread_state *syncer, const struct tls_keys *keys,
                             const struct http_call *call, struct http_reply *ret_reply)
 {
     struct http_result result;
@@ -198,8 +200,9 @@ static enum err call_server(struct agent_sync *syncer, const struct tls_keys *ke
 /* Sends an API request. Returns ERR_OK for status 200, and ERR_DENIED, with the reason in `note`,
  * if the cluster rejects the request. Other errors may be temporary. The caller must free `reply`
  * in all cases. */
-static enum err send_api_request(struct agent_sync *syncer, const struct api_request *request,
-                                 struct http_reply *reply, struct err_note *note)
+static enum err send_api_request(struct agent_sync_thread_state *syncer,
+                                 const struct api_request *request, struct http_reply *reply,
+                                 struct err_note *note)
 {
     const struct tls_keys keys = keyring_keys(syncer->cfg.keyring);
     char vouched[TOKEN_CACHE_VOUCHED_MAX];
@@ -250,7 +253,7 @@ static enum err send_api_request(struct agent_sync *syncer, const struct api_req
 
 /* Bootstraps ACLs with the configured initial management token. A cluster that already has tokens
  * rejects the request, which is not treated as an error. */
-static enum err bootstrap_initial_token(struct agent_sync *syncer)
+static enum err bootstrap_initial_token(struct agent_sync_thread_state *syncer)
 {
     const struct agent_conf *conf = syncer->cfg.conf;
     struct http_reply reply = {.status = 0};
@@ -273,7 +276,7 @@ static enum err bootstrap_initial_token(struct agent_sync *syncer)
 
 /* Deregisters the service or check `key`. First checks that this node has the ID, because
  * deregistering it could otherwise remove another node's entry. */
-static enum err deregister_definition(struct agent_sync *syncer, const char *key,
+static enum err deregister_definition(struct agent_sync_thread_state *syncer, const char *key,
                                       const json_t *token, struct err_note *note)
 {
     bool is_check = key[0] == 'c';
@@ -299,7 +302,7 @@ static enum err deregister_definition(struct agent_sync *syncer, const char *key
     return err;
 }
 
-static enum err definitions_register(struct agent_sync *syncer, const char *key,
+static enum err definitions_register(struct agent_sync_thread_state *syncer, const char *key,
                                      struct err_note *note)
 {
     const json_t *entry = json_object_get(syncer->wanted, key);
@@ -319,7 +322,7 @@ static enum err definitions_register(struct agent_sync *syncer, const char *key,
 
 /* Registers the pending definitions whose keys start with `first` ('s' for services, 'c' for
  * checks). A rejected definition is logged once and does not stop the others. */
-static enum err definitions_register_all(struct agent_sync *syncer, char first,
+static enum err definitions_register_all(struct agent_sync_thread_state *syncer, char first,
                                          struct err_note *note)
 {
     enum err err = ERR_OK;
@@ -344,7 +347,7 @@ static enum err definitions_register_all(struct agent_sync *syncer, char first,
 
 /* Deregisters the definitions that are no longer in the files. If the cluster rejects a removal, it
  * is logged and not retried. */
-static enum err deregister_obsolete(struct agent_sync *syncer, struct err_note *note)
+static enum err deregister_obsolete(struct agent_sync_thread_state *syncer, struct err_note *note)
 {
     size_t before = json_object_size(syncer->registered);
     enum err err = ERR_OK;
@@ -369,7 +372,7 @@ static enum err deregister_obsolete(struct agent_sync *syncer, struct err_note *
     return err;
 }
 
-bool agent_sync_apply_definitions(struct agent_sync *syncer, struct err_note *note)
+bool agent_sync_apply_definitions(struct agent_sync_thread_state *syncer, struct err_note *note)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     bool register_all = syncer->register_all;

@@ -19,7 +19,8 @@ static bool fsync_and_close(int fd)
     return synced;
 }
 
-enum err agent_sync_write_file(const char *path, struct bytes text, struct err_note *note)
+enum err agent_sync_replace_file_atomically(const char *path, struct bytes text,
+                                            struct err_note *note)
 {
     char fresh[PATH_MAX];
     (void)snprintf(fresh, sizeof(fresh), "%s.new", path);

@@ -9,7 +9,7 @@
 
 /* The syncer. Its thread repeats one round: reload the files if requested, update the
  * registrations, contact the servers, and then wait for a delay or until `due` is set. */
-struct agent_sync {
+struct agent_sync_thread_state {
     struct agent_sync_cfg cfg;
     pthread_t thread;
     struct agent_watches *watches;
@@ -50,15 +50,17 @@ struct agent_sync {
 
 /* Returns the caller whose connections use `keys`. Connections are kept between requests, because a
  * TLS handshake costs a server far more than a greeting or a registration. */
-struct http_caller *agent_sync_http_caller(struct agent_sync *syncer, const struct tls_keys *keys);
+struct http_caller *agent_sync_http_caller(struct agent_sync_thread_state *syncer,
+                                           const struct tls_keys *keys);
 
 /* Loads the list of services and checks that a previous run of the process registered. Defined in
  * agent_sync_definitions.c. */
-void agent_sync_definitions_open(struct agent_sync *syncer);
+void agent_sync_definitions_open(struct agent_sync_thread_state *syncer);
 /* Makes the services and checks in `conf` the desired set of definitions. */
-void agent_sync_set_definitions(struct agent_sync *syncer, const struct agent_conf *conf);
+void agent_sync_set_definitions(struct agent_sync_thread_state *syncer,
+                                const struct agent_conf *conf);
 /* Registers pending definitions and deregisters obsolete definitions. Returns false if work
  * remains; if the cluster rejected a definition, `note` says why. */
-bool agent_sync_apply_definitions(struct agent_sync *syncer, struct err_note *note);
+bool agent_sync_apply_definitions(struct agent_sync_thread_state *syncer, struct err_note *note);
 
 #endif

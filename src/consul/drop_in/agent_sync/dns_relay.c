@@ -6,15 +6,15 @@
 
 #define RELAY_TIMEOUT CLK_MS(4500)
 
-struct dns_relay_op {
+struct dns_relay_http_request {
     struct web_op op; /* must be the first member */
-    struct dns_relay *relay;
+    struct dns_relayed_query *relay;
 };
 
 /* One relayed query, owned by the loop of its request. `op` is NULL once the request has ended;
  * the struct is freed when its socket has closed. */
-struct dns_relay {
-    struct dns_relay_op *op;
+struct dns_relayed_query {
+    struct dns_relay_http_request *op;
     struct loop *loop;
     struct dnsmsg_query query;
     bool by_tcp;
@@ -47,12 +47,12 @@ void dns_relay_frame_for_tcp(struct bytes message, struct buf *to)
 
 static void relay_on_udp_closed(struct udp_socket *socket)
 {
-    mem_free(CONTAINER_OF(socket, struct dns_relay, udp));
+    mem_free(CONTAINER_OF(socket, struct dns_relayed_query, udp));
 }
 
 static void relay_on_tcp_closed(struct conn *conn)
 {
-    struct dns_relay *relay = CONTAINER_OF(conn, struct dns_relay, tcp);
+    struct dns_relayed_query *relay = CONTAINER_OF(conn, struct dns_relayed_query, tcp);
     buf_done(&relay->out);
     buf_done(&relay->in);
     mem_free(relay);
@@ -60,7 +60,7 @@ static void relay_on_tcp_closed(struct conn *conn)
 
 static void relay_cancel(struct web_op *op)
 {
-    struct dns_relay *relay = CONTAINER_OF(op, struct dns_relay_op, op)->relay;
+    struct dns_relayed_query *relay = CONTAINER_OF(op, struct dns_relay_http_request, op)->relay;
     relay->op = NULL;
     loop_timer_cancel(relay->loop, &relay->timer);
     if (relay->by_tcp) {
@@ -70,7 +70,7 @@ static void relay_cancel(struct web_op *op)
     }
 }
 
-static void relay_end(struct dns_relay *relay, enum err err, struct bytes answer)
+static void relay_end(struct dns_relayed_query *relay, enum err err, struct bytes answer)
 {
     if (relay->op == NULL) {
         return;
@@ -90,7 +90,7 @@ static void relay_end(struct dns_relay *relay, enum err err, struct bytes answer
 
 static void relay_on_timeout(struct loop_timer *timer)
 {
-    relay_end(CONTAINER_OF(timer, struct dns_relay, timer), ERR_TIMEOUT, BYTES_LITERAL(""));
+    relay_end(CONTAINER_OF(timer, struct dns_relayed_query, timer), ERR_TIMEOUT, BYTES_LITERAL(""));
 }
 
 /* Handles the UDP response. A datagram that fills the receive buffer may be truncated, so the
@@ -98,7 +98,7 @@ static void relay_on_timeout(struct loop_timer *timer)
 static void relay_on_datagram(struct udp_socket *socket, enum err err,
                               const struct udp_datagram *datagrams, size_t count)
 {
-    struct dns_relay *relay = CONTAINER_OF(socket, struct dns_relay, udp);
+    struct dns_relayed_query *relay = CONTAINER_OF(socket, struct dns_relayed_query, udp);
     uint8_t bare[DNSMSG_PLAIN_MAX];
     struct bytes answer = count > 0 ? datagrams[0].data : BYTES_LITERAL("");
     relay_end(relay, err,
@@ -109,7 +109,7 @@ static void relay_on_datagram(struct udp_socket *socket, enum err err,
 
 static void relay_on_recv(struct conn *conn, enum err err, struct bytes data)
 {
-    struct dns_relay *relay = CONTAINER_OF(conn, struct dns_relay, tcp);
+    struct dns_relayed_query *relay = CONTAINER_OF(conn, struct dns_relayed_query, tcp);
     if (err == ERR_OK) {
         err = data.len == 0 ? ERR_CLOSED : buf_append(&relay->in, data);
     }
@@ -123,13 +123,13 @@ static void relay_on_recv(struct conn *conn, enum err err, struct bytes data)
 static void relay_on_sent(struct tcp_send_req *req, enum err err)
 {
     if (err != ERR_OK) {
-        relay_end(CONTAINER_OF(req, struct dns_relay, send), err, BYTES_LITERAL(""));
+        relay_end(CONTAINER_OF(req, struct dns_relayed_query, send), err, BYTES_LITERAL(""));
     }
 }
 
 static void relay_on_connect(struct conn *conn, enum err err)
 {
-    struct dns_relay *relay = CONTAINER_OF(conn, struct dns_relay, tcp);
+    struct dns_relayed_query *relay = CONTAINER_OF(conn, struct dns_relayed_query, tcp);
     if (err != ERR_OK || relay->op == NULL) {
         relay_end(relay, err, BYTES_LITERAL(""));
         return;
@@ -139,7 +139,8 @@ static void relay_on_connect(struct conn *conn, enum err err)
     conn_send(conn, &relay->send, &relay->iov, 1, relay_on_sent);
 }
 
-static enum err relay_send(struct dns_relay *relay, struct net_addr frontend, struct bytes question)
+static enum err relay_send(struct dns_relayed_query *relay, struct net_addr frontend,
+                           struct bytes question)
 {
     enum dnsmsg_rcode code = DNSMSG_NOERROR;
     if (question.len > UDP_RECV_MAX || !dnsmsg_read_query(question, &relay->query, &code)) {
@@ -166,11 +167,11 @@ static enum err relay_send(struct dns_relay *relay, struct net_addr frontend, st
 
 void dns_relay_start(const struct web_ask *request, const struct net_addr *frontend)
 {
-    struct dns_relay_op *op = web_op_new(request->frontend, request->http, sizeof(*op));
+    struct dns_relay_http_request *op = web_op_new(request->frontend, request->http, sizeof(*op));
     if (op == NULL) {
         return;
     }
-    struct dns_relay *relay = mem_alloc(sizeof(*relay));
+    struct dns_relayed_query *relay = mem_alloc(sizeof(*relay));
     relay->op = op;
     relay->loop = request->frontend->web->loop;
     relay->by_tcp = web_flag(request, "tcp");

@@ -108,7 +108,7 @@ static enum err save_and_activate_keys(struct keyring *keyring, const struct ver
     if (keyring->path[0] != '\0') {
         /* if this fails, writing the file reports the error */
         (void)mkdir(keyring->conf->data_dir, 0700);
-        TRY(agent_sync_write_file(keyring->path, bytes_of_str(text), note));
+        TRY(agent_sync_replace_file_atomically(keyring->path, bytes_of_str(text), note));
     }
     keyring->ring = *ring;
     keyring->rotating_until = loop_clock() + KEYRING_CONTACT_PERIOD;
@@ -191,7 +191,7 @@ bool keyring_is_rotating(struct keyring *keyring)
 
 /* ---- exchanging keyrings --------------------------------------------------------------------- */
 
-void keyring_write_request_header(struct keyring *keyring, char dest[KEYRING_TEXT_MAX])
+void keyring_format_fingerprint_header(struct keyring *keyring, char dest[KEYRING_TEXT_MAX])
 {
     char fingerprints[FINGERPRINTS_LEN + 1];
     const struct agent_conf *conf = keyring->conf;
@@ -239,8 +239,8 @@ static void record_peer_keys(struct keyring *keyring, struct bytes reported)
     }
 }
 
-void keyring_handle_request(struct keyring *keyring, const struct http_request *greeting,
-                            char dest[KEYRING_TEXT_MAX])
+void keyring_exchange_with_peer(struct keyring *keyring, const struct http_request *greeting,
+                                char dest[KEYRING_TEXT_MAX])
 {
     const struct tls *tls = http_request_tls(greeting);
     const uint8_t *id = tls == NULL ? NULL : tls_key_id(tls);
@@ -256,7 +256,7 @@ void keyring_handle_request(struct keyring *keyring, const struct http_request *
 
 /* Adopts the server's keyring if it is newer. Equal versions from concurrent changes are ordered by
  * their text, so that all nodes choose the same keyring. */
-void keyring_handle_response(struct keyring *keyring, struct bytes answer)
+void keyring_adopt_if_newer(struct keyring *keyring, struct bytes answer)
 {
     char own[KEYRING_TEXT_MAX];
     struct versioned_keys ring;

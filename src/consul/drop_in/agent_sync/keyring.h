@@ -43,13 +43,13 @@ struct tls_keys keyring_keys(struct keyring *keyring);
  * the servers should be contacted more often. */
 bool keyring_is_rotating(struct keyring *keyring);
 
-/* Exchange keyring state through the KEYRING_FIELD header. keyring_write_request_header writes the
- * value for a request to a server, keyring_handle_request writes the value for the server's
- * response, and keyring_handle_response processes that response value. */
-void keyring_write_request_header(struct keyring *keyring, char dest[KEYRING_TEXT_MAX]);
-void keyring_handle_request(struct keyring *keyring, const struct http_request *greeting,
-                            char dest[KEYRING_TEXT_MAX]);
-void keyring_handle_response(struct keyring *keyring, struct bytes answer);
+/* Exchange keyring state through the KEYRING_FIELD header. keyring_format_fingerprint_header writes
+ * the value for a request to a server, keyring_exchange_with_peer writes the value for the server's
+ * response, and keyring_adopt_if_newer processes that response value. */
+void keyring_format_fingerprint_header(struct keyring *keyring, char dest[KEYRING_TEXT_MAX]);
+void keyring_exchange_with_peer(struct keyring *keyring, const struct http_request *greeting,
+                                char dest[KEYRING_TEXT_MAX]);
+void keyring_adopt_if_newer(struct keyring *keyring, struct bytes answer);
 
 enum keyring_operation {
     KEYRING_INSTALL,

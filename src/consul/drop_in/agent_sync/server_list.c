@@ -23,7 +23,7 @@ void server_list_init(struct server_list *servers, const struct known_server *se
         .lock = PTHREAD_MUTEX_INITIALIZER, .self = *self, .datacenter = datacenter};
 }
 
-void server_list_done(struct server_list *servers)
+void server_list_destroy(struct server_list *servers)
 {
     (void)pthread_mutex_destroy(&servers->lock);
 }
@@ -122,7 +122,7 @@ static struct net_addr choose_bootstrap_server(const struct server_list *servers
     return choice;
 }
 
-uint32_t server_list_founder_id(struct bytes founders, const struct net_addr *peer)
+uint32_t server_list_initial_member_id(struct bytes founders, const struct net_addr *peer)
 {
     uint32_t id = 1;
     for (struct bytes one; founders.len > 0 && text_next_item(&founders, &one); id++) {
@@ -227,7 +227,8 @@ static struct known_server *update_from_message(struct server_list *servers, con
     return server;
 }
 
-enum err server_list_write_request(struct server_list *servers, clk_ns now, struct buf *to)
+enum err server_list_write_discovery_request(struct server_list *servers, clk_ns now,
+                                             struct buf *to)
 {
     (void)pthread_mutex_lock(&servers->lock);
     enum err err = write_discovery_message(servers, "", false, now, to);
@@ -235,9 +236,9 @@ enum err server_list_write_request(struct server_list *servers, clk_ns now, stru
     return err;
 }
 
-enum err server_list_handle_request(struct server_list *servers, struct bytes greeting,
-                                    const struct raft_config *members, clk_ns now, struct buf *to,
-                                    struct err_note *note)
+enum err server_list_serve_discovery_request(struct server_list *servers, struct bytes greeting,
+                                             const struct raft_config *members, clk_ns now,
+                                             struct buf *to, struct err_note *note)
 {
     json_t *message = NULL;
     TRY(parse_discovery_message(servers, greeting, &message, note));
@@ -246,7 +247,7 @@ enum err server_list_handle_request(struct server_list *servers, struct bytes gr
     servers->self.has_others = members != NULL && members->count > 1;
     const char *founders = servers->self.runs ? servers->cluster.founders : "";
     uint32_t id =
-        server == NULL ? 0 : server_list_founder_id(bytes_of_str(founders), &server->peer);
+        server == NULL ? 0 : server_list_initial_member_id(bytes_of_str(founders), &server->peer);
     /* An initial member that was removed is not sent the founders' list, so that it joins as a new
      * node. */
     bool removed = id != 0 && members != NULL && members->count > 0 &&
@@ -258,8 +259,9 @@ enum err server_list_handle_request(struct server_list *servers, struct bytes gr
     return err;
 }
 
-enum err server_list_handle_response(struct server_list *servers, const struct net_addr *frontend,
-                                     struct bytes answer, clk_ns now, struct err_note *note)
+enum err server_list_apply_discovery_reply(struct server_list *servers,
+                                           const struct net_addr *frontend, struct bytes answer,
+                                           clk_ns now, struct err_note *note)
 {
     json_t *message = NULL;
     enum err err =
@@ -311,9 +313,9 @@ static void append_peer_address(char list[SERVER_LIST_TEXT_MAX], size_t id,
  * the running servers. Returns false if no cluster is known. */
 static bool plan_joining_cluster(struct server_list *servers)
 {
-    struct cluster_bootstrap *cluster = &servers->cluster;
+    struct cluster_peers_or_join_list *cluster = &servers->cluster;
     size_t count = 0;
-    if (server_list_founder_id(bytes_of_str(cluster->founders), &servers->self.peer) != 0) {
+    if (server_list_initial_member_id(bytes_of_str(cluster->founders), &servers->self.peer) != 0) {
         return true;
     }
     for (size_t i = 0; i < servers->count && count < NODE_JOINS_MAX; i++) {
@@ -357,8 +359,8 @@ static bool try_bootstrap_cluster(struct server_list *servers, clk_ns now)
     return true;
 }
 
-bool server_list_choose_cluster(struct server_list *servers, clk_ns now,
-                                struct cluster_bootstrap *ret_cluster)
+bool server_list_join_or_bootstrap(struct server_list *servers, clk_ns now,
+                                   struct cluster_peers_or_join_list *ret_cluster)
 {
     (void)pthread_mutex_lock(&servers->lock);
     bool decided = !servers->self.runs &&
@@ -370,7 +372,7 @@ bool server_list_choose_cluster(struct server_list *servers, clk_ns now,
 }
 
 void server_list_restore_cluster(struct server_list *servers,
-                                 const struct cluster_bootstrap *cluster)
+                                 const struct cluster_peers_or_join_list *cluster)
 {
     (void)pthread_mutex_lock(&servers->lock);
     servers->cluster = *cluster;

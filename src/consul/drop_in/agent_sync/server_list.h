@@ -51,7 +51,7 @@ struct known_server {
 };
 
 /* How a node finds its cluster, in the formats of --peers and --join. */
-struct cluster_bootstrap {
+struct cluster_peers_or_join_list {
     char founders[SERVER_LIST_TEXT_MAX]; /* the initial members; "" if not known */
     /* members to join; "" if this server is an initial member */
     char joins[SERVER_LIST_TEXT_MAX];
@@ -64,14 +64,14 @@ struct server_list {
     const char *datacenter;
     struct known_server servers[SERVER_LIST_MAX];
     size_t count;
-    struct cluster_bootstrap cluster;
+    struct cluster_peers_or_join_list cluster;
 };
 
 /* Initializes an empty server list. In `self`, set `frontend`, `peer`, `expects` and `never_votes`.
  * `datacenter` is borrowed. */
 void server_list_init(struct server_list *servers, const struct known_server *self,
                       const char *datacenter);
-void server_list_done(struct server_list *servers);
+void server_list_destroy(struct server_list *servers);
 /* Adds an address at which a server may be listening. */
 void server_list_add(struct server_list *servers, const struct net_addr *frontend, clk_ns now);
 /* Copies the addresses of all known servers to `ret_frontends` and returns their count. If
@@ -91,30 +91,32 @@ void server_list_load(struct server_list *servers, const char *directory, struct
 bool server_list_is_incomplete(struct server_list *servers);
 
 /* Appends a greeting, the JSON discovery request for a server, to `to`. Fails with ERR_FULL. */
-ERR_CHECKED enum err server_list_write_request(struct server_list *servers, clk_ns now,
-                                               struct buf *to);
+ERR_CHECKED enum err server_list_write_discovery_request(struct server_list *servers, clk_ns now,
+                                                         struct buf *to);
 /* Processes a received greeting (discovery request) and appends the response to `to`. `members` is
  * the node's Raft configuration, or NULL if the node is not running yet. Fails with ERR_FULL, or
  * with a note and ERR_BAD_INPUT or ERR_MISMATCH (a different datacenter). */
-ERR_CHECKED enum err server_list_handle_request(struct server_list *servers, struct bytes greeting,
-                                                const struct raft_config *members, clk_ns now,
-                                                struct buf *to, struct err_note *note);
+ERR_CHECKED enum err server_list_serve_discovery_request(struct server_list *servers,
+                                                         struct bytes greeting,
+                                                         const struct raft_config *members,
+                                                         clk_ns now, struct buf *to,
+                                                         struct err_note *note);
 /* Processes the discovery response from the server at `frontend`. `answer` is empty if the server
- * did not respond. Fails like server_list_handle_request. */
-ERR_CHECKED enum err server_list_handle_response(struct server_list *servers,
-                                                 const struct net_addr *frontend,
-                                                 struct bytes answer, clk_ns now,
-                                                 struct err_note *note);
+ * did not respond. Fails like server_list_serve_discovery_request. */
+ERR_CHECKED enum err server_list_apply_discovery_reply(struct server_list *servers,
+                                                       const struct net_addr *frontend,
+                                                       struct bytes answer, clk_ns now,
+                                                       struct err_note *note);
 
 /* Returns the node ID that the list of initial members `founders` gives to the address `peer`, or 0
  * if the address is not listed. */
-uint32_t server_list_founder_id(struct bytes founders, const struct net_addr *peer);
+uint32_t server_list_initial_member_id(struct bytes founders, const struct net_addr *peer);
 /* Decides, after a round of contacting the servers, whether this server can start its node. If so,
  * returns true and describes the cluster in `ret_cluster`. */
-bool server_list_choose_cluster(struct server_list *servers, clk_ns now,
-                                struct cluster_bootstrap *ret_cluster);
+bool server_list_join_or_bootstrap(struct server_list *servers, clk_ns now,
+                                   struct cluster_peers_or_join_list *ret_cluster);
 /* Restores the cluster that a previous run decided on, and marks this server as running. */
 void server_list_restore_cluster(struct server_list *servers,
-                                 const struct cluster_bootstrap *cluster);
+                                 const struct cluster_peers_or_join_list *cluster);
 
 #endif

@@ -29,7 +29,7 @@ void server_list_save(struct server_list *servers, const char *directory, struct
     }
     (void)mkdir(directory, 0700);
     (void)snprintf(path, sizeof(path), "%s/doors", directory);
-    if (agent_sync_write_file(path, buf_bytes(&text), &note) != ERR_OK) {
+    if (agent_sync_replace_file_atomically(path, buf_bytes(&text), &note) != ERR_OK) {
         log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
     }
     buf_done(written);

@@ -9,7 +9,7 @@ enum {
 };
 
 static struct server_list rosters[SERVERS];
-static struct cluster_bootstrap clusters[SERVERS];
+static struct cluster_peers_or_join_list clusters[SERVERS];
 static bool runs[SERVERS];
 static size_t replica = SERVERS; /* which of them is one */
 
@@ -42,22 +42,22 @@ static void greet_all(size_t server, size_t alive, struct rnd *rnd, clk_ns now)
     buf_init(&greeting, SERVER_LIST_MESSAGE_MAX);
     buf_init(&answer, SERVER_LIST_MESSAGE_MAX);
     size_t count = server_list_addresses(&rosters[server], false, addresses);
-    assert_int_equal(server_list_write_request(&rosters[server], now, &greeting), ERR_OK);
+    assert_int_equal(server_list_write_discovery_request(&rosters[server], now, &greeting), ERR_OK);
     for (size_t i = 0; i < count; i++) {
         size_t other = net_addr_port(&addresses[i]) - 100U;
         buf_clear(&answer);
         if (other < alive) {
-            assert_int_equal(server_list_handle_request(&rosters[other], buf_bytes(&greeting), NULL,
-                                                        now, &answer, NULL),
+            assert_int_equal(server_list_serve_discovery_request(
+                                 &rosters[other], buf_bytes(&greeting), NULL, now, &answer, NULL),
                              ERR_OK);
         }
         answer.len = rnd_below(rnd, 10) == 0 ? 0 : answer.len;
-        assert_int_equal(server_list_handle_response(&rosters[server], &addresses[i],
-                                                     buf_bytes(&answer), now, NULL),
+        assert_int_equal(server_list_apply_discovery_reply(&rosters[server], &addresses[i],
+                                                           buf_bytes(&answer), now, NULL),
                          ERR_OK);
     }
     runs[server] =
-        runs[server] || server_list_choose_cluster(&rosters[server], now, &clusters[server]);
+        runs[server] || server_list_join_or_bootstrap(&rosters[server], now, &clusters[server]);
     buf_done(&greeting);
     buf_done(&answer);
 }
@@ -124,12 +124,12 @@ static void greet_first_server(struct server_list *from, const struct raft_confi
     struct buf answer;
     buf_init(&greeting, SERVER_LIST_MESSAGE_MAX);
     buf_init(&answer, SERVER_LIST_MESSAGE_MAX);
-    assert_int_equal(server_list_write_request(from, now, &greeting), ERR_OK);
-    assert_int_equal(
-        server_list_handle_request(&rosters[0], buf_bytes(&greeting), members, now, &answer, NULL),
-        ERR_OK);
-    assert_int_equal(server_list_handle_response(from, &frontend, buf_bytes(&answer), now, NULL),
+    assert_int_equal(server_list_write_discovery_request(from, now, &greeting), ERR_OK);
+    assert_int_equal(server_list_serve_discovery_request(&rosters[0], buf_bytes(&greeting), members,
+                                                         now, &answer, NULL),
                      ERR_OK);
+    assert_int_equal(
+        server_list_apply_discovery_reply(from, &frontend, buf_bytes(&answer), now, NULL), ERR_OK);
     buf_done(&greeting);
     buf_done(&answer);
 }
@@ -144,7 +144,7 @@ static void an_agent_learns_all_servers_from_one(void **state)
     struct server_list *agent = &rosters[SERVERS - 1];
     open_server_lists(3);
     server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
-    server_list_restore_cluster(&rosters[0], &(struct cluster_bootstrap){"", ""});
+    server_list_restore_cluster(&rosters[0], &(struct cluster_peers_or_join_list){"", ""});
     server_list_add(agent, &frontend, 1);
     for (size_t turn = 0; turn < 3; turn++) {
         greet_first_server(turn == 1 ? &rosters[1] : agent, &three, 1 + turn * CLK_S(5));
@@ -163,10 +163,10 @@ static void an_agent_also_learns_unreachable_servers(void **state)
     struct server_list *agent = &rosters[SERVERS - 1];
     open_server_lists(3);
     server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
-    server_list_restore_cluster(&rosters[0], &(struct cluster_bootstrap){"", ""});
+    server_list_restore_cluster(&rosters[0], &(struct cluster_peers_or_join_list){"", ""});
     server_list_add(&rosters[0], &other, 1);
-    assert_int_equal(server_list_handle_response(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL),
-                     ERR_OK);
+    assert_int_equal(
+        server_list_apply_discovery_reply(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL), ERR_OK);
     server_list_add(agent, &frontend, 1);
     greet_first_server(agent, NULL, 2);
     assert_int_equal(server_list_addresses(agent, false, addresses), 2);
