@@ -12,7 +12,7 @@
 struct agent_sync_thread_state {
     struct agent_sync_cfg cfg;
     pthread_t thread;
-    struct agent_watches *watches;
+    struct agent_watch_thread_state *watches;
     json_t *defined_at_start; /* `registered` before the thread started */
 
     pthread_mutex_t lock; /* guards the members from here to `wanted` */

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 /* What the thread of the watches shares with the threads that control it. */
-struct agent_watches {
+struct agent_watch_thread_state {
     char origin[sizeof("https://") + NET_ADDR_TEXT_MAX]; /* empty if the API has no listener */
     pthread_t thread;
 
@@ -28,7 +28,7 @@ static void watches_close_all(struct list *running, bool abandons_scripts)
 
 static void *watch_thread_main(void *self)
 {
-    struct agent_watches *watches = self;
+    struct agent_watch_thread_state *watches = self;
     struct list running;
     list_init(&running);
     for (bool is_stopping = false; !is_stopping;) {
@@ -54,7 +54,7 @@ static void *watch_thread_main(void *self)
 
 /* Makes the thread take watches->next, and starts the thread if necessary. The caller holds the
  * lock. */
-static void hand_specs_to_thread(struct agent_watches *watches)
+static void hand_specs_to_thread(struct agent_watch_thread_state *watches)
 {
     const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
     struct err_note note = {.text = "watches require ports.http or ports.https"};
@@ -74,15 +74,15 @@ static void hand_specs_to_thread(struct agent_watches *watches)
     }
 }
 
-struct agent_watches *agent_watches_new(const struct agent_conf *conf,
-                                        const struct agent_conf_derived_endpoints *plan)
+struct agent_watch_thread_state *agent_watches_new(const struct agent_conf *conf,
+                                                   const struct agent_conf_derived_endpoints *plan)
 {
-    struct agent_watches *watches = mem_alloc(sizeof(*watches));
+    struct agent_watch_thread_state *watches = mem_alloc(sizeof(*watches));
     const char *https = conf->config.cluster.http_tls;
     struct net_addr addr = plan->http[0];
     char text[NET_ADDR_TEXT_MAX];
-    *watches = (struct agent_watches){.lock = PTHREAD_MUTEX_INITIALIZER,
-                                      .next = json_deep_copy(conf->watches)};
+    *watches = (struct agent_watch_thread_state){.lock = PTHREAD_MUTEX_INITIALIZER,
+                                                 .next = json_deep_copy(conf->watches)};
     if (plan->http_count == 0 &&
         (https == NULL || net_addr_parse(bytes_of_str(https), &addr) != ERR_OK)) {
         return watches;
@@ -95,7 +95,7 @@ struct agent_watches *agent_watches_new(const struct agent_conf *conf,
     return watches;
 }
 
-void agent_watches_start(struct agent_watches *watches)
+void agent_watches_start(struct agent_watch_thread_state *watches)
 {
     (void)pthread_mutex_lock(&watches->lock);
     if (!watches->is_started) {
@@ -105,7 +105,7 @@ void agent_watches_start(struct agent_watches *watches)
     (void)pthread_mutex_unlock(&watches->lock);
 }
 
-void agent_watches_reload(struct agent_watches *watches, const struct agent_conf *conf)
+void agent_watches_reload(struct agent_watch_thread_state *watches, const struct agent_conf *conf)
 {
     (void)pthread_mutex_lock(&watches->lock);
     json_decref(watches->next);
@@ -114,7 +114,7 @@ void agent_watches_reload(struct agent_watches *watches, const struct agent_conf
     (void)pthread_mutex_unlock(&watches->lock);
 }
 
-void agent_watches_free(struct agent_watches *watches)
+void agent_watches_free(struct agent_watch_thread_state *watches)
 {
     (void)pthread_mutex_lock(&watches->lock);
     watches->is_stopping = true;

@@ -10,17 +10,17 @@
 
 #include "agent_conf/agent_conf.h"
 
-struct agent_watches;
+struct agent_watch_thread_state;
 
 /* Prepares the watches of `conf`, which must have passed agent_conf_derived_endpoints. Nothing is
  * borrowed. */
-struct agent_watches *agent_watches_new(const struct agent_conf *conf,
-                                        const struct agent_conf_derived_endpoints *plan);
+struct agent_watch_thread_state *agent_watches_new(const struct agent_conf *conf,
+                                                   const struct agent_conf_derived_endpoints *plan);
 /* Starts the watches. Call it once the process serves its API; further calls have no effect. */
-void agent_watches_start(struct agent_watches *watches);
+void agent_watches_start(struct agent_watch_thread_state *watches);
 /* Replaces all watches with those of `conf`. As in Consul, each of them then runs its handler. */
-void agent_watches_reload(struct agent_watches *watches, const struct agent_conf *conf);
+void agent_watches_reload(struct agent_watch_thread_state *watches, const struct agent_conf *conf);
 /* Stops and frees the watches. Scripts that are running are neither awaited nor killed. */
-void agent_watches_free(struct agent_watches *watches);
+void agent_watches_free(struct agent_watch_thread_state *watches);
 
 #endif
