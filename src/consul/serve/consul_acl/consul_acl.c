@@ -80,7 +80,8 @@ static void write_datacenters(struct json_out *out, struct bytes grants, bool is
     json_out_array_end(out);
 }
 
-static void write_identities(struct json_out *out, struct bytes grants, enum access_grant_kind kind)
+static void write_service_or_node_identities(struct json_out *out, struct bytes grants,
+                                             enum access_grant_kind kind)
 {
     struct access_grant grant;
     json_out_array(out);
@@ -127,8 +128,8 @@ static void write_templated_policies(struct json_out *out, struct bytes grants)
     }
 }
 
-static void write_grants(struct json_out *out, struct table_txn *txn,
-                         const struct access_object *object)
+static void write_roles_policies_identities(struct json_out *out, struct table_txn *txn,
+                                            const struct access_object *object)
 {
     json_out_key(out, "Policies");
     write_policy_or_role_links(out, txn, object->grants, ACCESS_POLICY);
@@ -137,9 +138,9 @@ static void write_grants(struct json_out *out, struct table_txn *txn,
         write_policy_or_role_links(out, txn, object->grants, ACCESS_ROLE);
     }
     json_out_key(out, "ServiceIdentities");
-    write_identities(out, object->grants, ACCESS_GRANT_SERVICE);
+    write_service_or_node_identities(out, object->grants, ACCESS_GRANT_SERVICE);
     json_out_key(out, "NodeIdentities");
-    write_identities(out, object->grants, ACCESS_GRANT_NODE);
+    write_service_or_node_identities(out, object->grants, ACCESS_GRANT_NODE);
     write_templated_policies(out, object->grants);
 }
 
@@ -183,13 +184,13 @@ void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
         secret = access_id_eq(&object->id, &ACCESS_ANONYMOUS) ? BYTES_LITERAL("anonymous") : secret;
         json_out_field_bytes(out, "SecretID", secret.len > 0 ? secret : BYTES_LITERAL("<hidden>"));
     } else if (object->kind == ACCESS_BINDING) {
-        consul_binding_write_json(out, object);
+        consul_binding_rule_write_json(out, object);
     } else if (object->kind != ACCESS_METHOD) {
         json_out_field_bytes(out, "Name", object->name);
     }
     json_out_field_bytes(out, "Description", object->description);
     if (is_token || object->kind == ACCESS_ROLE) {
-        write_grants(out, txn, object);
+        write_roles_policies_identities(out, txn, object);
     } else if (object->kind == ACCESS_POLICY && detail != CONSUL_ACL_BRIEF) {
         json_out_field_bytes(out, "Rules", object->rules);
     }

@@ -54,15 +54,15 @@ void consul_acl_logout(const struct web_ask *request);
  * JSON object. */
 void consul_method_write_json(struct json_out *out, const struct access_object *object,
                               enum consul_acl_detail_level detail);
-void consul_binding_write_json(struct json_out *out, const struct access_object *object);
+void consul_binding_rule_write_json(struct json_out *out, const struct access_object *object);
 
 /* Handles PUT and DELETE of tokens, policies and roles, and DELETE of binding rules. Defined in
  * consul_acl_change.c. */
-void consul_acl_change(const struct web_ask *request, enum access_object_kind kind);
+void consul_acl_handle_write_request(const struct web_ask *request, enum access_object_kind kind);
 /* Each of these functions proposes the change and completes the request.
  * consul_acl_create_login_token generates the token's ID and secret. */
-void consul_acl_put(const struct web_ask *request, enum access_put_mode mode,
-                    const struct access_object *object);
+void consul_acl_propose_put(const struct web_ask *request, enum access_put_mode mode,
+                            const struct access_object *object);
 void consul_acl_remove(const struct web_ask *request, enum access_object_kind kind,
                        const struct access_id *id);
 void consul_acl_create_login_token(const struct web_ask *request, struct access_object *token,
@@ -117,8 +117,8 @@ bool consul_initial_token_is_valid(struct bytes text);
 void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t kind,
                                 struct buf *command);
 /* Rejects a token whose CertificateName is too long. Returns true if the request was rejected. */
-bool consul_acl_refuse_certificate(const struct web_ask *request, struct bytes name);
+bool consul_acl_reject_bad_cert_name(const struct web_ask *request, struct bytes name);
 /* Rejects a write because the cluster has as many objects of this kind as it can have. */
-void consul_acl_refuse_count(struct web_write *write, enum access_object_kind kind);
+void consul_acl_reject_too_many_objects(struct web_write *write, enum access_object_kind kind);
 
 #endif

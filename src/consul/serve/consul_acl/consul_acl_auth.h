@@ -44,9 +44,10 @@ ERR_CHECKED enum err consul_method_decode(struct bytes text, struct consul_auth_
 
 /* Appends the auth method's URL to `to`. The caller may append a path, unless the URL is that of a
  * key set. Errors: ERR_BAD_INPUT, ERR_FULL. */
-ERR_CHECKED enum err consul_method_url(const struct consul_auth_method *method, struct buf *to);
+ERR_CHECKED enum err consul_auth_method_server_url(const struct consul_auth_method *method,
+                                                   struct buf *to);
 
-struct consul_binding_context {
+struct consul_binding_rules_input {
     struct table_txn *txn;
     struct bytes method_name;
     const struct consul_auth_method *method;
@@ -59,19 +60,20 @@ struct consul_binding_context {
 /* Evaluates the auth method's binding rules for the identity, appends the resulting grants to
  * `binder->grants`, and sets `binder->cost_ns`. Returns ERR_BAD_INPUT with a message in
  * `binder->note`, or a storage error. */
-ERR_CHECKED enum err consul_apply_binding_rules(struct consul_binding_context *binder);
+ERR_CHECKED enum err consul_apply_binding_rules(struct consul_binding_rules_input *binder);
 
 /* Rejects the request with status 500 and the message in `note`, as Consul does for validation
  * errors found below its HTTP layer. */
 void consul_auth_refuse(const struct web_ask *request, const struct err_note *note);
 /* Performs a consistent read and calls then() with the resulting state. then() must complete the
  * request. */
-void consul_auth_read_then(const struct web_ask *request,
-                           void (*then)(const struct web_ask *request, struct table_txn *txn));
+void consul_auth_with_consistent_read(const struct web_ask *request,
+                                      void (*then)(const struct web_ask *request,
+                                                   struct table_txn *txn));
 /* Proposes to create or update `object`, with `document` serialized as its `rules`. Takes ownership
  * of `document`. */
-void consul_auth_put(const struct web_ask *request, bool exists, struct access_object *object,
-                     json_t *document);
+void consul_auth_put_method_or_rule(const struct web_ask *request, bool exists,
+                                    struct access_object *object, json_t *document);
 
 /* Encodes the command body that restores `object`, with `document` serialized as its `rules`. Takes
  * ownership of `document`. */

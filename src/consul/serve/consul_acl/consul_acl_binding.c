@@ -75,12 +75,12 @@ static const struct filter_field OF_KUBERNETES[] = {{"serviceaccount", &ACCOUNT}
 
 /* The state of one evaluation of binding rules. */
 struct binding_evaluation {
-    struct consul_binding_context *binder;
+    struct consul_binding_rules_input *binder;
     json_t *variables; /* the identity; a missing claim is an empty string */
     uint64_t steps;
 };
 
-static bool spend_steps(struct binding_evaluation *run, uint64_t steps)
+static bool charge_evaluation_steps(struct binding_evaluation *run, uint64_t steps)
 {
     bool has_them = run->steps >= steps;
     run->steps -= has_them ? steps : run->steps;
@@ -107,7 +107,7 @@ static enum err evaluate_selector(struct binding_evaluation *run, struct bytes s
                             "the selector has %zu bytes, but the limit is %d", selector.len,
                             BINDING_SELECTOR_MAX);
     }
-    if (!spend_steps(run, selector.len * PATTERN_BYTE_STEPS)) {
+    if (!charge_evaluation_steps(run, selector.len * PATTERN_BYTE_STEPS)) {
         return ERR_TOO_LARGE;
     }
     arena_init(&arena, BINDING_SELECTOR_MAX, SELECTOR_MEMORY_MAX);
@@ -182,7 +182,7 @@ static enum err grant_role_or_policy(struct binding_evaluation *run, bool is_rol
                                      struct bytes name, struct buf *to)
 {
     struct access_object found;
-    if (!spend_steps(run, LOOKUP_STEPS)) {
+    if (!charge_evaluation_steps(run, LOOKUP_STEPS)) {
         return ERR_TOO_LARGE;
     }
     enum err err =
@@ -227,7 +227,7 @@ static enum err grant_by_bind_type(struct binding_evaluation *run, const struct 
                : err;
 }
 
-static bool is_granted(struct bytes grants, struct bytes one)
+static bool grant_list_contains(struct bytes grants, struct bytes one)
 {
     struct access_grant grant;
     do {
@@ -250,7 +250,8 @@ static enum err add_grant_of_rule(struct binding_evaluation *run, const struct b
         err = grant_by_bind_type(run, rule, buf_bytes(&name), grants);
     }
     if (err == ERR_OK && grants->len > before &&
-        is_granted(bytes_of(grants->data, before), bytes_from(buf_bytes(grants), before))) {
+        grant_list_contains(bytes_of(grants->data, before),
+                            bytes_from(buf_bytes(grants), before))) {
         grants->len = before;
     }
     buf_done(&name);
@@ -268,7 +269,7 @@ static enum err apply_binding_rule(void *context, const struct access_object *ob
         return ERR_OK;
     }
     enum err err = parse_binding_rule(object->rules, &rule, &run->binder->note);
-    if (err == ERR_OK && !spend_steps(run, RULE_STEPS)) {
+    if (err == ERR_OK && !charge_evaluation_steps(run, RULE_STEPS)) {
         err = ERR_TOO_LARGE;
     }
     if (err == ERR_OK) {
@@ -281,7 +282,7 @@ static enum err apply_binding_rule(void *context, const struct access_object *ob
     return err;
 }
 
-enum err consul_apply_binding_rules(struct consul_binding_context *binder)
+enum err consul_apply_binding_rules(struct consul_binding_rules_input *binder)
 {
     struct binding_evaluation run = {.binder = binder,
                                      .variables = build_template_variables(binder->method, ""),
@@ -310,11 +311,11 @@ static enum err dry_run_binding_rule(const struct binding_rule *rule, struct tab
 {
     struct consul_auth_method method;
     struct buf grants;
-    struct consul_binding_context binder = {.txn = txn,
-                                            .method = &method,
-                                            .identity = BYTES_LITERAL("{}"),
-                                            .grants = &grants,
-                                            .note = {"the binding rule is too long"}};
+    struct consul_binding_rules_input binder = {.txn = txn,
+                                                .method = &method,
+                                                .identity = BYTES_LITERAL("{}"),
+                                                .grants = &grants,
+                                                .note = {"the binding rule is too long"}};
     struct binding_evaluation run = {.binder = &binder, .steps = BINDING_STEPS};
     bool fits = false;
     buf_init(&grants, ACCESS_TEXT_MAX);
@@ -391,7 +392,7 @@ enum err consul_binding_encode_restore(const json_t *root, struct buf *to, struc
     return err;
 }
 
-static void put_binding(const struct web_ask *request, struct table_txn *txn)
+static void create_or_update_binding_rule(const struct web_ask *request, struct table_txn *txn)
 {
     struct binding_rule rule;
     struct access_object object = {.kind = ACCESS_BINDING, .id = consul_acl_random_id()};
@@ -409,7 +410,8 @@ static void put_binding(const struct web_ask *request, struct table_txn *txn)
         consul_auth_refuse(request, &note);
     } else {
         object.description = rule.description;
-        consul_auth_put(request, request->rest.len > 0, &object, binding_rule_to_json(&rule));
+        consul_auth_put_method_or_rule(request, request->rest.len > 0, &object,
+                                       binding_rule_to_json(&rule));
     }
     json_decref(rule.root);
 }
@@ -417,17 +419,17 @@ static void put_binding(const struct web_ask *request, struct table_txn *txn)
 void consul_acl_binding(const struct web_ask *request)
 {
     if (request->http->method == HTTP1_METHOD_PUT) {
-        consul_auth_read_then(request, put_binding);
+        consul_auth_with_consistent_read(request, create_or_update_binding_rule);
     } else if (consul_acl_is_off(request) || consul_refuse_name(request, "binding rule ID")) {
         return;
     } else if (request->http->method == HTTP1_METHOD_DELETE) {
-        consul_acl_change(request, ACCESS_BINDING);
+        consul_acl_handle_write_request(request, ACCESS_BINDING);
     } else {
         consul_acl_get(request, ACCESS_BINDING);
     }
 }
 
-void consul_binding_write_json(struct json_out *out, const struct access_object *object)
+void consul_binding_rule_write_json(struct json_out *out, const struct access_object *object)
 {
     struct binding_rule rule;
     struct err_note unused;

@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-struct acl_state_read {
+struct local_acl_state_read {
     struct node_reading reading;
     struct access_state state;
 };
@@ -19,14 +19,15 @@ struct acl_state_read {
 static void on_access_state(struct node_reading *reading, enum err err,
                             const struct node_snapshot *snapshot)
 {
-    struct access_state *state = &CONTAINER_OF(reading, struct acl_state_read, reading)->state;
+    struct access_state *state =
+        &CONTAINER_OF(reading, struct local_acl_state_read, reading)->state;
     state->on = err == ERR_OK && access_state_get(snapshot->txn, state) == ERR_OK && state->on;
 }
 
 /* Returns this node's local ACL state. Reports ACLs as disabled if the state cannot be read. */
 static struct access_state read_local_acl_state(const struct web_ask *request)
 {
-    struct acl_state_read r = {.reading = {.done = on_access_state}};
+    struct local_acl_state_read r = {.reading = {.done = on_access_state}};
     struct node_call call = web_call(request->http);
     enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &r.reading);
     r.state.on = r.state.on && err == ERR_OK;
@@ -155,18 +156,18 @@ void consul_acl_bootstrap(const struct web_ask *request)
     if (!web_param(request, "default", &word) && demand != NULL && demand->allows) {
         word = BYTES_LITERAL("allow");
     }
-    struct acl_write *write = NULL;
+    struct pending_acl_write *write = NULL;
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "Request decode failed: %s", note.text);
     } else if (!reject_wrong_initial_token(request, given) &&
                (initial.len > 0 ||
-                consul_acl_choose_id(request, "BootstrapSecret", given, &secret))) {
+                consul_acl_parse_or_generate_id(request, "BootstrapSecret", given, &secret))) {
         write = consul_acl_write_new(request, "", "begun", &token.id);
     }
     if (write != NULL) {
         struct buf command;
         buf_init(&command, CONSUL_ACL_COMMAND_MAX);
-        consul_acl_set_secret(write, given, &token);
+        consul_acl_set_or_generate_secret(write, given, &token);
         write->write.refused = reject_repeated_bootstrap;
         struct bytes proof = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_PROOF));
         uint64_t proved = token_cache_verify_secret_proof(

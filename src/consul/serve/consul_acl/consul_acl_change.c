@@ -26,22 +26,23 @@ void consul_acl_log_change(struct http_request *request, const char *what, const
               BYTES_PRINT(call.principal), peer.len > 0 ? net_ip_format(&peer, from) : "");
 }
 
-static void log_acl_change(const struct acl_write *write)
+static void log_acl_change(const struct pending_acl_write *write)
 {
     consul_acl_log_change(write->write.op.request, write->what, write->id);
 }
 
-struct acl_response {
+struct acl_object_response_builder {
     struct node_reading reading;
     struct json_out out;
     const struct access_object *object;
     struct bytes secret;
 };
 
-static void on_response_snapshot(struct node_reading *reading, enum err err,
-                                 const struct node_snapshot *snapshot)
+static void write_acl_object_from_snapshot(struct node_reading *reading, enum err err,
+                                           const struct node_snapshot *snapshot)
 {
-    struct acl_response *r = CONTAINER_OF(reading, struct acl_response, reading);
+    struct acl_object_response_builder *r =
+        CONTAINER_OF(reading, struct acl_object_response_builder, reading);
     if (err == ERR_OK) {
         consul_acl_write_json(&r->out, snapshot->txn, r->object, r->secret, CONSUL_ACL_SECRETS);
     } else {
@@ -51,13 +52,14 @@ static void on_response_snapshot(struct node_reading *reading, enum err err,
 
 static void respond_with_object(struct web_write *web_write, const struct node_result *result)
 {
-    const struct acl_write *write = CONTAINER_OF(web_write, struct acl_write, write);
+    const struct pending_acl_write *write =
+        CONTAINER_OF(web_write, struct pending_acl_write, write);
     const struct web_ask request = {.frontend = web_write->op.frontend,
                                     .http = web_write->op.request};
     struct access_object object;
-    struct acl_response r = {.reading = {.done = on_response_snapshot},
-                             .object = &object,
-                             .secret = bytes_of_str(write->secret)};
+    struct acl_object_response_builder r = {.reading = {.done = write_acl_object_from_snapshot},
+                                            .object = &object,
+                                            .secret = bytes_of_str(write->secret)};
     struct node_call call = web_call(request.http);
     log_acl_change(write);
     enum err err = access_decode_object_from_reply(result->reply, &object);
@@ -77,14 +79,14 @@ static void respond_removed(struct web_write *web_write, const struct node_resul
     (void)result;
     const struct web_ask request = {.frontend = web_write->op.frontend,
                                     .http = web_write->op.request};
-    log_acl_change(CONTAINER_OF(web_write, struct acl_write, write));
+    log_acl_change(CONTAINER_OF(web_write, struct pending_acl_write, write));
     web_answer_text(&request, 200, "application/json", "true");
 }
 
-struct acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
-                                       const char *what, const struct access_id *id)
+struct pending_acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
+                                               const char *what, const struct access_id *id)
 {
-    struct acl_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
+    struct pending_acl_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         (void)snprintf(write->what, sizeof(write->what), "%s%s%s", of, of[0] != '\0' ? "_" : "",
                        what);
@@ -106,8 +108,8 @@ struct access_id consul_acl_random_id(void)
     return id;
 }
 
-bool consul_acl_choose_id(const struct web_ask *request, const char *field, struct bytes given,
-                          struct access_id *ret_id)
+bool consul_acl_parse_or_generate_id(const struct web_ask *request, const char *field,
+                                     struct bytes given, struct access_id *ret_id)
 {
     if (given.len == 0) {
         *ret_id = consul_acl_random_id();
@@ -141,7 +143,7 @@ struct acl_request_body {
     struct err_note note;
 };
 
-static void body_done(struct acl_request_body *body)
+static void free_acl_request_body(struct acl_request_body *body)
 {
     json_decref(body->root);
     buf_done(&body->grants);
@@ -208,7 +210,8 @@ static enum err decode_datacenters(struct acl_request_body *body, const json_t *
     return err;
 }
 
-static enum err decode_identity(struct acl_request_body *body, const json_t *identity, bool is_node)
+static enum err decode_service_or_node_identity(struct acl_request_body *body,
+                                                const json_t *identity, bool is_node)
 {
     struct bytes name = {NULL, 0};
     const struct web_field field = {is_node ? "nodename" : "servicename", WEB_STRING, &name};
@@ -259,10 +262,10 @@ static enum err decode_grants(struct acl_request_body *body)
         TRY(decode_policy_or_role_link(body, json_array_get(body->roles, i), true));
     }
     for (size_t i = 0; i < json_array_size(body->services); i++) {
-        TRY(decode_identity(body, json_array_get(body->services, i), false));
+        TRY(decode_service_or_node_identity(body, json_array_get(body->services, i), false));
     }
     for (size_t i = 0; i < json_array_size(body->nodes); i++) {
-        TRY(decode_identity(body, json_array_get(body->nodes, i), true));
+        TRY(decode_service_or_node_identity(body, json_array_get(body->nodes, i), true));
     }
     for (size_t i = 0; i < json_array_size(body->templates); i++) {
         TRY(decode_templated_policy(body, json_array_get(body->templates, i)));
@@ -270,16 +273,17 @@ static enum err decode_grants(struct acl_request_body *body)
     return ERR_OK;
 }
 
-static enum err ignore_rule(void *context, const struct access_rule *rule)
+static enum err accept_any_rule(void *context, const struct access_rule *rule)
 {
     (void)context;
     (void)rule;
     return ERR_OK;
 }
 
-static enum err check_rules(struct acl_request_body *body, struct arena *arena)
+static enum err validate_policy_rules(struct acl_request_body *body, struct arena *arena)
 {
-    enum err err = access_rules_parse(body->object.rules, arena, ignore_rule, NULL, &body->note);
+    enum err err =
+        access_rules_parse(body->object.rules, arena, accept_any_rule, NULL, &body->note);
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 
@@ -319,7 +323,7 @@ static enum err decode_body(struct acl_request_body *body, struct arena *arena)
     if (err == ERR_OK && kind == ACCESS_POLICY) {
         err = decode_datacenters(body, body->root, false);
         if (err == ERR_OK) {
-            err = check_rules(body, arena);
+            err = validate_policy_rules(body, arena);
         }
     } else if (err == ERR_OK) {
         err = decode_grants(body);
@@ -342,13 +346,13 @@ static bool read_body(const struct web_ask *request, enum access_object_kind kin
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "Request decode failed: %s",
                    body->note.text);
-        body_done(body);
+        free_acl_request_body(body);
     }
     return err == ERR_OK;
 }
 
 /* Parses a date and converts it to cluster time, which is the clock used for token expiry. */
-static enum err read_expiry(struct bytes date, clk_ms *ret_ms)
+static enum err parse_expiry_as_cluster_time(struct bytes date, clk_ms *ret_ms)
 {
     clk_ms date_ms = 0;
     TRY(text_parse_utc(date, &date_ms));
@@ -368,7 +372,7 @@ enum err consul_acl_encode_restore(const json_t *root, enum access_object_kind k
         err = ERR_BAD_INPUT;
     }
     if (err == ERR_OK && body.end.len > 0) {
-        err = read_expiry(body.end, &object->expires_ms);
+        err = parse_expiry_as_cluster_time(body.end, &object->expires_ms);
     }
     if (err == ERR_OK && created.len > 0) {
         err = text_parse_utc(created, &object->created_ms);
@@ -385,22 +389,23 @@ enum err consul_acl_encode_restore(const json_t *root, enum access_object_kind k
         err = access_put_encode(ACCESS_AGAIN, object, to);
     }
     *note = body.note;
-    body_done(&body);
+    free_acl_request_body(&body);
     return err;
 }
 
 /* ---- proposals ------------------------------------------------------------------------------- */
 
-static void refuse_put(struct web_write *write, const struct node_result *result)
+static void respond_acl_put_rejected(struct web_write *write, const struct node_result *result)
 {
     if (result->verdict.err == ERR_FULL) {
-        consul_acl_refuse_count(write, CONTAINER_OF(write, struct acl_write, write)->kind);
+        consul_acl_reject_too_many_objects(
+            write, CONTAINER_OF(write, struct pending_acl_write, write)->kind);
     } else {
         web_write_refuse_by_rule(write, result);
     }
 }
 
-static void propose_acl_put(struct acl_write *write, enum access_put_mode mode,
+static void propose_acl_put(struct pending_acl_write *write, enum access_put_mode mode,
                             const struct access_object *object)
 {
     struct buf command;
@@ -411,13 +416,14 @@ static void propose_acl_put(struct acl_write *write, enum access_put_mode mode,
                    access_validate(object));
     } else {
         write->kind = object->kind;
-        write->write.refused = refuse_put;
+        write->write.refused = respond_acl_put_rejected;
         consul_acl_propose_command(&write->write, err, ACCESS_CMD_PUT, &command);
     }
     buf_done(&command);
 }
 
-void consul_acl_set_secret(struct acl_write *write, struct bytes given, struct access_object *token)
+void consul_acl_set_or_generate_secret(struct pending_acl_write *write, struct bytes given,
+                                       struct access_object *token)
 {
     if (given.len == 0) {
         const struct access_id made = consul_acl_random_id();
@@ -438,7 +444,7 @@ static bool set_token_expiry(const struct web_ask *request, struct acl_request_b
         body->object.expires_ms = body->ttl_ms > 0 ? now_ms + body->ttl_ms : 0;
     } else if (body->ttl_ms > 0) {
         fault = "and ExpirationTTL cannot both be set";
-    } else if (read_expiry(body->end, &body->object.expires_ms) != ERR_OK) {
+    } else if (parse_expiry_as_cluster_time(body->end, &body->object.expires_ms) != ERR_OK) {
         fault = "must be a timestamp such as 2030-01-31T12:00:00Z";
     } else if (body->object.expires_ms <= now_ms) {
         fault = "is in the past";
@@ -461,35 +467,36 @@ static void create_acl_object(const struct web_ask *request, enum access_object_
     if (kind == ACCESS_TOKEN && body.object.name.len > 0 && !web_flag(request, "imported")) {
         web_refuse(request->frontend, request->http, ERR_REFUSED,
                    "AuthMethod field is disallowed outside of Login");
-        body_done(&body);
+        free_acl_request_body(&body);
         return;
     }
     struct bytes id = kind == ACCESS_TOKEN ? body.id : bytes_of(NULL, 0);
-    bool is_sound = consul_acl_choose_id(request, "AccessorID", id, &body.object.id) &&
-                    consul_acl_choose_id(request, "SecretID", body.secret, &secret) &&
-                    !consul_acl_refuse_certificate(request, body.certificate) &&
+    bool is_sound = consul_acl_parse_or_generate_id(request, "AccessorID", id, &body.object.id) &&
+                    consul_acl_parse_or_generate_id(request, "SecretID", body.secret, &secret) &&
+                    !consul_acl_reject_bad_cert_name(request, body.certificate) &&
                     (kind != ACCESS_TOKEN || set_token_expiry(request, &body));
-    struct acl_write *write = is_sound ? consul_acl_write_new(request, consul_acl_kind_name(kind),
-                                                              "created", &body.object.id)
-                                       : NULL;
+    struct pending_acl_write *write =
+        is_sound
+            ? consul_acl_write_new(request, consul_acl_kind_name(kind), "created", &body.object.id)
+            : NULL;
     if (write != NULL) {
         if (kind == ACCESS_TOKEN) {
             if (body.certificate.len > 0) {
                 token_cache_hash_certificate_name(body.certificate, body.object.secret);
             } else {
-                consul_acl_set_secret(write, body.secret, &body.object);
+                consul_acl_set_or_generate_secret(write, body.secret, &body.object);
             }
         }
         keep_accessor_id_case(&body.object, id);
         propose_acl_put(write, ACCESS_CREATE, &body.object);
     }
-    body_done(&body);
+    free_acl_request_body(&body);
 }
 
-void consul_acl_put(const struct web_ask *request, enum access_put_mode mode,
-                    const struct access_object *object)
+void consul_acl_propose_put(const struct web_ask *request, enum access_put_mode mode,
+                            const struct access_object *object)
 {
-    struct acl_write *write =
+    struct pending_acl_write *write =
         consul_acl_write_new(request, consul_acl_kind_name(object->kind),
                              mode == ACCESS_CREATE ? "created" : "updated", &object->id);
     if (write != NULL) {
@@ -504,8 +511,8 @@ static void update_acl_object(const struct web_ask *request, enum access_object_
     if (read_body(request, kind, &body)) {
         body.object.id = *id;
         keep_accessor_id_case(&body.object, body.id.len > 0 ? body.id : request->rest);
-        consul_acl_put(request, ACCESS_UPDATE, &body.object);
-        body_done(&body);
+        consul_acl_propose_put(request, ACCESS_UPDATE, &body.object);
+        free_acl_request_body(&body);
     }
 }
 
@@ -524,7 +531,7 @@ static void on_removal_rejected(struct web_write *write, const struct node_resul
 void consul_acl_remove(const struct web_ask *request, enum access_object_kind kind,
                        const struct access_id *id)
 {
-    struct acl_write *write =
+    struct pending_acl_write *write =
         consul_acl_write_new(request, consul_acl_kind_name(kind), "removed", id);
     struct buf command;
     buf_init(&command, CONSUL_ACL_COMMAND_MAX);
@@ -543,11 +550,11 @@ void consul_acl_create_login_token(const struct web_ask *request, struct access_
                                    uint64_t method_index)
 {
     token->id = consul_acl_random_id();
-    struct acl_write *write = consul_acl_write_new(request, "", "login", &token->id);
+    struct pending_acl_write *write = consul_acl_write_new(request, "", "login", &token->id);
     struct buf command;
     buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     if (write != NULL) {
-        consul_acl_set_secret(write, bytes_of(NULL, 0), token);
+        consul_acl_set_or_generate_secret(write, bytes_of(NULL, 0), token);
         enum err err = access_login_encode(token, method_index, &command);
         consul_acl_propose_command(&write->write, err, ACCESS_CMD_LOGIN, &command);
     }
@@ -556,7 +563,7 @@ void consul_acl_create_login_token(const struct web_ask *request, struct access_
 
 /* ---- cloning tokens -------------------------------------------------------------------------- */
 
-struct token_clone {
+struct token_clone_request {
     struct node_reading reading;
     const struct web_ask *request;
     struct access_id id;
@@ -564,10 +571,11 @@ struct token_clone {
     enum err err;
 };
 
-static void on_original_token_read(struct node_reading *reading, enum err err,
-                                   const struct node_snapshot *snapshot)
+static void create_clone_of_read_token(struct node_reading *reading, enum err err,
+                                       const struct node_snapshot *snapshot)
 {
-    struct token_clone *cloning = CONTAINER_OF(reading, struct token_clone, reading);
+    struct token_clone_request *cloning =
+        CONTAINER_OF(reading, struct token_clone_request, reading);
     struct access_object token;
     if (err == ERR_OK) {
         err = access_get(snapshot->txn, ACCESS_TOKEN, &cloning->id, &token);
@@ -584,17 +592,18 @@ static void on_original_token_read(struct node_reading *reading, enum err err,
     token.description = cloning->description.len > 0 ? cloning->description : token.description;
     token.id = consul_acl_random_id();
     keep_accessor_id_case(&token, BYTES_LITERAL(""));
-    struct acl_write *write = consul_acl_write_new(cloning->request, "token", "created", &token.id);
+    struct pending_acl_write *write =
+        consul_acl_write_new(cloning->request, "token", "created", &token.id);
     if (write != NULL) {
-        consul_acl_set_secret(write, bytes_of(NULL, 0), &token);
+        consul_acl_set_or_generate_secret(write, bytes_of(NULL, 0), &token);
         propose_acl_put(write, ACCESS_CREATE, &token);
     }
 }
 
 static void clone_token(const struct web_ask *request, const struct access_id *id)
 {
-    struct token_clone cloning = {
-        .reading = {.done = on_original_token_read}, .request = request, .id = *id};
+    struct token_clone_request cloning = {
+        .reading = {.done = create_clone_of_read_token}, .request = request, .id = *id};
     struct node_call call = web_call(request->http);
     struct acl_request_body body = {.root = NULL};
     if (request->http->body.len > 0 && !read_body(request, ACCESS_TOKEN, &body)) {
@@ -605,7 +614,7 @@ static void clone_token(const struct web_ask *request, const struct access_id *i
     if (err == ERR_OK) {
         err = cloning.err;
     }
-    body_done(&body);
+    free_acl_request_body(&body);
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err,
                    err == ERR_NOT_FOUND ? "ACL not found: there is no such token" : NULL);
@@ -614,7 +623,7 @@ static void clone_token(const struct web_ask *request, const struct access_id *i
 
 /* ---- dispatch by path ------------------------------------------------------------------------ */
 
-void consul_acl_change(const struct web_ask *request, enum access_object_kind kind)
+void consul_acl_handle_write_request(const struct web_ask *request, enum access_object_kind kind)
 {
     struct bytes rest = request->rest;
     struct bytes clone = BYTES_LITERAL("/clone");

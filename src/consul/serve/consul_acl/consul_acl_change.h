@@ -9,7 +9,7 @@ enum {
 };
 
 /* An ACL change in progress. Allocated by web_op_new. */
-struct acl_write {
+struct pending_acl_write {
     struct web_write write;       /* must be the first member */
     char what[32];                /* name of the change for the log, such as "token_created" */
     enum access_object_kind kind; /* of the object that a PUT stores */
@@ -19,17 +19,17 @@ struct acl_write {
 
 /* Allocates the state of an ACL change. `of` is the object kind for the log, such as "token", or
  * "". Returns NULL if the request was rejected. */
-struct acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
-                                       const char *what, const struct access_id *id);
+struct pending_acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
+                                               const char *what, const struct access_id *id);
 
 /* Parses the UUID in `given`, or generates a random UUID if `given` is empty. Returns false if the
  * request was rejected. */
-bool consul_acl_choose_id(const struct web_ask *request, const char *field, struct bytes given,
-                          struct access_id *ret_id);
+bool consul_acl_parse_or_generate_id(const struct web_ask *request, const char *field,
+                                     struct bytes given, struct access_id *ret_id);
 
 /* Sets the token's secret and its hash. `given` must already be validated, and be exactly the text
  * that clients will present. If it is empty, a random secret is generated. */
-void consul_acl_set_secret(struct acl_write *write, struct bytes given,
-                           struct access_object *token);
+void consul_acl_set_or_generate_secret(struct pending_acl_write *write, struct bytes given,
+                                       struct access_object *token);
 
 #endif

@@ -64,8 +64,8 @@ static enum err decode_original_rules(struct bytes rules, struct arena *arena,
 }
 
 /* Fills `view` with the legacy form of `token`. The strings are allocated in `arena`. */
-static enum err view_as_legacy(struct table_txn *txn, const struct access_object *token,
-                               struct arena *arena, struct legacy_token *view)
+static enum err convert_token_to_legacy(struct table_txn *txn, const struct access_object *token,
+                                        struct arena *arena, struct legacy_token *view)
 {
     struct access_object policy;
     struct access_grant grant;
@@ -103,7 +103,7 @@ static enum err find_legacy_token(const struct web_ask *request, struct table_tx
         return ERR_NOT_FOUND;
     }
     TRY(access_get(txn, ACCESS_TOKEN, id, &token));
-    return view_as_legacy(txn, &token, request->http->arena, ret_view);
+    return convert_token_to_legacy(txn, &token, request->http->arena, ret_view);
 }
 
 static void write_legacy_token(struct json_out *out, const struct legacy_token *view,
@@ -131,7 +131,7 @@ static enum err render_legacy_info(struct consul_read *read, struct consul_view 
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct legacy_token_list {
+struct legacy_token_list_writer {
     const struct consul_read *read;
     struct consul_view *view;
     struct arena scratch;
@@ -141,13 +141,13 @@ struct legacy_token_list {
  * known, so other secrets are hidden. */
 static enum err write_legacy_row(void *context, const struct access_object *token)
 {
-    struct legacy_token_list *rows = context;
+    struct legacy_token_list_writer *rows = context;
     const struct http_request *request = rows->read->ask.http;
     const struct access_holder *who = web_caller(request);
     bool is_anonymous = access_id_eq(&token->id, &ACCESS_ANONYMOUS);
     struct legacy_token found;
     arena_reset(&rows->scratch);
-    enum err err = view_as_legacy(rows->view->txn, token, &rows->scratch, &found);
+    enum err err = convert_token_to_legacy(rows->view->txn, token, &rows->scratch, &found);
     if (err == ERR_OK && (found.has_policy || found.manages)) {
         bool is_own = who != NULL && access_id_eq(&who->id, &token->id);
         write_legacy_token(rows->view->out, &found,
@@ -160,7 +160,7 @@ static enum err write_legacy_row(void *context, const struct access_object *toke
 
 static enum err render_legacy_list(struct consul_read *read, struct consul_view *view)
 {
-    struct legacy_token_list rows = {.read = read, .view = view};
+    struct legacy_token_list_writer rows = {.read = read, .view = view};
     arena_init(&rows.scratch, LEGACY_SCRATCH_CHUNK, LEGACY_COMMAND_MAX);
     if (consul_begins(read)) {
         json_out_array(view->out);
@@ -252,7 +252,7 @@ static void put_legacy_token(struct web_write *write, const struct node_result *
     propose_next_step(call, ACCESS_CMD_PUT, err, &body, respond_with_secret);
 }
 
-static enum err translate_rule(void *context, const struct access_rule *rule)
+static enum err write_as_prefix_rule(void *context, const struct access_rule *rule)
 {
     struct access_rule about_all = *rule;
     about_all.is_prefix = true;
@@ -281,8 +281,8 @@ static void put_legacy_policy(struct legacy_request *call)
         err = buf_append(&rules, BYTES_LITERAL("\n"));
     }
     if (err == ERR_OK) {
-        err = access_rules_parse(wanted->rules, call->request.http->arena, translate_rule, &rules,
-                                 &note);
+        err = access_rules_parse(wanted->rules, call->request.http->arena, write_as_prefix_rule,
+                                 &rules, &note);
     }
     const struct access_object policy = {.kind = ACCESS_POLICY,
                                          .id = wanted->token.id,
@@ -304,8 +304,9 @@ static void respond_destroyed(struct web_write *write, const struct node_result 
     web_answer_text(&legacy_request_from_write(write)->request, 200, "application/json", "true");
 }
 
-static void remove_legacy(struct legacy_request *call, enum access_object_kind kind,
-                          void (*next)(struct web_write *write, const struct node_result *result))
+static void propose_legacy_object_removal(struct legacy_request *call, enum access_object_kind kind,
+                                          void (*next)(struct web_write *write,
+                                                       const struct node_result *result))
 {
     struct buf body;
     buf_init(&body, LEGACY_COMMAND_MAX);
@@ -318,7 +319,7 @@ static void remove_legacy_policy(struct web_write *write, const struct node_resu
     struct legacy_request *call = legacy_request_from_write(write);
     log_legacy_change(call, "token_removed");
     if (call->wanted.has_policy) {
-        remove_legacy(call, ACCESS_POLICY, respond_destroyed);
+        propose_legacy_object_removal(call, ACCESS_POLICY, respond_destroyed);
     } else {
         respond_destroyed(write, result);
     }
@@ -339,8 +340,8 @@ static void make_legacy_token(struct legacy_request *call)
     put_legacy_policy(call);
 }
 
-static void on_legacy_change_read(struct web_read *read, const struct node_snapshot *snapshot,
-                                  uint64_t index)
+static void start_legacy_change_after_read(struct web_read *read,
+                                           const struct node_snapshot *snapshot, uint64_t index)
 {
     struct legacy_request *call = CONTAINER_OF(read, struct legacy_request, read);
     const struct web_ask *request = &call->request;
@@ -360,7 +361,7 @@ static void on_legacy_change_read(struct web_read *read, const struct node_snaps
                    err == ERR_NOT_FOUND ? "ACL not found" : NULL);
     } else if (destroys) {
         call->wanted = found;
-        remove_legacy(call, ACCESS_TOKEN, remove_legacy_policy);
+        propose_legacy_object_removal(call, ACCESS_TOKEN, remove_legacy_policy);
     } else if (request->rest.len > 0) {
         call->wanted = found;
         make_legacy_token(call);
@@ -423,7 +424,7 @@ void consul_acl_legacy_change(const struct web_ask *request)
     if (call != NULL && (!has_body || read_legacy_body(request, &call->wanted))) {
         call->request = *request;
         call->read.consistency = NODE_CONSISTENT;
-        call->read.answer = on_legacy_change_read;
+        call->read.answer = start_legacy_change_after_read;
         web_read_start(&call->read);
     }
 }
@@ -431,7 +432,7 @@ void consul_acl_legacy_change(const struct web_ask *request)
 /* ---- translating legacy rules to the current syntax ------------------------------------------ */
 
 /* Prints a rule with exactly Consul's layout, because clients compare the text. */
-static enum err print_translated(void *context, const struct access_rule *rule)
+static enum err print_rule_in_consul_layout(void *context, const struct access_rule *rule)
 {
     struct buf *to = context;
     struct json_out name;
@@ -462,7 +463,8 @@ static void respond_with_translated_rules(const struct web_ask *request, struct 
         ACCESS_RULES_MAX, LEGACY_COMMAND_MAX);
     buf_init(&text, LEGACY_COMMAND_MAX);
     if (rules.len > ACCESS_RULES_MAX ||
-        access_rules_parse(rules, request->http->arena, print_translated, &text, &note) != ERR_OK) {
+        access_rules_parse(rules, request->http->arena, print_rule_in_consul_layout, &text,
+                           &note) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Failed to parse rules: %s",
                    note.text);
     } else {
@@ -481,8 +483,8 @@ void consul_acl_translate(const struct web_ask *request)
     }
 }
 
-static void on_translate_token_read(struct web_read *read, const struct node_snapshot *snapshot,
-                                    uint64_t index)
+static void respond_with_token_rules(struct web_read *read, const struct node_snapshot *snapshot,
+                                     uint64_t index)
 {
     const struct web_ask *request = &CONTAINER_OF(read, struct legacy_request, read)->request;
     struct legacy_token view = {.manages = false};
@@ -493,7 +495,7 @@ static void on_translate_token_read(struct web_read *read, const struct node_sna
                        ? access_get(snapshot->txn, ACCESS_TOKEN, &id, &token)
                        : ERR_NOT_FOUND;
     if (err == ERR_OK) {
-        err = view_as_legacy(snapshot->txn, &token, request->http->arena, &view);
+        err = convert_token_to_legacy(snapshot->txn, &token, request->http->arena, &view);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
@@ -516,7 +518,7 @@ void consul_acl_translate_token(const struct web_ask *request)
     if (call != NULL) {
         call->request = *request;
         call->read.consistency = NODE_CONSISTENT;
-        call->read.answer = on_translate_token_read;
+        call->read.answer = respond_with_token_rules;
         web_read_start(&call->read);
     }
 }

@@ -15,7 +15,7 @@ void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t 
     }
 }
 
-void consul_acl_refuse_count(struct web_write *write, enum access_object_kind kind)
+void consul_acl_reject_too_many_objects(struct web_write *write, enum access_object_kind kind)
 {
     const uint32_t limit =
         access_max_objects_of_kind(kind, node_level(write->op.frontend->web->node));
@@ -28,7 +28,7 @@ void consul_acl_refuse_count(struct web_write *write, enum access_object_kind ki
             : "");
 }
 
-bool consul_acl_refuse_certificate(const struct web_ask *request, struct bytes name)
+bool consul_acl_reject_bad_cert_name(const struct web_ask *request, struct bytes name)
 {
     if (name.len > ACCESS_NAME_MAX) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,

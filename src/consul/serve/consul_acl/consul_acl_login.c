@@ -76,7 +76,7 @@ static clk_ns *rate_limit_slot_of_caller(const struct web_ask *request)
     return &consul->logins_paid_by[hash_bytes(consul->seed, from) % CONSUL_LOGIN_ACCOUNTS];
 }
 
-static void charge_login_cost(const struct web_ask *request, clk_ns cost)
+static void charge_login_rate_limit(const struct web_ask *request, clk_ns cost)
 {
     clk_ns now = loop_now(request->frontend->web->loop);
     struct consul *consul = frontend_of_request(request);
@@ -95,7 +95,7 @@ static bool is_loop_turn_budget_spent(const struct web_ask *request)
            consul->login_turn_cost > COSTS_OF_TURN;
 }
 
-static void refuse_busy(const struct web_ask *request)
+static void reject_too_many_logins(const struct web_ask *request)
 {
     web_refuse(request->frontend, request->http, ERR_FULL,
                "too many logins are in progress: retry shortly");
@@ -109,7 +109,7 @@ static bool reject_if_rate_limited(const struct web_ask *request)
     bool owes = frontend_of_request(request)->logins_paid > latest ||
                 *rate_limit_slot_of_caller(request) > latest;
     if (owes) {
-        refuse_busy(request);
+        reject_too_many_logins(request);
     }
     return owes;
 }
@@ -141,18 +141,18 @@ static void make_login_token(const struct login_request *login,
     const struct web_ask *request = &login->request;
     struct access_state state = {.on = false};
     struct buf grants;
-    struct consul_binding_context binder = {.txn = txn,
-                                            .method_name = login->method_name,
-                                            .method = method,
-                                            .identity = login->identity,
-                                            .grants = &grants};
+    struct consul_binding_rules_input binder = {.txn = txn,
+                                                .method_name = login->method_name,
+                                                .method = method,
+                                                .identity = login->identity,
+                                                .grants = &grants};
     buf_init(&grants, (size_t)ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
     enum err err = consul_apply_binding_rules(&binder);
     if (err == ERR_OK) {
         err = access_state_get(txn, &state);
     }
-    charge_login_cost(request,
-                      binder.cost_ns + (grants.len > 0 ? (clk_ns)state.tokens * COST_OF_TOKEN : 0));
+    charge_login_rate_limit(
+        request, binder.cost_ns + (grants.len > 0 ? (clk_ns)state.tokens * COST_OF_TOKEN : 0));
     struct access_object token = {
         .kind = ACCESS_TOKEN,
         .name = login->method_name,
@@ -183,7 +183,7 @@ static bool decode_login_method(const struct login_request *login,
                                 struct consul_auth_method *method)
 {
     struct err_note note = {{0}};
-    charge_login_cost(&login->request, login->method_text.len * COST_OF_BYTE);
+    charge_login_rate_limit(&login->request, login->method_text.len * COST_OF_BYTE);
     bool ok = consul_method_decode(login->method_text, method, &note) == ERR_OK;
     if (!ok) {
         refuse_login(login, "the auth method cannot be read", note.text);
@@ -191,8 +191,8 @@ static bool decode_login_method(const struct login_request *login,
     return ok;
 }
 
-static void on_binding_rules_read(struct web_read *read, const struct node_snapshot *snapshot,
-                                  uint64_t index)
+static void create_login_token_after_read(struct web_read *read,
+                                          const struct node_snapshot *snapshot, uint64_t index)
 {
     const struct login_request *login = CONTAINER_OF(read, struct login_request, read);
     struct consul_auth_method method;
@@ -215,7 +215,7 @@ static void continue_with_identity(struct login_request *login, const struct jso
         login->read = (struct web_read){
             .op = {.frontend = login->request.frontend, .request = login->request.http},
             .consistency = NODE_STALE,
-            .answer = on_binding_rules_read};
+            .answer = create_login_token_after_read};
         web_read_start(&login->read);
     }
 }
@@ -237,7 +237,7 @@ static bool retry_without_cache(struct login_request *login,
     return true;
 }
 
-static clk_ns max_cache_age(const struct login_request *login)
+static clk_ns max_signing_key_cache_age(const struct login_request *login)
 {
     return login->is_retry ? KEYS_AGE_MIN : KEYS_AGE_MAX;
 }
@@ -248,10 +248,10 @@ static void on_auth_server_response(struct web_fetch *visit, enum err err, struc
     struct login_request *login = CONTAINER_OF(visit, struct login_request, visit);
     struct consul_auth_method method = {.root = NULL};
     json_t *root = NULL;
-    charge_login_cost(&login->request, answer.len * COST_OF_BYTE);
+    charge_login_rate_limit(&login->request, answer.len * COST_OF_BYTE);
     login->used_cache = login->used_cache || visit->was_cached;
     if (err == ERR_FULL) {
-        refuse_busy(&login->request);
+        reject_too_many_logins(&login->request);
     } else if (decode_login_method(login, &method)) {
         if (err == ERR_OK && web_json_parse(answer, &root, note) == ERR_OK) {
             login->next(login, &method, root);
@@ -271,7 +271,7 @@ static void fetch_from_auth_server(struct login_request *login,
     /* Charge the cost first, because the request may already be finished when web_fetch_start
      * returns. */
     if (!web_fetch_is_cached(login->request.frontend->web, request)) {
-        charge_login_cost(&login->request, COST_OF_VISIT);
+        charge_login_rate_limit(&login->request, COST_OF_VISIT);
     }
     login->visit = (struct web_fetch){
         .op = {.frontend = login->request.frontend, .request = login->request.http},
@@ -286,13 +286,14 @@ static void fetch_auth_server_path(struct login_request *login,
 {
     struct buf url;
     buf_init(&url, URL_FETCH_URL_MAX);
-    if (consul_method_url(method, &url) == ERR_OK && buf_append(&url, path) == ERR_OK) {
-        fetch_from_auth_server(login, &(struct web_fetch_request){
-                                          .url = buf_bytes(&url),
-                                          .authorities = method->authorities,
-                                          .bearer = method->account,
-                                          .body = body,
-                                          .age_max = method->is_jwt ? max_cache_age(login) : 0});
+    if (consul_auth_method_server_url(method, &url) == ERR_OK && buf_append(&url, path) == ERR_OK) {
+        fetch_from_auth_server(
+            login, &(struct web_fetch_request){
+                       .url = buf_bytes(&url),
+                       .authorities = method->authorities,
+                       .bearer = method->account,
+                       .body = body,
+                       .age_max = method->is_jwt ? max_signing_key_cache_age(login) : 0});
     } else {
         struct err_note note = {{0}};
         (void)err_note_set(&note, ERR_TOO_LARGE, "the URL is too long: the limit is %d bytes",
@@ -309,8 +310,9 @@ static struct bytes json_string_field(const json_t *object, const char *name)
 
 /* ---- kubernetes ------------------------------------------------------------------------------ */
 
-static void on_service_account(struct login_request *login, const struct consul_auth_method *method,
-                               const json_t *answer)
+static void on_service_account_response(struct login_request *login,
+                                        const struct consul_auth_method *method,
+                                        const json_t *answer)
 {
     const json_t *about = json_object_get(answer, "metadata");
     struct bytes name = json_string_field(json_object_get(about, "annotations"),
@@ -337,7 +339,7 @@ static void on_service_account(struct login_request *login, const struct consul_
 }
 
 /* True if `name` is a valid Kubernetes name, which makes it safe to use in a URL path. */
-static bool is_account_name(struct bytes name)
+static bool is_valid_kubernetes_name(struct bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
         uint8_t c = name.data[i];
@@ -362,12 +364,12 @@ static void on_token_review(struct login_request *login, const struct consul_aut
     if (!json_is_true(json_object_get(status, "authenticated")) ||
         json_string_field(status, "error").len > 0) {
         refuse_login(login, "lookup failed", "service account jwt not valid");
-    } else if (!is_account_name(space) || !is_account_name(name)) {
+    } else if (!is_valid_kubernetes_name(space) || !is_valid_kubernetes_name(name)) {
         refuse_login(login, "lookup failed", "username returned is not a service account");
     } else {
         (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/serviceaccounts/%.*s",
                        BYTES_PRINT(space), BYTES_PRINT(name));
-        login->next = on_service_account;
+        login->next = on_service_account_response;
         fetch_auth_server_path(login, method, bytes_of_str(path), bytes_of(NULL, 0));
     }
 }
@@ -478,7 +480,7 @@ static void verify_jwt_signature(struct login_request *login,
     uint32_t tried = 0;
     bool is_signed = jwt_parse(login->bearer, &jwt, &unused) == ERR_OK &&
                      jwt_verify_signature(&jwt, keys, &tried);
-    charge_login_cost(&login->request, tried * COST_OF_KEY);
+    charge_login_rate_limit(&login->request, tried * COST_OF_KEY);
     if (is_signed) {
         validate_and_map_claims(login, method, &jwt);
     } else if (!retry_without_cache(login, method)) {
@@ -498,13 +500,15 @@ static void fetch_jwks(struct login_request *login, const struct consul_auth_met
                        struct bytes url)
 {
     login->next = on_jwks_response;
-    fetch_from_auth_server(login, &(struct web_fetch_request){.url = url,
-                                                              .authorities = method->authorities,
-                                                              .age_max = max_cache_age(login)});
+    fetch_from_auth_server(
+        login, &(struct web_fetch_request){.url = url,
+                                           .authorities = method->authorities,
+                                           .age_max = max_signing_key_cache_age(login)});
 }
 
-static void on_discovery_document(struct login_request *login,
-                                  const struct consul_auth_method *method, const json_t *answer)
+static void on_oidc_discovery_document(struct login_request *login,
+                                       const struct consul_auth_method *method,
+                                       const json_t *answer)
 {
     const struct bytes secure = BYTES_LITERAL("https://");
     struct bytes url = json_string_field(answer, "jwks_uri");
@@ -524,7 +528,7 @@ static void on_discovery_document(struct login_request *login,
 static void find_signing_keys(struct login_request *login, const struct consul_auth_method *method)
 {
     if (method->discovers) {
-        login->next = on_discovery_document;
+        login->next = on_oidc_discovery_document;
         fetch_auth_server_path(login, method, BYTES_LITERAL("/.well-known/openid-configuration"),
                                bytes_of(NULL, 0));
     } else if (method->url.len > 0) {
@@ -552,8 +556,8 @@ static void verify_bearer_token(struct login_request *login,
     }
 }
 
-static void on_auth_method_read(struct web_read *read, const struct node_snapshot *snapshot,
-                                uint64_t index)
+static void verify_login_with_stored_method(struct web_read *read,
+                                            const struct node_snapshot *snapshot, uint64_t index)
 {
     struct login_request *login = CONTAINER_OF(read, struct login_request, read);
     struct consul_auth_method method = {.root = NULL};
@@ -584,7 +588,7 @@ static void on_auth_method_read(struct web_read *read, const struct node_snapsho
 
 /* Writes the new token's description to `dest`: Consul's fixed text, followed by `meta` as JSON.
  * Returns the length, or 0 if the description is too long. */
-static size_t describe_login(const json_t *meta, char dest[ACCESS_TEXT_MAX])
+static size_t format_login_token_description(const json_t *meta, char dest[ACCESS_TEXT_MAX])
 {
     static const char prefix[] = "token created via login: ";
     size_t len = sizeof(prefix) - 1;
@@ -620,7 +624,7 @@ static bool parse_login_request(struct login_request *login)
     if (err == ERR_OK) {
         err = web_json_fields(root, fields, COUNT_OF(fields), &note);
     }
-    size_t len = err == ERR_OK ? describe_login(meta, description) : 0;
+    size_t len = err == ERR_OK ? format_login_token_description(meta, description) : 0;
     if (len == 0) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "Failed to decode request body: %s", note.text);
@@ -638,7 +642,7 @@ void consul_acl_login(const struct web_ask *request)
         reject_if_rate_limited(request)) {
         return;
     }
-    charge_login_cost(request, COST_OF_CALL);
+    charge_login_rate_limit(request, COST_OF_CALL);
     struct login_request *login = web_op_new(request->frontend, request->http, sizeof(*login));
     if (login == NULL) {
         return;
@@ -646,7 +650,7 @@ void consul_acl_login(const struct web_ask *request)
     login->request = *request;
     if (parse_login_request(login)) {
         login->read.consistency = NODE_CONSISTENT;
-        login->read.answer = on_auth_method_read;
+        login->read.answer = verify_login_with_stored_method;
         web_read_start(&login->read);
     }
 }
@@ -670,5 +674,5 @@ static void log_out(const struct web_ask *request, struct table_txn *txn)
 
 void consul_acl_logout(const struct web_ask *request)
 {
-    consul_auth_read_then(request, log_out);
+    consul_auth_with_consistent_read(request, log_out);
 }

@@ -24,25 +24,27 @@ void consul_auth_refuse(const struct web_ask *request, const struct err_note *no
     web_refuse(request->frontend, request->http, ERR_REFUSED, "%s", note->text);
 }
 
-/* A pending consistent read for consul_auth_read_then. Allocated by web_op_new. */
-struct pending_auth_read {
+/* A pending consistent read for consul_auth_with_consistent_read. Allocated by web_op_new. */
+struct pending_consistent_acl_read {
     struct web_read read; /* must be the first member */
     struct web_ask request;
     void (*then)(const struct web_ask *request, struct table_txn *txn);
 };
 
-static void on_auth_read(struct web_read *read, const struct node_snapshot *snapshot,
-                         uint64_t index)
+static void continue_after_consistent_read(struct web_read *read,
+                                           const struct node_snapshot *snapshot, uint64_t index)
 {
-    const struct pending_auth_read *pending = CONTAINER_OF(read, struct pending_auth_read, read);
+    const struct pending_consistent_acl_read *pending =
+        CONTAINER_OF(read, struct pending_consistent_acl_read, read);
     (void)index;
     pending->then(&pending->request, snapshot->txn);
 }
 
-void consul_auth_read_then(const struct web_ask *request,
-                           void (*then)(const struct web_ask *request, struct table_txn *txn))
+void consul_auth_with_consistent_read(const struct web_ask *request,
+                                      void (*then)(const struct web_ask *request,
+                                                   struct table_txn *txn))
 {
-    struct pending_auth_read *pending =
+    struct pending_consistent_acl_read *pending =
         consul_acl_is_off(request) || consul_refuse_scope(request)
             ? NULL
             : web_op_new(request->frontend, request->http, sizeof(*pending));
@@ -50,13 +52,13 @@ void consul_auth_read_then(const struct web_ask *request,
         pending->request = *request;
         pending->then = then;
         pending->read.consistency = NODE_CONSISTENT;
-        pending->read.answer = on_auth_read;
+        pending->read.answer = continue_after_consistent_read;
         web_read_start(&pending->read);
     }
 }
 
-void consul_auth_put(const struct web_ask *request, bool exists, struct access_object *object,
-                     json_t *document)
+void consul_auth_put_method_or_rule(const struct web_ask *request, bool exists,
+                                    struct access_object *object, json_t *document)
 {
     struct buf text;
     buf_init(&text, ACCESS_RULES_MAX);
@@ -65,7 +67,7 @@ void consul_auth_put(const struct web_ask *request, bool exists, struct access_o
                    "the auth method or binding rule exceeds %d bytes", ACCESS_RULES_MAX);
     } else {
         object->rules = buf_bytes(&text);
-        consul_acl_put(request, exists ? ACCESS_UPDATE : ACCESS_CREATE, object);
+        consul_acl_propose_put(request, exists ? ACCESS_UPDATE : ACCESS_CREATE, object);
     }
     buf_done(&text);
     json_decref(document);
@@ -233,7 +235,7 @@ static bool all_items_satisfy(const json_t *list, bool (*fits)(struct bytes text
 
 /* True if every claim maps to a distinct, non-empty name and there are at most CLAIM_MAPPINGS_MAX
  * mappings. */
-static bool mappings_ok(const json_t *mappings)
+static bool are_claim_mappings_valid(const json_t *mappings)
 {
     json_t *own = json_deep_copy(mappings);
     json_t *names = json_object();
@@ -270,7 +272,7 @@ static const char *jwt_config_fault(const struct consul_auth_method *method)
     if (!all_items_satisfy(method->demands.audiences, is_nonempty)) {
         return "BoundAudiences must be a list of strings";
     }
-    return mappings_ok(method->values) && mappings_ok(method->lists)
+    return are_claim_mappings_valid(method->values) && are_claim_mappings_valid(method->lists)
                ? NULL
                : "claim mappings must map at most 64 claims, each to a unique name";
 }
@@ -281,8 +283,8 @@ static const char *kubernetes_config_fault(const struct consul_auth_method *meth
     struct jwt account;
     struct buf url;
     buf_init(&url, URL_FETCH_URL_MAX);
-    bool is_url =
-        consul_method_url(method, &url) == ERR_OK && url_fetch_is_valid_url(buf_bytes(&url));
+    bool is_url = consul_auth_method_server_url(method, &url) == ERR_OK &&
+                  url_fetch_is_valid_url(buf_bytes(&url));
     bool is_token = jwt_parse(method->account, &account, &unused) == ERR_OK;
     buf_done(&url);
     jwt_done(&account);
@@ -294,7 +296,7 @@ static const char *kubernetes_config_fault(const struct consul_auth_method *meth
                                           : NULL;
 }
 
-enum err consul_method_url(const struct consul_auth_method *method, struct buf *to)
+enum err consul_auth_method_server_url(const struct consul_auth_method *method, struct buf *to)
 {
     const struct bytes scheme = BYTES_LITERAL("https://");
     struct bytes url = method->url;
@@ -404,7 +406,7 @@ static void put_method(const struct web_ask *request, struct table_txn *txn)
         struct access_object object;
         json_t *document =
             auth_method_to_acl_object(&method, found == ERR_OK ? &old : NULL, &object);
-        consul_auth_put(request, found == ERR_OK, &object, document);
+        consul_auth_put_method_or_rule(request, found == ERR_OK, &object, document);
     }
     json_decref(method.root);
     json_decref(stored.root);
@@ -426,11 +428,11 @@ static void remove_method(const struct web_ask *request, struct table_txn *txn)
 void consul_acl_method(const struct web_ask *request)
 {
     if (request->http->method == HTTP1_METHOD_PUT) {
-        consul_auth_read_then(request, put_method);
+        consul_auth_with_consistent_read(request, put_method);
     } else if (consul_acl_is_off(request) || consul_refuse_name(request, "auth method name")) {
         return;
     } else if (request->http->method == HTTP1_METHOD_DELETE) {
-        consul_auth_read_then(request, remove_method);
+        consul_auth_with_consistent_read(request, remove_method);
     } else {
         consul_acl_get(request, ACCESS_METHOD);
     }

@@ -83,7 +83,7 @@ static void get_or_change_acl_object(const struct web_ask *request, enum access_
         request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD;
     struct access_id id;
     if (!reads) {
-        consul_acl_change(request, kind);
+        consul_acl_handle_write_request(request, kind);
     } else if (!consul_acl_is_off(request) && !access_id_parse(request->rest, &id)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "Missing %s ID: a UUID is expected", consul_acl_kind_name(kind));
@@ -138,7 +138,7 @@ void consul_acl_self(const struct web_ask *request)
 
 /* ---- lists ----------------------------------------------------------------------------------- */
 
-struct acl_list {
+struct acl_list_filter {
     struct consul_read *read;
     struct consul_view *view;
     struct bytes policy; /* list only tokens with this policy ID; empty for no filter */
@@ -164,7 +164,7 @@ static bool has_grant(struct bytes grants, enum access_grant_kind kind, struct b
 
 static enum err write_row(void *context, const struct access_object *object)
 {
-    const struct acl_list *list = context;
+    const struct acl_list_filter *list = context;
     clk_ms now_ms = clk_cluster_ms();
     bool gone = object->expires_ms > 0 && object->expires_ms <= now_ms;
     bool of_method = list->method.len == 0 || bytes_eq_nocase(list->method, object->name);
@@ -178,7 +178,7 @@ static enum err write_row(void *context, const struct access_object *object)
 
 static enum err render_list(struct consul_read *read, struct consul_view *view)
 {
-    struct acl_list list = {.read = read, .view = view};
+    struct acl_list_filter list = {.read = read, .view = view};
     if (read->acl_kind == ACCESS_TOKEN || read->acl_kind == ACCESS_ROLE) {
         (void)web_param(&read->ask, "policy", &list.policy);
     }
