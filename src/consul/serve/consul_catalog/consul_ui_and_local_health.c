@@ -16,7 +16,7 @@ enum {
 
 /* ---- a service's health on this node --------------------------------------------------------- */
 
-struct local_health {
+struct local_service_health_writer {
     struct consul_view view;
     const struct registry_instance *instance;
     uint32_t node;
@@ -27,7 +27,7 @@ struct local_health {
 
 static enum err write_local_check(void *context, const struct registry_check *check)
 {
-    struct local_health *local = context;
+    struct local_service_health_writer *local = context;
     local->in_maintenance = local->in_maintenance || registry_is_maintenance(check->id) ||
                             bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE);
     return consul_write_check(&local->view, check, local->instance);
@@ -36,7 +36,7 @@ static enum err write_local_check(void *context, const struct registry_check *ch
 static enum err write_local_health(void *context, const struct registry_instance *instance,
                                    enum registry_status status)
 {
-    struct local_health *local = context;
+    struct local_service_health_writer *local = context;
     struct json_out *out = local->view.out;
     if (instance->node != local->node) {
         return ERR_OK;
@@ -60,8 +60,8 @@ static enum err write_local_health(void *context, const struct registry_instance
     return err;
 }
 
-static void respond_with_health(const struct web_ask *request, const struct local_health *local,
-                                bool by_id)
+static void respond_with_health(const struct web_ask *request,
+                                const struct local_service_health_writer *local, bool by_id)
 {
     static const uint16_t statuses[] = {
         [0] = 404, [REGISTRY_PASSING] = 200, [REGISTRY_WARNING] = 429, [REGISTRY_CRITICAL] = 503};
@@ -84,7 +84,8 @@ static void respond_with_health(const struct web_ask *request, const struct loca
                      .body = as_text ? word : buf_bytes(request->http->out)});
 }
 
-static enum err write_health_by_id(const struct web_ask *request, struct local_health *local)
+static enum err write_health_by_id(const struct web_ask *request,
+                                   struct local_service_health_writer *local)
 {
     struct registry_instance instance;
     enum registry_status status = REGISTRY_CRITICAL;
@@ -110,11 +111,11 @@ static enum err respond_local_health(void *context, struct table_txn *txn)
     const struct local_health_request *question = context;
     const struct web_ask *request = question->request;
     struct json_out out;
-    struct local_health local = {.view = {.txn = txn,
-                                          .cfg = consul_cfg(request),
-                                          .out = &out,
-                                          .arena = request->http->arena},
-                                 .node = consul_self(request)};
+    struct local_service_health_writer local = {.view = {.txn = txn,
+                                                         .cfg = consul_cfg(request),
+                                                         .out = &out,
+                                                         .arena = request->http->arena},
+                                                .node = consul_self(request)};
     web_json_begin(request, &out);
     enum err err = ERR_OK;
     if (question->by_id) {
@@ -159,7 +160,7 @@ void consul_agent_health_by_name(const struct web_ask *request)
 
 /* ---- services for Consul's web UI ------------------------------------------------------------ */
 
-enum summary_list {
+enum summary_string_list_kind {
     SUMMARY_TAGS,
     SUMMARY_NODES,
     SUMMARY_SOURCES
@@ -174,13 +175,13 @@ struct service_summary {
 
 static int compare_texts(const void *left, const void *right)
 {
-    const struct consul_aggregate_string *a = left;
-    const struct consul_aggregate_string *b = right;
+    const struct consul_collected_service_string *a = left;
+    const struct consul_collected_service_string *b = right;
     return bytes_cmp(bytes_of(a->data, a->len), bytes_of(b->data, b->len));
 }
 
 static void write_summary_list(const struct consul_sums *sums, const char *key,
-                               enum summary_list list)
+                               enum summary_string_list_kind list)
 {
     struct json_out *out = sums->view->out;
     json_out_field_array(out, key);
@@ -303,7 +304,7 @@ void consul_ui_services(const struct web_ask *request)
 
 /* The progress of the UI's node list, kept between calls of render(). A node with thousands of
  * services takes many calls. */
-struct ui_node_list {
+struct ui_node_list_progress {
     struct consul_read *read;
     struct consul_view *view;
     /* scan position in the current node; its table shows whether services or checks are next */
@@ -318,7 +319,7 @@ struct ui_node_list {
 static enum err write_ui_service(void *context, const struct registry_instance *instance,
                                  enum registry_status status)
 {
-    const struct ui_node_list *rows = context;
+    const struct ui_node_list_progress *rows = context;
     (void)status;
     if (consul_shows_service(rows->read, instance->service)) {
         consul_write_service(rows->view, instance);
@@ -328,13 +329,13 @@ static enum err write_ui_service(void *context, const struct registry_instance *
 
 static enum err write_ui_check(void *context, const struct registry_check *check)
 {
-    const struct ui_node_list *rows = context;
+    const struct ui_node_list_progress *rows = context;
     return consul_shows_check(rows->read, rows->view->txn, check)
                ? consul_write_check(rows->view, check, NULL)
                : ERR_OK;
 }
 
-static enum err begin_ui_node(struct ui_node_list *rows, const struct member *member)
+static enum err begin_ui_node(struct ui_node_list_progress *rows, const struct member *member)
 {
     const struct registry_instance server = catalog_member_as_instance(member);
     json_out_object(rows->view->out);
@@ -348,7 +349,7 @@ static enum err begin_ui_node(struct ui_node_list *rows, const struct member *me
 
 /* Writes a node with its services and checks. Returns ERR_INCOMPLETE if it must be called again for
  * the same node. */
-static enum err write_ui_node(struct ui_node_list *rows, const struct member *member)
+static enum err write_ui_node(struct ui_node_list_progress *rows, const struct member *member)
 {
     struct consul_view *view = rows->view;
     enum err err = rows->is_inside ? ERR_OK : begin_ui_node(rows, member);
@@ -372,9 +373,9 @@ static enum err write_ui_node(struct ui_node_list *rows, const struct member *me
     return ERR_OK;
 }
 
-static enum err queue_ui_node(void *context, const struct member *member)
+static enum err add_node_to_ui_batch(void *context, const struct member *member)
 {
-    struct ui_node_list *rows = context;
+    struct ui_node_list_progress *rows = context;
     if (rows->count == PAGE_NODES_MAX) {
         return ERR_FULL; /* the scan was not split, because allocating its mark failed */
     }
@@ -386,11 +387,12 @@ static enum err queue_ui_node(void *context, const struct member *member)
 
 /* Returns the progress of the node list, allocating it on the first call. Returns NULL if out of
  * memory. */
-static struct ui_node_list *get_ui_node_list(struct consul_read *read, struct consul_view *view)
+static struct ui_node_list_progress *get_ui_node_list(struct consul_read *read,
+                                                      struct consul_view *view)
 {
-    struct ui_node_list *rows = read->progress;
+    struct ui_node_list_progress *rows = read->progress;
     if (rows == NULL && (rows = arena_alloc(view->arena, sizeof(*rows))) != NULL) {
-        *rows = (struct ui_node_list){.read = read, .has_more = true};
+        *rows = (struct ui_node_list_progress){.read = read, .has_more = true};
         read->progress = rows;
     }
     if (rows != NULL) {
@@ -401,7 +403,7 @@ static struct ui_node_list *get_ui_node_list(struct consul_read *read, struct co
 
 static enum err render_ui_nodes(struct consul_read *read, struct consul_view *view)
 {
-    struct ui_node_list *rows = get_ui_node_list(read, view);
+    struct ui_node_list_progress *rows = get_ui_node_list(read, view);
     if (rows == NULL) {
         return ERR_FULL;
     }
@@ -415,7 +417,7 @@ static enum err render_ui_nodes(struct consul_read *read, struct consul_view *vi
     } else if (rows->has_more) {
         rows->count = 0;
         rows->written = 0;
-        err = external_node_any_each(view->txn, queue_ui_node, rows);
+        err = external_node_any_each(view->txn, add_node_to_ui_batch, rows);
         rows->has_more = err == ERR_INCOMPLETE;
     } else {
         json_out_array_end(view->out);
@@ -432,7 +434,7 @@ void consul_ui_nodes(const struct web_ask *request)
 
 static enum err render_ui_node(struct consul_read *read, struct consul_view *view)
 {
-    struct ui_node_list *rows = get_ui_node_list(read, view);
+    struct ui_node_list_progress *rows = get_ui_node_list(read, view);
     struct member member;
     if (rows == NULL) {
         return ERR_FULL;
@@ -468,13 +470,14 @@ static enum err count_service(void *context, const struct registry_service *serv
 }
 
 /* The running usage counts, kept between calls of render(). */
-struct usage_count {
+struct node_and_service_counts {
     struct table_mark mark;
     uint64_t nodes;
     uint64_t services;
 };
 
-static enum err count_usage(struct usage_count *so_far, struct table_txn *txn)
+static enum err count_nodes_and_services(struct node_and_service_counts *so_far,
+                                         struct table_txn *txn)
 {
     txn->mark = &so_far->mark;
     if (so_far->mark.table == TABLE_SERVICES) {
@@ -487,21 +490,21 @@ static enum err count_usage(struct usage_count *so_far, struct table_txn *txn)
 
 /* Writes the usage counts. The servers count as instances of the service "consul", which is not
  * billable. */
-static enum err render_usage(struct consul_read *read, struct consul_view *view)
+static enum err render_operator_usage_counts(struct consul_read *read, struct consul_view *view)
 {
     struct json_out *out = view->out;
     struct catalog_mode_counts count = {0, 0};
     uint64_t servers = 0;
-    struct usage_count *so_far = read->progress;
+    struct node_and_service_counts *so_far = read->progress;
     if (so_far == NULL) {
         read->progress = so_far = arena_alloc(view->arena, sizeof(*so_far));
         if (so_far == NULL) {
             return ERR_FULL;
         }
-        *so_far = (struct usage_count){.services = 1};
+        *so_far = (struct node_and_service_counts){.services = 1};
         table_mark_begin(&so_far->mark, TABLE_NODES);
     }
-    TRY(count_usage(so_far, view->txn));
+    TRY(count_nodes_and_services(so_far, view->txn));
     TRY(member_each(view->txn, count_node, &servers));
     TRY(catalog_count_instances(view->txn, bytes_of(NULL, 0), &count));
     json_out_object(out);
@@ -523,7 +526,7 @@ void consul_usage(const struct web_ask *request)
 {
     struct consul_read *read = consul_services_read_new(request);
     if (read != NULL) {
-        read->render = render_usage;
+        read->render = render_operator_usage_counts;
         consul_start_on_all(read, false);
     }
 }
