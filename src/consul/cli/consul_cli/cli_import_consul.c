@@ -52,8 +52,9 @@ static void report_skipped_sessions(struct consul_import *self, size_t count)
         "keep sessions and locks");
 }
 
-static void report_incomplete_area(struct consul_import *self, enum migration_data_category area,
-                                   const struct err_note *gap)
+static void report_incomplete_category(struct consul_import *self,
+                                       enum migration_data_category area,
+                                       const struct err_note *gap)
 {
     static const char *const PARTS[MIGRATION_AREAS] = {"part of the keys", "part of the catalog",
                                                        "part of the ACL data",
@@ -82,9 +83,9 @@ static void restart_import(struct consul_import *self)
 
 /* Copies one area of data (keys, catalog, ACLs or queries) to the cluster. If `gap` is not empty,
  * it says why `wanted` may be incomplete. */
-static enum err import_area(struct consul_import *self, enum migration_data_category area,
-                            const struct migration_object_set *wanted, const struct err_note *gap,
-                            struct err_note *note)
+static enum err import_data_category(struct consul_import *self, enum migration_data_category area,
+                                     const struct migration_object_set *wanted,
+                                     const struct err_note *gap, struct err_note *note)
 {
     const struct client *client = &self->import.work.client;
     const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
@@ -94,7 +95,7 @@ static enum err import_area(struct consul_import *self, enum migration_data_cate
                                           .copied = &self->copied,
                                           .reported = &self->reported,
                                           .report = &self->report};
-    report_incomplete_area(self, area, gap);
+    report_incomplete_category(self, area, gap);
     enum err err = migration_import_area(&here, area, &move, note);
     if (err == ERR_OK && !self->import.work.options.follow) {
         err = migration_verify(&here, area, &self->copied, &self->report, note);
@@ -153,8 +154,8 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
                                               &wanted, &self->copied, note);
         }
         if (err == ERR_OK) {
-            err = import_area(self, (enum migration_data_category)area, &wanted, &self->live.gap,
-                              note);
+            err = import_data_category(self, (enum migration_data_category)area, &wanted,
+                                       &self->live.gap, note);
         } else {
             err = err_note_wrap(note, err, "%s", self->source);
         }
@@ -224,7 +225,8 @@ static enum err import_snapshot_file(struct cli_import *import, struct err_note 
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
         struct err_note gap = {{0}};
         migration_note_duplicates(&saved.wanted, (enum migration_data_category)area, &gap);
-        err = import_area(self, (enum migration_data_category)area, &saved.wanted, &gap, note);
+        err = import_data_category(self, (enum migration_data_category)area, &saved.wanted, &gap,
+                                   note);
     }
     migration_done(&saved.wanted);
     return err;
