@@ -25,20 +25,20 @@ struct bytes consul_self_name(const struct web_ask *request)
     return agent.len > 0 ? agent : bytes_of_str(consul_cfg(request)->name);
 }
 
-struct agent_lookup {
+struct agent_node_lookup {
     struct bytes name;
     uint32_t node;
 };
 
 static enum err find_agent_node(void *context, struct table_txn *txn)
 {
-    struct agent_lookup *lookup = context;
+    struct agent_node_lookup *lookup = context;
     return external_node_number_by_name(txn, lookup->name, &lookup->node);
 }
 
 uint32_t consul_self(const struct web_ask *request)
 {
-    struct agent_lookup lookup = {.name = consul_agent_of(request->http)};
+    struct agent_node_lookup lookup = {.name = consul_agent_of(request->http)};
     if (lookup.name.len == 0) {
         return (uint32_t)consul_cfg(request)->id;
     }
@@ -138,32 +138,34 @@ static bool reject_non_agent(const struct web_ask *request)
     return false;
 }
 
-struct agent_listing {
+struct agent_registration_list {
     uint32_t node;
     struct writer names;
     struct buf entry;
 };
 
-static void agent_list_name(struct agent_listing *listing, struct bytes kind, struct bytes id)
+static void append_registration_name(struct agent_registration_list *listing, struct bytes kind,
+                                     struct bytes id)
 {
     write_varint(&listing->names, kind.len + id.len);
     write_raw(&listing->names, kind);
     write_raw(&listing->names, id);
 }
 
-static enum err agent_list_service(void *context, const struct registry_instance *instance,
-                                   enum registry_status status)
+static enum err add_service_to_agent_listing(void *context,
+                                             const struct registry_instance *instance,
+                                             enum registry_status status)
 {
     (void)status;
-    agent_list_name(context, BYTES_LITERAL("service/"), instance->id);
+    append_registration_name(context, BYTES_LITERAL("service/"), instance->id);
     return ERR_OK;
 }
 
 /* Adds a check to the agent's listing, without the fields that change often and are irrelevant to
  * the agent. */
-static enum err agent_list_check(void *context, const struct registry_check *check)
+static enum err add_check_to_agent_listing(void *context, const struct registry_check *check)
 {
-    struct agent_listing *listing = context;
+    struct agent_registration_list *listing = context;
     struct registry_check bare = *check;
     bare.output = BYTES_LITERAL("");
     bare.owner = 0;
@@ -171,17 +173,18 @@ static enum err agent_list_check(void *context, const struct registry_check *che
     bare.critical_since_ms = 0;
     if ((check->instance_id.len == 0 || registry_is_maintenance(check->id)) &&
         !bytes_eq_str(check->id, CONSUL_AGENT_BEAT)) {
-        agent_list_name(listing, BYTES_LITERAL("check/"), check->id);
+        append_registration_name(listing, BYTES_LITERAL("check/"), check->id);
     }
     return prober_runs(check->type) ? registry_entry_add(&bare, &listing->entry) : ERR_OK;
 }
 
 static enum err build_agent_listing(void *context, struct table_txn *txn)
 {
-    struct agent_listing *listing = context;
-    enum err err = registry_node_instances(txn, listing->node, agent_list_service, listing);
+    struct agent_registration_list *listing = context;
+    enum err err =
+        registry_node_instances(txn, listing->node, add_service_to_agent_listing, listing);
     if (err == ERR_OK) {
-        err = registry_node_checks(txn, listing->node, agent_list_check, listing);
+        err = registry_node_checks(txn, listing->node, add_check_to_agent_listing, listing);
     }
     write_varint(&listing->names, 0);
     write_raw(&listing->names, buf_bytes(&listing->entry));
@@ -192,7 +195,8 @@ static enum err build_agent_listing(void *context, struct table_txn *txn)
 void consul_agent_definitions(const struct web_ask *request)
 {
     struct buf *out = request->http->out;
-    struct agent_listing listing = {.node = consul_self(request), .names = writer_of(out)};
+    struct agent_registration_list listing = {.node = consul_self(request),
+                                              .names = writer_of(out)};
     struct bytes known = {NULL, 0};
     char hash[CONSUL_AGENT_HASH_MAX];
     if (reject_non_agent(request)) {
@@ -225,7 +229,7 @@ void consul_agent_definitions(const struct web_ask *request)
     http_respond(request->http, &answer);
 }
 
-static void on_check_reported(struct web_renew *renew, enum err err)
+static void respond_to_check_status_report(struct web_renew *renew, enum err err)
 {
     const struct web_ask request = {.frontend = renew->op.frontend, .http = renew->op.request};
     if (err == ERR_OK) {
@@ -254,23 +258,23 @@ void consul_agent_report(const struct web_ask *request)
                                            .check_id = request->rest,
                                            .status = (int)status,
                                            .output = request->http->body};
-        renew->done = on_check_reported;
+        renew->done = respond_to_check_status_report;
         web_renew_start(renew);
     }
 }
 
 /* ---- an agent's service and check IDs -------------------------------------------------------- */
 
-struct agent_id_lookup {
+struct agent_service_or_check_lookup {
     uint32_t node;
     struct bytes id;
     bool of_check;
     bool is_probed;
 };
 
-static enum err find_id_on_agent(void *context, struct table_txn *txn)
+static enum err find_agent_service_or_check(void *context, struct table_txn *txn)
 {
-    struct agent_id_lookup *owning = context;
+    struct agent_service_or_check_lookup *owning = context;
     struct registry_instance instance;
     struct registry_check check;
     enum err err = owning->of_check
@@ -281,12 +285,12 @@ static enum err find_id_on_agent(void *context, struct table_txn *txn)
 }
 
 uint32_t consul_agent_node_of(const struct web_ask *request, struct bytes id,
-                              enum consul_agent_id_kind kind)
+                              enum consul_service_or_check_id_kind kind)
 {
-    struct agent_id_lookup owning = {
+    struct agent_service_or_check_lookup owning = {
         .node = consul_self(request), .id = id, .of_check = kind != CONSUL_ID_OF_SERVICE};
-    enum err err =
-        node_peek(request->frontend->web->edge, CATALOG_GROUP, find_id_on_agent, &owning);
+    enum err err = node_peek(request->frontend->web->edge, CATALOG_GROUP,
+                             find_agent_service_or_check, &owning);
     if (err == ERR_OK && kind == CONSUL_ID_OF_TTL && owning.is_probed) {
         web_refuse_status(request->frontend, request->http, 500, "no_ttl", CONSUL_NOT_TTL,
                           BYTES_PRINT(id));

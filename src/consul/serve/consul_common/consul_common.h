@@ -95,7 +95,7 @@ struct consul_read {
     bool is_ordered;           /* the rows are sorted by the `near` parameter */
     struct web_shared *shared; /* set while a shared response is being produced */
     /* row filter and order (consul_rows.h); NULL for all rows in any order */
-    struct consul_row_selection *choice;
+    struct consul_row_filter_and_sort *choice;
     struct bytes hash;  /* content hash of the agent's service, computed by index() */
     struct bytes *tags; /* an instance must have all of these tags */
     size_t tag_count;
@@ -256,7 +256,7 @@ bool consul_refuse_agent(const struct web_ask *request);
  * heartbeat check. */
 bool consul_agent_is_there(struct table_txn *txn, struct member *member);
 
-enum consul_agent_id_kind {
+enum consul_service_or_check_id_kind {
     CONSUL_ID_OF_SERVICE,
     CONSUL_ID_OF_CHECK,
     CONSUL_ID_OF_TTL
@@ -265,7 +265,7 @@ enum consul_agent_id_kind {
 /* Like consul_node_of, but for a request from an agent, whose IDs always refer to its own node.
  * Returns 0 if the request was rejected or will be retried later. */
 uint32_t consul_agent_node_of(const struct web_ask *request, struct bytes id,
-                              enum consul_agent_id_kind kind);
+                              enum consul_service_or_check_id_kind kind);
 void consul_agent_claim(const struct web_ask *request);
 void consul_agent_definitions(const struct web_ask *request);
 void consul_agent_report(const struct web_ask *request);

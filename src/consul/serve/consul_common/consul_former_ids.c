@@ -35,7 +35,8 @@ static uint32_t local_node_id(const struct consul_former_ids *ids)
     return node_config(node_edge_node(ids->edge))->id;
 }
 
-static void on_instance_change(struct node_watch *watch, const struct apply_change *change)
+static void remember_departed_instance_id(struct node_watch *watch,
+                                          const struct apply_change *change)
 {
     struct consul_former_ids *ids = CONTAINER_OF(watch, struct consul_former_ids, of_instances);
     uint32_t was = 0;
@@ -50,7 +51,7 @@ static void on_instance_change(struct node_watch *watch, const struct apply_chan
     }
 }
 
-static void on_check_change(struct node_watch *watch, const struct apply_change *change)
+static void remember_removed_check_id(struct node_watch *watch, const struct apply_change *change)
 {
     struct consul_former_ids *ids = CONTAINER_OF(watch, struct consul_former_ids, of_checks);
     uint32_t node = 0;
@@ -67,8 +68,10 @@ void consul_former_ids_open(struct consul_former_ids *ids, struct node_edge *edg
     const struct bytes all = {NULL, 0};
     ids->edge = edge;
     ids->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
-    ids->of_instances = (struct node_watch){.changed = on_instance_change, .group = CATALOG_GROUP};
-    ids->of_checks = (struct node_watch){.changed = on_check_change, .group = CATALOG_GROUP};
+    ids->of_instances =
+        (struct node_watch){.changed = remember_departed_instance_id, .group = CATALOG_GROUP};
+    ids->of_checks =
+        (struct node_watch){.changed = remember_removed_check_id, .group = CATALOG_GROUP};
     enum err err = node_watch_add(edge, &ids->of_instances, TABLE_INSTANCES, all, true);
     if (err == ERR_OK) {
         err = node_watch_add(edge, &ids->of_checks, TABLE_CHECKS, all, true);

@@ -9,7 +9,7 @@ enum {
 
 /* Writes a field name in CamelCase: "local_service_port" becomes LocalServicePort, and
  * "destination_service_id" becomes DestinationServiceID. */
-static void write_field_name(struct json_out *out, const char *name)
+static void write_camel_case_key(struct json_out *out, const char *name)
 {
     char to[FIELD_NAME_MAX];
     size_t len = 0;
@@ -41,7 +41,7 @@ static void write_proxy_value(struct json_out *out, json_t *value, bool is_opaqu
             if (is_opaque) {
                 json_out_key(out, name);
             } else {
-                write_field_name(out, name);
+                write_camel_case_key(out, name);
             }
             write_proxy_value(out, item,
                               is_opaque ||
@@ -120,7 +120,7 @@ enum err consul_decode_mesh(const json_t *root, struct consul_registration *regi
 }
 
 void consul_write_mesh(struct json_out *out, const struct registry_instance *instance,
-                       enum consul_mesh_format form)
+                       enum consul_mesh_json_variant form)
 {
     bool is_row = form == CONSUL_MESH_ROW;
     if (instance->socket_path.len > 0) {

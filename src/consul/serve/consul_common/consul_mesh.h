@@ -14,7 +14,7 @@ ERR_CHECKED enum err consul_decode_mesh(const json_t *root,
                                         struct consul_registration *registration,
                                         struct err_note *note);
 
-enum consul_mesh_format {
+enum consul_mesh_json_variant {
     CONSUL_MESH_AGENT,   /* only the fields that the registration set */
     CONSUL_MESH_SERVICE, /* Proxy and Connect are always written */
     CONSUL_MESH_ROW      /* always written, named ServiceProxy and ServiceConnect */
@@ -22,6 +22,6 @@ enum consul_mesh_format {
 
 /* Writes the instance's mesh fields into the JSON object that is currently open. */
 void consul_write_mesh(struct json_out *out, const struct registry_instance *instance,
-                       enum consul_mesh_format form);
+                       enum consul_mesh_json_variant form);
 
 #endif

@@ -207,8 +207,8 @@ struct permission_check {
     struct consul_need need;
 };
 
-static enum err require_write(struct permission_check *auth, enum access_resource resource,
-                              struct bytes name)
+static enum err require_write_permission(struct permission_check *auth,
+                                         enum access_resource resource, struct bytes name)
 {
     auth->need = (struct consul_need){resource, name};
     return web_may(auth->ops->ask, resource, ACCESS_WRITE, name) ? ERR_OK : ERR_DENIED;
@@ -220,7 +220,7 @@ static enum err require_instance_write(struct permission_check *auth, struct byt
 {
     struct registry_instance instance;
     TRY(registry_instance_on(auth->catalog, auth->node, id, &instance));
-    return require_write(auth, ACCESS_SERVICE, instance.service);
+    return require_write_permission(auth, ACCESS_SERVICE, instance.service);
 }
 
 /* Requires write permission on the service or node that owns the check `id`. Returns ERR_NOT_FOUND
@@ -229,8 +229,8 @@ static enum err require_check_write(struct permission_check *auth, struct bytes 
 {
     struct registry_check check;
     TRY(registry_check_get(auth->catalog, auth->node, id, &check));
-    return check.instance_id.len > 0 ? require_write(auth, ACCESS_SERVICE, check.service)
-                                     : require_write(auth, ACCESS_NODE, auth->op->node);
+    return check.instance_id.len > 0 ? require_write_permission(auth, ACCESS_SERVICE, check.service)
+                                     : require_write_permission(auth, ACCESS_NODE, auth->op->node);
 }
 
 static enum err authorize_replaced_check(void *context, struct bytes id)
@@ -262,7 +262,7 @@ static enum err authorize_set_op(struct permission_check *auth)
     uint16_t kind = of_service ? REGISTRY_CMD_SERVICE_REGISTER : REGISTRY_CMD_CHECK_REGISTER;
     enum err err = registry_subject_of(kind, op->value, &subject);
     if (err == ERR_OK && of_service) {
-        err = require_write(auth, ACCESS_SERVICE, subject.service);
+        err = require_write_permission(auth, ACCESS_SERVICE, subject.service);
     }
     if (err == ERR_OK) {
         err = require_instance_write(auth, subject.instance_id);
@@ -270,7 +270,7 @@ static enum err authorize_set_op(struct permission_check *auth)
     if (err == ERR_NOT_FOUND) {
         err = of_service || is_instance_set_in_txn(auth, subject.instance_id)
                   ? ERR_OK
-                  : require_write(auth, ACCESS_NODE, op->node);
+                  : require_write_permission(auth, ACCESS_NODE, op->node);
     }
     TRY(err);
     return registry_each_command_check_id(kind, op->value, authorize_replaced_check, auth);
@@ -282,7 +282,7 @@ static enum err require_node_write(struct permission_check *auth)
 {
     struct member member;
     uint32_t node = 0;
-    enum err err = require_write(auth, ACCESS_NODE, auth->op->node);
+    enum err err = require_write_permission(auth, ACCESS_NODE, auth->op->node);
     if (err == ERR_OK) {
         err = external_node_number_by_id(auth->catalog, auth->op->key, &node);
     }
@@ -290,7 +290,7 @@ static enum err require_node_write(struct permission_check *auth)
         err = external_node_any_get(auth->catalog, node, &member);
     }
     if (err == ERR_OK) {
-        err = require_write(auth, ACCESS_NODE, member.name);
+        err = require_write_permission(auth, ACCESS_NODE, member.name);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }

@@ -21,7 +21,7 @@ enum {
     NAMES_MAX = 512 /* bytes */
 };
 
-static struct node_call catalog_read_call(const struct web_ask *request)
+static struct node_call make_catalog_read_options(const struct web_ask *request)
 {
     struct node_call call = web_call(request->http);
     call.group = CATALOG_GROUP;
@@ -58,7 +58,7 @@ static bool has_moved_to_other_node(const struct web_ask *request,
            (consul_is_one_machine(request) || !text_is_this_machine(instance->address));
 }
 
-struct node_search {
+struct id_owner_node_search {
     const struct web_ask *request;
     struct table_txn *txn;
     struct bytes id;
@@ -72,7 +72,7 @@ struct node_search {
 
 /* Finds the instance with the requested ID on `node`, or the instance of the check with that ID.
  * Returns ERR_NOT_FOUND if the node does not have the ID. */
-static enum err find_id_on_node(const struct node_search *search, uint32_t node,
+static enum err find_id_on_node(const struct id_owner_node_search *search, uint32_t node,
                                 struct registry_instance *ret_found)
 {
     struct registry_check check;
@@ -92,7 +92,7 @@ static enum err find_id_on_node(const struct node_search *search, uint32_t node,
 
 static enum err match_candidate_node(void *context, const struct member *member)
 {
-    struct node_search *search = context;
+    struct id_owner_node_search *search = context;
     struct registry_instance found;
     struct bytes address = {NULL, 0};
     enum err err = find_id_on_node(search, member->node, &found);
@@ -115,7 +115,7 @@ static enum err match_candidate_node(void *context, const struct member *member)
 
 /* Sets `search->caller` to the caller's address. A caller on loopback is on this node's machine, so
  * it gets this node's address. */
-static enum err set_caller_address(struct node_search *search, char text[NET_IP_TEXT_MAX])
+static enum err set_caller_address(struct id_owner_node_search *search, char text[NET_IP_TEXT_MAX])
 {
     struct member self;
     struct net_addr peer = http_request_peer(search->request->http);
@@ -131,17 +131,17 @@ static enum err set_caller_address(struct node_search *search, char text[NET_IP_
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct node_search_read {
+struct id_owner_node_read {
     struct node_reading reading;
-    struct node_search search;
+    struct id_owner_node_search search;
     enum err err;
 };
 
 static void on_node_search_read(struct node_reading *reading, enum err err,
                                 const struct node_snapshot *snapshot)
 {
-    struct node_search_read *read = CONTAINER_OF(reading, struct node_search_read, reading);
-    struct node_search *search = &read->search;
+    struct id_owner_node_read *read = CONTAINER_OF(reading, struct id_owner_node_read, reading);
+    struct id_owner_node_search *search = &read->search;
     char caller[NET_IP_TEXT_MAX];
     read->err = err;
     if (err != ERR_OK) {
@@ -173,7 +173,7 @@ static void on_node_search_read(struct node_reading *reading, enum err err,
     }
 }
 
-struct named_instance {
+struct instance_lookup_by_names {
     struct bytes service;
     struct bytes node;
     struct bytes id;
@@ -182,7 +182,7 @@ struct named_instance {
 
 static enum err find_named_instance(void *context, struct table_txn *txn)
 {
-    struct named_instance *named = context;
+    struct instance_lookup_by_names *named = context;
     struct registry_instance instance;
     struct member member;
     enum err err = external_node_any_find(txn, named->node, &member);
@@ -198,9 +198,9 @@ static enum err find_named_instance(void *context, struct table_txn *txn)
 
 /* Returns the node of the instance selected by ?service, ?node and `id`, or 0 if the request was
  * rejected. */
-static uint32_t resolve_named_instance(const struct web_ask *request, struct bytes id)
+static uint32_t resolve_node_of_named_instance(const struct web_ask *request, struct bytes id)
 {
-    struct named_instance named = {.id = id};
+    struct instance_lookup_by_names named = {.id = id};
     if (!web_params_parse_text(request, "service", SIZE_MAX, &named.service) ||
         !web_params_parse_text(request, "node", SIZE_MAX, &named.node) ||
         web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, named.service)) {
@@ -220,7 +220,7 @@ static uint32_t resolve_named_instance(const struct web_ask *request, struct byt
 
 static enum err find_named_node(void *context, struct table_txn *txn)
 {
-    struct named_instance *named = context;
+    struct instance_lookup_by_names *named = context;
     struct member member;
     enum err err = external_node_any_find(txn, named->node, &member);
     named->number = err == ERR_OK ? member.node : CONSUL_NO_NODE;
@@ -228,9 +228,9 @@ static enum err find_named_node(void *context, struct table_txn *txn)
 }
 
 /* Returns the number of the node selected by ?node, or 0 if the request was rejected. */
-static uint32_t node_by_name(const struct web_ask *request)
+static uint32_t resolve_node_param(const struct web_ask *request)
 {
-    struct named_instance named = {.number = 0};
+    struct instance_lookup_by_names named = {.number = 0};
     if (!web_params_parse_text(request, "node", SIZE_MAX, &named.node)) {
         return 0;
     }
@@ -246,10 +246,10 @@ uint32_t consul_node_of(const struct web_ask *request, struct bytes id, bool of_
 {
     if (!of_check && http_query_has(request->http->query, "service") &&
         http_query_has(request->http->query, "node")) {
-        return resolve_named_instance(request, id);
+        return resolve_node_of_named_instance(request, id);
     }
     if (has_node_param(request)) {
-        return node_by_name(request);
+        return resolve_node_param(request);
     }
     if (consul_agent_of(request->http).len > 0) {
         return consul_agent_node_of(request, id,
@@ -258,11 +258,11 @@ uint32_t consul_node_of(const struct web_ask *request, struct bytes id, bool of_
     if (frontend_of_request(request)->is_agent) {
         return consul_self(request);
     }
-    struct node_search_read read = {
+    struct id_owner_node_read read = {
         .reading = {.done = on_node_search_read},
         .search = {.request = request, .id = id, .of_check = of_check},
     };
-    struct node_call call = catalog_read_call(request);
+    struct node_call call = make_catalog_read_options(request);
     enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &read.reading);
     if (err == ERR_OK) {
         err = read.err;
@@ -282,7 +282,7 @@ uint32_t consul_node_of(const struct web_ask *request, struct bytes id, bool of_
 
 /* ---- authorization --------------------------------------------------------------------------- */
 
-struct acl_owner_read {
+struct acl_resource_of_id_lookup {
     struct node_reading reading;
     const struct web_ask *request;
     uint32_t node;
@@ -294,7 +294,7 @@ struct acl_owner_read {
 };
 
 /* Copies `name` into the request's arena, so that it outlives the read transaction. */
-static void copy_owner_name(struct acl_owner_read *read, struct bytes name)
+static void copy_owner_name(struct acl_resource_of_id_lookup *read, struct bytes name)
 {
     const uint8_t *copy = arena_dup(read->request->http->arena, name);
     read->name = bytes_of(copy, copy == NULL ? 0 : name.len);
@@ -302,7 +302,7 @@ static void copy_owner_name(struct acl_owner_read *read, struct bytes name)
 }
 
 /* Records the service or node whose ACL rules apply to the check. */
-static enum err record_check_owner(struct acl_owner_read *read, struct table_txn *txn,
+static enum err record_check_owner(struct acl_resource_of_id_lookup *read, struct table_txn *txn,
                                    const struct registry_check *check)
 {
     struct member member;
@@ -318,12 +318,13 @@ static enum err record_check_owner(struct acl_owner_read *read, struct table_txn
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static bool request_covers_node(const struct acl_owner_read *read, uint32_t node)
+static bool request_covers_node(const struct acl_resource_of_id_lookup *read, uint32_t node)
 {
     return node == read->node || consul_id_is_portable(read->request, read->id, read->of_check);
 }
 
-static enum err owner_of_check(struct acl_owner_read *read, struct table_txn *txn)
+static enum err find_acl_owner_of_check(struct acl_resource_of_id_lookup *read,
+                                        struct table_txn *txn)
 {
     struct registry_check check;
     enum err err = registry_check_find(txn, read->node, read->id, &check);
@@ -334,13 +335,14 @@ static enum err owner_of_check(struct acl_owner_read *read, struct table_txn *tx
     return record_check_owner(read, txn, &check);
 }
 
-static void on_owner_read(struct node_reading *reading, enum err err,
-                          const struct node_snapshot *snapshot)
+static void find_acl_owner_in_snapshot(struct node_reading *reading, enum err err,
+                                       const struct node_snapshot *snapshot)
 {
-    struct acl_owner_read *read = CONTAINER_OF(reading, struct acl_owner_read, reading);
+    struct acl_resource_of_id_lookup *read =
+        CONTAINER_OF(reading, struct acl_resource_of_id_lookup, reading);
     struct registry_instance instance;
     if (err == ERR_OK && read->of_check) {
-        err = owner_of_check(read, snapshot->txn);
+        err = find_acl_owner_of_check(read, snapshot->txn);
     } else if (err == ERR_OK) {
         err = registry_instance_find(snapshot->txn, read->node, read->id, &instance);
         if (err == ERR_OK && !request_covers_node(read, instance.node)) {
@@ -355,10 +357,11 @@ static void on_owner_read(struct node_reading *reading, enum err err,
     }
 }
 
-static void on_replaced_instance_read(struct node_reading *reading, enum err err,
-                                      const struct node_snapshot *snapshot)
+static void find_owner_of_replaced_instance(struct node_reading *reading, enum err err,
+                                            const struct node_snapshot *snapshot)
 {
-    struct acl_owner_read *read = CONTAINER_OF(reading, struct acl_owner_read, reading);
+    struct acl_resource_of_id_lookup *read =
+        CONTAINER_OF(reading, struct acl_resource_of_id_lookup, reading);
     struct registry_instance instance;
     if (err == ERR_OK) {
         err = registry_instance_find(snapshot->txn, read->node, read->id, &instance);
@@ -372,13 +375,13 @@ static void on_replaced_instance_read(struct node_reading *reading, enum err err
 bool consul_refuse_id(const struct web_ask *request, uint32_t node, struct bytes id, bool of_check,
                       enum access_level need)
 {
-    struct acl_owner_read read = {.reading = {.done = on_owner_read},
-                                  .request = request,
-                                  .node = node,
-                                  .id = id,
-                                  .of_check = of_check,
-                                  .resource = ACCESS_SERVICE};
-    struct node_call call = catalog_read_call(request);
+    struct acl_resource_of_id_lookup read = {.reading = {.done = find_acl_owner_in_snapshot},
+                                             .request = request,
+                                             .node = node,
+                                             .id = id,
+                                             .of_check = of_check,
+                                             .resource = ACCESS_SERVICE};
+    struct node_call call = make_catalog_read_options(request);
     if (!web_asks(request)) {
         return false;
     }
@@ -405,11 +408,11 @@ bool consul_refuse_id(const struct web_ask *request, uint32_t node, struct bytes
 bool consul_refuse_registration(const struct web_ask *request,
                                 const struct registry_instance *instance)
 {
-    struct acl_owner_read read = {.reading = {.done = on_replaced_instance_read},
-                                  .request = request,
-                                  .node = instance->node,
-                                  .id = instance->id};
-    struct node_call call = catalog_read_call(request);
+    struct acl_resource_of_id_lookup read = {.reading = {.done = find_owner_of_replaced_instance},
+                                             .request = request,
+                                             .node = instance->node,
+                                             .id = instance->id};
+    struct node_call call = make_catalog_read_options(request);
     if (!web_asks(request)) {
         return false;
     }
@@ -426,10 +429,11 @@ bool consul_refuse_registration(const struct web_ask *request,
             web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, read.name));
 }
 
-static void on_replaced_check_read(struct node_reading *reading, enum err err,
-                                   const struct node_snapshot *snapshot)
+static void find_owner_of_replaced_check(struct node_reading *reading, enum err err,
+                                         const struct node_snapshot *snapshot)
 {
-    struct acl_owner_read *read = CONTAINER_OF(reading, struct acl_owner_read, reading);
+    struct acl_resource_of_id_lookup *read =
+        CONTAINER_OF(reading, struct acl_resource_of_id_lookup, reading);
     struct registry_check check;
     if (err == ERR_OK) {
         err = registry_check_get(snapshot->txn, read->node, read->id, &check);
@@ -445,14 +449,14 @@ static void on_replaced_check_read(struct node_reading *reading, enum err err,
 bool consul_refuse_checks(const struct web_ask *request, uint32_t node, struct bytes instance_id,
                           const struct registry_check *checks, uint32_t count)
 {
-    struct node_call call = catalog_read_call(request);
+    struct node_call call = make_catalog_read_options(request);
     for (uint32_t i = 0; i < count && web_asks(request); i++) {
         uint8_t text[REGISTRY_CHECK_ID_MAX];
-        struct acl_owner_read read = {.reading = {.done = on_replaced_check_read},
-                                      .request = request,
-                                      .node = node,
-                                      .id = checks[i].id,
-                                      .resource = ACCESS_SERVICE};
+        struct acl_resource_of_id_lookup read = {.reading = {.done = find_owner_of_replaced_check},
+                                                 .request = request,
+                                                 .node = node,
+                                                 .id = checks[i].id,
+                                                 .resource = ACCESS_SERVICE};
         if (read.id.len == 0) {
             read.id = registry_generated_id(instance_id, i + 1, count, text);
         }

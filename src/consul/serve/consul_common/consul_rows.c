@@ -13,7 +13,7 @@ enum {
     ROW_STEPS = 10 * 1000 /* the cost of writing one row */
 };
 
-struct consul_row_selection {
+struct consul_row_filter_and_sort {
     struct filter *filter; /* NULL if the request has no filter */
     uint64_t steps;        /* remaining evaluation budget of the filter */
     struct bytes near;     /* name of the node to sort by distance from; empty for any order */
@@ -26,7 +26,7 @@ struct consul_row_selection {
 /* ---- parameters ------------------------------------------------------------------------------ */
 
 static bool compile_request_filter(const struct web_ask *request, const struct filter_type *row,
-                                   struct bytes text, struct consul_row_selection *choice)
+                                   struct bytes text, struct consul_row_filter_and_sort *choice)
 {
     static const struct filter_regex_ops patterns = {regex_compile, regex_search};
     const struct filter_cfg cfg = {
@@ -42,7 +42,8 @@ static bool compile_request_filter(const struct web_ask *request, const struct f
 }
 
 /* Parses the node-meta parameters, each "KEY:VALUE". Without a colon the value is empty. */
-static bool read_node_metas(const struct web_ask *request, struct consul_row_selection *choice)
+static bool parse_node_meta_params(const struct web_ask *request,
+                                   struct consul_row_filter_and_sort *choice)
 {
     struct bytes query = request->http->query.text;
     struct http_param param;
@@ -95,9 +96,9 @@ bool consul_choose(struct consul_read *read, const struct filter_type *row, unsi
         web_refuse(request->frontend, request->http, ERR_FULL, "the request needs too much memory");
         return false;
     }
-    *read->choice = (struct consul_row_selection){.steps = ANSWER_STEPS_MAX, .near = near};
+    *read->choice = (struct consul_row_filter_and_sort){.steps = ANSWER_STEPS_MAX, .near = near};
     read->is_ordered = near.len > 0;
-    return (!has_metas || read_node_metas(request, read->choice)) &&
+    return (!has_metas || parse_node_meta_params(request, read->choice)) &&
            (filter.len == 0 || compile_request_filter(request, row, filter, read->choice));
 }
 
@@ -131,7 +132,7 @@ bool consul_node_fits(const struct consul_read *read, const struct member *membe
 static double distance_to_near_node(const struct consul_read *read, struct table_txn *catalog,
                                     const struct member *member)
 {
-    struct consul_row_selection *choice = read->choice;
+    struct consul_row_filter_and_sort *choice = read->choice;
     if (choice->origin.edge == NULL) {
         choice->origin = coordinate_controller_find_origin(read->ask.frontend->web->edge, catalog,
                                                            choice->near, bytes_of(NULL, 0));
@@ -151,8 +152,8 @@ struct consul_row consul_row_begin(struct consul_view *view, const struct bytes 
     return row;
 }
 
-static enum err evaluate_row_filter(struct consul_row_selection *choice, struct consul_view *view,
-                                    size_t from, bool *ret_fits)
+static enum err evaluate_row_filter(struct consul_row_filter_and_sort *choice,
+                                    struct consul_view *view, size_t from, bool *ret_fits)
 {
     if (choice->filter == NULL) {
         *ret_fits = true;
