@@ -86,7 +86,7 @@ static enum err node_name_of(struct table_txn *txn, const struct lock_session *s
 }
 
 /* Parses the session ID in the request path. Returns true if the request was rejected. */
-static bool refuse_session_id(const struct web_ask *request, struct access_id *ret_id)
+static bool parse_session_id_or_reject(const struct web_ask *request, struct access_id *ret_id)
 {
     if (request->rest.len == 0) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Missing session");
@@ -106,14 +106,14 @@ static bool refuse_session_id(const struct web_ask *request, struct access_id *r
 
 /* ---- info, node, list ------------------------------------------------------------------------ */
 
-struct session_list {
+struct session_list_writer {
     struct consul_read *read;
     struct consul_view *view;
 };
 
 static enum err write_listed_session(void *context, const struct lock_session *session)
 {
-    const struct session_list *list = context;
+    const struct session_list_writer *list = context;
     struct bytes name;
     enum err err = node_name_of(list->view->txn, session, &name);
     if (err == ERR_OK && web_may(&list->read->ask, ACCESS_SESSION, ACCESS_READ, name)) {
@@ -125,7 +125,7 @@ static enum err write_listed_session(void *context, const struct lock_session *s
 
 /* Writes the sessions that a request selects. Returns ERR_NOT_FOUND if the requested session or
  * node does not exist. */
-typedef enum err select_fn(struct session_list *list);
+typedef enum err select_fn(struct session_list_writer *list);
 
 static enum err render_sessions(struct consul_read *read, struct consul_view *view,
                                 select_fn *select)
@@ -133,13 +133,13 @@ static enum err render_sessions(struct consul_read *read, struct consul_view *vi
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    enum err err = select(&(struct session_list){read, view});
+    enum err err = select(&(struct session_list_writer){read, view});
     TRY(err_ignore(err, ERR_NOT_FOUND));
     json_out_array_end(view->out);
     return ERR_OK;
 }
 
-static enum err select_by_id(struct session_list *list)
+static enum err write_session_by_id(struct session_list_writer *list)
 {
     struct access_id id;
     struct lock_session session;
@@ -150,7 +150,7 @@ static enum err select_by_id(struct session_list *list)
     return write_listed_session(list, &session);
 }
 
-static enum err select_by_node(struct session_list *list)
+static enum err write_sessions_of_node(struct session_list_writer *list)
 {
     struct member member;
     struct lock_row_key key;
@@ -159,27 +159,28 @@ static enum err select_by_node(struct session_list *list)
     return lock_each_session(list->view->txn, lock_key_bytes(&key), write_listed_session, list);
 }
 
-static enum err select_all(struct session_list *list)
+static enum err write_all_sessions(struct session_list_writer *list)
 {
     return lock_each_session(list->view->txn, LOCK_OF_SESSIONS, write_listed_session, list);
 }
 
 static enum err render_one_session(struct consul_read *read, struct consul_view *view)
 {
-    return render_sessions(read, view, select_by_id);
+    return render_sessions(read, view, write_session_by_id);
 }
 
 static enum err render_node_sessions(struct consul_read *read, struct consul_view *view)
 {
-    return render_sessions(read, view, select_by_node);
+    return render_sessions(read, view, write_sessions_of_node);
 }
 
 static enum err render_all_sessions(struct consul_read *read, struct consul_view *view)
 {
-    return render_sessions(read, view, select_all);
+    return render_sessions(read, view, write_all_sessions);
 }
 
-static enum err index_of_sessions(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+static enum err sessions_blocking_index(struct web_read *read, struct table_txn *txn,
+                                        uint64_t *ret_index)
 {
     (void)read;
     return lock_sessions_modify_index(txn, ret_index);
@@ -190,7 +191,7 @@ static struct consul_read *sessions_read_new(const struct web_ask *request)
 {
     struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
-        read->read.index = index_of_sessions;
+        read->read.index = sessions_blocking_index;
     }
     return read;
 }
@@ -200,7 +201,8 @@ static struct consul_read *sessions_read_new(const struct web_ask *request)
 void consul_session_info(const struct web_ask *request)
 {
     struct access_id id;
-    struct consul_read *read = refuse_session_id(request, &id) ? NULL : sessions_read_new(request);
+    struct consul_read *read =
+        parse_session_id_or_reject(request, &id) ? NULL : sessions_read_new(request);
     struct lock_row_key *key =
         read != NULL ? arena_alloc(request->http->arena, sizeof(*key)) : NULL;
     if (key != NULL) {
@@ -213,15 +215,16 @@ void consul_session_info(const struct web_ask *request)
     }
 }
 
-static enum err index_of_node_sessions(struct web_read *web_read, struct table_txn *txn,
-                                       uint64_t *ret_index)
+static enum err node_sessions_blocking_index(struct web_read *web_read, struct table_txn *txn,
+                                             uint64_t *ret_index)
 {
     bool stays = false;
     TRY(consul_read_find_node(CONTAINER_OF(web_read, struct consul_read, read), txn, &stays));
     return !stays ? lock_sessions_modify_index(txn, ret_index) : ERR_OK;
 }
 
-static bool is_session_of_node(struct web_read *web_read, const struct apply_change *change)
+static bool change_affects_node_sessions(struct web_read *web_read,
+                                         const struct apply_change *change)
 {
     uint32_t node = CONTAINER_OF(web_read, struct consul_read, read)->node;
     return node == 0 || change->more.len != sizeof(node) || get_u32(change->more.data) == node;
@@ -235,8 +238,8 @@ static void list_sessions(const struct web_ask *request, bool of_node)
         consul_read_scans(read, TABLE_LOCKS);
         consul_read_watch(read, TABLE_LOCKS, LOCK_OF_SESSIONS, true);
         if (of_node) {
-            read->read.index = index_of_node_sessions;
-            read->read.topics[0].concerns = is_session_of_node;
+            read->read.index = node_sessions_blocking_index;
+            read->read.topics[0].concerns = change_affects_node_sessions;
             consul_read_watch_node(read);
         }
         consul_read_start(read);
@@ -258,7 +261,7 @@ void consul_session_list(const struct web_ask *request)
 /* ---- create ---------------------------------------------------------------------------------- */
 
 /* A session request that reads the state before it acts. Allocated by web_op_new. */
-struct session_op {
+struct pending_session_request {
     struct web_read read; /* must be first: it starts with the web_op */
     struct web_ask request;
     struct access_id id;
@@ -272,11 +275,11 @@ struct session_op {
 };
 
 /* Allocates the state of a session request. Returns NULL if the request was rejected. */
-static struct session_op *session_op_new(const struct web_ask *request)
+static struct pending_session_request *session_op_new(const struct web_ask *request)
 {
-    struct session_op *op = consul_refuse_scope(request)
-                                ? NULL
-                                : web_op_new(request->frontend, request->http, sizeof(*op));
+    struct pending_session_request *op =
+        consul_refuse_scope(request) ? NULL
+                                     : web_op_new(request->frontend, request->http, sizeof(*op));
     if (op != NULL) {
         op->request = *request;
         op->read.consistency = NODE_CONSISTENT;
@@ -287,7 +290,7 @@ static struct session_op *session_op_new(const struct web_ask *request)
 }
 
 /* A decoded body of session/create. The slices borrow from its JSON tree and from `lists`. */
-struct session_input {
+struct session_create_body {
     struct lock_session session;
     struct bytes node_name;
     struct bytes behavior;
@@ -322,7 +325,7 @@ static enum err decode_check_ids(const json_t *array, struct registry_list *ids,
 /* Decodes a session's check lists. By default a session is bound to its node's serfHealth check.
  * Passing NodeChecks, or an empty Checks list, overrides that default. */
 static enum err decode_session_checks(const json_t *const given[LOCK_LISTS],
-                                      struct session_input *input, struct err_note *note)
+                                      struct session_create_body *input, struct err_note *note)
 {
     struct registry_list *checks = input->session.checks;
     struct bytes first = {NULL, 0};
@@ -358,7 +361,7 @@ static enum err decode_lock_delay(const json_t *value, uint64_t *ret_ns, struct 
     return ERR_OK;
 }
 
-static enum err decode_session(const json_t *root, struct session_input *input,
+static enum err decode_session(const json_t *root, struct session_create_body *input,
                                struct err_note *note)
 {
     const json_t *delay = NULL;
@@ -390,7 +393,7 @@ static enum err decode_session(const json_t *root, struct session_input *input,
 /* In a snapshot an empty check list is null, which must not select the default check. */
 enum err consul_session_encode_restore(const json_t *root, struct buf *to, struct err_note *note)
 {
-    struct session_input input = {.session = {.node = 1}};
+    struct session_create_body input = {.session = {.node = 1}};
     struct lock_session *session = &input.session;
     struct bytes id = {NULL, 0};
     json_t *exact = json_deep_copy(root);
@@ -428,8 +431,8 @@ static enum err read_ttl_min(void *context, struct table_txn *txn)
 
 /* Validates and parses the session's Behavior and TTL. Here and below, ERR_REFUSED marks the errors
  * that Consul reports with status 500. */
-static enum err parse_behavior_and_ttl(const struct web_ask *request, struct session_input *input,
-                                       struct err_note *note)
+static enum err parse_behavior_and_ttl(const struct web_ask *request,
+                                       struct session_create_body *input, struct err_note *note)
 {
     struct lock_session *session = &input->session;
     char least[TEXT_DURATION_MAX];
@@ -459,7 +462,7 @@ static enum err parse_behavior_and_ttl(const struct web_ask *request, struct ses
                         (uint64_t)CLK_MS(session->ttl_ms), least);
 }
 
-static enum err bind_to_node(struct table_txn *catalog, struct session_input *input,
+static enum err bind_to_node(struct table_txn *catalog, struct session_create_body *input,
                              struct err_note *note)
 {
     struct member member;
@@ -488,7 +491,7 @@ static enum err bind_to_node(struct table_txn *catalog, struct session_input *in
 static void on_session_created(struct web_write *write, const struct node_result *result)
 {
     (void)result;
-    struct session_op *op = CONTAINER_OF(write, struct session_op, write);
+    struct pending_session_request *op = CONTAINER_OF(write, struct pending_session_request, write);
     char id[ACCESS_ID_TEXT];
     struct json_out out;
     access_id_text(&op->id, id);
@@ -497,7 +500,7 @@ static void on_session_created(struct web_write *write, const struct node_result
     web_send_json_object(&op->request, &out);
 }
 
-static void propose_session(struct session_op *op, struct lock_session *session)
+static void propose_session(struct pending_session_request *op, struct lock_session *session)
 {
     struct buf body;
     do {
@@ -515,10 +518,10 @@ static void create_session(struct web_read *read, const struct node_snapshot *sn
                            uint64_t index)
 {
     (void)index;
-    struct session_op *op = CONTAINER_OF(read, struct session_op, read);
+    struct pending_session_request *op = CONTAINER_OF(read, struct pending_session_request, read);
     const struct web_ask *request = &op->request;
-    struct session_input input = {.session = {.delay_ns = DELAY_DEFAULT},
-                                  .node_name = consul_self_name(request)};
+    struct session_create_body input = {.session = {.delay_ns = DELAY_DEFAULT},
+                                        .node_name = consul_self_name(request)};
     struct err_note note = {0};
     json_t *root = NULL;
     for (size_t i = 0; i < LOCK_LISTS; i++) {
@@ -552,7 +555,7 @@ static void create_session(struct web_read *read, const struct node_snapshot *sn
 
 void consul_session_create(const struct web_ask *request)
 {
-    struct session_op *op = web_refuse_data(request) ? NULL : session_op_new(request);
+    struct pending_session_request *op = web_refuse_data(request) ? NULL : session_op_new(request);
     if (op != NULL) {
         op->read.group = CATALOG_GROUP;
         op->read.answer = create_session;
@@ -564,7 +567,7 @@ void consul_session_create(const struct web_ask *request)
 
 /* Looks up the session and checks that the caller may change it. Returns ERR_NOT_FOUND if the
  * session does not exist. After any other error the request has already been rejected. */
-static enum err find_writable_session(struct session_op *op, struct table_txn *txn,
+static enum err find_writable_session(struct pending_session_request *op, struct table_txn *txn,
                                       struct lock_session *ret_session, struct bytes *ret_node_name)
 {
     enum err err = lock_session_get(txn, &op->id, ret_session);
@@ -581,7 +584,7 @@ static enum err find_writable_session(struct session_op *op, struct table_txn *t
     return err;
 }
 
-static void propose_session_end(struct session_op *op)
+static void propose_session_end(struct pending_session_request *op)
 {
     struct buf body;
     buf_init(&body, END_MAX);
@@ -594,7 +597,7 @@ static void propose_session_end(struct session_op *op)
  * again. */
 static void on_session_ended(struct web_write *write, const struct node_result *result)
 {
-    struct session_op *op = CONTAINER_OF(write, struct session_op, write);
+    struct pending_session_request *op = CONTAINER_OF(write, struct pending_session_request, write);
     if (result->verdict.value == LOCK_UNFINISHED) {
         propose_session_end(op);
     } else {
@@ -606,7 +609,7 @@ static void destroy_session(struct web_read *read, const struct node_snapshot *s
                             uint64_t index)
 {
     (void)index;
-    struct session_op *op = CONTAINER_OF(read, struct session_op, read);
+    struct pending_session_request *op = CONTAINER_OF(read, struct pending_session_request, read);
     struct lock_session session;
     struct bytes node_name;
     enum err err = find_writable_session(op, snapshot->txn, &session, &node_name);
@@ -621,7 +624,8 @@ static void destroy_session(struct web_read *read, const struct node_snapshot *s
 void consul_session_destroy(const struct web_ask *request)
 {
     struct access_id id;
-    struct session_op *op = refuse_session_id(request, &id) ? NULL : session_op_new(request);
+    struct pending_session_request *op =
+        parse_session_id_or_reject(request, &id) ? NULL : session_op_new(request);
     if (op != NULL) {
         op->id = id;
         op->read.answer = destroy_session;
@@ -631,7 +635,8 @@ void consul_session_destroy(const struct web_ask *request)
 
 static void on_renewal_response(struct lock_expiry_renewal *renewal, uint64_t epoch, bool is_ending)
 {
-    struct session_op *op = CONTAINER_OF(renewal, struct session_op, renewal);
+    struct pending_session_request *op =
+        CONTAINER_OF(renewal, struct pending_session_request, renewal);
     web_op_end(&op->wait);
     op->epoch = epoch;
     op->is_ending = is_ending;
@@ -641,10 +646,10 @@ static void on_renewal_response(struct lock_expiry_renewal *renewal, uint64_t ep
 
 static void cancel_session_renewal(struct web_op *wait)
 {
-    lock_expiry_renew_cancel(&CONTAINER_OF(wait, struct session_op, wait)->renewal);
+    lock_expiry_renew_cancel(&CONTAINER_OF(wait, struct pending_session_request, wait)->renewal);
 }
 
-static void send_renewal_to_manager(struct session_op *op, uint32_t manager)
+static void send_renewal_to_expiry_node(struct pending_session_request *op, uint32_t manager)
 {
     struct consul *consul = CONTAINER_OF(op->request.frontend, struct consul, frontend);
     if (loop_now(op->request.frontend->web->loop) > op->deadline) {
@@ -674,7 +679,7 @@ static void renew_session(struct web_read *read, const struct node_snapshot *sna
                           uint64_t index)
 {
     (void)index;
-    struct session_op *op = CONTAINER_OF(read, struct session_op, read);
+    struct pending_session_request *op = CONTAINER_OF(read, struct pending_session_request, read);
     struct lock_session session;
     struct lock_lease_holder manager;
     struct bytes node_name;
@@ -689,7 +694,7 @@ static void renew_session(struct web_read *read, const struct node_snapshot *sna
     }
     bool is_kept = op->epoch != 0 && op->epoch == manager.epoch;
     if (err == ERR_OK && session.ttl_ms > 0 && !is_kept) {
-        send_renewal_to_manager(op, manager.node);
+        send_renewal_to_expiry_node(op, manager.node);
     } else if (read->consistency == NODE_STALE) {
         read->consistency = NODE_CONSISTENT;
         web_read_start(read);
@@ -704,7 +709,8 @@ static void renew_session(struct web_read *read, const struct node_snapshot *sna
 void consul_session_renew(const struct web_ask *request)
 {
     struct access_id id;
-    struct session_op *op = refuse_session_id(request, &id) ? NULL : session_op_new(request);
+    struct pending_session_request *op =
+        parse_session_id_or_reject(request, &id) ? NULL : session_op_new(request);
     if (op != NULL) {
         op->id = id;
         op->deadline = loop_now(request->frontend->web->loop) + RENEW_DEADLINE;

@@ -165,7 +165,8 @@ static void on_txn_applied(struct web_write *write, const struct node_result *re
                       NULL);
 }
 
-static void read_txn(struct web_read *read, const struct node_snapshot *snapshot, uint64_t index)
+static void run_read_only_txn(struct web_read *read, const struct node_snapshot *snapshot,
+                              uint64_t index)
 {
     (void)index;
     const struct txn_request *request = CONTAINER_OF(read, struct txn_request, read);
@@ -196,7 +197,7 @@ static void start_txn(struct txn_request *request, const struct consul_txn *txn)
         request->read.group = 0;
         request->read.consistency =
             http_query_has(web_request->http->query, "stale") ? NODE_STALE : NODE_CONSISTENT;
-        request->read.answer = read_txn;
+        request->read.answer = run_read_only_txn;
         web_read_start(&request->read);
     } else if (!txn->adds_data || !web_refuse_data(web_request)) {
         request->write.op =
@@ -209,7 +210,8 @@ static void start_txn(struct txn_request *request, const struct consul_txn *txn)
 /* Decodes and starts the transaction. Registry writes are decoded again after a consistent read,
  * because the owner and storage mode of a service must come from an up-to-date catalog. Key
  * operations do not need that read. */
-static void decode_txn(struct web_read *read, const struct node_snapshot *snapshot, uint64_t index)
+static void decode_and_start_txn(struct web_read *read, const struct node_snapshot *snapshot,
+                                 uint64_t index)
 {
     (void)index;
     struct txn_request *request = CONTAINER_OF(read, struct txn_request, read);
@@ -239,7 +241,7 @@ void consul_txn(const struct web_ask *web_request)
         request->web_request = *web_request;
         request->read.group = CATALOG_GROUP;
         request->read.consistency = NODE_STALE;
-        request->read.answer = decode_txn;
+        request->read.answer = decode_and_start_txn;
         web_read_start(&request->read);
     }
 }

@@ -267,7 +267,8 @@ static enum err authorize_op(struct consul_ops *ops, struct table_txn *catalog, 
 
 /* Adds one item of the request's operation list. As in Consul, an item without KV, Node, Service or
  * Check is ignored. */
-static enum err add_listed_op(struct consul_txn *txn, struct table_txn *catalog, const json_t *item)
+static enum err add_op_from_json_item(struct consul_txn *txn, struct table_txn *catalog,
+                                      const json_t *item)
 {
     const json_t *objects[TXN_CHECK + 1] = {NULL};
     const struct web_field fields[] = {{"kv", WEB_OBJECT, &objects[TXN_KEY]},
@@ -313,7 +314,7 @@ enum err consul_txn_decode(struct consul_txn *txn, struct table_txn *catalog)
                            json_array_size(root), TXN_OPS_MAX);
     }
     for (size_t i = 0; err == ERR_OK && i < json_array_size(root); i++) {
-        err = add_listed_op(txn, catalog, json_array_get(root, i));
+        err = add_op_from_json_item(txn, catalog, json_array_get(root, i));
     }
     json_decref(root);
     return err == ERR_BAD_INPUT ? err_note_wrap(&ops->note, err, "Failed to parse body") : err;
