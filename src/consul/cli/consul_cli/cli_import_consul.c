@@ -89,14 +89,14 @@ static enum err import_data_category(struct consul_import *self, enum migration_
 {
     const struct client *client = &self->import.work.client;
     const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
-    const struct migration_import move = {.wanted = wanted,
-                                          .is_partial = gap->text[0] != '\0',
-                                          .is_point_in_time = self->is_snapshot,
-                                          .copied = &self->copied,
-                                          .reported = &self->reported,
-                                          .report = &self->report};
+    const struct migration_import_params move = {.wanted = wanted,
+                                                 .is_partial = gap->text[0] != '\0',
+                                                 .is_point_in_time = self->is_snapshot,
+                                                 .copied = &self->copied,
+                                                 .reported = &self->reported,
+                                                 .report = &self->report};
     report_incomplete_category(self, area, gap);
-    enum err err = migration_import_area(&here, area, &move, note);
+    enum err err = migration_import_category(&here, area, &move, note);
     if (err == ERR_OK && !self->import.work.options.follow) {
         err = migration_verify(&here, area, &self->copied, &self->report, note);
     }
@@ -123,13 +123,13 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
     self->report = (struct migration_report){.left_out = on_object_skipped};
     char marks[MIGRATION_AREAS][MIGRATION_FINGERPRINT_MAX];
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
-        err = migration_fingerprint_area(&self->live, (enum migration_data_category)area,
-                                         marks[area], note);
+        err = migration_fingerprint_category(&self->live, (enum migration_data_category)area,
+                                             marks[area], note);
     }
     if (err == ERR_OK && !self->checked_scopes) {
         err = migration_count_sessions(&self->live.api, &sessions, note);
         if (err == ERR_OK) {
-            err = migration_report_scopes(&self->live.api, &self->report, note);
+            err = migration_report_namespaces(&self->live.api, &self->report, note);
         }
         self->checked_scopes = err == ERR_OK;
         report_skipped_sessions(self, sessions);
@@ -145,7 +145,8 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
         }
         migration_init(&wanted);
         self->fingerprints[area][0] = '\0';
-        err = migration_read(&self->live, (enum migration_data_category)area, &wanted, note);
+        err =
+            migration_read_category(&self->live, (enum migration_data_category)area, &wanted, note);
         if (self->live.was_rolled_back) {
             restart_import(self);
         }
@@ -169,7 +170,7 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
 
 struct snapshot_import {
     struct migration_record_sink sink;
-    struct migration_reader *reader;
+    struct migration_snapshot_parser *reader;
     struct migration_object_set wanted;
     struct err_note *note;
     size_t sessions;
@@ -178,7 +179,8 @@ struct snapshot_import {
 };
 
 static enum err add_snapshot_record(struct migration_record_sink *sink,
-                                    const struct migration_record *record, struct err_note *note)
+                                    const struct migration_snapshot_record *record,
+                                    struct err_note *note)
 {
     struct snapshot_import *saved = CONTAINER_OF(sink, struct snapshot_import, sink);
     saved->values += record->values;
@@ -224,7 +226,7 @@ static enum err import_snapshot_file(struct cli_import *import, struct err_note 
     report_skipped_sessions(self, err == ERR_OK ? saved.sessions : 0);
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
         struct err_note gap = {{0}};
-        migration_note_duplicates(&saved.wanted, (enum migration_data_category)area, &gap);
+        migration_flag_duplicate_names(&saved.wanted, (enum migration_data_category)area, &gap);
         err = import_data_category(self, (enum migration_data_category)area, &saved.wanted, &gap,
                                    note);
     }

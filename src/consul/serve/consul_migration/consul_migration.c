@@ -60,7 +60,7 @@ size_t migration_count(const struct migration_object_set *migration,
     return count;
 }
 
-const char *migration_kind_name(enum migration_kind kind)
+const char *migration_kind_name(enum migration_object_kind kind)
 {
     static const char *const KIND_NAMES[MIGRATION_KINDS] = {
         "key",  "node",        "service",      "check", "policy",
@@ -68,7 +68,7 @@ const char *migration_kind_name(enum migration_kind kind)
     return KIND_NAMES[kind];
 }
 
-void migration_note_incomplete(struct err_note *gap, const char *format, ...)
+void migration_set_incomplete_reason(struct err_note *gap, const char *format, ...)
 {
     if (gap->text[0] == '\0') {
         va_list values;
@@ -78,18 +78,18 @@ void migration_note_incomplete(struct err_note *gap, const char *format, ...)
     }
 }
 
-void migration_note_duplicates(const struct migration_object_set *migration,
-                               enum migration_data_category area, struct err_note *gap)
+void migration_flag_duplicate_names(const struct migration_object_set *migration,
+                                    enum migration_data_category area, struct err_note *gap)
 {
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1]; kind++) {
         size_t distinct = json_object_size(migration->of[kind]);
         if (migration->merged[kind] > 0) {
-            migration_note_incomplete(
+            migration_set_incomplete_reason(
                 gap,
                 "the source has %zu %s entries under only %zu different names; "
                 "rename the duplicates there",
-                distinct + migration->merged[kind], migration_kind_name((enum migration_kind)kind),
-                distinct);
+                distinct + migration->merged[kind],
+                migration_kind_name((enum migration_object_kind)kind), distinct);
         }
     }
 }
@@ -104,7 +104,7 @@ void migration_report_skipped(struct migration_report *report, const char *what,
     }
 }
 
-json_t *migration_copy_fields(enum migration_kind kind, const json_t *object)
+json_t *migration_copy_fields(enum migration_object_kind kind, const json_t *object)
 {
     json_t *picked = json_object();
     struct bytes rest = bytes_of_str(MIGRATION_FIELDS[kind]);
@@ -125,7 +125,7 @@ const char *migration_string_field(const json_t *object, const char *field)
     return text != NULL ? text : "";
 }
 
-bool migration_is_builtin(enum migration_kind kind, const json_t *object)
+bool migration_is_builtin(enum migration_object_kind kind, const json_t *object)
 {
     return (kind == MIGRATION_SERVICE &&
             strcmp(migration_string_field(object, "Service"), "consul") == 0) ||
@@ -133,7 +133,7 @@ bool migration_is_builtin(enum migration_kind kind, const json_t *object)
             strcmp(migration_string_field(object, "ID"), MIGRATION_MANAGEMENT_ID) == 0);
 }
 
-void migration_add(struct migration_object_set *migration, enum migration_kind kind,
+void migration_add(struct migration_object_set *migration, enum migration_object_kind kind,
                    const json_t *object, const json_t *node)
 {
     static const char *const NAMED_BY[MIGRATION_KINDS] = {
@@ -164,7 +164,7 @@ void migration_add(struct migration_object_set *migration, enum migration_kind k
 }
 
 void migration_add_record(struct migration_object_set *migration,
-                          const struct migration_record *record)
+                          const struct migration_snapshot_record *record)
 {
     struct buf value;
     if (record->kind != MIGRATION_KEY) {
@@ -212,7 +212,7 @@ bool migration_applies_in_dc(const json_t *object, const char *datacenter)
     return holds && (one[0] == '\0' || strcmp(one, datacenter) == 0);
 }
 
-void migration_mark_inactive_policy(json_t *policy, const char *datacenter)
+void migration_mark_if_for_other_dc(json_t *policy, const char *datacenter)
 {
     bool idle = datacenter[0] != '\0' && !migration_applies_in_dc(policy, datacenter);
     (void)json_object_set_new(policy, "Idle", json_boolean(idle));
@@ -220,7 +220,7 @@ void migration_mark_inactive_policy(json_t *policy, const char *datacenter)
 
 /* Returns ERR_DENIED for any rule that grants less than write. Even "read" restricts, because it
  * takes precedence over a "write" with a shorter prefix and over default_policy. */
-static enum err require_write_rule(void *context, const struct access_rule *rule)
+static enum err fail_if_rule_restricts(void *context, const struct access_rule *rule)
 {
     (void)context;
     return rule->level == ACCESS_WRITE ? ERR_OK : ERR_DENIED;
@@ -235,12 +235,12 @@ bool migration_policy_restricts(const json_t *policy)
     }
     arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
     enum err err = access_rules_parse(json_in_text(json_object_get(policy, "Rules")), &arena,
-                                      require_write_rule, NULL, &note);
+                                      fail_if_rule_restricts, NULL, &note);
     arena_done(&arena);
     return err != ERR_OK;
 }
 
-json_t *migration_convert_acl_object(enum migration_kind kind, const json_t *body,
+json_t *migration_convert_acl_object(enum migration_object_kind kind, const json_t *body,
                                      const char *datacenter, const char **ret_why)
 {
     json_t *made = json_deep_copy(body);

@@ -34,7 +34,7 @@ static bool is_transient_failure(const struct http_reply *reply)
                                     !bytes_eq_str(reason, err_name(ERR_REFUSED)));
 }
 
-enum err migration_batch_end(struct migration_batch *batch)
+enum err migration_batch_send_all(struct migration_http_batch *batch)
 {
     struct http_result *results = mem_alloc_array(batch->count, sizeof(*results));
     if (batch->err == ERR_OK && batch->count > 0) {
@@ -57,7 +57,8 @@ enum err migration_batch_end(struct migration_batch *batch)
     return batch->err;
 }
 
-void migration_batch_add(struct migration_batch *batch, const struct migration_request *request)
+void migration_batch_add(struct migration_http_batch *batch,
+                         const struct migration_http_request *request)
 {
     struct buf *text = &batch->texts[batch->count];
     struct http_call *call = &batch->calls[batch->count];
@@ -90,7 +91,7 @@ void migration_batch_add(struct migration_batch *batch, const struct migration_r
                                   request->path, REQUEST_TEXT_MAX / (1024 * 1024));
     }
     if (batch->count == MIGRATION_BATCH) {
-        batch->err = migration_batch_end(batch);
+        batch->err = migration_batch_send_all(batch);
     }
 }
 
@@ -113,7 +114,7 @@ static void check_completeness_headers(struct migration_source *source, struct b
                                        bool is_list, const struct http_reply *reply)
 {
     if (header_is(reply, "X-Consul-Results-Filtered-By-ACLs", "true")) {
-        migration_note_incomplete(
+        migration_set_incomplete_reason(
             &source->gap,
             "Consul filtered %.*s by ACLs; set CONSUL_HTTP_TOKEN to a token that "
             "can read everything",
@@ -121,7 +122,7 @@ static void check_completeness_headers(struct migration_source *source, struct b
     }
     if (header_is(reply, "X-Consul-KnownLeader", "false") ||
         header_number(reply, "X-Consul-LastContact") > LAST_CONTACT_MAX_MS) {
-        migration_note_incomplete(
+        migration_set_incomplete_reason(
             &source->gap,
             "%.*s came from a server without contact to a leader and may be stale; "
             "import again when Consul has a leader",
@@ -142,7 +143,7 @@ static void check_completeness_headers(struct migration_source *source, struct b
 /* Copies JSON text, putting quotes around every Flags number, because jansson's integers end at
  * 2^63 and flags can be larger. The search pattern cannot match inside a string, where every quote
  * is escaped. */
-static enum err migration_quote_flags(struct bytes text, struct buf *to)
+static enum err migration_quote_kv_flags_in_json(struct bytes text, struct buf *to)
 {
     const struct bytes mark = BYTES_LITERAL("\"Flags\":");
     struct writer w = writer_of(to);
@@ -165,7 +166,7 @@ static enum err migration_quote_flags(struct bytes text, struct buf *to)
     return w.err;
 }
 
-static enum err on_get_response(struct migration_batch *batch, struct bytes about,
+static enum err on_get_response(struct migration_http_batch *batch, struct bytes about,
                                 const struct http_reply *reply)
 {
     struct migration_get_batch *get_batch = CONTAINER_OF(batch, struct migration_get_batch, batch);
@@ -198,7 +199,8 @@ static enum err on_get_response(struct migration_batch *batch, struct bytes abou
     struct buf text;
     buf_init(&text, 2 * reply->body.len + 1);
     bool of_keys = bytes_has_prefix(about, BYTES_LITERAL("/v1/kv/"));
-    enum err err = of_keys ? migration_quote_flags(buf_bytes(&reply->body), &text) : ERR_OK;
+    enum err err =
+        of_keys ? migration_quote_kv_flags_in_json(buf_bytes(&reply->body), &text) : ERR_OK;
     if (err == ERR_OK && reply->status == 200) {
         err = json_in_parse(buf_bytes(of_keys ? &text : &reply->body), ANSWER_DEPTH_MAX, &json,
                             batch->note);
@@ -224,29 +226,29 @@ struct migration_get_batch *migration_get_batch_new(const struct http_call *api,
 void migration_get_batch_add(struct migration_get_batch *batch, const char *path, struct bytes rest,
                              const char *query)
 {
-    const struct migration_request request = {.method = HTTP1_METHOD_GET,
-                                              .path = path,
-                                              .rest = rest,
-                                              .query = query,
-                                              .about = bytes_of_str(path)};
+    const struct migration_http_request request = {.method = HTTP1_METHOD_GET,
+                                                   .path = path,
+                                                   .rest = rest,
+                                                   .query = query,
+                                                   .about = bytes_of_str(path)};
     migration_batch_add(&batch->batch, &request);
 }
 
-enum err migration_get_batch_end(struct migration_get_batch *batch, json_t **ret_answers)
+enum err migration_get_batch_send_and_free(struct migration_get_batch *batch, json_t **ret_answers)
 {
-    enum err err = migration_batch_end(&batch->batch);
+    enum err err = migration_batch_send_all(&batch->batch);
     *ret_answers = batch->answers;
     mem_free(batch);
     return err;
 }
 
-enum err migration_get(const struct http_call *api, const char *target, json_t **ret_json,
-                       struct err_note *note)
+enum err migration_http_get_json(const struct http_call *api, const char *target, json_t **ret_json,
+                                 struct err_note *note)
 {
     struct migration_get_batch *batch = migration_get_batch_new(api, note);
     json_t *answers = NULL;
     migration_get_batch_add(batch, target, BYTES_LITERAL(""), NULL);
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     json_t *first = json_array_get(answers, 0);
     *ret_json = json_is_null(first) ? NULL : json_incref(first);
     json_decref(answers);
@@ -257,14 +259,14 @@ enum err migration_get(const struct http_call *api, const char *target, json_t *
 }
 
 /* Consul lists the nearest data center first, so the first name is the source's own data center. */
-enum err migration_mark_inactive_all(const struct http_call *api, json_t *policies,
-                                     struct err_note *note)
+enum err migration_mark_other_dc_policies(const struct http_call *api, json_t *policies,
+                                          struct err_note *note)
 {
     json_t *names = NULL;
-    enum err err = migration_get(api, "/v1/catalog/datacenters", &names, note);
+    enum err err = migration_http_get_json(api, "/v1/catalog/datacenters", &names, note);
     const char *own = json_string_value(json_array_get(names, 0));
     for (size_t i = 0; i < json_array_size(policies); i++) {
-        migration_mark_inactive_policy(json_array_get(policies, i), own != NULL ? own : "");
+        migration_mark_if_for_other_dc(json_array_get(policies, i), own != NULL ? own : "");
     }
     json_decref(names);
     return err;

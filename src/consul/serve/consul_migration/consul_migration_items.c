@@ -19,7 +19,7 @@ enum {
 
 struct migration_items {
     struct migration_record_sink sink;
-    struct migration_reader *reader;
+    struct migration_snapshot_parser *reader;
     struct migration_report *report;
     uint32_t level; /* the cluster's feature level */
     char *datacenter;
@@ -37,7 +37,7 @@ struct migration_items {
  * and names and writes the command body to `self->body`. */
 
 static enum err encode_catalog_item(struct migration_items *self,
-                                    const struct migration_record *record,
+                                    const struct migration_snapshot_record *record,
                                     struct restore_item *item, struct err_note *why)
 {
     const struct txn_op op = {.verb = TXN_SET,
@@ -83,7 +83,8 @@ static enum err encode_catalog_item(struct migration_items *self,
     return err;
 }
 
-static enum err encode_acl_item(struct migration_items *self, const struct migration_record *record,
+static enum err encode_acl_item(struct migration_items *self,
+                                const struct migration_snapshot_record *record,
                                 struct restore_item *item, struct err_note *why)
 {
     bool is_token = record->kind == MIGRATION_TOKEN;
@@ -104,7 +105,8 @@ static enum err encode_acl_item(struct migration_items *self, const struct migra
     return err;
 }
 
-static enum err encode_item(struct migration_items *self, const struct migration_record *record,
+static enum err encode_item(struct migration_items *self,
+                            const struct migration_snapshot_record *record,
                             struct restore_item *item, struct err_note *why)
 {
     *item = (struct restore_item){.name = json_in_text(json_object_get(record->object, "ID"))};
@@ -140,7 +142,8 @@ static enum err encode_item(struct migration_items *self, const struct migration
 /* Estimates the cost of restoring a record, in units of one key. A node or a node check costs more,
  * because it updates every service already on that node. */
 static uint64_t estimate_restore_cost(struct migration_items *self,
-                                      const struct migration_record *record, struct bytes node)
+                                      const struct migration_snapshot_record *record,
+                                      struct bytes node)
 {
     uint32_t hash = 0;
     if (record->kind < MIGRATION_NODE || record->kind > MIGRATION_CHECK) {
@@ -159,8 +162,8 @@ static uint64_t estimate_restore_cost(struct migration_items *self,
 /* Adds a RESTORE_NEEDED item for a role or a restricting policy, so that the restore can drop
  * linked tokens if that object is not restored. Only the state machine knows whether it is
  * restored, and tokens precede it in a snapshot. */
-static enum err add_required_acl_item(struct migration_items *self,
-                                      const struct migration_record *record)
+static enum err add_acl_dependency_item(struct migration_items *self,
+                                        const struct migration_snapshot_record *record)
 {
     struct access_id id;
     uint8_t body[1 + ACCESS_ID_BYTES] = {record->kind == MIGRATION_ROLE ? ACCESS_ROLE
@@ -176,8 +179,9 @@ static enum err add_required_acl_item(struct migration_items *self,
     return restore_item_add(&item, self->list);
 }
 
-static enum err on_snapshot_record(struct migration_record_sink *sink,
-                                   const struct migration_record *record, struct err_note *note)
+static enum err convert_record_to_restore_item(struct migration_record_sink *sink,
+                                               const struct migration_snapshot_record *record,
+                                               struct err_note *note)
 {
     struct migration_items *self = CONTAINER_OF(sink, struct migration_items, sink);
     struct restore_item item;
@@ -192,7 +196,7 @@ static enum err on_snapshot_record(struct migration_record_sink *sink,
     item.body = buf_bytes(&self->body);
     enum err err = refusal == ERR_OK ? restore_item_add(&item, self->list) : ERR_OK;
     if (err == ERR_OK) {
-        err = add_required_acl_item(self, record);
+        err = add_acl_dependency_item(self, record);
     }
     if (refusal != ERR_OK) {
         self->report->left_out(self->report, restore_thing_name(item.thing), item.name,
@@ -214,7 +218,7 @@ struct migration_items *migration_items_new(const char *datacenter, const struct
                                             uint32_t level, struct migration_report *report)
 {
     struct migration_items *self = mem_alloc(sizeof(*self));
-    self->sink.take = on_snapshot_record;
+    self->sink.take = convert_record_to_restore_item;
     self->report = report;
     self->level = level;
     self->datacenter = mem_strdup(datacenter);

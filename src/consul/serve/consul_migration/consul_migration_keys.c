@@ -64,7 +64,7 @@ static enum err probe_key_byte(struct migration_source *source, const json_t *sh
         (void)json_array_append_new(tried, json_pack("[oI]", next, (json_int_t)end));
     }
     source->probes += CANDIDATES;
-    enum err err = migration_get_batch_end(batch, &lists);
+    enum err err = migration_get_batch_send_and_free(batch, &lists);
     for (size_t i = 0; i < json_array_size(lists); i++) {
         if (json_array_contains(json_array_get(lists, i), shown)) {
             (void)json_array_append(guesses, json_array_get(tried, i));
@@ -107,7 +107,7 @@ static enum err fetch_exact_keys(struct migration_source *source, const json_t *
     for (size_t i = 0; i < json_array_size(keys); i++) {
         migration_get_batch_add(batch, "/v1/kv/", json_in_text(json_array_get(keys, i)), NULL);
     }
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     (void)json_array_clear(entries);
     for (size_t i = 0; i < json_array_size(answers); i++) {
         const json_t *answer = json_array_get(answers, i);
@@ -143,7 +143,7 @@ static enum err add_ambiguous_keys(struct migration_source *source, const json_t
         }
     }
     if (err == ERR_DENIED || json_array_size(entries) != json_array_size(group)) {
-        migration_note_incomplete(
+        migration_set_incomplete_reason(
             &source->gap,
             "%zu keys that are not UTF-8 are listed as %.80s, but %zu were found; "
             "import a snapshot, which has the exact bytes",

@@ -24,7 +24,7 @@ enum {
  * bookkeeping. */
 static const struct {
     uint8_t type;
-    uint8_t kind;     /* enum migration_kind */
+    uint8_t kind;     /* enum migration_object_kind */
     const char *left; /* description for the report if the type is not migrated, otherwise NULL */
 } RECORDS[] = {
     {RECORD_REGISTER, MIGRATION_NODE, NULL},
@@ -43,7 +43,7 @@ static const struct {
 
 #define RECORD_TYPES (COUNT_OF(RECORDS))
 
-struct migration_reader {
+struct migration_snapshot_parser {
     struct migration_record_sink *sink;
     struct buf pending; /* unparsed input, starting at a record boundary */
     uint64_t passed;    /* bytes consumed before `pending` */
@@ -144,12 +144,13 @@ static uint64_t unpack_u64(const msgpack_object *value)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static enum err emit_record(struct migration_reader *reader, enum migration_kind kind,
-                            const msgpack_object *packed, struct err_note *note)
+static enum err emit_record(struct migration_snapshot_parser *reader,
+                            enum migration_object_kind kind, const msgpack_object *packed,
+                            struct err_note *note)
 {
     static const char *const TIMES[] = {"CreateTime", "ExpirationTime"};
     json_t *object = kind == MIGRATION_KEY ? NULL : msgpack_to_json(packed);
-    struct migration_record record = {
+    struct migration_snapshot_record record = {
         .kind = kind, .object = object, .node = object, .values = (size_t)reader->values};
     for (size_t i = 0; i < 2 && kind == MIGRATION_TOKEN; i++) {
         (void)json_object_set_new(object, TIMES[i],
@@ -159,7 +160,7 @@ static enum err emit_record(struct migration_reader *reader, enum migration_kind
         migration_string_field(object, "Datacenter")[0] != '\0') {
         reader->datacenter = json_incref(json_object_get(object, "Datacenter"));
     } else if (kind == MIGRATION_POLICY) {
-        migration_mark_inactive_policy(
+        migration_mark_if_for_other_dc(
             object, reader->datacenter != NULL ? json_string_value(reader->datacenter) : "");
     }
     if (kind == MIGRATION_KEY) {
@@ -183,7 +184,8 @@ static enum err emit_record(struct migration_reader *reader, enum migration_kind
     return err;
 }
 
-static enum err fail_invalid_snapshot(const struct migration_reader *reader, struct err_note *note)
+static enum err fail_invalid_snapshot(const struct migration_snapshot_parser *reader,
+                                      struct err_note *note)
 {
     return err_note_set(note, ERR_CORRUPT,
                         "the snapshot is not in Consul or Flotilla format (near byte %llu)",
@@ -191,7 +193,7 @@ static enum err fail_invalid_snapshot(const struct migration_reader *reader, str
 }
 
 /* Decodes one complete record. The first record is the header, which has no type byte. */
-static enum err migration_read_record(struct migration_reader *reader, struct bytes record,
+static enum err migration_read_record(struct migration_snapshot_parser *reader, struct bytes record,
                                       struct err_note *note)
 {
     size_t which = 0;
@@ -213,7 +215,7 @@ static enum err migration_read_record(struct migration_reader *reader, struct by
         (reader->has_header || find_map_field(&one.data, "LastIndex")->type != MSGPACK_OBJECT_NIL);
     enum err err = sound ? ERR_OK : fail_invalid_snapshot(reader, note);
     if (sound && reader->has_header) {
-        err = emit_record(reader, (enum migration_kind)RECORDS[which].kind, &one.data, note);
+        err = emit_record(reader, (enum migration_object_kind)RECORDS[which].kind, &one.data, note);
     }
     reader->has_header = true;
     msgpack_unpacked_destroy(&one);
@@ -223,7 +225,7 @@ static enum err migration_read_record(struct migration_reader *reader, struct by
 /* Measures the next MessagePack value of the current record. Records are measured before decoding,
  * because the library allocates memory for as many values as a list announces. Returns false if the
  * value's header has not arrived yet. Source: MessagePack specification, "Formats". */
-static bool measure_next_value(struct migration_reader *reader, struct bytes rest)
+static bool measure_next_value(struct migration_snapshot_parser *reader, struct bytes rest)
 {
     /* Indexed by the format byte minus 0xc0: LENGTH is the size of the length field, and FIXED is
      * the number of bytes that follow in addition to that length. */
@@ -252,7 +254,7 @@ static bool measure_next_value(struct migration_reader *reader, struct bytes res
 }
 
 /* Decodes all complete records at the start of `*rest`, and advances `*rest` past them. */
-static enum err migration_read_records(struct migration_reader *reader, struct bytes *rest,
+static enum err migration_read_records(struct migration_snapshot_parser *reader, struct bytes *rest,
                                        struct err_note *note)
 {
     enum err err = ERR_OK;
@@ -279,15 +281,15 @@ static enum err migration_read_records(struct migration_reader *reader, struct b
     return err;
 }
 
-struct migration_reader *migration_reader_new(struct migration_record_sink *sink)
+struct migration_snapshot_parser *migration_reader_new(struct migration_record_sink *sink)
 {
-    struct migration_reader *reader = mem_alloc(sizeof(*reader));
+    struct migration_snapshot_parser *reader = mem_alloc(sizeof(*reader));
     reader->sink = sink;
     buf_init(&reader->pending, MIGRATION_STATE_MAX);
     return reader;
 }
 
-enum err migration_reader_feed(struct migration_reader *reader, struct bytes piece,
+enum err migration_reader_feed(struct migration_snapshot_parser *reader, struct bytes piece,
                                struct err_note *note)
 {
     if (reader->passed + reader->pending.len + piece.len > MIGRATION_STATE_MAX) {
@@ -305,8 +307,8 @@ enum err migration_reader_feed(struct migration_reader *reader, struct bytes pie
     return err;
 }
 
-enum err migration_reader_end(struct migration_reader *reader, struct migration_report *report,
-                              struct err_note *note)
+enum err migration_reader_end(struct migration_snapshot_parser *reader,
+                              struct migration_report *report, struct err_note *note)
 {
     if (!reader->has_header || reader->pending.len > 0) {
         return fail_invalid_snapshot(reader, note);
@@ -318,7 +320,7 @@ enum err migration_reader_end(struct migration_reader *reader, struct migration_
     return ERR_OK;
 }
 
-void migration_reader_free(struct migration_reader *reader)
+void migration_reader_free(struct migration_snapshot_parser *reader)
 {
     if (reader != NULL) {
         buf_done(&reader->pending);

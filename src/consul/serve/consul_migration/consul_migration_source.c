@@ -45,7 +45,7 @@ static enum err fetch_source_list(struct migration_source *source, const char *t
     struct migration_get_batch *batch = new_source_batch(source, true, note);
     json_t *answers = NULL;
     migration_get_batch_add(batch, target, BYTES_LITERAL(""), NULL);
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     *ret_list = json_incref(json_array_get(answers, 0));
     json_decref(answers);
     if (err == ERR_OK && !json_is_array(*ret_list) && !json_is_null(*ret_list)) {
@@ -59,9 +59,9 @@ static enum err fetch_source_list(struct migration_source *source, const char *t
     return ERR_OK;
 }
 
-enum err migration_fingerprint_area(struct migration_source *source,
-                                    enum migration_data_category area,
-                                    char dest[MIGRATION_FINGERPRINT_MAX], struct err_note *note)
+enum err migration_fingerprint_category(struct migration_source *source,
+                                        enum migration_data_category area,
+                                        char dest[MIGRATION_FINGERPRINT_MAX], struct err_note *note)
 {
     static const char *const LISTS[MIGRATION_AREAS] = {
         "/v1/kv/?keys&separator=/", "/v1/catalog/nodes,/v1/catalog/services,/v1/health/state/any",
@@ -75,11 +75,11 @@ enum err migration_fingerprint_area(struct migration_source *source,
     for (struct bytes one; text_next_item(&rest, &one);) {
         char target[MIGRATION_FINGERPRINT_MAX];
         (void)snprintf(target, sizeof(target), "%.*s", BYTES_PRINT(one));
-        const struct migration_request request = {
+        const struct migration_http_request request = {
             .method = HTTP1_METHOD_GET, .path = target, .about = one};
         migration_batch_add(&batch->batch, &request);
     }
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     json_decref(answers);
     return err;
 }
@@ -92,7 +92,7 @@ static enum err detect_replaced_cluster(struct migration_source *source, struct 
     json_t *list = NULL;
     json_t *servers = json_object();
     bool is_same = json_object_size(source->servers) == 0;
-    enum err err = migration_get(&source->api, "/v1/catalog/service/consul", &list, note);
+    enum err err = migration_http_get_json(&source->api, "/v1/catalog/service/consul", &list, note);
     for (size_t i = 0; i < json_array_size(list); i++) {
         const char *id = migration_string_field(json_array_get(list, i), "ID");
         is_same = is_same || json_object_get(source->servers, id) != NULL;
@@ -131,17 +131,18 @@ static const struct list_endpoints {
 
 /* Checks that the items that could not be fetched have also disappeared from the list, and sets
  * `source->gap` otherwise. `lost` has their names as keys. */
-static enum err check_unfetched_items(struct migration_source *source,
-                                      const struct list_endpoints *reading, const json_t *lost,
-                                      struct err_note *note)
+static enum err confirm_unfetched_were_deleted(struct migration_source *source,
+                                               const struct list_endpoints *reading,
+                                               const json_t *lost, struct err_note *note)
 {
     json_t *list = NULL;
     enum err err = fetch_source_list(source, reading->list, &list, note);
     for (size_t i = 0; i < json_array_size(list); i++) {
         const char *name = migration_string_field(json_array_get(list, i), reading->field);
         if (json_object_get(lost, name) != NULL) {
-            migration_note_incomplete(&source->gap, "%s lists %.80s, but %s does not return it",
-                                      reading->list, name, reading->item);
+            migration_set_incomplete_reason(&source->gap,
+                                            "%s lists %.80s, but %s does not return it",
+                                            reading->list, name, reading->item);
         }
     }
     json_decref(list);
@@ -149,9 +150,9 @@ static enum err check_unfetched_items(struct migration_source *source,
 }
 
 /* Replaces the list entries in `*things` with the full items, fetched individually. */
-static enum err source_read_items(struct migration_source *source,
-                                  const struct list_endpoints *reading, json_t **objects,
-                                  struct err_note *note)
+static enum err fetch_full_items_of_list(struct migration_source *source,
+                                         const struct list_endpoints *reading, json_t **objects,
+                                         struct err_note *note)
 {
     struct migration_get_batch *batch = new_source_batch(source, false, note);
     json_t *list = *objects;
@@ -161,7 +162,7 @@ static enum err source_read_items(struct migration_source *source,
             batch, reading->item,
             json_in_text(json_object_get(json_array_get(list, i), reading->field)), NULL);
     }
-    enum err err = migration_get_batch_end(batch, objects);
+    enum err err = migration_get_batch_send_and_free(batch, objects);
     for (size_t i = 0; i < json_array_size(*objects); i++) {
         if (!json_is_object(json_array_get(*objects, i))) {
             (void)json_object_set_new(
@@ -169,14 +170,14 @@ static enum err source_read_items(struct migration_source *source,
         }
     }
     if (err == ERR_OK && json_object_size(lost) > 0) {
-        err = check_unfetched_items(source, reading, lost, note);
+        err = confirm_unfetched_were_deleted(source, reading, lost, note);
     }
     json_decref(lost);
     json_decref(list);
     return err;
 }
 
-static void add_listed_objects(const json_t *objects, enum migration_kind kind,
+static void add_listed_objects(const json_t *objects, enum migration_object_kind kind,
                                struct migration_object_set *migration)
 {
     JSON_IN_FOREACH (object, objects) {
@@ -192,17 +193,17 @@ static void add_listed_objects(const json_t *objects, enum migration_kind kind,
     }
 }
 
-static enum err source_read_kind(struct migration_source *source, enum migration_kind kind,
+static enum err source_read_kind(struct migration_source *source, enum migration_object_kind kind,
                                  struct migration_object_set *migration, struct err_note *note)
 {
     const struct list_endpoints *reading = &LIST_ENDPOINTS[kind];
     json_t *objects = NULL;
     enum err err = fetch_source_list(source, reading->list, &objects, note);
     if (err == ERR_OK && reading->item != NULL) {
-        err = source_read_items(source, reading, &objects, note);
+        err = fetch_full_items_of_list(source, reading, &objects, note);
     }
     if (err == ERR_OK && kind == MIGRATION_POLICY) {
-        err = migration_mark_inactive_all(&source->api, objects, note);
+        err = migration_mark_other_dc_policies(&source->api, objects, note);
     }
     if (err == ERR_OK && kind == MIGRATION_KEY) {
         err = migration_add_keys(source, objects, migration, note);
@@ -213,11 +214,12 @@ static enum err source_read_kind(struct migration_source *source, enum migration
     return err;
 }
 
-static enum err source_read_area(struct migration_source *source, enum migration_data_category area,
-                                 struct migration_object_set *migration, struct err_note *note)
+static enum err source_read_category(struct migration_source *source,
+                                     enum migration_data_category area,
+                                     struct migration_object_set *migration, struct err_note *note)
 {
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1]; kind++) {
-        TRY(source_read_kind(source, (enum migration_kind)kind, migration, note));
+        TRY(source_read_kind(source, (enum migration_object_kind)kind, migration, note));
     }
     return ERR_OK;
 }
@@ -226,14 +228,14 @@ enum err migration_count_sessions(const struct http_call *api, size_t *ret_count
                                   struct err_note *note)
 {
     json_t *sessions = NULL;
-    enum err err = migration_get(api, "/v1/session/list", &sessions, note);
+    enum err err = migration_http_get_json(api, "/v1/session/list", &sessions, note);
     *ret_count = json_array_size(sessions);
     json_decref(sessions);
     return err;
 }
 
-enum err migration_report_scopes(const struct http_call *api, struct migration_report *report,
-                                 struct err_note *note)
+enum err migration_report_namespaces(const struct http_call *api, struct migration_report *report,
+                                     struct err_note *note)
 {
     static const struct {
         const char *list;
@@ -250,7 +252,7 @@ enum err migration_report_scopes(const struct http_call *api, struct migration_r
         migration_get_batch_add(batch, SCOPES[i].list, BYTES_LITERAL(""), NULL);
     }
     migration_get_batch_add(batch, "/v1/acl/token/self", BYTES_LITERAL(""), NULL);
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         const json_t *list = json_array_get(answers, i);
         const char *own = migration_string_field(json_array_get(answers, count), SCOPES[i].field);
@@ -284,7 +286,7 @@ static enum err fetch_independent_count(struct migration_source *source,
 {
     json_t *names = NULL;
     enum err err = COUNTS[area].target != NULL
-                       ? migration_get(&source->api, COUNTS[area].target, &names, note)
+                       ? migration_http_get_json(&source->api, COUNTS[area].target, &names, note)
                        : ERR_OK;
     (void)json_object_del(names, "consul"); /* see migration_is_builtin */
     *ret_count = json_array_size(names) + json_object_size(names);
@@ -328,8 +330,8 @@ static enum err read_and_verify_count(struct migration_source *source,
     for (int attempt = 0; attempt < READ_ATTEMPTS && err == ERR_OK; attempt++) {
         migration_done(migration);
         migration_init(migration);
-        err = source_read_area(source, area, migration, note);
-        migration_note_duplicates(migration, area, &source->gap);
+        err = source_read_category(source, area, migration, note);
+        migration_flag_duplicate_names(migration, area, &source->gap);
         found = count_entries_read(migration, area);
         if (err == ERR_OK && found < count) {
             err = fetch_independent_count(source, area, &count, note);
@@ -339,7 +341,7 @@ static enum err read_and_verify_count(struct migration_source *source,
         }
     }
     if (err == ERR_OK) {
-        migration_note_incomplete(
+        migration_set_incomplete_reason(
             &source->gap,
             "%s counts %zu %s, but only %zu were returned; check for a proxy that "
             "truncates responses, and import again",
@@ -362,7 +364,7 @@ static enum err source_read_by_service(struct migration_source *source,
         migration_get_batch_add(batch, "/v1/health/service/",
                                 bytes_of_str(json_object_iter_key(at)), NULL);
     }
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     JSON_IN_FOREACH (instances, answers) {
         JSON_IN_FOREACH (instance, instances) {
             const json_t *service = json_object_get(instance, "Service");
@@ -393,11 +395,11 @@ static void find_unlisted_objects(struct migration_source *source,
             if (json_object_getn(listed->of[kind], name, len) != NULL) {
                 (void)json_object_deln(objects, name, len);
             } else if (json_object_getn(before->of[kind], name, len) != NULL) {
-                migration_note_incomplete(
+                migration_set_incomplete_reason(
                     &source->gap,
                     "%s %.80s exists but is missing from %s; check for a proxy "
                     "that truncates responses, and import again",
-                    migration_kind_name((enum migration_kind)kind), name,
+                    migration_kind_name((enum migration_object_kind)kind), name,
                     LIST_ENDPOINTS[kind].list);
             }
         }
@@ -434,8 +436,8 @@ static enum err read_and_cross_check(struct migration_source *source,
 
 /* The token's rules may change while the lists are read, so they are checked both before and
  * after. */
-enum err migration_read(struct migration_source *source, enum migration_data_category area,
-                        struct migration_object_set *migration, struct err_note *note)
+enum err migration_read_category(struct migration_source *source, enum migration_data_category area,
+                                 struct migration_object_set *migration, struct err_note *note)
 {
     source->gap.text[0] = '\0';
     TRY(migration_check_token(source, area, note));
@@ -460,9 +462,9 @@ static const struct {
 /* Looks up each object of `copies` at the source, and adds the objects that still exist to `shown`.
  * Consul responds with 403 for a deleted policy or token, and only "explain" finds a query by its
  * name. */
-static enum err fetch_surviving_objects(struct migration_source *source, enum migration_kind kind,
-                                        json_t *copies, struct migration_object_set *shown,
-                                        struct err_note *note)
+static enum err fetch_surviving_objects(struct migration_source *source,
+                                        enum migration_object_kind kind, json_t *copies,
+                                        struct migration_object_set *shown, struct err_note *note)
 {
     struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
     json_t *answers = NULL;
@@ -474,7 +476,7 @@ static enum err fetch_surviving_objects(struct migration_source *source, enum mi
                                     kind == MIGRATION_QUERY ? "/explain" : NULL);
         }
     }
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     JSON_IN_FOREACH (answer, answers) {
         const json_t *object = kind == MIGRATION_QUERY ? json_object_get(answer, "Query") : answer;
         if (json_is_object(object)) {
@@ -504,7 +506,8 @@ enum err migration_confirm_deletions(struct migration_source *source,
              at = json_object_iter_next(listed->of[kind], at)) {
             (void)json_object_del(unlisted, json_object_iter_key(at));
         }
-        err = fetch_surviving_objects(source, (enum migration_kind)kind, unlisted, &shown, note);
+        err = fetch_surviving_objects(source, (enum migration_object_kind)kind, unlisted, &shown,
+                                      note);
         json_decref(unlisted);
     }
     find_unlisted_objects(source, &shown, listed, copied);
@@ -514,9 +517,10 @@ enum err migration_confirm_deletions(struct migration_source *source,
 
 /* ---- verifying the result -------------------------------------------------------------------- */
 
-static void report_unlisted_copies(const struct migration_object_set *copied,
-                                   const struct migration_object_set *listed,
-                                   enum migration_kind kind, struct migration_report *report)
+static void report_copies_missing_at_source(const struct migration_object_set *copied,
+                                            const struct migration_object_set *listed,
+                                            enum migration_object_kind kind,
+                                            struct migration_report *report)
 {
     json_t *objects = copied->of[kind];
     for (void *at = json_object_iter(objects); at != NULL;
@@ -548,7 +552,7 @@ enum err migration_verify(const struct http_call *api, enum migration_data_categ
     migration_init(&listed);
     enum err err = area == MIGRATION_KEYS
                        ? fetch_source_list(&here, COUNTS[area].target, &keys, note)
-                       : source_read_area(&here, area, &listed, note);
+                       : source_read_category(&here, area, &listed, note);
     for (size_t i = 0; i < json_array_size(keys); i++) {
         struct bytes key = json_in_text(json_array_get(keys, i));
         (void)json_object_setn_new(listed.of[MIGRATION_KEY], (const char *)key.data, key.len,
@@ -556,7 +560,7 @@ enum err migration_verify(const struct http_call *api, enum migration_data_categ
     }
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1] && err == ERR_OK;
          kind++) {
-        report_unlisted_copies(copied, &listed, (enum migration_kind)kind, report);
+        report_copies_missing_at_source(copied, &listed, (enum migration_object_kind)kind, report);
     }
     json_decref(keys);
     migration_done(&listed);

@@ -62,8 +62,8 @@ static void permissions_add(struct token_permissions *self, const json_t *holder
                                       permissions_add_rule, self, &why);
     arena_done(&arena);
     if (err != ERR_OK && err != ERR_UNSUPPORTED) {
-        migration_note_incomplete(&self->unreadable, "%.40s: %.80s",
-                                  migration_string_field(holder, "Name"), why.text);
+        migration_set_incomplete_reason(&self->unreadable, "%.40s: %.80s",
+                                        migration_string_field(holder, "Name"), why.text);
     }
 }
 
@@ -81,7 +81,7 @@ static enum err fetch_linked_objects(const struct http_call *api, const char *pa
             migration_get_batch_add(batch, path, json_in_text(json_object_get(link, "ID")), NULL);
         }
     }
-    enum err err = migration_get_batch_end(batch, &answers);
+    enum err err = migration_get_batch_send_and_free(batch, &answers);
     (void)json_array_extend(objects, answers);
     json_decref(answers);
     return err;
@@ -104,7 +104,7 @@ static enum err token_read_permissions(const struct http_call *api, const json_t
                                    note);
     }
     if (err == ERR_OK) {
-        err = migration_mark_inactive_all(api, policies, note);
+        err = migration_mark_other_dc_policies(api, policies, note);
     }
     permissions_add(permissions, token);
     for (size_t i = 0; i < json_array_size(policies); i++) {
@@ -123,9 +123,10 @@ static enum err token_default_allows(const struct http_call *api,
                                      struct err_note *note)
 {
     json_t *raft = NULL;
-    enum err err = permissions->of[ACCESS_OPERATOR].has_rule
-                       ? ERR_DENIED
-                       : migration_get(api, "/v1/operator/raft/configuration", &raft, note);
+    enum err err =
+        permissions->of[ACCESS_OPERATOR].has_rule
+            ? ERR_DENIED
+            : migration_http_get_json(api, "/v1/operator/raft/configuration", &raft, note);
     *ret_allows = json_object_get(raft, "Servers") != NULL;
     json_decref(raft);
     return err == ERR_DENIED ? ERR_OK : err;
@@ -138,19 +139,19 @@ static enum err token_check_resource(struct migration_source *source,
     bool allows = permissions->of[resource].reads_all;
     enum err err = allows ? ERR_OK : token_default_allows(&source->api, permissions, &allows, note);
     if (permissions->unreadable.text[0] != '\0') {
-        migration_note_incomplete(
+        migration_set_incomplete_reason(
             &source->gap,
             "cannot tell what CONSUL_HTTP_TOKEN may read (policy %s); use a token "
             "with the policy global-management",
             permissions->unreadable.text);
     } else if (permissions->of[resource].denied[0] != '\0') {
-        migration_note_incomplete(
+        migration_set_incomplete_reason(
             &source->gap,
             "a policy of CONSUL_HTTP_TOKEN denies %s; use a token that can read "
             "everything",
             permissions->of[resource].denied);
     } else if (!allows) {
-        migration_note_incomplete(
+        migration_set_incomplete_reason(
             &source->gap,
             "CONSUL_HTTP_TOKEN lacks the rule %s_prefix \"\" { policy = \"read\" }; "
             "add it, or use a token that can read everything",
@@ -163,9 +164,10 @@ static enum err token_check_resource(struct migration_source *source,
 static enum err token_read_self(const struct http_call *api, json_t **ret_token,
                                 struct err_note *note)
 {
-    enum err err = migration_get(api, "/v1/acl/token/self", ret_token, note);
+    enum err err = migration_http_get_json(api, "/v1/acl/token/self", ret_token, note);
     return err == ERR_DENIED && api->field_count == 0
-               ? migration_get(api, "/v1/acl/token/" MIGRATION_ANONYMOUS_ID, ret_token, note)
+               ? migration_http_get_json(api, "/v1/acl/token/" MIGRATION_ANONYMOUS_ID, ret_token,
+                                         note)
                : err;
 }
 

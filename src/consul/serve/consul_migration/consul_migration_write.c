@@ -15,10 +15,10 @@ static const char *const ACCESS_PATHS[MIGRATION_KINDS] = {
     [MIGRATION_TOKEN] = "/v1/acl/token"};
 
 /* The state of importing one area. `kind` and `removes` describe the current pass. */
-struct area_importer {
-    struct migration_batch batch;
-    const struct migration_import *move;
-    enum migration_kind kind;
+struct category_import_state {
+    struct migration_http_batch batch;
+    const struct migration_import_params *move;
+    enum migration_object_kind kind;
     bool removes;
     json_t *members; /* catalog area: the names of this cluster's members */
     /* ACL and query areas: maps each object's name to its ID in this cluster */
@@ -27,7 +27,7 @@ struct area_importer {
     json_t *caller; /* ACL area: the caller's token */
 };
 
-static void remove_recorded_object(const struct area_importer *self,
+static void remove_recorded_object(const struct category_import_state *self,
                                    struct migration_object_set *from, struct bytes name)
 {
     (void)json_object_deln(from->of[self->kind], (const char *)name.data, name.len);
@@ -35,8 +35,8 @@ static void remove_recorded_object(const struct area_importer *self,
 
 /* Copies the wanted object `name` into `to`. Returns whether `to` already had an identical
  * object. */
-static bool record_wanted_object(const struct area_importer *self, struct migration_object_set *to,
-                                 struct bytes name)
+static bool remember_source_object(const struct category_import_state *self,
+                                   struct migration_object_set *to, struct bytes name)
 {
     const char *key = (const char *)name.data;
     json_t *body = json_object_getn(self->move->wanted->of[self->kind], key, name.len);
@@ -45,9 +45,10 @@ static bool record_wanted_object(const struct area_importer *self, struct migrat
     return had;
 }
 
-static void report_skipped_object(struct area_importer *self, struct bytes name, struct bytes why)
+static void report_skipped_object(struct category_import_state *self, struct bytes name,
+                                  struct bytes why)
 {
-    if (self->removes || !record_wanted_object(self, self->move->reported, name)) {
+    if (self->removes || !remember_source_object(self, self->move->reported, name)) {
         self->move->report->left_out(self->move->report, migration_kind_name(self->kind), name,
                                      why);
     }
@@ -55,8 +56,8 @@ static void report_skipped_object(struct area_importer *self, struct bytes name,
 
 /* Marks the copied objects of kind `of` that link to the newly copied policy or role `name` as
  * changed. They were written without that link and must be written again. */
-static void mark_dependents_stale(const struct area_importer *self, struct bytes name,
-                                  enum migration_kind of)
+static void mark_dependents_stale(const struct category_import_state *self, struct bytes name,
+                                  enum migration_object_kind of)
 {
     const char *key = (const char *)name.data;
     const char *id = migration_string_field(
@@ -83,10 +84,10 @@ static void mark_dependents_stale(const struct area_importer *self, struct bytes
     }
 }
 
-static enum err on_write_response(struct migration_batch *batch, struct bytes about,
+static enum err on_write_response(struct migration_http_batch *batch, struct bytes about,
                                   const struct http_reply *reply)
 {
-    struct area_importer *self = CONTAINER_OF(batch, struct area_importer, batch);
+    struct category_import_state *self = CONTAINER_OF(batch, struct category_import_state, batch);
     struct migration_report *report = self->move->report;
     if (reply->status == 403) {
         return migration_error_from_reply(reply, batch->note);
@@ -103,7 +104,7 @@ static enum err on_write_response(struct migration_batch *batch, struct bytes ab
             mark_dependents_stale(self, about, MIGRATION_ROLE);
             mark_dependents_stale(self, about, MIGRATION_TOKEN);
         }
-        (void)record_wanted_object(self, self->move->copied, about);
+        (void)remember_source_object(self, self->move->copied, about);
         remove_recorded_object(self, self->move->reported, about);
     }
     return ERR_OK;
@@ -111,12 +112,12 @@ static enum err on_write_response(struct migration_batch *batch, struct bytes ab
 
 /* ---- keys and the catalog -------------------------------------------------------------------- */
 
-static void import_key(struct area_importer *self, struct bytes name, const json_t *body)
+static void import_key(struct category_import_state *self, struct bytes name, const json_t *body)
 {
     char query[48];
     (void)snprintf(query, sizeof(query), "?flags=%llu",
                    strtoull(migration_string_field(body, "Flags"), NULL, 10));
-    const struct migration_request request = {
+    const struct migration_http_request request = {
         .method = self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
         .path = "/v1/kv/",
         .rest = name,
@@ -129,7 +130,8 @@ static void import_key(struct area_importer *self, struct bytes name, const json
 /* Registers or deregisters a node, service or check. Entries on this cluster's members are skipped
  * and no longer tracked: a member publishes its own address and health, and owns anything copied
  * for it earlier. */
-static void import_catalog_entry(struct area_importer *self, struct bytes name, const json_t *body)
+static void import_catalog_entry(struct category_import_state *self, struct bytes name,
+                                 const json_t *body)
 {
     const char *node = migration_string_field(body, "Node");
     const char *check = migration_string_field(json_object_get(body, "Check"), "CheckID");
@@ -146,18 +148,18 @@ static void import_catalog_entry(struct area_importer *self, struct bytes name, 
     json_t *gone =
         json_pack("{ssssss}", "Node", node, "ServiceID",
                   migration_string_field(json_object_get(body, "Service"), "ID"), "CheckID", check);
-    const struct migration_request request = {.method = HTTP1_METHOD_PUT,
-                                              .path = self->removes ? "/v1/catalog/deregister"
-                                                                    : "/v1/catalog/register",
-                                              .json = self->removes ? gone : body,
-                                              .about = name};
+    const struct migration_http_request request = {.method = HTTP1_METHOD_PUT,
+                                                   .path = self->removes ? "/v1/catalog/deregister"
+                                                                         : "/v1/catalog/register",
+                                                   .json = self->removes ? gone : body,
+                                                   .about = name};
     migration_batch_add(&self->batch, &request);
     json_decref(gone);
 }
 
 /* ---- policies, roles and tokens -------------------------------------------------------------- */
 
-static const char *target_datacenter(const struct area_importer *self)
+static const char *target_datacenter(const struct category_import_state *self)
 {
     return migration_string_field(json_object_get(self->self, "Config"), "Datacenter");
 }
@@ -165,8 +167,8 @@ static const char *target_datacenter(const struct area_importer *self)
 /* Converts links by ID into links by name, because objects get new IDs in this cluster. Drops links
  * to objects that were not copied, so that they cannot match an unrelated local object with the
  * same name. */
-static json_t *convert_links_to_names(const struct area_importer *self, const json_t *links,
-                                      enum migration_kind kind)
+static json_t *convert_links_to_names(const struct category_import_state *self, const json_t *links,
+                                      enum migration_object_kind kind)
 {
     json_t *objects = self->move->wanted->of[kind];
     json_t *named = json_array();
@@ -190,8 +192,8 @@ static json_t *convert_links_to_names(const struct area_importer *self, const js
 
 /* True if a linked policy or role was not copied in its current form, and the object with these
  * links might have more permissions without it. */
-static bool has_missing_restriction(const struct area_importer *self, const json_t *links,
-                                    enum migration_kind kind)
+static bool lacks_restricting_policy_or_role(const struct category_import_state *self,
+                                             const json_t *links, enum migration_object_kind kind)
 {
     json_t *objects = self->move->wanted->of[kind];
     bool is_missing = false;
@@ -217,7 +219,8 @@ static bool has_missing_restriction(const struct area_importer *self, const json
     return is_missing;
 }
 
-static void import_acl_object(struct area_importer *self, struct bytes name, const json_t *body)
+static void import_acl_object(struct category_import_state *self, struct bytes name,
+                              const json_t *body)
 {
     char path[32];
     const char *why = NULL;
@@ -236,8 +239,9 @@ static void import_acl_object(struct area_importer *self, struct bytes name, con
         why = "its secret is hidden: use a token that has acl = \"write\"";
     }
     if (why == NULL && !self->removes &&
-        (has_missing_restriction(self, json_object_get(body, "Policies"), MIGRATION_POLICY) ||
-         has_missing_restriction(self, json_object_get(body, "Roles"), MIGRATION_ROLE))) {
+        (lacks_restricting_policy_or_role(self, json_object_get(body, "Policies"),
+                                          MIGRATION_POLICY) ||
+         lacks_restricting_policy_or_role(self, json_object_get(body, "Roles"), MIGRATION_ROLE))) {
         why = RESTORE_MISSING_POLICY;
     }
     /* The auth method must have been copied. A local method with the same name is no substitute,
@@ -255,13 +259,13 @@ static void import_acl_object(struct area_importer *self, struct bytes name, con
         made, "Roles",
         convert_links_to_names(self, json_object_get(body, "Roles"), MIGRATION_ROLE));
     (void)snprintf(path, sizeof(path), "%s%s", ACCESS_PATHS[self->kind], id.len > 0 ? "/" : "");
-    const struct migration_request request = {.method = self->removes ? HTTP1_METHOD_DELETE
-                                                                      : HTTP1_METHOD_PUT,
-                                              .path = path,
-                                              .rest = id,
-                                              .query = "?imported",
-                                              .json = self->removes ? NULL : made,
-                                              .about = name};
+    const struct migration_http_request request = {.method = self->removes ? HTTP1_METHOD_DELETE
+                                                                           : HTTP1_METHOD_PUT,
+                                                   .path = path,
+                                                   .rest = id,
+                                                   .query = "?imported",
+                                                   .json = self->removes ? NULL : made,
+                                                   .about = name};
     if (self->removes && stays) {
         remove_recorded_object(self, self->move->copied, name);
     } else if (!self->removes && why != NULL) {
@@ -274,17 +278,18 @@ static void import_acl_object(struct area_importer *self, struct bytes name, con
 
 /* ---- prepared queries ------------------------------------------------------------------------ */
 
-static void import_prepared_query(struct area_importer *self, struct bytes name, const json_t *body)
+static void import_prepared_query(struct category_import_state *self, struct bytes name,
+                                  const json_t *body)
 {
     struct bytes id = json_in_text(
         json_object_get(self->ids[MIGRATION_QUERY], migration_string_field(body, "Name")));
-    const struct migration_request request = {.method = self->removes ? HTTP1_METHOD_DELETE
-                                                        : id.len > 0  ? HTTP1_METHOD_PUT
-                                                                      : HTTP1_METHOD_POST,
-                                              .path = id.len > 0 ? "/v1/query/" : "/v1/query",
-                                              .rest = id,
-                                              .json = self->removes ? NULL : body,
-                                              .about = name};
+    const struct migration_http_request request = {.method = self->removes ? HTTP1_METHOD_DELETE
+                                                             : id.len > 0  ? HTTP1_METHOD_PUT
+                                                                           : HTTP1_METHOD_POST,
+                                                   .path = id.len > 0 ? "/v1/query/" : "/v1/query",
+                                                   .rest = id,
+                                                   .json = self->removes ? NULL : body,
+                                                   .about = name};
     if (self->removes && id.len == 0) {
         remove_recorded_object(self, self->move->copied, name);
     } else if (json_object_get(body, "Session") != NULL) {
@@ -301,11 +306,11 @@ static void import_prepared_query(struct area_importer *self, struct bytes name,
 
 /* Fetches `list` and sets `*ret_by` to a map from each item's field `by` to its field `field`.
  * `*ret_by` is NULL if ACLs are disabled. */
-static enum err fetch_field_map(struct area_importer *self, const char *list, const char *by,
-                                const char *field, json_t **ret_by)
+static enum err fetch_field_map(struct category_import_state *self, const char *list,
+                                const char *by, const char *field, json_t **ret_by)
 {
     json_t *items = NULL;
-    enum err err = migration_get(self->batch.api, list, &items, self->batch.note);
+    enum err err = migration_http_get_json(self->batch.api, list, &items, self->batch.note);
     *ret_by = items != NULL ? json_object() : NULL;
     JSON_IN_FOREACH (item, items) {
         /* skip queries that belong to a session */
@@ -320,7 +325,7 @@ static enum err fetch_field_map(struct area_importer *self, const char *list, co
 
 /* Reads this cluster's ACL objects, the node's configuration and the caller's token. Returns
  * ERR_NOT_FOUND if ACLs are disabled, so that no ACL object can be imported. */
-static enum err fetch_target_acl_state(struct area_importer *self)
+static enum err fetch_target_acl_state(struct category_import_state *self)
 {
     const struct migration_object_set *wanted = self->move->wanted;
     struct migration_report *report = self->move->report;
@@ -340,13 +345,14 @@ static enum err fetch_target_acl_state(struct area_importer *self)
     TRY(fetch_field_map(self, "/v1/acl/auth-methods", "Name", "Name",
                         &self->ids[MIGRATION_METHOD]));
     TRY(fetch_field_map(self, "/v1/acl/binding-rules", "ID", "ID", &self->ids[MIGRATION_BINDING]));
-    TRY(migration_get(self->batch.api, "/v1/agent/self", &self->self, self->batch.note));
-    return migration_get(self->batch.api, "/v1/acl/token/self", &self->caller, self->batch.note);
+    TRY(migration_http_get_json(self->batch.api, "/v1/agent/self", &self->self, self->batch.note));
+    return migration_http_get_json(self->batch.api, "/v1/acl/token/self", &self->caller,
+                                   self->batch.note);
 }
 
 /* True if policies are being imported and a wanted policy gets this name in Flotilla. Roles keep
  * their names, because Consul allows no slash in a role's name. */
-static bool is_converted_policy_name(const struct area_importer *self, const char *name)
+static bool is_converted_policy_name(const struct category_import_state *self, const char *name)
 {
     json_t *objects = self->move->wanted->of[self->kind];
     bool found = false;
@@ -360,8 +366,8 @@ static bool is_converted_policy_name(const struct area_importer *self, const cha
     return found;
 }
 
-static enum err import_objects_of_kind(struct area_importer *self, enum migration_kind kind,
-                                       bool removes)
+static enum err import_objects_of_kind(struct category_import_state *self,
+                                       enum migration_object_kind kind, bool removes)
 {
     /* Iterate over a copy when removing, because responses modify `copied` while the batch still
      * borrows its names. */
@@ -385,13 +391,14 @@ static enum err import_objects_of_kind(struct area_importer *self, enum migratio
          : kind < MIGRATION_QUERY  ? import_acl_object
                                    : import_prepared_query)(self, name, body);
     }
-    enum err err = migration_batch_end(&self->batch);
+    enum err err = migration_batch_send_all(&self->batch);
     json_decref(these);
     return err;
 }
 
 /* Removes from `import->reported` the objects that no longer exist at the source. */
-static void prune_reported_objects(const struct migration_import *import, enum migration_kind kind)
+static void prune_reported_objects(const struct migration_import_params *import,
+                                   enum migration_object_kind kind)
 {
     json_t *reported = import->reported->of[kind];
     for (void *at = json_object_iter(reported), *next = NULL; at != NULL; at = next) {
@@ -404,10 +411,11 @@ static void prune_reported_objects(const struct migration_import *import, enum m
     }
 }
 
-enum err migration_import_area(const struct http_call *api, enum migration_data_category area,
-                               const struct migration_import *import, struct err_note *note)
+enum err migration_import_category(const struct http_call *api, enum migration_data_category area,
+                                   const struct migration_import_params *import,
+                                   struct err_note *note)
 {
-    struct area_importer *self = mem_alloc(sizeof(*self));
+    struct category_import_state *self = mem_alloc(sizeof(*self));
     self->batch.api = api;
     self->batch.on_answer = on_write_response;
     self->batch.note = note;
@@ -420,12 +428,12 @@ enum err migration_import_area(const struct http_call *api, enum migration_data_
                                                : ERR_OK;
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1] && err == ERR_OK;
          kind++) {
-        prune_reported_objects(import, (enum migration_kind)kind);
-        err = import_objects_of_kind(self, (enum migration_kind)kind, false);
+        prune_reported_objects(import, (enum migration_object_kind)kind);
+        err = import_objects_of_kind(self, (enum migration_object_kind)kind, false);
     }
     for (size_t kind = MIGRATION_FIRST[area + 1];
          kind > MIGRATION_FIRST[area] && err == ERR_OK && !import->is_partial; kind--) {
-        err = import_objects_of_kind(self, (enum migration_kind)(kind - 1), true);
+        err = import_objects_of_kind(self, (enum migration_object_kind)(kind - 1), true);
     }
     for (size_t i = 0; i < MIGRATION_KINDS; i++) {
         json_decref(self->ids[i]);
