@@ -155,7 +155,7 @@ void agent_server_handle_keyring(const struct web_ask *request, struct keyring *
 {
     bool is_local = false;
     struct json_out out;
-    if (consul_refuse_keyring_call(request, &is_local)) {
+    if (consul_reject_bad_keyring_request(request, &is_local)) {
         return;
     }
     if (request->http->method != HTTP1_METHOD_GET && request->http->method != HTTP1_METHOD_HEAD) {

@@ -220,7 +220,7 @@ static bool compile_filter_param(const struct web_ask *request, const char *name
     return err == ERR_OK;
 }
 
-static bool refuse_event(const struct web_ask *request)
+static bool reject_invalid_fire_request(const struct web_ask *request)
 {
     if (consul_refuse_scope(request) || consul_refuse_name(request, "name") ||
         web_refuse_access(request, ACCESS_EVENT, ACCESS_WRITE, request->rest)) {
@@ -247,8 +247,9 @@ static bool refuse_event(const struct web_ask *request)
 void consul_event_fire(const struct web_ask *request)
 {
     struct event_fire_request *firing =
-        refuse_event(request) ? NULL
-                              : web_op_new(request->frontend, request->http, sizeof(*firing));
+        reject_invalid_fire_request(request)
+            ? NULL
+            : web_op_new(request->frontend, request->http, sizeof(*firing));
     if (firing == NULL) {
         return;
     }
@@ -277,7 +278,7 @@ void consul_event_fire(const struct web_ask *request)
 
 /* ---- list ------------------------------------------------------------------------------------ */
 
-struct event_list {
+struct event_list_writer {
     const struct consul_read *read;
     struct json_out *out; /* NULL if only the index is being computed */
     uint64_t index;       /* index of the newest listed event; 0 if none is listed */
@@ -286,7 +287,7 @@ struct event_list {
 
 static enum err list_event(void *context, const struct user_event *event)
 {
-    struct event_list *list = context;
+    struct event_list_writer *list = context;
     const struct consul_read *read = list->read;
     if (list->forgotten == 0) {
         list->forgotten = event->number > 1 ? event->index - 1 : 1;
@@ -304,9 +305,10 @@ static enum err list_event(void *context, const struct user_event *event)
 
 /* Computes the blocking-query index of an event list. When the list's last event is discarded, the
  * index does not decrease, and waiting clients are not woken. */
-static enum err index_of_events(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+static enum err events_blocking_index(struct web_read *read, struct table_txn *txn,
+                                      uint64_t *ret_index)
 {
-    struct event_list list = {.read = CONTAINER_OF(read, struct consul_read, read)};
+    struct event_list_writer list = {.read = CONTAINER_OF(read, struct consul_read, read)};
     enum err err = event_each(txn, list_event, &list);
     uint64_t of_none = list.forgotten > 0 ? list.forgotten : 1;
     of_none = read->min_index > 0 && read->min_index < of_none ? read->min_index : of_none;
@@ -316,7 +318,7 @@ static enum err index_of_events(struct web_read *read, struct table_txn *txn, ui
 
 static enum err render_events(struct consul_read *read, struct consul_view *view)
 {
-    struct event_list list = {.read = read, .out = view->out};
+    struct event_list_writer list = {.read = read, .out = view->out};
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
@@ -334,7 +336,7 @@ void consul_event_list(const struct web_ask *request)
     (void)web_param(request, "name", &read->ask.rest);
     read->node = consul_self(request);
     read->read.falls_back = !http_query_has(request->http->query, "consistent");
-    read->read.index = index_of_events;
+    read->read.index = events_blocking_index;
     read->render = render_events;
     consul_read_scans(read, TABLE_EVENTS);
     consul_read_watch(read, TABLE_EVENTS, bytes_of(NULL, 0), true);

@@ -220,7 +220,7 @@ void consul_agent_metrics(const struct web_ask *request)
 
 /* A log stream for /v1/agent/monitor. Allocated by web_op_new. Logging does not notify the stream,
  * so it polls for new lines every MONITOR_PAUSE. */
-struct log_monitor {
+struct monitor_log_stream {
     struct web_op op; /* must be the first member */
     struct web_ask request;
     struct log_subscription tap;
@@ -231,7 +231,7 @@ struct log_monitor {
 
 static void end_monitor(struct web_op *op)
 {
-    struct log_monitor *monitor = CONTAINER_OF(op, struct log_monitor, op);
+    struct monitor_log_stream *monitor = CONTAINER_OF(op, struct monitor_log_stream, op);
     loop_timer_cancel(op->frontend->web->loop, &monitor->timer);
     log_tap_close(&monitor->tap);
     buf_done(&monitor->line);
@@ -259,7 +259,7 @@ static enum err put_line_as_json(struct bytes line, struct buf *to)
 }
 
 /* Puts the next log line into `monitor->line`. Returns false if no line is available. */
-static bool fetch_log_line(struct log_monitor *monitor)
+static bool fetch_log_line(struct monitor_log_stream *monitor)
 {
     char text[LOG_LINE_MAX];
     struct bytes line = {NULL, 0};
@@ -280,7 +280,7 @@ static bool fetch_log_line(struct log_monitor *monitor)
 
 static void on_monitor_timer(struct loop_timer *timer)
 {
-    struct log_monitor *monitor = CONTAINER_OF(timer, struct log_monitor, timer);
+    struct monitor_log_stream *monitor = CONTAINER_OF(timer, struct monitor_log_stream, timer);
     struct http_request *request = monitor->op.request;
     struct loop *loop = monitor->op.frontend->web->loop;
     enum err err = web_may(&monitor->request, ACCESS_AGENT, ACCESS_READ,
@@ -315,7 +315,8 @@ void consul_agent_monitor(const struct web_ask *request)
                    BYTES_PRINT(word));
         return;
     }
-    struct log_monitor *monitor = web_op_new(request->frontend, request->http, sizeof(*monitor));
+    struct monitor_log_stream *monitor =
+        web_op_new(request->frontend, request->http, sizeof(*monitor));
     if (monitor == NULL) {
         return;
     }
@@ -338,8 +339,8 @@ void consul_agent_monitor(const struct web_ask *request)
 
 /* ---- host ------------------------------------------------------------------------------------ */
 
-static void write_usage_fields(struct json_out *out, uint64_t total, uint64_t free_bytes,
-                               uint64_t used)
+static void write_total_free_used_fields(struct json_out *out, uint64_t total, uint64_t free_bytes,
+                                         uint64_t used)
 {
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "free", free_bytes);
@@ -355,8 +356,8 @@ void consul_agent_host(const struct web_ask *request)
     process_machine_resources(consul_cfg(request)->data_dir, &machine);
     web_json_object_begin(request, &out);
     json_out_field_object(&out, "Memory");
-    write_usage_fields(&out, machine.memory_bytes, machine.memory_free_bytes,
-                       machine.memory_bytes - machine.memory_available_bytes);
+    write_total_free_used_fields(&out, machine.memory_bytes, machine.memory_free_bytes,
+                                 machine.memory_bytes - machine.memory_available_bytes);
     json_out_field_u64(&out, "available", machine.memory_available_bytes);
     json_out_object_end(&out);
     json_out_field_array(&out, "CPU");
@@ -377,8 +378,8 @@ void consul_agent_host(const struct web_ask *request)
     json_out_object_end(&out);
     json_out_field_object(&out, "Disk");
     json_out_field_str(&out, "path", consul_cfg(request)->data_dir);
-    write_usage_fields(&out, machine.disk_bytes, machine.disk_free_bytes,
-                       machine.disk_bytes - machine.disk_free_bytes);
+    write_total_free_used_fields(&out, machine.disk_bytes, machine.disk_free_bytes,
+                                 machine.disk_bytes - machine.disk_free_bytes);
     json_out_field_u64(&out, "inodesTotal", machine.inodes);
     json_out_field_u64(&out, "inodesFree", machine.inodes_free);
     json_out_object_end(&out);

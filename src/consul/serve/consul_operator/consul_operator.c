@@ -25,7 +25,7 @@ enum {
 
 /* ---- the servers ----------------------------------------------------------------------------- */
 
-struct raft_servers {
+struct raft_server_health_list {
     struct node_status status;
     struct consul_autopilot_summary autopilot;
     uint32_t count;
@@ -40,8 +40,8 @@ struct raft_servers {
     } rows[RAFT_MEMBERS_MAX];
 };
 
-static enum err collect_server_health(struct raft_servers *servers, struct node_edge *edge,
-                                      struct table_txn *txn)
+static enum err collect_server_health(struct raft_server_health_list *servers,
+                                      struct node_edge *edge, struct table_txn *txn)
 {
     node_status_get(edge, &servers->status);
     const struct raft_view *meta = &servers->status.meta;
@@ -79,18 +79,18 @@ static enum err collect_server_health(struct raft_servers *servers, struct node_
     return ERR_OK;
 }
 
-struct servers_read {
+struct server_health_read {
     struct node_edge *edge;
     const struct web_ask *request;
     /* may be NULL */
-    void (*answer)(const struct web_ask *request, const struct raft_servers *servers);
+    void (*answer)(const struct web_ask *request, const struct raft_server_health_list *servers);
     struct consul_autopilot_summary autopilot;
 };
 
-static enum err read_servers(void *context, struct table_txn *txn)
+static enum err read_server_health(void *context, struct table_txn *txn)
 {
-    struct servers_read *read = context;
-    struct raft_servers *servers = mem_alloc(sizeof(*servers));
+    struct server_health_read *read = context;
+    struct raft_server_health_list *servers = mem_alloc(sizeof(*servers));
     enum err err = collect_server_health(servers, read->edge, txn);
     read->autopilot = servers->autopilot;
     if (err == ERR_OK && read->answer != NULL) {
@@ -103,20 +103,20 @@ static enum err read_servers(void *context, struct table_txn *txn)
 enum err consul_autopilot_get(struct node_edge *edge,
                               struct consul_autopilot_summary *ret_autopilot)
 {
-    struct servers_read read = {.edge = edge};
-    enum err err = node_peek(edge, 0, read_servers, &read);
+    struct server_health_read read = {.edge = edge};
+    enum err err = node_peek(edge, 0, read_server_health, &read);
     *ret_autopilot = read.autopilot;
     return err;
 }
 
-static void respond_using_servers(const struct web_ask *request,
-                                  void (*answer)(const struct web_ask *request,
-                                                 const struct raft_servers *servers))
+static void respond_with_server_health(
+    const struct web_ask *request,
+    void (*answer)(const struct web_ask *request, const struct raft_server_health_list *servers))
 {
-    struct servers_read read = {
+    struct server_health_read read = {
         .edge = request->frontend->web->edge, .request = request, .answer = answer};
     enum err err =
-        consul_refuse_scope(request) ? ERR_OK : node_peek(read.edge, 0, read_servers, &read);
+        consul_refuse_scope(request) ? ERR_OK : node_peek(read.edge, 0, read_server_health, &read);
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, NULL);
     }
@@ -125,7 +125,7 @@ static void respond_using_servers(const struct web_ask *request,
 /* ---- Raft ------------------------------------------------------------------------------------ */
 
 static void respond_raft_configuration(const struct web_ask *request,
-                                       const struct raft_servers *servers)
+                                       const struct raft_server_health_list *servers)
 {
     struct json_out out;
     web_json_object_begin(request, &out);
@@ -150,14 +150,14 @@ static void respond_raft_configuration(const struct web_ask *request,
 
 void consul_raft_configuration(const struct web_ask *request)
 {
-    respond_using_servers(request, respond_raft_configuration);
+    respond_with_server_health(request, respond_raft_configuration);
 }
 
 /* Finds a server by ID or address. If there is no such server, rejects the request as Consul does
  * and returns NULL. */
-static const struct raft_server_health *find_server_or_reject(const struct web_ask *request,
-                                                              const struct raft_servers *servers,
-                                                              bool by_id, struct bytes text)
+static const struct raft_server_health *
+find_server_or_reject(const struct web_ask *request, const struct raft_server_health_list *servers,
+                      bool by_id, struct bytes text)
 {
     for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
@@ -190,7 +190,8 @@ static void remove_server(const struct web_ask *request, uint32_t node)
     }
 }
 
-static void remove_peer(const struct web_ask *request, const struct raft_servers *servers)
+static void remove_peer(const struct web_ask *request,
+                        const struct raft_server_health_list *servers)
 {
     struct bytes id = {NULL, 0};
     struct bytes address = {NULL, 0};
@@ -211,7 +212,7 @@ static void remove_peer(const struct web_ask *request, const struct raft_servers
 
 void consul_raft_peer(const struct web_ask *request)
 {
-    respond_using_servers(request, remove_peer);
+    respond_with_server_health(request, remove_peer);
 }
 
 /* Redirects the client to the leader, which may not accept a forwarded transfer below feature level
@@ -236,7 +237,8 @@ static void redirect_to_leader(const struct web_ask *request, const struct membe
                  &(struct http_answer){.status = 307, .fields = &field, .field_count = 1});
 }
 
-static void transfer_leadership(const struct web_ask *request, const struct raft_servers *servers)
+static void transfer_leadership(const struct web_ask *request,
+                                const struct raft_server_health_list *servers)
 {
     struct bytes id = {NULL, 0};
     (void)web_param(request, "id", &id);
@@ -262,7 +264,7 @@ static void transfer_leadership(const struct web_ask *request, const struct raft
 
 void consul_raft_transfer(const struct web_ask *request)
 {
-    respond_using_servers(request, transfer_leadership);
+    respond_with_server_health(request, transfer_leadership);
 }
 
 /* ---- autopilot ------------------------------------------------------------------------------- */
@@ -390,7 +392,8 @@ static void write_server_health(struct json_out *out, const struct node_status *
 }
 
 static void begin_autopilot_response(const struct web_ask *request,
-                                     const struct raft_servers *servers, struct json_out *out)
+                                     const struct raft_server_health_list *servers,
+                                     struct json_out *out)
 {
     web_json_object_begin(request, out);
     json_out_field_bool(out, "Healthy", servers->autopilot.is_healthy);
@@ -399,7 +402,7 @@ static void begin_autopilot_response(const struct web_ask *request,
 }
 
 static void respond_autopilot_health(const struct web_ask *request,
-                                     const struct raft_servers *servers)
+                                     const struct raft_server_health_list *servers)
 {
     struct json_out out;
     begin_autopilot_response(request, servers, &out);
@@ -421,11 +424,11 @@ static void respond_autopilot_health(const struct web_ask *request,
 
 void consul_autopilot_health(const struct web_ask *request)
 {
-    respond_using_servers(request, respond_autopilot_health);
+    respond_with_server_health(request, respond_autopilot_health);
 }
 
 static void respond_autopilot_state(const struct web_ask *request,
-                                    const struct raft_servers *servers)
+                                    const struct raft_server_health_list *servers)
 {
     const struct raft_server_health *end = servers->rows + servers->count;
     const char *leader = "";
@@ -460,7 +463,7 @@ static void respond_autopilot_state(const struct web_ask *request,
 
 void consul_autopilot_state(const struct web_ask *request)
 {
-    respond_using_servers(request, respond_autopilot_state);
+    respond_with_server_health(request, respond_autopilot_state);
 }
 
 /* ---- the keyring ----------------------------------------------------------------------------- */
@@ -472,7 +475,8 @@ static bool is_keyring_list_request(const struct web_ask *request)
 
 /* Responds for a node without the `encrypt` setting, with the exact error text of a Consul that has
  * no keys. */
-static void respond_no_keyring(const struct web_ask *request, const struct raft_servers *servers)
+static void respond_no_keyring(const struct web_ask *request,
+                               const struct raft_server_health_list *servers)
 {
     struct buf text;
     buf_init(&text, KEYRING_TEXT_MAX);
@@ -490,8 +494,8 @@ static void respond_no_keyring(const struct web_ask *request, const struct raft_
     buf_done(&text);
 }
 
-static enum err check_keyring_call(const struct web_ask *request, bool *is_local,
-                                   struct err_note *note)
+static enum err validate_keyring_request(const struct web_ask *request, bool *is_local,
+                                         struct err_note *note)
 {
     struct bytes text = {NULL, 0};
     uint64_t factor = 0;
@@ -517,10 +521,10 @@ static enum err check_keyring_call(const struct web_ask *request, bool *is_local
                : ERR_OK;
 }
 
-bool consul_refuse_keyring_call(const struct web_ask *request, bool *ret_is_local)
+bool consul_reject_bad_keyring_request(const struct web_ask *request, bool *ret_is_local)
 {
     struct err_note note = {{0}};
-    if (check_keyring_call(request, ret_is_local, &note) != ERR_OK) {
+    if (validate_keyring_request(request, ret_is_local, &note) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", note.text);
         return true;
     }
@@ -530,8 +534,8 @@ bool consul_refuse_keyring_call(const struct web_ask *request, bool *ret_is_loca
 void consul_keyring(const struct web_ask *request)
 {
     bool is_local = false;
-    if (!consul_refuse_keyring_call(request, &is_local)) {
-        respond_using_servers(request, respond_no_keyring);
+    if (!consul_reject_bad_keyring_request(request, &is_local)) {
+        respond_with_server_health(request, respond_no_keyring);
     }
 }
 
@@ -539,7 +543,8 @@ void consul_keyring(const struct web_ask *request)
 
 /* Handles /v1/agent/join. A node chooses its cluster before it has a Raft log, so this request only
  * reports whether the address belongs to a member of this cluster. */
-static void respond_to_join(const struct web_ask *request, const struct raft_servers *servers)
+static void respond_to_join(const struct web_ask *request,
+                            const struct raft_server_health_list *servers)
 {
     struct bytes host = text_host_of(request->rest);
     uint16_t port = consul_port_of(request->rest);
@@ -565,7 +570,7 @@ static void respond_to_join(const struct web_ask *request, const struct raft_ser
 void consul_agent_join(const struct web_ask *request)
 {
     if (!consul_refuse_name(request, "address")) {
-        respond_using_servers(request, respond_to_join);
+        respond_with_server_health(request, respond_to_join);
     }
 }
 
@@ -589,7 +594,7 @@ static void remove_agent(struct agent_removal *removal, enum txn_verb verb)
     buf_done(&body);
 }
 
-static void on_agent_drained(struct web_write *write, const struct node_result *result)
+static void continue_agent_removal(struct web_write *write, const struct node_result *result)
 {
     struct agent_removal *removal = CONTAINER_OF(write, struct agent_removal, write);
     if (result->verdict.value == TXN_UNFINISHED) {
@@ -628,7 +633,7 @@ static enum err force_agent_to_leave(void *context, struct table_txn *txn)
     struct agent_removal *removal = web_op_new(request->frontend, request->http, sizeof(*removal));
     if (removal != NULL) {
         removal->name = request->rest;
-        removal->write.done = on_agent_drained;
+        removal->write.done = continue_agent_removal;
         removal->prunes = prunes && is_there;
         remove_agent(removal, is_there ? TXN_DRAIN : TXN_DELETE);
     }
@@ -637,7 +642,8 @@ static enum err force_agent_to_leave(void *context, struct table_txn *txn)
 
 /* Removes an unreachable member or agent. A live node stays in the cluster, as in Consul, where it
  * refutes the gossip that it has left. */
-static void force_leave(const struct web_ask *request, const struct raft_servers *servers)
+static void force_leave(const struct web_ask *request,
+                        const struct raft_server_health_list *servers)
 {
     for (const struct raft_server_health *row = servers->rows; row < servers->rows + servers->count;
          row++) {
@@ -665,7 +671,7 @@ static void force_leave(const struct web_ask *request, const struct raft_servers
 void consul_agent_force_leave(const struct web_ask *request)
 {
     if (!consul_refuse_name(request, "node name")) {
-        respond_using_servers(request, force_leave);
+        respond_with_server_health(request, force_leave);
     }
 }
 

@@ -39,6 +39,6 @@ void consul_agent_host(const struct web_ask *request);
 
 /* Validates a /v1/operator/keyring request, except for the key in it. Can be used on any listener.
  * Returns true if the request was rejected. */
-bool consul_refuse_keyring_call(const struct web_ask *request, bool *ret_is_local);
+bool consul_reject_bad_keyring_request(const struct web_ask *request, bool *ret_is_local);
 
 #endif
