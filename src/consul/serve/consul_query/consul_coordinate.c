@@ -42,14 +42,14 @@ void consul_write_own_coordinate(const struct web_ask *request, struct json_out 
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-struct coordinate_listing {
+struct coordinate_list_writer {
     struct consul_read *read;
     struct json_out *out;
 };
 
 /* Writes a node's coordinate. Returns ERR_NOT_FOUND if the node has no coordinate that the caller
  * may see. */
-static enum err write_node_coordinate(const struct coordinate_listing *listing,
+static enum err write_node_coordinate(const struct coordinate_list_writer *listing,
                                       const struct member *member)
 {
     const struct web_ask *request = &listing->read->ask;
@@ -76,7 +76,7 @@ static enum err write_listed_coordinate(void *context, const struct member *memb
 
 static enum err render_coordinates(struct consul_read *read, struct consul_view *view)
 {
-    struct coordinate_listing listing = {read, view->out};
+    struct coordinate_list_writer listing = {read, view->out};
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
@@ -87,7 +87,7 @@ static enum err render_coordinates(struct consul_read *read, struct consul_view 
 
 static enum err render_one_coordinate(struct consul_read *read, struct consul_view *view)
 {
-    const struct coordinate_listing listing = {read, view->out};
+    const struct coordinate_list_writer listing = {read, view->out};
     struct member member;
     enum err err = external_node_any_find(view->txn, read->ask.rest, &member);
     json_out_array(view->out);
@@ -101,8 +101,8 @@ static enum err render_one_coordinate(struct consul_read *read, struct consul_vi
 /* Computes the blocking-query index from Raft log positions, so that it never decreases because of
  * a clock or a different node. Coordinates that members measure are not in the log and do not raise
  * the index. */
-static enum err index_of_coordinates(struct web_read *read, struct table_txn *txn,
-                                     uint64_t *ret_index)
+static enum err coordinates_blocking_index(struct web_read *read, struct table_txn *txn,
+                                           uint64_t *ret_index)
 {
     (void)read;
     uint64_t of_members = 0;
@@ -114,12 +114,12 @@ static enum err index_of_coordinates(struct web_read *read, struct table_txn *tx
     return err;
 }
 
-static enum err index_of_one_coordinate(struct web_read *web_read, struct table_txn *txn,
-                                        uint64_t *ret_index)
+static enum err node_coordinate_blocking_index(struct web_read *web_read, struct table_txn *txn,
+                                               uint64_t *ret_index)
 {
     bool stays = false;
     TRY(consul_read_find_node(CONTAINER_OF(web_read, struct consul_read, read), txn, &stays));
-    return !stays ? index_of_coordinates(web_read, txn, ret_index) : ERR_OK;
+    return !stays ? coordinates_blocking_index(web_read, txn, ret_index) : ERR_OK;
 }
 
 static void start_coordinate_read(struct consul_read *read)
@@ -138,7 +138,7 @@ void consul_coordinate_nodes(const struct web_ask *request)
     struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
         read->render = render_coordinates;
-        read->read.index = index_of_coordinates;
+        read->read.index = coordinates_blocking_index;
         consul_read_scans(read, TABLE_NODES);
         start_coordinate_read(read);
     }
@@ -153,15 +153,15 @@ void consul_coordinate_node(const struct web_ask *request)
     struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
         read->render = render_one_coordinate;
-        read->read.index = index_of_one_coordinate;
+        read->read.index = node_coordinate_blocking_index;
         read->missing = "no coordinate for node ";
         start_coordinate_read(read);
     }
 }
 
-static enum err render_datacenter(struct consul_read *read, struct consul_view *view)
+static enum err render_datacenter_coordinates(struct consul_read *read, struct consul_view *view)
 {
-    struct coordinate_listing listing = {read, view->out};
+    struct coordinate_list_writer listing = {read, view->out};
     json_out_array(view->out);
     json_out_object(view->out);
     json_out_field_str(view->out, "Datacenter", view->cfg->datacenter);
@@ -178,7 +178,7 @@ void consul_coordinate_datacenters(const struct web_ask *request)
 {
     struct consul_read *read = consul_agent_read_new(request);
     if (read != NULL) {
-        read->render = render_datacenter;
+        read->render = render_datacenter_coordinates;
         consul_read_start(read);
     }
 }

@@ -18,8 +18,9 @@ enum {
 
 /* ---- definitions ----------------------------------------------------------------------------- */
 
-static void write_query_list(struct json_out *out, const char *key,
-                             const struct prepared_query *query, enum prepared_query_list which)
+static void write_query_list_field(struct json_out *out, const char *key,
+                                   const struct prepared_query *query,
+                                   enum prepared_query_list which)
 {
     struct registry_list list = query->lists[which];
     struct registry_pair pair;
@@ -66,14 +67,14 @@ static void write_query(struct json_out *out, const struct prepared_query *query
     json_out_field_bytes(out, "Service", query->service);
     json_out_field_object(out, "Failover");
     json_out_field_u64(out, "NearestN", query->nearest_datacenters);
-    write_query_list(out, "Datacenters", query, PREPARED_QUERY_DATACENTERS);
+    write_query_list_field(out, "Datacenters", query, PREPARED_QUERY_DATACENTERS);
     json_out_object_end(out);
     json_out_field_bool(out, "OnlyPassing", query->only_passing);
-    write_query_list(out, "IgnoreCheckIDs", query, PREPARED_QUERY_IGNORED);
+    write_query_list_field(out, "IgnoreCheckIDs", query, PREPARED_QUERY_IGNORED);
     json_out_field_bytes(out, "Near", query->near);
-    write_query_list(out, "Tags", query, PREPARED_QUERY_TAGS);
-    write_query_list(out, "NodeMeta", query, PREPARED_QUERY_NODE_META);
-    write_query_list(out, "ServiceMeta", query, PREPARED_QUERY_SERVICE_META);
+    write_query_list_field(out, "Tags", query, PREPARED_QUERY_TAGS);
+    write_query_list_field(out, "NodeMeta", query, PREPARED_QUERY_NODE_META);
+    write_query_list_field(out, "ServiceMeta", query, PREPARED_QUERY_SERVICE_META);
     json_out_field_bool(out, "Connect", query->connect);
     json_out_object_end(out);
     write_query_dns(out, query);
@@ -91,20 +92,21 @@ static bool may_list_query(const struct web_ask *request, const struct prepared_
                : web_may(request, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
 }
 
-static enum err index_of_queries(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+static enum err queries_blocking_index(struct web_read *read, struct table_txn *txn,
+                                       uint64_t *ret_index)
 {
     (void)read;
     return prepared_query_modify_index(txn, ret_index);
 }
 
-struct query_listing {
+struct query_list_writer {
     struct consul_read *read;
     struct json_out *out;
 };
 
 static enum err write_listed_query(void *context, const struct prepared_query *query)
 {
-    const struct query_listing *listing = context;
+    const struct query_list_writer *listing = context;
     if (may_list_query(&listing->read->ask, query)) {
         write_query(listing->out, query);
     }
@@ -113,7 +115,7 @@ static enum err write_listed_query(void *context, const struct prepared_query *q
 
 static enum err render_queries(struct consul_read *read, struct consul_view *view)
 {
-    struct query_listing listing = {read, view->out};
+    struct query_list_writer listing = {read, view->out};
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
@@ -131,7 +133,7 @@ void consul_queries(const struct web_ask *request)
     struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
         read->render = render_queries;
-        read->read.index = index_of_queries;
+        read->read.index = queries_blocking_index;
         consul_read_scans(read, TABLE_QUERIES);
         consul_read_watch(read, TABLE_QUERIES, bytes_of(NULL, 0), true);
         consul_read_start(read);
@@ -139,8 +141,8 @@ void consul_queries(const struct web_ask *request)
 }
 
 /* Rejects the request if `err` is an error. Returns true if it was rejected. */
-static bool refuse_query_read(const struct web_ask *request, enum err err,
-                              const struct err_note *note)
+static bool reject_if_query_read_failed(const struct web_ask *request, enum err err,
+                                        const struct err_note *note)
 {
     if (err == ERR_NOT_FOUND) {
         web_refuse(request->frontend, request->http, err, "Query not found");
@@ -164,7 +166,7 @@ static void respond_with_query(struct web_read *web_read, const struct node_snap
                        ? prepared_query_get(snapshot->txn, &id, &query)
                        : ERR_NOT_FOUND;
     if (err != ERR_OK) {
-        (void)refuse_query_read(request, err, NULL);
+        (void)reject_if_query_read_failed(request, err, NULL);
         return;
     }
     if (prepared_query_is_named(&query) &&
@@ -196,7 +198,7 @@ static bool resolve_requested_query(const struct web_ask *request, struct prepar
     struct err_note note = {{0}};
     enum err err = query_controller_resolve(request->frontend->web->edge, request->rest,
                                             request->http->arena, ret_query, &note);
-    return !refuse_query_read(request, err, &note);
+    return !reject_if_query_read_failed(request, err, &note);
 }
 
 static void respond_to_explain(struct web_read *web_read, const struct node_snapshot *snapshot,
@@ -419,7 +421,7 @@ static void respond_to_execute(struct web_read *web_read, const struct node_snap
     }
     struct query_execution *run = arena_alloc(request->http->arena, sizeof(*run));
     if (run == NULL) {
-        (void)refuse_query_read(request, ERR_FULL, NULL);
+        (void)reject_if_query_read_failed(request, ERR_FULL, NULL);
         return;
     }
     *run = (struct query_execution){.request = request, .state = *snapshot, .limit = limit};
@@ -440,7 +442,7 @@ static void respond_to_execute(struct web_read *web_read, const struct node_snap
     if (err == ERR_OK) {
         err = consul_answer_rendered(read, snapshot, &read->headers);
     }
-    (void)refuse_query_read(request, err, NULL);
+    (void)reject_if_query_read_failed(request, err, NULL);
 }
 
 /* ---- paths ----------------------------------------------------------------------------------- */
@@ -483,7 +485,7 @@ void consul_query(const struct web_ask *request)
     if (executes || explains) {
         read->read.min_index = 0;
     } else {
-        read->read.index = index_of_queries;
+        read->read.index = queries_blocking_index;
         consul_read_watch_id(read, TABLE_QUERIES, PREPARED_QUERY_ROW_QUERY, named.rest);
     }
     web_read_start(&read->read);

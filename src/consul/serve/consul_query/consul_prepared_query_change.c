@@ -16,7 +16,7 @@ struct query_change {
 
 /* A decoded request body. The slices borrow from its JSON tree and from the buffers in
  * `buffers`. */
-struct query_input {
+struct query_request_body {
     struct prepared_query query;
     struct bytes id;
     struct bytes session;
@@ -31,7 +31,7 @@ struct query_input {
 #define FIELDS(object, fields, note)                                                               \
     ((object) == NULL ? ERR_OK : web_json_fields(object, fields, COUNT_OF(fields), note))
 
-static enum err decode_query_service(const json_t *object, struct query_input *input,
+static enum err decode_query_service(const json_t *object, struct query_request_body *input,
                                      struct err_note *note)
 {
     struct prepared_query *query = &input->query;
@@ -73,7 +73,8 @@ static enum err decode_query_service(const json_t *object, struct query_input *i
     return ERR_OK;
 }
 
-static enum err decode_query_list(struct query_input *input, size_t which, struct err_note *note)
+static enum err decode_query_list(struct query_request_body *input, size_t which,
+                                  struct err_note *note)
 {
     /* jansson cannot iterate over a const object */
     json_t *given = (json_t *)(uintptr_t)input->lists[which];
@@ -101,7 +102,8 @@ static enum err decode_query_list(struct query_input *input, size_t which, struc
                                     "contain only strings");
 }
 
-static enum err decode_query(const json_t *root, struct query_input *input, struct err_note *note)
+static enum err decode_query(const json_t *root, struct query_request_body *input,
+                             struct err_note *note)
 {
     struct prepared_query *query = &input->query;
     const json_t *service = NULL;
@@ -142,7 +144,7 @@ static enum err decode_query(const json_t *root, struct query_input *input, stru
 
 enum err consul_query_encode_restore(const json_t *root, struct buf *to, struct err_note *note)
 {
-    struct query_input input = {.query = {.has_token = false}};
+    struct query_request_body input = {.query = {.has_token = false}};
     struct prepared_query *query = &input.query;
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
         buf_init(&input.buffers[i], PREPARED_QUERY_BODY_MAX);
@@ -164,7 +166,7 @@ enum err consul_query_encode_restore(const json_t *root, struct buf *to, struct 
 }
 
 /* Validates a query template by expanding it for the query's own name. */
-static enum err check_query_template(const struct query_input *input, struct arena *arena,
+static enum err check_query_template(const struct query_request_body *input, struct arena *arena,
                                      struct err_note *note)
 {
     struct prepared_query filled = input->query;
@@ -176,8 +178,8 @@ static enum err check_query_template(const struct query_input *input, struct are
                                 : err;
 }
 
-static enum err validate_query_input(const struct query_change *change, struct query_input *input,
-                                     struct err_note *note)
+static enum err validate_query_input(const struct query_change *change,
+                                     struct query_request_body *input, struct err_note *note)
 {
     struct prepared_query *query = &input->query;
     uint64_t ttl_ms = 0;
@@ -209,7 +211,7 @@ static enum err validate_query_input(const struct query_change *change, struct q
 
 /* Sets the query's token hash. A caller with ACL write permission would see the real secret in
  * Consul, so it may send back the "<hidden>" placeholder to keep the existing token. */
-static enum err set_query_token(const struct web_ask *request, struct query_input *input,
+static enum err set_query_token(const struct web_ask *request, struct query_request_body *input,
                                 const struct prepared_query *old, struct err_note *note)
 {
     input->query.has_token = input->token.len > 0;
@@ -245,7 +247,8 @@ static void on_query_changed(struct web_write *write, const struct node_result *
     web_send_json_object(&change->request, &out);
 }
 
-static bool refuse_query_write(const struct web_ask *request, const struct prepared_query *query)
+static bool reject_if_query_write_denied(const struct web_ask *request,
+                                         const struct prepared_query *query)
 {
     return prepared_query_is_named(query) &&
            web_refuse_access(request, ACCESS_QUERY, ACCESS_WRITE, query->name);
@@ -257,7 +260,7 @@ static bool encode_query_command(struct query_change *change, const struct prepa
                                  struct buf *body)
 {
     const struct web_ask *request = &change->request;
-    struct query_input input = {.query = {.id = change->id}};
+    struct query_request_body input = {.query = {.id = change->id}};
     struct err_note note = {{0}};
     json_t *root = NULL;
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
@@ -267,7 +270,7 @@ static bool encode_query_command(struct query_change *change, const struct prepa
     if (err == ERR_OK) {
         err = decode_query(root, &input, &note);
     }
-    bool is_denied = err == ERR_OK && refuse_query_write(request, &input.query);
+    bool is_denied = err == ERR_OK && reject_if_query_write_denied(request, &input.query);
     if (!is_denied) {
         if (err == ERR_OK) {
             err = validate_query_input(change, &input, &note);
@@ -303,7 +306,7 @@ static void propose_query_change(struct web_read *read, const struct node_snapsh
     struct prepared_query old = {.has_token = false};
     struct buf body;
     enum err err = prepared_query_get(snapshot->txn, &change->id, &old);
-    if (err == ERR_OK && refuse_query_write(&change->request, &old)) {
+    if (err == ERR_OK && reject_if_query_write_denied(&change->request, &old)) {
         return;
     }
     err = err_ignore(err, ERR_NOT_FOUND);
