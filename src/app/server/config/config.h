@@ -74,7 +74,7 @@ struct server_state {
     struct logs_server logs;
     struct fleet_server fleet;
     struct kv_server kv;
-    struct consul_server consul;
+    struct consul_subsystem_state consul;
     struct app_server app;
 };
 

@@ -4,11 +4,12 @@
 #include "consul/consul.h"
 #include "lock_expiry/lock_expiry.h"
 
-COMPONENT_START_STOP(consul_server, lock_expiry, &self->lock_expiry)
+COMPONENT_START_STOP(consul_subsystem_state, lock_expiry, &self->lock_expiry)
 
 static void open_consul(const struct frontend_instance *at)
 {
-    const struct server_extension *guest = ((struct consul_server *)at->self)->cluster->plan->guest;
+    const struct server_extension *guest =
+        ((struct consul_subsystem_state *)at->self)->cluster->plan->guest;
     struct consul *consul = at->state;
     consul_mount(consul, at->web);
     consul_former_ids_open(&consul->former_ids, at->edge);

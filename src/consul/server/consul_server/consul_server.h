@@ -5,7 +5,7 @@
 
 #include "cluster_server/cluster_server.h"
 
-struct consul_server {
+struct consul_subsystem_state {
     struct cluster_server *cluster; /* set by the application */
     struct lock_expiry *lock_expiry;
 };
