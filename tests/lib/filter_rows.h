@@ -11,12 +11,12 @@ static const struct filter_type number_type = {FILTER_NUMBER, NULL, NULL};
 static const struct filter_type flag_type = {FILTER_FLAG, NULL, NULL};
 static const struct filter_type texts_type = {FILTER_LIST, NULL, &text_type};
 static const struct filter_type pairs_type = {FILTER_MAP, NULL, &text_type};
-static const struct filter_field part_fields[] = {
+static const struct filter_schema_field part_fields[] = {
     {"Name", &text_type}, {"Size", &number_type}, {NULL, NULL}};
 static const struct filter_type part_type = {FILTER_RECORD, part_fields, NULL};
 static const struct filter_type parts_type = {FILTER_LIST, NULL, &part_type};
 static const struct filter_type named_type = {FILTER_MAP, NULL, &part_type};
-static const struct filter_field row_fields[] = {
+static const struct filter_schema_field row_fields[] = {
     {"Name", &text_type}, {"Kind", &text_type}, {"Port", &number_type}, {"On", &flag_type},
     {"Tags", &texts_type}, {"Meta", &pairs_type}, {"Parts", &parts_type}, {"Named", &named_type},
     {"Main", &part_type}, {NULL, NULL}};

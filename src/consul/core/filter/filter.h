@@ -34,7 +34,7 @@ enum {
     FILTER_PATH_MAX = 8
 };
 
-enum filter_kind {
+enum filter_value_kind {
     FILTER_TEXT,
     FILTER_NUMBER, /* an integer */
     FILTER_FLAG,
@@ -43,17 +43,17 @@ enum filter_kind {
     FILTER_LIST
 };
 
-struct filter_field;
+struct filter_schema_field;
 
 struct filter_type {
-    enum filter_kind kind;
+    enum filter_value_kind kind;
     /* a record's fields; ends with an entry whose name is NULL */
-    const struct filter_field *fields;
+    const struct filter_schema_field *fields;
     /* type of a map's values, or of a list's items (strings or records) */
     const struct filter_type *of;
 };
 
-struct filter_field {
+struct filter_schema_field {
     const char *name;
     const struct filter_type *type;
 };

@@ -8,12 +8,12 @@ enum {
 
 struct filter_evaluation {
     struct filter *filter;
-    const struct filter_match *match;
+    const struct filter_comparison *match;
     uint64_t steps;
     enum err err; /* the first error; nothing matches after an error */
 };
 
-static bool spend_steps(struct filter_evaluation *j, uint64_t steps)
+static bool charge_evaluation_budget(struct filter_evaluation *j, uint64_t steps)
 {
     if (j->err == ERR_OK && steps > j->steps) {
         j->err = ERR_TOO_LARGE;
@@ -76,8 +76,9 @@ static bool has_json_item(struct bytes items)
 static struct bytes next_json_item(struct filter_evaluation *j, struct bytes items)
 {
     size_t len = json_value_length(items);
-    return spend_steps(j, ITEM_STEPS + len) ? skip_json_separators(bytes_from(items, len))
-                                            : bytes_of(NULL, 0);
+    return charge_evaluation_budget(j, ITEM_STEPS + len)
+               ? skip_json_separators(bytes_from(items, len))
+               : bytes_of(NULL, 0);
 }
 
 /* Returns the unescaped text of a JSON string. The result is valid until the next call. */
@@ -88,7 +89,7 @@ static struct bytes decode_json_string(struct filter_evaluation *j, struct bytes
         return bytes_of(NULL, 0);
     }
     struct bytes text = bytes_of(value.data + 1, filter_string_end(value, 0) - 1);
-    if (!spend_steps(j, ITEM_STEPS + text.len) || bytes_find(text, '\\') == text.len) {
+    if (!charge_evaluation_budget(j, ITEM_STEPS + text.len) || bytes_find(text, '\\') == text.len) {
         return text;
     }
     if (text.len > filter->scratch_size) {
@@ -121,7 +122,8 @@ static struct bytes find_json_member(struct filter_evaluation *j, struct bytes o
 static bool contains_substring(struct filter_evaluation *j, struct bytes text, struct bytes part)
 {
     for (size_t at = 0; part.len > 0 && at + part.len <= text.len; at++) {
-        if (text.data[at] == part.data[0] && spend_steps(j, ITEM_STEPS + part.len / ITEM_STEPS) &&
+        if (text.data[at] == part.data[0] &&
+            charge_evaluation_budget(j, ITEM_STEPS + part.len / ITEM_STEPS) &&
             memcmp(text.data + at, part.data, part.len) == 0) {
             return true;
         }
@@ -131,7 +133,7 @@ static bool contains_substring(struct filter_evaluation *j, struct bytes text, s
 
 static bool string_matches(struct filter_evaluation *j, struct bytes text)
 {
-    const struct filter_match *match = j->match;
+    const struct filter_comparison *match = j->match;
     bool found = false;
     switch (match->op) {
     case FILTER_OP_EQUAL:
@@ -164,7 +166,7 @@ static bool list_contains_operand(struct filter_evaluation *j, struct bytes list
 static bool value_matches(struct filter_evaluation *j, const struct filter_type *type,
                           struct bytes value)
 {
-    const struct filter_match *match = j->match;
+    const struct filter_comparison *match = j->match;
     int64_t number = 0;
     if (type->kind == FILTER_TEXT) {
         return string_matches(j, decode_json_string(j, value));
@@ -189,7 +191,7 @@ static bool value_matches(struct filter_evaluation *j, const struct filter_type 
 static bool selector_matches(struct filter_evaluation *j, size_t from,
                              const struct filter_type *type, struct bytes value)
 {
-    const struct filter_match *match = j->match;
+    const struct filter_comparison *match = j->match;
     for (; from < match->path_len && type->kind != FILTER_LIST; from++) {
         value = find_json_member(j, value, match->path[from]);
         if (type->kind == FILTER_MAP && value.len == 0) {
@@ -209,7 +211,7 @@ static bool selector_matches(struct filter_evaluation *j, size_t from,
     return false;
 }
 
-static bool evaluate_term(struct filter_evaluation *j, const struct filter_term *term,
+static bool evaluate_term(struct filter_evaluation *j, const struct filter_expression_node *term,
                           struct bytes row)
 {
     if (term->match != NULL) {
@@ -217,7 +219,7 @@ static bool evaluate_term(struct filter_evaluation *j, const struct filter_term 
         return selector_matches(j, 0, j->filter->cfg.row, row) != term->inverted;
     }
     bool holds = !term->any;
-    for (const struct filter_term *part = term->first;
+    for (const struct filter_expression_node *part = term->first;
          part != NULL && holds != term->any && j->err == ERR_OK; part = part->next) {
         holds = evaluate_term(j, part, row);
     }

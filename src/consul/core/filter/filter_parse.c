@@ -195,7 +195,7 @@ static enum err parse_operand(struct filter_parser *p, struct filter_operand *op
 
 const struct filter_type *filter_field_type(const struct filter_type *record, struct bytes name)
 {
-    for (const struct filter_field *field = record->fields; field->name != NULL; field++) {
+    for (const struct filter_schema_field *field = record->fields; field->name != NULL; field++) {
         if (bytes_eq_str(name, field->name)) {
             return field->type;
         }
@@ -245,7 +245,7 @@ static bool type_supports_operator(const struct filter_type *type, enum filter_o
     }
 }
 
-static enum err compile_pattern(struct filter_parser *p, struct filter_match *match)
+static enum err compile_pattern(struct filter_parser *p, struct filter_comparison *match)
 {
     if (++p->patterns > FILTER_PATTERNS_MAX) {
         return err_note_set(p->note, ERR_BAD_INPUT,
@@ -259,7 +259,7 @@ static enum err compile_pattern(struct filter_parser *p, struct filter_match *ma
 }
 
 static enum err type_check_match(struct filter_parser *p, const struct filter_operand *selector,
-                                 struct filter_match *match)
+                                 struct filter_comparison *match)
 {
     static const char *const names[][2] = {[FILTER_OP_EQUAL] = {"Equal", "Not Equal"},
                                            [FILTER_OP_IN] = {"In", "Not In"},
@@ -298,7 +298,7 @@ static enum err type_check_match(struct filter_parser *p, const struct filter_op
 
 /* Parses the operator of a match. Sets `*ret_turned` if the selector is the right operand, as with
  * "in". */
-static enum err parse_operator(struct filter_parser *p, struct filter_match *match,
+static enum err parse_operator(struct filter_parser *p, struct filter_comparison *match,
                                bool *ret_turned)
 {
     match->negated = consume_keyword(p, "!=");
@@ -325,16 +325,16 @@ static enum err parse_operator(struct filter_parser *p, struct filter_match *mat
                                  "\"is\", \"matches\" or \"not\"");
 }
 
-static enum err parse_match(struct filter_parser *p, struct filter_term *term)
+static enum err parse_match(struct filter_parser *p, struct filter_expression_node *term)
 {
     struct filter_operand left = {.count = 0};
     struct filter_operand right = {.count = 0};
     bool turned = false;
-    struct filter_match *match = arena_alloc(p->cfg->arena, sizeof(*match));
+    struct filter_comparison *match = arena_alloc(p->cfg->arena, sizeof(*match));
     if (match == NULL) {
         return ERR_FULL;
     }
-    *match = (struct filter_match){.op = FILTER_OP_EQUAL};
+    *match = (struct filter_comparison){.op = FILTER_OP_EQUAL};
     term->match = match;
     TRY(parse_operand(p, &left));
     TRY(parse_operator(p, match, &turned));
@@ -347,9 +347,10 @@ static enum err parse_match(struct filter_parser *p, struct filter_term *term)
                                : syntax_error(p, "rule \"match\": Invalid selector");
 }
 
-static enum err parse_term_list(struct filter_parser *p, bool any, struct filter_term *term);
+static enum err parse_term_list(struct filter_parser *p, bool any,
+                                struct filter_expression_node *term);
 
-static enum err parse_unary_term(struct filter_parser *p, struct filter_term *term)
+static enum err parse_unary_term(struct filter_parser *p, struct filter_expression_node *term)
 {
     while (consume_keyword(p, "not")) {
         term->inverted = !term->inverted;
@@ -370,17 +371,18 @@ static enum err parse_unary_term(struct filter_parser *p, struct filter_term *te
     return err;
 }
 
-static enum err parse_term_list(struct filter_parser *p, bool any, struct filter_term *term)
+static enum err parse_term_list(struct filter_parser *p, bool any,
+                                struct filter_expression_node *term)
 {
-    struct filter_term **last = &term->first;
+    struct filter_expression_node **last = &term->first;
     enum err err = ERR_OK;
     term->any = any;
     do {
-        struct filter_term *part = arena_alloc(p->cfg->arena, sizeof(*part));
+        struct filter_expression_node *part = arena_alloc(p->cfg->arena, sizeof(*part));
         if (part == NULL) {
             return ERR_FULL;
         }
-        *part = (struct filter_term){.match = NULL};
+        *part = (struct filter_expression_node){.match = NULL};
         *last = part;
         last = &part->next;
         err = any ? parse_term_list(p, false, part) : parse_unary_term(p, part);

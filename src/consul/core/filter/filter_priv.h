@@ -11,7 +11,7 @@ enum filter_op {
     FILTER_OP_MATCHES
 };
 
-struct filter_match {
+struct filter_comparison {
     enum filter_op op;
     bool negated; /* "!=", "not in" etc.; differs from a leading "not" (rule 1 in filter.h) */
     uint8_t path_len;
@@ -23,17 +23,17 @@ struct filter_match {
 };
 
 /* A node of the expression tree: either a match, or a list of terms joined by "and" or "or". */
-struct filter_term {
-    struct filter_match *match;
-    struct filter_term *first;
-    struct filter_term *next;
+struct filter_expression_node {
+    struct filter_comparison *match;
+    struct filter_expression_node *first;
+    struct filter_expression_node *next;
     bool any;
     bool inverted;
 };
 
 struct filter {
     struct filter_cfg cfg;
-    struct filter_term root;
+    struct filter_expression_node root;
     uint8_t *scratch; /* buffer for unescaping a string of the row */
     size_t scratch_size;
 };

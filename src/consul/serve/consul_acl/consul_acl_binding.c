@@ -66,12 +66,13 @@ static const struct filter_type CLAIM = {.kind = FILTER_TEXT};
 static const struct filter_type CLAIM_LIST = {.kind = FILTER_LIST, .of = &CLAIM};
 static const struct filter_type CLAIM_VALUES = {.kind = FILTER_MAP, .of = &CLAIM};
 static const struct filter_type CLAIM_LISTS = {.kind = FILTER_MAP, .of = &CLAIM_LIST};
-static const struct filter_field OF_JWT[] = {
+static const struct filter_schema_field OF_JWT[] = {
     {"value", &CLAIM_VALUES}, {"list", &CLAIM_LISTS}, {NULL, NULL}};
-static const struct filter_field OF_ACCOUNT[] = {
+static const struct filter_schema_field OF_ACCOUNT[] = {
     {"namespace", &CLAIM}, {"name", &CLAIM}, {"uid", &CLAIM}, {NULL, NULL}};
 static const struct filter_type ACCOUNT = {.kind = FILTER_RECORD, .fields = OF_ACCOUNT};
-static const struct filter_field OF_KUBERNETES[] = {{"serviceaccount", &ACCOUNT}, {NULL, NULL}};
+static const struct filter_schema_field OF_KUBERNETES[] = {{"serviceaccount", &ACCOUNT},
+                                                           {NULL, NULL}};
 
 /* The state of one evaluation of binding rules. */
 struct binding_evaluation {
