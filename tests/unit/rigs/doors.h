@@ -35,7 +35,7 @@ struct doors_node {
     struct health *health;
     struct members *members;
     struct groups *groups;
-    struct lock_expiry *locks;
+    struct session_expiry_controller *locks;
     uint16_t peer_port;
     uint16_t port;
 };

@@ -38,7 +38,7 @@ enum {
 _Static_assert(LOCK_UNFINISHED == TREE_UNFINISHED, "sessions_keep goes on with both");
 
 /* The controller's state, which belongs to the controller thread. */
-struct lock_expiry {
+struct session_expiry_controller {
     struct controller controller;
     struct loop_timer timer;
     struct lanes_handler renewals;
@@ -68,28 +68,29 @@ struct lock_expiry {
 
 static void on_scan_timer(struct loop_timer *timer);
 
-static void schedule_session_scan(struct lock_expiry *locks, clk_ns time)
+static void schedule_session_scan(struct session_expiry_controller *locks, clk_ns time)
 {
     loop_timer_after(locks->controller.loop, &locks->timer, time, on_scan_timer);
 }
 
-static void queue_sessions(struct lock_expiry *locks, struct bytes selection)
+static void queue_sessions_for_scan(struct session_expiry_controller *locks, struct bytes selection)
 {
     struct writer w = writer_of(&locks->queued);
     write_blob(&w, selection);
     locks->all_queued = locks->all_queued || w.err != ERR_OK;
 }
 
-static void queue_bound_sessions(struct lock_expiry *locks, uint32_t node, struct bytes check_id)
+static void queue_sessions_bound_to_check(struct session_expiry_controller *locks, uint32_t node,
+                                          struct bytes check_id)
 {
     struct lock_row_key key;
     lock_check_binding_prefix(&key, node, check_id);
-    queue_sessions(locks, lock_key_bytes(&key));
+    queue_sessions_for_scan(locks, lock_key_bytes(&key));
 }
 
 /* ---- acting as the lease manager ------------------------------------------------------------- */
 
-static void drop_all_leases(struct lock_expiry *locks)
+static void drop_all_leases(struct session_expiry_controller *locks)
 {
     locks->epoch = 0;
     session_leases_done(&locks->keep.leases);
@@ -101,10 +102,11 @@ static void drop_all_leases(struct lock_expiry *locks)
     memset(locks->unreachable_since, 0, sizeof(locks->unreachable_since));
 }
 
-static void on_lease_takeover(struct controller *controller, enum err err,
-                              const struct node_result *result)
+static void on_became_lease_manager(struct controller *controller, enum err err,
+                                    const struct node_result *result)
 {
-    struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
+    struct session_expiry_controller *locks =
+        CONTAINER_OF(controller, struct session_expiry_controller, controller);
     if (err == ERR_OK && !result->duplicate && result->verdict.err == ERR_OK) {
         locks->epoch = result->verdict.value;
         locks->all_queued = true;
@@ -112,7 +114,7 @@ static void on_lease_takeover(struct controller *controller, enum err err,
     }
 }
 
-static void propose_lease_takeover(struct lock_expiry *locks)
+static void propose_self_as_lease_manager(struct session_expiry_controller *locks)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
     struct buf body;
@@ -120,14 +122,14 @@ static void propose_lease_takeover(struct lock_expiry *locks)
     enum err err = lock_set_lease_holder_encode(node_config(locks->controller.node)->id, &body);
     if (err == ERR_OK) {
         err = controller_propose(&locks->controller, &call, LOCK_CMD_KEEP, buf_bytes(&body),
-                                 on_lease_takeover);
+                                 on_became_lease_manager);
     }
     (void)err; /* the next tick tries again */
     buf_done(&body);
 }
 
-static enum err encode_lock_end(const struct node *node, uint64_t number, uint64_t epoch,
-                                struct buf *to, uint16_t *ret_kind)
+static enum err encode_end_session_command(const struct node *node, uint64_t number, uint64_t epoch,
+                                           struct buf *to, uint16_t *ret_kind)
 {
     (void)node;
     *ret_kind = LOCK_CMD_END;
@@ -147,7 +149,8 @@ static bool may_end_session(struct sessions_keep *keep, uint64_t number)
 static void on_renewal_request(struct lanes_handler *handler, struct lanes_address from,
                                struct bytes body)
 {
-    struct lock_expiry *locks = CONTAINER_OF(handler, struct lock_expiry, renewals);
+    struct session_expiry_controller *locks =
+        CONTAINER_OF(handler, struct session_expiry_controller, renewals);
     uint8_t answer[2 * sizeof(uint64_t) + 1];
     struct reader r = reader_of(body);
     uint64_t tag = read_u64(&r);
@@ -166,8 +169,8 @@ static void on_renewal_request(struct lanes_handler *handler, struct lanes_addre
 
 /* ---- examining sessions ---------------------------------------------------------------------- */
 
-static enum err has_session_failed(struct lock_expiry *locks, const struct lock_session *session,
-                                   bool *ret_failed)
+static enum err has_session_failed(struct session_expiry_controller *locks,
+                                   const struct lock_session *session, bool *ret_failed)
 {
     struct lock_session_validity verdict;
     struct lock_session_validity in_log = {.fault = LOCK_NO_NODE};
@@ -185,7 +188,7 @@ static enum err has_session_failed(struct lock_expiry *locks, const struct lock_
 
 static enum err update_session_lease(void *context, const struct lock_session *session)
 {
-    struct lock_expiry *locks = context;
+    struct session_expiry_controller *locks = context;
     struct session lease = {.id = lock_session_number(&session->id), .epoch = locks->epoch};
     bool failed = false;
     enum err err = has_session_failed(locks, session, &failed);
@@ -201,7 +204,7 @@ static enum err update_session_lease(void *context, const struct lock_session *s
 
 static enum err track_member_reachability(void *context, const struct member *member)
 {
-    struct lock_expiry *locks = context;
+    struct session_expiry_controller *locks = context;
     clk_ns now = loop_suspicion_now(locks->controller.loop);
     if (member->node > MEMBER_COUNT_MAX) {
         return ERR_OK;
@@ -213,7 +216,7 @@ static enum err track_member_reachability(void *context, const struct member *me
         *since = now;
     } else if (*since != CLK_NEVER && now >= *since + UNREACHABLE_GRACE) {
         *since = CLK_NEVER;
-        queue_bound_sessions(locks, member->node, LOCK_NODE_CHECK);
+        queue_sessions_bound_to_check(locks, member->node, LOCK_NODE_CHECK);
     }
     return ERR_OK;
 }
@@ -228,18 +231,18 @@ static enum err require_applied_index(struct table_txn *txn, uint64_t index)
     return err;
 }
 
-static bool has_sessions_to_scan(const struct lock_expiry *locks)
+static bool has_sessions_to_scan(const struct session_expiry_controller *locks)
 {
     return locks->epoch != 0 &&
            (locks->due_at < locks->due.len || locks->queued.len > 0 || locks->all_queued);
 }
 
-static void start_next_scan(struct lock_expiry *locks)
+static void start_next_scan(struct session_expiry_controller *locks)
 {
     if (locks->all_queued) {
         buf_clear(&locks->queued);
         locks->all_queued = false;
-        queue_sessions(locks, LOCK_OF_SESSIONS);
+        queue_sessions_for_scan(locks, LOCK_OF_SESSIONS);
     }
     struct buf done = locks->due;
     locks->due = locks->queued;
@@ -249,7 +252,7 @@ static void start_next_scan(struct lock_expiry *locks)
     table_mark_begin(&locks->mark, TABLE_LOCKS);
 }
 
-static enum err scan_next_selection(struct lock_expiry *locks)
+static enum err scan_next_selection(struct session_expiry_controller *locks)
 {
     struct reader due = reader_of(bytes_from(buf_bytes(&locks->due), locks->due_at));
     locks->replicated->mark = &locks->mark;
@@ -265,7 +268,7 @@ static enum err scan_next_selection(struct lock_expiry *locks)
 
 static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
 {
-    struct lock_expiry *locks = context;
+    struct session_expiry_controller *locks = context;
     const clk_ns until = loop_clock() + SCAN_TIME_SLICE;
     locks->catalog = catalog;
     enum err err = require_applied_index(catalog, locks->catalog_index);
@@ -284,7 +287,7 @@ static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
 
 static enum err scan_as_leader(void *context, struct table_txn *strong)
 {
-    struct lock_expiry *locks = context;
+    struct session_expiry_controller *locks = context;
     struct lock_lease_holder manager;
     uint64_t count = 0;
     locks->replicated = strong;
@@ -297,14 +300,15 @@ static enum err scan_as_leader(void *context, struct table_txn *strong)
     /* a former leader's command was applied late, or a backup was restored */
     drop_all_leases(locks);
     if (count > 0 && !locks->controller.is_proposing) {
-        propose_lease_takeover(locks);
+        propose_self_as_lease_manager(locks);
     }
     return ERR_OK;
 }
 
 static void on_scan_timer(struct loop_timer *timer)
 {
-    struct lock_expiry *locks = CONTAINER_OF(timer, struct lock_expiry, timer);
+    struct session_expiry_controller *locks =
+        CONTAINER_OF(timer, struct session_expiry_controller, timer);
     enum err err = ERR_OK;
     if (node_is_leader(locks->controller.node)) {
         err = node_peek(locks->controller.edge, 0, scan_as_leader, locks);
@@ -320,26 +324,28 @@ static void on_scan_timer(struct loop_timer *timer)
 
 /* ---- watching for changes -------------------------------------------------------------------- */
 
-static void on_lock_row(struct controller *controller, const struct apply_change *change)
+static void on_session_row_changed(struct controller *controller, const struct apply_change *change)
 {
-    struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
+    struct session_expiry_controller *locks =
+        CONTAINER_OF(controller, struct session_expiry_controller, controller);
     locks->notified_index = change->index;
     if (change->deleted) {
         session_lease_forget(&locks->keep.leases, lock_number_of_key(change->key));
         return;
     }
     if (locks->epoch != 0 && bytes_has_prefix(change->key, LOCK_OF_SESSIONS)) {
-        queue_sessions(locks, change->key);
+        queue_sessions_for_scan(locks, change->key);
     }
     schedule_session_scan(locks, 0);
 }
 
-static void queue_catalog_change(struct lock_expiry *locks, const struct apply_change *change,
-                                 uint32_t node, struct bytes check_id)
+static void queue_sessions_hit_by_change(struct session_expiry_controller *locks,
+                                         const struct apply_change *change, uint32_t node,
+                                         struct bytes check_id)
 {
     if (locks->epoch != 0) {
         locks->catalog_index = change->index;
-        queue_bound_sessions(locks, node, check_id);
+        queue_sessions_bound_to_check(locks, node, check_id);
         schedule_session_scan(locks, 0);
     }
 }
@@ -349,22 +355,25 @@ static void on_check_change(struct controller *controller, const struct apply_ch
     uint32_t node = 0;
     struct bytes id;
     if (registry_check_key_parse(change->key, &node, &id)) {
-        queue_catalog_change(CONTAINER_OF(controller, struct lock_expiry, controller), change, node,
-                             id);
+        queue_sessions_hit_by_change(
+            CONTAINER_OF(controller, struct session_expiry_controller, controller), change, node,
+            id);
     }
 }
 
 static void on_member_change(struct controller *controller, const struct apply_change *change)
 {
     if (change->key.len == sizeof(uint32_t)) {
-        queue_catalog_change(CONTAINER_OF(controller, struct lock_expiry, controller), change,
-                             get_u32_be(change->key.data), bytes_of(NULL, 0));
+        queue_sessions_hit_by_change(
+            CONTAINER_OF(controller, struct session_expiry_controller, controller), change,
+            get_u32_be(change->key.data), bytes_of(NULL, 0));
     }
 }
 
 static void on_resync(struct controller *controller, enum node_event event)
 {
-    struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
+    struct session_expiry_controller *locks =
+        CONTAINER_OF(controller, struct session_expiry_controller, controller);
     if (event == NODE_EVENT_LEADER) { /* clients could not renew during the leader change */
         drop_all_leases(locks);
         locks->fast_poll_until = loop_now(controller->loop) + FAST_POLL_PERIOD;
@@ -379,13 +388,14 @@ static void on_resync(struct controller *controller, enum node_event event)
 
 static void open_lock_expiry(struct controller *controller)
 {
-    struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
+    struct session_expiry_controller *locks =
+        CONTAINER_OF(controller, struct session_expiry_controller, controller);
     const struct bytes all = {NULL, 0};
     sessions_keep_open(&locks->keep, controller->edge, NULL, may_end_session);
-    locks->keep.encode_end = encode_lock_end;
+    locks->keep.encode_end = encode_end_session_command;
     buf_init(&locks->queued, QUEUED_BYTES_MAX);
     buf_init(&locks->due, QUEUED_BYTES_MAX);
-    controller_watch(controller, 0, TABLE_LOCKS, all, on_lock_row);
+    controller_watch(controller, 0, TABLE_LOCKS, all, on_session_row_changed);
     controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, on_check_change);
     controller_watch(controller, CATALOG_GROUP, TABLE_MEMBERS, all, on_member_change);
     locks->renewals.message = on_renewal_request;
@@ -395,7 +405,8 @@ static void open_lock_expiry(struct controller *controller)
 
 static void close_lock_expiry(struct controller *controller)
 {
-    struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
+    struct session_expiry_controller *locks =
+        CONTAINER_OF(controller, struct session_expiry_controller, controller);
     loop_timer_cancel(controller->loop, &locks->timer);
     lanes_set_handler(node_lanes(controller->edge), LANES_LOCK_RENEW, NULL);
     sessions_keep_close(&locks->keep);
@@ -404,16 +415,17 @@ static void close_lock_expiry(struct controller *controller)
     controller_end(controller);
 }
 
-enum err lock_expiry_start(struct node *node, struct lock_expiry **ret_locks)
+enum err lock_expiry_start(struct node *node, struct session_expiry_controller **ret_locks)
 {
     static const struct controller_kind kind = {open_lock_expiry, on_resync, close_lock_expiry};
-    struct lock_expiry *locks = mem_alloc(sizeof(*locks));
+    struct session_expiry_controller *locks = mem_alloc(sizeof(*locks));
     enum err err = controller_start(&locks->controller, node, &kind);
     *ret_locks = err == ERR_OK ? locks : NULL;
     return err;
 }
 
-void lock_expiry_stop(struct lock_expiry *locks, void (*on_stopped)(void *self), void *self)
+void lock_expiry_stop(struct session_expiry_controller *locks, void (*on_stopped)(void *self),
+                      void *self)
 {
     controller_stop(&locks->controller, on_stopped, self);
 }

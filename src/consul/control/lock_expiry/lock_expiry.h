@@ -22,44 +22,46 @@
 #include "node/node.h"
 #include "request_table/request_table.h"
 
-struct lock_expiry;
+struct session_expiry_controller;
 
 /* Starts the controller. It runs on the controller thread. */
-ERR_CHECKED enum err lock_expiry_start(struct node *node, struct lock_expiry **ret_locks);
+ERR_CHECKED enum err lock_expiry_start(struct node *node,
+                                       struct session_expiry_controller **ret_locks);
 /* Stops the controller. `on_stopped` is called on the controller thread; by then `locks` is
  * freed. */
-void lock_expiry_stop(struct lock_expiry *locks, void (*on_stopped)(void *self), void *self);
+void lock_expiry_stop(struct session_expiry_controller *locks, void (*on_stopped)(void *self),
+                      void *self);
 
 /* ---- renewing sessions from an edge thread --------------------------------------------------- */
 
 /* The session renewals in progress on one edge thread. The frontend embeds one such struct per edge
  * thread. All fields are private. */
-struct lock_expiry_renewals {
+struct pending_session_renewals {
     struct node_edge *edge;
     struct lanes_handler handler;
     struct request_table waiting;
 };
 
 /* Initializes `renewals`. No cleanup is needed once all renewals have finished. */
-void lock_expiry_renewals_init(struct lock_expiry_renewals *renewals, struct node_edge *edge);
+void lock_expiry_renewals_init(struct pending_session_renewals *renewals, struct node_edge *edge);
 
-struct lock_expiry_renewal {
-    /* Called when the renewal finishes, never before lock_expiry_renew has returned. `epoch` is the
-     * epoch of the lease manager that responded, or 0 if no lease manager responded, in which case
-     * a short delay has already passed. `is_ending` is true if the lease manager has already
-     * proposed to end the session. */
-    void (*done)(struct lock_expiry_renewal *renewal, uint64_t epoch, bool is_ending);
+struct session_renewal_request {
+    /* Called when the renewal finishes, never before lock_expiry_renew_session has returned.
+     * `epoch` is the epoch of the lease manager that responded, or 0 if no lease manager responded,
+     * in which case a short delay has already passed. `is_ending` is true if the lease manager has
+     * already proposed to end the session. */
+    void (*done)(struct session_renewal_request *renewal, uint64_t epoch, bool is_ending);
     /* The remaining fields are private. */
-    struct lock_expiry_renewals *renewals;
+    struct pending_session_renewals *renewals;
     struct pending_request request;
     struct loop_timer timer;
 };
 
 /* Requests a renewal of the lease of session `number`. `manager` is the node that holds the leases
  * according to the table, and may be 0. */
-void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t manager, uint64_t number,
-                       struct lock_expiry_renewal *renewal);
+void lock_expiry_renew_session(struct pending_session_renewals *renewals, uint32_t manager,
+                               uint64_t number, struct session_renewal_request *renewal);
 /* Cancels a renewal whose done() has not been called yet. done() will not be called. */
-void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal);
+void lock_expiry_renew_cancel(struct session_renewal_request *renewal);
 
 #endif

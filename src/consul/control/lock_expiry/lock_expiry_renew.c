@@ -11,9 +11,9 @@
 /* delay before reporting that there is currently no lease manager */
 #define PAUSE CLK_MS(50)
 
-void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
+void lock_expiry_renew_cancel(struct session_renewal_request *renewal)
 {
-    struct lock_expiry_renewals *renewals = renewal->renewals;
+    struct pending_session_renewals *renewals = renewal->renewals;
     loop_timer_cancel(node_edge_loop(renewals->edge), &renewal->timer);
     request_table_remove(&renewals->waiting, &renewal->request);
     if (request_table_count(&renewals->waiting) == 0) {
@@ -24,12 +24,13 @@ void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
 
 static void on_renewal_timeout(struct loop_timer *timer)
 {
-    struct lock_expiry_renewal *renewal = CONTAINER_OF(timer, struct lock_expiry_renewal, timer);
+    struct session_renewal_request *renewal =
+        CONTAINER_OF(timer, struct session_renewal_request, timer);
     lock_expiry_renew_cancel(renewal);
     renewal->done(renewal, 0, false);
 }
 
-static void set_renewal_timeout(struct lock_expiry_renewal *renewal, clk_ns time)
+static void set_renewal_timeout(struct session_renewal_request *renewal, clk_ns time)
 {
     struct loop *loop = node_edge_loop(renewal->renewals->edge);
     loop_timer_after(loop, &renewal->timer, time, on_renewal_timeout);
@@ -39,8 +40,8 @@ static void set_renewal_timeout(struct lock_expiry_renewal *renewal, clk_ns time
 static void on_renewal_response(struct lanes_handler *handler, struct lanes_address from,
                                 struct bytes body)
 {
-    struct lock_expiry_renewals *renewals =
-        CONTAINER_OF(handler, struct lock_expiry_renewals, handler);
+    struct pending_session_renewals *renewals =
+        CONTAINER_OF(handler, struct pending_session_renewals, handler);
     struct reader r = reader_of(body);
     uint64_t tag = read_u64(&r);
     uint64_t epoch = read_u64(&r);
@@ -49,8 +50,8 @@ static void on_renewal_response(struct lanes_handler *handler, struct lanes_addr
     if (request == NULL) {
         return;
     }
-    struct lock_expiry_renewal *renewal =
-        CONTAINER_OF(request, struct lock_expiry_renewal, request);
+    struct session_renewal_request *renewal =
+        CONTAINER_OF(request, struct session_renewal_request, request);
     if (epoch == 0 || !reader_ok(&r)) {
         set_renewal_timeout(renewal, PAUSE);
     } else {
@@ -61,27 +62,27 @@ static void on_renewal_response(struct lanes_handler *handler, struct lanes_addr
 
 static void on_renewal_lost(struct pending_request *request)
 {
-    set_renewal_timeout(CONTAINER_OF(request, struct lock_expiry_renewal, request), PAUSE);
+    set_renewal_timeout(CONTAINER_OF(request, struct session_renewal_request, request), PAUSE);
 }
 
 static void on_lease_manager_lost(struct lanes_handler *handler, raft_node_id node)
 {
-    struct lock_expiry_renewals *renewals =
-        CONTAINER_OF(handler, struct lock_expiry_renewals, handler);
+    struct pending_session_renewals *renewals =
+        CONTAINER_OF(handler, struct pending_session_renewals, handler);
     request_table_fail_peer(&renewals->waiting, node, on_renewal_lost);
 }
 
-void lock_expiry_renewals_init(struct lock_expiry_renewals *renewals, struct node_edge *edge)
+void lock_expiry_renewals_init(struct pending_session_renewals *renewals, struct node_edge *edge)
 {
-    *renewals = (struct lock_expiry_renewals){
+    *renewals = (struct pending_session_renewals){
         .edge = edge,
         .handler = {.message = on_renewal_response, .lost = on_lease_manager_lost},
     };
     request_table_init(&renewals->waiting, loop_rnd(node_edge_loop(edge)));
 }
 
-void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t manager, uint64_t number,
-                       struct lock_expiry_renewal *renewal)
+void lock_expiry_renew_session(struct pending_session_renewals *renewals, uint32_t manager,
+                               uint64_t number, struct session_renewal_request *renewal)
 {
     struct lanes *lanes = node_lanes(renewals->edge);
     uint8_t body[2 * sizeof(uint64_t)];

@@ -30,7 +30,7 @@ struct consul {
     struct http_field fields[WEB_SHARED_FIELDS_MAX];
     struct hash_seed seed;
     struct consul_known_index known[CONSUL_KNOWN_INDICES];
-    struct lock_expiry_renewals renewals;
+    struct pending_session_renewals renewals;
     struct consul_former_ids former_ids; /* opened and closed by the owner of this struct */
     /* Login rate limiting: the time at which the cost of past logins is paid off, in total and per
      * hash bucket of client addresses. */

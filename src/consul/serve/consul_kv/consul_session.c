@@ -268,7 +268,7 @@ struct pending_session_request {
     struct web_write write;
     /* The remaining fields are used only for renewals. */
     struct web_op wait;
-    struct lock_expiry_renewal renewal;
+    struct session_renewal_request renewal;
     uint64_t epoch; /* epoch of the lease manager (lease holder) that responded */
     bool is_ending;
     clk_ns deadline;
@@ -633,7 +633,8 @@ void consul_session_destroy(const struct web_ask *request)
     }
 }
 
-static void on_renewal_response(struct lock_expiry_renewal *renewal, uint64_t epoch, bool is_ending)
+static void on_renewal_response(struct session_renewal_request *renewal, uint64_t epoch,
+                                bool is_ending)
 {
     struct pending_session_request *op =
         CONTAINER_OF(renewal, struct pending_session_request, renewal);
@@ -659,7 +660,8 @@ static void send_renewal_to_expiry_node(struct pending_session_request *op, uint
     op->wait.cancel = cancel_session_renewal;
     web_op_begin(&op->wait);
     op->renewal.done = on_renewal_response;
-    lock_expiry_renew(&consul->renewals, manager, lock_session_number(&op->id), &op->renewal);
+    lock_expiry_renew_session(&consul->renewals, manager, lock_session_number(&op->id),
+                              &op->renewal);
 }
 
 static void respond_with_renewed_session(const struct web_ask *request,

@@ -7,7 +7,7 @@
 
 struct consul_subsystem_state {
     struct cluster_server *cluster; /* set by the application */
-    struct lock_expiry *lock_expiry;
+    struct session_expiry_controller *lock_expiry;
 };
 
 extern const struct subsystem CONSUL_SUBSYSTEM;
