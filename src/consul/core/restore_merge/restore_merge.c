@@ -327,8 +327,8 @@ static enum err clear_acl_data(struct restore_merge_state *self)
 
 /* Reserves the last token slot for the caller's token. If `item` has just filled that slot, removes
  * the item's token again and reports it as skipped. */
-static enum err reserve_caller_token_slot(struct restore_merge_state *self,
-                                          const struct restore_item *item)
+static enum err keep_capacity_for_caller_token(struct restore_merge_state *self,
+                                               const struct restore_item *item)
 {
     struct access_state state;
     struct access_id id;
@@ -351,7 +351,7 @@ static enum err merge_acl_item(struct restore_merge_state *self, const struct re
     err = apply_item_command(self, item, buf_append(&self->body, item->body), access_apply,
                              ACCESS_CMD_PUT);
     if (err == ERR_OK && self->callers_token.len > 0) {
-        return reserve_caller_token_slot(self, item);
+        return keep_capacity_for_caller_token(self, item);
     }
     return err;
 }
@@ -401,12 +401,13 @@ static enum err revoke_role_or_token(struct restore_merge_state *self, enum acce
                                : ERR_OK;
 }
 
-static enum err revoke_dependents(struct restore_merge_state *self, enum access_object_kind kind)
+static enum err revoke_holders_of_missing_acls(struct restore_merge_state *self,
+                                               enum access_object_kind kind)
 {
     struct buf ids;
     buf_init(&ids, (size_t)ACCESS_TOKENS_MAX * ACCESS_ID_BYTES);
     enum err err = self->acls_enabled
-                       ? restore_find_dependents(&self->missing, self->a.txn, kind, &ids)
+                       ? restore_find_users_of_missing_acls(&self->missing, self->a.txn, kind, &ids)
                        : ERR_OK;
     for (size_t at = 0; err == ERR_OK && at < ids.len; at += ACCESS_ID_BYTES) {
         struct access_id id;
@@ -512,7 +513,7 @@ static enum err merge_item(struct restore_merge_state *self, struct bytes text)
 
 /* Appends piece `number` to `list`, then applies and removes all complete items. ERR_NOT_FOUND and
  * ERR_FULL mean that the piece is missing or invalid, which ends the list. */
-static enum err merge_item_list_piece(struct restore_merge_state *self, uint64_t number,
+static enum err apply_item_list_chunk(struct restore_merge_state *self, uint64_t number,
                                       struct buf *list)
 {
     uint8_t key[sizeof(number)];
@@ -550,14 +551,14 @@ static enum err replace_state_with_items(struct restore_merge_state *self, uint6
     }
     buf_init(&list, RESTORE_ITEM_MAX + RESTORE_PIECE_MAX);
     for (uint64_t number = 0; number < pieces && err == ERR_OK; number++) {
-        err = merge_item_list_piece(self, number, &list);
+        err = apply_item_list_chunk(self, number, &list);
     }
     buf_done(&list);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_FULL) {
         return err;
     }
-    TRY(revoke_dependents(self, ACCESS_ROLE));
-    TRY(revoke_dependents(self, ACCESS_TOKEN));
+    TRY(revoke_holders_of_missing_acls(self, ACCESS_ROLE));
+    TRY(revoke_holders_of_missing_acls(self, ACCESS_TOKEN));
     if (self->callers_token.len == 0) {
         return ERR_OK;
     }

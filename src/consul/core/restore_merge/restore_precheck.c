@@ -53,8 +53,9 @@ static enum err collect_if_dependent(void *context, const struct access_object *
                          : ERR_OK;
 }
 
-enum err restore_find_dependents(const struct restore_missing_acls *missing, struct table_txn *txn,
-                                 enum access_object_kind kind, struct buf *ids)
+enum err restore_find_users_of_missing_acls(const struct restore_missing_acls *missing,
+                                            struct table_txn *txn, enum access_object_kind kind,
+                                            struct buf *ids)
 {
     struct dependent_acl_search search = {missing, txn, ids};
     return missing->count > 0 ? access_each(txn, kind, collect_if_dependent, &search) : ERR_OK;

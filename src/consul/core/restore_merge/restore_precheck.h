@@ -23,9 +23,10 @@ ERR_CHECKED enum err restore_note_if_missing(struct restore_missing_acls *missin
                                              const struct access_id *id);
 /* Appends to `ids` the ids of the roles or tokens (selected by `kind`) that link to an object in
  * `missing`. */
-ERR_CHECKED enum err restore_find_dependents(const struct restore_missing_acls *missing,
-                                             struct table_txn *txn, enum access_object_kind kind,
-                                             struct buf *ids);
+ERR_CHECKED enum err restore_find_users_of_missing_acls(const struct restore_missing_acls *missing,
+                                                        struct table_txn *txn,
+                                                        enum access_object_kind kind,
+                                                        struct buf *ids);
 
 /* Counts the external nodes, services and checks that a merge would remove. Stops and returns
  * ERR_TOO_LARGE once there are more than RESTORE_REPLACED_MAX. */
