@@ -66,7 +66,7 @@ static enum err collect_set_txn(struct registration_copy *self, enum err err,
 {
     struct txn_op op = {.what = what, .verb = TXN_DELETE, .node = self->node.name, .key = key};
     if (err == ERR_OK) {
-        err = txn_begin(&self->body);
+        err = txn_encode_header(&self->body);
     }
     if (err == ERR_OK && what == TXN_CHECK) {
         err = txn_op_add(&op, &self->body);

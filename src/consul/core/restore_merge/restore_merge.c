@@ -248,7 +248,7 @@ static enum err merge_remove_node(struct restore_merge_state *self, uint32_t num
         }
         const struct txn_op op = {
             .what = TXN_NODE, .verb = TXN_DRAIN, .node = node.name, .key = node.id};
-        err = txn_begin(&self->body);
+        err = txn_encode_header(&self->body);
         if (err == ERR_OK) {
             err = txn_op_add(&op, &self->body);
         }

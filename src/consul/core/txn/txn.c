@@ -14,7 +14,7 @@ bool txn_op_is_read(const struct txn_op *op)
            (op->verb >= TXN_GET_OR_EMPTY && op->verb <= TXN_CHECK_NOT_EXISTS);
 }
 
-enum err txn_begin(struct buf *to)
+enum err txn_encode_header(struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     return w.err;
@@ -179,8 +179,8 @@ enum err txn_apply(struct apply *a, uint16_t kind, struct bytes body)
     return kind == TXN_CMD_RUN ? run_txn(a, body, false) : ERR_UNSUPPORTED;
 }
 
-enum err txn_read(struct table_txn *txn, struct bytes body, struct buf *reply,
-                  struct apply_result *ret_verdict)
+enum err txn_run_read_only(struct table_txn *txn, struct bytes body, struct buf *reply,
+                           struct apply_result *ret_verdict)
 {
     *ret_verdict = (struct apply_result){.err = ERR_OK};
     return run_txn(&(struct apply){.txn = txn, .reply = reply, .result = ret_verdict}, body, true);

@@ -11,7 +11,7 @@
  *   2. A transaction takes only a few milliseconds. Beyond TXN_ROWS_MAX rows, a subtree is marked
  *      as deleted and its rows are removed later (ADR 0021), and deleting a node fails. A
  *      transaction that exceeds the total limits for changes or scans is rejected.
- *   3. Read-only operations give the same result on a snapshot (txn_read).
+ *   3. Read-only operations give the same result on a snapshot (txn_run_read_only).
  *   4. If a transaction removes the node or check of a session on an external node, it also ends
  *      that session, as far as one step of the lock module can. The lease manager (lock_expiry.h)
  *      ends the remaining sessions.
@@ -87,14 +87,14 @@ struct txn_op {
 
 bool txn_op_is_read(const struct txn_op *op);
 
-static inline bool txn_op_sets(const struct txn_op *op)
+static inline bool txn_op_is_set_or_cas(const struct txn_op *op)
 {
     return op->verb == TXN_SET || op->verb == TXN_CAS || op->verb == TXN_ENSURE;
 }
 
-/* Build a command body in an empty buffer: call txn_begin once, then txn_op_add for each operation.
- * Both return ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err txn_begin(struct buf *to);
+/* Build a command body in an empty buffer: call txn_encode_header once, then txn_op_add for each
+ * operation. Both return ERR_FULL if the buffer is full. */
+ERR_CHECKED enum err txn_encode_header(struct buf *to);
 ERR_CHECKED enum err txn_op_add(const struct txn_op *op, struct buf *to);
 /* Starts reading the operations of a body. Returns ERR_UNSUPPORTED for an unknown version. */
 ERR_CHECKED enum err txn_open(struct bytes body, struct reader *ret_reader);
@@ -122,8 +122,8 @@ enum txn_outcome {
 ERR_CHECKED enum err txn_apply(struct apply *a, uint16_t kind, struct bytes body);
 /* Runs a read-only transaction and appends its reply to `reply`. Sets `*ret_verdict` to the result
  * that txn_apply would give. Errors: ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err txn_read(struct table_txn *txn, struct bytes body, struct buf *reply,
-                              struct apply_result *ret_verdict);
+ERR_CHECKED enum err txn_run_read_only(struct table_txn *txn, struct bytes body, struct buf *reply,
+                                       struct apply_result *ret_verdict);
 
 /* One item of a transaction's reply. The slices point into the reply. Only the fields for the
  * item's kind are set. */

@@ -117,7 +117,7 @@ static enum err read_key(struct txn_execution *run, const struct txn_op *op)
 
 static enum err change_key(struct txn_execution *run, const struct txn_op *op)
 {
-    bool sets = txn_op_sets(op);
+    bool sets = txn_op_is_set_or_cas(op);
     bool has_cas = op->verb == TXN_CAS || op->verb == TXN_DELETE_CAS;
     const struct kv_put put = {op->key, op->value, op->flags, has_cas, op->index};
     const struct kv_delete del = {op->key, has_cas, op->index};
@@ -171,7 +171,7 @@ static enum err delete_keys_written_in_txn(struct txn_execution *run, struct byt
     struct reader r = run->ops;
     struct txn_op op;
     for (uint32_t i = 0; i < run->at && txn_op_next(&r, &op); i++) {
-        bool writes = txn_op_sets(&op) || op.verb == TXN_LOCK || op.verb == TXN_UNLOCK;
+        bool writes = txn_op_is_set_or_cas(&op) || op.verb == TXN_LOCK || op.verb == TXN_UNLOCK;
         if (op.what == TXN_KEY && writes && bytes_has_prefix(op.key, prefix)) {
             TRY(change_key(run, &(struct txn_op){TXN_KEY, TXN_DELETE, .key = op.key}));
         }

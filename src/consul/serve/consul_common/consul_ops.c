@@ -24,7 +24,7 @@ void consul_ops_init_standalone(struct consul_ops *ops, struct arena *arena, uin
     *ops = (struct consul_ops){.arena = arena, .level = level};
     buf_init(&ops->body, MACHINE_COMMAND_MAX / 2);
     buf_init(&ops->value, MACHINE_COMMAND_MAX / 2);
-    CHECK_OK(txn_begin(&ops->body));
+    CHECK_OK(txn_encode_header(&ops->body));
 }
 
 void consul_ops_done(struct consul_ops *ops)
@@ -248,8 +248,8 @@ static bool is_instance_set_in_txn(const struct permission_check *auth, struct b
     bool found = false;
     enum err err = txn_open(buf_bytes(&auth->ops->body), &r);
     while (err == ERR_OK && !found && txn_op_next(&r, &op)) {
-        found = op.what == TXN_SERVICE && txn_op_sets(&op) && bytes_eq(op.key, instance_id) &&
-                bytes_eq_nocase(op.node, auth->op->node);
+        found = op.what == TXN_SERVICE && txn_op_is_set_or_cas(&op) &&
+                bytes_eq(op.key, instance_id) && bytes_eq_nocase(op.node, auth->op->node);
     }
     return found;
 }
@@ -311,7 +311,7 @@ bool consul_ops_may(const struct consul_ops *ops, struct table_txn *catalog,
     }
     if (op->what == TXN_NODE) {
         err = op->verb == TXN_ENSURE && auth.node != 0 ? ERR_OK : require_node_write(&auth);
-    } else if (txn_op_sets(op)) {
+    } else if (txn_op_is_set_or_cas(op)) {
         err = authorize_set_op(&auth);
     } else {
         err = op->what == TXN_SERVICE ? require_instance_write(&auth, op->key)

@@ -174,7 +174,7 @@ static void run_read_only_txn(struct web_read *read, const struct node_snapshot 
     struct apply_result verdict;
     struct buf reply;
     buf_init(&reply, MACHINE_REPLY_MAX);
-    enum err err = txn_read(snapshot->txn, request->body, &reply, &verdict);
+    enum err err = txn_run_read_only(snapshot->txn, request->body, &reply, &verdict);
     if (err != ERR_OK) {
         web_refuse(web_request->frontend, web_request->http, err, NULL);
     } else if (verdict.err != ERR_OK) {

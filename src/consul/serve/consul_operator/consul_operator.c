@@ -586,7 +586,7 @@ static void remove_agent(struct agent_removal *removal, enum txn_verb verb)
     const struct txn_op op = {.what = TXN_NODE, .verb = verb, .node = removal->name};
     struct buf body;
     buf_init(&body, LEAVE_COMMAND_MAX);
-    enum err err = txn_begin(&body);
+    enum err err = txn_encode_header(&body);
     if (err == ERR_OK) {
         err = txn_op_add(&op, &body);
     }

@@ -23,7 +23,7 @@ static struct bytes str(const char *text)
 static void add_op(struct world *w, struct txn_op op)
 {
     if (w->body.len == 0) {
-        OK(txn_begin(&w->body));
+        OK(txn_encode_header(&w->body));
     }
     OK(txn_op_add(&op, &w->body));
 }
@@ -222,7 +222,7 @@ static void too_many_operations_and_writes_on_a_snapshot_are_refused(void **stat
     struct world *w = *state;
     struct apply_result verdict;
     add_key(w, TXN_SET, "k", 0);
-    OK(txn_read(&w->txn, buf_bytes(&w->body), &w->command, &verdict));
+    OK(txn_run_read_only(&w->txn, buf_bytes(&w->body), &w->command, &verdict));
     assert_int_equal(verdict.err, ERR_BAD_INPUT);
     for (int i = 0; i < TXN_OPS_MAX; i++) {
         add_key(w, TXN_SET, "k", 0);
