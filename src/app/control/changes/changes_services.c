@@ -462,7 +462,7 @@ static enum err scan_instance_key(struct changes *c, struct table_txn *txn, stru
     if (known != NULL && known->scan_number == c->scan_number) {
         return ERR_OK; /* already visited by this scan */
     }
-    enum err err = catalog_instance_key_visit(txn, &instance_key, scan_instance, &scan);
+    enum err err = catalog_visit_instance_by_key(txn, &instance_key, scan_instance, &scan);
     if (err == ERR_NOT_FOUND && known != NULL) {
         record_instance_removal(c, known);
     }

@@ -190,7 +190,7 @@ static enum err find_named_instance(void *context, struct table_txn *txn)
         err = registry_instance_get(txn, named->service, member.node, named->id, &instance);
     }
     if (err == ERR_NOT_FOUND && bytes_eq_str(named->node, "eureka")) {
-        err = catalog_eureka_get(txn, named->service, named->id, &instance);
+        err = catalog_eureka_find_instance(txn, named->service, named->id, &instance);
     }
     named->number = err == ERR_OK ? instance.node : 0;
     return err;

@@ -119,7 +119,7 @@ static enum err save_instance_to_ap_store(struct temporary_registry *s, uint32_t
     uint8_t buffer[CATALOG_KEY_MAX];
     struct gossip *gossip = s->discovery->gossip;
     struct ap_write_request write = {.key = instance_key(node, s->command, buffer)};
-    struct catalog_instance_record held = {.who = s->command->who};
+    struct catalog_ap_instance_value held = {.who = s->command->who};
     struct registry_instance_entry entry;
     enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
     bool goes = err == ERR_NOT_FOUND;

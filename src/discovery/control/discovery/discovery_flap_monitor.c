@@ -380,7 +380,7 @@ static enum err scan_changed_instances(struct service_health_scan *s)
         if (s->service == NULL) {
             continue;
         }
-        err = catalog_instance_key_visit(s->txn, instance_key, update_instance_flap_state, s);
+        err = catalog_visit_instance_by_key(s->txn, instance_key, update_instance_flap_state, s);
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
         if (s->flagged > 0 || s->service->has_flagged) {
             queue_service_scan(w, s->service);

@@ -173,7 +173,7 @@ static enum err copy_instance_to_ap_store(void *context, struct table_txn *repli
         return ERR_OK; /* The catalog is behind, and the existing record may be a client's write. */
     }
     TRY(registry_entry_get(replicated, t->instance->node, t->instance->id, &t->entry));
-    const struct catalog_instance_record held = {MOVER, buf_bytes(&t->entry)};
+    const struct catalog_ap_instance_value held = {MOVER, buf_bytes(&t->entry)};
     TRY(catalog_instance_record_encode(&held, &t->value));
     const struct ap_write_request write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
     return ap_store_put_keeping_stamp(gossip_ap_store(gossip), gossip_now(gossip), &write);
@@ -261,7 +261,8 @@ enum err discovery_get_record_instance(struct table_txn *txn,
                                        struct registry_instance *ret_instance)
 {
     return record_key->kind != CATALOG_RECORD_LEASE && record_key->node >= CATALOG_EUREKA_NODES
-               ? catalog_eureka_get(txn, record_key->service, record_key->id, ret_instance)
+               ? catalog_eureka_find_instance(txn, record_key->service, record_key->id,
+                                              ret_instance)
                : registry_instance_on(txn, record_key->node, record_key->id, ret_instance);
 }
 

@@ -55,8 +55,9 @@ static inline uint32_t catalog_eureka_block_start(uint32_t node)
 uint32_t catalog_eureka_pseudo_node(struct bytes service);
 /* Reads the instance that a Eureka client registered with this service and id. Returns
  * ERR_NOT_FOUND if there is none. */
-ERR_CHECKED enum err catalog_eureka_get(struct table_txn *txn, struct bytes service,
-                                        struct bytes id, struct registry_instance *ret_instance);
+ERR_CHECKED enum err catalog_eureka_find_instance(struct table_txn *txn, struct bytes service,
+                                                  struct bytes id,
+                                                  struct registry_instance *ret_instance);
 /* Chooses the pseudo node number for a new Eureka instance. Returns ERR_FULL if the id is in use
  * under every number of the service's block. */
 ERR_CHECKED enum err catalog_eureka_find_unused_node(struct table_txn *txn, struct bytes service,

@@ -26,14 +26,15 @@ static struct bytes location_row_key(uint32_t node, struct bytes id, uint8_t des
     return bytes_of(dest, 1 + sizeof(node) + id.len);
 }
 
-struct instance_location_row {
+struct instance_store_and_address_row {
     struct catalog_where where;
     struct bytes service;
     struct bytes shared; /* the instance's 's' key; empty if it has none */
     struct bytes place;  /* the instance's 'p' key; empty if it has none */
 };
 
-static enum err parse_location_row(struct bytes value, struct instance_location_row *ret_row)
+static enum err parse_location_row(struct bytes value,
+                                   struct instance_store_and_address_row *ret_row)
 {
     struct reader r = reader_of(value);
     ret_row->where.source = (enum catalog_backing_store)read_u8(&r);
@@ -46,7 +47,7 @@ static enum err parse_location_row(struct bytes value, struct instance_location_
 }
 
 static enum err get_location_row(struct table_txn *txn, uint32_t node, struct bytes id,
-                                 struct instance_location_row *ret_row)
+                                 struct instance_store_and_address_row *ret_row)
 {
     uint8_t key[WHERE_KEY_MAX];
     struct bytes value;
@@ -60,7 +61,7 @@ static enum err get_location_row(struct table_txn *txn, uint32_t node, struct by
 enum err catalog_where_get(struct table_txn *txn, uint32_t node, struct bytes id,
                            struct catalog_where *ret_where)
 {
-    struct instance_location_row row;
+    struct instance_store_and_address_row row;
     TRY(get_location_row(txn, node, id, &row));
     *ret_where = row.where;
     return ERR_OK;
@@ -113,7 +114,8 @@ static enum err adjust_instance_count(struct table_txn *txn, struct bytes servic
 
 /* Returns the row's 'p' key up to the port, without the suffix that distinguishes instances at the
  * same address. */
-static struct bytes address_key_prefix(const struct instance_location_row *row, struct bytes id)
+static struct bytes address_key_prefix(const struct instance_store_and_address_row *row,
+                                       struct bytes id)
 {
     size_t tail = PLACE_TAIL + id.len;
     return bytes_of(row->place.data, row->place.len > tail ? row->place.len - tail : 0);
@@ -129,12 +131,12 @@ static enum err set_index_row(struct table_txn *txn, struct bytes key, bool is_p
 
 /* Adds (if `more`) or removes the counts and the address index rows that derive from a 'w' row.
  * `value` is that row, and must not point into the transaction. */
-static enum err update_derived_rows(struct catalog *c, struct bytes id, struct bytes value,
-                                    bool more)
+static enum err update_counts_and_address_index(struct catalog *c, struct bytes id,
+                                                struct bytes value, bool more)
 {
     static const struct bytes nothing = {NULL, 0};
     struct table_txn *txn = c->a.txn;
-    struct instance_location_row row;
+    struct instance_store_and_address_row row;
     TRY(parse_location_row(value, &row));
     TRY(adjust_instance_count(txn, row.service, row.where.source, more));
     TRY(adjust_instance_count(txn, nothing, row.where.source, more));
@@ -145,7 +147,7 @@ static enum err update_derived_rows(struct catalog *c, struct bytes id, struct b
         return ERR_OK;
     }
     TRY(set_index_row(txn, row.place, more));
-    return catalog_report_duplicates(c, address_key_prefix(&row, id));
+    return catalog_notify_duplicates_changed(c, address_key_prefix(&row, id));
 }
 
 /* Replaces an instance's 'w' row with `value`, and updates the derived rows. An empty `value`
@@ -169,13 +171,13 @@ static enum err replace_location_row(struct catalog *c, uint32_t node, struct by
     c->change_count++;
     if (old.len > 0) {
         memcpy(copy, old.data, old.len);
-        err = update_derived_rows(c, id, bytes_of(copy, old.len), false);
+        err = update_counts_and_address_index(c, id, bytes_of(copy, old.len), false);
     }
     TRY(err);
     if (value.len == 0) {
         return table_delete(txn, TABLE_PLACES, key);
     }
-    TRY(update_derived_rows(c, id, value, true));
+    TRY(update_counts_and_address_index(c, id, value, true));
     return table_put(txn, TABLE_PLACES, key, value);
 }
 
@@ -304,7 +306,7 @@ static enum err visit_address_row(void *context, struct bytes key, struct bytes 
     if (key.len <= walk->skip + PLACE_TAIL) {
         return ERR_CORRUPT;
     }
-    const struct catalog_address_entry placed = {
+    const struct catalog_instance_at_address placed = {
         .origin = (enum registry_origin)key.data[walk->skip],
         .node = get_u32_be(key.data + walk->skip + PLACE_TAIL - sizeof(uint32_t)),
         .id = bytes_from(key, walk->skip + PLACE_TAIL)};
@@ -322,12 +324,12 @@ enum err catalog_each_at_same_address(struct table_txn *txn,
                                       const struct registry_instance *instance,
                                       catalog_address_entry_fn *visit, void *context)
 {
-    struct instance_location_row row;
+    struct instance_store_and_address_row row;
     enum err err = get_location_row(txn, instance->node, instance->id, &row);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (err == ERR_NOT_FOUND || address_key_prefix(&row, instance->id).len == 0) {
-        return visit(context, &(struct catalog_address_entry){instance->origin, instance->node,
-                                                              instance->id});
+        return visit(context, &(struct catalog_instance_at_address){instance->origin,
+                                                                    instance->node, instance->id});
     }
     return catalog_each_at_address_key(txn, address_key_prefix(&row, instance->id), visit, context);
 }

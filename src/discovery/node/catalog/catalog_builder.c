@@ -126,7 +126,7 @@ static enum err sync_external_node(struct catalog *c, struct bytes key)
         err = registry_touch_node(&c->a, number);
     }
     if (err == ERR_OK) {
-        err = catalog_report_change(c, number, bytes_of(NULL, 0));
+        err = catalog_notify_instance_changed(c, number, bytes_of(NULL, 0));
     }
     put_u32_be(member_key, number);
     apply_report(&c->a, &(struct apply_change){.table = TABLE_MEMBERS,
@@ -430,7 +430,7 @@ enum err catalog_apply_ap_record(struct catalog *c, const struct catalog_work *w
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-void catalog_set_liveness(struct catalog *c, const uint8_t liveness[MEMBER_COUNT_MAX + 1])
+void catalog_set_member_liveness(struct catalog *c, const uint8_t liveness[MEMBER_COUNT_MAX + 1])
 {
     c->members_due = c->members_due || memcmp(c->liveness, liveness, sizeof(c->liveness)) != 0;
     memcpy(c->liveness, liveness, sizeof(c->liveness));
@@ -471,7 +471,7 @@ static void forward_row_change(struct apply_sink *sink, const struct apply_chang
         c->changes->change(c->changes, change);
     }
     if (change->table == TABLE_INSTANCES && change->deleted) {
-        catalog_report_removal(c, change->key);
+        catalog_notify_instance_removed(c, change->key);
     }
 }
 
@@ -479,7 +479,7 @@ static void forward_row_change(struct apply_sink *sink, const struct apply_chang
  * level 1, each queued change raises it to the index of its log entry. When the feature level has
  * just changed, the current time is used: after a crash, a node may reach its level by replaying
  * old entries, although it has already reported later times than theirs. */
-static enum err choose_change_index(struct catalog *c, clk_ms now_ms)
+static enum err choose_next_modify_index(struct catalog *c, clk_ms now_ms)
 {
     uint64_t last = 0;
     uint64_t at_least = c->queued_changes.len > 0 && !c->is_new_level ? c->time_ms : now_ms;
@@ -499,7 +499,7 @@ static enum err apply_pending_changes(struct catalog *c, const struct catalog_wo
     if (c->settings_due) {
         TRY(read_settings(c));
     }
-    TRY(choose_change_index(c, work->now_ms));
+    TRY(choose_next_modify_index(c, work->now_ms));
     if (c->all_at_once || c->is_new_level) {
         /* Anything that is missing may have existed until now, so raise the indices for missing
          * items too. */

@@ -35,7 +35,8 @@ ERR_CHECKED enum err catalog_apply_ap_record(struct catalog *catalog,
                                              const struct catalog_ap_record *record);
 /* Sets this node's view of which members are alive. `liveness` holds an enum catalog_liveness for
  * each node id. */
-void catalog_set_liveness(struct catalog *catalog, const uint8_t liveness[MEMBER_COUNT_MAX + 1]);
+void catalog_set_member_liveness(struct catalog *catalog,
+                                 const uint8_t liveness[MEMBER_COUNT_MAX + 1]);
 
 /* True if catalog_update has work to do. */
 bool catalog_has_pending_changes(const struct catalog *catalog);

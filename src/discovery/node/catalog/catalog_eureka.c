@@ -32,8 +32,8 @@ static enum err next_used_node_in_block(struct table_txn *txn, uint32_t block, s
     return err == ERR_OK && catalog_eureka_block_start(*node) != block ? ERR_NOT_FOUND : err;
 }
 
-enum err catalog_eureka_get(struct table_txn *txn, struct bytes service, struct bytes id,
-                            struct registry_instance *ret_instance)
+enum err catalog_eureka_find_instance(struct table_txn *txn, struct bytes service, struct bytes id,
+                                      struct registry_instance *ret_instance)
 {
     const uint32_t own = catalog_eureka_pseudo_node(service);
     uint32_t node = 0;

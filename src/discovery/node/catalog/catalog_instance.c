@@ -203,7 +203,7 @@ static enum err add_dead_node_check(struct catalog *c, const struct registry_ins
     return registry_entry_add(&check, &c->entry);
 }
 
-struct system_check_scan {
+struct system_check_merge_context {
     struct catalog *catalog;
     const struct registry_instance *instance;
     bool has_maintenance; /* the source entry already has a maintenance check */
@@ -211,7 +211,7 @@ struct system_check_scan {
 
 static enum err add_system_check(void *context, struct bytes key, struct bytes row)
 {
-    const struct system_check_scan *system_checks = context;
+    const struct system_check_merge_context *system_checks = context;
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     struct catalog_about record_id;
     struct catalog_check_result verdict;
@@ -242,7 +242,7 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
     const struct registry_instance *instance = &source.instance;
     const struct catalog_about record_id =
         catalog_instance_record_id(CATALOG_RECORD_REMARK, instance);
-    struct system_check_scan system_checks = {.catalog = c, .instance = instance};
+    struct system_check_merge_context system_checks = {.catalog = c, .instance = instance};
     struct registry_check check;
     bool is_checked = false;
     bool has_override_up = false;
@@ -382,8 +382,8 @@ static bool test_and_mark_rebuilt(struct catalog *c, uint32_t node, struct bytes
 
 /* Reports a change for each instance that loses a check to this entry. That happens because check
  * ids are unique per node. */
-static enum err report_previous_check_holders(struct catalog *c,
-                                              struct registry_instance_entry entry)
+static enum err report_instances_losing_checks(struct catalog *c,
+                                               struct registry_instance_entry entry)
 {
     struct registry_check check;
     struct registry_check old;
@@ -391,7 +391,7 @@ static enum err report_previous_check_holders(struct catalog *c,
     while (err == ERR_OK && registry_entry_next(&entry, &check)) {
         err = registry_check_get(c->a.txn, check.node, check.id, &old);
         if (err == ERR_OK && !bytes_eq(old.instance_id, check.instance_id)) {
-            err = catalog_report_change(c, old.node, old.instance_id);
+            err = catalog_notify_instance_changed(c, old.node, old.instance_id);
         }
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
@@ -418,13 +418,13 @@ static enum err rebuild_from_sources(struct catalog *c, uint32_t node, struct by
     TRY(err);
     TRY(build_catalog_entry(c, source, where.lease));
     const uint64_t made = c->change_count;
-    TRY(report_previous_check_holders(c, source));
+    TRY(report_instances_losing_checks(c, source));
     TRY(registry_entry_store(&c->a, buf_bytes(&c->entry)));
     TRY(catalog_index_instance(c, &source.instance, where));
     if (c->change_count == made) {
         return ERR_OK;
     }
-    return catalog_report_change(c, node, id);
+    return catalog_notify_instance_changed(c, node, id);
 }
 
 /* Rebuilds all Eureka instances with this id in a block, since adding or removing an instance may
@@ -495,7 +495,7 @@ static enum err rebuild_node_check(struct catalog *c, uint32_t node, struct byte
     if (c->change_count == made) {
         return ERR_OK;
     }
-    return catalog_report_change(c, node, bytes_of(NULL, 0));
+    return catalog_notify_instance_changed(c, node, bytes_of(NULL, 0));
 }
 
 enum err catalog_rebuild_check(struct catalog *c, uint32_t node, struct bytes check_id)

@@ -24,9 +24,9 @@ struct catalog_instance_key catalog_instance_key_parse(struct bytes key)
                                          .apart = get_u32_be(key.data + zero + 1)};
 }
 
-enum err catalog_instance_key_visit(struct table_txn *txn,
-                                    const struct catalog_instance_key *instance_key,
-                                    registry_instance_fn *visit, void *context)
+enum err catalog_visit_instance_by_key(struct table_txn *txn,
+                                       const struct catalog_instance_key *instance_key,
+                                       registry_instance_fn *visit, void *context)
 {
     struct registry_instance instance;
     enum registry_status status = REGISTRY_CRITICAL;
@@ -45,8 +45,8 @@ enum err catalog_instance_key_visit(struct table_txn *txn,
 
 /* ---- reporting changes ----------------------------------------------------------------------- */
 
-static void report_instance_key(const struct catalog *c,
-                                const struct catalog_instance_key *instance_key)
+static void emit_instance_change(const struct catalog *c,
+                                 const struct catalog_instance_key *instance_key)
 {
     uint8_t buffer[INSTANCE_KEY_KEY_MAX];
     struct buf key = CATALOG_FIXED_BUF(buffer);
@@ -65,7 +65,7 @@ static void report_instance_key(const struct catalog *c,
 
 /* The row's key is service key | 0 | id. For an instance with the `apart` flag, the byte 1 and the
  * node number in decimal follow. */
-void catalog_report_removal(const struct catalog *c, struct bytes key)
+void catalog_notify_instance_removed(const struct catalog *c, struct bytes key)
 {
     struct catalog_instance_key instance_key = {.service = bytes_of(key.data, bytes_find(key, 0)),
                                                 .id = registry_instance_key_id(key)};
@@ -73,51 +73,54 @@ void catalog_report_removal(const struct catalog *c, struct bytes key)
     uint64_t node = 0;
     CHECK_OK(end < key.len ? text_parse_u64(bytes_from(key, end + 1), &node) : ERR_OK);
     instance_key.apart = (uint32_t)node;
-    report_instance_key(c, &instance_key);
+    emit_instance_change(c, &instance_key);
 }
 
-static enum err report_instance(void *context, const struct registry_instance *instance,
-                                enum registry_status status)
+static enum err notify_instance_changed(void *context, const struct registry_instance *instance,
+                                        enum registry_status status)
 {
     (void)status;
-    report_instance_key(context, &(struct catalog_instance_key){instance->service, instance->id,
-                                                                catalog_apart(instance)});
+    emit_instance_change(context, &(struct catalog_instance_key){instance->service, instance->id,
+                                                                 catalog_apart(instance)});
     return ERR_OK;
 }
 
-enum err catalog_report_change(struct catalog *c, uint32_t node, struct bytes id)
+enum err catalog_notify_instance_changed(struct catalog *c, uint32_t node, struct bytes id)
 {
     struct registry_instance instance;
     if (c->changes == NULL || id.len == 0) {
-        return c->changes == NULL ? ERR_OK
-                                  : registry_node_instances(c->a.txn, node, report_instance, c);
+        return c->changes == NULL
+                   ? ERR_OK
+                   : registry_node_instances(c->a.txn, node, notify_instance_changed, c);
     }
     enum err err = registry_instance_on(c->a.txn, node, id, &instance);
     if (err == ERR_OK) {
-        err = report_instance(c, &instance, REGISTRY_PASSING);
+        err = notify_instance_changed(c, &instance, REGISTRY_PASSING);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct duplicate_report {
+struct same_address_change_notifier {
     struct catalog *catalog;
     size_t count;
 };
 
 /* Reports one instance at an address as changed. Returns ERR_EXISTS to stop the iteration after
  * DUPLICATES_REPORTED instances. */
-static enum err report_duplicate(void *context, const struct catalog_address_entry *placed)
+static enum err notify_duplicate_changed(void *context,
+                                         const struct catalog_instance_at_address *placed)
 {
-    struct duplicate_report *report = context;
-    enum err err = catalog_report_change(report->catalog, placed->node, placed->id);
+    struct same_address_change_notifier *report = context;
+    enum err err = catalog_notify_instance_changed(report->catalog, placed->node, placed->id);
     return err == ERR_OK && ++report->count == DUPLICATES_REPORTED ? ERR_EXISTS : err;
 }
 
-enum err catalog_report_duplicates(struct catalog *c, struct bytes place)
+enum err catalog_notify_duplicates_changed(struct catalog *c, struct bytes place)
 {
-    struct duplicate_report report = {.catalog = c};
-    enum err err = c->changes == NULL || place.len == 0
-                       ? ERR_OK
-                       : catalog_each_at_address_key(c->a.txn, place, report_duplicate, &report);
+    struct same_address_change_notifier report = {.catalog = c};
+    enum err err =
+        c->changes == NULL || place.len == 0
+            ? ERR_OK
+            : catalog_each_at_address_key(c->a.txn, place, notify_duplicate_changed, &report);
     return err == ERR_EXISTS ? ERR_OK : err;
 }

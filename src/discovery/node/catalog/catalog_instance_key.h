@@ -28,10 +28,10 @@ static inline uint32_t catalog_apart(const struct registry_instance *instance)
  * `key`. */
 struct catalog_instance_key catalog_instance_key_parse(struct bytes key);
 /* Visits the instance with this instance key. Returns ERR_NOT_FOUND if there is none. */
-ERR_CHECKED enum err catalog_instance_key_visit(struct table_txn *txn,
-                                                const struct catalog_instance_key *instance_key,
-                                                registry_instance_fn *visit, void *context);
-/* Like catalog_instance_key_visit, but filters as catalog_instances does: also returns
+ERR_CHECKED enum err catalog_visit_instance_by_key(struct table_txn *txn,
+                                                   const struct catalog_instance_key *instance_key,
+                                                   registry_instance_fn *visit, void *context);
+/* Like catalog_visit_instance_by_key, but filters as catalog_instances does: also returns
  * ERR_NOT_FOUND for a duplicate registration that is hidden. */
 ERR_CHECKED enum err catalog_instance_key_shown(struct table_txn *txn,
                                                 const struct catalog_instance_key *instance_key,

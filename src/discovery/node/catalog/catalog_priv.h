@@ -178,14 +178,14 @@ ERR_CHECKED enum err catalog_index_instance(struct catalog *c,
 ERR_CHECKED enum err catalog_unindex_instance(struct catalog *c, uint32_t node, struct bytes id);
 
 /* Identifies one of the instances that share a service, address and port. */
-struct catalog_address_entry {
+struct catalog_instance_at_address {
     enum registry_origin origin;
     uint32_t node;
     struct bytes id;
 };
 
 typedef enum err catalog_address_entry_fn(void *context,
-                                          const struct catalog_address_entry *placed);
+                                          const struct catalog_instance_at_address *placed);
 /* Visits all instances with the same service, address and port as `instance`, in order of
  * preference. Visits only `instance` if it has no port. */
 ERR_CHECKED enum err catalog_each_at_same_address(struct table_txn *txn,
@@ -200,12 +200,13 @@ ERR_CHECKED enum err catalog_each_at_address_key(struct table_txn *txn, struct b
  * feed. */
 /* Reports this instance as changed, if it exists. If `id` is empty, reports all instances on the
  * node. */
-ERR_CHECKED enum err catalog_report_change(struct catalog *c, uint32_t node, struct bytes id);
+ERR_CHECKED enum err catalog_notify_instance_changed(struct catalog *c, uint32_t node,
+                                                     struct bytes id);
 /* Reports the duplicate registrations that may have become visible or hidden because an instance
  * was added at `place` (service, address and port) or removed from it. Does nothing if `place` is
  * empty. */
-ERR_CHECKED enum err catalog_report_duplicates(struct catalog *c, struct bytes place);
+ERR_CHECKED enum err catalog_notify_duplicates_changed(struct catalog *c, struct bytes place);
 /* Reports the instance whose TABLE_INSTANCES row with this key was deleted. */
-void catalog_report_removal(const struct catalog *c, struct bytes key);
+void catalog_notify_instance_removed(const struct catalog *c, struct bytes key);
 
 #endif

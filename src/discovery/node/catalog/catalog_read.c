@@ -65,7 +65,7 @@ struct duplicate_filter {
 /* Visitor for the instances at one address. Returns ERR_EXISTS if `placed` is shown instead of
  * showing->instance. */
 static enum err stop_if_preferred_duplicate(void *context,
-                                            const struct catalog_address_entry *placed)
+                                            const struct catalog_instance_at_address *placed)
 {
     struct duplicate_filter *filter = context;
     bool is_itself =
@@ -132,7 +132,7 @@ enum err catalog_instance_key_shown(struct table_txn *txn,
                                     const struct catalog_ask *query)
 {
     struct duplicate_filter filter = make_duplicate_filter(txn, query);
-    enum err err = catalog_instance_key_visit(txn, instance_key, visit_unless_hidden, &filter);
+    enum err err = catalog_visit_instance_by_key(txn, instance_key, visit_unless_hidden, &filter);
     return err == ERR_OK && !filter.has_visited ? ERR_NOT_FOUND : err;
 }
 
@@ -142,7 +142,7 @@ struct duplicate_visitor {
     void *context;
 };
 
-static enum err visit_duplicate(void *context, const struct catalog_address_entry *placed)
+static enum err visit_duplicate(void *context, const struct catalog_instance_at_address *placed)
 {
     const struct duplicate_visitor *doubles = context;
     struct registry_instance instance;
@@ -200,7 +200,7 @@ enum err catalog_is_watched(struct table_txn *txn, const struct registry_instanc
     return err == ERR_EXISTS || err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct instance_state_inputs {
+struct instance_state_from_checks {
     const struct registry_instance *instance;
     enum registry_state override;
     bool fails; /* a check fails, other than the check that holds the self-reported state */
@@ -208,7 +208,7 @@ struct instance_state_inputs {
 
 static enum err merge_check_into_state(void *context, const struct registry_check *check)
 {
-    struct instance_state_inputs *w = context;
+    struct instance_state_from_checks *w = context;
     if (registry_is_maintenance(check->id) || bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE)) {
         if (!registry_state_parse(check->notes, &w->override) || w->override == REGISTRY_UP) {
             w->override = REGISTRY_OUT_OF_SERVICE;
@@ -230,7 +230,7 @@ static enum err merge_check_into_state(void *context, const struct registry_chec
 enum err catalog_state_of(struct table_txn *txn, const struct registry_instance *instance,
                           struct catalog_state *ret_state)
 {
-    struct instance_state_inputs w = {.instance = instance};
+    struct instance_state_from_checks w = {.instance = instance};
     struct catalog_where where = {.lease = CATALOG_LEASE_ACTIVE};
     enum err err = registry_instance_checks(txn, instance, merge_check_into_state, &w);
     if (err == ERR_OK) {

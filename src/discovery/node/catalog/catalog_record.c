@@ -10,7 +10,7 @@
 static_assert(CATALOG_KEY_MAX >= 1 + 4 + 8 + REGISTRY_CHECK_ID_MAX, "the key of health fits, too");
 static_assert((int)CATALOG_KEY_MAX <= (int)AP_KEY_MAX, "the AP store accepts every key");
 
-static bool key_has_generation(enum catalog_record_kind kind)
+static bool key_has_generation(enum catalog_ap_record_kind kind)
 {
     return kind == CATALOG_RECORD_LEASE || kind == CATALOG_RECORD_HEALTH;
 }
@@ -66,7 +66,7 @@ bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about)
         kind != CATALOG_RECORD_HEALTH && kind != CATALOG_RECORD_REMARK) {
         return false;
     }
-    struct catalog_about record_id = {.kind = (enum catalog_record_kind)kind};
+    struct catalog_about record_id = {.kind = (enum catalog_ap_record_kind)kind};
     record_id.node = __builtin_bswap32(read_u32(&r));
     record_id.generation = key_has_generation(record_id.kind) ? read_u64(&r) : 0;
     record_id.id = read_raw(&r, reader_left(&r));
@@ -107,7 +107,8 @@ bool catalog_check_result_parse(struct bytes value, struct catalog_check_result 
     return true;
 }
 
-enum err catalog_instance_record_encode(const struct catalog_instance_record *held, struct buf *to)
+enum err catalog_instance_record_encode(const struct catalog_ap_instance_value *held,
+                                        struct buf *to)
 {
     struct writer w = writer_of_cleared_buf(to);
     write_blob(&w, held->who);
@@ -115,10 +116,10 @@ enum err catalog_instance_record_encode(const struct catalog_instance_record *he
     return w.err;
 }
 
-struct catalog_instance_record catalog_instance_record_parse(struct bytes value)
+struct catalog_ap_instance_value catalog_instance_record_parse(struct bytes value)
 {
     struct reader r = reader_of(value);
-    struct catalog_instance_record held = {.who = read_blob(&r, MACHINE_PRINCIPAL_MAX)};
+    struct catalog_ap_instance_value held = {.who = read_blob(&r, MACHINE_PRINCIPAL_MAX)};
     held.entry = read_raw(&r, reader_left(&r));
     return held;
 }

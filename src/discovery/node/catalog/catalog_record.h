@@ -20,7 +20,7 @@
 
 #include "registry/registry_entry.h"
 
-enum catalog_record_kind {
+enum catalog_ap_record_kind {
     CATALOG_RECORD_INSTANCE = 'i',
     CATALOG_RECORD_LEASE = 'l',
     CATALOG_RECORD_HEALTH = 'h',
@@ -37,7 +37,7 @@ enum {
 
 /* The decoded key of a registry record in the AP store. */
 struct catalog_about {
-    enum catalog_record_kind kind;
+    enum catalog_ap_record_kind kind;
     uint32_t node;
     /* the instance's create index (lease records) or the check's epoch (health records) */
     uint64_t generation;
@@ -69,7 +69,8 @@ static inline struct catalog_about catalog_health_record_id(const struct registr
 /* Returns the key fields for an instance's own record, its lease, or its system checks, depending
  * on `kind`. */
 static inline struct catalog_about
-catalog_instance_record_id(enum catalog_record_kind kind, const struct registry_instance *instance)
+catalog_instance_record_id(enum catalog_ap_record_kind kind,
+                           const struct registry_instance *instance)
 {
     return (struct catalog_about){.kind = kind,
                                   .node = instance->node,
@@ -90,17 +91,17 @@ bool catalog_check_result_parse(struct bytes value, struct catalog_check_result 
 
 /* The value of an instance record. An empty `entry` means that the principal `who` is removing the
  * instance, and that the record is about to be deleted. */
-struct catalog_instance_record {
+struct catalog_ap_instance_value {
     struct bytes who;
     struct bytes entry;
 };
 
 /* Encodes the value of an instance record into `to`, which is emptied first. Returns ERR_FULL if
  * the buffer is full. */
-ERR_CHECKED enum err catalog_instance_record_encode(const struct catalog_instance_record *held,
+ERR_CHECKED enum err catalog_instance_record_encode(const struct catalog_ap_instance_value *held,
                                                     struct buf *to);
 /* Decodes the value of an instance record. If the value is malformed, the result's entry is
  * empty. */
-struct catalog_instance_record catalog_instance_record_parse(struct bytes value);
+struct catalog_ap_instance_value catalog_instance_record_parse(struct bytes value);
 
 #endif

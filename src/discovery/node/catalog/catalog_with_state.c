@@ -1,7 +1,7 @@
 /* Opens snapshots of the replicated state and the catalog, and passes both to one callback. */
 #include "catalog/catalog_with_state.h"
 
-struct dual_snapshot_read {
+struct catalog_and_raft_state_read {
     struct node_reading from_replicated;
     struct node_reading of_catalog;
     struct node_edge *edge;
@@ -11,7 +11,7 @@ struct dual_snapshot_read {
     enum err err;
 };
 
-static void read_local_snapshot(struct dual_snapshot_read *both, raft_group_id group,
+static void read_local_snapshot(struct catalog_and_raft_state_read *both, raft_group_id group,
                                 struct node_reading *reading)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:duties"), .group = group};
@@ -24,7 +24,8 @@ static void read_local_snapshot(struct dual_snapshot_read *both, raft_group_id g
 static void on_catalog_snapshot(struct node_reading *reading, enum err err,
                                 const struct node_snapshot *snapshot)
 {
-    struct dual_snapshot_read *both = CONTAINER_OF(reading, struct dual_snapshot_read, of_catalog);
+    struct catalog_and_raft_state_read *both =
+        CONTAINER_OF(reading, struct catalog_and_raft_state_read, of_catalog);
     if (err == ERR_OK) {
         err = both->fn(both->context, both->replicated, snapshot);
     }
@@ -34,8 +35,8 @@ static void on_catalog_snapshot(struct node_reading *reading, enum err err,
 static void on_state_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct dual_snapshot_read *both =
-        CONTAINER_OF(reading, struct dual_snapshot_read, from_replicated);
+    struct catalog_and_raft_state_read *both =
+        CONTAINER_OF(reading, struct catalog_and_raft_state_read, from_replicated);
     both->err = err;
     both->replicated = snapshot;
     if (err == ERR_OK) {
@@ -45,11 +46,11 @@ static void on_state_snapshot(struct node_reading *reading, enum err err,
 
 enum err catalog_read_with_state(struct node_edge *edge, catalog_with_state_fn *fn, void *context)
 {
-    struct dual_snapshot_read both = {.from_replicated = {.done = on_state_snapshot},
-                                      .of_catalog = {.done = on_catalog_snapshot},
-                                      .edge = edge,
-                                      .fn = fn,
-                                      .context = context};
+    struct catalog_and_raft_state_read both = {.from_replicated = {.done = on_state_snapshot},
+                                               .of_catalog = {.done = on_catalog_snapshot},
+                                               .edge = edge,
+                                               .fn = fn,
+                                               .context = context};
     read_local_snapshot(&both, 0, &both.from_replicated);
     return both.err;
 }

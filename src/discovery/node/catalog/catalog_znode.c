@@ -367,7 +367,7 @@ static enum err read_znode_state(const struct catalog *c, struct instance_znode 
 
 /* Tracks which znodes exist, so that a later pass notices when a znode is deleted or the root
  * changes. Beyond ZNODES_MAX, a new znode is treated as nonexistent. */
-static enum err track_znode(struct catalog *c, struct instance_znode *znode)
+static enum err record_znode_existence(struct catalog *c, struct instance_znode *znode)
 {
     struct bytes value;
     struct writer w = writer_of(&c->key);
@@ -410,6 +410,6 @@ enum err catalog_sync_znode(struct catalog *c, enum catalog_znode_layout layout,
     }
     const struct bytes path = tree_path_of_key(key, &text);
     TRY(read_znode_state(c, &znode, path));
-    TRY(track_znode(c, &znode));
+    TRY(record_znode_existence(c, &znode));
     return curator ? sync_curator_instance(c, &znode, path) : sync_dubbo_provider(c, &znode);
 }

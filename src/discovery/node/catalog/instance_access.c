@@ -66,8 +66,8 @@ static bool is_path_below_root(struct bytes path, struct bytes root)
            path.data[root.len] == '/';
 }
 
-enum err instance_access_check(struct table_txn *txn, const struct access_holder *who,
-                               const struct tree_op *op, struct err_note *note)
+enum err instance_access_check_znode_op(struct table_txn *txn, const struct access_holder *who,
+                                        const struct tree_op *op, struct err_note *note)
 {
     struct bytes curator;
     struct bytes dubbo;
@@ -97,8 +97,8 @@ enum err instance_access_check(struct table_txn *txn, const struct access_holder
     return err;
 }
 
-enum err instance_access_check_below(struct table_txn *txn, const struct access_holder *who,
-                                     struct bytes prefix, struct err_note *note)
+enum err instance_access_check_subtree(struct table_txn *txn, const struct access_holder *who,
+                                       struct bytes prefix, struct err_note *note)
 {
     struct bytes roots[2];
     enum err err = read_instance_root_paths(txn, &roots[0], &roots[1]);
@@ -118,17 +118,18 @@ enum err instance_access_check_below(struct table_txn *txn, const struct access_
 
 /* Checks the key's znode and all of its ancestors. Writing the key also creates the ancestors, and
  * an ancestor without data can be a Dubbo provider. */
-static enum err check_shared_key_access(struct table_txn *txn, const struct access_holder *who,
-                                        struct bytes key, struct bytes value, struct err_note *note)
+static enum err check_znode_access_for_kv_key(struct table_txn *txn,
+                                              const struct access_holder *who, struct bytes key,
+                                              struct bytes value, struct err_note *note)
 {
     uint8_t path[1 + KV_KEY_MAX] = {'/'};
     memcpy(path + 1, key.data, key.len);
     struct tree_op op = {.kind = TREE_OP_SET, .path = bytes_of(path, 1 + key.len), .data = value};
-    enum err err = instance_access_check(txn, who, &op, note);
+    enum err err = instance_access_check_znode_op(txn, who, &op, note);
     for (size_t len = 1; len < key.len && err == ERR_OK; len++) {
         if (key.data[len] == '/') {
             op = (struct tree_op){.kind = TREE_OP_CREATE, .path = bytes_of(path, 1 + len)};
-            err = instance_access_check(txn, who, &op, note);
+            err = instance_access_check_znode_op(txn, who, &op, note);
         }
     }
     return err;
@@ -143,14 +144,14 @@ enum err instance_access_check_key(struct table_txn *txn, const struct access_ho
     for (struct reader r = reader_of(list);
          err == ERR_OK && shared_config_next_name(&r, &shared);) {
         if (bytes_has_prefix(key, shared)) {
-            return check_shared_key_access(txn, who, key, value, note);
+            return check_znode_access_for_kv_key(txn, who, key, value, note);
         }
     }
     return err;
 }
 
-enum err instance_access_check_items(struct table_txn *txn, const struct access_holder *who,
-                                     struct bytes items, struct err_note *note)
+enum err instance_access_check_key_batch(struct table_txn *txn, const struct access_holder *who,
+                                         struct bytes items, struct err_note *note)
 {
     struct shared_config_key_write item;
     for (struct reader r = reader_of(items); shared_config_item_next(&r, &item);) {

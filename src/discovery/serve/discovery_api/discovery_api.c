@@ -15,15 +15,15 @@ static enum err check_instance_znode_access(struct table_txn *txn, const struct 
 {
     switch (change->kind) {
     case WEB_CHANGE_ZNODE:
-        return instance_access_check(txn, who, change->op, note);
+        return instance_access_check_znode_op(txn, who, change->op, note);
     case WEB_CHANGE_ZNODES_BELOW:
-        return instance_access_check_below(txn, who, change->name, note);
+        return instance_access_check_subtree(txn, who, change->name, note);
     case WEB_CHANGE_KEY:
         return instance_access_check_key(txn, who, change->name, change->value, note);
     case WEB_CHANGE_KEYS_BELOW:
         return instance_access_check_keys_below(txn, who, change->name, note);
     case WEB_CHANGE_ITEMS:
-        return instance_access_check_items(txn, who, change->value, note);
+        return instance_access_check_key_batch(txn, who, change->value, note);
     }
     return ERR_DENIED;
 }

@@ -29,7 +29,7 @@ enum err eureka_get_native_instance(struct table_txn *txn, struct bytes app, str
 {
     struct registry_instance found;
     struct catalog_state state;
-    TRY(catalog_eureka_get(txn, app, id, &found));
+    TRY(catalog_eureka_find_instance(txn, app, id, &found));
     TRY(catalog_state_of(txn, &found, &state));
     if (!eureka_document_decode(found.document, ret_instance)) {
         return ERR_NOT_FOUND;
@@ -70,7 +70,7 @@ static enum err find_instance_of_any_protocol(struct table_txn *txn, struct byte
                                               struct registry_instance *ret_instance)
 {
     struct derived_id_search search = {txn, id, ret_instance};
-    enum err err = catalog_eureka_get(txn, app, id, ret_instance);
+    enum err err = catalog_eureka_find_instance(txn, app, id, ret_instance);
     if (err != ERR_NOT_FOUND || bytes_find(id, ':') == id.len) {
         return err;
     }
@@ -242,7 +242,7 @@ static enum err plan_heartbeat(struct planned_command *planned, struct table_txn
     struct eureka_change *change = planned->change;
     struct registry_instance found;
     struct eureka_instance instance;
-    enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
+    enum err err = catalog_eureka_find_instance(txn, change->app, change->id, &found);
     if (err == ERR_OK) {
         err = discovery_renew_lease(planned->edge, &found);
     }
@@ -297,7 +297,7 @@ static enum err plan_registration(struct planned_command *planned, struct table_
     struct eureka_instance was = {.registered_ms = loop_wall_ms(node_edge_loop(planned->edge))};
     uint64_t now_ms = was.registered_ms;
     struct registry_instance found;
-    enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
+    enum err err = catalog_eureka_find_instance(txn, change->app, change->id, &found);
     const struct registry_instance *before = err == ERR_OK ? &found : NULL;
     change->node = before != NULL ? found.node : 0;
     if (err == ERR_NOT_FOUND) {

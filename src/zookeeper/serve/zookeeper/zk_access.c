@@ -94,7 +94,7 @@ struct write_access_query {
 static enum err check_instance_access(void *context, struct table_txn *txn)
 {
     const struct write_access_query *check = context;
-    return instance_access_check(txn, check->who, &check->op, NULL);
+    return instance_access_check_znode_op(txn, check->who, &check->op, NULL);
 }
 
 static bool may_write(const struct zk_conn *conn, const struct access_holder *who,

@@ -77,7 +77,7 @@ static void close_built_catalog(struct built_catalog *made)
 static void update_catalog(struct catalog_fixture *fixture, struct built_catalog *made)
 {
     const struct catalog_work work = work_of(fixture, made);
-    catalog_set_liveness(made->catalog, fixture->liveness);
+    catalog_set_member_liveness(made->catalog, fixture->liveness);
     while (catalog_has_pending_changes(made->catalog)) {
         assert_int_equal(catalog_update(made->catalog, &work), ERR_OK);
     }
@@ -388,7 +388,7 @@ static void make_random_ap_change(struct catalog_fixture *fixture,
     assert_true(below(fixture, 2) == 0 || registry_entry_add(&check, &entry) == ERR_OK);
     assert_int_equal(
         catalog_instance_record_encode(
-            &(struct catalog_instance_record){.entry = buf_bytes(&entry)}, &fixture->scratch),
+            &(struct catalog_ap_instance_value){.entry = buf_bytes(&entry)}, &fixture->scratch),
         ERR_OK);
     buf_done(&entry);
     struct bytes value = buf_bytes(&fixture->scratch);
@@ -503,7 +503,8 @@ static void assert_every_record_of_eureka_is_shown(struct catalog_fixture *fixtu
             bytes_eq(entry.instance.service, about.service) &&
             bytes_eq(entry.instance.id, about.id)) {
             assert_int_equal(
-                catalog_eureka_get(&fixture->made.txn, about.service, about.id, &shown), ERR_OK);
+                catalog_eureka_find_instance(&fixture->made.txn, about.service, about.id, &shown),
+                ERR_OK);
         }
     }
 }
