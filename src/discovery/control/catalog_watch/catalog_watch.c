@@ -5,7 +5,7 @@
 #include "mem/mem.h"
 #include "rnd/rnd.h"
 
-static struct catalog_watch_due *add_due_entry(struct bytes key, struct list *into)
+static struct catalog_watch_due *add_changed_key_entry(struct bytes key, struct list *into)
 {
     struct catalog_watch_due *due = mem_alloc(sizeof(*due) + key.len);
     due->len = key.len;
@@ -14,9 +14,9 @@ static struct catalog_watch_due *add_due_entry(struct bytes key, struct list *in
     return due;
 }
 
-void catalog_watch_add_service(struct bytes key, struct list *into)
+void catalog_watch_queue_service(struct bytes key, struct list *into)
 {
-    struct catalog_watch_due *due = add_due_entry(key, into);
+    struct catalog_watch_due *due = add_changed_key_entry(key, into);
     due->instance_key.service = bytes_of(due->key, due->len);
 }
 
@@ -27,14 +27,14 @@ void catalog_watch_drop(struct list *all)
     }
 }
 
-static bool due_entry_has_key(const struct map_node *node, const void *key)
+static bool changed_entry_has_key(const struct map_node *node, const void *key)
 {
     const struct catalog_watch_due *due =
         CONTAINER_OF_CONST(node, struct catalog_watch_due, by_key);
     return bytes_eq(bytes_of(due->key, due->len), *(const struct bytes *)key);
 }
 
-static void make_all_instance_keys_due(struct catalog_watch *catalog_watch)
+static void mark_all_instances_changed(struct catalog_watch *catalog_watch)
 {
     catalog_watch->all_due = true;
     catalog_watch->due(catalog_watch);
@@ -46,12 +46,12 @@ static void on_instance_key_changed(struct node_watch *watch, const struct apply
         CONTAINER_OF(watch, struct catalog_watch, of_instance_keys);
     if (catalog_watch->all_due || change->below ||
         catalog_watch->by_key.count == CATALOG_WATCH_MAX) {
-        make_all_instance_keys_due(catalog_watch);
+        mark_all_instances_changed(catalog_watch);
         return;
     }
     uint64_t hash = hash_bytes(catalog_watch->seed, change->key);
-    if (map_find(&catalog_watch->by_key, hash, due_entry_has_key, &change->key) == NULL) {
-        struct catalog_watch_due *due = add_due_entry(change->key, &catalog_watch->waiting);
+    if (map_find(&catalog_watch->by_key, hash, changed_entry_has_key, &change->key) == NULL) {
+        struct catalog_watch_due *due = add_changed_key_entry(change->key, &catalog_watch->waiting);
         due->instance_key = catalog_instance_key_parse(bytes_of(due->key, due->len));
         map_insert(&catalog_watch->by_key, &due->by_key, hash);
     }
@@ -61,14 +61,14 @@ static void on_instance_key_changed(struct node_watch *watch, const struct apply
 static void on_member_changed(struct node_watch *watch, const struct apply_change *change)
 {
     if (!external_node_is_changed(change)) {
-        make_all_instance_keys_due(CONTAINER_OF(watch, struct catalog_watch, of_members));
+        mark_all_instances_changed(CONTAINER_OF(watch, struct catalog_watch, of_members));
     }
 }
 
 static void on_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        make_all_instance_keys_due(CONTAINER_OF(listener, struct catalog_watch, listener));
+        mark_all_instances_changed(CONTAINER_OF(listener, struct catalog_watch, listener));
     }
 }
 

@@ -58,7 +58,7 @@ bool catalog_watch_has_changes(const struct catalog_watch *catalog_watch);
 bool catalog_watch_take(struct catalog_watch *catalog_watch, struct list *into);
 /* Appends to a list of struct catalog_watch_due an item that represents all instances of the
  * service `key`. The item's id is empty. */
-void catalog_watch_add_service(struct bytes key, struct list *into);
+void catalog_watch_queue_service(struct bytes key, struct list *into);
 /* Frees all items in a list of struct catalog_watch_due. */
 void catalog_watch_drop(struct list *all);
 

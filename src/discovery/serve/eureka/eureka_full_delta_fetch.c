@@ -114,7 +114,7 @@ static void collect_changed_keys(struct eureka_read_server *lists)
     if (lists->gathers) {
         table_mark_begin(&lists->mark, TABLE_SERVICES);
         for (size_t i = 0; i < lists->view.app_count; i++) {
-            catalog_watch_add_service(lists->view.apps[i]->key, &lists->due);
+            catalog_watch_queue_service(lists->view.apps[i]->key, &lists->due);
         }
     }
 }
@@ -126,7 +126,7 @@ static enum err queue_new_service(void *context, const struct registry_service *
     struct eureka_read_server *lists = context;
     size_t at = eureka_view_app_lower_bound(&lists->view, service->key);
     if (at == lists->view.app_count || !bytes_eq(lists->view.apps[at]->key, service->key)) {
-        catalog_watch_add_service(service->key, &lists->due);
+        catalog_watch_queue_service(service->key, &lists->due);
     }
     return ERR_OK;
 }
