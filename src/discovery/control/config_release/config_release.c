@@ -25,7 +25,7 @@ enum {
 /* The cached DNS lookup of a host name that an instance has registered as its address. */
 struct resolved_host {
     struct list link;
-    struct config_release *releases;
+    struct config_release_controller *releases;
     struct resolver_lookup lookup;
     bool is_resolving;
     bool has_result; /* a lookup has returned a result */
@@ -37,7 +37,7 @@ struct resolved_host {
 
 /* The state of the controller, owned by the controller thread. It is idle, waiting for `timer`, or
  * waiting for its one proposal, whose result schedules the next scan. */
-struct config_release {
+struct config_release_controller {
     struct controller controller;
     struct loop_timer timer;
     bool any_open;
@@ -54,7 +54,7 @@ static void on_reader_scan_timer(struct loop_timer *timer);
 
 /* Schedules a scan no later than `time` from now, but never before the pause after the previous
  * scan has ended. */
-static void schedule_reader_scan(struct config_release *releases, clk_ns time)
+static void schedule_reader_scan(struct config_release_controller *releases, clk_ns time)
 {
     clk_ns at = loop_now(releases->controller.loop) + time;
     at = at > releases->paused_until ? at : releases->paused_until;
@@ -88,7 +88,8 @@ static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
 
 /* Finds or creates the cache entry for a host name, and starts a DNS lookup if one is due. Returns
  * NULL if the cache is full or the name is too long. */
-static struct resolved_host *get_or_resolve_host(struct config_release *releases, struct bytes name)
+static struct resolved_host *get_or_resolve_host(struct config_release_controller *releases,
+                                                 struct bytes name)
 {
     clk_ns now = loop_now(releases->controller.loop);
     struct resolved_host *host = NULL;
@@ -120,7 +121,7 @@ static struct resolved_host *get_or_resolve_host(struct config_release *releases
     return host;
 }
 
-static void evict_unused_hosts(struct config_release *releases, clk_ns needed_before)
+static void evict_unused_hosts(struct config_release_controller *releases, clk_ns needed_before)
 {
     for (struct list *link = releases->hosts.next; link != &releases->hosts;) {
         struct resolved_host *host = CONTAINER_OF(link, struct resolved_host, link);
@@ -137,8 +138,8 @@ static void evict_unused_hosts(struct config_release *releases, clk_ns needed_be
 
 /* ---- the readers of one release -------------------------------------------------------------- */
 
-struct reader_search {
-    struct config_release *releases;
+struct release_reader_address_search {
+    struct config_release_controller *releases;
     struct table_txn *catalog;
     struct table_txn *replicated;
     const struct shared_config_release *release;
@@ -150,7 +151,8 @@ struct reader_search {
     struct bytes host;      /* the host that add_member_if_on_host searches for */
 };
 
-static void report_reader_limit(struct reader_search *search, const char *unit, int limit)
+static void report_reader_limit(struct release_reader_address_search *search, const char *unit,
+                                int limit)
 {
     if (!search->omits_readers && !search->releases->omits_readers) {
         log_event(LOG_CONFIG_READERS_OMITTED, "prefix=%.*s limit=%d of=%s",
@@ -159,7 +161,7 @@ static void report_reader_limit(struct reader_search *search, const char *unit, 
     search->omits_readers = true;
 }
 
-static void add_reader_address(struct reader_search *search, struct bytes address)
+static void add_reader_address(struct release_reader_address_search *search, struct bytes address)
 {
     struct writer w = writer_of(&search->addresses);
     if (shared_config_list_has(buf_bytes(&search->addresses), address)) {
@@ -177,22 +179,22 @@ static void add_reader_address(struct reader_search *search, struct bytes addres
  * machine may connect to the node over loopback. */
 static enum err add_member_if_on_host(void *context, const struct member *member)
 {
-    struct reader_search *search = context;
+    struct release_reader_address_search *search = context;
     char buffer[CONFIG_RELEASE_NODE_MAX];
     if (bytes_eq_nocase(search->host, member_host(member)) ||
         bytes_eq(search->host, text_host_of(member->peer_address))) {
-        add_reader_address(search, config_release_node_address(member->node, buffer));
+        add_reader_address(search, config_release_format_node_id(member->node, buffer));
     }
     return ERR_OK;
 }
 
-static enum err add_members_on_host(struct reader_search *search, struct bytes host)
+static enum err add_members_on_host(struct release_reader_address_search *search, struct bytes host)
 {
     search->host = host;
     return member_each(search->replicated, add_member_if_on_host, search);
 }
 
-static enum err add_reader_ip(struct reader_search *search, struct bytes ip)
+static enum err add_reader_ip(struct release_reader_address_search *search, struct bytes ip)
 {
     if (!config_release_is_loopback(ip)) {
         add_reader_address(search, ip);
@@ -200,7 +202,8 @@ static enum err add_reader_ip(struct reader_search *search, struct bytes ip)
     return add_members_on_host(search, ip);
 }
 
-static enum err add_reader_host_name(struct reader_search *search, struct bytes name)
+static enum err add_reader_host_name(struct release_reader_address_search *search,
+                                     struct bytes name)
 {
     const struct resolved_host *host = get_or_resolve_host(search->releases, name);
     struct bytes ip;
@@ -244,7 +247,7 @@ static bool instance_has_label(const struct registry_instance *instance, struct 
 static enum err add_instance_if_labeled(void *context, const struct registry_instance *instance,
                                         enum registry_status status)
 {
-    struct reader_search *search = context;
+    struct release_reader_address_search *search = context;
     char text[NET_IP_TEXT_MAX];
     struct net_addr addr;
     struct bytes host;
@@ -254,7 +257,7 @@ static enum err add_instance_if_labeled(void *context, const struct registry_ins
     }
     TRY(catalog_address(search->catalog, instance, &host));
     if (config_release_is_loopback(host) && instance->node <= NODE_ID_MAX) {
-        add_reader_address(search, config_release_node_address(instance->node, text));
+        add_reader_address(search, config_release_format_node_id(instance->node, text));
     }
     if (net_addr_make(host, 0, &addr) == ERR_OK) {
         net_addr_unmap(&addr);
@@ -264,7 +267,7 @@ static enum err add_instance_if_labeled(void *context, const struct registry_ins
 }
 
 /* True if the addresses that were found differ from the release's stored readers. */
-static bool have_readers_changed(struct reader_search *search)
+static bool have_readers_changed(struct release_reader_address_search *search)
 {
     struct shared_config_release_client reader;
     struct reader r = reader_of(search->release->readers);
@@ -281,25 +284,26 @@ static bool have_readers_changed(struct reader_search *search)
                                         : !search->is_resolving;
 }
 
-static void on_readers_set(struct controller *controller, enum err err,
-                           const struct node_result *result)
+static void on_reader_update_applied(struct controller *controller, enum err err,
+                                     const struct node_result *result)
 {
-    struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
+    struct config_release_controller *releases =
+        CONTAINER_OF(controller, struct config_release_controller, controller);
     (void)result;
     schedule_reader_scan(releases, err == ERR_OK ? 0 : RETRY);
 }
 
-static enum err propose_readers(struct reader_search *search)
+static enum err propose_readers(struct release_reader_address_search *search)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:releases")};
-    struct config_release *releases = search->releases;
+    struct config_release_controller *releases = search->releases;
     struct buf body;
     buf_init(&body, SHARED_CONFIG_COMMAND_MAX);
     enum err err = shared_config_readers_encode(search->release->prefix, search->release->revision,
                                                 buf_bytes(&search->addresses), &body);
     if (err == ERR_OK) {
         err = controller_propose(&releases->controller, &call, SHARED_CONFIG_CMD_READERS,
-                                 buf_bytes(&body), on_readers_set);
+                                 buf_bytes(&body), on_reader_update_applied);
     }
     buf_done(&body);
     return err;
@@ -307,8 +311,8 @@ static enum err propose_readers(struct reader_search *search)
 
 static enum err update_release_readers(void *context, const struct shared_config_release *release)
 {
-    struct reader_search *search = context;
-    struct config_release *releases = search->releases;
+    struct release_reader_address_search *search = context;
+    struct config_release_controller *releases = search->releases;
     releases->any_open = releases->any_open || release->items.len > 0;
     if (release->items.len == 0 || releases->controller.is_proposing) {
         return ERR_OK;
@@ -336,8 +340,8 @@ static enum err update_release_readers(void *context, const struct shared_config
 static enum err scan_open_releases(void *context, const struct node_snapshot *replicated,
                                    const struct node_snapshot *catalog)
 {
-    struct config_release *releases = context;
-    struct reader_search search = {
+    struct config_release_controller *releases = context;
+    struct release_reader_address_search search = {
         .releases = releases, .catalog = catalog->txn, .replicated = replicated->txn};
     releases->any_open = false;
     buf_init(&search.addresses, ADDRESSES_BYTES);
@@ -349,7 +353,8 @@ static enum err scan_open_releases(void *context, const struct node_snapshot *re
 
 static void on_reader_scan_timer(struct loop_timer *timer)
 {
-    struct config_release *releases = CONTAINER_OF(timer, struct config_release, timer);
+    struct config_release_controller *releases =
+        CONTAINER_OF(timer, struct config_release_controller, timer);
     clk_ns now = loop_now(releases->controller.loop);
     clk_ns began = loop_clock();
     if (releases->controller.is_proposing) {
@@ -368,12 +373,13 @@ static void on_reader_scan_timer(struct loop_timer *timer)
 static void on_release_changed(struct controller *controller, const struct apply_change *change)
 {
     (void)change;
-    schedule_reader_scan(CONTAINER_OF(controller, struct config_release, controller), 0);
+    schedule_reader_scan(CONTAINER_OF(controller, struct config_release_controller, controller), 0);
 }
 
 static void on_service_changed(struct controller *controller, const struct apply_change *change)
 {
-    struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
+    struct config_release_controller *releases =
+        CONTAINER_OF(controller, struct config_release_controller, controller);
     (void)change;
     if (releases->any_open) {
         schedule_reader_scan(releases, SOON);
@@ -383,14 +389,16 @@ static void on_service_changed(struct controller *controller, const struct apply
 static void on_releases_resync(struct controller *controller, enum node_event event)
 {
     (void)event;
-    schedule_reader_scan(CONTAINER_OF(controller, struct config_release, controller), SOON);
+    schedule_reader_scan(CONTAINER_OF(controller, struct config_release_controller, controller),
+                         SOON);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 static void open_release_controller(struct controller *controller)
 {
-    struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
+    struct config_release_controller *releases =
+        CONTAINER_OF(controller, struct config_release_controller, controller);
     const struct bytes all = {NULL, 0};
     list_init(&releases->hosts);
     controller_watch(controller, 0, TABLE_RELEASES, all, on_release_changed);
@@ -401,7 +409,8 @@ static void open_release_controller(struct controller *controller)
 
 static void close_release_controller(struct controller *controller)
 {
-    struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
+    struct config_release_controller *releases =
+        CONTAINER_OF(controller, struct config_release_controller, controller);
     loop_timer_cancel(controller->loop, &releases->timer);
     evict_unused_hosts(releases, CLK_NEVER);
     if (releases->resolver != NULL) {
@@ -411,17 +420,17 @@ static void close_release_controller(struct controller *controller)
     }
 }
 
-enum err config_release_start(struct node *node, struct config_release **ret_releases)
+enum err config_release_start(struct node *node, struct config_release_controller **ret_releases)
 {
     static const struct controller_kind kind = {open_release_controller, on_releases_resync,
                                                 close_release_controller};
-    struct config_release *releases = mem_alloc(sizeof(*releases));
+    struct config_release_controller *releases = mem_alloc(sizeof(*releases));
     enum err err = controller_start(&releases->controller, node, &kind);
     *ret_releases = err == ERR_OK ? releases : NULL;
     return err;
 }
 
-void config_release_stop(struct config_release *releases, void (*on_stopped)(void *self),
+void config_release_stop(struct config_release_controller *releases, void (*on_stopped)(void *self),
                          void *self)
 {
     controller_stop(&releases->controller, on_stopped, self);

@@ -24,19 +24,20 @@ struct bytes config_release_reader(const struct node *node, const char *ip,
                                    char buffer[CONFIG_RELEASE_NODE_MAX]);
 
 /* Formats "@<id>", the reader address of clients on the machine of `node`, into `buffer`. */
-struct bytes config_release_node_address(uint32_t node, char buffer[CONFIG_RELEASE_NODE_MAX]);
+struct bytes config_release_format_node_id(uint32_t node, char buffer[CONFIG_RELEASE_NODE_MAX]);
 /* True for "127.0.0.1", "::1" and "localhost". The other addresses of 127.0.0.0/8 are treated as
  * distinct hosts. */
 bool config_release_is_loopback(struct bytes host);
 
-struct config_release;
+struct config_release_controller;
 
 /* Starts the controller that finds the readers of configuration releases. The caller owns the
  * result. */
-ERR_CHECKED enum err config_release_start(struct node *node, struct config_release **ret_releases);
+ERR_CHECKED enum err config_release_start(struct node *node,
+                                          struct config_release_controller **ret_releases);
 /* Stops the controller and frees it. `on_stopped` is called on the controller thread, and
  * `releases` is invalid from then on. */
-void config_release_stop(struct config_release *releases, void (*on_stopped)(void *self),
+void config_release_stop(struct config_release_controller *releases, void (*on_stopped)(void *self),
                          void *self);
 
 #endif

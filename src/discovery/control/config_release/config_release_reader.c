@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-struct bytes config_release_node_address(uint32_t node, char buffer[CONFIG_RELEASE_NODE_MAX])
+struct bytes config_release_format_node_id(uint32_t node, char buffer[CONFIG_RELEASE_NODE_MAX])
 {
     (void)snprintf(buffer, CONFIG_RELEASE_NODE_MAX, "@%u", node);
     return bytes_of_str(buffer);
@@ -19,6 +19,6 @@ struct bytes config_release_reader(const struct node *node, const char *ip,
                                    char buffer[CONFIG_RELEASE_NODE_MAX])
 {
     return config_release_is_loopback(bytes_of_str(ip))
-               ? config_release_node_address(node_config(node)->id, buffer)
+               ? config_release_format_node_id(node_config(node)->id, buffer)
                : bytes_of_str(ip);
 }

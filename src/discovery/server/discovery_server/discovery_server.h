@@ -48,7 +48,7 @@ struct discovery_server {
     struct coordinate_controller *coordinate_controller;
     struct health *health;
     struct curator_mirror *curator_mirror;
-    struct config_release *config_release;
+    struct config_release_controller *config_release;
     struct eureka_server *eureka;
     struct dns_server *dns; /* NULL if disabled */
 };
