@@ -53,17 +53,18 @@ double coordinate_distance_s(const struct coordinate *a, const struct coordinate
     return adjusted > 0 ? adjusted : raw;
 }
 
-static bool is_valid_component(double x)
+static bool is_within_coordinate_range(double x)
 {
     return x > -SANE_MAX_S && x < SANE_MAX_S;
 }
 
 bool coordinate_is_valid(const struct coordinate *c)
 {
-    bool is_sane = is_valid_component(c->error) && is_valid_component(c->adjustment) &&
-                   is_valid_component(c->height);
+    bool is_sane = is_within_coordinate_range(c->error) &&
+                   is_within_coordinate_range(c->adjustment) &&
+                   is_within_coordinate_range(c->height);
     for (size_t i = 0; i < COORDINATE_DIMENSIONS; i++) {
-        is_sane = is_sane && is_valid_component(c->at[i]);
+        is_sane = is_sane && is_within_coordinate_range(c->at[i]);
     }
     return is_sane;
 }
