@@ -71,7 +71,8 @@ static void record_rtt_sample(struct coordinate_controller *c, raft_node_id from
                            &c->own.now);
 }
 
-static void on_ping(struct lanes_handler *handler, struct lanes_address from, struct bytes body)
+static void on_ping_or_pong_message(struct lanes_handler *handler, struct lanes_address from,
+                                    struct bytes body)
 {
     struct coordinate_controller *c = CONTAINER_OF(handler, struct coordinate_controller, handler);
     struct reader r = reader_of(body);
@@ -130,7 +131,7 @@ enum err coordinate_controller_start(struct node *node,
     static const struct controller_kind kind = {.open = open_coordinate_controller,
                                                 .close = close_coordinate_controller};
     struct coordinate_controller *c = mem_alloc(sizeof(*c));
-    c->handler.message = on_ping;
+    c->handler.message = on_ping_or_pong_message;
     c->own.now = COORDINATE_ORIGIN;
     catalog_coordinate_set(node_catalog(node), node_config(node)->id, &c->own.now);
     enum err err = controller_start(&c->controller, node, &kind);
@@ -146,23 +147,23 @@ void coordinate_controller_stop(struct coordinate_controller *coordinates,
 
 /* ---- distances ------------------------------------------------------------------------------- */
 
-struct client_set_coordinate {
+struct stored_coordinate_lookup {
     uint32_t node;
     struct coordinate at;
     clk_ms when_ms;
 };
 
-static enum err read_written_coordinate(void *context, struct table_txn *txn)
+static enum err read_stored_coordinate(void *context, struct table_txn *txn)
 {
-    struct client_set_coordinate *written = context;
+    struct stored_coordinate_lookup *written = context;
     return coordinate_get(txn, written->node, &written->at, &written->when_ms);
 }
 
 bool coordinate_controller_get(struct node_edge *edge, uint32_t node,
                                struct coordinate *ret_coordinate)
 {
-    struct client_set_coordinate written = {.node = node};
-    if (node_peek(edge, 0, read_written_coordinate, &written) == ERR_OK &&
+    struct stored_coordinate_lookup written = {.node = node};
+    if (node_peek(edge, 0, read_stored_coordinate, &written) == ERR_OK &&
         (registry_is_outside(node) || clk_meta_ms() < written.when_ms + WRITTEN_HOLDS_MS)) {
         *ret_coordinate = written.at;
         return true;
