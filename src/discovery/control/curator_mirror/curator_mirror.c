@@ -101,7 +101,8 @@ static struct service_sync_task *get_or_create_task(struct curator_mirror *mirro
 static struct service_sync_task *get_or_create_service_task(struct curator_mirror *mirror,
                                                             struct bytes key)
 {
-    struct service_sync_task *task = get_or_create_task(mirror, curator_mirror_owner_id(key));
+    struct service_sync_task *task =
+        get_or_create_task(mirror, curator_mirror_service_owner_id(key));
     CHECK(key.len > 0 && key.len <= sizeof(task->key));
     memcpy(task->key, key.data, key.len);
     task->key_len = key.len;
@@ -151,7 +152,8 @@ static void on_sync_step_applied(struct node_proposal *proposal, enum err err,
     schedule_sync(mirror, 0);
 }
 
-static void propose_sync_step(struct service_sync_task *task, struct curator_mirror_plan plan)
+static void propose_sync_step(struct service_sync_task *task,
+                              struct curator_mirror_service_sync_plan plan)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:mirror")};
     struct curator_mirror *mirror = task->mirror;
@@ -201,7 +203,7 @@ static enum err queue_service_of_znode(void *context, struct bytes path)
 }
 
 static enum err queue_all_services(struct curator_mirror *mirror,
-                                   const struct curator_mirror_plan *plan)
+                                   const struct curator_mirror_service_sync_plan *plan)
 {
     struct mirrored_znode_scan sweep = {.mirror = mirror, .replicated = plan->replicated};
     if (plan->roots->any) {
@@ -218,7 +220,8 @@ static bool has_runnable_tasks(const struct curator_mirror *mirror)
 
 /* Runs the queued tasks until the deadline `until`. Each task runs at most once, although it may be
  * queued again meanwhile. */
-static void run_task_queue(struct list *queue, const struct curator_mirror_plan *plan, clk_ns until)
+static void run_task_queue(struct list *queue, const struct curator_mirror_service_sync_plan *plan,
+                           clk_ns until)
 {
     const struct list *last = queue->prev;
     for (bool more = !list_empty(queue); more && loop_clock() < until;) {
@@ -236,10 +239,10 @@ static enum err run_due_tasks(void *context, const struct node_snapshot *replica
 {
     struct curator_mirror *mirror = context;
     struct curator_mirror_roots roots;
-    struct curator_mirror_plan plan = {.replicated = replicated->txn,
-                                       .catalog = catalog->txn,
-                                       .roots = &roots,
-                                       .command = &mirror->command};
+    struct curator_mirror_service_sync_plan plan = {.replicated = replicated->txn,
+                                                    .catalog = catalog->txn,
+                                                    .roots = &roots,
+                                                    .command = &mirror->command};
     enum err err = curator_mirror_roots_get(replicated->txn, &roots);
     plan.skips_deletes =
         roots.any && loop_now(mirror->controller.loop) < mirror->started + CATALOG_SETTLING_TIME;

@@ -10,8 +10,8 @@
  * status is not "UP". */
 #define SPRING_STATUS "instance_status"
 
-bool curator_mirror_supports(enum curator_mirror_dialect dialect,
-                             const struct registry_instance *instance)
+bool curator_mirror_can_write_instance(enum curator_mirror_payload_format dialect,
+                                       const struct registry_instance *instance)
 {
     struct registry_list meta = instance->meta;
     struct registry_pair pair;

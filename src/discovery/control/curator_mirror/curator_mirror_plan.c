@@ -21,7 +21,7 @@ enum {
 /* Owner ids are stored in the znode tree, so this seed must never change. */
 static const struct hash_seed SEED = {0x726f7272696d, 1};
 
-uint64_t curator_mirror_owner_id(struct bytes key)
+uint64_t curator_mirror_service_owner_id(struct bytes key)
 {
     return tree_mirror_owner(hash_bytes(SEED, key));
 }
@@ -53,7 +53,7 @@ struct synced_znode {
 };
 
 struct mirror_plan_builder {
-    struct curator_mirror_plan *plan;
+    struct curator_mirror_service_sync_plan *plan;
     struct tree_change_writer change;
     struct curator_mirror_document document;
     struct map synced;
@@ -183,7 +183,7 @@ static enum err plan_instance_znode(void *context, const struct registry_instanc
     struct catalog_state state;
     (void)status;
     if (instance->origin == REGISTRY_ORIGIN_ZOOKEEPER || instance->port == 0 ||
-        !curator_mirror_supports(p->document.dialect, instance)) {
+        !curator_mirror_can_write_instance(p->document.dialect, instance)) {
         return ERR_OK;
     }
     p->document.instance = instance;
@@ -218,7 +218,7 @@ static enum err delete_obsolete_znode(void *context, struct bytes path)
  * its own znode under a root does not get a second znode there. */
 static enum err plan_service_znodes(struct mirror_plan_builder *p)
 {
-    const struct curator_mirror_plan *plan = p->plan;
+    const struct curator_mirror_service_sync_plan *plan = p->plan;
     for (int i = 0; i < CURATOR_MIRROR_DIALECTS && plan->key.len > 0; i++) {
         bool is_native = bytes_eq(plan->roots->of[i], plan->roots->native);
         const struct catalog_ask query = {.service = plan->key,
@@ -226,7 +226,7 @@ static enum err plan_service_znodes(struct mirror_plan_builder *p)
                                                           : REGISTRY_ORIGIN_CONSUL,
                                           .visit = plan_instance_znode,
                                           .context = p};
-        p->document.dialect = (enum curator_mirror_dialect)i;
+        p->document.dialect = (enum curator_mirror_payload_format)i;
         if (plan->roots->of[i].len > 0) {
             TRY(catalog_instances(plan->catalog, &query));
         }
@@ -236,7 +236,7 @@ static enum err plan_service_znodes(struct mirror_plan_builder *p)
 
 /* The step runs as the ZooKeeper superuser: the operator configured the root, so the ACLs of parent
  * znodes do not apply. */
-enum err curator_mirror_plan_step(struct curator_mirror_plan *plan)
+enum err curator_mirror_plan_step(struct curator_mirror_service_sync_plan *plan)
 {
     const struct tree_id super = {BYTES_LITERAL("super"), BYTES_LITERAL("")};
     const struct tree_client client = {.session = plan->owner, .id_count = 1, .ids = &super};

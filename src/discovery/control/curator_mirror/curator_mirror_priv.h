@@ -8,7 +8,7 @@
 
 /* The payload format of a mirrored znode. Clients deserialize the payload into the Java class that
  * it names, and fail if they do not have that class. */
-enum curator_mirror_dialect {
+enum curator_mirror_payload_format {
     CURATOR_MIRROR_SPRING,
     CURATOR_MIRROR_DUBBO,
     CURATOR_MIRROR_PLAIN,
@@ -35,7 +35,7 @@ ERR_CHECKED enum err curator_mirror_roots_get(struct table_txn *replicated,
                                               struct curator_mirror_roots *ret_roots);
 
 struct curator_mirror_document {
-    enum curator_mirror_dialect dialect;
+    enum curator_mirror_payload_format dialect;
     const struct registry_instance *instance;
     struct bytes service; /* the service name as spelled in the znode's path */
     struct bytes id;
@@ -43,17 +43,17 @@ struct curator_mirror_document {
 };
 
 /* True if clients of this dialect can use the instance. */
-bool curator_mirror_supports(enum curator_mirror_dialect dialect,
-                             const struct registry_instance *instance);
+bool curator_mirror_can_write_instance(enum curator_mirror_payload_format dialect,
+                                       const struct registry_instance *instance);
 /* Writes the JSON document for an instance's znode. The output is deterministic, so every leader
  * writes the same document. Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err curator_mirror_document_write(const struct curator_mirror_document *document,
                                                    struct buf *to);
 
 /* Returns the owner id of a service's mirrored znodes. `key` is the service name in lower case. */
-uint64_t curator_mirror_owner_id(struct bytes key);
+uint64_t curator_mirror_service_owner_id(struct bytes key);
 
-struct curator_mirror_plan {
+struct curator_mirror_service_sync_plan {
     struct table_txn *replicated;
     struct table_txn *catalog;
     const struct curator_mirror_roots *roots;
@@ -66,6 +66,6 @@ struct curator_mirror_plan {
     struct buf *command;     /* the body of a TREE_CMD_CHANGE */
 };
 
-ERR_CHECKED enum err curator_mirror_plan_step(struct curator_mirror_plan *plan);
+ERR_CHECKED enum err curator_mirror_plan_step(struct curator_mirror_service_sync_plan *plan);
 
 #endif
