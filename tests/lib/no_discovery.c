@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-enum err discovery_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
-                         struct bytes body, struct discovery_write *write)
+enum err discovery_submit_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
+                                struct bytes body, struct discovery_pending_write *write)
 {
     (void)edge;
     (void)call;
@@ -14,13 +14,13 @@ enum err discovery_write(struct node_edge *edge, const struct node_call *call, u
     return ERR_STOPPING;
 }
 
-void discovery_write_cancel(struct discovery_write *write)
+void discovery_write_cancel(struct discovery_pending_write *write)
 {
     (void)write;
 }
 
-struct bytes discovery_write_consistency(struct node_edge *edge, enum registry_mode mode,
-                                         char dest[DISCOVERY_CONSISTENCY_MAX])
+struct bytes discovery_header_for_write(struct node_edge *edge, enum registry_mode mode,
+                                        char dest[DISCOVERY_CONSISTENCY_MAX])
 {
     (void)edge;
     (void)snprintf(dest, DISCOVERY_CONSISTENCY_MAX, "%s", registry_mode_name(mode));
@@ -32,5 +32,5 @@ struct bytes discovery_consistency(struct node_edge *edge, const struct node_sna
 {
     (void)snapshot;
     (void)service;
-    return discovery_write_consistency(edge, REGISTRY_CP, dest);
+    return discovery_header_for_write(edge, REGISTRY_CP, dest);
 }

@@ -33,8 +33,9 @@ void discovery_stop(struct discovery *discovery, void (*on_stopped)(void *self),
 
 /* A pending write, used like struct node_proposal. When `done` gets ERR_OK, the write is visible in
  * this node's catalog and, for an AP write, also in the catalogs of all reachable nodes. */
-struct discovery_write {
-    void (*done)(struct discovery_write *write, enum err err, const struct node_result *result);
+struct discovery_pending_write {
+    void (*done)(struct discovery_pending_write *write, enum err err,
+                 const struct node_result *result);
     /* the mode in which the write was stored; set before done() is called */
     enum registry_mode mode;
     /* private: */
@@ -45,11 +46,11 @@ struct discovery_write {
  * service or a check, or turns maintenance on or off. Maintenance also applies to duplicate
  * registrations at the instance's address and port. Returns ERR_NO_LEADER if the write is CP and
  * this node is cut off from the quorum. */
-ERR_CHECKED enum err discovery_write(struct node_edge *edge, const struct node_call *call,
-                                     uint16_t kind, struct bytes body,
-                                     struct discovery_write *write);
+ERR_CHECKED enum err discovery_submit_write(struct node_edge *edge, const struct node_call *call,
+                                            uint16_t kind, struct bytes body,
+                                            struct discovery_pending_write *write);
 /* Cancels the callback of a pending write. The write itself may still take effect. */
-void discovery_write_cancel(struct discovery_write *write);
+void discovery_write_cancel(struct discovery_pending_write *write);
 
 /* Submits a heartbeat for a Eureka instance that was read from the catalog. It does not wait for
  * the result and allocates nothing. Returns ERR_FULL if the heartbeat cannot be queued. */
@@ -68,8 +69,8 @@ enum {
 struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
                                    struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX]);
 /* Like discovery_consistency, but for the response to a write that was stored in `mode`. */
-struct bytes discovery_write_consistency(struct node_edge *edge, enum registry_mode mode,
-                                         char dest[DISCOVERY_CONSISTENCY_MAX]);
+struct bytes discovery_header_for_write(struct node_edge *edge, enum registry_mode mode,
+                                        char dest[DISCOVERY_CONSISTENCY_MAX]);
 
 /* ---- functions for the controller thread ----------------------------------------------------- */
 
@@ -81,10 +82,11 @@ ERR_CHECKED enum err discovery_judge(struct node *node, const struct registry_ch
 bool discovery_is_renewal(struct node *node, const struct registry_check *check);
 /* Withdraws the result that discovery_judge recorded, so that the check has its registered status
  * again. */
-void discovery_withdraw_result(struct node *node, const struct registry_check *check);
+void discovery_remove_check_result(struct node *node, const struct registry_check *check);
 /* Starts the check's TTL, unless the TTL is already running or has expired. Returns ERR_FULL or
  * ERR_STOPPING on failure. */
-ERR_CHECKED enum err discovery_begin_ttl(struct node *node, const struct registry_check *check);
+ERR_CHECKED enum err discovery_start_check_ttl(struct node *node,
+                                               const struct registry_check *check);
 /* Removes the AP instance of a check that has been critical for too long. Returns false if the
  * instance is CP, in which case the caller must propose the removal through the Raft log. */
 bool discovery_reap_ap_instance(struct node *node, const struct registry_check *check);

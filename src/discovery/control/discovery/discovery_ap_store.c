@@ -12,7 +12,7 @@ enum {
     SCRATCH_GROUP = 1
 };
 
-struct temporary_registry {
+struct ap_command_scratch_registry {
     struct discovery *discovery;
     const struct discovery_command *command;
     struct table_txn txn;
@@ -37,7 +37,7 @@ static struct bytes instance_key(uint32_t node, const struct discovery_command *
 /* Stores an entry in the temporary registry with the current health of its checks. The entry holds
  * only their initial status. Later results are in separate records, which do not follow the
  * instance when it moves. */
-static enum err load_entry_with_health(struct temporary_registry *s,
+static enum err load_entry_with_health(struct ap_command_scratch_registry *s,
                                        struct registry_instance_entry *entry)
 {
     struct registry_check check;
@@ -60,7 +60,7 @@ static enum err load_entry_with_health(struct temporary_registry *s,
 
 /* Loads the instance's AP record on `node` into the temporary registry. Loads nothing if the record
  * is missing or malformed. */
-static enum err load_ap_instance(struct temporary_registry *s, uint32_t node)
+static enum err load_ap_instance(struct ap_command_scratch_registry *s, uint32_t node)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct registry_instance_entry entry;
@@ -85,7 +85,7 @@ static enum err load_ap_instance(struct temporary_registry *s, uint32_t node)
 
 static enum err load_from_cp_store(void *context, struct table_txn *replicated)
 {
-    struct temporary_registry *s = context;
+    struct ap_command_scratch_registry *s = context;
     struct registry_instance loaded;
     const struct discovery_command *command = s->command;
     if (registry_instance_on(&s->txn, command->node, command->id, &loaded) == ERR_OK) {
@@ -102,7 +102,7 @@ static enum err load_from_cp_store(void *context, struct table_txn *replicated)
  * to the command's node. */
 static enum err load_instances_with_same_id(void *context, struct table_txn *catalog)
 {
-    struct temporary_registry *s = context;
+    struct ap_command_scratch_registry *s = context;
     uint32_t node = 0;
     enum err err = registry_id_node_after(catalog, s->command->id, node, &node);
     while (err == ERR_OK && node <= NODE_ID_MAX) {
@@ -114,7 +114,7 @@ static enum err load_instances_with_same_id(void *context, struct table_txn *cat
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err save_instance_to_ap_store(struct temporary_registry *s, uint32_t node)
+static enum err save_instance_to_ap_store(struct ap_command_scratch_registry *s, uint32_t node)
 {
     uint8_t buffer[CATALOG_KEY_MAX];
     struct gossip *gossip = s->discovery->gossip;
@@ -142,7 +142,7 @@ static enum err save_instance_to_ap_store(struct temporary_registry *s, uint32_t
     return goes ? ap_store_remove(gossip_ap_store(gossip), gossip_now(gossip), write.key) : err;
 }
 
-static enum err apply_in_temporary_registry(struct temporary_registry *s)
+static enum err apply_in_temporary_registry(struct ap_command_scratch_registry *s)
 {
     const struct discovery_command *command = s->command;
     enum err err = load_ap_instance(s, command->node);
@@ -200,7 +200,7 @@ enum err discovery_apply_to_ap_store(struct discovery *d, const struct discovery
         return set_znode_status_override(d, command);
     }
     struct table_mem *tables = table_mem_new();
-    struct temporary_registry s = {.discovery = d, .command = command};
+    struct ap_command_scratch_registry s = {.discovery = d, .command = command};
     table_txn_init(&s.txn, table_mem_backend(), tables, SCRATCH_GROUP, false);
     buf_init(&s.record, CATALOG_ENTRY_MAX);
     buf_init(&s.entry, CATALOG_ENTRY_MAX);

@@ -38,7 +38,7 @@ static struct bytes format_consistency_header(struct node_edge *edge,
     return buf_bytes(&text);
 }
 
-static struct catalog_mode_counts single_instance_count(enum registry_mode mode)
+static struct catalog_mode_counts mode_counts_for_one_instance(enum registry_mode mode)
 {
     return (struct catalog_mode_counts){mode == REGISTRY_AP ? 1 : 0, mode == REGISTRY_CP ? 1 : 0};
 }
@@ -51,12 +51,12 @@ struct bytes discovery_consistency(struct node_edge *edge, const struct node_sna
     if (catalog_count_instances(snapshot->txn, service, &count) == ERR_OK &&
         count.available + count.consistent == 0 &&
         registry_mode_get(snapshot->txn, service, &mode) == ERR_OK) {
-        count = single_instance_count(mode);
+        count = mode_counts_for_one_instance(mode);
     }
     return format_consistency_header(edge, count, snapshot->last_contact_ms, dest);
 }
 
-struct leader_contact_read {
+struct leader_contact_age_read {
     struct node_reading reading;
     uint64_t age_ms;
 };
@@ -65,19 +65,20 @@ static void on_leader_contact_read(struct node_reading *reading, enum err err,
                                    const struct node_snapshot *snapshot)
 {
     if (err == ERR_OK) {
-        CONTAINER_OF(reading, struct leader_contact_read, reading)->age_ms =
+        CONTAINER_OF(reading, struct leader_contact_age_read, reading)->age_ms =
             snapshot->last_contact_ms;
     }
 }
 
-struct bytes discovery_write_consistency(struct node_edge *edge, enum registry_mode mode,
-                                         char dest[DISCOVERY_CONSISTENCY_MAX])
+struct bytes discovery_header_for_write(struct node_edge *edge, enum registry_mode mode,
+                                        char dest[DISCOVERY_CONSISTENCY_MAX])
 {
-    struct leader_contact_read contact = {.reading = {.done = on_leader_contact_read}};
+    struct leader_contact_age_read contact = {.reading = {.done = on_leader_contact_read}};
     if (mode != REGISTRY_AP) {
         enum err err = node_read(edge, &(struct node_call){.group = CATALOG_GROUP}, NODE_STALE,
                                  &contact.reading);
         (void)err; /* fails only if the node is stopping */
     }
-    return format_consistency_header(edge, single_instance_count(mode), contact.age_ms, dest);
+    return format_consistency_header(edge, mode_counts_for_one_instance(mode), contact.age_ms,
+                                     dest);
 }

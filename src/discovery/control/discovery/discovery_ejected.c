@@ -14,7 +14,7 @@
 
 /* The gateways' reports about one instance address. There is at most one per broadcast breaker
  * state. */
-struct ejection_votes {
+struct gateway_ejection_reports {
     /* keyed by a hash of service, host and port; the values themselves are not stored */
     struct map_node by_address;
     uint32_t nodes; /* number of nodes that report the ejection */
@@ -38,10 +38,11 @@ static uint64_t hash_ip_endpoint(const struct discovery_ejections *all, struct b
     return hash_host_name_endpoint(all, service_key, where, 0);
 }
 
-static struct ejection_votes *find_ejection(const struct discovery_ejections *all, uint64_t hash)
+static struct gateway_ejection_reports *find_ejection(const struct discovery_ejections *all,
+                                                      uint64_t hash)
 {
     struct map_node *node = map_find_by_hash_only(&all->by_address, hash);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct ejection_votes, by_address);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct gateway_ejection_reports, by_address);
 }
 
 static void count_breaker_report(void *context, const struct news_fact *fact)
@@ -58,7 +59,7 @@ static void count_breaker_report(void *context, const struct news_fact *fact)
     uint64_t hash = report.name != 0
                         ? hash_host_name_endpoint(all, service, report.name, net_addr_port(&addr))
                         : hash_ip_endpoint(all, service, &addr);
-    struct ejection_votes *one = find_ejection(all, hash);
+    struct gateway_ejection_reports *one = find_ejection(all, hash);
     if (one == NULL) {
         one = mem_alloc(sizeof(*one));
         map_insert(&all->by_address, &one->by_address, hash);
@@ -77,7 +78,8 @@ void discovery_ejections_clear(struct discovery_ejections *all)
 {
     struct map_node *next = map_next(&all->by_address, NULL);
     while (next != NULL) {
-        struct ejection_votes *one = CONTAINER_OF(next, struct ejection_votes, by_address);
+        struct gateway_ejection_reports *one =
+            CONTAINER_OF(next, struct gateway_ejection_reports, by_address);
         next = map_next(&all->by_address, next);
         map_remove(&all->by_address, &one->by_address);
         mem_free(one);
@@ -96,7 +98,7 @@ enum discovery_ejection_reason discovery_ejection_lookup(const struct discovery_
 {
     struct net_addr addr;
     const struct net_addr other = net_addr_other(host, port);
-    const struct ejection_votes *one = find_ejection(
+    const struct gateway_ejection_reports *one = find_ejection(
         all, net_addr_make(host, port, &addr) == ERR_OK
                  ? hash_ip_endpoint(all, service_key, &addr)
                  : hash_host_name_endpoint(all, service_key, breaker_name_hash(host), port));

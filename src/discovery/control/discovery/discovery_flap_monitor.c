@@ -32,7 +32,7 @@ enum {
 };
 
 /* An instance that has failed recently or is ejected. */
-struct unstable_instance {
+struct flapping_or_ejected_instance {
     struct map_node by_id;
     struct list link;
     struct flap_history flap;
@@ -86,8 +86,8 @@ static bool monitored_service_has_key(const struct map_node *node, const void *k
 
 static bool unstable_entry_matches(const struct map_node *node, const void *key)
 {
-    const struct unstable_instance *unstable =
-        CONTAINER_OF_CONST(node, struct unstable_instance, by_id);
+    const struct flapping_or_ejected_instance *unstable =
+        CONTAINER_OF_CONST(node, struct flapping_or_ejected_instance, by_id);
     const struct registry_instance *instance = key;
     return unstable->node == instance->node && unstable->create_index == instance->create_index &&
            bytes_eq(bytes_of(unstable->id, unstable->len), instance->id);
@@ -99,19 +99,20 @@ static uint64_t hash_instance_id(const struct discovery_flap_monitor *w,
     return hash_bytes(w->discovery->seed, of->id) ^ hash_u64(of->node);
 }
 
-static struct unstable_instance *find_unstable_instance(const struct discovery_flap_monitor *w,
-                                                        const struct registry_instance *instance)
+static struct flapping_or_ejected_instance *
+find_unstable_instance(const struct discovery_flap_monitor *w,
+                       const struct registry_instance *instance)
 {
     struct map_node *node =
         map_find(&w->unstable, hash_instance_id(w, instance), unstable_entry_matches, instance);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct unstable_instance, by_id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct flapping_or_ejected_instance, by_id);
 }
 
-static struct unstable_instance *track_unstable_instance(struct discovery_flap_monitor *w,
-                                                         struct monitored_service *service,
-                                                         const struct registry_instance *instance)
+static struct flapping_or_ejected_instance *
+track_unstable_instance(struct discovery_flap_monitor *w, struct monitored_service *service,
+                        const struct registry_instance *instance)
 {
-    struct unstable_instance *unstable = mem_alloc(sizeof(*unstable) + instance->id.len);
+    struct flapping_or_ejected_instance *unstable = mem_alloc(sizeof(*unstable) + instance->id.len);
     unstable->node = instance->node;
     unstable->create_index = instance->create_index;
     unstable->len = instance->id.len;
@@ -122,7 +123,7 @@ static struct unstable_instance *track_unstable_instance(struct discovery_flap_m
 }
 
 static void untrack_unstable_instance(struct discovery_flap_monitor *w,
-                                      struct unstable_instance *unstable)
+                                      struct flapping_or_ejected_instance *unstable)
 {
     map_remove(&w->unstable, &unstable->by_id);
     list_remove(&unstable->link);
@@ -159,7 +160,8 @@ static bool is_responsible_for_service(const struct discovery_flap_monitor *w, s
  * check if `text` is NULL. */
 static void set_system_check(const struct discovery_flap_monitor *w,
                              const struct monitored_service *service,
-                             struct unstable_instance *unstable, bool held, const char *text)
+                             struct flapping_or_ejected_instance *unstable, bool held,
+                             const char *text)
 {
     bool *is_set = held ? &unstable->has_flapping_check : &unstable->has_ejection_check;
     const struct discovery_system_check system_check = {
@@ -180,7 +182,7 @@ static void set_system_check(const struct discovery_flap_monitor *w,
 }
 
 static const char *format_flapping_reason(const struct discovery_flap_monitor *w,
-                                          const struct unstable_instance *unstable,
+                                          const struct flapping_or_ejected_instance *unstable,
                                           char dest[SYSTEM_CHECK_TEXT_MAX])
 {
     char until[25];
@@ -191,7 +193,7 @@ static const char *format_flapping_reason(const struct discovery_flap_monitor *w
     return dest;
 }
 
-static const char *ejection_reason_text(const struct unstable_instance *unstable)
+static const char *ejection_reason_text(const struct flapping_or_ejected_instance *unstable)
 {
     return unstable->ejected == DISCOVERY_EJECTED_BY_OPERATOR
                ? "Ejected from the gateways by an operator"
@@ -200,7 +202,7 @@ static const char *ejection_reason_text(const struct unstable_instance *unstable
 
 /* ---- scanning a service ---------------------------------------------------------------------- */
 
-struct service_health_scan {
+struct service_flap_scan {
     struct discovery_flap_monitor *monitor;
     struct monitored_service *service;
     struct table_txn *txn;
@@ -212,7 +214,7 @@ struct service_health_scan {
 };
 
 static bool is_flapping_or_ejected(const struct discovery_flap_monitor *w,
-                                   const struct unstable_instance *unstable, clk_ns now)
+                                   const struct flapping_or_ejected_instance *unstable, clk_ns now)
 {
     return unstable->ejected != DISCOVERY_NOT_EJECTED ||
            flap_is_held(&unstable->flap, &w->cfg, now);
@@ -220,7 +222,7 @@ static bool is_flapping_or_ejected(const struct discovery_flap_monitor *w,
 
 /* Sets the bool at `context` if the check is critical. Maintenance checks and this module's own
  * flapping system check do not count as failures. */
-static enum err find_failing_check(void *context, const struct registry_check *check)
+static enum err note_if_check_is_critical(void *context, const struct registry_check *check)
 {
     bool *failing = context;
     *failing =
@@ -233,21 +235,22 @@ static enum err find_failing_check(void *context, const struct registry_check *c
 static enum err update_instance_flap_state(void *context, const struct registry_instance *instance,
                                            enum registry_status status)
 {
-    struct service_health_scan *s = context;
+    struct service_flap_scan *s = context;
     struct discovery_flap_monitor *w = s->monitor;
     enum discovery_ejection_reason ejected = DISCOVERY_NOT_EJECTED;
     struct bytes host;
     bool failing = false;
-    enum err err = status == REGISTRY_CRITICAL && w->cfg.falls > 0
-                       ? registry_instance_checks(s->txn, instance, find_failing_check, &failing)
-                       : ERR_OK;
+    enum err err =
+        status == REGISTRY_CRITICAL && w->cfg.falls > 0
+            ? registry_instance_checks(s->txn, instance, note_if_check_is_critical, &failing)
+            : ERR_OK;
     if (err == ERR_OK && w->ejections.by_address.count > 0) {
         const struct bytes key = bytes_of(s->service->key, s->service->len);
         err = catalog_address(s->txn, instance, &host);
         ejected = discovery_ejection_lookup(&w->ejections, key, host, instance->port);
     }
     s->scanned++;
-    struct unstable_instance *unstable = find_unstable_instance(w, instance);
+    struct flapping_or_ejected_instance *unstable = find_unstable_instance(w, instance);
     if (unstable == NULL && (failing || ejected != DISCOVERY_NOT_EJECTED) &&
         w->unstable.count < UNSTABLE_MAX) {
         unstable = track_unstable_instance(w, s->service, instance);
@@ -270,8 +273,9 @@ static enum err update_instance_flap_state(void *context, const struct registry_
 static enum err count_serving_instance(void *context, const struct registry_instance *instance,
                                        enum registry_status status)
 {
-    struct service_health_scan *s = context;
-    const struct unstable_instance *unstable = find_unstable_instance(s->monitor, instance);
+    struct service_flap_scan *s = context;
+    const struct flapping_or_ejected_instance *unstable =
+        find_unstable_instance(s->monitor, instance);
     struct catalog_state state = {.state = REGISTRY_DOWN};
     bool free = unstable == NULL || !is_flapping_or_ejected(s->monitor, unstable, s->now);
     enum err err =
@@ -283,7 +287,7 @@ static enum err count_serving_instance(void *context, const struct registry_inst
 /* Counts the serving instances for each protocol, and keeps the smallest count. The counts can
  * differ, because clients see their own protocol's registration of a process that is registered
  * twice. */
-static enum err count_serving_per_protocol(struct service_health_scan *s)
+static enum err count_serving_per_protocol(struct service_flap_scan *s)
 {
     size_t fewest = SIZE_MAX;
     for (int by = REGISTRY_ORIGIN_CONSUL; by <= REGISTRY_ORIGIN_ZOOKEEPER; by++) {
@@ -303,13 +307,14 @@ static enum err count_serving_per_protocol(struct service_health_scan *s)
 /* Adds or removes the system checks of the service's unstable instances after a scan. Instances
  * that the scan did not see are dropped: they no longer exist, or another node is now responsible
  * for them. */
-static void update_system_checks(const struct service_health_scan *s)
+static void update_system_checks(const struct service_flap_scan *s)
 {
     struct discovery_flap_monitor *w = s->monitor;
     size_t held = 0;
     LIST_FOREACH_SAFE (link, after, &s->service->unstable) {
         char text[SYSTEM_CHECK_TEXT_MAX];
-        struct unstable_instance *unstable = CONTAINER_OF(link, struct unstable_instance, link);
+        struct flapping_or_ejected_instance *unstable =
+            CONTAINER_OF(link, struct flapping_or_ejected_instance, link);
         bool holds = unstable->was_scanned && flap_is_held(&unstable->flap, &w->cfg, s->now) &&
                      flap_may_hold_another(held, s->serving);
         bool ejects =
@@ -364,7 +369,7 @@ static enum err queue_catalog_service(void *context, const struct registry_servi
 
 /* Examines the instances that have changed. As long as no instance of a service is flapping or
  * ejected, the rest of the service need not be scanned. */
-static enum err scan_changed_instances(struct service_health_scan *s)
+static enum err scan_changed_instances(struct service_flap_scan *s)
 {
     struct discovery_flap_monitor *w = s->monitor;
     struct list due;
@@ -394,7 +399,7 @@ static enum err scan_changed_instances(struct service_health_scan *s)
 static enum err scan_due_services(void *context, struct table_txn *txn)
 {
     struct discovery_flap_monitor *w = context;
-    struct service_health_scan s = {.monitor = w, .txn = txn, .now = loop_now(w->discovery->loop)};
+    struct service_flap_scan s = {.monitor = w, .txn = txn, .now = loop_now(w->discovery->loop)};
     enum err err = scan_changed_instances(&s);
     s.is_whole = true;
     LIST_FOREACH_SAFE (link, after, &w->due) {
@@ -445,7 +450,8 @@ static void on_catalog_changed(struct catalog_watch *catalog_watch)
     schedule_scan(CONTAINER_OF(catalog_watch, struct discovery_flap_monitor, catalog_watch));
 }
 
-static void on_ejection(struct discovery_ejections *ejections, struct bytes service_key)
+static void rescan_service_on_ejection(struct discovery_ejections *ejections,
+                                       struct bytes service_key)
 {
     struct discovery_flap_monitor *w =
         CONTAINER_OF(ejections, struct discovery_flap_monitor, ejections);
@@ -498,7 +504,8 @@ static void refresh_monitored_service(struct discovery_flap_monitor *w,
                                       struct monitored_service *service, bool closing)
 {
     clk_ns now = loop_now(w->discovery->loop);
-    LIST_FOREACH_ENTRY_SAFE (struct unstable_instance, unstable, &service->unstable, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct flapping_or_ejected_instance, unstable, &service->unstable,
+                             link) {
         if (!closing && (unstable->has_flapping_check || unstable->has_ejection_check ||
                          is_flapping_or_ejected(w, unstable, now))) {
             request_service_scan(w, service);
@@ -544,7 +551,7 @@ void discovery_watch_open(struct discovery *d)
     d->flap_monitor = w;
     w->discovery = d;
     w->ejections.seed = d->seed;
-    w->ejections.found = on_ejection;
+    w->ejections.found = rescan_service_on_ejection;
     w->catalog_watch.due = on_catalog_changed;
     list_init(&w->due);
     /* The controller thread stays far below the limit on watches. */

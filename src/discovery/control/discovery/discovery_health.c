@@ -39,7 +39,8 @@ static bool record_matches_write(const struct soft_record *record,
 }
 
 /* True if the write changes nothing, and therefore gives the catalog no work. */
-static bool is_renewal(const struct ap_store *store, const struct ap_write_request *write)
+static bool is_unchanged_record_write(const struct ap_store *store,
+                                      const struct ap_write_request *write)
 {
     const struct soft_record *record = ap_store_get(store, write->key);
     return record_matches_write(record, write) && !record->lapsed;
@@ -50,7 +51,7 @@ bool discovery_is_renewal(struct node *node, const struct registry_check *check)
     struct health_record record;
     struct discovery *d = node_discovery(node);
     make_health_record(check, &record);
-    return d != NULL && is_renewal(gossip_ap_store(d->gossip), &record.write);
+    return d != NULL && is_unchanged_record_write(gossip_ap_store(d->gossip), &record.write);
 }
 
 enum err discovery_put_or_renew_record(struct discovery *d, const struct ap_write_request *write)
@@ -71,7 +72,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
     }
     struct ap_store *map = gossip_ap_store(d->gossip);
     make_health_record(check, &record);
-    if (ap_queue_is_behind(node_ap_queue(node)) && !is_renewal(map, &record.write)) {
+    if (ap_queue_is_behind(node_ap_queue(node)) && !is_unchanged_record_write(map, &record.write)) {
         return ERR_FULL;
     }
     if (check->status != REGISTRY_CRITICAL && check->instance_id.len > 0) {
@@ -92,7 +93,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
                : ap_store_put_keeping_stamp(map, gossip_now(d->gossip), &record.write);
 }
 
-enum err discovery_begin_ttl(struct node *node, const struct registry_check *check)
+enum err discovery_start_check_ttl(struct node *node, const struct registry_check *check)
 {
     struct health_record record;
     struct discovery *d = node_discovery(node);
@@ -112,7 +113,7 @@ enum err discovery_begin_ttl(struct node *node, const struct registry_check *che
                                       &record.write);
 }
 
-void discovery_withdraw_result(struct node *node, const struct registry_check *check)
+void discovery_remove_check_result(struct node *node, const struct registry_check *check)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);

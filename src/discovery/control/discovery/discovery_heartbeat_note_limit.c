@@ -5,7 +5,7 @@
 #include "discovery/discovery_priv.h"
 #include "mem/mem.h"
 
-struct heartbeat_note_limit {
+struct heartbeat_note_rate_limiter {
     struct map_node by_key;
     clk_ns pause;
     clk_ns until;
@@ -16,8 +16,8 @@ struct heartbeat_note_limit {
 
 static bool note_limit_has_key(const struct map_node *node, const void *key)
 {
-    const struct heartbeat_note_limit *limit =
-        CONTAINER_OF_CONST(node, struct heartbeat_note_limit, by_key);
+    const struct heartbeat_note_rate_limiter *limit =
+        CONTAINER_OF_CONST(node, struct heartbeat_note_rate_limiter, by_key);
     return bytes_eq(bytes_of(limit->key, limit->len), *(const struct bytes *)key);
 }
 
@@ -28,8 +28,8 @@ bool discovery_calm_passes(struct discovery *d, const struct soft_record *is,
     struct catalog_check_result before;
     uint64_t hash = hash_bytes(d->seed, is->key);
     struct map_node *node = map_find(&d->calm, hash, note_limit_has_key, &is->key);
-    struct heartbeat_note_limit *limit =
-        node == NULL ? NULL : CONTAINER_OF(node, struct heartbeat_note_limit, by_key);
+    struct heartbeat_note_rate_limiter *limit =
+        node == NULL ? NULL : CONTAINER_OF(node, struct heartbeat_note_rate_limiter, by_key);
     bool is_note = was != NULL && is->lease_ms > 0 && !is->gone && !is->lapsed && !was->lapsed &&
                    catalog_check_result_parse(is->value, &now) &&
                    catalog_check_result_parse(was->value, &before) && now.status == before.status;
@@ -55,8 +55,8 @@ void discovery_calm_tick(struct discovery *d, clk_ns now)
 {
     struct map_node *next = map_next(&d->calm, NULL);
     while (next != NULL) {
-        struct heartbeat_note_limit *limit =
-            CONTAINER_OF(next, struct heartbeat_note_limit, by_key);
+        struct heartbeat_note_rate_limiter *limit =
+            CONTAINER_OF(next, struct heartbeat_note_rate_limiter, by_key);
         next = map_next(&d->calm, next);
         if (limit->until > now) {
             continue;

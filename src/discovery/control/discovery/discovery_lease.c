@@ -114,7 +114,7 @@ static void free_unused_lease_counts(struct discovery *d, bool all)
 
 /* ---- self-preservation ----------------------------------------------------------------------- */
 
-struct self_preservation_check {
+struct keep_expired_instance_check {
     const struct catalog_about *about;
     struct service_lease_counts *counts;
     clk_ns now;
@@ -125,7 +125,7 @@ struct self_preservation_check {
 static enum err count_non_eureka_instance(void *context, const struct registry_instance *instance,
                                           enum registry_status status)
 {
-    struct self_preservation_check *check = context;
+    struct keep_expired_instance_check *check = context;
     bool counts = instance->origin != REGISTRY_ORIGIN_EUREKA && status != REGISTRY_CRITICAL;
     check->counts->others += counts ? 1 : 0;
     return ERR_OK;
@@ -133,10 +133,10 @@ static enum err count_non_eureka_instance(void *context, const struct registry_i
 
 /* Visitor for the instances at the same address. Sets `is_dead` if a newer Eureka instance now has
  * the port, or if a registration through another protocol has a critical check. */
-static enum err find_evidence_of_death(void *context, const struct registry_instance *instance,
-                                       enum registry_status status)
+static enum err check_duplicate_proves_dead(void *context, const struct registry_instance *instance,
+                                            enum registry_status status)
 {
-    struct self_preservation_check *check = context;
+    struct keep_expired_instance_check *check = context;
     bool proves_death = instance->origin == REGISTRY_ORIGIN_EUREKA
                             ? instance->create_index > check->instance.create_index
                             : status == REGISTRY_CRITICAL;
@@ -147,14 +147,14 @@ static enum err find_evidence_of_death(void *context, const struct registry_inst
 static enum err read_self_preservation_inputs(void *context, struct table_txn *txn)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct self_preservation_check *check = context;
+    struct keep_expired_instance_check *check = context;
     const struct catalog_about *record_key = check->about;
     struct registry_check ejected;
     TRY(discovery_get_record_instance(txn, record_key, &check->instance));
     check->is_dead = registry_check_get(txn, check->instance.node,
                                         registry_named_id(CATALOG_EJECTED, record_key->id, id),
                                         &ejected) == ERR_OK;
-    enum err err = catalog_doubles(txn, &check->instance, find_evidence_of_death, check);
+    enum err err = catalog_doubles(txn, &check->instance, check_duplicate_proves_dead, check);
     if (err != ERR_OK || check->counts->others_until > check->now) {
         return err;
     }
@@ -169,7 +169,7 @@ static bool should_keep_expired_instance(struct discovery *d,
                                          const struct catalog_about *record_key)
 {
     struct service_lease_counts *counts = get_or_create_lease_counts(d, record_key->node);
-    struct self_preservation_check check = {
+    struct keep_expired_instance_check check = {
         .about = record_key, .counts = counts, .now = loop_now(d->loop)};
     uint64_t lapsed = counts->until > loop_now(d->loop) ? counts->lapsed : 0;
     uint64_t remain = counts->running > 0 ? counts->running - 1 : 0;
@@ -200,7 +200,7 @@ static enum err propose_expired_removal(void *context, struct table_txn *txn)
     struct expired_instance_removal *removal = context;
     struct discovery *d = removal->discovery;
     struct buf body;
-    enum err err = discovery_find_record_target(&removal->about, txn);
+    enum err err = discovery_check_record_has_owner(&removal->about, txn);
     if (err != ERR_OK || node_is_cut_off(d->node) ||
         (d->cut_off_at != 0 && loop_now(d->loop) < d->cut_off_at + SETTLING)) {
         return err;
@@ -263,7 +263,7 @@ uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *re
     return REMOVE_AGAIN_MS;
 }
 
-struct self_preservation_end {
+struct kept_instance_expiry_scan {
     struct discovery *discovery;
     struct table_txn *txn;
     uint32_t node;
@@ -274,7 +274,7 @@ static enum err expire_kept_instance(void *context, const struct registry_instan
 {
     (void)status;
     uint8_t key[CATALOG_KEY_MAX];
-    const struct self_preservation_end *release = context;
+    const struct kept_instance_expiry_scan *release = context;
     struct catalog_where where;
     enum err err = catalog_where_get(release->txn, instance->node, instance->id, &where);
     if (err != ERR_OK || where.lease != CATALOG_LEASE_KEPT) {
@@ -287,7 +287,7 @@ static enum err expire_kept_instance(void *context, const struct registry_instan
 
 static enum err expire_kept_instances(void *context, struct table_txn *txn)
 {
-    struct self_preservation_end *release = context;
+    struct kept_instance_expiry_scan *release = context;
     release->txn = txn;
     return registry_node_instances(txn, release->node, expire_kept_instance, release);
 }
@@ -300,7 +300,7 @@ static void recheck_self_preservation(struct discovery *d)
          node = map_next(&d->lease_counts, node)) {
         struct service_lease_counts *counts =
             CONTAINER_OF(node, struct service_lease_counts, by_node);
-        struct self_preservation_end release = {.discovery = d, .node = counts->node};
+        struct kept_instance_expiry_scan release = {.discovery = d, .node = counts->node};
         counts->size = counts->kept_until > loop_now(d->loop) ? counts->size : 0;
         if (counts->size != 0 && 2 * ((uint64_t)counts->running + counts->others) >= counts->size) {
             enum err err = node_peek(d->edge, CATALOG_GROUP, expire_kept_instances, &release);
@@ -328,8 +328,8 @@ enum err discovery_renew_lease(struct node_edge *edge, const struct registry_ins
     return lanes_send(node_lanes(edge), controller_thread, LANES_RENEW, buf_bytes(&message));
 }
 
-static void on_heartbeat(struct lanes_handler *handler, struct lanes_address from,
-                         struct bytes body)
+static void on_eureka_lease_renewal(struct lanes_handler *handler, struct lanes_address from,
+                                    struct bytes body)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);
@@ -350,7 +350,8 @@ static void on_heartbeat(struct lanes_handler *handler, struct lanes_address fro
     /* Write a lease record only for a CP instance. The renewal also fails for an AP instance that
      * was just removed. */
     if (ap_store_get(map, lease.key) != NULL ||
-        node_peek(d->edge, CATALOG_GROUP, discovery_find_record_target, &record_key) == ERR_OK) {
+        node_peek(d->edge, CATALOG_GROUP, discovery_check_record_has_owner, &record_key) ==
+            ERR_OK) {
         enum err err = discovery_put_or_renew_record(d, &lease);
         (void)err; /* If the AP store is full, the next heartbeat or the leader retries. */
     }
@@ -364,7 +365,7 @@ void discovery_leases_open(struct discovery *d)
     const struct soft_record *record = NULL;
     buf_init(&d->expired_keys, ENDED_MAX);
     list_init(&d->remove_expired.link);
-    d->renewals.message = on_heartbeat;
+    d->renewals.message = on_eureka_lease_renewal;
     lanes_set_handler(node_lanes(d->edge), LANES_RENEW, &d->renewals);
     while ((record = ap_store_next_record(gossip_ap_store(d->gossip), &cursor)) != NULL) {
         struct catalog_about record_key;

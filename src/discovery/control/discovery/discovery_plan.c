@@ -1,5 +1,5 @@
 /* Plans where a registry command goes. One client command may become several steps (struct
- * discovery_step), in this order:
+ * discovery_write_step), in this order:
  *
  *   1. Removing conflicts: another service's instance with the same id, and checks that have the
  *      same ids as the command's checks.
@@ -18,10 +18,11 @@ enum {
     SMALL_BODY_MAX = 64 + REGISTRY_CHECK_ID_MAX + REGISTRY_NOTES_MAX
 };
 
-enum err discovery_get_placement(struct table_txn *txn, const struct registry_instance *instance,
-                                 struct discovery_store_location *ret_placement)
+enum err discovery_locate_instance_store(struct table_txn *txn,
+                                         const struct registry_instance *instance,
+                                         struct discovery_instance_storage *ret_placement)
 {
-    struct discovery_store_location placement = {.mode = REGISTRY_CP};
+    struct discovery_instance_storage placement = {.mode = REGISTRY_CP};
     enum err err =
         registry_is_outside(instance->node)
             ? ERR_OK
@@ -46,11 +47,13 @@ static struct bytes copy_and_advance(uint8_t **at, struct bytes slice)
     return bytes_of(begin, slice.len);
 }
 
-struct discovery_step *discovery_step_new(const struct discovery_command *command,
-                                          enum discovery_step_target role, enum registry_mode map)
+struct discovery_write_step *discovery_step_new(const struct discovery_command *command,
+                                                enum discovery_step_store_role role,
+                                                enum registry_mode map)
 {
-    struct discovery_step *step = mem_alloc(sizeof(*step) + command->body.len + command->who.len +
-                                            command->id.len + command->service.len);
+    struct discovery_write_step *step =
+        mem_alloc(sizeof(*step) + command->body.len + command->who.len + command->id.len +
+                  command->service.len);
     uint8_t *at = step->bytes;
     step->role = role;
     step->store = map;
@@ -62,10 +65,10 @@ struct discovery_step *discovery_step_new(const struct discovery_command *comman
     return step;
 }
 
-void discovery_plan_done(struct discovery_write_plan *plan)
+void discovery_plan_free_steps(struct discovery_write_plan *plan)
 {
     while (plan->steps != NULL) {
-        struct discovery_step *step = plan->steps;
+        struct discovery_write_step *step = plan->steps;
         plan->steps = step->next;
         mem_free(step);
     }
@@ -79,12 +82,12 @@ struct write_plan_builder {
     /* the client's command, with the node and id of its target filled in */
     struct discovery_command command;
     bool is_cp_only; /* the client's command goes only to the replicated state */
-    struct discovery_step **end;
+    struct discovery_write_step **end;
     size_t count;
 };
 
 static enum err add_plan_step(struct write_plan_builder *p, const struct discovery_command *command,
-                              enum discovery_step_target role, enum registry_mode map)
+                              enum discovery_step_store_role role, enum registry_mode map)
 {
     if (p->count++ == STEPS_MAX) {
         return ERR_TOO_LARGE;
@@ -119,7 +122,7 @@ static enum err add_migration_steps(struct write_plan_builder *p,
  * unknown. */
 static enum err add_steps_for_instance(struct write_plan_builder *p,
                                        const struct discovery_command *command,
-                                       const struct discovery_store_location *placement)
+                                       const struct discovery_instance_storage *placement)
 {
     bool overrides_znode =
         placement->storage.source == CATALOG_ZNODE && command->kind == REGISTRY_CMD_MAINTENANCE;
@@ -128,7 +131,7 @@ static enum err add_steps_for_instance(struct write_plan_builder *p,
                                                    overrides_znode ? REGISTRY_AP : placement->mode);
 }
 
-static bool stays_in_cp_store(const struct discovery_store_location *placement)
+static bool stays_in_cp_store(const struct discovery_instance_storage *placement)
 {
     return !placement->is_migrating && placement->mode == REGISTRY_CP;
 }
@@ -137,7 +140,7 @@ static bool stays_in_cp_store(const struct discovery_store_location *placement)
 
 /* Adds the steps that remove `instance` or, if `check_id` is not empty, only that check. */
 static enum err add_removal_steps(struct write_plan_builder *p,
-                                  const struct discovery_store_location *placement,
+                                  const struct discovery_instance_storage *placement,
                                   const struct registry_instance *instance, struct bytes check_id)
 {
     struct buf body;
@@ -166,14 +169,14 @@ static enum err remove_conflicting_check(void *context, struct bytes check_id)
     struct registry_check check;
     struct registry_instance holder = {.node = 0};
     /* node checks are always CP */
-    struct discovery_store_location placement = {.mode = REGISTRY_CP};
+    struct discovery_instance_storage placement = {.mode = REGISTRY_CP};
     enum err err = registry_check_get(p->txn, p->command.node, check_id, &check);
     if (err != ERR_OK || bytes_eq(check.instance_id, p->command.id)) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     if (check.instance_id.len > 0) {
         TRY(registry_instance_on(p->txn, check.node, check.instance_id, &holder));
-        TRY(discovery_get_placement(p->txn, &holder, &placement));
+        TRY(discovery_locate_instance_store(p->txn, &holder, &placement));
     }
     if (p->is_cp_only && stays_in_cp_store(&placement)) {
         return ERR_OK;
@@ -184,7 +187,7 @@ static enum err remove_conflicting_check(void *context, struct bytes check_id)
 /* ---- the command itself ---------------------------------------------------------------------- */
 
 static enum err add_client_command_steps(struct write_plan_builder *p,
-                                         const struct discovery_store_location *placement)
+                                         const struct discovery_instance_storage *placement)
 {
     p->is_cp_only = stays_in_cp_store(placement);
     TRY(registry_each_command_check_id(p->command.kind, p->command.body, remove_conflicting_check,
@@ -192,8 +195,8 @@ static enum err add_client_command_steps(struct write_plan_builder *p,
     return add_steps_for_instance(p, &p->command, placement);
 }
 
-static void set_plan_service(struct write_plan_builder *p, struct bytes service,
-                             enum registry_origin origin, enum registry_mode mode)
+static void record_service_mode_in_plan(struct write_plan_builder *p, struct bytes service,
+                                        enum registry_origin origin, enum registry_mode mode)
 {
     struct discovery_write_plan *plan = p->plan;
     plan->service_len = service.len <= sizeof(plan->service) ? service.len : 0;
@@ -207,16 +210,16 @@ static void set_plan_service(struct write_plan_builder *p, struct bytes service,
 static enum err plan_registration(struct write_plan_builder *p)
 {
     const struct registry_subject *subject = &p->subject;
-    struct discovery_store_location fresh = {.mode = REGISTRY_CP};
-    struct discovery_store_location placement = fresh;
+    struct discovery_instance_storage fresh = {.mode = REGISTRY_CP};
+    struct discovery_instance_storage placement = fresh;
     struct registry_instance old;
     enum err err = catalog_effective_mode(p->txn, subject->service, subject->origin, &fresh.mode);
-    set_plan_service(p, subject->service, subject->origin, fresh.mode);
+    record_service_mode_in_plan(p, subject->service, subject->origin, fresh.mode);
     if (err == ERR_OK) {
         err = registry_instance_on(p->txn, subject->node, subject->instance_id, &old);
     }
     if (err == ERR_OK) {
-        err = discovery_get_placement(p->txn, &old, &placement);
+        err = discovery_locate_instance_store(p->txn, &old, &placement);
     }
     if (err == ERR_OK && bytes_eq_nocase(old.service, subject->service) &&
         placement.mode == fresh.mode) {
@@ -236,7 +239,7 @@ static enum err add_override_for_duplicate(void *context, const struct registry_
     struct write_plan_builder *p = context;
     struct registry_maintenance maintenance = p->subject.maintenance;
     struct discovery_command command = p->command;
-    struct discovery_store_location placement;
+    struct discovery_instance_storage placement;
     struct buf body;
     if (instance->origin == p->plan->origin) {
         /* Clients treat several registrations through the same protocol as separate instances. */
@@ -253,7 +256,7 @@ static enum err add_override_for_duplicate(void *context, const struct registry_
     enum err err = registry_maintenance_encode(&maintenance, &body);
     command.body = buf_bytes(&body);
     if (err == ERR_OK) {
-        err = discovery_get_placement(p->txn, instance, &placement);
+        err = discovery_locate_instance_store(p->txn, instance, &placement);
     }
     if (err == ERR_OK) {
         err = add_steps_for_instance(p, &command, &placement);
@@ -281,7 +284,7 @@ static enum err build_write_plan(void *context, struct table_txn *txn)
 {
     struct write_plan_builder *p = context;
     struct registry_instance instance;
-    struct discovery_store_location placement = {.mode = REGISTRY_CP};
+    struct discovery_instance_storage placement = {.mode = REGISTRY_CP};
     p->txn = txn;
     if (p->command.kind == REGISTRY_CMD_SERVICE_REGISTER) {
         return plan_registration(p);
@@ -298,11 +301,11 @@ static enum err build_write_plan(void *context, struct table_txn *txn)
                                       : add_steps_for_instance(p, &p->command, &placement);
     }
     TRY(err);
-    TRY(discovery_get_placement(txn, &instance, &placement));
+    TRY(discovery_locate_instance_store(txn, &instance, &placement));
     p->command.node = instance.node;
     p->command.id = instance.id;
     p->command.service = instance.service;
-    set_plan_service(p, instance.service, instance.origin, placement.mode);
+    record_service_mode_in_plan(p, instance.service, instance.origin, placement.mode);
     TRY(add_client_command_steps(p, &placement));
     return p->command.kind == REGISTRY_CMD_MAINTENANCE
                ? catalog_doubles(txn, &instance, add_override_for_duplicate, p)
@@ -321,7 +324,7 @@ enum err discovery_plan_write(struct node_edge *edge, const struct discovery_com
     p.command.id = p.subject.instance_id;
     p.command.service = p.subject.service;
     enum err err = node_peek(edge, CATALOG_GROUP, build_write_plan, &p);
-    for (const struct discovery_step *step = plan->steps; step != NULL; step = step->next) {
+    for (const struct discovery_write_step *step = plan->steps; step != NULL; step = step->next) {
         if (err == ERR_OK && p.is_cut_off && step->store == REGISTRY_CP) {
             err = ERR_NO_LEADER;
         }

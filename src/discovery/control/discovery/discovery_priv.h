@@ -97,17 +97,17 @@ ERR_CHECKED enum err discovery_apply_to_ap_store(struct discovery *d,
 
 /* Defined in discovery_plan.c. */
 /* Where a catalog instance is stored now (`where`), and where it belongs (`mode`). */
-struct discovery_store_location {
+struct discovery_instance_storage {
     struct catalog_where storage;
     enum registry_mode mode;
     bool is_migrating; /* true unless the instance is stored only where its mode requires */
 };
 
-ERR_CHECKED enum err discovery_get_placement(struct table_txn *txn,
-                                             const struct registry_instance *instance,
-                                             struct discovery_store_location *ret_placement);
+ERR_CHECKED enum err
+discovery_locate_instance_store(struct table_txn *txn, const struct registry_instance *instance,
+                                struct discovery_instance_storage *ret_placement);
 
-enum discovery_step_target {
+enum discovery_step_store_role {
     DISCOVERY_ONLY_STORE, /* sent only to the store that has the instance or is to have it */
     /* sent to the store that the instance is leaving, if that store still has it */
     DISCOVERY_OLD_STORE,
@@ -117,9 +117,9 @@ enum discovery_step_target {
     DISCOVERY_REREGISTER
 };
 
-struct discovery_step {
-    struct discovery_step *next;
-    enum discovery_step_target role;
+struct discovery_write_step {
+    struct discovery_write_step *next;
+    enum discovery_step_store_role role;
     enum registry_mode store;
     bool is_client_command; /* true if this is the client's own command, whose result is returned */
     struct discovery_command command; /* slices point into `bytes` */
@@ -127,7 +127,7 @@ struct discovery_step {
 };
 
 struct discovery_write_plan {
-    struct discovery_step *steps;
+    struct discovery_write_step *steps;
     /* The mode on which the plan is based, and the origin and service that determined that mode.
      * `service_len` is 0 if the instance is unknown. */
     enum registry_mode mode;
@@ -137,16 +137,17 @@ struct discovery_write_plan {
 };
 
 /* Splits a client's command into the steps to execute. Uses only the `kind`, `body` and `who`
- * fields of `command`. The caller zeroes `plan` beforehand, and calls discovery_plan_done even
- * after a failure. Returns ERR_NO_LEADER if a step needs the Raft log and this node is cut off from
- * the quorum. */
+ * fields of `command`. The caller zeroes `plan` beforehand, and calls discovery_plan_free_steps
+ * even after a failure. Returns ERR_NO_LEADER if a step needs the Raft log and this node is cut off
+ * from the quorum. */
 ERR_CHECKED enum err discovery_plan_write(struct node_edge *edge,
                                           const struct discovery_command *command,
                                           struct discovery_write_plan *plan);
-void discovery_plan_done(struct discovery_write_plan *plan);
+void discovery_plan_free_steps(struct discovery_write_plan *plan);
 /* Allocates a plan step with a copy of the command. The plan to which the step is added owns it. */
-struct discovery_step *discovery_step_new(const struct discovery_command *command,
-                                          enum discovery_step_target role, enum registry_mode map);
+struct discovery_write_step *discovery_step_new(const struct discovery_command *command,
+                                                enum discovery_step_store_role role,
+                                                enum registry_mode map);
 
 /* Writes a record to the AP store, or only renews it if the stored record is the same. Defined in
  * discovery_health.c. */
@@ -209,6 +210,6 @@ ERR_CHECKED enum err discovery_get_record_instance(struct table_txn *txn,
                                                    struct registry_instance *ret_instance);
 /* Returns ERR_OK if the catalog has the instance or check that a record refers to, and
  * ERR_NOT_FOUND if not. `context` is the record's struct catalog_about. */
-ERR_CHECKED enum err discovery_find_record_target(void *context, struct table_txn *txn);
+ERR_CHECKED enum err discovery_check_record_has_owner(void *context, struct table_txn *txn);
 
 #endif

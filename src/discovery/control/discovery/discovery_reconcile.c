@@ -81,7 +81,7 @@ static bool all_members_applied_modes(const struct discovery *d)
            ap_store_member_behind_position(gossip_ap_store(d->gossip), d->modes_index) == 0;
 }
 
-static void on_mode_wait_timer(struct loop_timer *timer)
+static void check_members_applied_modes(struct loop_timer *timer)
 {
     struct discovery *d = CONTAINER_OF(timer, struct discovery, mode_wait_timer);
     const struct ap_store *map = gossip_ap_store(d->gossip);
@@ -95,7 +95,7 @@ static void on_mode_wait_timer(struct loop_timer *timer)
         d->has_logged_wait = true;
         log_event(LOG_MODE_WAITS, "peer=%u", member);
     }
-    loop_timer_after(d->loop, timer, HOLD_EVERY, on_mode_wait_timer);
+    loop_timer_after(d->loop, timer, HOLD_EVERY, check_members_applied_modes);
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
@@ -157,7 +157,7 @@ static enum err copy_instance_to_cp_store(struct reconcile_context *t)
         return ap_store_remove(gossip_ap_store(d->gossip), gossip_now(d->gossip), t->key);
     }
     if (!all_members_applied_modes(d)) {
-        loop_timer_after(d->loop, &d->mode_wait_timer, HOLD_EVERY, on_mode_wait_timer);
+        loop_timer_after(d->loop, &d->mode_wait_timer, HOLD_EVERY, check_members_applied_modes);
         return ERR_INCOMPLETE;
     }
     TRY(encode_registration(t, catalog_instance_record_parse(record->value).entry));
@@ -205,7 +205,8 @@ static enum err ensure_lease_record(struct reconcile_context *t)
                : ERR_OK;
 }
 
-static enum err migrate_instance(struct reconcile_context *t, struct catalog_where where)
+static enum err move_instance_between_stores(struct reconcile_context *t,
+                                             struct catalog_where where)
 {
     struct gossip *gossip = t->discovery->gossip;
     if (where.source == CATALOG_SOFT) {
@@ -226,13 +227,14 @@ static enum err reconcile_instance(void *context, const struct registry_instance
     struct reconcile_context *t = context;
     const struct catalog_about record_key =
         catalog_instance_record_id(CATALOG_RECORD_INSTANCE, instance);
-    struct discovery_store_location placement;
-    TRY(discovery_get_placement(t->txn, instance, &placement));
+    struct discovery_instance_storage placement;
+    TRY(discovery_locate_instance_store(t->txn, instance, &placement));
     t->instance = instance;
     t->key = catalog_record_key(&record_key, key);
     if (placement.is_migrating) {
         t->discovery->needs_another_round =
-            migrate_instance(t, placement.storage) == ERR_OK || t->discovery->needs_another_round;
+            move_instance_between_stores(t, placement.storage) == ERR_OK ||
+            t->discovery->needs_another_round;
     }
     bool is_leased =
         placement.storage.source == CATALOG_STRONG && instance->origin == REGISTRY_ORIGIN_EUREKA;
@@ -266,7 +268,7 @@ enum err discovery_get_record_instance(struct table_txn *txn,
                : registry_instance_on(txn, record_key->node, record_key->id, ret_instance);
 }
 
-enum err discovery_find_record_target(void *context, struct table_txn *txn)
+enum err discovery_check_record_has_owner(void *context, struct table_txn *txn)
 {
     const struct catalog_about *record_key = context;
     struct registry_instance instance;
@@ -299,7 +301,7 @@ static enum err delete_orphaned_records(void *context, struct table_txn *txn)
         }
         if (catalog_key_parse(record->key, &record_key) &&
             record_key.kind != CATALOG_RECORD_INSTANCE &&
-            discovery_find_record_target(&record_key, txn) == ERR_NOT_FOUND) {
+            discovery_check_record_has_owner(&record_key, txn) == ERR_NOT_FOUND) {
             ap_store_remove_keeping_stamp(map, gossip_now(d->gossip),
                                           catalog_record_key(&record_key, key));
         }

@@ -17,15 +17,15 @@
  * the AP store. */
 struct discovery_write_state {
     struct node_edge *edge;
-    struct discovery_write *write; /* NULL if the write was cancelled */
+    struct discovery_pending_write *write; /* NULL if the write was cancelled */
     struct node_call call;
     struct discovery_write_plan plan;
     /* the step whose result goes to the client; NULL if there is none yet */
-    const struct discovery_step *result_step;
+    const struct discovery_write_step *result_step;
     struct node_result client_result;
 
     /* The step that is in progress. */
-    struct discovery_step *step;
+    struct discovery_write_step *step;
     /* the step's command, in the form that is sent to the store */
     struct discovery_command command;
     struct buf pinned_body;
@@ -41,7 +41,7 @@ static enum err start_write_step(struct discovery_write_state *run);
 
 static void free_write_state(struct discovery_write_state *run)
 {
-    discovery_plan_done(&run->plan);
+    discovery_plan_free_steps(&run->plan);
     buf_done(&run->pinned_body);
     mem_free(run);
 }
@@ -58,7 +58,7 @@ static enum err start_eureka_lease(void *context, struct table_txn *txn)
 
 static void finish_write(struct discovery_write_state *run, enum err err)
 {
-    struct discovery_write *write = run->write;
+    struct discovery_pending_write *write = run->write;
     if (write != NULL) {
         write->run = NULL;
         write->mode = (err == ERR_OK ? run->result_step : run->step)->store;
@@ -87,7 +87,7 @@ static enum err add_step_if_mode_changed(void *context, struct table_txn *txn)
     TRY(catalog_effective_mode(txn, bytes_of(plan->service, plan->service_len), plan->origin,
                                &mode));
     if (mode != plan->mode) {
-        struct discovery_step *step =
+        struct discovery_write_step *step =
             discovery_step_new(&run->step->command, DISCOVERY_NEW_STORE, mode);
         step->is_client_command = true;
         step->next = run->step->next;
@@ -104,7 +104,7 @@ static bool has_write_succeeded(const struct discovery_write_state *run)
 static void finish_write_step(void *self)
 {
     struct discovery_write_state *run = self;
-    const struct discovery_step *step = run->step;
+    const struct discovery_write_step *step = run->step;
     enum err err = run->write != NULL ? run->err : ERR_STOPPING;
     if (err == ERR_OK && step->is_client_command && !has_write_succeeded(run)) {
         run->result_step = step;
@@ -141,7 +141,7 @@ static void on_cp_step_applied(struct node_proposal *proposal, enum err err,
     finish_write_step(run);
 }
 
-static void return_step_to_edge_thread(struct gossip_wait *wait)
+static void finish_ap_step_on_io_thread(struct gossip_wait *wait)
 {
     struct discovery_write_state *run = CONTAINER_OF(wait, struct discovery_write_state, wait);
     NODE_EDGE_MUST_POST(run->edge, finish_write_step, run);
@@ -153,11 +153,11 @@ static void apply_ap_step(void *self)
     struct discovery *d = node_discovery(node_edge_node(run->edge));
     run->err =
         d == NULL ? ERR_STOPPING : discovery_apply_to_ap_store(d, &run->command, &run->result);
-    run->wait.done = return_step_to_edge_thread;
+    run->wait.done = finish_ap_step_on_io_thread;
     if (run->err == ERR_OK) {
         gossip_wait(d->gossip, &run->wait);
     } else {
-        return_step_to_edge_thread(&run->wait);
+        finish_ap_step_on_io_thread(&run->wait);
     }
 }
 
@@ -167,7 +167,7 @@ static void apply_ap_step(void *self)
  * client's own command may refer to an instance that has since moved to another node. Without the
  * restriction, any other step could hit a different instance with the same id, or recreate the
  * instance without its maintenance state and added checks. */
-static bool must_pin_step_to_node(const struct discovery_step *step)
+static bool must_pin_step_to_node(const struct discovery_write_step *step)
 {
     if (step->role != DISCOVERY_ONLY_STORE) {
         return step->role != DISCOVERY_REREGISTER;
@@ -202,8 +202,8 @@ static enum err start_write_step(struct discovery_write_state *run)
                : node_propose(run->edge, &run->call, command->kind, command->body, &run->proposal);
 }
 
-enum err discovery_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
-                         struct bytes body, struct discovery_write *write)
+enum err discovery_submit_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
+                                struct bytes body, struct discovery_pending_write *write)
 {
     const struct discovery_command command = {.kind = kind, .body = body, .who = call->principal};
     CHECK(write->done != NULL);
@@ -232,7 +232,7 @@ enum err discovery_write(struct node_edge *edge, const struct node_call *call, u
     return ERR_OK;
 }
 
-void discovery_write_cancel(struct discovery_write *write)
+void discovery_write_cancel(struct discovery_pending_write *write)
 {
     struct discovery_write_state *run = write->run;
     if (run == NULL) {

@@ -43,7 +43,7 @@ enum err health_soft_begin_ttl(struct owned *owned)
     size_t len = owned->output_len == SIZE_MAX ? 0 : owned->output_len;
     const struct registry_check check =
         to_registry_check(owned, owned->status, bytes_of(owned->output, len));
-    return discovery_begin_ttl(owned->health->node, &check);
+    return discovery_start_check_ttl(owned->health->node, &check);
 }
 
 bool health_soft_reap(struct owned *owned)
@@ -69,7 +69,7 @@ void health_note_unstored(struct owned *owned, bool fails)
         owned->is_noted = discovery_judge(owned->health->node, &check) == ERR_OK;
     } else if (!fails && owned->is_noted) {
         owned->is_noted = false;
-        discovery_withdraw_result(owned->health->node, &check);
+        discovery_remove_check_result(owned->health->node, &check);
     }
 }
 

@@ -25,7 +25,7 @@ void eureka_respond(const struct web_ask *request, const struct eureka_response 
         {DISCOVERY_CONSISTENCY_FIELD,
          answer->consistency.len > 0
              ? answer->consistency
-             : discovery_write_consistency(request->frontend->web->edge, REGISTRY_AP, text)},
+             : discovery_header_for_write(request->frontend->web->edge, REGISTRY_AP, text)},
         {BYTES_LITERAL("X-Flotilla-Reason"),
          bytes_of_str(answer->reason != NULL ? answer->reason : "")}};
     const struct http_answer made = {.status = answer->status,

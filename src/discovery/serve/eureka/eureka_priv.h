@@ -155,7 +155,7 @@ struct eureka_change {
     enum registry_mode mode;
 
     /* The remaining fields are private. */
-    struct discovery_write write;
+    struct discovery_pending_write write;
     bool writes;
     bool then_overrides; /* the override `state` must be written after the current command */
     uint32_t node;       /* ID of the instance's node */

@@ -486,7 +486,7 @@ static void finish_change(struct eureka_change *change, enum err err)
     }
 }
 
-static void on_change_written(struct discovery_write *write, enum err err,
+static void on_change_written(struct discovery_pending_write *write, enum err err,
                               const struct node_result *result);
 
 /* A heartbeat has already renewed the lease, so it succeeds even if its write fails. The next
@@ -503,9 +503,9 @@ static enum err submit_planned_command(struct planned_command *planned)
         /* this command is the override, so no second write is needed */
         change->then_overrides = false;
     }
-    change->write = (struct discovery_write){.done = on_change_written};
-    enum err err = discovery_write(planned->edge, change->call, planned->kind,
-                                   buf_bytes(&planned->body), &change->write);
+    change->write = (struct discovery_pending_write){.done = on_change_written};
+    enum err err = discovery_submit_write(planned->edge, change->call, planned->kind,
+                                          buf_bytes(&planned->body), &change->write);
     change->writes = err == ERR_OK;
     return result_of_write(change, err);
 }
@@ -518,7 +518,7 @@ static struct planned_command init_planned_command(struct eureka_change *change)
     return planned;
 }
 
-static void on_change_written(struct discovery_write *write, enum err err,
+static void on_change_written(struct discovery_pending_write *write, enum err err,
                               const struct node_result *result)
 {
     struct eureka_change *change = CONTAINER_OF(write, struct eureka_change, write);

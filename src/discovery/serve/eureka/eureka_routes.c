@@ -52,7 +52,7 @@ static void respond_to_change(const struct web_ask *request, const struct eureka
     struct node_edge *edge = request->frontend->web->edge;
     enum registry_mode mode = change->mode != REGISTRY_MODE_NONE ? change->mode : REGISTRY_AP;
     struct eureka_response answer = {.status = change->action == EUREKA_REGISTER ? 204 : 200,
-                                     .consistency = discovery_write_consistency(edge, mode, text)};
+                                     .consistency = discovery_header_for_write(edge, mode, text)};
     if (change->err != ERR_OK) {
         answer.status = eureka_http_status_for_error(change->err);
         answer.reason = err_name(change->err);
@@ -401,7 +401,7 @@ static struct http_field make_consistency_header(const struct web_frontend *fron
     char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
     return (struct http_field){
         DISCOVERY_CONSISTENCY_FIELD,
-        text != NULL ? discovery_write_consistency(frontend->web->edge, REGISTRY_AP, text)
+        text != NULL ? discovery_header_for_write(frontend->web->edge, REGISTRY_AP, text)
                      : BYTES_LITERAL("AP")};
 }
 

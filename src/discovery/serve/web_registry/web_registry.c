@@ -8,7 +8,7 @@ void web_set_mode_header(struct web_frontend *frontend, struct http_request *req
     if (text != NULL) {
         request->also =
             (struct http_field){DISCOVERY_CONSISTENCY_FIELD,
-                                discovery_write_consistency(frontend->web->edge, mode, text)};
+                                discovery_header_for_write(frontend->web->edge, mode, text)};
     }
 }
 
@@ -23,7 +23,7 @@ void web_tell_consistency(const struct web_ask *request, const struct node_snaps
     }
 }
 
-static void on_registered(struct discovery_write *pending, enum err err,
+static void on_registered(struct discovery_pending_write *pending, enum err err,
                           const struct node_result *result)
 {
     struct web_write *write = &CONTAINER_OF(pending, struct web_registration, pending)->write;
@@ -56,8 +56,8 @@ void web_registration_start(struct web_registration *registration, enum err err,
     web_op_begin(&write->op);
     write->call = web_registrar(write->op.request);
     registration->pending.done = on_registered;
-    err = discovery_write(write->op.frontend->web->edge, &write->call, kind, body,
-                          &registration->pending);
+    err = discovery_submit_write(write->op.frontend->web->edge, &write->call, kind, body,
+                                 &registration->pending);
     if (err != ERR_OK) {
         on_registered(&registration->pending, err, NULL);
     }

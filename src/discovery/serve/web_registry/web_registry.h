@@ -18,8 +18,8 @@ void web_tell_consistency(const struct web_ask *request, const struct node_snaps
 
 /* A write that may be a client's registry command. Allocate it with web_op_new. */
 struct web_registration {
-    struct web_write write;         /* must be the first member */
-    struct discovery_write pending; /* private */
+    struct web_write write;                 /* must be the first member */
+    struct discovery_pending_write pending; /* private */
 };
 
 /* Like web_write_start, but sends a client's registry command to the store of its service. */

@@ -179,7 +179,7 @@ struct supervised_instance {
     struct list registered;
     struct supervised_registration registration;
     uint64_t epoch; /* epoch of the instance's TTL check */
-    struct discovery_write write;
+    struct discovery_pending_write write;
     bool is_writing;
     struct rate_limiter writes;
 

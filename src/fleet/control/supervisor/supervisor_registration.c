@@ -258,7 +258,7 @@ static enum err encode_registration(const struct supervised_instance *it, struct
 
 /* Called when a registry write has finished. Reads the actual outcome from the catalog, regardless
  * of the write's result. */
-static void on_registration_written(struct discovery_write *write, enum err err,
+static void on_registration_written(struct discovery_pending_write *write, enum err err,
                                     const struct node_result *result)
 {
     struct supervised_instance *it = CONTAINER_OF(write, struct supervised_instance, write);
@@ -301,8 +301,8 @@ void supervised_sync_registration(struct supervised_instance *it, bool is_listed
     if (err == ERR_OK) {
         const uint16_t kind =
             is_listed ? REGISTRY_CMD_SERVICE_REGISTER : REGISTRY_CMD_SERVICE_DEREGISTER;
-        err = discovery_write(it->supervisor->controller.edge, &call, kind, buf_bytes(&body),
-                              &it->write);
+        err = discovery_submit_write(it->supervisor->controller.edge, &call, kind, buf_bytes(&body),
+                                     &it->write);
     }
     buf_done(&body);
     it->is_writing = err == ERR_OK;
