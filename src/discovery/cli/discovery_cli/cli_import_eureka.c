@@ -231,7 +231,7 @@ static void warn_if_list_incomplete(struct eureka_import *self, const json_t *ap
 /* Handles copied instances that the source no longer lists. They are cancelled only if the list is
  * complete and the server has not restarted. A restarted server lacks instances until their next
  * heartbeat, which arrives within one lease period. */
-static void plan_unlisted_instances(struct eureka_import *self, json_t *seen)
+static void plan_cancel_of_unlisted(struct eureka_import *self, json_t *seen)
 {
     size_t expiring = 0;
     for (void *at = json_object_iter(self->known); at != NULL;
@@ -276,7 +276,7 @@ static json_t *plan_replication_actions(struct eureka_import *self, json_t *list
     }
     eureka_scratch_done(&scratch);
     warn_if_list_incomplete(self, json_object_get(list, "applications"), listed);
-    plan_unlisted_instances(self, seen);
+    plan_cancel_of_unlisted(self, seen);
     return seen;
 }
 

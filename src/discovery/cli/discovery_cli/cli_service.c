@@ -64,7 +64,7 @@ static int print_services(const struct cli_work *work, const json_t *services)
 
 /* Prints how many nodes the response is based on and how stale it may be. If the whole cluster is
  * reachable, the note is printed only when `always` is true. */
-static int print_consistency_note(const struct cli_work *work, const json_t *answer, bool always)
+static int print_staleness_warning(const struct cli_work *work, const json_t *answer, bool always)
 {
     const char *consistency = client_text(answer, "consistency");
     const char *nodes = strstr(consistency, "nodes=");
@@ -249,7 +249,7 @@ int cli_services(const struct cli_work *work)
                                     : print_services(work, services);
     }
     if (code == CLIENT_OK) {
-        code = print_consistency_note(work, answer, false);
+        code = print_staleness_warning(work, answer, false);
     }
     json_decref(answer);
     return code;
@@ -372,7 +372,7 @@ static int print_service(const struct cli_work *work, const json_t *service)
         add_instance_rows(&grid, json_array_get(instances, i));
     }
     CLIENT_TRY(cli_print_grid(work, &grid));
-    return print_consistency_note(work, service, true);
+    return print_staleness_warning(work, service, true);
 }
 
 static int fetch_service(const struct cli_work *work, const char *target, json_t **ret_service)
@@ -413,14 +413,15 @@ int cli_service(const struct cli_work *work)
 
 /* ---- service deregister ---------------------------------------------------------------------- */
 
-struct instance_selection {
+struct instance_match_by_id_and_node {
     const char *id;   /* NULL: any instance */
     const char *node; /* NULL: any node */
     const json_t *found;
     size_t count;
 };
 
-static void select_instance_if_matching(struct instance_selection *selection, const json_t *row)
+static void select_instance_if_matching(struct instance_match_by_id_and_node *selection,
+                                        const json_t *row)
 {
     if ((selection->id == NULL || strcmp(client_text(row, "id"), selection->id) == 0) &&
         (selection->node == NULL || strcmp(client_text(row, "node"), selection->node) == 0)) {
@@ -437,8 +438,8 @@ static int select_instance(const struct cli_work *work, const json_t *service,
     const struct discovery_cli_options *options = work->own;
     const char *name = work->words.at[0];
     const json_t *instances = json_object_get(service, "instances");
-    struct instance_selection selection = {.id = work->words.count > 1 ? work->words.at[1] : NULL,
-                                           .node = options->node};
+    struct instance_match_by_id_and_node selection = {
+        .id = work->words.count > 1 ? work->words.at[1] : NULL, .node = options->node};
     JSON_IN_FOREACH (instance, instances) {
         const json_t *duplicates = json_object_get(instance, "doubles");
         select_instance_if_matching(&selection, instance);
