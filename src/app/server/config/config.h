@@ -25,7 +25,7 @@ struct config {
     struct raw_cluster_settings cluster;
     struct gateway_settings gateway;
     struct zookeeper_settings zookeeper;
-    struct discovery_settings discovery;
+    struct discovery_flag_values discovery;
     struct queue_settings queue;
     struct logs_settings logs;
     struct fleet_settings fleet;
@@ -45,7 +45,7 @@ struct server_plan {
     struct validated_cluster_settings cluster;
     struct gateway_plan gateway;
     struct zookeeper_plan zookeeper;
-    struct discovery_server_plan discovery;
+    struct discovery_resolved_config discovery;
     struct queue_resolved_config queue;
     struct logs_plan logs;
     struct fleet_validated_settings fleet;
@@ -69,7 +69,7 @@ struct server_state {
     struct cluster_server cluster;
     struct gateway_server gateway;
     struct zookeeper_server zookeeper;
-    struct discovery_server discovery;
+    struct discovery_subsystem_state discovery;
     struct queue_server queue;
     struct logs_server logs;
     struct fleet_server fleet;

@@ -99,7 +99,7 @@ static void clamp_service_ttls(struct agent_conf *conf, const char *key)
 
 void agent_conf_clamp_value(struct agent_conf *conf, const char *key)
 {
-    struct dns_settings *dns = &conf->config.discovery.dns;
+    struct dns_flag_values *dns = &conf->config.discovery.dns;
     if (strcmp(key, "bootstrap_expect") == 0) {
         clamp_number(conf, key, &conf->expects, 0, SERVERS_MAX);
     } else if (strcmp(key, "dns_config.node_ttl") == 0) {

@@ -477,7 +477,7 @@ static void move_list_to_setting(struct agent_conf *conf, struct buf *list, cons
 
 static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *note)
 {
-    struct dns_settings *dns = &conf->config.discovery.dns;
+    struct dns_flag_values *dns = &conf->config.discovery.dns;
     struct buf list;
     enum err err = ERR_OK;
     buf_init(&list, DNS_LIST_MAX);

@@ -12,21 +12,21 @@
 
 #define EUREKA_DEFAULT "127.0.0.1:8761"
 #define DNS_DEFAULT    "127.0.0.1:8600"
-#define AT(field)      offsetof(struct discovery_settings, field)
-#define PLAN(field)    offsetof(struct discovery_server_plan, field)
+#define AT(field)      offsetof(struct discovery_flag_values, field)
+#define PLAN(field)    offsetof(struct discovery_resolved_config, field)
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
 static void set_defaults(void *settings)
 {
-    *(struct discovery_settings *)settings = (struct discovery_settings){
+    *(struct discovery_flag_values *)settings = (struct discovery_flag_values){
         .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT}};
 }
 
-static enum err plan_eureka_settings(const void *settings, void *dest, struct planner *p)
+static enum err resolve_eureka_settings(const void *settings, void *dest, struct planner *p)
 {
-    const struct discovery_settings *given = settings;
-    struct discovery_server_plan *plan = dest;
+    const struct discovery_flag_values *given = settings;
+    struct discovery_resolved_config *plan = dest;
     struct eureka_server_url *servers = NULL;
     size_t count = 0;
     const char *text = given->eureka != NULL ? given->eureka : EUREKA_DEFAULT;
@@ -51,8 +51,8 @@ static enum err plan_eureka_settings(const void *settings, void *dest, struct pl
     return ERR_OK;
 }
 
-static enum err plan_dns_numeric_settings(const struct dns_settings *given, struct dns_cfg *cfg,
-                                          struct planner *p)
+static enum err validate_dns_numeric_settings(const struct dns_flag_values *given,
+                                              struct dns_cfg *cfg, struct planner *p)
 {
     if (given->node_ttl > DNS_TTL_MAX_S) {
         return PLANNER_REJECT(p, "--dns-node-ttl: must be at most %d seconds", DNS_TTL_MAX_S);
@@ -69,8 +69,8 @@ static enum err plan_dns_numeric_settings(const struct dns_settings *given, stru
     return ERR_OK;
 }
 
-static enum err plan_dns_list_settings(const struct dns_settings *given, struct dns_cfg *cfg,
-                                       struct planner *p)
+static enum err parse_dns_list_settings(const struct dns_flag_values *given, struct dns_cfg *cfg,
+                                        struct planner *p)
 {
     uint32_t ttl_s = 0;
     if (dns_domains_parse(bytes_of_str(given->domains), cfg, p->note) != ERR_OK) {
@@ -89,10 +89,10 @@ static enum err plan_dns_list_settings(const struct dns_settings *given, struct 
     return planner_check_cidr_list(p, "dns-clients", given->clients);
 }
 
-static enum err plan_dns_settings(const void *settings, void *dest, struct planner *p)
+static enum err resolve_dns_settings(const void *settings, void *dest, struct planner *p)
 {
-    const struct dns_settings *given = &((const struct discovery_settings *)settings)->dns;
-    struct discovery_server_plan *plan = dest;
+    const struct dns_flag_values *given = &((const struct discovery_flag_values *)settings)->dns;
+    struct discovery_resolved_config *plan = dest;
     const char *text = given->addr != NULL ? given->addr : DNS_DEFAULT;
     plan->dns = (struct dns_cfg){.token_file = given->token_file,
                                  .service_ttls = given->service_ttls,
@@ -104,27 +104,27 @@ static enum err plan_dns_settings(const void *settings, void *dest, struct plann
     if (!text_is_off(bytes_of_str(text))) {
         TRY(planner_check_listen_address(p, "dns", text, PLANNER_TOKENS, &plan->dns.addr));
     }
-    TRY(plan_dns_numeric_settings(given, &plan->dns, p));
-    return plan_dns_list_settings(given, &plan->dns, p);
+    TRY(validate_dns_numeric_settings(given, &plan->dns, p));
+    return parse_dns_list_settings(given, &plan->dns, p);
 }
 
 /* ---- components ------------------------------------------------------------------------------ */
 
-COMPONENT_START_STOP(discovery_server, discovery, self->cluster->gossip, &self->discovery)
-COMPONENT_START_STOP(discovery_server, coordinate_controller, &self->coordinate_controller)
-COMPONENT_START_STOP(discovery_server, health,
+COMPONENT_START_STOP(discovery_subsystem_state, discovery, self->cluster->gossip, &self->discovery)
+COMPONENT_START_STOP(discovery_subsystem_state, coordinate_controller, &self->coordinate_controller)
+COMPONENT_START_STOP(discovery_subsystem_state, health,
                      self->cluster->certificates.outgoing[node_edge_count(self->cluster->node)],
                      self->plan->check_files, &self->health)
-COMPONENT_START_STOP(discovery_server, curator_mirror, &self->curator_mirror)
-COMPONENT_START_STOP(discovery_server, config_release, &self->config_release)
-COMPONENT_STOP(discovery_server, eureka)
-COMPONENT_RELEASE(discovery_server, eureka)
-COMPONENT_STOP(discovery_server, dns)
-COMPONENT_RELEASE(discovery_server, dns)
+COMPONENT_START_STOP(discovery_subsystem_state, curator_mirror, &self->curator_mirror)
+COMPONENT_START_STOP(discovery_subsystem_state, config_release, &self->config_release)
+COMPONENT_STOP(discovery_subsystem_state, eureka)
+COMPONENT_RELEASE(discovery_subsystem_state, eureka)
+COMPONENT_STOP(discovery_subsystem_state, dns)
+COMPONENT_RELEASE(discovery_subsystem_state, dns)
 
 static enum err start_eureka(void *state, struct err_note *note)
 {
-    struct discovery_server *self = state;
+    struct discovery_subsystem_state *self = state;
     struct eureka_cfg cfg = self->plan->eureka;
     cfg.tls = self->cluster->certificates.serving;
     cfg.trust = self->cluster->certificates.outgoing;
@@ -136,7 +136,7 @@ static enum err start_eureka(void *state, struct err_note *note)
 
 static enum err start_dns(void *state, struct err_note *note)
 {
-    struct discovery_server *self = state;
+    struct discovery_subsystem_state *self = state;
     const struct dns_cfg *cfg = &self->plan->dns;
     if (cfg->addr.len > 0) {
         TRY(dns_start(self->cluster->node, cfg, &self->dns, note));
@@ -147,7 +147,7 @@ static enum err start_dns(void *state, struct err_note *note)
 
 static void mount_eureka(const struct frontend_instance *at)
 {
-    eureka_mount(((struct discovery_server *)at->self)->eureka, at->web);
+    eureka_mount(((struct discovery_subsystem_state *)at->self)->eureka, at->web);
 }
 
 static void mount_api(const struct frontend_instance *at)
@@ -182,8 +182,8 @@ static const struct flag DNS_FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {500, plan_eureka_settings, FLAG_TABLE(EUREKA_FLAGS)},
-    {550, plan_dns_settings, FLAG_TABLE(DNS_FLAGS)},
+    {500, resolve_eureka_settings, FLAG_TABLE(EUREKA_FLAGS)},
+    {550, resolve_dns_settings, FLAG_TABLE(DNS_FLAGS)},
 };
 
 static const struct listener LISTENERS[] = {

@@ -9,7 +9,7 @@
 #include "health/health.h"
 
 /* Settings of the DNS frontend. Strings are NULL if not set. */
-struct dns_settings {
+struct dns_flag_values {
     const char *addr; /* "off" or an address; NULL for the default port */
     const char *domains;
     const char *recursors;
@@ -24,14 +24,14 @@ struct dns_settings {
 };
 
 /* The settings as the user gave them. */
-struct discovery_settings {
+struct discovery_flag_values {
     const char *eureka;       /* "off" or an address; NULL for the default port */
     const char *eureka_tls;   /* listen address; NULL if disabled */
     const char *eureka_peers; /* "URL,..." of other Eureka servers; NULL if not set */
-    struct dns_settings dns;
+    struct dns_flag_values dns;
 };
 
-struct discovery_server_plan {
+struct discovery_resolved_config {
     struct eureka_cfg eureka; /* without the TLS contexts */
     struct dns_cfg dns;
     bool eureka_unnamed; /* see struct listener */
@@ -39,10 +39,10 @@ struct discovery_server_plan {
     struct health_files *check_files; /* set by `flotilla consul agent`, or NULL; borrowed */
 };
 
-struct discovery_server {
+struct discovery_subsystem_state {
     /* The application sets the following fields before the first component starts. */
     struct cluster_server *cluster;
-    const struct discovery_server_plan *plan;
+    const struct discovery_resolved_config *plan;
 
     struct discovery *discovery;
     struct coordinate_controller *coordinate_controller;
