@@ -17,7 +17,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         !dnsmsg_read_query(bytes_of(data, size), &query, &code) || code != DNSMSG_NOERROR) {
         return 0;
     }
-    CHECK(dns_override_read(dns_override_write(&first.cfg, &query, dest), &base, &second));
+    CHECK(dns_override_read(dns_encode_query_with_settings(&first.cfg, &query, dest), &base,
+                            &second));
     CHECK(first.cfg.only_passing == second.cfg.only_passing &&
           first.cfg.never_truncates == second.cfg.never_truncates &&
           first.cfg.node_ttl_s == second.cfg.node_ttl_s &&

@@ -94,7 +94,7 @@ static void on_server_dns_response(struct agent_rpc *rpc, enum err err)
         err == ERR_OK && rpc->fetch.status == 200 && rpc->fetch.answer.len >= DNSMSG_HEADER;
     struct bytes answer = has_answer ? rpc->fetch.answer : BYTES_LITERAL("");
     if (forwarder != NULL && (has_answer || lookup->is_admitted) &&
-        dns_forwarder_continue(forwarder, &lookup->forward, answer)) {
+        dns_forwarder_follow_cname(forwarder, &lookup->forward, answer)) {
         return;
     }
     if (!has_answer) {
@@ -115,12 +115,12 @@ static void forward_lookup(struct dns_lookup *lookup, struct bytes message)
     lookup->forward = (struct dns_forward_request){
         .query = &lookup->query, .max = lookup->max, .on_response = on_recursor_response};
     if (agent->dns.forwarder != NULL && lookup->is_admitted &&
-        dns_forwarder_start(agent->dns.forwarder, &lookup->forward)) {
+        dns_forwarder_try_forward_query(agent->dns.forwarder, &lookup->forward)) {
         return;
     }
     if (agent->conf->has_dns_settings) {
-        message =
-            dns_override_write(&agent->settings->discovery.dns, &lookup->query, lookup->message);
+        message = dns_encode_query_with_settings(&agent->settings->discovery.dns, &lookup->query,
+                                                 lookup->message);
     } else {
         message.data = memcpy(lookup->message, message.data, message.len);
     }

@@ -55,7 +55,7 @@ struct dns_server {
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
-void dns_edge_release(struct dns_thread_state *edge)
+void dns_thread_state_unref(struct dns_thread_state *edge)
 {
     struct dns_server *dns = edge->dns;
     if (--edge->open > 0) {
@@ -75,15 +75,15 @@ void dns_edge_release(struct dns_thread_state *edge)
 
 static void on_dns_udp_closed(struct udp_socket *udp)
 {
-    dns_edge_release(CONTAINER_OF(udp, struct dns_thread_state, udp));
+    dns_thread_state_unref(CONTAINER_OF(udp, struct dns_thread_state, udp));
 }
 
 static void on_dns_listener_closed(struct tcp_listener *listener)
 {
-    dns_edge_release(CONTAINER_OF(listener, struct dns_thread_state, listener));
+    dns_thread_state_unref(CONTAINER_OF(listener, struct dns_thread_state, listener));
 }
 
-static void stop_dns_edge(void *self)
+static void stop_dns_on_thread(void *self)
 {
     struct dns_thread_state *edge = self;
     token_cache_cancel_wait(&edge->tokens);
@@ -95,7 +95,7 @@ static void stop_dns_edge(void *self)
     if (edge->has_tcp) {
         tcp_listener_close(&edge->listener, on_dns_listener_closed);
     }
-    dns_edge_release(edge);
+    dns_thread_state_unref(edge);
 }
 
 void dns_stop(struct dns_server *dns, void (*on_stopped)(void *self), void *self)
@@ -104,7 +104,7 @@ void dns_stop(struct dns_server *dns, void (*on_stopped)(void *self), void *self
     dns->on_stopped = on_stopped;
     dns->on_stopped_self = self;
     for (uint32_t i = 0; i < dns->count; i++) {
-        NODE_EDGE_MUST_POST(dns->edges[i].node, stop_dns_edge, &dns->edges[i]);
+        NODE_EDGE_MUST_POST(dns->edges[i].node, stop_dns_on_thread, &dns->edges[i]);
     }
 }
 
@@ -128,7 +128,7 @@ static void post_done_semaphore(void *self)
 
 /* Starts receiving queries once the ACL tokens are loaded. Until then queries stay queued in the
  * kernel, including queries that arrive during an upgrade. */
-static void on_tokens_loaded(struct token_cache_catch_up_wait *wait, enum err err)
+static void start_serving_after_tokens_load(struct token_cache_catch_up_wait *wait, enum err err)
 {
     struct dns_thread_state *edge = CONTAINER_OF(wait, struct dns_thread_state, tokens);
     (void)err; /* after an error, responses report "not ready" */
@@ -138,7 +138,7 @@ static void on_tokens_loaded(struct token_cache_catch_up_wait *wait, enum err er
     }
 }
 
-static enum err listen_on_edge(struct dns_thread_state *edge, struct err_note *note)
+static enum err open_thread_dns_sockets(struct dns_thread_state *edge, struct err_note *note)
 {
     enum err err = udp_listen(&edge->udp, edge->loop, &edge->cfg->addr, note);
     edge->has_udp = err == ERR_OK;
@@ -152,7 +152,7 @@ static enum err listen_on_edge(struct dns_thread_state *edge, struct err_note *n
         tcp_listener_pause(&edge->listener);
     }
     if (err == ERR_OK && token_cache_acl_table(edge->node) != NULL) {
-        on_tokens_loaded(&edge->tokens, ERR_OK);
+        start_serving_after_tokens_load(&edge->tokens, ERR_OK);
     } else if (err == ERR_OK) {
         token_cache_catch_up_with_leader(edge->node, &edge->tokens);
     }
@@ -165,13 +165,13 @@ static struct limit_table rate_limit_table_new(size_t count)
                                 .count = count};
 }
 
-static void start_dns_edge(void *self)
+static void start_dns_on_thread(void *self)
 {
     struct dns_thread_state *edge = self;
     struct dns_server *dns = edge->dns;
     edge->loop = node_edge_loop(edge->node);
     edge->open = 1; /* this reference is released on stop */
-    edge->tokens.done = on_tokens_loaded;
+    edge->tokens.done = start_serving_after_tokens_load;
     edge->networks =
         rate_limit_table_new(net_addr_is_loopback(&dns->cfg.addr) ? LIMIT_WAYS : NETWORK_BUCKETS);
     edge->totals = rate_limit_table_new(LIMIT_WAYS);
@@ -186,7 +186,7 @@ static void start_dns_edge(void *self)
         dns->err = err;
     }
     if (dns->err == ERR_OK) {
-        dns->err = listen_on_edge(edge, &dns->note);
+        dns->err = open_thread_dns_sockets(edge, &dns->note);
     }
     post_done_semaphore(dns);
 }
@@ -260,7 +260,7 @@ enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns_serv
         edge->clients = &dns->clients;
         edge->token = cfg->token_file == NULL ? NULL : dns->token;
         edge->node = node_edge_at(node, i);
-        err = node_edge_post(edge->node, start_dns_edge, edge);
+        err = node_edge_post(edge->node, start_dns_on_thread, edge);
         CHECK(err == ERR_OK);
         semaphore_wait(&dns->done);
     }

@@ -35,8 +35,8 @@ static void override_write_domains(const struct dns_cfg *own, struct writer *w)
     write_blob(w, bytes_from(bytes_of(text, len), 1));
 }
 
-static void override_write_rules(const struct dns_cfg *own, const struct dnsmsg_query *query,
-                                 struct writer *w)
+static void override_write_ttl_rules(const struct dns_cfg *own, const struct dnsmsg_query *query,
+                                     struct writer *w)
 {
     struct bytes rules = bytes_of_str(own->service_ttls != NULL ? own->service_ttls : "");
     char one[sizeof("4294967295")];
@@ -51,8 +51,9 @@ static void override_write_rules(const struct dns_cfg *own, const struct dnsmsg_
     write_blob(w, rules);
 }
 
-struct bytes dns_override_write(const struct dns_cfg *own, const struct dnsmsg_query *query,
-                                uint8_t dest[DNS_OVERRIDE_QUERY_MAX])
+struct bytes dns_encode_query_with_settings(const struct dns_cfg *own,
+                                            const struct dnsmsg_query *query,
+                                            uint8_t dest[DNS_OVERRIDE_QUERY_MAX])
 {
     uint8_t storage[OVERRIDE_DATA_MAX];
     struct buf data = {.data = storage, .cap = sizeof(storage), .max = sizeof(storage)};
@@ -64,7 +65,7 @@ struct bytes dns_override_write(const struct dns_cfg *own, const struct dnsmsg_q
     write_u16(&w, (uint16_t)own->udp_answers);
     write_u16(&w, (uint16_t)own->addresses);
     override_write_domains(own, &w);
-    override_write_rules(own, query, &w);
+    override_write_ttl_rules(own, query, &w);
 
     struct dnsmsg_writer message;
     dnsmsg_write_begin(&message, dest, DNS_OVERRIDE_QUERY_MAX, query);

@@ -21,8 +21,9 @@ struct dns_agent_settings {
 
 /* Writes `query`, which must be valid, to `dest` together with the settings `own`, and returns the
  * message. If the TTL rules are too long, only the TTL of the queried service is sent. */
-struct bytes dns_override_write(const struct dns_cfg *own, const struct dnsmsg_query *query,
-                                uint8_t dest[DNS_OVERRIDE_QUERY_MAX]);
+struct bytes dns_encode_query_with_settings(const struct dns_cfg *own,
+                                            const struct dnsmsg_query *query,
+                                            uint8_t dest[DNS_OVERRIDE_QUERY_MAX]);
 /* Applies the settings in the query `message` to a copy of `base`. Returns false if the query has
  * no valid settings; `*ret_override` is then undefined. */
 bool dns_override_read(struct bytes message, const struct dns_cfg *base,

@@ -14,7 +14,7 @@ struct dns_forwarder *dns_forwarder_new(struct loop *loop, const struct dns_cfg 
     struct dns_thread_state *edge = &forwarder->edge;
     edge->cfg = cfg;
     edge->loop = loop;
-    edge->open = 1; /* never released, because dns_edge_release would then close the zone */
+    edge->open = 1; /* never released, because dns_thread_state_unref would then close the zone */
     edge->message = mem_resize(NULL, DNSMSG_MESSAGE_MAX);
     list_init(&edge->lookups);
     dns_lru_init(&edge->cache, DNS_CACHE_BYTES);
@@ -63,7 +63,8 @@ static bool start_lookup_if_needed(struct dns_request *request, bool is_needed)
     return true;
 }
 
-bool dns_forwarder_start(struct dns_forwarder *forwarder, struct dns_forward_request *forward)
+bool dns_forwarder_try_forward_query(struct dns_forwarder *forwarder,
+                                     struct dns_forward_request *forward)
 {
     struct dns_request request = make_forwarder_request(forwarder, forward);
     return start_lookup_if_needed(&request, requested_name_kind(&request) == DNS_FOREIGN);
@@ -85,8 +86,8 @@ static bool copy_cname_chain(struct dnsmsg_reader *reader, struct dns_request *r
     return true;
 }
 
-bool dns_forwarder_continue(struct dns_forwarder *forwarder, struct dns_forward_request *forward,
-                            struct bytes response)
+bool dns_forwarder_follow_cname(struct dns_forwarder *forwarder,
+                                struct dns_forward_request *forward, struct bytes response)
 {
     struct dns_request request = make_forwarder_request(forwarder, forward);
     struct dnsmsg_reader reader;

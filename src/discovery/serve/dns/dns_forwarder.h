@@ -26,11 +26,12 @@ void dns_forwarder_free(struct dns_forwarder *forwarder);
 
 /* Resolves a query whose name is outside the domains, and responds now or later. Returns false,
  * without responding, for a query that must go to a server first. */
-bool dns_forwarder_start(struct dns_forwarder *forwarder, struct dns_forward_request *forward);
+bool dns_forwarder_try_forward_query(struct dns_forwarder *forwarder,
+                                     struct dns_forward_request *forward);
 /* Continues a query from the server's `response`, which is empty if no server responded. The
  * recursors are needed for a name outside the domains, for an address that the catalog does not
  * have, and for an alias of an outside name. Returns false, without responding, in other cases. */
-bool dns_forwarder_continue(struct dns_forwarder *forwarder, struct dns_forward_request *forward,
-                            struct bytes response);
+bool dns_forwarder_follow_cname(struct dns_forwarder *forwarder,
+                                struct dns_forward_request *forward, struct bytes response);
 
 #endif

@@ -116,7 +116,7 @@ static void answer_datagram(struct dns_thread_state *edge, const struct udp_data
     if (ration == DNS_ANSWERED) {
         dns_respond(&request, datagram->data, code);
     } else if (ration == DNS_SENT_TO_TCP) {
-        dns_respond_without_records(&request, ration);
+        dns_respond_with_status_only(&request, ration);
     } else {
         metric_add(&edge->stats.outcomes[DNS_DROPPED], 1);
     }

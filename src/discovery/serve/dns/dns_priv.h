@@ -65,7 +65,7 @@ struct dns_thread_state {
     const uint8_t *token; /* hash of the DNS ACL token's secret; NULL if no token is configured */
     struct node_edge *node;
     struct loop *loop;
-    struct dns_zone zone;
+    struct dns_zone_cache zone;
     struct token_cache_catch_up_wait tokens;
     struct udp_socket udp;
     struct tcp_listener listener;
@@ -77,7 +77,7 @@ struct dns_thread_state {
 
     struct limit_table networks; /* per-network rate limits for untrusted sources */
     struct limit_table totals;
-    struct buf chosen; /* scratch memory for a dns_target_list */
+    struct buf chosen; /* scratch memory for a dns_target_index_list */
 
     struct dns_srv_target {
         uint32_t target;
@@ -102,7 +102,7 @@ struct dns_thread_state {
 
 /* Decrements `edge->open` when a socket, connection or lookup ends. The last call frees the
  * thread's DNS state. */
-void dns_edge_release(struct dns_thread_state *edge);
+void dns_thread_state_unref(struct dns_thread_state *edge);
 
 struct dns_conn;
 
@@ -151,10 +151,10 @@ void dns_on_datagrams(struct udp_socket *socket, enum err err, const struct udp_
 void dns_on_accept(struct tcp_listener *listener, int fd);
 uint8_t *dns_conn_response_buffer(struct dns_conn *conn);
 void dns_conn_send(struct dns_conn *conn, size_t len);
-/* dns_conn_hold and dns_conn_release count the connection's queries that are waiting for a
- * recursor. The connection is not freed while any query is waiting. */
-void dns_conn_hold(struct dns_conn *conn);
-void dns_conn_release(struct dns_conn *conn);
+/* dns_conn_add_pending_query and dns_conn_end_pending_query count the connection's queries that are
+ * waiting for a recursor. The connection is not freed while any query is waiting. */
+void dns_conn_add_pending_query(struct dns_conn *conn);
+void dns_conn_end_pending_query(struct dns_conn *conn);
 void dns_conns_close(struct dns_thread_state *edge);
 
 /* ---- responses: dns_response.c, dns_records.c ------------------------------------------------ */
@@ -165,12 +165,12 @@ void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_
 /* Returns why a query is malformed or unsupported, or DNS_ANSWERED if it is neither. */
 enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_rcode code);
 /* Sends a response that reports `outcome` and contains no records. */
-void dns_respond_without_records(struct dns_request *request, enum dns_outcome outcome);
+void dns_respond_with_status_only(struct dns_request *request, enum dns_outcome outcome);
 /* Responds with the query's CNAME chain followed by the records of `message`, an already validated
  * recursor response that is `age_s` seconds old. `message` is empty if no recursor responded. */
 void dns_respond_from_recursor(struct dns_request *request, struct bytes message, uint32_t age_s);
 
-struct dns_reply {
+struct dns_response_builder {
     struct dns_request *request;
     const struct dns_cfg *cfg; /* the node's settings, or those of the agent that sent the query */
     struct dnsmsg_writer w;
@@ -181,7 +181,7 @@ struct dns_reply {
 };
 
 /* The owner name of the records being written, and the message section they go in. */
-struct dns_record_owner {
+struct dns_record_name_and_section {
     enum dnsmsg_section section;
     struct bytes name;
     size_t at; /* offset of the name in the message; 0 if not known */
@@ -190,15 +190,15 @@ struct dns_record_owner {
 /* Writes the subject's records of the given type. Returns ERR_NOT_FOUND if the name does not exist;
  * ERR_INCOMPLETE, with nothing written, if the name is an alias of `*ret_alias`; ERR_DENIED if a
  * prepared query's token no longer exists; otherwise the errors of dns_zone_get_target_set. */
-ERR_CHECKED enum err dns_records_write(struct dns_reply *reply,
+ERR_CHECKED enum err dns_records_write(struct dns_response_builder *reply,
                                        const struct dns_parsed_name *subject, uint16_t type,
-                                       const struct dns_record_owner *owner,
+                                       const struct dns_record_name_and_section *owner,
                                        struct dns_cname *ret_alias);
-void dns_records_write_soa(struct dns_reply *reply, enum dnsmsg_section section,
+void dns_records_write_soa(struct dns_response_builder *reply, enum dnsmsg_section section,
                            struct bytes domain);
 /* Writes NS records that name some of the cluster's nodes as the domain's servers, and the address
  * records of these nodes. */
-void dns_records_write_ns(struct dns_reply *reply, enum dnsmsg_section section,
+void dns_records_write_ns(struct dns_response_builder *reply, enum dnsmsg_section section,
                           struct bytes domain);
 
 /* ---- names outside our domains: dns_cache.c, dns_recursor_lookup.c --------------------------- */

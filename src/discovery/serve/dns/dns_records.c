@@ -17,9 +17,9 @@ enum {
 
 /* Describes which targets of a set one response may include, and in what order. */
 struct answer_builder {
-    struct dns_reply *reply;
+    struct dns_response_builder *reply;
     struct dns_target_set *set;
-    const struct dns_record_owner *owner;
+    const struct dns_record_name_and_section *owner;
     struct bytes domain;
     const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
     struct rtt_origin_node origin;   /* targets nearest to this origin come first */
@@ -40,21 +40,22 @@ static bool target_passes_filters(void *context, const struct dns_target_set *se
                                   const struct dns_target *target)
 {
     const struct answer_builder *answer = context;
-    struct bytes tags = dns_set_text(set, target->tags);
+    struct bytes tags = dns_target_set_text_at(set, target->tags);
     bool fits = !answer->has_tag;
     for (size_t i = 0; i < tags.len && !fits; i += sizeof(answer->tag)) {
         fits = get_u64(tags.data + i) == answer->tag;
     }
-    return fits && (!answer->hides_nodes ||
-                    token_may_read(answer, ACCESS_NODE, dns_set_text(set, target->owner)));
+    return fits &&
+           (!answer->hides_nodes ||
+            token_may_read(answer, ACCESS_NODE, dns_target_set_text_at(set, target->owner)));
 }
 
 /* Returns the targets of kind `choice` that pass the tag and ACL filters. The list is valid until
  * the next call. */
-static struct dns_target_list filtered_targets(struct answer_builder *answer,
-                                               enum dns_target_kind choice)
+static struct dns_target_index_list filtered_targets(struct answer_builder *answer,
+                                                     enum dns_target_address_kind choice)
 {
-    struct dns_target_list list = answer->set->lists[choice];
+    struct dns_target_index_list list = answer->set->lists[choice];
     struct buf *buffer = &answer->reply->request->edge->chosen;
     if (list.count > 0 && (answer->has_tag || answer->hides_nodes)) {
         /* the buffer's limit is as large as a whole set */
@@ -75,10 +76,10 @@ static int compare_target_ranks(const void *left, const void *right, void *conte
 
 /* Returns the filtered targets, ready for pop_next_target. If the query has an origin node, they
  * are sorted by distance from that node. */
-static struct dns_target_list ordered_targets(struct answer_builder *answer,
-                                              enum dns_target_kind choice)
+static struct dns_target_index_list ordered_targets(struct answer_builder *answer,
+                                                    enum dns_target_address_kind choice)
 {
-    struct dns_target_list list = filtered_targets(answer, choice);
+    struct dns_target_index_list list = filtered_targets(answer, choice);
     if (answer->origin.node != 0) {
         for (uint32_t i = 0; i < list.count; i++) {
             struct dns_target *target = &answer->set->targets[list.at[i]];
@@ -93,7 +94,8 @@ static struct dns_target_list ordered_targets(struct answer_builder *answer,
 
 /* Removes and returns one target from the list: the nearest if the query has an origin, otherwise a
  * random target (one step of a Fisher-Yates shuffle). */
-static uint32_t pop_next_target(const struct answer_builder *answer, struct dns_target_list *list)
+static uint32_t pop_next_target(const struct answer_builder *answer,
+                                struct dns_target_index_list *list)
 {
     uint32_t *one = list->at;
     if (answer->origin.node == 0) {
@@ -111,7 +113,7 @@ static uint32_t pop_next_target(const struct answer_builder *answer, struct dns_
  * configured and the response has at least one answer record. */
 static void mark_response_truncated(const struct answer_builder *answer)
 {
-    struct dns_reply *reply = answer->reply;
+    struct dns_response_builder *reply = answer->reply;
     bool is_empty = reply->w.counts[DNSMSG_ANSWER] == 0;
     if (answer->owner->section == DNSMSG_ANSWER && reply->request->conn == NULL &&
         (is_empty || !reply->cfg->never_truncates)) {
@@ -119,7 +121,8 @@ static void mark_response_truncated(const struct answer_builder *answer)
     }
 }
 
-static bool write_address_record(struct dns_reply *reply, const struct dns_record_owner *owner,
+static bool write_address_record(struct dns_response_builder *reply,
+                                 const struct dns_record_name_and_section *owner,
                                  const struct dns_ip *ip, uint32_t ttl_s)
 {
     return dnsmsg_write_record(
@@ -131,8 +134,9 @@ static bool write_address_record(struct dns_reply *reply, const struct dns_recor
                                                   .before = bytes_of(ip->bytes, ip->len)});
 }
 
-static bool write_name_record(struct dns_reply *reply, const struct dns_record_owner *owner,
-                              uint16_t type, const struct dns_cname *to)
+static bool write_name_record(struct dns_response_builder *reply,
+                              const struct dns_record_name_and_section *owner, uint16_t type,
+                              const struct dns_cname *to)
 {
     return dnsmsg_write_record(
         &reply->w, &(struct dnsmsg_output_record){.section = owner->section,
@@ -149,12 +153,13 @@ static bool build_target_name(const struct answer_builder *answer, const struct 
                               struct dnsmsg_name *ret_name)
 {
     struct bytes domain = target->ip.len > 0 ? answer->domain : bytes_of("", 1);
-    return dnsmsg_name_join(dns_set_text(answer->set, target->name), domain, ret_name);
+    return dnsmsg_name_join(dns_target_set_text_at(answer->set, target->name), domain, ret_name);
 }
 
-static void write_address_records(struct answer_builder *answer, enum dns_target_kind choice)
+static void write_address_records(struct answer_builder *answer,
+                                  enum dns_target_address_kind choice)
 {
-    struct dns_target_list list = ordered_targets(answer, choice);
+    struct dns_target_index_list list = ordered_targets(answer, choice);
     uint32_t most = answer->reply->cfg->addresses;
     for (uint32_t i = 0; list.count > 0 && (most == 0 || i < most); i++) {
         const struct dns_target *target = &answer->set->targets[pop_next_target(answer, &list)];
@@ -169,7 +174,7 @@ static void write_address_records(struct answer_builder *answer, enum dns_target
 
 /* Writes the node's metadata as TXT records. Returns false if not all records fit. */
 static bool write_metadata_txt_records(struct answer_builder *answer,
-                                       const struct dns_record_owner *owner,
+                                       const struct dns_record_name_and_section *owner,
                                        const struct dns_target *target)
 {
     struct dnsmsg_output_record text = {.section = owner->section,
@@ -178,7 +183,7 @@ static bool write_metadata_txt_records(struct answer_builder *answer,
                                         .owner = owner->name,
                                         .owner_at = owner->at};
     bool fits = true;
-    for (struct reader r = reader_of(dns_set_text(answer->set, target->metas));
+    for (struct reader r = reader_of(dns_target_set_text_at(answer->set, target->metas));
          fits && reader_left(&r) > 0;) {
         text.before = read_blob(&r, reader_left(&r));
         fits = dnsmsg_write_record(&answer->reply->w, &text);
@@ -197,8 +202,8 @@ static void write_glue_records(struct answer_builder *answer, const struct dns_s
     struct dns_parsed_name subject;
     struct dns_cname alias;
     (void)build_target_name(answer, target, &name);
-    const struct dns_record_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_name_bytes(&name),
-                                           picked->name_at};
+    const struct dns_record_name_and_section owner = {DNSMSG_ADDITIONAL, dnsmsg_name_bytes(&name),
+                                                      picked->name_at};
     if (target->ip.len > 0) {
         (void)write_address_record(answer->reply, &owner, &target->ip, answer->ttl_s);
         return;
@@ -216,7 +221,7 @@ static void write_additional_section(struct answer_builder *answer, struct dns_s
     size_t hosts = 0;
     answer->set->marks++;
     for (size_t i = 0; i < count; i++) {
-        if (dns_set_mark_if_new(answer->set, picked[i].target, DNS_SAME_HOST)) {
+        if (dns_mark_new_target(answer->set, picked[i].target, DNS_SAME_HOST)) {
             picked[hosts++] = picked[i];
         }
     }
@@ -227,8 +232,8 @@ static void write_additional_section(struct answer_builder *answer, struct dns_s
         const struct dns_target *target = &answer->set->targets[picked[i].target];
         struct dnsmsg_name name;
         if (target->metas.len > 0 && build_target_name(answer, target, &name)) {
-            const struct dns_record_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_name_bytes(&name),
-                                                   picked[i].name_at};
+            const struct dns_record_name_and_section owner = {
+                DNSMSG_ADDITIONAL, dnsmsg_name_bytes(&name), picked[i].name_at};
             (void)write_metadata_txt_records(answer, &owner, target);
         }
     }
@@ -257,7 +262,7 @@ static void write_srv_records(struct answer_builder *answer)
 {
     struct dnsmsg_writer *w = &answer->reply->w;
     struct dns_srv_target *picked = answer->reply->request->edge->picked;
-    struct dns_target_list list = ordered_targets(answer, DNS_SRV_TARGETS);
+    struct dns_target_index_list list = ordered_targets(answer, DNS_SRV_TARGETS);
     size_t capacity = w->records_limit;
     size_t count = 0;
     while (list.count > 0 && count < DNS_PICKED_MAX) {
@@ -304,7 +309,7 @@ static enum err apply_prepared_query_options(struct answer_builder *answer)
     const struct dns_request *request = answer->reply->request;
     struct dns_thread_state *edge = request->edge;
     const struct dns_prepared_query_info *query = &answer->set->query;
-    struct bytes near = dns_set_text(answer->set, query->near);
+    struct bytes near = dns_target_set_text_at(answer->set, query->near);
     char ip[NET_IP_TEXT_MAX];
     if (answer->who != NULL && query->has_token) {
         answer->who = access_by_secret(token_cache_table_unconfirmed(edge->node), query->token,
@@ -318,7 +323,8 @@ static enum err apply_prepared_query_options(struct answer_builder *answer)
         answer->origin = coordinate_controller_find_origin(edge->node, edge->zone.snapshot->txn,
                                                            near, format_client_ip(request, ip));
     }
-    return token_may_read(answer, ACCESS_SERVICE, dns_set_text(answer->set, query->service))
+    return token_may_read(answer, ACCESS_SERVICE,
+                          dns_target_set_text_at(answer->set, query->service))
                ? ERR_OK
                : ERR_NOT_FOUND;
 }
@@ -335,8 +341,9 @@ static uint32_t answer_ttl_s(const struct answer_builder *answer, enum dns_name_
     }
     return kind == DNS_NODE
                ? cfg->node_ttl_s
-               : dns_service_ttl_s(cfg, kind == DNS_QUERY ? dns_set_text(set, set->query.service)
-                                                          : name);
+               : dns_service_ttl_s(cfg, kind == DNS_QUERY
+                                            ? dns_target_set_text_at(set, set->query.service)
+                                            : name);
 }
 
 static enum err open_answer_builder(struct answer_builder *answer, enum dns_name_kind kind,
@@ -382,7 +389,7 @@ static enum err write_answer_records(struct answer_builder *answer, uint16_t typ
         filtered_targets(answer, DNS_V6).count > 0) {
         return ERR_OK;
     }
-    struct dns_target_list named = ordered_targets(answer, DNS_NAMED);
+    struct dns_target_index_list named = ordered_targets(answer, DNS_NAMED);
     if (named.count == 0) {
         return ERR_NOT_FOUND;
     }
@@ -400,7 +407,7 @@ static enum err write_answer_records(struct answer_builder *answer, uint16_t typ
 static enum err write_node_records(struct answer_builder *answer, uint16_t type,
                                    struct dns_cname *ret_alias)
 {
-    struct dns_record_owner owner = *answer->owner;
+    struct dns_record_name_and_section owner = *answer->owner;
     size_t len = answer->reply->w.len;
     enum err err = write_answer_records(answer, type == DNSMSG_SRV ? 0 : type, ret_alias);
     if (err != ERR_OK || owner.section != DNSMSG_ANSWER) {
@@ -433,7 +440,7 @@ static enum err write_ptr_record(struct answer_builder *answer, const struct dns
         const struct dns_target *target = &set->targets[low];
         struct dns_cname to = {.ttl_s = answer->ttl_s};
         if (!token_may_read(answer, target->is_service ? ACCESS_SERVICE : ACCESS_NODE,
-                            dns_set_text(set, target->owner)) ||
+                            dns_target_set_text_at(set, target->owner)) ||
             !build_target_name(answer, target, &to.name)) {
             continue;
         }
@@ -446,8 +453,9 @@ static enum err write_ptr_record(struct answer_builder *answer, const struct dns
     return ERR_NOT_FOUND;
 }
 
-enum err dns_records_write(struct dns_reply *reply, const struct dns_parsed_name *subject,
-                           uint16_t type, const struct dns_record_owner *owner,
+enum err dns_records_write(struct dns_response_builder *reply,
+                           const struct dns_parsed_name *subject, uint16_t type,
+                           const struct dns_record_name_and_section *owner,
                            struct dns_cname *ret_alias)
 {
     struct dns_thread_state *edge = reply->request->edge;
@@ -474,7 +482,7 @@ enum err dns_records_write(struct dns_reply *reply, const struct dns_parsed_name
 
 /* ---- SOA and NS records of the domain -------------------------------------------------------- */
 
-void dns_records_write_soa(struct dns_reply *reply, enum dnsmsg_section section,
+void dns_records_write_soa(struct dns_response_builder *reply, enum dnsmsg_section section,
                            struct bytes domain)
 {
     struct dnsmsg_name server;
@@ -499,16 +507,17 @@ void dns_records_write_soa(struct dns_reply *reply, enum dnsmsg_section section,
     }
 }
 
-void dns_records_write_ns(struct dns_reply *reply, enum dnsmsg_section section, struct bytes domain)
+void dns_records_write_ns(struct dns_response_builder *reply, enum dnsmsg_section section,
+                          struct bytes domain)
 {
-    const struct dns_record_owner owner = {section, domain, 0};
+    const struct dns_record_name_and_section owner = {section, domain, 0};
     struct answer_builder answer = {.reply = reply, .owner = &owner, .domain = domain};
     struct dns_srv_target picked[SERVERS_MAX];
     size_t count = 0;
     if (open_answer_builder(&answer, DNS_SERVICE, BYTES_LITERAL("consul")) != ERR_OK) {
         return;
     }
-    for (struct dns_target_list list = filtered_targets(&answer, DNS_SRV_TARGETS);
+    for (struct dns_target_index_list list = filtered_targets(&answer, DNS_SRV_TARGETS);
          list.count > 0 && count < SERVERS_MAX;) {
         uint32_t number = pop_next_target(&answer, &list);
         struct dns_cname to = {.ttl_s = reply->cfg->node_ttl_s};

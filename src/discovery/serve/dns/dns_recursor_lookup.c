@@ -21,7 +21,7 @@ enum {
     ATTEMPTS_MIN = 2 /* a single recursor is tried twice, because a datagram may be lost */
 };
 
-struct lookup_waiter {
+struct query_awaiting_recursor {
     struct list link;
     struct dns_request request;
 };
@@ -80,10 +80,10 @@ static void end_attempt(struct recursor_lookup *lookup)
 static void answer_waiters(struct recursor_lookup *lookup, struct bytes message)
 {
     list_remove(&lookup->link);
-    LIST_DRAIN (struct lookup_waiter, waiter, &lookup->waiters, link) {
+    LIST_DRAIN (struct query_awaiting_recursor, waiter, &lookup->waiters, link) {
         dns_respond_from_recursor(&waiter->request, message, 0);
         if (waiter->request.conn != NULL) {
-            dns_conn_release(waiter->request.conn);
+            dns_conn_end_pending_query(waiter->request.conn);
         }
         lookup->edge->waiter_count--;
         mem_free(waiter);
@@ -237,7 +237,7 @@ static void continue_lookup(struct recursor_lookup *lookup)
     buf_done(&lookup->in);
     mem_free(lookup);
     edge->lookup_count--;
-    dns_edge_release(edge);
+    dns_thread_state_unref(edge);
 }
 
 static struct recursor_lookup *lookup_new(const struct dns_request *request)
@@ -285,16 +285,16 @@ void dns_lookup_start(struct dns_request *request)
     bool is_new = lookup == NULL;
     if (edge->waiter_count == DNS_WAITERS_MAX ||
         (is_new && edge->lookup_count == DNS_LOOKUPS_MAX)) {
-        dns_respond_without_records(request, DNS_BUSY);
+        dns_respond_with_status_only(request, DNS_BUSY);
         return;
     }
     lookup = is_new ? lookup_new(request) : lookup;
-    struct lookup_waiter *waiter = mem_alloc(sizeof(*waiter));
+    struct query_awaiting_recursor *waiter = mem_alloc(sizeof(*waiter));
     waiter->request = *request;
     list_push_back(&lookup->waiters, &waiter->link);
     edge->waiter_count++;
     if (request->conn != NULL) {
-        dns_conn_hold(request->conn);
+        dns_conn_add_pending_query(request->conn);
     }
     if (is_new) {
         continue_lookup(lookup);

@@ -53,7 +53,7 @@ static bool can_recurse(const struct dns_request *request)
 }
 
 /* Starts writing a response. May be called again to discard a partly written response. */
-static void reply_begin(struct dns_reply *reply, struct dns_request *request)
+static void reply_begin(struct dns_response_builder *reply, struct dns_request *request)
 {
     reply->request = request;
     reply->is_for_subnet = false;
@@ -61,7 +61,7 @@ static void reply_begin(struct dns_reply *reply, struct dns_request *request)
     dnsmsg_write_begin(&reply->w, dns_response_buffer(request), request->max, &request->query);
 }
 
-static void reply_end(struct dns_reply *reply, enum dns_outcome outcome)
+static void reply_end(struct dns_response_builder *reply, enum dns_outcome outcome)
 {
     struct dns_stats *stats = &reply->request->edge->stats;
     uint16_t why = OUTCOMES[outcome].why;
@@ -76,15 +76,15 @@ static void reply_end(struct dns_reply *reply, enum dns_outcome outcome)
     dns_send_response(reply->request, dnsmsg_write_end(&reply->w, &end));
 }
 
-void dns_respond_without_records(struct dns_request *request, enum dns_outcome outcome)
+void dns_respond_with_status_only(struct dns_request *request, enum dns_outcome outcome)
 {
-    struct dns_reply reply;
+    struct dns_response_builder reply;
     reply_begin(&reply, request);
     reply.flags |= outcome == DNS_SENT_TO_TCP ? DNSMSG_TC : 0;
     reply_end(&reply, outcome);
 }
 
-static void write_cname_record(struct dns_reply *reply, uint32_t number)
+static void write_cname_record(struct dns_response_builder *reply, uint32_t number)
 {
     const struct dns_request *request = reply->request;
     const struct dnsmsg_name *owner =
@@ -103,7 +103,7 @@ static void write_cname_record(struct dns_reply *reply, uint32_t number)
 /* Copies a recursor's records into the response, with their TTLs reduced by `age_s`.
  * Additional-section records that do not fit are omitted without setting the TC flag (RFC 2181
  * section 9). */
-static void copy_recursor_records(struct dns_reply *reply, struct dnsmsg_reader *reader,
+static void copy_recursor_records(struct dns_response_builder *reply, struct dnsmsg_reader *reader,
                                   uint32_t age_s)
 {
     struct dnsmsg_record record;
@@ -119,7 +119,7 @@ static void copy_recursor_records(struct dns_reply *reply, struct dnsmsg_reader 
 
 void dns_respond_from_recursor(struct dns_request *request, struct bytes message, uint32_t age_s)
 {
-    struct dns_reply reply;
+    struct dns_response_builder reply;
     struct dnsmsg_reader reader;
     struct dnsmsg_question question;
     enum dns_outcome outcome = request->alias_count > 0 ? DNS_ANSWERED : DNS_RECURSORS_FAILED;
@@ -157,7 +157,8 @@ static enum dns_outcome authorize_request(const struct dns_request *request,
 
 /* Handles a name that this zone cannot resolve: forwards the query to a recursor if that is
  * allowed, and otherwise responds immediately. */
-static void forward_or_reject(struct dns_reply *reply, const struct dns_parsed_name *subject)
+static void forward_or_reject(struct dns_response_builder *reply,
+                              const struct dns_parsed_name *subject)
 {
     struct dns_request *request = reply->request;
     if (can_recurse(request)) {
@@ -167,14 +168,14 @@ static void forward_or_reject(struct dns_reply *reply, const struct dns_parsed_n
     } else if (subject->kind == DNS_REVERSE) {
         reply_end(reply, DNS_NO_NAME);
     } else {
-        dns_respond_without_records(
+        dns_respond_with_status_only(
             request, request->edge->cfg->recursor_count > 0 ? DNS_NO_RECURSION : DNS_NO_RECURSORS);
     }
 }
 
 /* Returns the reason why a name in this zone cannot be served (unknown token, or another data
  * center), or DNS_ANSWERED if it can be served. */
-static enum dns_outcome check_token_and_datacenter(const struct dns_reply *reply,
+static enum dns_outcome check_token_and_datacenter(const struct dns_response_builder *reply,
                                                    const struct dns_parsed_name *subject)
 {
     const struct dns_thread_state *edge = reply->request->edge;
@@ -191,7 +192,7 @@ static enum dns_outcome check_token_and_datacenter(const struct dns_reply *reply
 
 /* Responds to an SOA or NS query. As in Consul, every name in the domain returns the domain's
  * records. */
-static void answer_soa_or_ns_query(struct dns_reply *reply, struct bytes domain)
+static void answer_soa_or_ns_query(struct dns_response_builder *reply, struct bytes domain)
 {
     bool is_soa = reply->request->query.question.type == DNSMSG_SOA;
     if (is_soa) {
@@ -203,21 +204,21 @@ static void answer_soa_or_ns_query(struct dns_reply *reply, struct bytes domain)
 
 /* Resolves the query's current name and responds. Returns false, without responding, if that name
  * is an alias whose target must be resolved next. */
-static bool resolve_current_name(struct dns_reply *reply)
+static bool resolve_current_name(struct dns_response_builder *reply)
 {
     struct dns_request *request = reply->request;
     uint16_t type = request->query.question.type;
     struct dns_parsed_name subject;
     struct dns_cname alias;
-    const struct dns_record_owner owner = {DNSMSG_ANSWER,
-                                           dnsmsg_name_bytes(dns_request_current_name(request)),
-                                           request->alias_count == 0 ? DNSMSG_HEADER : 0};
+    const struct dns_record_name_and_section owner = {
+        DNSMSG_ANSWER, dnsmsg_name_bytes(dns_request_current_name(request)),
+        request->alias_count == 0 ? DNSMSG_HEADER : 0};
     dns_parse_name(reply->cfg, dns_request_current_name(request), &subject);
     enum dns_outcome hindrance =
         subject.kind == DNS_FOREIGN ? DNS_ANSWERED : check_token_and_datacenter(reply, &subject);
     bool is_own = subject.kind != DNS_FOREIGN && subject.kind != DNS_REVERSE;
     if (hindrance != DNS_ANSWERED) {
-        dns_respond_without_records(request, hindrance);
+        dns_respond_with_status_only(request, hindrance);
         return true;
     }
     if (is_own && (type == DNSMSG_SOA || type == DNSMSG_NS)) {
@@ -236,9 +237,9 @@ static bool resolve_current_name(struct dns_reply *reply)
     if (err == ERR_NOT_FOUND && !is_own) {
         forward_or_reject(reply, &subject);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
-        dns_respond_without_records(request, err == ERR_DENIED    ? DNS_UNKNOWN_TOKEN
-                                             : err == ERR_TIMEOUT ? DNS_BUSY
-                                                                  : DNS_NOT_READY);
+        dns_respond_with_status_only(request, err == ERR_DENIED    ? DNS_UNKNOWN_TOKEN
+                                              : err == ERR_TIMEOUT ? DNS_BUSY
+                                                                   : DNS_NOT_READY);
     } else {
         /* A negative response includes the SOA record (RFC 2308 section 3). */
         if (is_own && err != ERR_INCOMPLETE && reply->w.counts[DNSMSG_ANSWER] == count) {
@@ -265,11 +266,11 @@ enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsms
 void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code)
 {
     struct dns_thread_state *edge = request->edge;
-    struct dns_reply reply;
+    struct dns_response_builder reply;
     enum dns_outcome outcome = dns_validate_query(&request->query, code);
     outcome = outcome == DNS_ANSWERED ? authorize_request(request, &reply.who) : outcome;
     if (outcome != DNS_ANSWERED) {
-        dns_respond_without_records(request, outcome);
+        dns_respond_with_status_only(request, outcome);
         return;
     }
     struct dns_agent_settings override;

@@ -53,7 +53,7 @@ static void free_conn_if_done(struct dns_conn *conn)
         buf_done(&conn->out);
         buf_done(&conn->sending);
         mem_free(conn);
-        dns_edge_release(edge);
+        dns_thread_state_unref(edge);
     }
 }
 
@@ -227,12 +227,12 @@ static void process_dns_conn(struct loop_call *call)
     }
 }
 
-void dns_conn_hold(struct dns_conn *conn)
+void dns_conn_add_pending_query(struct dns_conn *conn)
 {
     conn->waiting++;
 }
 
-void dns_conn_release(struct dns_conn *conn)
+void dns_conn_end_pending_query(struct dns_conn *conn)
 {
     conn->waiting--;
     loop_defer(conn->edge->loop, &conn->work, process_dns_conn);

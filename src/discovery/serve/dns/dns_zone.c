@@ -32,7 +32,7 @@ enum {
 
 /* A set of DNS targets that is being built. */
 struct target_set_builder {
-    struct dns_zone *zone;
+    struct dns_zone_cache *zone;
     struct writer targets;
     struct writer texts;
     uint32_t ttl_s;
@@ -250,7 +250,7 @@ static void read_service_size(struct target_set_builder *builder, struct bytes n
 
 static enum err add_prepared_query_targets(struct target_set_builder *builder, struct bytes name)
 {
-    struct dns_zone *zone = builder->zone;
+    struct dns_zone_cache *zone = builder->zone;
     struct prepared_query query;
     struct err_note note;
     uint64_t ttl_ms = 0;
@@ -306,9 +306,9 @@ static int compare_by_address(const struct dns_target_set *set, const struct dns
                               const struct dns_target *b)
 {
     int order = memcmp(&a->ip, &b->ip, sizeof(a->ip));
-    return order != 0 || a->ip.len > 0
-               ? order
-               : bytes_cmp(dns_set_text(set, a->name), dns_set_text(set, b->name));
+    return order != 0 || a->ip.len > 0 ? order
+                                       : bytes_cmp(dns_target_set_text_at(set, a->name),
+                                                   dns_target_set_text_at(set, b->name));
 }
 
 static int compare_by_host(const struct dns_target_set *set, const struct dns_target *a,
@@ -317,7 +317,9 @@ static int compare_by_host(const struct dns_target_set *set, const struct dns_ta
     int order = compare_by_address(set, a, b);
     /* nodes sort before services */
     order = order != 0 ? order : (int)a->is_service - (int)b->is_service;
-    return order != 0 ? order : bytes_cmp(dns_set_text(set, a->name), dns_set_text(set, b->name));
+    return order != 0 ? order
+                      : bytes_cmp(dns_target_set_text_at(set, a->name),
+                                  dns_target_set_text_at(set, b->name));
 }
 
 static int compare_by_host_and_port(const void *left, const void *right, void *set)
@@ -343,8 +345,9 @@ static void sort_and_group_targets(struct dns_target_set *set)
     }
 }
 
-void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_kind choice,
-                            dns_target_filter_fn *fits, void *context, struct dns_target_list *list)
+void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_address_kind choice,
+                            dns_target_filter_fn *fits, void *context,
+                            struct dns_target_index_list *list)
 {
     static const uint8_t ip_lens[] = {[DNS_NAMED] = 0, [DNS_V4] = 4, [DNS_V6] = 16};
     set->marks++;
@@ -354,7 +357,7 @@ void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_kind cho
         bool is_kind =
             choice == DNS_SRV_TARGETS ? !target->is_second : target->ip.len == ip_lens[choice];
         if (is_kind && (fits == NULL || fits(context, set, target)) &&
-            dns_set_mark_if_new(
+            dns_mark_new_target(
                 set, i, choice == DNS_SRV_TARGETS ? DNS_SAME_HOST_PORT : DNS_SAME_ADDRESS)) {
             list->at[list->count++] = i;
         }
@@ -384,7 +387,7 @@ static struct dns_target_set *finish_target_set(struct target_set_builder *build
     sort_and_group_targets(set);
     for (size_t i = 0; i < DNS_CHOICES; i++) {
         set->lists[i].at = numbers;
-        dns_set_filter_targets(set, (enum dns_target_kind)i, NULL, NULL, &set->lists[i]);
+        dns_set_filter_targets(set, (enum dns_target_address_kind)i, NULL, NULL, &set->lists[i]);
         numbers += set->lists[i].count;
     }
     return set;
@@ -394,7 +397,7 @@ static struct dns_target_set *finish_target_set(struct target_set_builder *build
  * name. Nothing is cached for a name that does not exist. An empty set is cached for a service
  * without usable instances, because building it examined every instance, and clients query most
  * often in that situation. */
-static enum err build_target_set(struct dns_zone *zone, struct bytes key, uint64_t of_queries,
+static enum err build_target_set(struct dns_zone_cache *zone, struct bytes key, uint64_t of_queries,
                                  bool is_known, struct dns_target_set **ret_set)
 {
     enum dns_name_kind kind = (enum dns_name_kind)key.data[0];
@@ -444,27 +447,29 @@ static struct bytes target_set_key(enum dns_name_kind kind, struct bytes name,
     return bytes_of(dest, 1 + len);
 }
 
-static struct dns_target_set *find_cached_set(struct dns_zone *zone, struct bytes key)
+static struct dns_target_set *find_cached_set(struct dns_zone_cache *zone, struct bytes key)
 {
     struct dns_lru_item *item = dns_lru_find(&zone->sets, key);
     return item == NULL ? NULL : CONTAINER_OF(item, struct dns_target_set, item);
 }
 
-static bool is_large_query_set(const struct dns_target_set *set)
+static bool is_large_prepared_query_set(const struct dns_target_set *set)
 {
     return set->cooldown_until > 0 && set->item.key.data[0] == DNS_QUERY;
 }
 
 /* True if the rebuild of a large prepared query's set must wait for the shared cooldown. The older
  * the set is, the more outstanding cooldown is tolerated, so the oldest sets are rebuilt first. */
-static bool must_wait_for_cooldown(const struct dns_zone *zone, const struct dns_target_set *set)
+static bool must_delay_query_set_rebuild(const struct dns_zone_cache *zone,
+                                         const struct dns_target_set *set)
 {
     clk_ns now = loop_clock();
     clk_ns owed = (now - set->built_at) / AGE_PER_OWED;
     return zone->known_cooldown_until > now + (owed < KNOWN_BURST ? owed : KNOWN_BURST);
 }
 
-static bool is_cached_set_usable(const struct dns_zone *zone, const struct dns_target_set *set)
+static bool is_cached_set_usable(const struct dns_zone_cache *zone,
+                                 const struct dns_target_set *set)
 {
     uint8_t kind = set->item.key.data[0];
     uint64_t changed_index =
@@ -473,7 +478,7 @@ static bool is_cached_set_usable(const struct dns_zone *zone, const struct dns_t
             set->built_from_index >= zone->nodes_changed_index) ||
            zone->snapshot == NULL || set->built_from_index == zone->snapshot->index ||
            loop_now(node_edge_loop(zone->edge)) < set->cooldown_until ||
-           (is_large_query_set(set) && must_wait_for_cooldown(zone, set));
+           (is_large_prepared_query_set(set) && must_delay_query_set_rebuild(zone, set));
 }
 
 static enum err read_prepared_query_index(void *context, struct table_txn *txn)
@@ -481,8 +486,8 @@ static enum err read_prepared_query_index(void *context, struct table_txn *txn)
     return prepared_query_modify_index(txn, context);
 }
 
-enum err dns_zone_get_target_set(struct dns_zone *zone, enum dns_name_kind kind, struct bytes name,
-                                 struct dns_target_set **ret_set)
+enum err dns_zone_get_target_set(struct dns_zone_cache *zone, enum dns_name_kind kind,
+                                 struct bytes name, struct dns_target_set **ret_set)
 {
     uint8_t dest[1 + DNSMSG_NAME_MAX];
     struct bytes key = target_set_key(kind, name, dest);
@@ -498,7 +503,7 @@ enum err dns_zone_get_target_set(struct dns_zone *zone, enum dns_name_kind kind,
     }
     /* After a prepared query has changed, its old set must not be used. The rebuild is charged to
      * the budget for known names as long as that budget has time left. */
-    bool is_known = set != NULL && is_large_query_set(set) &&
+    bool is_known = set != NULL && is_large_prepared_query_set(set) &&
                     zone->known_cooldown_until <= loop_clock() + KNOWN_BURST;
     if (set != NULL) {
         dns_lru_remove(&zone->sets, &set->item);
@@ -507,7 +512,7 @@ enum err dns_zone_get_target_set(struct dns_zone *zone, enum dns_name_kind kind,
                                   : build_target_set(zone, key, of_queries, is_known, ret_set);
 }
 
-uint64_t dns_zone_hash_tag(const struct dns_zone *zone, struct bytes tag)
+uint64_t dns_zone_hash_tag(const struct dns_zone_cache *zone, struct bytes tag)
 {
     struct dnsmsg_name text = {.len = (uint8_t)tag.len};
     CHECK(tag.len <= sizeof(text.wire));
@@ -520,7 +525,7 @@ uint64_t dns_zone_hash_tag(const struct dns_zone *zone, struct bytes tag)
 
 static void on_service_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, services);
+    struct dns_zone_cache *zone = CONTAINER_OF(watch, struct dns_zone_cache, services);
     uint8_t dest[1 + DNSMSG_NAME_MAX];
     zone->changed_index = change->index;
     if (change->below) {
@@ -537,7 +542,7 @@ static void on_service_changed(struct node_watch *watch, const struct apply_chan
 
 static void on_member_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, members);
+    struct dns_zone_cache *zone = CONTAINER_OF(watch, struct dns_zone_cache, members);
     zone->changed_index = change->index;
     if (!external_node_is_changed(change)) {
         zone->nodes_changed_index = change->index;
@@ -546,13 +551,13 @@ static void on_member_changed(struct node_watch *watch, const struct apply_chang
 
 static void on_zone_event(struct node_listener *listener, enum node_event event)
 {
-    struct dns_zone *zone = CONTAINER_OF(listener, struct dns_zone, listener);
+    struct dns_zone_cache *zone = CONTAINER_OF(listener, struct dns_zone_cache, listener);
     zone->missed_changes = zone->missed_changes || event == NODE_EVENT_LAGGED;
 }
 
 struct zone_snapshot_read {
     struct node_reading reading;
-    struct dns_zone *zone;
+    struct dns_zone_cache *zone;
     void (*fn)(void *self);
     void *self;
 };
@@ -561,7 +566,7 @@ static void on_zone_snapshot(struct node_reading *reading, enum err err,
                              const struct node_snapshot *snapshot)
 {
     struct zone_snapshot_read *read = CONTAINER_OF(reading, struct zone_snapshot_read, reading);
-    struct dns_zone *zone = read->zone;
+    struct dns_zone_cache *zone = read->zone;
     zone->snapshot = err == ERR_OK ? snapshot : NULL;
     if (zone->snapshot != NULL && zone->missed_changes) {
         dns_lru_clear(&zone->sets);
@@ -574,7 +579,7 @@ static void on_zone_snapshot(struct node_reading *reading, enum err err,
     zone->snapshot = NULL;
 }
 
-void dns_zone_with_snapshot(struct dns_zone *zone, void (*fn)(void *self), void *self)
+void dns_zone_with_snapshot(struct dns_zone_cache *zone, void (*fn)(void *self), void *self)
 {
     static const struct node_call call = {.group = CATALOG_GROUP};
     struct zone_snapshot_read read = {{.done = on_zone_snapshot}, zone, fn, self};
@@ -583,16 +588,18 @@ void dns_zone_with_snapshot(struct dns_zone *zone, void (*fn)(void *self), void 
     }
 }
 
-enum err dns_zone_open(struct dns_zone *zone, struct node_edge *edge, const struct dns_cfg *cfg)
+enum err dns_zone_open(struct dns_zone_cache *zone, struct node_edge *edge,
+                       const struct dns_cfg *cfg)
 {
     const struct bytes all = {NULL, 0};
-    *zone = (struct dns_zone){.edge = edge,
-                              .cfg = cfg,
-                              /* changes made before the watches were added count as lost */
-                              .missed_changes = true,
-                              .services = {.changed = on_service_changed, .group = CATALOG_GROUP},
-                              .members = {.changed = on_member_changed, .group = CATALOG_GROUP},
-                              .listener = {.event = on_zone_event}};
+    *zone =
+        (struct dns_zone_cache){.edge = edge,
+                                .cfg = cfg,
+                                /* changes made before the watches were added count as lost */
+                                .missed_changes = true,
+                                .services = {.changed = on_service_changed, .group = CATALOG_GROUP},
+                                .members = {.changed = on_member_changed, .group = CATALOG_GROUP},
+                                .listener = {.event = on_zone_event}};
     dns_lru_init(&zone->sets, SETS_BYTES);
     arena_init(&zone->arena, QUERY_CHUNK, QUERY_BYTES);
     node_listen(edge, &zone->listener);
@@ -600,7 +607,7 @@ enum err dns_zone_open(struct dns_zone *zone, struct node_edge *edge, const stru
     return node_watch_add(edge, &zone->members, TABLE_MEMBERS, all, true);
 }
 
-void dns_zone_close(struct dns_zone *zone)
+void dns_zone_close(struct dns_zone_cache *zone)
 {
     node_watch_remove(zone->edge, &zone->services);
     node_watch_remove(zone->edge, &zone->members);

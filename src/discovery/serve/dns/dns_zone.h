@@ -58,12 +58,12 @@ struct dns_target {
     /* For each enum dns_duplicate_criterion, the index of the first target in the set that equals
      * this target. */
     uint32_t first[DNS_SAMES];
-    uint64_t mark; /* for duplicate detection; see dns_set_mark_if_new */
+    uint64_t mark; /* for duplicate detection; see dns_mark_new_target */
     uint64_t rank; /* sort key for the response being built */
 };
 
 /* The kinds of targets that a response can be built from. */
-enum dns_target_kind {
+enum dns_target_address_kind {
     DNS_NAMED, /* targets with a host name and no IP address */
     DNS_V4,
     DNS_V6,
@@ -72,7 +72,7 @@ enum dns_target_kind {
 };
 
 /* A list of target indexes without duplicate targets. The caller may reorder the list. */
-struct dns_target_list {
+struct dns_target_index_list {
     uint32_t *at;
     uint32_t count;
 };
@@ -90,7 +90,7 @@ struct dns_target_set {
     uint32_t ttl_s;
     uint32_t count;
     struct dns_target *targets; /* sorted by address */
-    struct dns_target_list lists[DNS_CHOICES];
+    struct dns_target_index_list lists[DNS_CHOICES];
     const uint8_t *texts;
 
     /* Data that is set only if the set belongs to a prepared query. */
@@ -104,7 +104,7 @@ struct dns_target_set {
     } query;
 };
 
-struct dns_zone {
+struct dns_zone_cache {
     struct node_edge *edge;
     const struct dns_cfg *cfg;
     /* Catalog snapshot, available only during dns_zone_with_snapshot; otherwise NULL. */
@@ -127,29 +127,30 @@ struct dns_zone {
 
 /* Initializes the zone and starts watching the catalog. Call this and all functions below on the
  * edge thread. Returns ERR_FULL if that thread has too many watches. */
-ERR_CHECKED enum err dns_zone_open(struct dns_zone *zone, struct node_edge *edge,
+ERR_CHECKED enum err dns_zone_open(struct dns_zone_cache *zone, struct node_edge *edge,
                                    const struct dns_cfg *cfg);
-void dns_zone_close(struct dns_zone *zone);
+void dns_zone_close(struct dns_zone_cache *zone);
 /* Calls `fn` once the zone has been notified of all changes in the newest catalog snapshot. `fn`
  * may respond to any number of queries. */
-void dns_zone_with_snapshot(struct dns_zone *zone, void (*fn)(void *self), void *self);
+void dns_zone_with_snapshot(struct dns_zone_cache *zone, void (*fn)(void *self), void *self);
 /* Finds or builds the set for a service, a node, a prepared query, or (with DNS_REVERSE) all
  * addresses. The set is valid until dns_lru_trim. Returns ERR_NOT_FOUND if the name does not
  * exist, and ERR_TIMEOUT if prepared queries have used up their time budget (invariant 2 above).
  * Other errors mean that the state cannot be read now and no older set exists. */
-ERR_CHECKED enum err dns_zone_get_target_set(struct dns_zone *zone, enum dns_name_kind kind,
+ERR_CHECKED enum err dns_zone_get_target_set(struct dns_zone_cache *zone, enum dns_name_kind kind,
                                              struct bytes name, struct dns_target_set **ret_set);
 /* Returns the case-insensitive hash that represents a service tag in a set. */
-uint64_t dns_zone_hash_tag(const struct dns_zone *zone, struct bytes tag);
+uint64_t dns_zone_hash_tag(const struct dns_zone_cache *zone, struct bytes tag);
 
-static inline struct bytes dns_set_text(const struct dns_target_set *set, struct dns_text_span span)
+static inline struct bytes dns_target_set_text_at(const struct dns_target_set *set,
+                                                  struct dns_text_span span)
 {
     return bytes_of(set->texts + span.at, span.len);
 }
 
 /* Marks the target as seen. Returns false if an equal target (by the criterion `same`) was already
  * marked since `set->marks` was last incremented. */
-static inline bool dns_set_mark_if_new(struct dns_target_set *set, uint32_t target,
+static inline bool dns_mark_new_target(struct dns_target_set *set, uint32_t target,
                                        enum dns_duplicate_criterion same)
 {
     struct dns_target *first = &set->targets[set->targets[target].first[same]];
@@ -162,8 +163,8 @@ typedef bool dns_target_filter_fn(void *context, const struct dns_target_set *se
                                   const struct dns_target *target);
 /* Fills `list` with the set's targets of kind `choice` that `fits` accepts; a NULL `fits` accepts
  * every target. The list must have capacity for all targets of the set. */
-void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_kind choice,
+void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_address_kind choice,
                             dns_target_filter_fn *fits, void *context,
-                            struct dns_target_list *list);
+                            struct dns_target_index_list *list);
 
 #endif
