@@ -39,7 +39,7 @@ static void check_all_formats(struct eureka_instance *instance, struct buf *json
 
 static void check_registration(struct bytes body, struct buf *first, struct buf *second)
 {
-    struct eureka_scratch scratch[2];
+    struct eureka_scratch_buffers scratch[2];
     struct eureka_instance instance;
     struct registry_instance kept;
     struct err_note note;

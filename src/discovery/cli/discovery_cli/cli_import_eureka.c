@@ -166,7 +166,7 @@ static json_t *instance_map_key(const char *app, const char *id)
 }
 
 static void plan_instance_import(struct eureka_import *self, json_t *info, json_t *seen,
-                                 struct eureka_scratch *scratch)
+                                 struct eureka_scratch_buffers *scratch)
 {
     struct eureka_instance instance;
     struct err_note note = {{0}};
@@ -263,7 +263,7 @@ static json_t *plan_replication_actions(struct eureka_import *self, json_t *list
 {
     json_t *apps = json_object_get(json_object_get(list, "applications"), "application");
     json_t *seen = json_object();
-    struct eureka_scratch scratch;
+    struct eureka_scratch_buffers scratch;
     size_t listed = 0;
     eureka_scratch_init(&scratch);
     self->has_continuity = false;

@@ -123,7 +123,7 @@ enum err eureka_start(struct node *node, const struct eureka_cfg *cfg,
     return ERR_OK;
 }
 
-void eureka_mount(struct eureka_server *eureka, struct web *web)
+void eureka_mount_import_route(struct eureka_server *eureka, struct web *web)
 {
     static const struct web_route routes[] = {
         {EUREKA_IMPORT_PATH, WEB_POST, ACCESS_SERVICE, WEB_WRITES, eureka_handle_batch},

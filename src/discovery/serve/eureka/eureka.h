@@ -75,7 +75,7 @@ ERR_CHECKED enum err eureka_start(struct node *node, const struct eureka_cfg *cf
                                   struct eureka_server **ret_eureka, struct err_note *note);
 /* Adds the route EUREKA_IMPORT_PATH to `web`. Call it on the edge thread of `web`, before `web`
  * listens. `web` must be closed before eureka_free. */
-void eureka_mount(struct eureka_server *eureka, struct web *web);
+void eureka_mount_import_route(struct eureka_server *eureka, struct web *web);
 /* Gives requests in progress a short time to finish, then closes the frontend. Call it once, from
  * any thread. `on_stopped` may be called on any thread, even before this function returns. */
 void eureka_stop(struct eureka_server *eureka, void (*on_stopped)(void *self), void *self);

@@ -18,7 +18,7 @@ static bool is_valid_address_text(struct bytes host)
     return host.len > 0 && host.len <= REGISTRY_ADDRESS_MAX;
 }
 
-struct newest_instance_search {
+struct shared_ip_host_name_check {
     const struct registry_instance *instance;
     struct bytes host;
     bool is_elsewhere; /* the newest is another instance, with a different host name */
@@ -29,7 +29,7 @@ struct newest_instance_search {
 static enum err compare_newest_host_name(void *context, const struct registry_instance *other,
                                          enum registry_status status)
 {
-    struct newest_instance_search *search = context;
+    struct shared_ip_host_name_check *search = context;
     struct eureka_instance newest;
     (void)status;
     if (other->origin != REGISTRY_ORIGIN_EUREKA) {
@@ -41,10 +41,11 @@ static enum err compare_newest_host_name(void *context, const struct registry_in
     return ERR_EXISTS;
 }
 
-enum err eureka_needs_host_name(struct table_txn *txn, const struct registry_instance *instance,
-                                struct bytes host, bool has_renewed, bool *ret_needs)
+enum err eureka_must_list_by_host_name(struct table_txn *txn,
+                                       const struct registry_instance *instance, struct bytes host,
+                                       bool has_renewed, bool *ret_needs)
 {
-    struct newest_instance_search search = {.instance = instance, .host = host};
+    struct shared_ip_host_name_check search = {.instance = instance, .host = host};
     bool is_shared = false;
     if (is_valid_address_text(host)) {
         TRY(catalog_ip_is_shared(txn, instance, &is_shared));

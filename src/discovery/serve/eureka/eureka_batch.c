@@ -11,12 +11,12 @@
 #include "json_in/json_in.h"
 #include "web/web_access.h"
 
-struct batch_item {
-    struct eureka_change change;
+struct replication_batch_item {
+    struct eureka_instance_operation change;
     struct replication_batch *batch;
-    json_t *info;             /* the "instanceInfo" object of a registration */
-    struct batch_item *after; /* the next item for the same instance */
-    bool follows;             /* true if an earlier item is for the same instance */
+    json_t *info;                         /* the "instanceInfo" object of a registration */
+    struct replication_batch_item *after; /* the next item for the same instance */
+    bool follows;                         /* true if an earlier item is for the same instance */
     uint8_t key[REGISTRY_NAME_MAX];
 };
 
@@ -28,7 +28,7 @@ struct replication_batch {
     json_t *tree;
     size_t count;
     size_t open; /* number of items that have not finished */
-    struct batch_item items[];
+    struct replication_batch_item items[];
 };
 
 /* ---- the response ---------------------------------------------------------------------------- */
@@ -40,7 +40,7 @@ static enum err write_responses(void *self, struct table_txn *txn)
     web_json_object_begin(&batch->request, &out);
     json_out_field_array(&out, "responseList");
     for (size_t i = 0; i < batch->count; i++) {
-        const struct eureka_change *change = &batch->items[i].change;
+        const struct eureka_instance_operation *change = &batch->items[i].change;
         struct eureka_instance ours;
         json_out_object(&out);
         json_out_field_u64(&out, "statusCode",
@@ -88,7 +88,7 @@ static void cancel_batch(struct web_op *op)
 
 /* ---- running the items ----------------------------------------------------------------------- */
 
-static void fail_batch_item(struct batch_item *item, enum err err, const char *text)
+static void fail_batch_item(struct replication_batch_item *item, enum err err, const char *text)
 {
     const uint8_t *copy =
         arena_dup(item->batch->request.http->arena, bytes_of(text, strlen(text) + 1));
@@ -97,13 +97,13 @@ static void fail_batch_item(struct batch_item *item, enum err err, const char *t
 }
 
 /* Starts the item's change. Returns true if the change has already finished. */
-static bool start_batch_item(struct batch_item *item)
+static bool start_batch_item(struct replication_batch_item *item)
 {
-    struct eureka_change *change = &item->change;
+    struct eureka_instance_operation *change = &item->change;
     if (change->err != ERR_OK || change->action != EUREKA_REGISTER) {
         return change->err != ERR_OK || eureka_change_start(change);
     }
-    struct eureka_scratch scratch;
+    struct eureka_scratch_buffers scratch;
     struct eureka_instance instance;
     struct err_note note = {{0}};
     bool ended = true;
@@ -129,16 +129,17 @@ static bool start_batch_item(struct batch_item *item)
 
 /* Runs this item and the later items for the same instance, until an item does not finish
  * immediately. */
-static void run_items_of_instance(struct batch_item *item)
+static void run_items_of_instance(struct replication_batch_item *item)
 {
     for (; item != NULL && start_batch_item(item); item = item->after) {
         item->batch->open--;
     }
 }
 
-static void on_item_done(struct eureka_change *change)
+static void on_item_done(struct eureka_instance_operation *change)
 {
-    struct batch_item *item = CONTAINER_OF(change, struct batch_item, change);
+    struct replication_batch_item *item =
+        CONTAINER_OF(change, struct replication_batch_item, change);
     item->batch->open--;
     run_items_of_instance(item->after);
     if (item->batch->open == 0) {
@@ -147,16 +148,17 @@ static void on_item_done(struct eureka_change *change)
 }
 
 static void parse_batch_item(struct replication_batch *batch, const json_t *row,
-                             struct batch_item *item)
+                             struct replication_batch_item *item)
 {
-    struct eureka_change *change = &item->change;
+    struct eureka_instance_operation *change = &item->change;
     struct bytes action = json_in_text(json_object_get(row, "action"));
-    *item = (struct batch_item){.batch = batch, .info = json_object_get(row, "instanceInfo")};
-    *change = (struct eureka_change){.frontend = eureka_frontend_of(&batch->request),
-                                     .call = &batch->call,
-                                     .id = json_in_text(json_object_get(row, "id")),
-                                     .replicated = true,
-                                     .done = on_item_done};
+    *item = (struct replication_batch_item){.batch = batch,
+                                            .info = json_object_get(row, "instanceInfo")};
+    *change = (struct eureka_instance_operation){.frontend = eureka_frontend_of(&batch->request),
+                                                 .call = &batch->call,
+                                                 .id = json_in_text(json_object_get(row, "id")),
+                                                 .replicated = true,
+                                                 .done = on_item_done};
     while (change->action < EUREKA_METADATA &&
            !bytes_eq_str(action, EUREKA_ACTION_NAMES[change->action])) {
         change->action++;
@@ -175,9 +177,9 @@ static void parse_batch_item(struct replication_batch *batch, const json_t *row,
     }
 }
 
-static void chain_item_by_instance(struct batch_item *items, size_t number)
+static void chain_item_by_instance(struct replication_batch_item *items, size_t number)
 {
-    struct batch_item *item = &items[number];
+    struct replication_batch_item *item = &items[number];
     for (size_t i = number; i-- > 0 && !item->follows;) {
         if (bytes_eq(items[i].change.id, item->change.id) &&
             bytes_eq(items[i].change.app, item->change.app)) {

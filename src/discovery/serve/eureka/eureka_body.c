@@ -18,13 +18,14 @@ struct body_segment {
     size_t len;
 };
 
-static struct body_segment *body_segments(const struct eureka_body *body, size_t *ret_count)
+static struct body_segment *body_segments(const struct eureka_response_body_builder *body,
+                                          size_t *ret_count)
 {
     *ret_count = body->parts.len / sizeof(struct body_segment);
     return (struct body_segment *)(void *)body->parts.data;
 }
 
-static bool add_body_segment(struct eureka_body *body, struct body_segment part)
+static bool add_body_segment(struct eureka_response_body_builder *body, struct body_segment part)
 {
     if (body->text.err == ERR_OK) {
         body->text.err = buf_append(&body->parts, bytes_of(&part, sizeof(part)));
@@ -42,7 +43,7 @@ static void write_stored_block_header(struct writer *w, size_t len, bool last)
 
 /* Starts a run of text. For gzip, writes a placeholder block header, which end_text_segment fills
  * in once the length is known. */
-static void begin_text_segment(struct eureka_body *body)
+static void begin_text_segment(struct eureka_response_body_builder *body)
 {
     body->text_from = body->texts.len;
     if (body->gzip) {
@@ -50,7 +51,7 @@ static void begin_text_segment(struct eureka_body *body)
     }
 }
 
-static void end_text_segment(struct eureka_body *body)
+static void end_text_segment(struct eureka_response_body_builder *body)
 {
     size_t head = body->gzip ? STORED_HEAD : 0;
     if (body->text.err != ERR_OK || body->texts.len - body->text_from == head) {
@@ -69,9 +70,9 @@ static void end_text_segment(struct eureka_body *body)
     (void)add_body_segment(body, (struct body_segment){.at = body->text_from, .len = head + len});
 }
 
-struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip)
+struct eureka_response_body_builder *eureka_body_new(struct eureka_registry_cache *view, bool gzip)
 {
-    struct eureka_body *body = mem_alloc(sizeof(*body));
+    struct eureka_response_body_builder *body = mem_alloc(sizeof(*body));
     body->view = view;
     body->gzip = gzip;
     list_init(&body->link);
@@ -82,7 +83,8 @@ struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip)
     return body;
 }
 
-void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_fragment *piece)
+void eureka_body_append_piece(struct eureka_response_body_builder *body,
+                              struct eureka_rendered_fragment *piece)
 {
     end_text_segment(body);
     if (body->gzip) {
@@ -90,12 +92,12 @@ void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_f
     }
     body->plain_len += piece->plain_len;
     if (!add_body_segment(body, (struct body_segment){.piece = piece, .len = piece->len})) {
-        eureka_piece_unref(body->view, piece);
+        eureka_rendered_fragment_unref(body->view, piece);
     }
     begin_text_segment(body);
 }
 
-static void write_gzip_trailer(struct eureka_body *body, struct bytes front)
+static void write_gzip_trailer(struct eureka_response_body_builder *body, struct bytes front)
 {
     size_t at = body->texts.len;
     uLong front_crc = crc32_z(0, front.data, front.len);
@@ -105,7 +107,7 @@ static void write_gzip_trailer(struct eureka_body *body, struct bytes front)
     (void)add_body_segment(body, (struct body_segment){.at = at, .len = body->texts.len - at});
 }
 
-enum err eureka_body_finish(struct eureka_body *body, struct bytes front)
+enum err eureka_body_finish(struct eureka_response_body_builder *body, struct bytes front)
 {
     CHECK(front.len <= STORED_MAX);
     end_text_segment(body);
@@ -138,7 +140,7 @@ enum err eureka_body_finish(struct eureka_body *body, struct bytes front)
     return ERR_OK;
 }
 
-void eureka_body_free(struct eureka_body *body)
+void eureka_body_free(struct eureka_response_body_builder *body)
 {
     if (body == NULL) {
         return;
@@ -147,7 +149,7 @@ void eureka_body_free(struct eureka_body *body)
     const struct body_segment *parts = body_segments(body, &count);
     for (size_t i = 0; i < count; i++) {
         if (parts[i].piece != NULL) {
-            eureka_piece_unref(body->view, parts[i].piece);
+            eureka_rendered_fragment_unref(body->view, parts[i].piece);
         }
     }
     mem_free(body->loan.pieces);

@@ -12,7 +12,7 @@
 #include "eureka/eureka_view.h"
 #include "http/http_server.h"
 
-struct eureka_body {
+struct eureka_response_body_builder {
     struct writer text;    /* text written here is appended to the body */
     struct http_loan loan; /* its `pieces` and `count` are set by eureka_body_finish */
     /* Memory used by the body, excluding the pieces; set by eureka_body_finish. */
@@ -21,7 +21,7 @@ struct eureka_body {
     clk_ns since;
 
     /* The remaining fields are private. */
-    struct eureka_view *view;
+    struct eureka_registry_cache *view;
     bool gzip;
     struct buf texts;
     struct buf parts; /* array of struct body_segment */
@@ -31,14 +31,16 @@ struct eureka_body {
 };
 
 /* Allocates an empty response body. The caller owns it. */
-struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip);
+struct eureka_response_body_builder *eureka_body_new(struct eureka_registry_cache *view, bool gzip);
 /* Frees the body and releases its pieces. Accepts NULL. */
-void eureka_body_free(struct eureka_body *body);
+void eureka_body_free(struct eureka_response_body_builder *body);
 /* Appends a piece to the body, which takes over the caller's reference to the piece. A failure is
  * recorded in `body->text`. */
-void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_fragment *piece);
+void eureka_body_append_piece(struct eureka_response_body_builder *body,
+                              struct eureka_rendered_fragment *piece);
 /* Completes the body and fills in `body->loan`. `front`, which must be shorter than 64 KiB, is
  * placed before all other content. Returns ERR_FULL if the body is too large. */
-ERR_CHECKED enum err eureka_body_finish(struct eureka_body *body, struct bytes front);
+ERR_CHECKED enum err eureka_body_finish(struct eureka_response_body_builder *body,
+                                        struct bytes front);
 
 #endif

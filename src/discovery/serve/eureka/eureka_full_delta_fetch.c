@@ -33,17 +33,17 @@ enum {
 };
 
 /* A read request that is waiting or being served, allocated in the request's arena. */
-struct read_request {
+struct registry_fetch_request {
     struct web_op op;
     struct web_ask request;
     struct list link;
-    enum eureka_read_kind read_kind;
+    enum eureka_fetch_endpoint read_kind;
     struct bytes app;
     struct bytes name;
     bool may_all;
     /* The remaining fields are used while the response is being built. */
-    struct eureka_body *body;
-    struct eureka_render_selection choice;
+    struct eureka_response_body_builder *body;
+    struct eureka_render_options choice;
     struct eureka_status_counts counts;
     size_t app_index;  /* index of the current app in the view */
     struct list *page; /* next page of the current app; NULL if the app has not been started */
@@ -53,11 +53,11 @@ struct read_request {
 
 /* The state that serves read requests, owned by the frontend's edge thread. At most one round runs
  * at a time: it expires old changes, updates the view, and then responds to `readers`. */
-struct eureka_read_server {
+struct eureka_registry_fetch_state {
     struct eureka_frontend *frontend;
     struct web *web;
-    struct eureka_view view;
-    struct eureka_scratch scratch;
+    struct eureka_registry_cache view;
+    struct eureka_scratch_buffers scratch;
     struct buf front;
     struct loop_timer timer;
     clk_ns timer_at;
@@ -65,7 +65,7 @@ struct eureka_read_server {
     clk_ns used_at[EUREKA_FORMS][2];
 
     /* Work for the next round. */
-    struct list waiting; /* list of struct read_request */
+    struct list waiting; /* list of struct registry_fetch_request */
     struct catalog_watch catalog_watch;
 
     /* State of the current round. */
@@ -78,22 +78,22 @@ struct eureka_read_server {
     struct list due;  /* list of struct catalog_watch_due */
     struct list readers;
     struct table_mark mark;
-    struct eureka_view_scan scan;
+    struct eureka_cache_update_scan scan;
 
-    struct list lent; /* responses in transit (struct eureka_body), oldest first */
+    struct list lent; /* responses in transit (struct eureka_response_body_builder), oldest first */
     size_t lent_bytes;
 };
 
-static void begin_read_round(struct eureka_read_server *lists);
+static void begin_read_round(struct eureka_registry_fetch_state *lists);
 
 /* ---- tracking changes ------------------------------------------------------------------------ */
 
 static void on_round_timer(struct loop_timer *timer)
 {
-    begin_read_round(CONTAINER_OF(timer, struct eureka_read_server, timer));
+    begin_read_round(CONTAINER_OF(timer, struct eureka_registry_fetch_state, timer));
 }
 
-static void schedule_round(struct eureka_read_server *lists, clk_ns time)
+static void schedule_round(struct eureka_registry_fetch_state *lists, clk_ns time)
 {
     clk_ns at = loop_now(lists->web->loop) + time;
     if (!loop_timer_is_set(&lists->timer) || at < lists->timer_at) {
@@ -102,13 +102,13 @@ static void schedule_round(struct eureka_read_server *lists, clk_ns time)
     }
 }
 
-static void on_instance_keys_stale(struct catalog_watch *catalog_watch)
+static void schedule_view_update(struct catalog_watch *catalog_watch)
 {
-    schedule_round(CONTAINER_OF(catalog_watch, struct eureka_read_server, catalog_watch),
+    schedule_round(CONTAINER_OF(catalog_watch, struct eureka_registry_fetch_state, catalog_watch),
                    FOLLOW_TIME);
 }
 
-static void collect_changed_keys(struct eureka_read_server *lists)
+static void collect_changed_keys(struct eureka_registry_fetch_state *lists)
 {
     lists->gathers = catalog_watch_take(&lists->catalog_watch, &lists->due);
     if (lists->gathers) {
@@ -123,7 +123,7 @@ static void collect_changed_keys(struct eureka_read_server *lists)
 
 static enum err queue_new_service(void *context, const struct registry_service *service)
 {
-    struct eureka_read_server *lists = context;
+    struct eureka_registry_fetch_state *lists = context;
     size_t at = eureka_view_app_lower_bound(&lists->view, service->key);
     if (at == lists->view.app_count || !bytes_eq(lists->view.apps[at]->key, service->key)) {
         catalog_watch_queue_service(service->key, &lists->due);
@@ -132,7 +132,7 @@ static enum err queue_new_service(void *context, const struct registry_service *
 }
 
 struct view_update_context {
-    struct eureka_read_server *lists;
+    struct eureka_registry_fetch_state *lists;
     struct table_txn *txn;
 };
 
@@ -143,7 +143,7 @@ static enum err add_non_eureka_instance(const struct view_update_context *update
                                         const struct eureka_instance_status *now)
 {
     struct member member;
-    struct eureka_instance_location place;
+    struct eureka_instance_node_and_address place;
     struct bytes document;
     enum err err = catalog_member(update->txn, instance->node, &member);
     if (err == ERR_OK) {
@@ -177,18 +177,18 @@ static enum err add_instance_to_view(void *context, const struct registry_instan
     return shown ? ERR_OK : add_non_eureka_instance(update, instance, &now);
 }
 
-static enum err scan_next_changed_key(struct eureka_read_server *lists,
+static enum err scan_next_changed_key(struct eureka_registry_fetch_state *lists,
                                       const struct node_snapshot *snapshot)
 {
     struct catalog_watch_due *due = CONTAINER_OF(lists->due.next, struct catalog_watch_due, link);
     struct catalog_instance_key *instance_key = &due->instance_key;
     if (!lists->is_scanning) {
         lists->is_scanning = true;
-        lists->scan = (struct eureka_view_scan){.view = &lists->view,
-                                                .at = *instance_key,
-                                                .index = snapshot->index,
-                                                .now = loop_now(lists->web->loop),
-                                                .wall_ms = loop_wall_ms(lists->web->loop)};
+        lists->scan = (struct eureka_cache_update_scan){.view = &lists->view,
+                                                        .at = *instance_key,
+                                                        .index = snapshot->index,
+                                                        .now = loop_now(lists->web->loop),
+                                                        .wall_ms = loop_wall_ms(lists->web->loop)};
         table_mark_begin(&lists->mark, TABLE_INSTANCES);
         eureka_scan_begin(&lists->scan);
     }
@@ -214,7 +214,7 @@ static enum err scan_next_changed_key(struct eureka_read_server *lists,
     return ERR_INCOMPLETE;
 }
 
-static enum err update_view_step(struct eureka_read_server *lists,
+static enum err update_view_step(struct eureka_registry_fetch_state *lists,
                                  const struct node_snapshot *snapshot)
 {
     snapshot->txn->mark = &lists->mark;
@@ -229,8 +229,10 @@ static enum err update_view_step(struct eureka_read_server *lists,
 
 static void on_body_sent(struct http_loan *loan)
 {
-    struct eureka_body *body = CONTAINER_OF(loan, struct eureka_body, loan);
-    struct eureka_read_server *lists = CONTAINER_OF(body->view, struct eureka_read_server, view);
+    struct eureka_response_body_builder *body =
+        CONTAINER_OF(loan, struct eureka_response_body_builder, loan);
+    struct eureka_registry_fetch_state *lists =
+        CONTAINER_OF(body->view, struct eureka_registry_fetch_state, view);
     lists->lent_bytes -= body->own_bytes;
     list_remove(&body->link);
     eureka_body_free(body);
@@ -239,7 +241,7 @@ static void on_body_sent(struct http_loan *loan)
 /* Limits the memory held by responses in transit. Above LENT_MAX, disconnects the older half of the
  * slow clients: responses share pieces, so the memory that one disconnect would free is unknown.
  * Returns false if no new response may be started now. */
-static bool enforce_response_memory_limit(struct eureka_read_server *lists)
+static bool enforce_response_memory_limit(struct eureka_registry_fetch_state *lists)
 {
     size_t held = lists->lent_bytes + lists->view.orphan_bytes;
     size_t slow = 0;
@@ -247,13 +249,13 @@ static bool enforce_response_memory_limit(struct eureka_read_server *lists)
         return true;
     }
     LIST_FOREACH (link, &lists->lent) {
-        clk_ns since = CONTAINER_OF(link, struct eureka_body, link)->since;
+        clk_ns since = CONTAINER_OF(link, struct eureka_response_body_builder, link)->since;
         slow += loop_now(lists->web->loop) - since >= SLOW_TIME ? 1 : 0;
     }
     for (size_t i = 0; i < (slow + 1) / 2; i++) {
         struct list *link = list_pop_front(&lists->lent);
         metric_add(&lists->frontend->stats.cut_off, 1);
-        http_loan_recall(&CONTAINER_OF(link, struct eureka_body, link)->loan);
+        http_loan_recall(&CONTAINER_OF(link, struct eureka_response_body_builder, link)->loan);
     }
     return held <= 2 * (size_t)LENT_MAX;
 }
@@ -262,14 +264,14 @@ static bool enforce_response_memory_limit(struct eureka_read_server *lists)
 
 static void cancel_read_request(struct web_op *op)
 {
-    struct read_request *reader = CONTAINER_OF(op, struct read_request, op);
+    struct registry_fetch_request *reader = CONTAINER_OF(op, struct registry_fetch_request, op);
     list_remove(&reader->link);
     eureka_body_free(reader->body);
     reader->body = NULL;
 }
 
 /* Releases the reader and returns its request. The caller must still respond to the request. */
-static struct web_ask end_read_request(struct read_request *reader)
+static struct web_ask end_read_request(struct registry_fetch_request *reader)
 {
     cancel_read_request(&reader->op);
     web_op_end(&reader->op);
@@ -278,7 +280,7 @@ static struct web_ask end_read_request(struct read_request *reader)
 
 static bool may_read_app(void *self, struct bytes app)
 {
-    const struct read_request *reader = self;
+    const struct registry_fetch_request *reader = self;
     return (reader->app.len == 0 || bytes_eq(reader->app, app)) &&
            (reader->may_all || web_may(&reader->request, ACCESS_SERVICE, ACCESS_READ, app));
 }
@@ -287,10 +289,11 @@ static bool may_read_app(void *self, struct bytes app)
  * instance. */
 static const struct eureka_response NOT_FOUND_RESPONSE = {.status = 404, .reason = "not_found"};
 
-static void respond_with_instance(struct eureka_read_server *lists, struct read_request *reader,
+static void respond_with_instance(struct eureka_registry_fetch_state *lists,
+                                  struct registry_fetch_request *reader,
                                   const struct node_snapshot *snapshot)
 {
-    const struct eureka_view_entry *entry =
+    const struct eureka_cached_instance *entry =
         eureka_view_find(&lists->view, reader->name, may_read_app, reader);
     struct bytes service = entry != NULL ? entry->page->app->key : reader->app;
     struct web_ask request = end_read_request(reader);
@@ -311,11 +314,12 @@ static void respond_with_instance(struct eureka_read_server *lists, struct read_
     }
 }
 
-static void begin_body(struct eureka_read_server *lists, struct read_request *reader)
+static void begin_body(struct eureka_registry_fetch_state *lists,
+                       struct registry_fetch_request *reader)
 {
     const struct http_request *request = reader->request.http;
     bool by_vip = reader->read_kind == EUREKA_VIPS || reader->read_kind == EUREKA_SECURE_VIPS;
-    reader->choice = (struct eureka_render_selection){
+    reader->choice = (struct eureka_render_options){
         .form = reader->read_kind == EUREKA_PAGE ? EUREKA_HTML : eureka_negotiate_format(request),
         .deflated = http1_takes_gzip(request->head, request->head_data),
         .vip = by_vip ? reader->name : bytes_of(NULL, 0),
@@ -325,7 +329,7 @@ static void begin_body(struct eureka_read_server *lists, struct read_request *re
     reader->app_index = eureka_view_app_lower_bound(&lists->view, reader->app);
 }
 
-static void begin_app_in_response(struct read_request *reader, struct eureka_app *app)
+static void begin_app_in_response(struct registry_fetch_request *reader, struct eureka_app *app)
 {
     bool is_delta = reader->read_kind == EUREKA_DELTA;
     if (!may_read_app(reader, app->key)) {
@@ -346,7 +350,7 @@ static void begin_app_in_response(struct read_request *reader, struct eureka_app
     reader->page = app->pages.next;
 }
 
-static void end_app_in_response(struct read_request *reader, struct eureka_app *app)
+static void end_app_in_response(struct registry_fetch_request *reader, struct eureka_app *app)
 {
     if (reader->choice.part == EUREKA_GONE) {
         reader->choice.part = EUREKA_CHANGED;
@@ -361,10 +365,11 @@ static void end_app_in_response(struct read_request *reader, struct eureka_app *
     reader->app_index++;
 }
 
-static enum err add_page_to_response(struct eureka_read_server *lists, struct read_request *reader,
-                                     struct eureka_view_page *page)
+static enum err add_page_to_response(struct eureka_registry_fetch_state *lists,
+                                     struct registry_fetch_request *reader,
+                                     struct eureka_cached_instance_page *page)
 {
-    const struct eureka_render_selection *choice = &reader->choice;
+    const struct eureka_render_options *choice = &reader->choice;
     uint64_t chosen = choice->vip.len > 0 ? eureka_page_select_entries(page, choice) : 0;
     struct eureka_rendered_fragment *piece = NULL;
     if (choice->vip.len > 0 ? chosen == 0 : page->in_part[choice->part] == 0) {
@@ -381,16 +386,17 @@ static enum err add_page_to_response(struct eureka_read_server *lists, struct re
                                 &page->app->counts);
     }
     reader->has_apps = reader->app_is_open = true;
-    TRY(eureka_page_get_piece(&lists->view, page, choice, &piece));
+    TRY(eureka_page_get_or_render(&lists->view, page, choice, &piece));
     eureka_body_append_piece(reader->body, piece);
     return ERR_OK;
 }
 
 /* Adds pages to the response, and yields after STEPS_AT_ONCE steps or after rendering one page.
  * Returns ERR_INCOMPLETE if more pages remain. */
-static enum err add_next_pages(struct eureka_read_server *lists, struct read_request *reader)
+static enum err add_next_pages(struct eureka_registry_fetch_state *lists,
+                               struct registry_fetch_request *reader)
 {
-    const struct eureka_view *view = &lists->view;
+    const struct eureka_registry_cache *view = &lists->view;
     uint64_t rendered = view->rendered;
     enum err err = ERR_OK;
     for (size_t steps = 0; err == ERR_OK && reader->app_index < view->app_count; steps++) {
@@ -407,16 +413,16 @@ static enum err add_next_pages(struct eureka_read_server *lists, struct read_req
             end_app_in_response(reader, app);
         } else {
             reader->page = link->next;
-            err = add_page_to_response(lists, reader,
-                                       CONTAINER_OF(link, struct eureka_view_page, link));
+            err = add_page_to_response(
+                lists, reader, CONTAINER_OF(link, struct eureka_cached_instance_page, link));
         }
     }
     metric_add(&lists->frontend->stats.rendered, view->rendered - rendered);
     return err;
 }
 
-static enum err finish_body(struct eureka_read_server *lists, struct read_request *reader,
-                            struct bytes consistency)
+static enum err finish_body(struct eureka_registry_fetch_state *lists,
+                            struct registry_fetch_request *reader, struct bytes consistency)
 {
     enum eureka_format form = reader->choice.form;
     struct writer front = writer_of(&lists->front);
@@ -439,10 +445,10 @@ static enum err finish_body(struct eureka_read_server *lists, struct read_reques
     return eureka_body_finish(reader->body, buf_bytes(&lists->front));
 }
 
-static void send_body(struct eureka_read_server *lists, struct read_request *reader,
-                      struct bytes consistency)
+static void send_body(struct eureka_registry_fetch_state *lists,
+                      struct registry_fetch_request *reader, struct bytes consistency)
 {
-    struct eureka_body *body = reader->body;
+    struct eureka_response_body_builder *body = reader->body;
     struct http_field fields[4] = {
         {DISCOVERY_CONSISTENCY_FIELD, consistency},
         {BYTES_LITERAL("Vary"), BYTES_LITERAL("Accept, Accept-Encoding")}};
@@ -469,7 +475,8 @@ static void send_body(struct eureka_read_server *lists, struct read_request *rea
     http_respond_lent(end_read_request(reader).http, &answer, &body->loan);
 }
 
-static void continue_list_response(struct eureka_read_server *lists, struct read_request *reader,
+static void continue_list_response(struct eureka_registry_fetch_state *lists,
+                                   struct registry_fetch_request *reader,
                                    const struct node_snapshot *snapshot)
 {
     if (reader->body == NULL && enforce_response_memory_limit(lists)) {
@@ -502,9 +509,10 @@ static void continue_list_response(struct eureka_read_server *lists, struct read
 
 static enum err run_round_step(struct web_slice *slice, const struct node_snapshot *snapshot)
 {
-    struct eureka_read_server *lists = CONTAINER_OF(slice, struct eureka_read_server, slice);
+    struct eureka_registry_fetch_state *lists =
+        CONTAINER_OF(slice, struct eureka_registry_fetch_state, slice);
     if (lists->ages) {
-        lists->ages = eureka_view_expire_changes(&lists->view, loop_now(lists->web->loop));
+        lists->ages = eureka_view_expire_delta_entries(&lists->view, loop_now(lists->web->loop));
         if (lists->ages) {
             return ERR_INCOMPLETE;
         }
@@ -513,7 +521,8 @@ static enum err run_round_step(struct web_slice *slice, const struct node_snapsh
         return update_view_step(lists, snapshot);
     }
     if (!list_empty(&lists->readers)) {
-        struct read_request *reader = CONTAINER_OF(lists->readers.next, struct read_request, link);
+        struct registry_fetch_request *reader =
+            CONTAINER_OF(lists->readers.next, struct registry_fetch_request, link);
         if (reader->read_kind == EUREKA_ONE_INSTANCE) {
             respond_with_instance(lists, reader, snapshot);
         } else {
@@ -523,24 +532,24 @@ static enum err run_round_step(struct web_slice *slice, const struct node_snapsh
     return list_empty(&lists->readers) ? ERR_OK : ERR_INCOMPLETE;
 }
 
-static void drop_unused_pieces(struct eureka_read_server *lists)
+static void evict_unused_rendered_fragments(struct eureka_registry_fetch_state *lists)
 {
     for (enum eureka_format form = 0; form < EUREKA_FORMS; form++) {
         for (size_t deflated = 0; deflated < 2; deflated++) {
             clk_ns *used_at = &lists->used_at[form][deflated];
             if (*used_at != 0 && loop_now(lists->web->loop) - *used_at > UNUSED_TIME) {
-                eureka_view_drop_pieces(&lists->view, form, deflated);
+                eureka_view_drop_render_cache(&lists->view, form, deflated);
                 *used_at = 0;
             }
         }
     }
 }
 
-static void end_read_round(struct eureka_read_server *lists, enum err err)
+static void end_read_round(struct eureka_registry_fetch_state *lists, enum err err)
 {
     while (!list_empty(&lists->readers)) {
-        struct web_ask request =
-            end_read_request(CONTAINER_OF(lists->readers.next, struct read_request, link));
+        struct web_ask request = end_read_request(
+            CONTAINER_OF(lists->readers.next, struct registry_fetch_request, link));
         /* ERR_NOT_FOUND means that the catalog does not exist yet */
         eureka_respond_error(&request, err == ERR_NOT_FOUND ? ERR_FULL : err, NULL);
     }
@@ -548,7 +557,7 @@ static void end_read_round(struct eureka_read_server *lists, enum err err)
         lists->catalog_watch.all_due || lists->gathers || !list_empty(&lists->due);
     catalog_watch_drop(&lists->due);
     lists->in_round = lists->gathers = lists->is_scanning = false;
-    drop_unused_pieces(lists);
+    evict_unused_rendered_fragments(lists);
     if (!list_empty(&lists->waiting)) {
         schedule_round(lists, 0);
     } else if (catalog_watch_has_changes(&lists->catalog_watch)) {
@@ -562,13 +571,14 @@ static void on_round_done(struct web_slice *slice, enum err err,
                           const struct node_snapshot *snapshot)
 {
     (void)snapshot;
-    end_read_round(CONTAINER_OF(slice, struct eureka_read_server, slice), err);
+    end_read_round(CONTAINER_OF(slice, struct eureka_registry_fetch_state, slice), err);
 }
 
 static void on_round_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct eureka_read_server *lists = CONTAINER_OF(reading, struct eureka_read_server, reading);
+    struct eureka_registry_fetch_state *lists =
+        CONTAINER_OF(reading, struct eureka_registry_fetch_state, reading);
     if (err == ERR_OK) {
         collect_changed_keys(lists);
         err = web_slice_start(lists->web, &lists->slice, snapshot);
@@ -578,7 +588,7 @@ static void on_round_snapshot(struct node_reading *reading, enum err err,
     }
 }
 
-static void begin_read_round(struct eureka_read_server *lists)
+static void begin_read_round(struct eureka_registry_fetch_state *lists)
 {
     if (lists->in_round) {
         return;
@@ -596,10 +606,10 @@ static void begin_read_round(struct eureka_read_server *lists)
     }
 }
 
-void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind read_kind,
+void eureka_handle_read(const struct web_ask *request, enum eureka_fetch_endpoint read_kind,
                         struct bytes app, struct bytes name)
 {
-    struct eureka_read_server *lists = eureka_frontend_of(request)->lists;
+    struct eureka_registry_fetch_state *lists = eureka_frontend_of(request)->lists;
     bool may_all = web_allows_whole_prefix(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0));
     /* Request a password rather than send a filtered list: a client that authenticates only after a
      * challenge would take the partial list for the complete list. */
@@ -607,7 +617,8 @@ void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind rea
                     : !may_all && web_send_basic_auth_challenge(request)) {
         return;
     }
-    struct read_request *reader = web_op_new(request->frontend, request->http, sizeof(*reader));
+    struct registry_fetch_request *reader =
+        web_op_new(request->frontend, request->http, sizeof(*reader));
     if (reader == NULL) {
         return;
     }
@@ -624,9 +635,9 @@ void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind rea
 
 /* ---- creation and destruction ---------------------------------------------------------------- */
 
-struct eureka_read_server *eureka_read_server_new(struct eureka_frontend *frontend)
+struct eureka_registry_fetch_state *eureka_read_server_new(struct eureka_frontend *frontend)
 {
-    struct eureka_read_server *lists = mem_alloc(sizeof(*lists));
+    struct eureka_registry_fetch_state *lists = mem_alloc(sizeof(*lists));
     struct web *web = frontend->frontend.web;
     lists->frontend = frontend;
     lists->web = web;
@@ -639,14 +650,14 @@ struct eureka_read_server *eureka_read_server_new(struct eureka_frontend *fronte
     list_init(&lists->readers);
     list_init(&lists->lent);
     lists->slice = (struct web_slice){.part = run_round_step, .done = on_round_done};
-    lists->catalog_watch.due = on_instance_keys_stale;
+    lists->catalog_watch.due = schedule_view_update;
     /* cannot fail, because no client has added a watch yet */
     CHECK_OK(catalog_watch_open(&lists->catalog_watch, web->edge));
     schedule_round(lists, FOLLOW_TIME);
     return lists;
 }
 
-void eureka_read_server_free(struct eureka_read_server *lists)
+void eureka_read_server_free(struct eureka_registry_fetch_state *lists)
 {
     web_slice_cancel(&lists->slice);
     loop_timer_cancel(lists->web->loop, &lists->timer);

@@ -36,7 +36,7 @@ const struct eureka_instance EUREKA_DEFAULTS = {.port = {7001, true},
                                                 .lease_s = 90,
                                                 .state = {.status = REGISTRY_UP}};
 
-void eureka_scratch_init(struct eureka_scratch *scratch)
+void eureka_scratch_init(struct eureka_scratch_buffers *scratch)
 {
     scratch->tree = NULL;
     buf_init(&scratch->texts, EUREKA_DERIVED_MAX);
@@ -48,7 +48,7 @@ void eureka_scratch_init(struct eureka_scratch *scratch)
     buf_init(&scratch->document, EUREKA_DERIVED_MAX);
 }
 
-void eureka_scratch_done(struct eureka_scratch *scratch)
+void eureka_scratch_done(struct eureka_scratch_buffers *scratch)
 {
     json_decref(scratch->tree);
     scratch->tree = NULL;
@@ -194,7 +194,7 @@ static void write_consul_safe_key(struct writer *w, struct bytes key)
 /* Collects the metadata and tags that other protocols' clients see. */
 struct metadata_conversion {
     struct registry_meta_limits limits;
-    struct eureka_scratch *scratch;
+    struct eureka_scratch_buffers *scratch;
     struct registry_instance *instance;
     struct eureka_omitted_metadata omitted;
 };
@@ -243,7 +243,7 @@ static void add_converted_tag(struct metadata_conversion *view, struct bytes key
 static void derive_tags(struct metadata_conversion *view, const struct eureka_instance *instance,
                         bool secure)
 {
-    struct eureka_scratch *scratch = view->scratch;
+    struct eureka_scratch_buffers *scratch = view->scratch;
     struct bytes zone = find_metadata_value(instance->meta, BYTES_LITERAL("zone"));
     struct bytes list = find_metadata_value(instance->meta, BYTES_LITERAL("tags"));
     struct bytes tag;
@@ -261,7 +261,8 @@ static void derive_tags(struct metadata_conversion *view, const struct eureka_in
 }
 
 enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t level,
-                            struct eureka_scratch *scratch, struct registry_instance *ret_instance,
+                            struct eureka_scratch_buffers *scratch,
+                            struct registry_instance *ret_instance,
                             struct eureka_omitted_metadata *ret_omitted)
 {
     bool secure = instance->secure_port.enabled && !instance->port.enabled;
@@ -313,7 +314,7 @@ enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t lev
 /* ---- showing other protocols' instances to Eureka -------------------------------------------- */
 
 static enum err derive_eureka_metadata(const struct registry_instance *instance,
-                                       struct eureka_scratch *scratch,
+                                       struct eureka_scratch_buffers *scratch,
                                        struct registry_list *ret_meta)
 {
     struct registry_pair pair;
@@ -355,8 +356,8 @@ bool eureka_is_derived_id(struct bytes id, const struct registry_instance *insta
 }
 
 enum err eureka_from_registry(const struct registry_instance *instance,
-                              const struct eureka_instance_location *place,
-                              struct eureka_scratch *scratch, struct bytes *ret_document)
+                              const struct eureka_instance_node_and_address *place,
+                              struct eureka_scratch_buffers *scratch, struct bytes *ret_document)
 {
     uint8_t lower[REGISTRY_NAME_MAX];
     struct bytes key = BYTES_LITERAL("");

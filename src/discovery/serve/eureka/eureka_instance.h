@@ -123,7 +123,7 @@ struct eureka_instance {
 
 /* Scratch memory for parsing and converting an instance. Each use invalidates the results of the
  * previous use. */
-struct eureka_scratch {
+struct eureka_scratch_buffers {
     json_t *tree;
     struct buf texts;
     struct buf group;
@@ -134,8 +134,8 @@ struct eureka_scratch {
     struct buf document;
 };
 
-void eureka_scratch_init(struct eureka_scratch *scratch);
-void eureka_scratch_done(struct eureka_scratch *scratch);
+void eureka_scratch_init(struct eureka_scratch_buffers *scratch);
+void eureka_scratch_done(struct eureka_scratch_buffers *scratch);
 
 /* ---- eureka_instance.c ----------------------------------------------------------------------- */
 
@@ -160,12 +160,12 @@ struct eureka_omitted_metadata {
  * `instance` and `scratch`. The limits are those of the feature level `level`. Returns
  * ERR_TOO_LARGE if the instance is too large. */
 ERR_CHECKED enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t level,
-                                        struct eureka_scratch *scratch,
+                                        struct eureka_scratch_buffers *scratch,
                                         struct registry_instance *ret_instance,
                                         struct eureka_omitted_metadata *ret_omitted);
 
 /* The location of an instance that was registered through another protocol. */
-struct eureka_instance_location {
+struct eureka_instance_node_and_address {
     struct bytes node; /* name of the instance's node */
     struct bytes address;
 };
@@ -173,8 +173,8 @@ struct eureka_instance_location {
 /* Builds a Eureka document, in `scratch`, for an instance that was registered through another
  * protocol. Returns ERR_FULL if the document is too large. */
 ERR_CHECKED enum err eureka_from_registry(const struct registry_instance *instance,
-                                          const struct eureka_instance_location *place,
-                                          struct eureka_scratch *scratch,
+                                          const struct eureka_instance_node_and_address *place,
+                                          struct eureka_scratch_buffers *scratch,
                                           struct bytes *ret_document);
 /* True if `id` is the ID that eureka_from_registry gives this instance on the node named `node`. */
 bool eureka_is_derived_id(struct bytes id, const struct registry_instance *instance,
@@ -194,13 +194,13 @@ bool eureka_app_to_service_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX]
  * its `state`, only `status`, `override` and `dirty_ms` are set. Returns ERR_BAD_INPUT with a note,
  * which uses Eureka's own error message if there is such a message. */
 ERR_CHECKED enum err eureka_parse_registration(struct bytes body, struct bytes app,
-                                               struct eureka_scratch *scratch,
+                                               struct eureka_scratch_buffers *scratch,
                                                struct eureka_instance *ret_instance,
                                                struct err_note *note);
 /* Like eureka_parse_registration, but reads an already parsed JSON object. The result also borrows
  * from that object. */
 ERR_CHECKED enum err eureka_parse_instance_object(json_t *object, struct bytes app,
-                                                  struct eureka_scratch *scratch,
+                                                  struct eureka_scratch_buffers *scratch,
                                                   struct eureka_instance *ret_instance,
                                                   struct err_note *note);
 /* Reads a non-negative integer from a JSON number or string. Returns false for any other value. */

@@ -107,7 +107,7 @@ static void read_port(struct instance_parser *r, const json_t *object, const cha
 
 /* Parses an instance status, or returns `otherwise` if `value` is NULL. As in Eureka, an
  * unrecognized name means UNKNOWN. */
-static enum registry_state read_state(const json_t *value, enum registry_state otherwise)
+static enum registry_state parse_instance_status(const json_t *value, enum registry_state otherwise)
 {
     enum registry_state state = REGISTRY_UNKNOWN;
     (void)registry_state_parse(text_trim(json_in_text(value)), &state);
@@ -259,7 +259,8 @@ static enum err uppercase_app_group(struct bytes *group, struct buf *to, struct 
 }
 
 static void read_data_center_info(struct instance_parser *r, const json_t *center,
-                                  struct eureka_scratch *scratch, struct eureka_instance *instance)
+                                  struct eureka_scratch_buffers *scratch,
+                                  struct eureka_instance *instance)
 {
     struct bytes name = text_trim(json_in_text(json_object_get(center, "name")));
     size_t i = 0;
@@ -315,10 +316,10 @@ static void read_status_fields(struct instance_parser *r, const json_t *object,
 {
     const json_t *override = get_nonblank_member(object, "overriddenStatus");
     const json_t *dirty = get_nonblank_member(object, "lastDirtyTimestamp");
-    now->status = read_state(get_nonblank_member(object, "status"), REGISTRY_UP);
-    now->override =
-        read_state(override != NULL ? override : get_nonblank_member(object, "overriddenstatus"),
-                   REGISTRY_UNKNOWN);
+    now->status = parse_instance_status(get_nonblank_member(object, "status"), REGISTRY_UP);
+    now->override = parse_instance_status(
+        override != NULL ? override : get_nonblank_member(object, "overriddenstatus"),
+        REGISTRY_UNKNOWN);
     if (now->override == REGISTRY_UNKNOWN) {
         now->override = EUREKA_NO_OVERRIDE;
     }
@@ -328,7 +329,7 @@ static void read_status_fields(struct instance_parser *r, const json_t *object,
 }
 
 static enum err read_instance_object(json_t *object, bool xml, struct bytes app,
-                                     struct eureka_scratch *scratch,
+                                     struct eureka_scratch_buffers *scratch,
                                      struct eureka_instance *ret_instance, struct err_note *note)
 {
     if (!json_is_object(object)) {
@@ -363,14 +364,14 @@ static enum err read_instance_object(json_t *object, bool xml, struct bytes app,
 }
 
 enum err eureka_parse_instance_object(json_t *object, struct bytes app,
-                                      struct eureka_scratch *scratch,
+                                      struct eureka_scratch_buffers *scratch,
                                       struct eureka_instance *ret_instance, struct err_note *note)
 {
     return read_instance_object(object, false, app, scratch, ret_instance, note);
 }
 
 enum err eureka_parse_registration(struct bytes body, struct bytes app,
-                                   struct eureka_scratch *scratch,
+                                   struct eureka_scratch_buffers *scratch,
                                    struct eureka_instance *ret_instance, struct err_note *note)
 {
     bool xml = is_xml_body(body);

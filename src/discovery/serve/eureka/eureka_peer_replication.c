@@ -36,7 +36,7 @@ enum {
 struct replication_task {
     struct map_node by_name; /* in the peer's `by_name` map while the task is queued */
     struct list link;
-    enum eureka_action action;
+    enum eureka_instance_op_kind action;
     struct bytes app;
     struct bytes id;
     uint8_t names[];
@@ -123,8 +123,8 @@ static void queue_replication_task(struct replication_peer *peer,
     list_insert_before(&task->link, first ? peer->waiting.next : &peer->waiting);
 }
 
-void eureka_peers_replicate(struct eureka_peers *peers, enum eureka_action action, struct bytes app,
-                            struct bytes id)
+void eureka_peers_queue_change(struct eureka_peers *peers, enum eureka_instance_op_kind action,
+                               struct bytes app, struct bytes id)
 {
     /* Setting and removing an override share one task, because the override is looked up at send
      * time. A metadata update is sent as a registration, as Eureka does. */
@@ -154,7 +154,7 @@ static bool write_task(struct json_out *out, struct table_txn *txn,
                        const struct replication_task *task)
 {
     struct eureka_instance instance;
-    enum eureka_action action = task->action;
+    enum eureka_instance_op_kind action = task->action;
     enum err err = eureka_get_native_instance(txn, task->app, task->id, &instance);
     if (err != (action == EUREKA_CANCEL ? ERR_NOT_FOUND : ERR_OK)) {
         return false;

@@ -10,7 +10,7 @@
 #include "eureka/eureka_view.h"
 #include "web/web_route.h"
 
-struct eureka_read_server;
+struct eureka_registry_fetch_state;
 struct eureka_peers;
 
 struct eureka_stats {
@@ -31,10 +31,10 @@ struct eureka_stats {
 /* State of the Eureka frontend on its own port, or of its single import route on the API port. */
 struct eureka_frontend {
     struct web_frontend frontend;
-    struct eureka_stats stats;        /* exported as metrics only for the Eureka port */
-    struct eureka_read_server *lists; /* NULL on the API's port */
-    struct eureka_peers *peers;       /* NULL if no peers are configured */
-    const char *peer_names;           /* the peers' URLs, for display */
+    struct eureka_stats stats;                 /* exported as metrics only for the Eureka port */
+    struct eureka_registry_fetch_state *lists; /* NULL on the API's port */
+    struct eureka_peers *peers;                /* NULL if no peers are configured */
+    const char *peer_names;                    /* the peers' URLs, for display */
 };
 
 static inline struct eureka_frontend *eureka_frontend_of(const struct web_ask *request)
@@ -85,7 +85,7 @@ extern const char *const EUREKA_TYPES[EUREKA_FORMS];
 
 /* ---- eureka_full_delta_fetch.c --------------------------------------------------------------- */
 
-enum eureka_read_kind {
+enum eureka_fetch_endpoint {
     EUREKA_LIST,
     EUREKA_DELTA,
     EUREKA_VIPS,
@@ -96,12 +96,12 @@ enum eureka_read_kind {
 };
 
 /* Allocates the state that serves read requests. The caller owns it. */
-struct eureka_read_server *eureka_read_server_new(struct eureka_frontend *frontend);
+struct eureka_registry_fetch_state *eureka_read_server_new(struct eureka_frontend *frontend);
 /* Frees the state that serves read requests. Call it after the frontend's web server has closed. */
-void eureka_read_server_free(struct eureka_read_server *lists);
+void eureka_read_server_free(struct eureka_registry_fetch_state *lists);
 /* Responds to a read request, now or later. `app` is the app's key, or empty for all apps. `name`
  * is a virtual address or an instance ID. Both must be stored in the request's memory. */
-void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind read_kind,
+void eureka_handle_read(const struct web_ask *request, enum eureka_fetch_endpoint read_kind,
                         struct bytes app, struct bytes name);
 
 /* ---- eureka_address.c ------------------------------------------------------------------------ */
@@ -109,14 +109,15 @@ void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind rea
 /* Sets `*ret_needs` if `instance`, whose address is still its IP address, must be listed at its
  * host name `host`. `has_renewed` means that the instance is in the catalog and has just sent a
  * heartbeat. Errors: ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err eureka_needs_host_name(struct table_txn *txn,
-                                            const struct registry_instance *instance,
-                                            struct bytes host, bool has_renewed, bool *ret_needs);
+ERR_CHECKED enum err eureka_must_list_by_host_name(struct table_txn *txn,
+                                                   const struct registry_instance *instance,
+                                                   struct bytes host, bool has_renewed,
+                                                   bool *ret_needs);
 
 /* ---- eureka_register_renew_cancel.c ---------------------------------------------------------- */
 
 /* The operations on an instance. The operations that a replication batch can contain come first. */
-enum eureka_action {
+enum eureka_instance_op_kind {
     EUREKA_HEARTBEAT,
     EUREKA_REGISTER,
     EUREKA_CANCEL,
@@ -130,10 +131,10 @@ extern const char *const EUREKA_ACTION_NAMES[EUREKA_METADATA];
 
 /* An operation on one instance, requested by a client or replicated by a peer. Zero-initialize the
  * struct. Its slices are borrowed until the operation ends. */
-struct eureka_change {
+struct eureka_instance_operation {
     struct eureka_frontend *frontend;
     const struct node_call *call;
-    enum eureka_action action;
+    enum eureka_instance_op_kind action;
     struct bytes app; /* the app's service key */
     struct bytes id;
     bool replicated; /* true if the change came from a peer; it is then not replicated further */
@@ -145,7 +146,7 @@ struct eureka_change {
     /* `instance` and `metadata` are borrowed only during eureka_change_start. */
     const struct eureka_instance *instance; /* the instance to register */
     struct registry_list metadata;          /* the metadata pairs to set */
-    void (*done)(struct eureka_change *change);
+    void (*done)(struct eureka_instance_operation *change);
 
     /* The result, valid once the change has ended. */
     /* For a peer's heartbeat, ERR_CONFLICT means that our copy of the instance is newer;
@@ -162,10 +163,10 @@ struct eureka_change {
 };
 
 /* Starts the change. Returns true if it has already ended; otherwise `done` is called later. */
-bool eureka_change_start(struct eureka_change *change);
+bool eureka_change_start(struct eureka_instance_operation *change);
 /* Cancels the wait for a change, so that `done` is not called. Does nothing if the change has ended
  * or has not started. */
-void eureka_change_cancel(struct eureka_change *change);
+void eureka_change_cancel(struct eureka_instance_operation *change);
 /* Reads the current state of an instance that was registered through the Eureka protocol. The
  * result borrows from the transaction. Returns ERR_NOT_FOUND if there is no such instance. */
 ERR_CHECKED enum err eureka_get_native_instance(struct table_txn *txn, struct bytes app,
@@ -185,8 +186,8 @@ struct eureka_peers *eureka_peers_new(struct eureka_frontend *frontend,
                                       struct tls_context *trust);
 /* Queues a change for replication to every peer. A peer receives the instance's state at the time
  * of sending. */
-void eureka_peers_replicate(struct eureka_peers *peers, enum eureka_action action, struct bytes app,
-                            struct bytes id);
+void eureka_peers_queue_change(struct eureka_peers *peers, enum eureka_instance_op_kind action,
+                               struct bytes app, struct bytes id);
 /* Stops replication and drops the queued changes. The event loop calls `on_closed` after `peers`
  * has been freed. */
 void eureka_peers_close(struct eureka_peers *peers, void (*on_closed)(void *self), void *self);

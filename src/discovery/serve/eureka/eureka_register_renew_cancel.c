@@ -81,29 +81,30 @@ static enum err find_instance_of_any_protocol(struct table_txn *txn, struct byte
 /* ---- deciding what to write ------------------------------------------------------------------ */
 
 /* The command, if any, that a change needs to write. */
-struct planned_command {
-    struct eureka_change *change;
+struct planned_registry_command {
+    struct eureka_instance_operation *change;
     struct node_edge *edge;
     struct table_txn *txn; /* the catalog; valid only while the change is judged */
     uint16_t kind;         /* command kind; 0 if there is nothing to write */
     struct buf body;
 };
 
-static enum err reject_change(struct eureka_change *change, enum err err, const char *text)
+static enum err reject_change(struct eureka_instance_operation *change, enum err err,
+                              const char *text)
 {
     change->text = text;
     return err;
 }
 
-static bool has_feature_level_3(const struct planned_command *planned)
+static bool has_feature_level_3(const struct planned_registry_command *planned)
 {
     return node_level(node_edge_node(planned->edge)) >= LEVEL_THIRD;
 }
 
 /* Encodes the command that sets the override `change->state`, or removes the override if that is
  * EUREKA_NO_OVERRIDE. */
-static enum err encode_override(const struct eureka_change *change, struct bytes id,
-                                struct planned_command *planned)
+static enum err encode_override(const struct eureka_instance_operation *change, struct bytes id,
+                                struct planned_registry_command *planned)
 {
     const bool enable = change->state != EUREKA_NO_OVERRIDE;
     const struct bytes name = bytes_of_str(enable ? registry_state_name(change->state) : "");
@@ -117,8 +118,9 @@ static enum err encode_override(const struct eureka_change *change, struct bytes
 }
 
 /* Converts `instance` for the registry, at the address that other protocols must see. */
-static enum err convert_instance(const struct planned_command *planned,
-                                 struct eureka_instance *instance, struct eureka_scratch *scratch,
+static enum err convert_instance(const struct planned_registry_command *planned,
+                                 struct eureka_instance *instance,
+                                 struct eureka_scratch_buffers *scratch,
                                  struct registry_instance *ret_made,
                                  struct eureka_omitted_metadata *ret_omitted)
 {
@@ -127,8 +129,8 @@ static enum err convert_instance(const struct planned_command *planned,
     if (instance->at_host_name) {
         return ERR_OK;
     }
-    TRY(eureka_needs_host_name(planned->txn, ret_made, instance->texts[EUREKA_HOST], false,
-                               &instance->at_host_name));
+    TRY(eureka_must_list_by_host_name(planned->txn, ret_made, instance->texts[EUREKA_HOST], false,
+                                      &instance->at_host_name));
     return instance->at_host_name
                ? eureka_to_registry(instance, level, scratch, ret_made, ret_omitted)
                : ERR_OK;
@@ -153,13 +155,13 @@ static void log_omitted_metadata(const struct registry_instance *instance,
 
 /* Encodes the command that registers `instance`, or only renews the lease if nothing has changed.
  * `before` is the catalog's current copy, or NULL if the instance is new. */
-static enum err encode_registration(struct planned_command *planned,
+static enum err encode_registration(struct planned_registry_command *planned,
                                     struct eureka_instance *instance,
                                     const struct registry_instance *before)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     struct node *node = node_edge_node(planned->edge);
-    struct eureka_scratch scratch;
+    struct eureka_scratch_buffers scratch;
     struct registry_instance made;
     struct eureka_omitted_metadata omitted = {.count = 0};
     eureka_scratch_init(&scratch);
@@ -208,7 +210,7 @@ static bool decode_stored_instance(const struct registry_instance *found,
 /* Like encode_registration, for a change that the server makes to the stored instance `found`. The
  * command cannot bring back an instance that is deregistered meanwhile. A node that accepts no new
  * data skips the change, because heartbeats and overrides must keep working there. */
-static enum err encode_instance_update(struct planned_command *planned,
+static enum err encode_instance_update(struct planned_registry_command *planned,
                                        struct eureka_instance *instance,
                                        const struct registry_instance *found)
 {
@@ -222,24 +224,24 @@ static enum err encode_instance_update(struct planned_command *planned,
 
 /* Lists an instance that has just sent a heartbeat at its host name, if its IP address turns out to
  * be shared. */
-static enum err plan_shared_ip_update(struct planned_command *planned,
-                                      const struct registry_instance *found,
-                                      struct eureka_instance *instance)
+static enum err plan_switch_to_host_name(struct planned_registry_command *planned,
+                                         const struct registry_instance *found,
+                                         struct eureka_instance *instance)
 {
     /* The import also renews its copies of instances that have died, so it proves nothing. */
     const bool is_import = planned->change->frontend->lists == NULL;
     if (is_import || catalog_shared_ip(found).len > 0) {
         return ERR_OK;
     }
-    TRY(eureka_needs_host_name(planned->txn, found, instance->texts[EUREKA_HOST], true,
-                               &instance->at_host_name));
+    TRY(eureka_must_list_by_host_name(planned->txn, found, instance->texts[EUREKA_HOST], true,
+                                      &instance->at_host_name));
     planned->change->node = found->node;
     return instance->at_host_name ? encode_instance_update(planned, instance, found) : ERR_OK;
 }
 
-static enum err plan_heartbeat(struct planned_command *planned, struct table_txn *txn)
+static enum err plan_heartbeat(struct planned_registry_command *planned, struct table_txn *txn)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     struct registry_instance found;
     struct eureka_instance instance;
     enum err err = catalog_eureka_find_instance(txn, change->app, change->id, &found);
@@ -256,16 +258,17 @@ static enum err plan_heartbeat(struct planned_command *planned, struct table_txn
     metric_add(err == ERR_NOT_FOUND ? &stats->unknown : &stats->heartbeats, 1);
     TRY(err);
     const bool ours_is_newer = change->dirty_ms != 0 && change->dirty_ms < found.dirty_ms;
-    return ours_is_newer && change->replicated ? ERR_CONFLICT
-                                               : plan_shared_ip_update(planned, &found, &instance);
+    return ours_is_newer && change->replicated
+               ? ERR_CONFLICT
+               : plan_switch_to_host_name(planned, &found, &instance);
 }
 
 /* Decides whether to apply a status override that arrives with a registration. It applies only if
  * the instance has no override here yet. The override UP is accepted only from a peer. */
-static enum err plan_registered_override(struct planned_command *planned,
-                                         const struct registry_instance *before)
+static enum err plan_override_from_registration(struct planned_registry_command *planned,
+                                                const struct registry_instance *before)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     struct catalog_state state = {.override = EUREKA_NO_OVERRIDE};
     if (before != NULL) {
         TRY(catalog_state_of(planned->txn, before, &state));
@@ -279,7 +282,7 @@ static enum err plan_registered_override(struct planned_command *planned,
 
 /* Handles a registration that is older than the stored instance. It renews the lease, and counts as
  * the registration that heartbeats have been asking for. */
-static enum err plan_outdated_registration(struct planned_command *planned,
+static enum err plan_outdated_registration(struct planned_registry_command *planned,
                                            const struct registry_instance *found)
 {
     struct eureka_instance instance;
@@ -290,9 +293,9 @@ static enum err plan_outdated_registration(struct planned_command *planned,
     return encode_instance_update(planned, &instance, found);
 }
 
-static enum err plan_registration(struct planned_command *planned, struct table_txn *txn)
+static enum err plan_registration(struct planned_registry_command *planned, struct table_txn *txn)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     struct eureka_instance instance = *change->instance;
     struct eureka_instance was = {.registered_ms = loop_wall_ms(node_edge_loop(planned->edge))};
     uint64_t now_ms = was.registered_ms;
@@ -325,7 +328,7 @@ static enum err plan_registration(struct planned_command *planned, struct table_
     (void)(before != NULL && eureka_document_decode(found.document, &was));
     instance.registered_ms = was.registered_ms;
     instance.up_ms = was.up_ms == 0 && instance.state.status == REGISTRY_UP ? now_ms : was.up_ms;
-    TRY(plan_registered_override(planned, before));
+    TRY(plan_override_from_registration(planned, before));
     TRY(encode_registration(planned, &instance, before));
     return planned->kind == 0 && change->then_overrides
                ? encode_override(change, change->id, planned)
@@ -343,10 +346,10 @@ static bool has_metadata_key(struct registry_list pairs, struct bytes key)
     return false;
 }
 
-static enum err plan_metadata_update(struct planned_command *planned,
+static enum err plan_metadata_update(struct planned_registry_command *planned,
                                      const struct registry_instance *found)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     struct eureka_instance instance;
     if (!decode_stored_instance(found, &instance)) {
         return ERR_NOT_FOUND;
@@ -373,8 +376,8 @@ static enum err plan_metadata_update(struct planned_command *planned,
 }
 
 /* Decides what the override UP stores for `instance`, whose current override is `override`. */
-static void plan_override_to_up(struct planned_command *planned, enum registry_state override,
-                                struct eureka_instance *instance)
+static void plan_override_to_up(struct planned_registry_command *planned,
+                                enum registry_state override, struct eureka_instance *instance)
 {
     if (!has_feature_level_3(planned) && instance->state.status == REGISTRY_OUT_OF_SERVICE) {
         /* The override cannot be stored yet. This status lasts until the next registration. */
@@ -388,11 +391,11 @@ static void plan_override_to_up(struct planned_command *planned, enum registry_s
 
 /* Sets or removes the override of a Eureka instance, and amends the instance first if necessary.
  * Source: AbstractInstanceRegistry's statusUpdate and deleteStatusOverride. */
-static enum err plan_status_override(struct planned_command *planned,
+static enum err plan_status_override(struct planned_registry_command *planned,
                                      const struct registry_instance *found,
                                      struct eureka_instance *instance)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     struct catalog_state state;
     TRY(catalog_state_of(planned->txn, found, &state));
     const bool had_to_register = instance->must_register;
@@ -421,9 +424,10 @@ static enum err plan_status_override(struct planned_command *planned,
     return planned->kind == 0 ? encode_override(change, found->id, planned) : ERR_OK;
 }
 
-static enum err plan_update_or_cancel(struct planned_command *planned, struct table_txn *txn)
+static enum err plan_update_or_cancel(struct planned_registry_command *planned,
+                                      struct table_txn *txn)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     struct registry_instance found;
     TRY(find_instance_of_any_protocol(txn, change->app, change->id, &found));
     change->node = found.node;
@@ -456,8 +460,8 @@ static enum err plan_update_or_cancel(struct planned_command *planned, struct ta
 
 static enum err plan_change(void *self, struct table_txn *txn)
 {
-    struct planned_command *planned = self;
-    struct eureka_change *change = planned->change;
+    struct planned_registry_command *planned = self;
+    struct eureka_instance_operation *change = planned->change;
     planned->txn = txn;
     TRY(catalog_effective_mode(txn, change->app, REGISTRY_ORIGIN_EUREKA, &change->mode));
     if (change->action == EUREKA_HEARTBEAT) {
@@ -473,7 +477,7 @@ static enum err plan_change(void *self, struct table_txn *txn)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void finish_change(struct eureka_change *change, enum err err)
+static void finish_change(struct eureka_instance_operation *change, enum err err)
 {
     change->err = err;
     if (err == ERR_NO_LEADER) {
@@ -482,7 +486,7 @@ static void finish_change(struct eureka_change *change, enum err err)
         change->text = err_text(err);
     }
     if (err == ERR_OK && !change->replicated && change->frontend->peers != NULL) {
-        eureka_peers_replicate(change->frontend->peers, change->action, change->app, change->id);
+        eureka_peers_queue_change(change->frontend->peers, change->action, change->app, change->id);
     }
 }
 
@@ -491,14 +495,15 @@ static void on_change_written(struct discovery_pending_write *write, enum err er
 
 /* A heartbeat has already renewed the lease, so it succeeds even if its write fails. The next
  * heartbeat repeats the write. */
-static enum err result_of_write(const struct eureka_change *change, enum err err)
+static enum err ignore_heartbeat_write_error(const struct eureka_instance_operation *change,
+                                             enum err err)
 {
     return change->action == EUREKA_HEARTBEAT ? ERR_OK : err;
 }
 
-static enum err submit_planned_command(struct planned_command *planned)
+static enum err submit_planned_command(struct planned_registry_command *planned)
 {
-    struct eureka_change *change = planned->change;
+    struct eureka_instance_operation *change = planned->change;
     if (planned->kind == REGISTRY_CMD_MAINTENANCE) {
         /* this command is the override, so no second write is needed */
         change->then_overrides = false;
@@ -507,13 +512,14 @@ static enum err submit_planned_command(struct planned_command *planned)
     enum err err = discovery_submit_write(planned->edge, change->call, planned->kind,
                                           buf_bytes(&planned->body), &change->write);
     change->writes = err == ERR_OK;
-    return result_of_write(change, err);
+    return ignore_heartbeat_write_error(change, err);
 }
 
-static struct planned_command init_planned_command(struct eureka_change *change)
+static struct planned_registry_command
+init_planned_command(struct eureka_instance_operation *change)
 {
-    struct planned_command planned = {.change = change,
-                                      .edge = change->frontend->frontend.web->edge};
+    struct planned_registry_command planned = {.change = change,
+                                               .edge = change->frontend->frontend.web->edge};
     buf_init(&planned.body, COMMAND_MAX);
     return planned;
 }
@@ -521,14 +527,15 @@ static struct planned_command init_planned_command(struct eureka_change *change)
 static void on_change_written(struct discovery_pending_write *write, enum err err,
                               const struct node_result *result)
 {
-    struct eureka_change *change = CONTAINER_OF(write, struct eureka_change, write);
+    struct eureka_instance_operation *change =
+        CONTAINER_OF(write, struct eureka_instance_operation, write);
     change->writes = false;
     change->mode = write->mode != REGISTRY_MODE_NONE ? write->mode : change->mode;
     if (err == ERR_OK) {
         err = result->duplicate ? ERR_UNKNOWN : result->verdict.err;
     }
     if (err == ERR_OK && change->then_overrides) {
-        struct planned_command planned = init_planned_command(change);
+        struct planned_registry_command planned = init_planned_command(change);
         err = encode_override(change, change->id, &planned);
         if (err == ERR_OK) {
             err = submit_planned_command(&planned);
@@ -536,14 +543,14 @@ static void on_change_written(struct discovery_pending_write *write, enum err er
         buf_done(&planned.body);
     }
     if (!change->writes) {
-        finish_change(change, result_of_write(change, err));
+        finish_change(change, ignore_heartbeat_write_error(change, err));
         change->done(change);
     }
 }
 
-bool eureka_change_start(struct eureka_change *change)
+bool eureka_change_start(struct eureka_instance_operation *change)
 {
-    struct planned_command planned = init_planned_command(change);
+    struct planned_registry_command planned = init_planned_command(change);
     enum err err = node_peek(planned.edge, CATALOG_GROUP, plan_change, &planned);
     if (err == ERR_OK && planned.kind != 0) {
         err = submit_planned_command(&planned);
@@ -555,7 +562,7 @@ bool eureka_change_start(struct eureka_change *change)
     return !change->writes;
 }
 
-void eureka_change_cancel(struct eureka_change *change)
+void eureka_change_cancel(struct eureka_instance_operation *change)
 {
     if (change->writes) {
         discovery_write_cancel(&change->write);

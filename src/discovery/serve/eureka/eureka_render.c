@@ -120,7 +120,7 @@ static void fill_lease_info_values(const struct eureka_instance *instance,
 }
 
 /* Writes Eureka's hash code: each state with its instance count, such as "DOWN_1_UP_7_". */
-static void emit_hash_code(struct writer *w, const struct eureka_status_counts *counts)
+static void emit_apps_hashcode(struct writer *w, const struct eureka_status_counts *counts)
 {
     for (size_t i = 0; i < COUNT_OF(STATES_BY_NAME); i++) {
         if (counts->of[STATES_BY_NAME[i]] > 0) {
@@ -540,7 +540,7 @@ void eureka_render_list_begin(struct writer *w, enum eureka_format form,
                       : "<applications><versions__delta>");
     emit_number(w, head->version);
     emit_text(w, json ? "\",\"apps__hashcode\":\"" : "</versions__delta><apps__hashcode>");
-    emit_hash_code(w, &head->counts);
+    emit_apps_hashcode(w, &head->counts);
     emit_text(w, json ? "\",\"application\":[" : "</apps__hashcode>\n");
 }
 

@@ -29,16 +29,16 @@ struct change_request {
     struct web_op op;
     struct web_ask request;
     struct node_call call;
-    struct eureka_change change;
+    struct eureka_instance_operation change;
 };
 
 struct conflict_response {
     const struct web_ask *request;
-    const struct eureka_change *change;
+    const struct eureka_instance_operation *change;
     struct eureka_response *answer;
 };
 
-static enum err render_local_instance(void *self, struct table_txn *txn)
+static enum err render_instance_for_conflict(void *self, struct table_txn *txn)
 {
     const struct conflict_response *conflict = self;
     struct eureka_instance ours;
@@ -46,7 +46,8 @@ static enum err render_local_instance(void *self, struct table_txn *txn)
     return eureka_set_instance_body(conflict->request, &ours, conflict->answer);
 }
 
-static void respond_to_change(const struct web_ask *request, const struct eureka_change *change)
+static void respond_to_change(const struct web_ask *request,
+                              const struct eureka_instance_operation *change)
 {
     char text[DISCOVERY_CONSISTENCY_MAX];
     struct node_edge *edge = request->frontend->web->edge;
@@ -63,13 +64,13 @@ static void respond_to_change(const struct web_ask *request, const struct eureka
         answer.body = bytes_of_str(change->text);
     } else if (change->err == ERR_CONFLICT) {
         struct conflict_response conflict = {request, change, &answer};
-        enum err err = node_peek(edge, CATALOG_GROUP, render_local_instance, &conflict);
+        enum err err = node_peek(edge, CATALOG_GROUP, render_instance_for_conflict, &conflict);
         answer.status = err == ERR_OK ? answer.status : eureka_http_status_for_error(err);
     }
     eureka_respond(request, &answer);
 }
 
-static void on_change_request_done(struct eureka_change *change)
+static void on_change_request_done(struct eureka_instance_operation *change)
 {
     struct change_request *pending = CONTAINER_OF(change, struct change_request, change);
     struct web_ask request = pending->request;
@@ -82,21 +83,22 @@ static void cancel_change_request(struct web_op *op)
     eureka_change_cancel(&CONTAINER_OF(op, struct change_request, op)->change);
 }
 
-static struct eureka_change change_from_request(const struct web_ask *request,
-                                                const struct path_params *names,
-                                                enum eureka_action action)
+static struct eureka_instance_operation change_from_request(const struct web_ask *request,
+                                                            const struct path_params *names,
+                                                            enum eureka_instance_op_kind action)
 {
     struct bytes mark =
         http_request_header(request->http, BYTES_LITERAL("x-netflix-discovery-replication"));
-    return (struct eureka_change){.frontend = eureka_frontend_of(request),
-                                  .action = action,
-                                  .app = names->key,
-                                  .id = names->name,
-                                  .replicated = bytes_eq_str(mark, "true")};
+    return (struct eureka_instance_operation){.frontend = eureka_frontend_of(request),
+                                              .action = action,
+                                              .app = names->key,
+                                              .id = names->name,
+                                              .replicated = bytes_eq_str(mark, "true")};
 }
 
 /* Starts a copy of `change`, and responds to the request when the change ends. */
-static void run_change(const struct web_ask *request, const struct eureka_change *change)
+static void run_change(const struct web_ask *request,
+                       const struct eureka_instance_operation *change)
 {
     struct change_request *pending = web_op_new(request->frontend, request->http, sizeof(*pending));
     if (pending == NULL) {
@@ -129,15 +131,15 @@ static uint64_t parse_last_dirty_timestamp(const struct web_ask *request)
  * changed also sends a newer timestamp. */
 static void put_heartbeat(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_from_request(request, names, EUREKA_HEARTBEAT);
+    struct eureka_instance_operation change = change_from_request(request, names, EUREKA_HEARTBEAT);
     change.dirty_ms = parse_last_dirty_timestamp(request);
     run_change(request, &change);
 }
 
 static void post_instance(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_from_request(request, names, EUREKA_REGISTER);
-    struct eureka_scratch scratch;
+    struct eureka_instance_operation change = change_from_request(request, names, EUREKA_REGISTER);
+    struct eureka_scratch_buffers scratch;
     struct eureka_instance instance;
     struct err_note note = {{0}};
     struct bytes body;
@@ -165,15 +167,15 @@ static void post_instance(const struct web_ask *request, const struct path_param
 
 static void delete_instance(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_from_request(request, names, EUREKA_CANCEL);
+    struct eureka_instance_operation change = change_from_request(request, names, EUREKA_CANCEL);
     run_change(request, &change);
 }
 
 /* Sets or removes a status override. The `value` parameter is optional only for a removal. */
 static void change_status(const struct web_ask *request, const struct path_params *names,
-                          enum eureka_action action)
+                          enum eureka_instance_op_kind action)
 {
-    struct eureka_change change = change_from_request(request, names, action);
+    struct eureka_instance_operation change = change_from_request(request, names, action);
     struct bytes value;
     const bool has_value = web_param(request, "value", &value) && value.len > 0;
     if (has_value ? !registry_state_parse(value, &change.state) : action == EUREKA_OVERRIDE) {
@@ -216,7 +218,7 @@ static enum err parse_metadata_query(const struct http_request *request,
 
 static void put_metadata(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_from_request(request, names, EUREKA_METADATA);
+    struct eureka_instance_operation change = change_from_request(request, names, EUREKA_METADATA);
     enum err err = parse_metadata_query(request->http, &change.metadata, request->http->out);
     if (err == ERR_OK) {
         run_change(request, &change);
@@ -252,7 +254,7 @@ static void get_health(const struct web_ask *request)
  * path, if the path names an app. */
 static const struct eureka_route {
     const char *method;
-    enum eureka_read_kind read_kind; /* the read operation, for rows without a handler */
+    enum eureka_fetch_endpoint read_kind; /* the read operation, for rows without a handler */
     const char *segments[SEGMENTS_MAX - 1];
     void (*handle)(const struct web_ask *request, const struct path_params *names);
 } PATHS[] = {

@@ -21,7 +21,8 @@ enum {
 
 /* ---- rendered pieces ------------------------------------------------------------------------- */
 
-void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_fragment *piece)
+void eureka_rendered_fragment_unref(struct eureka_registry_cache *view,
+                                    struct eureka_rendered_fragment *piece)
 {
     if (--piece->refs == 0) {
         view->orphan_bytes -= piece->len;
@@ -29,16 +30,18 @@ void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_fragmen
     }
 }
 
-static void drop_cached_piece(struct eureka_view *view, struct eureka_rendered_fragment **slot)
+static void drop_cached_fragment(struct eureka_registry_cache *view,
+                                 struct eureka_rendered_fragment **slot)
 {
     if (*slot != NULL) {
         view->orphan_bytes += (*slot)->len;
-        eureka_piece_unref(view, *slot);
+        eureka_rendered_fragment_unref(view, *slot);
         *slot = NULL;
     }
 }
 
-static bool is_in_subset(const struct eureka_view_entry *entry, enum eureka_entry_subset part)
+static bool is_in_subset(const struct eureka_cached_instance *entry,
+                         enum eureka_full_or_delta_subset part)
 {
     bool gone = entry->state.action_type == EUREKA_DELETED;
     return part == EUREKA_GONE ? gone
@@ -56,12 +59,12 @@ static bool has_virtual_address(struct bytes list, struct bytes wanted)
     return false;
 }
 
-uint64_t eureka_page_select_entries(const struct eureka_view_page *page,
-                                    const struct eureka_render_selection *choice)
+uint64_t eureka_page_select_entries(const struct eureka_cached_instance_page *page,
+                                    const struct eureka_render_options *choice)
 {
     uint64_t chosen = 0;
     for (uint32_t i = 0; i < page->count; i++) {
-        const struct eureka_view_entry *entry = page->entries[i];
+        const struct eureka_cached_instance *entry = page->entries[i];
         if (is_in_subset(entry, choice->part) &&
             (choice->vip.len == 0 ||
              has_virtual_address(choice->secure ? entry->secure_vip : entry->vip, choice->vip))) {
@@ -71,7 +74,7 @@ uint64_t eureka_page_select_entries(const struct eureka_view_page *page,
     return chosen;
 }
 
-void eureka_entry_decode(const struct eureka_view_entry *entry,
+void eureka_entry_decode(const struct eureka_cached_instance *entry,
                          struct eureka_instance *ret_instance)
 {
     bool ok = eureka_document_decode(bytes_of(entry->document, entry->len), ret_instance);
@@ -87,7 +90,7 @@ void eureka_entry_decode(const struct eureka_view_entry *entry,
 /* Compresses `view->plain` into `view->packed` as a deflate block that refers to no earlier data
  * and ends on a byte boundary. Such blocks can be concatenated in any order (RFC 1951 section
  * 3.2.4). */
-static enum err deflate_rendered_text(struct eureka_view *view)
+static enum err deflate_rendered_text(struct eureka_registry_cache *view)
 {
     if (view->deflater == NULL) {
         view->deflater = mem_alloc(sizeof(*view->deflater));
@@ -110,8 +113,9 @@ static enum err deflate_rendered_text(struct eureka_view *view)
     return ERR_OK;
 }
 
-static enum err render_page(struct eureka_view *view, const struct eureka_view_page *page,
-                            const struct eureka_render_selection *choice,
+static enum err render_page(struct eureka_registry_cache *view,
+                            const struct eureka_cached_instance_page *page,
+                            const struct eureka_render_options *choice,
                             struct eureka_rendered_fragment **ret_piece)
 {
     struct writer w = writer_of(&view->plain);
@@ -145,11 +149,12 @@ static enum err render_page(struct eureka_view *view, const struct eureka_view_p
     return err;
 }
 
-enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page *page,
-                               const struct eureka_render_selection *choice,
-                               struct eureka_rendered_fragment **ret_piece)
+enum err eureka_page_get_or_render(struct eureka_registry_cache *view,
+                                   struct eureka_cached_instance_page *page,
+                                   const struct eureka_render_options *choice,
+                                   struct eureka_rendered_fragment **ret_piece)
 {
-    enum eureka_entry_subset part = choice->part;
+    enum eureka_full_or_delta_subset part = choice->part;
     if (part == EUREKA_CHANGED && page->in_part[part] == page->in_part[EUREKA_ALL]) {
         part = EUREKA_ALL; /* every entry has changed, so both pieces would be identical */
     }
@@ -168,12 +173,13 @@ enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page
     return ERR_OK;
 }
 
-void eureka_view_drop_pieces(struct eureka_view *view, enum eureka_format form, bool deflated)
+void eureka_view_drop_render_cache(struct eureka_registry_cache *view, enum eureka_format form,
+                                   bool deflated)
 {
     for (size_t i = 0; i < view->app_count; i++) {
-        LIST_FOREACH_ENTRY (struct eureka_view_page, page, &view->apps[i]->pages, link) {
+        LIST_FOREACH_ENTRY (struct eureka_cached_instance_page, page, &view->apps[i]->pages, link) {
             for (size_t part = 0; part < EUREKA_PARTS; part++) {
-                drop_cached_piece(view, &page->pieces[part][form][deflated]);
+                drop_cached_fragment(view, &page->pieces[part][form][deflated]);
             }
         }
     }
@@ -181,7 +187,7 @@ void eureka_view_drop_pieces(struct eureka_view *view, enum eureka_format form, 
 
 /* ---- apps and pages -------------------------------------------------------------------------- */
 
-size_t eureka_view_app_lower_bound(const struct eureka_view *view, struct bytes key)
+size_t eureka_view_app_lower_bound(const struct eureka_registry_cache *view, struct bytes key)
 {
     size_t low = 0;
     for (size_t high = view->app_count; low < high;) {
@@ -195,13 +201,13 @@ size_t eureka_view_app_lower_bound(const struct eureka_view *view, struct bytes 
     return low;
 }
 
-static struct eureka_app *find_app(const struct eureka_view *view, struct bytes key)
+static struct eureka_app *find_app(const struct eureka_registry_cache *view, struct bytes key)
 {
     size_t at = eureka_view_app_lower_bound(view, key);
     return at < view->app_count && bytes_eq(view->apps[at]->key, key) ? view->apps[at] : NULL;
 }
 
-static struct eureka_app *app_new(struct eureka_view *view, struct bytes key)
+static struct eureka_app *app_new(struct eureka_registry_cache *view, struct bytes key)
 {
     struct eureka_app *app = mem_alloc(sizeof(*app) + key.len);
     memcpy(app->key_bytes, key.data, key.len);
@@ -219,7 +225,8 @@ static struct eureka_app *app_new(struct eureka_view *view, struct bytes key)
 }
 
 /* Frees the page if it has no entries, and frees its app too if that was the app's last page. */
-static void free_page_if_empty(struct eureka_view *view, struct eureka_view_page *page)
+static void free_page_if_empty(struct eureka_registry_cache *view,
+                               struct eureka_cached_instance_page *page)
 {
     struct eureka_app *app = page->app;
     if (page->count > 0) {
@@ -236,21 +243,23 @@ static void free_page_if_empty(struct eureka_view *view, struct eureka_view_page
     }
 }
 
-static bool page_has_capacity(const struct eureka_view_page *page, size_t bytes)
+static bool page_has_capacity(const struct eureka_cached_instance_page *page, size_t bytes)
 {
     return page->count == 0 ||
            (page->count < EUREKA_PAGE_ENTRIES && page->bytes + bytes <= PAGE_BYTES);
 }
 
-static struct eureka_view_page *get_page_with_capacity(struct eureka_app *app, size_t bytes)
+static struct eureka_cached_instance_page *get_page_with_capacity(struct eureka_app *app,
+                                                                  size_t bytes)
 {
     for (struct list *link = app->pages.prev; link != &app->pages; link = link->prev) {
-        struct eureka_view_page *page = CONTAINER_OF(link, struct eureka_view_page, link);
+        struct eureka_cached_instance_page *page =
+            CONTAINER_OF(link, struct eureka_cached_instance_page, link);
         if (page_has_capacity(page, bytes)) {
             return page;
         }
     }
-    struct eureka_view_page *page = mem_alloc(sizeof(*page));
+    struct eureka_cached_instance_page *page = mem_alloc(sizeof(*page));
     page->app = app;
     list_push_back(&app->pages, &page->link);
     return page;
@@ -267,24 +276,25 @@ void eureka_counts_add(struct eureka_status_counts *counts,
 
 /* Counts the entry into (`step` 1) or out of (`step` -1) one subset of its page, and invalidates
  * the cached pieces of that subset. */
-static void update_subset_counts(struct eureka_view *view, const struct eureka_view_entry *entry,
-                                 enum eureka_entry_subset part, int step)
+static void update_subset_counts(struct eureka_registry_cache *view,
+                                 const struct eureka_cached_instance *entry,
+                                 enum eureka_full_or_delta_subset part, int step)
 {
-    struct eureka_view_page *page = entry->page;
+    struct eureka_cached_instance_page *page = entry->page;
     page->in_part[part] += (uint32_t)step;
     page->app->in_part[part] += (uint32_t)step;
     for (size_t form = 0; form < EUREKA_FORMS; form++) {
-        drop_cached_piece(view, &page->pieces[part][form][false]);
-        drop_cached_piece(view, &page->pieces[part][form][true]);
+        drop_cached_fragment(view, &page->pieces[part][form][false]);
+        drop_cached_fragment(view, &page->pieces[part][form][true]);
     }
 }
 
 /* Calls update_subset_counts for every subset that contains the entry, and updates the instance
  * counts or the count of deleted entries. */
-static void update_entry_counts(struct eureka_view *view, const struct eureka_view_entry *entry,
-                                int step)
+static void update_entry_counts(struct eureka_registry_cache *view,
+                                const struct eureka_cached_instance *entry, int step)
 {
-    for (enum eureka_entry_subset part = 0; part < EUREKA_PARTS; part++) {
+    for (enum eureka_full_or_delta_subset part = 0; part < EUREKA_PARTS; part++) {
         if (is_in_subset(entry, part)) {
             update_subset_counts(view, entry, part, step);
         }
@@ -298,16 +308,16 @@ static void update_entry_counts(struct eureka_view *view, const struct eureka_vi
 
 /* Removes and frees an entry. Its page may now be empty, so the caller must refill the page or call
  * free_page_if_empty. */
-static void entry_free(struct eureka_view *view, struct eureka_view_entry *entry)
+static void entry_free(struct eureka_registry_cache *view, struct eureka_cached_instance *entry)
 {
-    struct eureka_view_page *page = entry->page;
+    struct eureka_cached_instance_page *page = entry->page;
     uint32_t at = 0;
     while (page->entries[at] != entry) {
         at++;
     }
     update_entry_counts(view, entry, -1);
     memmove(&page->entries[at], &page->entries[at + 1],
-            (--page->count - at) * sizeof(struct eureka_view_entry *));
+            (--page->count - at) * sizeof(struct eureka_cached_instance *));
     page->bytes -= entry->len;
     map_remove(&view->entries, &entry->by_id);
     map_remove(&view->by_instance_key, &entry->by_instance_key);
@@ -315,8 +325,8 @@ static void entry_free(struct eureka_view *view, struct eureka_view_entry *entry
     mem_free(entry);
 }
 
-static void record_entry_change(const struct eureka_view_scan *scan,
-                                struct eureka_view_entry *entry,
+static void record_entry_change(const struct eureka_cache_update_scan *scan,
+                                struct eureka_cached_instance *entry,
                                 enum eureka_action_type action_type)
 {
     entry->state.action_type = action_type;
@@ -336,25 +346,26 @@ struct entry_lookup {
 
 static bool entry_matches_lookup(const struct map_node *node, const void *key)
 {
-    const struct eureka_view_entry *entry =
-        CONTAINER_OF_CONST(node, struct eureka_view_entry, by_id);
+    const struct eureka_cached_instance *entry =
+        CONTAINER_OF_CONST(node, struct eureka_cached_instance, by_id);
     const struct entry_lookup *wanted = key;
     return bytes_eq(entry->id, wanted->id) &&
            (wanted->also_gone || is_in_subset(entry, EUREKA_ALL)) &&
            wanted->fits(wanted->self, entry->page->app->key);
 }
 
-static struct eureka_view_entry *find_entry(const struct eureka_view *view,
-                                            const struct entry_lookup *wanted)
+static struct eureka_cached_instance *find_entry(const struct eureka_registry_cache *view,
+                                                 const struct entry_lookup *wanted)
 {
     struct map_node *node =
         map_find(&view->entries, hash_bytes(view->seed, wanted->id), entry_matches_lookup, wanted);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct eureka_view_entry, by_id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct eureka_cached_instance, by_id);
 }
 
-const struct eureka_view_entry *eureka_view_find(const struct eureka_view *view, struct bytes id,
-                                                 bool (*fits)(void *self, struct bytes app),
-                                                 void *self)
+const struct eureka_cached_instance *eureka_view_find(const struct eureka_registry_cache *view,
+                                                      struct bytes id,
+                                                      bool (*fits)(void *self, struct bytes app),
+                                                      void *self)
 {
     const struct entry_lookup wanted = {.id = id, .fits = fits, .self = self};
     return find_entry(view, &wanted);
@@ -365,7 +376,7 @@ static bool app_key_equals(void *self, struct bytes app)
     return bytes_eq(*(const struct bytes *)self, app);
 }
 
-static bool is_entry_unchanged(const struct eureka_view_entry *entry, struct bytes document,
+static bool is_entry_unchanged(const struct eureka_cached_instance *entry, struct bytes document,
                                const struct eureka_instance_status *now)
 {
     const struct eureka_instance_status *was = &entry->state;
@@ -374,17 +385,18 @@ static bool is_entry_unchanged(const struct eureka_view_entry *entry, struct byt
            bytes_eq(bytes_of(entry->document, entry->len), document);
 }
 
-static uint64_t hash_instance_key(const struct eureka_view *view, const struct eureka_app *app,
-                                  struct bytes id)
+static uint64_t hash_instance_key(const struct eureka_registry_cache *view,
+                                  const struct eureka_app *app, struct bytes id)
 {
     return hash_bytes(view->seed, id) ^ hash_u64((uint64_t)(uintptr_t)app);
 }
 
-static struct eureka_view_entry *entry_new(struct eureka_view *view, struct eureka_view_page *page,
-                                           const struct registry_instance *of,
-                                           struct bytes document)
+static struct eureka_cached_instance *entry_new(struct eureka_registry_cache *view,
+                                                struct eureka_cached_instance_page *page,
+                                                const struct registry_instance *of,
+                                                struct bytes document)
 {
-    struct eureka_view_entry *entry = mem_alloc(sizeof(*entry) + document.len + of->id.len);
+    struct eureka_cached_instance *entry = mem_alloc(sizeof(*entry) + document.len + of->id.len);
     struct eureka_instance instance;
     memcpy(entry->document, document.data, document.len);
     memcpy(entry->document + document.len, of->id.data, of->id.len);
@@ -398,7 +410,7 @@ static struct eureka_view_entry *entry_new(struct eureka_view *view, struct eure
     entry->page = page;
     list_init(&entry->recent);
     page->entries =
-        mem_resize(page->entries, (page->count + 1) * sizeof(struct eureka_view_entry *));
+        mem_resize(page->entries, (page->count + 1) * sizeof(struct eureka_cached_instance *));
     page->entries[page->count++] = entry;
     page->bytes += document.len;
     map_insert(&view->entries, &entry->by_id, hash_bytes(view->seed, entry->id));
@@ -407,7 +419,7 @@ static struct eureka_view_entry *entry_new(struct eureka_view *view, struct eure
     return entry;
 }
 
-void eureka_scan_begin(const struct eureka_view_scan *scan)
+void eureka_scan_begin(const struct eureka_cache_update_scan *scan)
 {
     struct eureka_app *app = find_app(scan->view, scan->at.service);
     scan->view->scans++;
@@ -416,30 +428,30 @@ void eureka_scan_begin(const struct eureka_view_scan *scan)
     }
 }
 
-bool eureka_view_has_duplicate_ids(const struct eureka_view *view, struct bytes key)
+bool eureka_view_has_duplicate_ids(const struct eureka_registry_cache *view, struct bytes key)
 {
     const struct eureka_app *app = find_app(view, key);
     return app != NULL && app->has_duplicate_ids;
 }
 
-static bool entry_has_instance_key(const struct eureka_view_entry *entry, struct bytes id,
+static bool entry_has_instance_key(const struct eureka_cached_instance *entry, struct bytes id,
                                    uint32_t apart)
 {
     return entry->apart == apart && bytes_eq(entry->instance_key_id, id);
 }
 
-bool eureka_scan_upsert_instance(const struct eureka_view_scan *scan,
+bool eureka_scan_upsert_instance(const struct eureka_cache_update_scan *scan,
                                  const struct registry_instance *instance, struct bytes document,
                                  const struct eureka_instance_status *now)
 {
-    struct eureka_view *view = scan->view;
+    struct eureka_registry_cache *view = scan->view;
     struct eureka_instance shown;
     struct bytes key = scan->at.service;
     if (!eureka_document_decode(document, &shown)) {
         return false;
     }
     const struct entry_lookup wanted = {shown.texts[EUREKA_ID], true, app_key_equals, &key};
-    struct eureka_view_entry *entry = find_entry(view, &wanted);
+    struct eureka_cached_instance *entry = find_entry(view, &wanted);
     bool is_there = entry != NULL && is_in_subset(entry, EUREKA_ALL);
     bool is_its = is_there && entry_has_instance_key(entry, instance->id, catalog_apart(instance));
     if (is_there && !is_its && (entry->seen == view->scans || scan->at.id.len > 0)) {
@@ -450,7 +462,7 @@ bool eureka_scan_upsert_instance(const struct eureka_view_scan *scan,
         entry->seen = view->scans;
         return true;
     }
-    struct eureka_view_page *before = entry == NULL ? NULL : entry->page;
+    struct eureka_cached_instance_page *before = entry == NULL ? NULL : entry->page;
     uint64_t first_ms = is_there ? entry->first_ms : scan->wall_ms;
     if (entry != NULL) {
         entry_free(view, entry);
@@ -472,17 +484,18 @@ bool eureka_scan_upsert_instance(const struct eureka_view_scan *scan,
     return true;
 }
 
-static bool was_missed_by_scan(const struct eureka_view *view,
-                               const struct eureka_view_entry *entry)
+static bool was_missed_by_scan(const struct eureka_registry_cache *view,
+                               const struct eureka_cached_instance *entry)
 {
     return entry->seen != view->scans && is_in_subset(entry, EUREKA_ALL);
 }
 
 /* Marks an entry as deleted, or frees it if EUREKA_GONE_MAX deleted entries are already kept. The
  * caller must then call free_page_if_empty on the entry's page. */
-static void mark_entry_deleted(const struct eureka_view_scan *scan, struct eureka_view_entry *entry)
+static void mark_entry_deleted(const struct eureka_cache_update_scan *scan,
+                               struct eureka_cached_instance *entry)
 {
-    struct eureka_view *view = scan->view;
+    struct eureka_registry_cache *view = scan->view;
     if (view->gone_count == EUREKA_GONE_MAX) {
         entry_free(view, entry);
         view->version = scan->index;
@@ -492,8 +505,8 @@ static void mark_entry_deleted(const struct eureka_view_scan *scan, struct eurek
     }
 }
 
-static void delete_missed_entries(const struct eureka_view_scan *scan,
-                                  struct eureka_view_page *page)
+static void delete_missed_entries(const struct eureka_cache_update_scan *scan,
+                                  struct eureka_cached_instance_page *page)
 {
     for (uint32_t i = page->count; i-- > 0;) {
         if (was_missed_by_scan(scan->view, page->entries[i])) {
@@ -505,31 +518,31 @@ static void delete_missed_entries(const struct eureka_view_scan *scan,
 
 static bool is_missed_at_instance_key(const struct map_node *node, const void *key)
 {
-    const struct eureka_view_entry *entry =
-        CONTAINER_OF_CONST(node, struct eureka_view_entry, by_instance_key);
-    const struct eureka_view_scan *scan = key;
+    const struct eureka_cached_instance *entry =
+        CONTAINER_OF_CONST(node, struct eureka_cached_instance, by_instance_key);
+    const struct eureka_cache_update_scan *scan = key;
     return was_missed_by_scan(scan->view, entry) &&
            entry_has_instance_key(entry, scan->at.id, scan->at.apart) &&
            bytes_eq(entry->page->app->key, scan->at.service);
 }
 
-static void delete_missed_instance(const struct eureka_view_scan *scan,
+static void delete_missed_instance(const struct eureka_cache_update_scan *scan,
                                    const struct eureka_app *app)
 {
-    struct eureka_view *view = scan->view;
+    struct eureka_registry_cache *view = scan->view;
     struct map_node *node =
         map_find(&view->by_instance_key, hash_instance_key(view, app, scan->at.id),
                  is_missed_at_instance_key, scan);
     if (node != NULL) {
-        struct eureka_view_entry *entry =
-            CONTAINER_OF(node, struct eureka_view_entry, by_instance_key);
-        struct eureka_view_page *page = entry->page;
+        struct eureka_cached_instance *entry =
+            CONTAINER_OF(node, struct eureka_cached_instance, by_instance_key);
+        struct eureka_cached_instance_page *page = entry->page;
         mark_entry_deleted(scan, entry);
         free_page_if_empty(view, page);
     }
 }
 
-void eureka_scan_end(const struct eureka_view_scan *scan)
+void eureka_scan_end(const struct eureka_cache_update_scan *scan)
 {
     struct eureka_app *app = find_app(scan->view, scan->at.service);
     if (app != NULL && scan->at.id.len > 0) {
@@ -540,18 +553,18 @@ void eureka_scan_end(const struct eureka_view_scan *scan)
     while (link != NULL) {
         /* read the link first, because delete_missed_entries may free the app */
         struct list *next = link->next == &app->pages ? NULL : link->next;
-        delete_missed_entries(scan, CONTAINER_OF(link, struct eureka_view_page, link));
+        delete_missed_entries(scan, CONTAINER_OF(link, struct eureka_cached_instance_page, link));
         link = next;
     }
 }
 
-bool eureka_view_expire_changes(struct eureka_view *view, clk_ns now)
+bool eureka_view_expire_delta_entries(struct eureka_registry_cache *view, clk_ns now)
 {
     size_t aged = 0;
     for (; aged < AGED_AT_ONCE && !list_empty(&view->recent); aged++) {
-        struct eureka_view_entry *entry =
-            CONTAINER_OF(view->recent.next, struct eureka_view_entry, recent);
-        struct eureka_view_page *page = entry->page;
+        struct eureka_cached_instance *entry =
+            CONTAINER_OF(view->recent.next, struct eureka_cached_instance, recent);
+        struct eureka_cached_instance_page *page = entry->page;
         if (now - entry->changed_at < EUREKA_DELTA_TIME) {
             break;
         }
@@ -568,20 +581,20 @@ bool eureka_view_expire_changes(struct eureka_view *view, clk_ns now)
 
 /* ---- creation and destruction ---------------------------------------------------------------- */
 
-void eureka_view_init(struct eureka_view *view, struct hash_seed seed)
+void eureka_view_init(struct eureka_registry_cache *view, struct hash_seed seed)
 {
-    *view = (struct eureka_view){.seed = seed, .version = 1};
+    *view = (struct eureka_registry_cache){.seed = seed, .version = 1};
     list_init(&view->recent);
     buf_init(&view->plain, PIECE_MAX);
     buf_init(&view->packed, 2 * (size_t)PIECE_MAX);
 }
 
-void eureka_view_done(struct eureka_view *view)
+void eureka_view_done(struct eureka_registry_cache *view)
 {
     while (view->app_count > 0) {
         struct eureka_app *app = view->apps[view->app_count - 1];
-        struct eureka_view_page *page =
-            CONTAINER_OF(app->pages.next, struct eureka_view_page, link);
+        struct eureka_cached_instance_page *page =
+            CONTAINER_OF(app->pages.next, struct eureka_cached_instance_page, link);
         while (page->count > 0) {
             entry_free(view, page->entries[page->count - 1]);
         }

@@ -37,7 +37,7 @@ enum {
 };
 
 /* The subsets of a page's entries that can be rendered. */
-enum eureka_entry_subset {
+enum eureka_full_or_delta_subset {
     EUREKA_ALL, /* all entries that are not deleted */
     EUREKA_CHANGED,
     EUREKA_GONE,
@@ -53,13 +53,13 @@ struct eureka_rendered_fragment {
     uint8_t data[];
 };
 
-struct eureka_view_entry {
+struct eureka_cached_instance {
     struct map_node by_id; /* hashed by ID only, without the app */
     struct map_node by_instance_key;
     struct list recent; /* linked only while the entry counts as recently changed */
-    struct eureka_view_page *page;
+    struct eureka_cached_instance_page *page;
     clk_ns changed_at;
-    uint64_t seen; /* number of the last scan (eureka_view_scan) that saw this entry */
+    uint64_t seen; /* number of the last scan (eureka_cache_update_scan) that saw this entry */
     uint64_t first_ms;
     struct eureka_instance_status state;
     /* `apart` and `instance_key_id` form the instance key; the bytes of `instance_key_id` are
@@ -73,13 +73,13 @@ struct eureka_view_entry {
     uint8_t document[];
 };
 
-struct eureka_view_page {
+struct eureka_cached_instance_page {
     struct list link;
     struct eureka_app *app;
     uint32_t count;
     uint32_t in_part[EUREKA_PARTS];
     size_t bytes; /* total size of the entries' documents */
-    struct eureka_view_entry **entries;
+    struct eureka_cached_instance **entries;
     /* last index: 0 for plain, 1 for deflated */
     struct eureka_rendered_fragment *pieces[EUREKA_PARTS][EUREKA_FORMS][2];
 };
@@ -95,7 +95,7 @@ struct eureka_app {
 
 struct z_stream_s;
 
-struct eureka_view {
+struct eureka_registry_cache {
     struct eureka_app **apps; /* sorted by key; every app has at least one entry */
     size_t app_count;
     uint64_t version;    /* catalog index of the last scan that found a change */
@@ -107,7 +107,7 @@ struct eureka_view {
     struct map entries;
     struct map by_instance_key;
     struct hash_seed seed;
-    struct list recent; /* list of struct eureka_view_entry, oldest change first */
+    struct list recent; /* list of struct eureka_cached_instance, oldest change first */
     size_t gone_count;
     uint64_t scans;
     struct buf plain;
@@ -115,17 +115,17 @@ struct eureka_view {
     struct z_stream_s *deflater; /* NULL until compression is first needed */
 };
 
-void eureka_view_init(struct eureka_view *view, struct hash_seed seed);
+void eureka_view_init(struct eureka_registry_cache *view, struct hash_seed seed);
 /* Frees the view's contents. No response may still reference a piece. */
-void eureka_view_done(struct eureka_view *view);
+void eureka_view_done(struct eureka_registry_cache *view);
 
 /* ---- following the catalog ------------------------------------------------------------------- */
 
 /* A scan that updates the view from the catalog, for one instance key or for a whole service. Call
  * eureka_scan_begin, then eureka_scan_upsert_instance for each instance, then eureka_scan_end. Only
  * one scan may run at a time. */
-struct eureka_view_scan {
-    struct eureka_view *view;
+struct eureka_cache_update_scan {
+    struct eureka_registry_cache *view;
     /* What to scan; an empty `id` means the whole service. Borrowed until the scan ends. */
     struct catalog_instance_key at;
     uint64_t index;
@@ -133,41 +133,43 @@ struct eureka_view_scan {
     clk_ms wall_ms;
 };
 
-void eureka_scan_begin(const struct eureka_view_scan *scan);
+void eureka_scan_begin(const struct eureka_cache_update_scan *scan);
 /* Adds or updates one instance in the view. Uses only the ID and instance key of `instance`, and
  * only `status`, `override`, `origin`, `kept` and `dirty_ms` of `now`. Returns false if `document`
  * is invalid. */
-bool eureka_scan_upsert_instance(const struct eureka_view_scan *scan,
+bool eureka_scan_upsert_instance(const struct eureka_cache_update_scan *scan,
                                  const struct registry_instance *instance, struct bytes document,
                                  const struct eureka_instance_status *now);
 /* Ends the scan. Entries in its scope that were not passed to eureka_scan_upsert_instance are
  * marked as deleted. */
-void eureka_scan_end(const struct eureka_view_scan *scan);
+void eureka_scan_end(const struct eureka_cache_update_scan *scan);
 /* True if the app has an instance that is hidden by a duplicate ID. A scan of one instance key must
  * then be followed by a scan of the whole service. */
-bool eureka_view_has_duplicate_ids(const struct eureka_view *view, struct bytes key);
+bool eureka_view_has_duplicate_ids(const struct eureka_registry_cache *view, struct bytes key);
 
 /* Expires a limited number of changes that are older than EUREKA_DELTA_TIME. Returns false if no
  * change was due. */
-bool eureka_view_expire_changes(struct eureka_view *view, clk_ns now);
+bool eureka_view_expire_delta_entries(struct eureka_registry_cache *view, clk_ns now);
 /* Releases all cached pieces of one format and encoding, to free memory. */
-void eureka_view_drop_pieces(struct eureka_view *view, enum eureka_format form, bool deflated);
+void eureka_view_drop_render_cache(struct eureka_registry_cache *view, enum eureka_format form,
+                                   bool deflated);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
 /* Returns the index in `view->apps` of the first app whose key is not less than `key`. */
-size_t eureka_view_app_lower_bound(const struct eureka_view *view, struct bytes key);
+size_t eureka_view_app_lower_bound(const struct eureka_registry_cache *view, struct bytes key);
 /* Returns a non-deleted entry with this ID whose app `fits` accepts, or NULL if there is no such
  * entry. */
-const struct eureka_view_entry *eureka_view_find(const struct eureka_view *view, struct bytes id,
-                                                 bool (*fits)(void *self, struct bytes app),
-                                                 void *self);
+const struct eureka_cached_instance *eureka_view_find(const struct eureka_registry_cache *view,
+                                                      struct bytes id,
+                                                      bool (*fits)(void *self, struct bytes app),
+                                                      void *self);
 /* Decodes an entry into an instance, which borrows from the entry. */
-void eureka_entry_decode(const struct eureka_view_entry *entry,
+void eureka_entry_decode(const struct eureka_cached_instance *entry,
                          struct eureka_instance *ret_instance);
 
-struct eureka_render_selection {
-    enum eureka_entry_subset part;
+struct eureka_render_options {
+    enum eureka_full_or_delta_subset part;
     enum eureka_format form;
     bool deflated;
     struct bytes vip; /* if not empty, selects only entries with this virtual address */
@@ -175,15 +177,17 @@ struct eureka_render_selection {
 };
 
 /* Returns a bit mask of the page's entries that `choice` selects. */
-uint64_t eureka_page_select_entries(const struct eureka_view_page *page,
-                                    const struct eureka_render_selection *choice);
+uint64_t eureka_page_select_entries(const struct eureka_cached_instance_page *page,
+                                    const struct eureka_render_options *choice);
 /* Gets the rendered piece for the page's entries that `choice` selects; at least one entry must be
  * selected. The caller receives a reference to the piece. Returns ERR_FULL if the piece would be
  * too large. */
-ERR_CHECKED enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page *page,
-                                           const struct eureka_render_selection *choice,
-                                           struct eureka_rendered_fragment **ret_piece);
-void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_fragment *piece);
+ERR_CHECKED enum err eureka_page_get_or_render(struct eureka_registry_cache *view,
+                                               struct eureka_cached_instance_page *page,
+                                               const struct eureka_render_options *choice,
+                                               struct eureka_rendered_fragment **ret_piece);
+void eureka_rendered_fragment_unref(struct eureka_registry_cache *view,
+                                    struct eureka_rendered_fragment *piece);
 void eureka_counts_add(struct eureka_status_counts *counts,
                        const struct eureka_instance_status *now, int step);
 

@@ -147,7 +147,7 @@ static enum err start_dns(void *state, struct err_note *note)
 
 static void mount_eureka(const struct frontend_instance *at)
 {
-    eureka_mount(((struct discovery_subsystem_state *)at->self)->eureka, at->web);
+    eureka_mount_import_route(((struct discovery_subsystem_state *)at->self)->eureka, at->web);
 }
 
 static void mount_api(const struct frontend_instance *at)

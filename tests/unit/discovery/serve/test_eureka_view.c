@@ -7,7 +7,7 @@
 #define ZLIB_CONST
 #include <zlib.h>
 
-static struct eureka_view view;
+static struct eureka_registry_cache view;
 
 static int set_up(void **state)
 {
@@ -23,16 +23,17 @@ static int tear_down(void **state)
     return 0;
 }
 
-static struct eureka_view_scan begin_scan(const char *app, const char *instance_key, clk_ns now)
+static struct eureka_cache_update_scan begin_scan(const char *app, const char *instance_key,
+                                                  clk_ns now)
 {
-    const struct eureka_view_scan scan = {
+    const struct eureka_cache_update_scan scan = {
         &view, {bytes_of_str(app), bytes_of_str(instance_key), 0}, view.version + 1, now, 1000};
     eureka_scan_begin(&scan);
     return scan;
 }
 
 /* Who sits there has this number as its id for Eureka's clients. */
-static void upsert_instance(const struct eureka_view_scan *scan, const char *instance_key,
+static void upsert_instance(const struct eureka_cache_update_scan *scan, const char *instance_key,
                             unsigned number, bool down)
 {
     char id[16];
@@ -52,7 +53,7 @@ static void upsert_instance(const struct eureka_view_scan *scan, const char *ins
 /* The app has the instances from `first` to before `end`; `down` says so. */
 static void scan_service(const char *app, unsigned first, unsigned end, unsigned down, clk_ns now)
 {
-    const struct eureka_view_scan scan = begin_scan(app, "", now);
+    const struct eureka_cache_update_scan scan = begin_scan(app, "", now);
     for (unsigned i = first; i < end; i++) {
         char instance_key[16];
         (void)snprintf(instance_key, sizeof(instance_key), "s%u", i);
@@ -63,7 +64,7 @@ static void scan_service(const char *app, unsigned first, unsigned end, unsigned
 
 static void age_until(clk_ns now)
 {
-    while (eureka_view_expire_changes(&view, now)) {
+    while (eureka_view_expire_delta_entries(&view, now)) {
     }
 }
 
@@ -76,14 +77,15 @@ static void assert_parts(uint32_t all, uint32_t changed, uint32_t gone)
                      all);
 }
 
-static struct eureka_body *body_of(const struct eureka_render_selection *choice)
+static struct eureka_response_body_builder *body_of(const struct eureka_render_options *choice)
 {
-    struct eureka_body *body = eureka_body_new(&view, choice->deflated);
+    struct eureka_response_body_builder *body = eureka_body_new(&view, choice->deflated);
     LIST_FOREACH (link, &view.apps[0]->pages) {
-        struct eureka_view_page *page = CONTAINER_OF(link, struct eureka_view_page, link);
+        struct eureka_cached_instance_page *page =
+            CONTAINER_OF(link, struct eureka_cached_instance_page, link);
         struct eureka_rendered_fragment *piece = NULL;
         if (eureka_page_select_entries(page, choice) != 0) {
-            assert_int_equal(eureka_page_get_piece(&view, page, choice, &piece), ERR_OK);
+            assert_int_equal(eureka_page_get_or_render(&view, page, choice, &piece), ERR_OK);
             eureka_body_append_piece(body, piece);
             write_raw(&body->text, bytes_of("--", page->count % 3));
         }
@@ -93,7 +95,7 @@ static struct eureka_body *body_of(const struct eureka_render_selection *choice)
 }
 
 /* Frees the body. */
-static struct buf bytes_sent(struct eureka_body *body)
+static struct buf bytes_sent(struct eureka_response_body_builder *body)
 {
     struct buf all;
     buf_init(&all, EUREKA_DERIVED_MAX);
@@ -132,7 +134,7 @@ static void scanning_one_instance_key_keeps_other_entries(void **state)
     (void)state;
     scan_service("web", 0, 3, UINT32_MAX, 0);
     age_until(EUREKA_DELTA_TIME);
-    struct eureka_view_scan scan = begin_scan("web", "s0", EUREKA_DELTA_TIME);
+    struct eureka_cache_update_scan scan = begin_scan("web", "s0", EUREKA_DELTA_TIME);
     eureka_scan_end(&scan);
     assert_parts(2, 0, 1);
     scan = begin_scan("web", "s1", EUREKA_DELTA_TIME);
@@ -166,15 +168,15 @@ static void the_number_of_deleted_entries_is_limited(void **state)
 static void a_body_keeps_its_state_and_costs_the_pages_that_changed(void **state)
 {
     (void)state;
-    const struct eureka_render_selection choice = {.form = EUREKA_XML};
+    const struct eureka_render_options choice = {.form = EUREKA_XML};
     scan_service("a", 0, 640, 640, 0);
     struct buf before = bytes_sent(body_of(&choice));
-    struct eureka_body *slow = body_of(&choice);
+    struct eureka_response_body_builder *slow = body_of(&choice);
     scan_service("a", 0, 640, 70, 0);
     struct buf after = bytes_sent(body_of(&choice));
     assert_int_equal(view.rendered, 11);
     assert_in_range(view.orphan_bytes, before.len / 11, before.len / 9);
-    eureka_view_drop_pieces(&view, EUREKA_XML, false);
+    eureka_view_drop_render_cache(&view, EUREKA_XML, false);
     struct buf late = bytes_sent(slow);
     assert_true(bytes_eq(buf_bytes(&late), buf_bytes(&before)));
     assert_false(bytes_eq(buf_bytes(&after), buf_bytes(&before)));
@@ -186,7 +188,7 @@ static void a_body_keeps_its_state_and_costs_the_pages_that_changed(void **state
 static void gzip_of_pieces_is_the_plain_body(void **state)
 {
     (void)state;
-    static const struct eureka_render_selection choices[] = {
+    static const struct eureka_render_options choices[] = {
         {.part = EUREKA_ALL},
         {.part = EUREKA_GONE},
         {.vip = {(const uint8_t *)"even", 4}},
@@ -195,7 +197,7 @@ static void gzip_of_pieces_is_the_plain_body(void **state)
     scan_service("a", 0, 300, 0, 0);
     scan_service("a", 100, 300, 0, 0);
     for (size_t i = 0; i < sizeof(choices) / sizeof(choices[0]); i++) {
-        struct eureka_render_selection choice = choices[i];
+        struct eureka_render_options choice = choices[i];
         struct buf plain = bytes_sent(body_of(&choice));
         choice.deflated = true;
         struct buf packed = bytes_sent(body_of(&choice));
