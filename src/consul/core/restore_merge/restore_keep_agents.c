@@ -116,7 +116,7 @@ static enum err preserve_node(struct apply *a, struct registration_copy *self, u
     struct apply_result verdict;
     struct apply apart = *a;
     buf_clear(&self->commands);
-    enum err err = external_node_any_get(a->txn, node, &self->node);
+    enum err err = external_node_or_member_get(a->txn, node, &self->node);
     if (err == ERR_OK && external_node_of_member(&self->node, &outside)) {
         err = collect_set_txn(self, external_node_encode(&outside, &self->value), TXN_NODE,
                               outside.id);

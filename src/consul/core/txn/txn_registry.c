@@ -27,7 +27,7 @@ static enum err find_node(struct txn_execution *run, const struct txn_op *op,
     enum err err = op->what == TXN_NODE ? external_node_number_by_id(run->a.txn, op->key, &node)
                                         : ERR_NOT_FOUND;
     if (err == ERR_OK) {
-        err = external_node_any_get(run->a.txn, node, ret_member);
+        err = external_node_or_member_get(run->a.txn, node, ret_member);
     } else if (err == ERR_NOT_FOUND) {
         err = external_node_any_find(run->a.txn, op->node, ret_member);
     }
@@ -247,7 +247,7 @@ static enum err reply_with_registration(struct txn_execution *run, const struct 
             err = registry_instance_on(txn, node, check.instance_id, &instance);
         }
         if (err == ERR_OK) {
-            err = external_node_any_get(txn, node, &member);
+            err = external_node_or_member_get(txn, node, &member);
         }
         if (err == ERR_OK) {
             err = txn_reply_add_check(run, &check, member.name, instance.tags);

@@ -287,7 +287,7 @@ static enum err require_node_write(struct permission_check *auth)
         err = external_node_number_by_id(auth->catalog, auth->op->key, &node);
     }
     if (err == ERR_OK) {
-        err = external_node_any_get(auth->catalog, node, &member);
+        err = external_node_or_member_get(auth->catalog, node, &member);
     }
     if (err == ERR_OK) {
         err = require_write_permission(auth, ACCESS_NODE, member.name);

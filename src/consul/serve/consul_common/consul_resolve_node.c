@@ -311,7 +311,7 @@ static enum err record_check_owner(struct acl_resource_of_id_lookup *read, struc
         return ERR_OK;
     }
     read->resource = ACCESS_NODE;
-    enum err err = external_node_any_get(txn, check->node, &member);
+    enum err err = external_node_or_member_get(txn, check->node, &member);
     if (err == ERR_OK) {
         copy_owner_name(read, member.name);
     }
@@ -496,6 +496,6 @@ bool consul_shows_check(const struct consul_read *read, struct table_txn *txn,
     if (check->instance_id.len > 0) {
         return consul_shows_service(read, check->service);
     }
-    return external_node_any_get(txn, check->node, &member) == ERR_OK &&
+    return external_node_or_member_get(txn, check->node, &member) == ERR_OK &&
            consul_shows_node(read, &member);
 }

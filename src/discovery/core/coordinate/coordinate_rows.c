@@ -52,7 +52,7 @@ enum err coordinate_apply(struct apply *a, uint16_t kind, struct bytes body)
     if (!coordinate_read(&r, &c) || !apply_body_whole(&r)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the coordinate is malformed");
     }
-    enum err err = external_node_any_get(a->txn, node, &member);
+    enum err err = external_node_or_member_get(a->txn, node, &member);
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, err, "the coordinate's node is not in the catalog");
     }

@@ -11,17 +11,18 @@
 #include "restore/restore_rows.h"
 
 static const struct machine_kind REGISTRY[] = {
-    {REGISTRY_CMD_SERVICE_REGISTER, 1, "service_register", external_node_registry_apply,
+    {REGISTRY_CMD_SERVICE_REGISTER, 1, "service_register", external_node_apply_registry_cmd,
      registry_apply},
-    {REGISTRY_CMD_SERVICE_DEREGISTER, 1, "service_deregister", external_node_registry_apply, NULL},
-    {REGISTRY_CMD_CHECK_REGISTER, 1, "check_register", external_node_registry_apply,
+    {REGISTRY_CMD_SERVICE_DEREGISTER, 1, "service_deregister", external_node_apply_registry_cmd,
+     NULL},
+    {REGISTRY_CMD_CHECK_REGISTER, 1, "check_register", external_node_apply_registry_cmd,
      registry_apply},
-    {REGISTRY_CMD_CHECK_DEREGISTER, 1, "check_deregister", external_node_registry_apply, NULL},
-    {REGISTRY_CMD_CHECK_UPDATE, 1, "check_update", external_node_registry_apply, NULL},
-    {REGISTRY_CMD_MAINTENANCE, 1, "maintenance", external_node_registry_apply, NULL},
-    {REGISTRY_CMD_CHECKS_REASSIGN, 1, "checks_reassign", external_node_registry_apply, NULL},
-    {REGISTRY_CMD_REAP, 1, "service_reap", external_node_registry_apply, NULL},
-    {REGISTRY_CMD_MODE, 2, "service_mode", external_node_registry_apply, registry_apply},
+    {REGISTRY_CMD_CHECK_DEREGISTER, 1, "check_deregister", external_node_apply_registry_cmd, NULL},
+    {REGISTRY_CMD_CHECK_UPDATE, 1, "check_update", external_node_apply_registry_cmd, NULL},
+    {REGISTRY_CMD_MAINTENANCE, 1, "maintenance", external_node_apply_registry_cmd, NULL},
+    {REGISTRY_CMD_CHECKS_REASSIGN, 1, "checks_reassign", external_node_apply_registry_cmd, NULL},
+    {REGISTRY_CMD_REAP, 1, "service_reap", external_node_apply_registry_cmd, NULL},
+    {REGISTRY_CMD_MODE, 2, "service_mode", external_node_apply_registry_cmd, registry_apply},
 };
 
 static const struct machine_kind LOCKS[] = {

@@ -107,7 +107,7 @@ bool external_node_same(const struct external_node_node *a, const struct externa
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-struct bytes external_node_index_key(struct external_node_key *key, uint8_t letter,
+struct bytes external_node_index_key(struct external_node_index_key_buf *key, uint8_t letter,
                                      struct bytes text)
 {
     CHECK(text.len <= EXTERNAL_NODE_NAME_MAX);
@@ -162,7 +162,7 @@ static enum err read_indexed_node_number(struct table_txn *txn, struct bytes key
 
 enum err external_node_number_by_name(struct table_txn *txn, struct bytes name, uint32_t *ret_node)
 {
-    struct external_node_key key;
+    struct external_node_index_key_buf key;
     return name.len > EXTERNAL_NODE_NAME_MAX
                ? ERR_NOT_FOUND
                : read_indexed_node_number(
@@ -171,7 +171,7 @@ enum err external_node_number_by_name(struct table_txn *txn, struct bytes name, 
 
 enum err external_node_number_by_id(struct table_txn *txn, struct bytes id, uint32_t *ret_node)
 {
-    struct external_node_key key;
+    struct external_node_index_key_buf key;
     return id.len == 0 || id.len > EXTERNAL_NODE_ID_MAX
                ? ERR_NOT_FOUND
                : read_indexed_node_number(
@@ -180,27 +180,29 @@ enum err external_node_number_by_id(struct table_txn *txn, struct bytes id, uint
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct node_counts {
+struct node_count_and_highest_number {
     uint32_t highest;
     uint32_t count;
 };
 
-static enum err read_node_counts(struct table_txn *txn, struct node_counts *ret_counts)
+static enum err read_node_counts(struct table_txn *txn,
+                                 struct node_count_and_highest_number *ret_counts)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_NODES, COUNTS_KEY, &row);
-    *ret_counts = (struct node_counts){.highest = REGISTRY_OUTSIDE_FIRST - 1};
+    *ret_counts = (struct node_count_and_highest_number){.highest = REGISTRY_OUTSIDE_FIRST - 1};
     if (err != ERR_OK || row.len != 2 * sizeof(uint32_t)) {
         return err == ERR_OK ? ERR_CORRUPT : err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    *ret_counts = (struct node_counts){get_u32(row.data), get_u32(row.data + sizeof(uint32_t))};
+    *ret_counts = (struct node_count_and_highest_number){get_u32(row.data),
+                                                         get_u32(row.data + sizeof(uint32_t))};
     return ERR_OK;
 }
 
 static enum err update_node_counts(struct apply *a, uint32_t node, bool comes)
 {
     uint8_t row[2 * sizeof(uint32_t)];
-    struct node_counts counts;
+    struct node_count_and_highest_number counts;
     TRY(read_node_counts(a->txn, &counts));
     put_u32(row, node > counts.highest ? node : counts.highest);
     put_u32(row + sizeof(uint32_t), comes ? counts.count + 1 : counts.count - 1);
@@ -209,7 +211,7 @@ static enum err update_node_counts(struct apply *a, uint32_t node, bool comes)
 
 enum err external_node_next_number(struct table_txn *txn, uint32_t *ret_node)
 {
-    struct node_counts counts;
+    struct node_count_and_highest_number counts;
     enum err err = read_node_counts(txn, &counts);
     if (err == ERR_OK &&
         (counts.count >= EXTERNAL_NODE_NODES_MAX || !registry_is_outside(counts.highest + 1))) {
@@ -221,7 +223,8 @@ enum err external_node_next_number(struct table_txn *txn, uint32_t *ret_node)
 
 /* Deletes an index row only if it still points to `node`. When rows are copied in arbitrary order,
  * the name may already belong to another node. */
-static enum err delete_index_row_if_owned(struct apply *a, const struct external_node_key *key,
+static enum err delete_index_row_if_owned(struct apply *a,
+                                          const struct external_node_index_key_buf *key,
                                           uint32_t node)
 {
     uint32_t listed = 0;
@@ -237,8 +240,8 @@ static enum err delete_index_row_if_owned(struct apply *a, const struct external
 static enum err remove_node_from_indexes(struct apply *a, uint32_t node)
 {
     struct external_node_node old;
-    struct external_node_key name;
-    struct external_node_key id;
+    struct external_node_index_key_buf name;
+    struct external_node_index_key_buf id;
     TRY(external_node_get(a->txn, node, &old, NULL));
     (void)external_node_index_key(&name, EXTERNAL_NODE_BY_NAME, old.name);
     (void)external_node_index_key(&id, EXTERNAL_NODE_BY_ID, old.id);
@@ -248,7 +251,7 @@ static enum err remove_node_from_indexes(struct apply *a, uint32_t node)
 
 static enum err add_node_to_index(struct apply *a, uint8_t letter, struct bytes text, uint32_t node)
 {
-    struct external_node_key key;
+    struct external_node_index_key_buf key;
     uint8_t row[sizeof(node)];
     put_u32(row, node);
     return text.len == 0
@@ -330,7 +333,7 @@ enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body)
     return external_node_store(a, &node);
 }
 
-enum err external_node_registry_apply(struct apply *a, uint16_t kind, struct bytes body)
+enum err external_node_apply_registry_cmd(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r = reader_of(body);
     struct external_node_node found;

@@ -91,8 +91,8 @@ ERR_CHECKED enum err external_node_number_by_id(struct table_txn *txn, struct by
 /* The next three functions work like member_get, member_find and member_each, but cover both
  * cluster members and external nodes. An external node is reported as alive, with its row in
  * member.outside. A member hides an external node of the same name. */
-ERR_CHECKED enum err external_node_any_get(struct table_txn *txn, uint32_t node,
-                                           struct member *ret_member);
+ERR_CHECKED enum err external_node_or_member_get(struct table_txn *txn, uint32_t node,
+                                                 struct member *ret_member);
 ERR_CHECKED enum err external_node_any_find(struct table_txn *txn, struct bytes name,
                                             struct member *ret_member);
 /* Visits all members and external nodes in name order. The scan runs in resumable batches if the
@@ -117,7 +117,7 @@ static inline bool external_node_is_changed(const struct apply_change *change)
 /* Wraps registry_apply for commands from the Raft log. An agent's node can be removed while a
  * registration for it is in flight. Such a registration is rejected with ERR_NOT_FOUND, because it
  * would otherwise remain forever without a node. */
-ERR_CHECKED enum err external_node_registry_apply(struct apply *a, uint16_t kind,
-                                                  struct bytes body);
+ERR_CHECKED enum err external_node_apply_registry_cmd(struct apply *a, uint16_t kind,
+                                                      struct bytes body);
 
 #endif

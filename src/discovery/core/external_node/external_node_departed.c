@@ -25,7 +25,7 @@ static enum err decode_departure_row(struct bytes row, clk_ms *ret_time_ms,
 
 static enum err evict_oldest_departure(struct apply *a)
 {
-    struct external_node_key oldest = {.len = 0};
+    struct external_node_index_key_buf oldest = {.len = 0};
     uint64_t lowest = UINT64_MAX;
     size_t count = 0;
     struct table_scan scan;
@@ -55,7 +55,7 @@ static enum err evict_oldest_departure(struct apply *a)
 enum err external_node_record_departure(struct apply *a, uint32_t node)
 {
     struct external_node_node old;
-    struct external_node_key key;
+    struct external_node_index_key_buf key;
     TRY(external_node_get(a->txn, node, &old, NULL));
     const struct external_node_node bare = {.node = node,
                                             .name = old.name,
@@ -72,7 +72,7 @@ enum err external_node_record_departure(struct apply *a, uint32_t node)
 }
 
 static enum err get_departure_row(struct table_txn *txn, struct bytes name,
-                                  struct external_node_key *key, struct bytes *ret_row)
+                                  struct external_node_index_key_buf *key, struct bytes *ret_row)
 {
     return name.len > EXTERNAL_NODE_NAME_MAX
                ? ERR_NOT_FOUND
@@ -82,7 +82,7 @@ static enum err get_departure_row(struct table_txn *txn, struct bytes name,
 
 enum err external_node_clear_departure(struct apply *a, struct bytes name)
 {
-    struct external_node_key key;
+    struct external_node_index_key_buf key;
     struct bytes row;
     enum err err = get_departure_row(a->txn, name, &key, &row);
     if (err != ERR_OK) {
@@ -115,7 +115,7 @@ static enum err departure_row_to_member(struct table_txn *txn, struct bytes row,
 enum err external_node_find_departed(struct table_txn *txn, struct bytes name, clk_ms now_ms,
                                      struct member *ret_member)
 {
-    struct external_node_key key;
+    struct external_node_index_key_buf key;
     struct bytes row;
     TRY(get_departure_row(txn, name, &key, &row));
     return departure_row_to_member(txn, row, now_ms, ret_member);

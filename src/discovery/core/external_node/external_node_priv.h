@@ -9,14 +9,14 @@ enum {
     EXTERNAL_NODE_BY_ID = 'i'
 };
 
-struct external_node_key {
+struct external_node_index_key_buf {
     size_t len;
     uint8_t data[1 + EXTERNAL_NODE_NAME_MAX];
 };
 
 /* Builds an index key from `letter` and `text` in lower case. Requires text.len <=
  * EXTERNAL_NODE_NAME_MAX. The result points into `key`. */
-struct bytes external_node_index_key(struct external_node_key *key, uint8_t letter,
+struct bytes external_node_index_key(struct external_node_index_key_buf *key, uint8_t letter,
                                      struct bytes text);
 
 #endif

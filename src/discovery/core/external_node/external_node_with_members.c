@@ -13,7 +13,8 @@ struct member external_node_as_member(const struct external_node_node *node, str
                            .modify_index = node->modify_index};
 }
 
-enum err external_node_any_get(struct table_txn *txn, uint32_t node, struct member *ret_member)
+enum err external_node_or_member_get(struct table_txn *txn, uint32_t node,
+                                     struct member *ret_member)
 {
     struct external_node_node outside;
     struct bytes row;
@@ -44,14 +45,14 @@ enum err external_node_any_find(struct table_txn *txn, struct bytes name, struct
         return err;
     }
     TRY(external_node_number_by_name(txn, name, &node));
-    return external_node_any_get(txn, node, ret_member);
+    return external_node_or_member_get(txn, node, ret_member);
 }
 
 /* ---- iterating over all nodes by name -------------------------------------------------------- */
 
 /* State for merging cluster members into a scan of external nodes by name. `members` holds the
  * members not yet visited, with the next member to visit at the end. */
-struct node_name_merge {
+struct member_and_node_merge_scan {
     struct table_txn *txn;
     struct bytes from; /* the first key of the current batch */
     member_visit_fn *visit;
@@ -67,14 +68,14 @@ struct node_name_merge {
 /* Compares the member's name key with `key`, like bytes_cmp. */
 static int compare_member_to_key(const struct unvisited_member *member, struct bytes key)
 {
-    struct external_node_key buffer;
+    struct external_node_index_key_buf buffer;
     return bytes_cmp(external_node_index_key(&buffer, EXTERNAL_NODE_BY_NAME, member->name), key);
 }
 
 static enum err insert_member_sorted(void *context, const struct member *member)
 {
-    struct node_name_merge *merge = context;
-    struct external_node_key buffer;
+    struct member_and_node_merge_scan *merge = context;
+    struct external_node_index_key_buf buffer;
     if (member->name.len > MEMBER_NAME_MAX || merge->count == MEMBER_COUNT_MAX) {
         return ERR_CORRUPT;
     }
@@ -90,10 +91,10 @@ static enum err insert_member_sorted(void *context, const struct member *member)
     return ERR_OK;
 }
 
-static enum err visit_node_by_number(const struct node_name_merge *merge, uint32_t node)
+static enum err visit_node_by_number(const struct member_and_node_merge_scan *merge, uint32_t node)
 {
     struct member member;
-    enum err err = external_node_any_get(merge->txn, node, &member);
+    enum err err = external_node_or_member_get(merge->txn, node, &member);
     if (err == ERR_OK) {
         return merge->visit(merge->context, &member);
     }
@@ -102,7 +103,8 @@ static enum err visit_node_by_number(const struct node_name_merge *merge, uint32
 
 /* Visits the remaining members that sort before `key`, or all remaining members if `key` is
  * NULL. */
-static enum err visit_members_before(struct node_name_merge *merge, const struct bytes *key)
+static enum err visit_members_before(struct member_and_node_merge_scan *merge,
+                                     const struct bytes *key)
 {
     while (merge->count > 0 &&
            (key == NULL || compare_member_to_key(&merge->members[merge->count - 1], *key) < 0)) {
@@ -111,8 +113,8 @@ static enum err visit_members_before(struct node_name_merge *merge, const struct
     return ERR_OK;
 }
 
-static enum err visit_name_index_row(struct node_name_merge *merge, struct table_mark *mark,
-                                     const struct table_scan *scan)
+static enum err visit_name_index_row(struct member_and_node_merge_scan *merge,
+                                     struct table_mark *mark, const struct table_scan *scan)
 {
     enum err err = visit_members_before(merge, &scan->key);
     if (err != ERR_OK || scan->value.len != sizeof(uint32_t)) {
@@ -131,7 +133,7 @@ enum err external_node_any_each(struct table_txn *txn, member_visit_fn *visit, v
 {
     const uint8_t letter = EXTERNAL_NODE_BY_NAME;
     struct table_mark *mark = table_mark_of(txn, TABLE_NODES);
-    struct node_name_merge merge = {.txn = txn, .visit = visit, .context = context};
+    struct member_and_node_merge_scan merge = {.txn = txn, .visit = visit, .context = context};
     struct table_scan scan;
     merge.from = mark != NULL ? bytes_of(mark->key, mark->len) : bytes_of(NULL, 0);
     TRY(member_each(txn, insert_member_sorted, &merge));

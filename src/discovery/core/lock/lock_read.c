@@ -209,7 +209,7 @@ enum err lock_validate_session(struct table_txn *registry, const struct lock_ses
                                struct lock_session_validity *ret_verdict)
 {
     struct member member;
-    enum err err = external_node_any_get(registry, session->node, &member);
+    enum err err = external_node_or_member_get(registry, session->node, &member);
     *ret_verdict = (struct lock_session_validity){.fault = LOCK_SESSION_VALID};
     if (err == ERR_NOT_FOUND || (err == ERR_OK && member.state == MEMBER_LEFT)) {
         ret_verdict->fault = LOCK_NO_NODE;

@@ -63,8 +63,8 @@ ERR_CHECKED enum err catalog_eureka_find_instance(struct table_txn *txn, struct 
 ERR_CHECKED enum err catalog_eureka_find_unused_node(struct table_txn *txn, struct bytes service,
                                                      struct bytes id, uint32_t *ret_node);
 
-/* Like external_node_any_get, but also handles pseudo nodes. They appear as the members "zookeeper"
- * and "eureka", which are always alive. */
+/* Like external_node_or_member_get, but also handles pseudo nodes. They appear as the members
+ * "zookeeper" and "eureka", which are always alive. */
 ERR_CHECKED enum err catalog_member(struct table_txn *txn, uint32_t node,
                                     struct member *ret_member);
 /* Returns the address at which the instance is reached: its own address if it has one, otherwise

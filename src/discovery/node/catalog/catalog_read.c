@@ -9,7 +9,7 @@
 enum err catalog_member(struct table_txn *txn, uint32_t node, struct member *ret_member)
 {
     if (node <= MEMBER_COUNT_MAX || registry_is_outside(node)) {
-        return external_node_any_get(txn, node, ret_member);
+        return external_node_or_member_get(txn, node, ret_member);
     }
     *ret_member = (struct member){
         .node = node,
