@@ -217,7 +217,7 @@ static bool is_flapping_or_ejected(const struct discovery_flap_monitor *w,
                                    const struct flapping_or_ejected_instance *unstable, clk_ns now)
 {
     return unstable->ejected != DISCOVERY_NOT_EJECTED ||
-           flap_is_held(&unstable->flap, &w->cfg, now);
+           flap_is_held_out_of_rotation(&unstable->flap, &w->cfg, now);
 }
 
 /* Sets the bool at `context` if the check is critical. Maintenance checks and this module's own
@@ -315,8 +315,9 @@ static void update_system_checks(const struct service_flap_scan *s)
         char text[SYSTEM_CHECK_TEXT_MAX];
         struct flapping_or_ejected_instance *unstable =
             CONTAINER_OF(link, struct flapping_or_ejected_instance, link);
-        bool holds = unstable->was_scanned && flap_is_held(&unstable->flap, &w->cfg, s->now) &&
-                     flap_may_hold_another(held, s->serving);
+        bool holds = unstable->was_scanned &&
+                     flap_is_held_out_of_rotation(&unstable->flap, &w->cfg, s->now) &&
+                     flap_may_hold_out_another(held, s->serving);
         bool ejects =
             unstable->was_scanned && unstable->ejected != DISCOVERY_NOT_EJECTED && s->serving > 0;
         held += holds ? 1 : 0;

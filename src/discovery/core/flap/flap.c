@@ -10,7 +10,8 @@ static clk_ns nth_last_failure_time(const struct flap_history *flap, uint32_t ba
     return flap->falls[(flap->count - back) % FLAP_FALLS_MAX];
 }
 
-bool flap_is_held(const struct flap_history *flap, const struct flap_damping_cfg *cfg, clk_ns now)
+bool flap_is_held_out_of_rotation(const struct flap_history *flap,
+                                  const struct flap_damping_cfg *cfg, clk_ns now)
 {
     return cfg->falls > 0 && now < flap->until;
 }
@@ -50,7 +51,7 @@ bool flap_record_health(struct flap_history *flap, const struct flap_damping_cfg
     return true;
 }
 
-bool flap_may_hold_another(size_t held, size_t serving)
+bool flap_may_hold_out_another(size_t held, size_t serving)
 {
     return held < serving;
 }

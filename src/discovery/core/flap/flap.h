@@ -47,13 +47,14 @@ struct flap_history {
  * rotation). */
 bool flap_record_health(struct flap_history *flap, const struct flap_damping_cfg *cfg, bool failing,
                         clk_ns now);
-bool flap_is_held(const struct flap_history *flap, const struct flap_damping_cfg *cfg, clk_ns now);
+bool flap_is_held_out_of_rotation(const struct flap_history *flap,
+                                  const struct flap_damping_cfg *cfg, clk_ns now);
 /* True if no past failure or hold matters any more, so that the history can be discarded. */
 bool flap_history_is_expired(const struct flap_history *flap, const struct flap_damping_cfg *cfg,
                              clk_ns now);
 /* True if one more instance may be held out of rotation, given that `held` instances already are
  * and `serving` others take their requests. The last instances are never held, and at most half
  * are, because overload is what makes many instances flap together. */
-bool flap_may_hold_another(size_t held, size_t serving);
+bool flap_may_hold_out_another(size_t held, size_t serving);
 
 #endif

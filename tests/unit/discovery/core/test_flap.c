@@ -19,11 +19,11 @@ static void reaching_the_failure_threshold_begins_a_hold(void **state)
     struct flap_history flap = {0};
     assert_false(fail_and_recover(&flap, &CFG, 100));
     assert_false(fail_and_recover(&flap, &CFG, 130));
-    assert_false(flap_is_held(&flap, &CFG, CLK_S(159)));
+    assert_false(flap_is_held_out_of_rotation(&flap, &CFG, CLK_S(159)));
     assert_true(fail_and_recover(&flap, &CFG, 160));
     assert_int_equal(flap.span, CLK_S(60));
-    assert_true(flap_is_held(&flap, &CFG, CLK_S(170) - 1));
-    assert_false(flap_is_held(&flap, &CFG, CLK_S(170)));
+    assert_true(flap_is_held_out_of_rotation(&flap, &CFG, CLK_S(170) - 1));
+    assert_false(flap_is_held_out_of_rotation(&flap, &CFG, CLK_S(170)));
 }
 
 static void widely_spaced_failures_are_not_flapping(void **state)
@@ -95,17 +95,17 @@ static void the_largest_threshold_works_and_disabling_ends_a_hold(void **state)
         assert_int_equal(fail_and_recover(&flap, &cfg, second), second == FLAP_FALLS_MAX);
     }
     cfg.falls = 0;
-    assert_false(flap_is_held(&flap, &cfg, CLK_S(33)));
+    assert_false(flap_is_held_out_of_rotation(&flap, &cfg, CLK_S(33)));
     assert_false(fail_and_recover(&flap, &cfg, 34));
 }
 
 static void held_instances_never_outnumber_serving_instances(void **state)
 {
     (void)state;
-    assert_false(flap_may_hold_another(0, 0));
-    assert_true(flap_may_hold_another(0, 1));
-    assert_false(flap_may_hold_another(1, 1));
-    assert_true(flap_may_hold_another(4, 5));
+    assert_false(flap_may_hold_out_another(0, 0));
+    assert_true(flap_may_hold_out_another(0, 1));
+    assert_false(flap_may_hold_out_another(1, 1));
+    assert_true(flap_may_hold_out_another(4, 5));
 }
 
 int main(void)
