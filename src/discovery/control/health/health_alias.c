@@ -188,7 +188,7 @@ void health_alias_look(struct health *health)
     }
 }
 
-static void on_alias_target_changed(struct node_watch *watch, const struct apply_change *change)
+static void schedule_alias_reevaluation(struct node_watch *watch, const struct apply_change *change)
 {
     struct health *health = CONTAINER_OF(watch, struct alias_watch, watch)->health;
     health->token_change_index =
@@ -203,7 +203,8 @@ void health_alias_add(struct owned *owned)
     for (size_t i = 0; health->alias_count == 0 && i < COUNT_OF(tables); i++) {
         struct alias_watch *own = &health->alias_watches[i];
         raft_group_id group = tables[i] == TABLE_ACCESS ? 0 : CATALOG_GROUP;
-        *own = (struct alias_watch){{.changed = on_alias_target_changed, .group = group}, health};
+        *own =
+            (struct alias_watch){{.changed = schedule_alias_reevaluation, .group = group}, health};
         /* No client adds watches on this thread, so the limit is not reached. */
         CHECK_OK(node_watch_add(health->edge, &own->watch, tables[i], bytes_of(NULL, 0), true));
     }

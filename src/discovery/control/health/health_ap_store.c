@@ -75,15 +75,15 @@ void health_note_unstored(struct owned *owned, bool fails)
 
 /* ---- copying results to the Raft log --------------------------------------------------------- */
 
-struct check_log_copy {
+struct check_result_raft_update {
     struct owned *owned;
     struct registry_check shown;
     struct buf body; /* the update command; empty if the log needs no update */
 };
 
-static enum err encode_update_if_log_differs(void *context, struct table_txn *replicated)
+static enum err encode_update_if_raft_differs(void *context, struct table_txn *replicated)
 {
-    struct check_log_copy *copying = context;
+    struct check_result_raft_update *copying = context;
     const struct registry_check *shown = &copying->shown;
     struct registry_check stored;
     enum err err = registry_check_get(replicated, shown->node, shown->id, &stored);
@@ -98,29 +98,30 @@ static enum err encode_update_if_log_differs(void *context, struct table_txn *re
     return registry_update_encode(&update, &copying->body);
 }
 
-static enum err compare_catalog_check_with_log(void *context, struct table_txn *catalog)
+static enum err compare_catalog_check_with_raft(void *context, struct table_txn *catalog)
 {
-    struct check_log_copy *copying = context;
+    struct check_result_raft_update *copying = context;
     const struct owned *owned = copying->owned;
     TRY(registry_check_get(catalog, owned->node, bytes_of_str(owned->id), &copying->shown));
     return copying->shown.owner == node_config(owned->health->node)->id
-               ? node_peek(owned->health->edge, 0, encode_update_if_log_differs, copying)
+               ? node_peek(owned->health->edge, 0, encode_update_if_raft_differs, copying)
                : ERR_OK;
 }
 
-static void on_log_copy_timer(struct loop_timer *timer)
+static void copy_check_result_to_raft_log(struct loop_timer *timer)
 {
     struct owned *owned = CONTAINER_OF(timer, struct owned, copy_timer);
     struct health *health = owned->health;
-    struct check_log_copy copying = {.owned = owned};
+    struct check_result_raft_update copying = {.owned = owned};
     buf_init(&copying.body, (size_t)REGISTRY_OUTPUT_MAX + 4096);
-    enum err err = node_peek(health->edge, CATALOG_GROUP, compare_catalog_check_with_log, &copying);
+    enum err err =
+        node_peek(health->edge, CATALOG_GROUP, compare_catalog_check_with_raft, &copying);
     bool differs = err == ERR_OK && copying.body.len > 0;
     if (differs && owned->proposals == 0 && !node_is_cut_off(health->node)) {
         err = health_propose(owned, REGISTRY_CMD_CHECK_UPDATE, &copying.body, NULL, NULL);
     }
     if (differs || err == ERR_FULL) { /* Check again later that the update has reached the log. */
-        loop_timer_after(health->loop, timer, COPY_AGAIN, on_log_copy_timer);
+        loop_timer_after(health->loop, timer, COPY_AGAIN, copy_check_result_to_raft_log);
     }
     buf_done(&copying.body);
 }
@@ -129,6 +130,6 @@ void health_copy_to_log(struct owned *owned)
 {
     struct loop *loop = owned->health->loop;
     if (health_is_soft(owned->health)) {
-        loop_timer_set(loop, &owned->copy_timer, loop_now(loop), on_log_copy_timer);
+        loop_timer_set(loop, &owned->copy_timer, loop_now(loop), copy_check_result_to_raft_log);
     }
 }
