@@ -138,7 +138,7 @@ static void on_lease_check(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     struct raft_view view;
-    struct lock_lease_holder known;
+    struct lock_session_expiry_node known;
     uint64_t count = 0;
     heap_set(&sim->events, &event->due, sim->now + LEASE_CHECK_EVERY);
     if (!is_node_serving(node)) {
@@ -147,7 +147,7 @@ static void on_lease_check(struct sim *sim, struct sim_event *event)
     struct lease_manager *manager = lease_manager_of(node);
     struct table_txn txn = sim_state_txn(node, 0, true);
     CHECK(engine_view(node->engine, 1, &view) == ERR_OK);
-    CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK &&
+    CHECK(lock_session_expiry_node_get(&txn, &known) == ERR_OK &&
           lock_session_count(&txn, &count) == ERR_OK);
     bool leads = view.role == RAFT_LEADER;
     if (manager->epoch != 0 && (leads ? known.epoch != manager->epoch : sim_chance(sim, 2))) {
@@ -158,7 +158,7 @@ static void on_lease_check(struct sim *sim, struct sim_event *event)
     } else if (leads && count > 0 && !manager->proposes) {
         buf_clear(&sim->scratch);
         manager->proposes =
-            propose_lock(node, lock_set_lease_holder_encode(node->id, &sim->scratch), LOCK_CMD_KEEP,
+            propose_lock(node, lock_set_expiry_node_encode(node->id, &sim->scratch), LOCK_CMD_KEEP,
                          make_request_tag(sim, NULL, LOCK_REQUEST_KEEP));
     }
 }
@@ -180,9 +180,9 @@ static void extend_believed_lease(struct sim *sim, struct lock_contender *c)
 
 static void deliver_renewal(struct sim *sim, struct lock_contender *c)
 {
-    struct lock_lease_holder known;
+    struct lock_session_expiry_node known;
     struct table_txn txn = sim_state_txn(c->node, 0, true);
-    CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK);
+    CHECK(lock_session_expiry_node_get(&txn, &known) == ERR_OK);
     struct sim_node *node = &sim->nodes[known.node];
     if (known.node == 0 || !is_node_serving(node)) {
         return;
@@ -206,8 +206,8 @@ static void confirm_renewal(struct sim *sim, struct lock_contender *c)
 {
     struct table_txn txn = sim_state_txn(c->node, 0, true);
     struct lock_session session;
-    struct lock_lease_holder known;
-    CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK);
+    struct lock_session_expiry_node known;
+    CHECK(lock_session_expiry_node_get(&txn, &known) == ERR_OK);
     bool is_kept = c->epoch != 0 && c->epoch == known.epoch;
     c->step = IDLE;
     if (lock_session_get(&txn, &c->id, &session) != ERR_OK || (is_kept && c->is_ending)) {

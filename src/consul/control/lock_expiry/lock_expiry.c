@@ -119,7 +119,7 @@ static void propose_self_as_lease_manager(struct session_expiry_controller *lock
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
     struct buf body;
     buf_init(&body, COMMAND_MAX);
-    enum err err = lock_set_lease_holder_encode(node_config(locks->controller.node)->id, &body);
+    enum err err = lock_set_expiry_node_encode(node_config(locks->controller.node)->id, &body);
     if (err == ERR_OK) {
         err = controller_propose(&locks->controller, &call, LOCK_CMD_KEEP, buf_bytes(&body),
                                  on_became_lease_manager);
@@ -288,11 +288,11 @@ static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
 static enum err scan_as_leader(void *context, struct table_txn *strong)
 {
     struct session_expiry_controller *locks = context;
-    struct lock_lease_holder manager;
+    struct lock_session_expiry_node manager;
     uint64_t count = 0;
     locks->replicated = strong;
     TRY(require_applied_index(strong, locks->notified_index));
-    TRY(lock_lease_holder_get(strong, &manager));
+    TRY(lock_session_expiry_node_get(strong, &manager));
     TRY(lock_session_count(strong, &count));
     if (locks->epoch != 0 && locks->epoch == manager.epoch) {
         return node_peek(locks->controller.edge, CATALOG_GROUP, scan_queued_sessions, locks);
@@ -330,7 +330,7 @@ static void on_session_row_changed(struct controller *controller, const struct a
         CONTAINER_OF(controller, struct session_expiry_controller, controller);
     locks->notified_index = change->index;
     if (change->deleted) {
-        session_lease_forget(&locks->keep.leases, lock_number_of_key(change->key));
+        session_lease_forget(&locks->keep.leases, lock_session_number_from_row_key(change->key));
         return;
     }
     if (locks->epoch != 0 && bytes_has_prefix(change->key, LOCK_OF_SESSIONS)) {

@@ -104,7 +104,7 @@ static enum err encode_check_reassignment(uint32_t from, uint32_t to, struct buf
 }
 
 static const struct machine_hooks HOOKS = {
-    .gc[1] = {lock_has_garbage, lock_collect_garbage},
+    .gc[1] = {lock_has_pending_cleanup, lock_collect_garbage},
     .encode_row = encode_row_for_restore,
     .check_owner_after = registry_owner_after,
     .owns_checks = node_owns_checks,

@@ -78,7 +78,7 @@ enum err lock_end_encode(uint64_t number, uint64_t epoch, struct buf *to)
     return w.err;
 }
 
-enum err lock_set_lease_holder_encode(uint32_t node, struct buf *to)
+enum err lock_set_expiry_node_encode(uint32_t node, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u32(&w, node);
@@ -129,8 +129,8 @@ enum err lock_put_u64_row(struct apply *a, struct bytes key, uint64_t value)
 
 /* Writes the row that binds a live session to a check, or deletes that row if the session is
  * ending. The row may already be gone, because a check can appear in several lists. */
-static enum err store_check_binding(struct apply *a, const struct lock_session *session,
-                                    struct bytes check_id)
+static enum err store_session_check_binding(struct apply *a, const struct lock_session *session,
+                                            struct bytes check_id)
 {
     struct lock_row_key key;
     lock_check_binding_prefix(&key, session->node, check_id);
@@ -149,11 +149,11 @@ enum err lock_session_store(struct apply *a, const struct lock_session *session)
     bool ends = session->ended_ms != 0;
     uint8_t node[sizeof(session->node)];
     put_u32(node, session->node);
-    enum err err = store_check_binding(a, session, check_id);
+    enum err err = store_session_check_binding(a, session, check_id);
     for (size_t i = 0; i < LOCK_LISTS; i++) {
         struct registry_list ids = session->checks[i];
         while (err == ERR_OK && registry_tag_next(&ids, &check_id)) {
-            err = store_check_binding(a, session, check_id);
+            err = store_session_check_binding(a, session, check_id);
         }
     }
     if (err == ERR_OK && ends) {
@@ -214,13 +214,13 @@ static enum err add_session(struct apply *a, struct reader *r, uint8_t version, 
 static enum err apply_session_end(struct apply *a, struct reader *r)
 {
     struct table_allowance left = {LOCK_RELEASE_BATCH, LOCK_RELEASE_BATCH_BYTES};
-    struct lock_lease_holder holder;
+    struct lock_session_expiry_node holder;
     uint64_t number = read_u64(r);
     uint64_t epoch = read_u64(r);
     if (!apply_body_whole(r)) {
         return reject_malformed_command(a);
     }
-    enum err err = lock_lease_holder_get(a->txn, &holder);
+    enum err err = lock_session_expiry_node_get(a->txn, &holder);
     if (err == ERR_OK && epoch != 0 && epoch != holder.epoch) {
         return apply_refuse(a, ERR_CONFLICT, "another node now manages the sessions");
     }
@@ -231,7 +231,7 @@ static enum err apply_session_end(struct apply *a, struct reader *r)
     return err;
 }
 
-static enum err apply_set_lease_holder(struct apply *a, struct reader *r)
+static enum err apply_set_session_expiry_node(struct apply *a, struct reader *r)
 {
     uint8_t row[sizeof(uint32_t) + sizeof(uint64_t)];
     uint32_t node = read_u32(r);
@@ -288,7 +288,7 @@ enum err lock_apply(struct apply *a, uint16_t kind, struct bytes body)
     case LOCK_CMD_END:
         return apply_session_end(a, &r);
     case LOCK_CMD_KEEP:
-        return apply_set_lease_holder(a, &r);
+        return apply_set_session_expiry_node(a, &r);
     case LOCK_CMD_ACQUIRE:
     case LOCK_CMD_RELEASE:
         return apply_acquire_or_release(a, kind, &r);

@@ -75,7 +75,7 @@ enum {
 
 /* The lists of checks that a session is bound to. All lists have the same effect; they are kept
  * separate because Consul returns each check in the list in which it was given. */
-enum lock_check_list {
+enum lock_session_check_list_kind {
     LOCK_CHECKS,
     LOCK_NODE_CHECKS,
     LOCK_SERVICE_CHECKS,
@@ -117,7 +117,7 @@ ERR_CHECKED enum err lock_create_encode(const struct lock_session *session, stru
 ERR_CHECKED enum err lock_end_encode(uint64_t number, uint64_t epoch, struct buf *to);
 /* Encodes a command that makes `node` the lease holder, which tracks the leases of all sessions.
  * The result value is the new epoch: the index of the log entry. */
-ERR_CHECKED enum err lock_set_lease_holder_encode(uint32_t node, struct buf *to);
+ERR_CHECKED enum err lock_set_expiry_node_encode(uint32_t node, struct buf *to);
 
 /* A request to acquire or release the lock on a key. Both operations also write the key's value and
  * flags. */
@@ -159,7 +159,7 @@ ERR_CHECKED enum err lock_end_failed_sessions(struct apply *a, uint32_t node,
 
 /* Garbage collection hooks for gc.h. They detect and clean up keys still held by ending sessions,
  * and expired lock delays. */
-ERR_CHECKED enum err lock_has_garbage(struct table_txn *txn, bool *ret_untidy);
+ERR_CHECKED enum err lock_has_pending_cleanup(struct table_txn *txn, bool *ret_untidy);
 ERR_CHECKED enum err lock_collect_garbage(struct apply *a, struct table_allowance *left);
 
 /* ---- reads ----------------------------------------------------------------------------------- */
@@ -185,7 +185,7 @@ void lock_session_row_key(struct lock_row_key *key, uint64_t number);
  * is empty, all sessions on the node. */
 void lock_check_binding_prefix(struct lock_row_key *key, uint32_t node, struct bytes check_id);
 /* Returns the session number at the end of a key. */
-uint64_t lock_number_of_key(struct bytes key);
+uint64_t lock_session_number_from_row_key(struct bytes key);
 
 /* Visitor for sessions. Returning anything but ERR_OK stops the iteration, which returns that
  * value. */
@@ -201,13 +201,13 @@ ERR_CHECKED enum err lock_session_count(struct table_txn *txn, uint64_t *ret_cou
  * session. */
 ERR_CHECKED enum err lock_sessions_modify_index(struct table_txn *txn, uint64_t *ret_index);
 
-struct lock_lease_holder {
+struct lock_session_expiry_node {
     uint32_t node; /* 0 if there has been no lease holder yet */
     uint64_t epoch;
 };
 
-ERR_CHECKED enum err lock_lease_holder_get(struct table_txn *txn,
-                                           struct lock_lease_holder *ret_holder);
+ERR_CHECKED enum err lock_session_expiry_node_get(struct table_txn *txn,
+                                                  struct lock_session_expiry_node *ret_holder);
 
 /* Reasons why a session is invalid, in order of increasing severity. */
 enum lock_invalid_session_cause {

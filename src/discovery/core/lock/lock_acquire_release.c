@@ -5,11 +5,11 @@
 
 /* ---- lock delays ----------------------------------------------------------------------------- */
 
-struct delay_key {
+struct lock_delay_row_key {
     uint8_t data[1 + sizeof(clk_ms) + KV_KEY_MAX];
 };
 
-static struct bytes build_delay_key(struct delay_key *buffer, struct bytes key)
+static struct bytes build_delay_key(struct lock_delay_row_key *buffer, struct bytes key)
 {
     CHECK(key.len > 0 && key.len <= KV_KEY_MAX);
     buffer->data[0] = LOCK_ROW_DELAY;
@@ -17,7 +17,7 @@ static struct bytes build_delay_key(struct delay_key *buffer, struct bytes key)
     return bytes_of(buffer->data, 1 + key.len);
 }
 
-static struct bytes build_delay_expiry_key(struct delay_key *buffer, struct bytes key,
+static struct bytes build_delay_expiry_key(struct lock_delay_row_key *buffer, struct bytes key,
                                            clk_ms until_ms)
 {
     CHECK(key.len > 0 && key.len <= KV_KEY_MAX);
@@ -29,7 +29,7 @@ static struct bytes build_delay_expiry_key(struct delay_key *buffer, struct byte
 
 enum err lock_delay_clear(struct apply *a, struct bytes key)
 {
-    struct delay_key buffer;
+    struct lock_delay_row_key buffer;
     clk_ms until_ms = 0;
     enum err err = lock_get_u64_row(a->txn, build_delay_key(&buffer, key), &until_ms);
     if (err != ERR_OK || until_ms == 0) {
@@ -41,7 +41,7 @@ enum err lock_delay_clear(struct apply *a, struct bytes key)
 
 enum err lock_delay_set(struct apply *a, struct bytes key, clk_ms until_ms)
 {
-    struct delay_key buffer;
+    struct lock_delay_row_key buffer;
     if (until_ms <= a->time_ms) {
         return ERR_OK;
     }
@@ -93,7 +93,7 @@ enum err lock_write_kv_key(struct apply *a, struct bytes key, const struct kv_re
 static enum err decide_lock_outcome(struct apply *a, uint16_t kind, const struct lock_claim *claim,
                                     struct bytes holder, enum lock_outcome *ret_outcome)
 {
-    struct delay_key buffer;
+    struct lock_delay_row_key buffer;
     struct lock_session session;
     struct access_id held_by;
     clk_ms until_ms = 0;

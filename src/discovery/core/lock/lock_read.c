@@ -32,7 +32,7 @@ void lock_check_binding_prefix(struct lock_row_key *key, uint32_t node, struct b
     key->data[key->len++] = 0;
 }
 
-uint64_t lock_number_of_key(struct bytes key)
+uint64_t lock_session_number_from_row_key(struct bytes key)
 {
     return key.len > sizeof(uint64_t) ? get_u64_be(key.data + key.len - sizeof(uint64_t)) : 0;
 }
@@ -147,10 +147,10 @@ static enum err visit_session_row(void *context, struct bytes key, struct bytes 
 {
     const struct session_visitor *walk = context;
     struct lock_session session;
-    enum err err =
-        key.data[0] == LOCK_ROW_SESSION
-            ? decode_session_row(walk->txn, row, &session)
-            : lock_session_get_by_number(walk->txn, lock_number_of_key(key), &session, NULL);
+    enum err err = key.data[0] == LOCK_ROW_SESSION
+                       ? decode_session_row(walk->txn, row, &session)
+                       : lock_session_get_by_number(
+                             walk->txn, lock_session_number_from_row_key(key), &session, NULL);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
@@ -175,7 +175,8 @@ enum err lock_sessions_modify_index(struct table_txn *txn, uint64_t *ret_index)
     return apply_area_index(txn, APPLY_AREA_LOCKS, ret_index);
 }
 
-enum err lock_lease_holder_get(struct table_txn *txn, struct lock_lease_holder *ret_holder)
+enum err lock_session_expiry_node_get(struct table_txn *txn,
+                                      struct lock_session_expiry_node *ret_holder)
 {
     struct bytes row = {NULL, 0};
     enum err err = table_get(txn, TABLE_LOCKS, LOCK_OF_LEASE_HOLDER, &row);
@@ -190,8 +191,9 @@ enum err lock_lease_holder_get(struct table_txn *txn, struct lock_lease_holder *
 
 /* ---- validating a session -------------------------------------------------------------------- */
 
-static enum err get_check_fault(struct table_txn *registry, const struct member *member,
-                                struct bytes check_id, enum lock_invalid_session_cause *ret_flaw)
+static enum err get_invalidating_check_cause(struct table_txn *registry,
+                                             const struct member *member, struct bytes check_id,
+                                             enum lock_invalid_session_cause *ret_flaw)
 {
     struct registry_check check;
     if (!registry_is_outside(member->node) && bytes_eq(check_id, LOCK_NODE_CHECK)) {
@@ -219,7 +221,7 @@ enum err lock_validate_session(struct table_txn *registry, const struct lock_ses
         struct registry_list ids = session->checks[i];
         struct lock_session_validity one;
         while (err == ERR_OK && registry_tag_next(&ids, &one.check_id)) {
-            err = get_check_fault(registry, &member, one.check_id, &one.fault);
+            err = get_invalidating_check_cause(registry, &member, one.check_id, &one.fault);
             *ret_verdict = one.fault > ret_verdict->fault ? one : *ret_verdict;
         }
     }

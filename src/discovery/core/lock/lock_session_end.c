@@ -103,7 +103,7 @@ enum err lock_end_session(struct apply *a, uint64_t number, struct table_allowan
     return err;
 }
 
-struct failed_sessions {
+struct sessions_with_failed_checks {
     struct table_txn *txn;
     uint32_t seen;
     uint32_t count;
@@ -112,7 +112,7 @@ struct failed_sessions {
 
 static enum err collect_failed_session(void *context, const struct lock_session *session)
 {
-    struct failed_sessions *failed = context;
+    struct sessions_with_failed_checks *failed = context;
     struct lock_session_validity verdict;
     enum err err = lock_validate_session(failed->txn, session, &verdict);
     if (err == ERR_OK && verdict.fault != LOCK_SESSION_VALID) {
@@ -123,7 +123,7 @@ static enum err collect_failed_session(void *context, const struct lock_session 
 
 enum err lock_end_failed_sessions(struct apply *a, uint32_t node, struct table_allowance *left)
 {
-    struct failed_sessions failed = {.txn = a->txn};
+    struct sessions_with_failed_checks failed = {.txn = a->txn};
     struct lock_row_key key;
     CHECK(registry_is_outside(node)); /* The health of a member's checks is not in the Raft log. */
     lock_check_binding_prefix(&key, node, bytes_of(NULL, 0));
@@ -145,13 +145,13 @@ static enum err find_first_ending_session(struct table_txn *txn, uint64_t *ret_n
     struct table_scan scan;
     enum err err = table_scan(&scan, txn, TABLE_LOCKS, bytes_of(&letter, 1));
     if (err == ERR_OK) {
-        *ret_number = lock_number_of_key(scan.key);
+        *ret_number = lock_session_number_from_row_key(scan.key);
     }
     table_scan_end(&scan);
     return err;
 }
 
-enum err lock_has_garbage(struct table_txn *txn, bool *ret_untidy)
+enum err lock_has_pending_cleanup(struct table_txn *txn, bool *ret_untidy)
 {
     uint8_t buffer[KV_KEY_MAX];
     struct bytes key;

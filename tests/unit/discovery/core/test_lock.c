@@ -153,10 +153,10 @@ static void a_former_lease_holder_cannot_end_sessions(void **state)
     struct lock_session session;
     const struct access_id id = session_id_for(1);
     OK(create_session(w, 1, false, 0));
-    OK(lock_set_lease_holder_encode(1, &w->body));
+    OK(lock_set_expiry_node_encode(1, &w->body));
     OK(world_run(w, LOCK_CMD_KEEP));
     uint64_t former = w->result.result.value;
-    OK(lock_set_lease_holder_encode(2, &w->body));
+    OK(lock_set_expiry_node_encode(2, &w->body));
     OK(world_run(w, LOCK_CMD_KEEP));
     uint64_t epoch = w->result.result.value;
     assert_int_equal(end_lock_session(w, 1, former), ERR_CONFLICT);
