@@ -20,7 +20,7 @@ enum {
 
 static void write_query_list_field(struct json_out *out, const char *key,
                                    const struct prepared_query *query,
-                                   enum prepared_query_list which)
+                                   enum prepared_query_list_field which)
 {
     struct registry_list list = query->lists[which];
     struct registry_pair pair;

@@ -13,7 +13,7 @@ _Static_assert((int)PREPARED_QUERY_GROUPS_MAX <= (int)REGEX_GROUPS_MAX, "all can
 enum err query_controller_expand_template(struct prepared_query *query, struct bytes requested_name,
                                           struct arena *arena, struct err_note *note)
 {
-    struct prepared_query_variables variables = {.requested_name = requested_name};
+    struct prepared_query_template_values variables = {.requested_name = requested_name};
     struct regex *regex = NULL;
     uint64_t steps = EXPRESSION_STEPS;
     bool found = false;

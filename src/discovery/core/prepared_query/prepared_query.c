@@ -16,7 +16,7 @@ enum {
     FLAGS_END = 64
 };
 
-void prepared_query_key_of_ids(struct prepared_query_key *key, uint8_t letter,
+void prepared_query_key_of_ids(struct prepared_query_row_key *key, uint8_t letter,
                                const struct access_id *id, const struct access_id *second)
 {
     key->data[0] = letter;
@@ -28,7 +28,7 @@ void prepared_query_key_of_ids(struct prepared_query_key *key, uint8_t letter,
     }
 }
 
-void prepared_query_key_of_name(struct prepared_query_key *key, struct bytes name)
+void prepared_query_key_of_name(struct prepared_query_row_key *key, struct bytes name)
 {
     key->data[0] = PREPARED_QUERY_ROW_NAME;
     for (key->len = 1; key->len <= name.len && key->len < sizeof(key->data); key->len++) {
@@ -150,14 +150,15 @@ enum err prepared_query_restore_encode(struct bytes key, struct bytes row, struc
 enum err prepared_query_get(struct table_txn *txn, const struct access_id *id,
                             struct prepared_query *ret_query)
 {
-    struct prepared_query_key key;
+    struct prepared_query_row_key key;
     struct bytes row;
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_QUERY, id, NULL);
     TRY(table_get(txn, TABLE_QUERIES, prepared_query_key_bytes(&key), &row));
     return decode_query_row(row, ret_query);
 }
 
-static enum err get_query_by_name_key(struct table_txn *txn, const struct prepared_query_key *key,
+static enum err get_query_by_name_key(struct table_txn *txn,
+                                      const struct prepared_query_row_key *key,
                                       struct prepared_query *ret_query)
 {
     struct access_id id;
@@ -174,7 +175,7 @@ enum err prepared_query_find(struct table_txn *txn, struct bytes requested_name,
                              struct prepared_query *ret_query)
 {
     struct access_id id;
-    struct prepared_query_key key;
+    struct prepared_query_row_key key;
     if (requested_name.len == 0 || !table_may_have_rows(txn, TABLE_QUERIES)) {
         return ERR_NOT_FOUND;
     }

@@ -44,7 +44,7 @@ enum {
     PREPARED_QUERY_GROUPS_MAX = 16
 };
 
-enum prepared_query_list {
+enum prepared_query_list_field {
     /* tags that an instance must have, or must not have if prefixed with '!' */
     PREPARED_QUERY_TAGS,
     PREPARED_QUERY_IGNORED,     /* ids of checks to ignore */
@@ -133,7 +133,7 @@ ERR_CHECKED enum err prepared_query_modify_index(struct table_txn *txn, uint64_t
 
 /* The values for a template's variables: ${name.full}, ${name.prefix}, ${name.suffix}, ${match(N)}
  * and ${agent.segment}. In a template, "$${" is a literal "${". */
-struct prepared_query_variables {
+struct prepared_query_template_values {
     struct bytes requested_name; /* the requested name, which begins with the template's name */
     struct bytes groups[PREPARED_QUERY_GROUPS_MAX];
 };
@@ -143,7 +143,7 @@ struct prepared_query_variables {
  * or a text exceeds PREPARED_QUERY_BODY_MAX. */
 ERR_CHECKED enum err
 prepared_query_expand_template(struct prepared_query *query,
-                               const struct prepared_query_variables *variables,
+                               const struct prepared_query_template_values *variables,
                                struct arena *arena, struct err_note *note);
 
 #endif

@@ -39,7 +39,7 @@ static enum err count_queries(struct table_txn *txn, uint32_t *ret_count)
 static enum err update_query_indexes(struct apply *a, const struct prepared_query *query,
                                      bool there)
 {
-    struct prepared_query_key keys[2] = {{.len = 0}, {.len = 0}};
+    struct prepared_query_row_key keys[2] = {{.len = 0}, {.len = 0}};
     /* copied, like the keys, because writes invalidate `query` */
     const struct access_id id = query->id;
     uint32_t count = 0;
@@ -69,7 +69,7 @@ static enum err update_query_indexes(struct apply *a, const struct prepared_quer
 static enum err remove_query(struct apply *a, const struct access_id *id)
 {
     struct prepared_query query;
-    struct prepared_query_key key;
+    struct prepared_query_row_key key;
     TRY(prepared_query_get(a->txn, id, &query));
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_QUERY, id, NULL);
     enum err err = update_query_indexes(a, &query, false);
@@ -98,7 +98,7 @@ static enum err collect_session_query_id(void *context, struct bytes key, struct
 static enum err list_session_queries(struct table_txn *txn, const struct access_id *session,
                                      struct session_query_ids *bound)
 {
-    struct prepared_query_key key;
+    struct prepared_query_row_key key;
     bound->count = 0;
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_SESSION, session, NULL);
     return table_each(txn, TABLE_QUERIES, prepared_query_key_bytes(&key), collect_session_query_id,
@@ -135,7 +135,7 @@ static enum err validate_query_session(struct apply *a, const struct prepared_qu
 
 static enum err validate_query_name(struct apply *a, const struct prepared_query *query)
 {
-    struct prepared_query_key key;
+    struct prepared_query_row_key key;
     struct prepared_query other;
     struct access_id id;
     struct bytes row;
@@ -182,7 +182,7 @@ static enum err put_query(struct apply *a, bool is_update, struct bytes body,
 {
     struct prepared_query query;
     struct prepared_query old = {.create_index = a->index};
-    struct prepared_query_key key;
+    struct prepared_query_row_key key;
     if (!prepared_query_body_read(body, &query) ||
         (!prepared_query_is_named(&query) && !query.has_session)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the prepared query is malformed");

@@ -4,7 +4,7 @@
 #include "text/text.h"
 
 struct template_expansion {
-    const struct prepared_query_variables *variables;
+    const struct prepared_query_template_values *variables;
     struct bytes prefix;
     struct arena *arena;
     struct err_note *note;
@@ -83,7 +83,7 @@ static enum err expand_field(struct template_expansion *f, struct bytes *field)
 /* Substitutes the variables in one of the query's lists. In key-value pairs, only the values are
  * expanded. */
 static enum err expand_list(struct template_expansion *f, struct prepared_query *query,
-                            enum prepared_query_list which)
+                            enum prepared_query_list_field which)
 {
     struct registry_list from = query->lists[which];
     struct registry_list to = {.count = 0};
@@ -111,7 +111,7 @@ static enum err expand_list(struct template_expansion *f, struct prepared_query 
 }
 
 enum err prepared_query_expand_template(struct prepared_query *query,
-                                        const struct prepared_query_variables *variables,
+                                        const struct prepared_query_template_values *variables,
                                         struct arena *arena, struct err_note *note)
 {
     CHECK(variables->requested_name.len >= query->name.len);
@@ -123,7 +123,7 @@ enum err prepared_query_expand_template(struct prepared_query *query,
         err = expand_field(&f, &query->near);
     }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS && err == ERR_OK; i++) {
-        err = expand_list(&f, query, (enum prepared_query_list)i);
+        err = expand_list(&f, query, (enum prepared_query_list_field)i);
     }
     buf_done(&f.text);
     return err;
