@@ -25,9 +25,9 @@ enum {
 #define LOOKUP_VALID CLK_S(30)
 #define TICK         CLK_MS(100)
 
-static const struct probe_kind *probe_kind_for_type(enum registry_check_type type)
+static const struct probe_type_ops *probe_kind_for_type(enum registry_check_type type)
 {
-    static const struct probe_kind *const kinds[REGISTRY_CHECK_ALIAS + 1] = {
+    static const struct probe_type_ops *const kinds[REGISTRY_CHECK_ALIAS + 1] = {
         [REGISTRY_CHECK_HTTP] = &PROBE_HTTP,     [REGISTRY_CHECK_TCP] = &PROBE_TCP,
         [REGISTRY_CHECK_UDP] = &PROBE_UDP,       [REGISTRY_CHECK_GRPC] = &PROBE_GRPC,
         [REGISTRY_CHECK_H2PING] = &PROBE_H2PING, [REGISTRY_CHECK_SCRIPT] = &PROBE_SCRIPT,
@@ -152,32 +152,32 @@ static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
     probe_current_address(probe);
 }
 
-static struct probe_slots *slots_for_probe(struct probe *probe)
+static struct probe_concurrency_limit *concurrency_slots_for_probe(struct probe *probe)
 {
     return probe->kind == &PROBE_SCRIPT ? &probe->prober->script_slots
                                         : &probe->prober->network_slots;
 }
 
-static void on_stall_timer(struct loop_timer *timer);
+static void rearm_loop_stall_timer(struct loop_timer *timer);
 
-static void arm_stall_timer(struct prober *prober)
+static void arm_loop_stall_timer(struct prober *prober)
 {
     if (prober->network_slots.free < PROBER_ATTEMPTS_MAX) {
-        loop_timer_ensure(prober->loop, &prober->tick, TICK, on_stall_timer);
+        loop_timer_ensure(prober->loop, &prober->tick, TICK, rearm_loop_stall_timer);
     }
 }
 
-static void on_stall_timer(struct loop_timer *timer)
+static void rearm_loop_stall_timer(struct loop_timer *timer)
 {
-    arm_stall_timer(CONTAINER_OF(timer, struct prober, tick));
+    arm_loop_stall_timer(CONTAINER_OF(timer, struct prober, tick));
 }
 
 static void start_attempt(struct probe *probe)
 {
     struct prober *prober = probe->prober;
-    slots_for_probe(probe)->free--;
+    concurrency_slots_for_probe(probe)->free--;
     prober->never_run -= probe->has_run ? 0 : 1;
-    arm_stall_timer(prober);
+    arm_loop_stall_timer(prober);
     suspicion_start_attempt(&probe->attempts, loop_now(prober->loop),
                             loop_suspicion_lag(prober->loop));
     probe->has_run = true;
@@ -196,7 +196,7 @@ static void start_attempt(struct probe *probe)
     }
 }
 
-static void start_waiting_probes(struct probe_slots *slots)
+static void start_waiting_probes(struct probe_concurrency_limit *slots)
 {
     while (slots->free > 0 && !list_empty(&slots->waiting)) {
         start_attempt(CONTAINER_OF(list_pop_front(&slots->waiting), struct probe, wait_link));
@@ -213,7 +213,7 @@ static void on_slot_freed(struct loop_call *call)
 static void on_probe_timer(struct loop_timer *timer)
 {
     struct probe *probe = CONTAINER_OF(timer, struct probe, timer);
-    struct probe_slots *slots = slots_for_probe(probe);
+    struct probe_concurrency_limit *slots = concurrency_slots_for_probe(probe);
     probe->state = PROBE_WAITING;
     list_push_back(&slots->waiting, &probe->wait_link);
     start_waiting_probes(slots);
@@ -257,7 +257,7 @@ bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocol
 
 /* Counts a result, and returns true if it has occurred often enough in a row to be reported. May
  * change `*status` from critical to warning while only the warning threshold is reached. */
-static bool threshold_reached(struct probe *probe, enum registry_status *status)
+static bool count_result_toward_threshold(struct probe *probe, enum registry_status *status)
 {
     const struct registry_check_def *def = &probe->def;
     if (*status == REGISTRY_CRITICAL) {
@@ -318,7 +318,7 @@ static bool should_ignore_timeout(struct probe *probe, enum registry_status stat
 void probe_finish_attempt(struct probe *probe, enum registry_status status, struct bytes output)
 {
     struct prober *prober = probe->prober;
-    struct probe_slots *slots = slots_for_probe(probe);
+    struct probe_concurrency_limit *slots = concurrency_slots_for_probe(probe);
     void *attempt = probe->attempt;
     probe->attempt = NULL;
     slots->free++;
@@ -331,7 +331,7 @@ void probe_finish_attempt(struct probe *probe, enum registry_status status, stru
         schedule_next_attempt(probe,
                               PAUSE_MIN_MS + rnd_below(loop_rnd(prober->loop), FIRST_AGAIN_MS));
     } else {
-        bool counts = threshold_reached(probe, &status);
+        bool counts = count_result_toward_threshold(probe, &status);
         probe->status = counts ? status : probe->status;
         schedule_next_attempt(probe, next_pause_ms(probe));
         if (counts) {
@@ -434,8 +434,8 @@ enum {
 
 /* Returns pointers to all slices of a definition that determine what a probe sends and where it
  * sends it. */
-static void list_definition_slices(struct registry_check_def *def,
-                                   struct bytes *ret_slices[SLICE_COUNT])
+static void list_check_def_text_fields(struct registry_check_def *def,
+                                       struct bytes *ret_slices[SLICE_COUNT])
 {
     struct bytes *all[SLICE_COUNT] = {&def->http,     &def->method,    &def->headers.items,
                                       &def->tcp,      &def->body,      &def->target,
@@ -450,7 +450,7 @@ static uint64_t hash_check_definition(const struct registry_check *check)
     const uint8_t flags[] = {(uint8_t)check->type, def.stays, def.tcp_tls, def.tls_any};
     uint64_t digest = hash_bytes((struct hash_seed){def.timeout_ms, def.interval_ms},
                                  bytes_of(flags, sizeof(flags)));
-    list_definition_slices(&def, slices);
+    list_check_def_text_fields(&def, slices);
     for (size_t i = 0; i < SLICE_COUNT; i++) {
         digest = hash_bytes((struct hash_seed){digest, 0}, *slices[i]);
     }
@@ -461,7 +461,7 @@ static struct probe *new_probe(struct registry_check_def def)
 {
     struct bytes *slices[SLICE_COUNT];
     size_t size = 0;
-    list_definition_slices(&def, slices);
+    list_check_def_text_fields(&def, slices);
     for (size_t i = 0; i < SLICE_COUNT; i++) {
         size += slices[i]->len;
     }

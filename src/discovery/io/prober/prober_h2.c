@@ -325,5 +325,5 @@ static void start_h2_attempt(struct probe *probe)
     }
 }
 
-const struct probe_kind PROBE_GRPC = {"gRPC check", start_h2_attempt, cancel_h2_attempt};
-const struct probe_kind PROBE_H2PING = {"HTTP2 ping", start_h2_attempt, cancel_h2_attempt};
+const struct probe_type_ops PROBE_GRPC = {"gRPC check", start_h2_attempt, cancel_h2_attempt};
+const struct probe_type_ops PROBE_H2PING = {"HTTP2 ping", start_h2_attempt, cancel_h2_attempt};

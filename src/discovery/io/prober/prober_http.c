@@ -40,7 +40,8 @@ static void free_attempt_buffers(struct http_attempt *attempt)
 }
 
 /* Truncates the request path to its first `kept` bytes, and appends `more`. */
-static enum err set_request_path(struct http_attempt *attempt, size_t kept, struct bytes more)
+static enum err truncate_and_append_path(struct http_attempt *attempt, size_t kept,
+                                         struct bytes more)
 {
     attempt->path.len = kept;
     bool lacks_slash = kept == 0 && !bytes_has_prefix(more, BYTES_LITERAL("/"));
@@ -139,7 +140,7 @@ static void start_http_attempt(struct probe *probe)
     buf_init(&attempt->path, (size_t)REGISTRY_URL_MAX * 4);
     buf_init(&attempt->login, LOGIN_MAX);
     buf_init(&attempt->redirect_host, REGISTRY_URL_MAX);
-    if (set_request_path(attempt, 0, url.path) != ERR_OK ||
+    if (truncate_and_append_path(attempt, 0, url.path) != ERR_OK ||
         build_request_headers(attempt, def->headers, url.userinfo) != ERR_OK) {
         free_attempt_buffers(attempt);
         probe_fail(probe, "the credentials in the URL are malformed");
@@ -178,7 +179,7 @@ static bool redirect_to_absolute_url(struct http_attempt *attempt, const struct 
         attempt->addr = net_addr_with_port(&attempt->addr, port);
         attempt->tls = url->tls;
     }
-    return set_request_path(attempt, 0, url->path) == ERR_OK;
+    return truncate_and_append_path(attempt, 0, url->path) == ERR_OK;
 }
 
 /* Resolves a redirect's Location against the current URL (RFC 3986 section 5.2); dot segments are
@@ -200,7 +201,7 @@ static bool redirect_to_location(struct http_attempt *attempt, struct bytes loca
     while (path.len > 0 && kept > 0 && from.data[kept - 1] != '/') {
         kept--;
     }
-    return set_request_path(attempt, kept, location) == ERR_OK;
+    return truncate_and_append_path(attempt, kept, location) == ERR_OK;
 }
 
 /* Follows a redirect. Returns false if the response is not a redirect, the redirect must not be
@@ -265,4 +266,4 @@ static void cancel_http_attempt(struct probe *probe)
     http_fetch_cancel(&attempt->fetch);
 }
 
-const struct probe_kind PROBE_HTTP = {"HTTP", start_http_attempt, cancel_http_attempt};
+const struct probe_type_ops PROBE_HTTP = {"HTTP", start_http_attempt, cancel_http_attempt};

@@ -23,7 +23,7 @@ enum {
 #define PROBE_USER_AGENT "Consul Health Check"
 
 /* Limits concurrent attempts: the probes that wait for a slot, and the number of free slots. */
-struct probe_slots {
+struct probe_concurrency_limit {
     struct list waiting;
     uint32_t free;
 };
@@ -34,8 +34,8 @@ struct prober {
     struct tls_context *trust;
     struct http_client client;
     struct resolver *resolver; /* the resolver; created when the first host name must be resolved */
-    struct probe_slots network_slots;
-    struct probe_slots script_slots;
+    struct probe_concurrency_limit network_slots;
+    struct probe_concurrency_limit script_slots;
     struct loop_call assign_slots;
     struct loop_timer tick; /* lets the loop notice its delays while any attempt is in progress */
     uint32_t probes;        /* number of probes not yet freed */
@@ -45,7 +45,7 @@ struct prober {
 };
 
 /* The implementation of one type of check. */
-struct probe_kind {
+struct probe_type_ops {
     const char *verb; /* text that precedes the address in the check's output */
     /* Starts one attempt against probe->addr. The attempt ends with probe_finish_attempt or
      * probe_fail, possibly before this function returns. */
@@ -55,12 +55,12 @@ struct probe_kind {
     void (*cancel)(struct probe *probe);
 };
 
-extern const struct probe_kind PROBE_HTTP;
-extern const struct probe_kind PROBE_TCP;
-extern const struct probe_kind PROBE_UDP;
-extern const struct probe_kind PROBE_GRPC;
-extern const struct probe_kind PROBE_H2PING;
-extern const struct probe_kind PROBE_SCRIPT;
+extern const struct probe_type_ops PROBE_HTTP;
+extern const struct probe_type_ops PROBE_TCP;
+extern const struct probe_type_ops PROBE_UDP;
+extern const struct probe_type_ops PROBE_GRPC;
+extern const struct probe_type_ops PROBE_H2PING;
+extern const struct probe_type_ops PROBE_SCRIPT;
 
 enum probe_state {
     PROBE_PAUSING,
@@ -73,7 +73,7 @@ enum probe_state {
  * PROBE_RESOLVING unless a host name needs a lookup. */
 struct probe {
     struct prober *prober;
-    const struct probe_kind *kind;
+    const struct probe_type_ops *kind;
     struct probe_cfg cfg;          /* copy of the configuration; its `check` field is not kept */
     struct registry_check_def def; /* slices point into `kept` */
     uint64_t digest;

@@ -73,4 +73,4 @@ static void start_script_attempt(struct probe *probe)
     }
 }
 
-const struct probe_kind PROBE_SCRIPT = {"script", start_script_attempt, kill_script};
+const struct probe_type_ops PROBE_SCRIPT = {"script", start_script_attempt, kill_script};

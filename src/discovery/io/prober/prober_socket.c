@@ -63,7 +63,7 @@ static void start_tcp_attempt(struct probe *probe)
     (void)probe_connect(probe, &tcp->conn, bytes_of(NULL, 0), on_tcp_connect);
 }
 
-const struct probe_kind PROBE_TCP = {"TCP connect", start_tcp_attempt, cancel_tcp_attempt};
+const struct probe_type_ops PROBE_TCP = {"TCP connect", start_tcp_attempt, cancel_tcp_attempt};
 
 /* ---- UDP ------------------------------------------------------------------------------------- */
 
@@ -133,4 +133,4 @@ static void start_udp_attempt(struct probe *probe)
     loop_timer_after(loop, &udp->timer, CLK_MS(probe->def.timeout_ms), on_udp_timeout);
 }
 
-const struct probe_kind PROBE_UDP = {"UDP connect", start_udp_attempt, cancel_udp_attempt};
+const struct probe_type_ops PROBE_UDP = {"UDP connect", start_udp_attempt, cancel_udp_attempt};
