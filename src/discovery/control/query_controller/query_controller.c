@@ -79,7 +79,7 @@ enum err query_controller_resolve(struct node_edge *edge, struct bytes requested
 
 /* ---- selecting instances --------------------------------------------------------------------- */
 
-struct query_execution {
+struct query_instance_filter {
     const struct prepared_query *query;
     catalog_healthy_fn *visit;
     void *context;
@@ -119,7 +119,7 @@ static bool matches_metadata_filter(struct registry_list wanted, struct registry
 static enum err visit_if_matching_query(void *context,
                                         const struct catalog_healthy_instance *healthy)
 {
-    const struct query_execution *run = context;
+    const struct query_instance_filter *run = context;
     const struct registry_list *lists = run->query->lists;
     struct external_node_node node;
     (void)external_node_of_member(healthy->member, &node);
@@ -133,7 +133,7 @@ static enum err visit_if_matching_query(void *context,
 enum err query_controller_run(struct table_txn *catalog, const struct prepared_query *query,
                               catalog_healthy_fn *visit, void *context)
 {
-    struct query_execution run = {query, visit, context};
+    struct query_instance_filter run = {query, visit, context};
     const struct catalog_healthy_query choice = {.service = query->service,
                                                  .only_passing = query->only_passing,
                                                  .ignored = query->lists[PREPARED_QUERY_IGNORED],
