@@ -62,8 +62,8 @@ enum err txn_reply_add_node(struct txn_execution *run, const struct external_nod
 
 enum err txn_reply_add_service(struct txn_execution *run, const struct registry_instance *instance)
 {
-    return add_result_item(run, registry_entry_begin(instance, &run->scratch), TXN_SERVICE,
-                           bytes_of(NULL, 0));
+    return add_result_item(run, registry_entry_encode_instance(instance, &run->scratch),
+                           TXN_SERVICE, bytes_of(NULL, 0));
 }
 
 enum err txn_reply_add_check(struct txn_execution *run, const struct registry_check *check,
@@ -74,7 +74,8 @@ enum err txn_reply_add_check(struct txn_execution *run, const struct registry_ch
     write_blob(&w, tags.items);
     write_u32(&w, check->node);
     TRY(w.err);
-    return add_result_item(run, registry_entry_add(check, &run->scratch), TXN_CHECK, node_name);
+    return add_result_item(run, registry_entry_append_check(check, &run->scratch), TXN_CHECK,
+                           node_name);
 }
 
 static bool read_check_item(struct bytes row, struct txn_item *item)
@@ -88,7 +89,7 @@ static bool read_check_item(struct bytes row, struct txn_item *item)
 
 bool txn_item_next(struct reader *reply, struct txn_item *ret_item)
 {
-    struct registry_instance_entry entry = {.instance = {.node = 0}};
+    struct registry_instance_with_checks entry = {.instance = {.node = 0}};
     *ret_item = (struct txn_item){.what = (enum txn_object_kind)read_u8(reply)};
     ret_item->op = read_u8(reply);
     ret_item->text = read_blob(reply, reader_left(reply));
@@ -99,7 +100,7 @@ bool txn_item_next(struct reader *reply, struct txn_item *ret_item)
     } else if (ret_item->what == TXN_NODE) {
         is_whole = external_node_decode(row, &ret_item->node) == ERR_OK;
     } else if (ret_item->what == TXN_SERVICE) {
-        is_whole = registry_entry_open(row, &entry) == ERR_OK;
+        is_whole = registry_entry_decode(row, &entry) == ERR_OK;
         ret_item->instance = entry.instance;
     } else if (ret_item->what == TXN_CHECK) {
         is_whole = read_check_item(row, ret_item);

@@ -175,7 +175,7 @@ static enum err add_check_to_agent_listing(void *context, const struct registry_
         !bytes_eq_str(check->id, CONSUL_AGENT_BEAT)) {
         append_registration_name(listing, BYTES_LITERAL("check/"), check->id);
     }
-    return prober_runs(check->type) ? registry_entry_add(&bare, &listing->entry) : ERR_OK;
+    return prober_runs(check->type) ? registry_entry_append_check(&bare, &listing->entry) : ERR_OK;
 }
 
 static enum err build_agent_listing(void *context, struct table_txn *txn)

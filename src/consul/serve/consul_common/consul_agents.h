@@ -11,7 +11,7 @@
  *                                otherwise 409
  *   GET CHECKS ?known=ETAG       304 if unchanged; otherwise the names of the node's entries
  *                                ("service/ID", "check/ID") as blobs, then an empty blob, then
- *                                the node's checks as registry_entry_add encodes them
+ *                                the node's checks as registry_entry_append_check encodes them
  *   PUT REPORT + ID ?status=     the body is the check's output; needs node:write, like CHECKS */
 #ifndef CONSUL_COMMON_CONSUL_AGENTS_H
 #define CONSUL_COMMON_CONSUL_AGENTS_H

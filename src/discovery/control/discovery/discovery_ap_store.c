@@ -38,11 +38,11 @@ static struct bytes instance_key(uint32_t node, const struct discovery_command *
  * only their initial status. Later results are in separate records, which do not follow the
  * instance when it moves. */
 static enum err load_entry_with_health(struct ap_command_scratch_registry *s,
-                                       struct registry_instance_entry *entry)
+                                       struct registry_instance_with_checks *entry)
 {
     struct registry_check check;
-    enum err err = registry_entry_begin(&entry->instance, &s->entry);
-    while (err == ERR_OK && registry_entry_next(entry, &check)) {
+    enum err err = registry_entry_encode_instance(&entry->instance, &s->entry);
+    while (err == ERR_OK && registry_entry_next_check(entry, &check)) {
         uint8_t key[CATALOG_KEY_MAX];
         struct catalog_check_result verdict;
         const struct catalog_about record_key = catalog_health_record_id(&check);
@@ -52,7 +52,7 @@ static enum err load_entry_with_health(struct ap_command_scratch_registry *s,
             check.status = record->lapsed ? REGISTRY_CRITICAL : verdict.status;
             check.output = verdict.output;
         }
-        err = registry_entry_add(&check, &s->entry);
+        err = registry_entry_append_check(&check, &s->entry);
     }
     TRY(err);
     return registry_entry_store(&s->apply, buf_bytes(&s->entry));
@@ -63,12 +63,12 @@ static enum err load_entry_with_health(struct ap_command_scratch_registry *s,
 static enum err load_ap_instance(struct ap_command_scratch_registry *s, uint32_t node)
 {
     uint8_t key[CATALOG_KEY_MAX];
-    struct registry_instance_entry entry;
+    struct registry_instance_with_checks entry;
     const struct soft_record *record =
         ap_store_get(gossip_ap_store(s->discovery->gossip), instance_key(node, s->command, key));
     struct bytes held =
         record != NULL ? catalog_instance_record_parse(record->value).entry : bytes_of("", 0);
-    bool is_there = registry_entry_open(held, &entry) == ERR_OK;
+    bool is_there = registry_entry_decode(held, &entry) == ERR_OK;
     if (is_there || node == s->command->node) {
         s->nodes[s->count++] = node;
     }
@@ -91,7 +91,8 @@ static enum err load_from_cp_store(void *context, struct table_txn *replicated)
     if (registry_instance_on(&s->txn, command->node, command->id, &loaded) == ERR_OK) {
         return ERR_OK;
     }
-    enum err err = registry_entry_get(replicated, command->node, command->id, &s->entry);
+    enum err err =
+        registry_entry_encode_from_table(replicated, command->node, command->id, &s->entry);
     if (err == ERR_OK) {
         err = registry_entry_store(&s->apply, buf_bytes(&s->entry));
     }
@@ -120,15 +121,15 @@ static enum err save_instance_to_ap_store(struct ap_command_scratch_registry *s,
     struct gossip *gossip = s->discovery->gossip;
     struct ap_write_request write = {.key = instance_key(node, s->command, buffer)};
     struct catalog_ap_instance_value held = {.who = s->command->who};
-    struct registry_instance_entry entry;
-    enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
+    struct registry_instance_with_checks entry;
+    enum err err = registry_entry_encode_from_table(&s->txn, node, s->command->id, &s->entry);
     bool goes = err == ERR_NOT_FOUND;
     if (err == ERR_OK && node != s->command->node) {
         return ERR_OK; /* The instance on that node was not moved, so it is a different instance. */
     }
     if (err == ERR_OK) {
         held.entry = buf_bytes(&s->entry);
-        err = registry_entry_open(held.entry, &entry);
+        err = registry_entry_decode(held.entry, &entry);
         write.lease_ms = err == ERR_OK ? entry.instance.lease_ms : 0;
     }
     if (err == ERR_OK || goes) {

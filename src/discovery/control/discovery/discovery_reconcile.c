@@ -105,17 +105,17 @@ static void check_members_applied_modes(struct loop_timer *timer)
  * not apply. */
 static enum err encode_registration(struct reconcile_context *t, struct bytes held)
 {
-    struct registry_instance_entry entry;
+    struct registry_instance_with_checks entry;
     struct registry_check shown;
     struct registry_check *checks = mem_alloc_array(REGISTRY_CHECKS_MAX + 1, sizeof(*checks));
     /* The command gets version 4 only if the instance was accepted at that level. */
     struct registry_register reg = {
         .level = LEVEL_FOURTH, .instance = &entry.instance, .checks = checks};
-    enum err err = registry_entry_open(held, &entry);
+    enum err err = registry_entry_decode(held, &entry);
     /* A Eureka instance may have been given another pseudo node number. */
     entry.instance.node = t->instance->node;
     while (err == ERR_OK && reg.check_count <= REGISTRY_CHECKS_MAX &&
-           registry_entry_next(&entry, &checks[reg.check_count])) {
+           registry_entry_next_check(&entry, &checks[reg.check_count])) {
         struct registry_check *check = &checks[reg.check_count++];
         if (registry_check_get(t->txn, check->node, check->id, &shown) == ERR_OK) {
             check->status = shown.status;
@@ -172,7 +172,8 @@ static enum err copy_instance_to_ap_store(void *context, struct table_txn *repli
     if (ap_store_get(gossip_ap_store(gossip), t->key) != NULL) {
         return ERR_OK; /* The catalog is behind, and the existing record may be a client's write. */
     }
-    TRY(registry_entry_get(replicated, t->instance->node, t->instance->id, &t->entry));
+    TRY(registry_entry_encode_from_table(replicated, t->instance->node, t->instance->id,
+                                         &t->entry));
     const struct catalog_ap_instance_value held = {MOVER, buf_bytes(&t->entry)};
     TRY(catalog_instance_record_encode(&held, &t->value));
     const struct ap_write_request write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};

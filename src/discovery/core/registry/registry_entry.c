@@ -27,7 +27,7 @@ static struct bytes read_length_prefixed_row(struct reader *r)
     return read_raw(r, len);
 }
 
-enum err registry_entry_begin(const struct registry_instance *instance, struct buf *to)
+enum err registry_entry_encode_instance(const struct registry_instance *instance, struct buf *to)
 {
     enum err err = ERR_OK;
     buf_clear(to);
@@ -36,7 +36,7 @@ enum err registry_entry_begin(const struct registry_instance *instance, struct b
     return end_length_prefixed_row(to, begin, registry_instance_row(instance, to));
 }
 
-enum err registry_entry_add(const struct registry_check *check, struct buf *to)
+enum err registry_entry_append_check(const struct registry_check *check, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_blob(&w, check->id);
@@ -49,14 +49,15 @@ enum err registry_entry_add(const struct registry_check *check, struct buf *to)
 
 static enum err add_instance_check(void *context, const struct registry_check *check)
 {
-    return check->instance_id.len > 0 ? registry_entry_add(check, context) : ERR_OK;
+    return check->instance_id.len > 0 ? registry_entry_append_check(check, context) : ERR_OK;
 }
 
-enum err registry_entry_get(struct table_txn *txn, uint32_t node, struct bytes id, struct buf *to)
+enum err registry_entry_encode_from_table(struct table_txn *txn, uint32_t node, struct bytes id,
+                                          struct buf *to)
 {
     struct registry_instance instance;
     TRY(registry_instance_on(txn, node, id, &instance));
-    TRY(registry_entry_begin(&instance, to));
+    TRY(registry_entry_encode_instance(&instance, to));
     return registry_instance_checks(txn, &instance, add_instance_check, to);
 }
 
@@ -70,7 +71,7 @@ enum err registry_entry_read_check(struct reader *from, uint32_t node,
     return registry_check_row_decode(registry_key_bytes(&key), row, ret_check);
 }
 
-static enum err read_entry_check(struct registry_instance_entry *entry,
+static enum err read_entry_check(struct registry_instance_with_checks *entry,
                                  struct registry_check *ret_check)
 {
     enum err err = registry_entry_read_check(&entry->checks, entry->instance.node, ret_check);
@@ -79,11 +80,11 @@ static enum err read_entry_check(struct registry_instance_entry *entry,
     return is_its ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err registry_entry_open(struct bytes from, struct registry_instance_entry *ret_entry)
+enum err registry_entry_decode(struct bytes from, struct registry_instance_with_checks *ret_entry)
 {
-    struct registry_instance_entry entry = {.checks = reader_of(from)};
+    struct registry_instance_with_checks entry = {.checks = reader_of(from)};
     TRY(registry_instance_row_decode(read_length_prefixed_row(&entry.checks), &entry.instance));
-    struct registry_instance_entry walk = entry;
+    struct registry_instance_with_checks walk = entry;
     while (reader_left(&walk.checks) > 0) {
         struct registry_check check;
         TRY(read_entry_check(&walk, &check));
@@ -92,7 +93,8 @@ enum err registry_entry_open(struct bytes from, struct registry_instance_entry *
     return ERR_OK;
 }
 
-bool registry_entry_next(struct registry_instance_entry *entry, struct registry_check *ret_check)
+bool registry_entry_next_check(struct registry_instance_with_checks *entry,
+                               struct registry_check *ret_check)
 {
     return reader_left(&entry->checks) > 0 && read_entry_check(entry, ret_check) == ERR_OK;
 }
@@ -193,11 +195,12 @@ static enum err count_stored_check(struct apply *a, const struct registry_place 
     return ERR_OK;
 }
 
-/* Removes the check unless the entry lists it. `context` is the struct registry_instance_entry. */
+/* Removes the check unless the entry lists it. `context` is the struct
+ * registry_instance_with_checks. */
 static enum err remove_check_unless_listed(struct apply *a, const struct registry_place *place,
                                            void *context)
 {
-    struct reader listed = ((const struct registry_instance_entry *)context)->checks;
+    struct reader listed = ((const struct registry_instance_with_checks *)context)->checks;
     struct bytes id = registry_part_bytes(&place->check_id);
     while (reader_left(&listed) > 0) {
         if (bytes_eq(read_blob(&listed, REGISTRY_CHECK_ID_MAX), id)) {
@@ -210,18 +213,18 @@ static enum err remove_check_unless_listed(struct apply *a, const struct registr
 
 enum err registry_entry_store(struct apply *a, struct bytes from)
 {
-    struct registry_instance_entry entry;
+    struct registry_instance_with_checks entry;
     struct registry_part service_key;
     struct registry_part instance_key;
     struct registry_check check;
     size_t listed = 0;
     size_t stored = 0;
-    TRY(registry_entry_open(from, &entry));
+    TRY(registry_entry_decode(from, &entry));
     bool fits = registry_service_key(entry.instance.service, &service_key);
     CHECK(fits);
     enum err err = store_instance_if_changed(a, &entry.instance, &service_key);
-    for (struct registry_instance_entry walk = entry;
-         err == ERR_OK && registry_entry_next(&walk, &check);) {
+    for (struct registry_instance_with_checks walk = entry;
+         err == ERR_OK && registry_entry_next_check(&walk, &check);) {
         check.apart = entry.instance.apart;
         err = registry_check_set(a, &check);
         listed++;

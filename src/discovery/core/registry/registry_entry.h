@@ -8,14 +8,16 @@
 
 #include "registry/registry.h"
 
-/* registry_entry_begin empties `to` and starts an entry with the instance; registry_entry_add
- * appends a check. Both return ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err registry_entry_begin(const struct registry_instance *instance, struct buf *to);
-ERR_CHECKED enum err registry_entry_add(const struct registry_check *check, struct buf *to);
+/* registry_entry_encode_instance empties `to` and starts an entry with the instance;
+ * registry_entry_append_check appends a check. Both return ERR_FULL if the buffer is full. */
+ERR_CHECKED enum err registry_entry_encode_instance(const struct registry_instance *instance,
+                                                    struct buf *to);
+ERR_CHECKED enum err registry_entry_append_check(const struct registry_check *check,
+                                                 struct buf *to);
 /* Writes the complete entry (instance and checks) of the instance with this id on `node` to `to`.
  * Returns ERR_NOT_FOUND if there is no such instance. */
-ERR_CHECKED enum err registry_entry_get(struct table_txn *txn, uint32_t node, struct bytes id,
-                                        struct buf *to);
+ERR_CHECKED enum err registry_entry_encode_from_table(struct table_txn *txn, uint32_t node,
+                                                      struct bytes id, struct buf *to);
 
 /* Reads the service's instance with this id whose `apart` flag is not set, on whichever node it is.
  * `service_key` and `id` must be within the size limits. */
@@ -23,21 +25,22 @@ ERR_CHECKED enum err registry_instance_first(struct table_txn *txn, struct bytes
                                              struct bytes id,
                                              struct registry_instance *ret_instance);
 
-/* A decoded entry. Its slices point into the bytes passed to registry_entry_open. */
-struct registry_instance_entry {
+/* A decoded entry. Its slices point into the bytes passed to registry_entry_decode. */
+struct registry_instance_with_checks {
     struct registry_instance instance;
     struct reader checks; /* private */
 };
 
 /* Decodes an entry and validates all of it, including the checks. Returns ERR_CORRUPT if it is
  * malformed. */
-ERR_CHECKED enum err registry_entry_open(struct bytes from,
-                                         struct registry_instance_entry *ret_entry);
+ERR_CHECKED enum err registry_entry_decode(struct bytes from,
+                                           struct registry_instance_with_checks *ret_entry);
 /* Reads the entry's next check. Returns false if there are no more checks. */
-bool registry_entry_next(struct registry_instance_entry *entry, struct registry_check *ret_check);
+bool registry_entry_next_check(struct registry_instance_with_checks *entry,
+                               struct registry_check *ret_check);
 
-/* Reads one check in the format that registry_entry_add writes. It may be any check on `node`,
- * including a node check. Returns ERR_CORRUPT if it is malformed. */
+/* Reads one check in the format that registry_entry_append_check writes. It may be any check on
+ * `node`, including a node check. Returns ERR_CORRUPT if it is malformed. */
 ERR_CHECKED enum err registry_entry_read_check(struct reader *from, uint32_t node,
                                                struct registry_check *ret_check);
 

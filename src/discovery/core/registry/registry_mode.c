@@ -65,7 +65,7 @@ enum err registry_mode_get(struct table_txn *txn, struct bytes service,
     return decode_mode_row(row, ret_mode);
 }
 
-static enum err count_modes(struct table_txn *txn, uint32_t *ret_count)
+static enum err count_services_with_mode(struct table_txn *txn, uint32_t *ret_count)
 {
     struct bytes row = {NULL, 0};
     enum err err = table_get(txn, TABLE_INDEXES, bytes_of(modes_count_key, 1), &row);
@@ -87,7 +87,7 @@ enum err registry_apply_mode(struct apply *a, struct reader *r, uint8_t version)
         return registry_malformed(a);
     }
     TRY(registry_mode_get(a->txn, service, &old));
-    TRY(count_modes(a->txn, &count));
+    TRY(count_services_with_mode(a->txn, &count));
     if (old == (enum registry_mode)mode) {
         return ERR_OK;
     }

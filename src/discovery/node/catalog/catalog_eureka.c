@@ -97,9 +97,9 @@ static enum err assign_node_to_ap_record(void *context, struct bytes key, struct
     struct pseudo_node_assignment *n = context;
     struct catalog_eureka_node_block *block = n->block;
     struct catalog_about record_id;
-    struct registry_instance_entry entry;
+    struct registry_instance_with_checks entry;
     if (row.len == 0 || !catalog_key_parse(key, &record_id) ||
-        registry_entry_open(catalog_instance_record_parse(bytes_from(row, 1)).entry, &entry) !=
+        registry_entry_decode(catalog_instance_record_parse(bytes_from(row, 1)).entry, &entry) !=
             ERR_OK ||
         !bytes_eq(entry.instance.id, record_id.id) ||
         !bytes_eq_nocase(entry.instance.service, record_id.service)) {

@@ -176,7 +176,7 @@ static enum err add_eureka_check(struct catalog *c, const struct registry_instan
     check.status = is_up && lease != CATALOG_LEASE_ENDED ? REGISTRY_PASSING : REGISTRY_CRITICAL;
     check.notes = has_override_up ? CATALOG_OVERRIDE_UP : check.notes;
     check.output = bytes_of_str(output);
-    return registry_entry_add(&check, &c->entry);
+    return registry_entry_append_check(&check, &c->entry);
 }
 
 /* Adds a critical check if the instance's node is dead and no other live node is on the same
@@ -200,7 +200,7 @@ static enum err add_dead_node_check(struct catalog *c, const struct registry_ins
     check.name = BYTES_LITERAL("Node");
     check.status = REGISTRY_CRITICAL;
     check.output = BYTES_LITERAL("The instance has no health check, and its node is unreachable");
-    return registry_entry_add(&check, &c->entry);
+    return registry_entry_append_check(&check, &c->entry);
 }
 
 struct system_check_merge_context {
@@ -230,12 +230,12 @@ static enum err add_system_check(void *context, struct bytes key, struct bytes r
     } else {
         registry_maintenance_check(&check, record_id.id, verdict.output, id);
     }
-    return registry_entry_add(&check, &system_checks->catalog->entry);
+    return registry_entry_append_check(&check, &system_checks->catalog->entry);
 }
 
 /* Builds the catalog's entry in c->entry from the source entry, adding health, synthetic checks and
  * system checks. */
-static enum err build_catalog_entry(struct catalog *c, struct registry_instance_entry source,
+static enum err build_catalog_entry(struct catalog *c, struct registry_instance_with_checks source,
                                     enum catalog_lease_state lease)
 {
     uint8_t prefix[CATALOG_KEY_MAX];
@@ -246,8 +246,8 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
     struct registry_check check;
     bool is_checked = false;
     bool has_override_up = false;
-    TRY(registry_entry_begin(instance, &c->entry));
-    while (registry_entry_next(&source, &check)) {
+    TRY(registry_entry_encode_instance(instance, &c->entry));
+    while (registry_entry_next_check(&source, &check)) {
         if (instance->origin == REGISTRY_ORIGIN_EUREKA && registry_is_maintenance(check.id) &&
             bytes_eq(check.notes, CATALOG_OVERRIDE_UP)) {
             has_override_up = true;
@@ -257,7 +257,7 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
             system_checks.has_maintenance || registry_is_maintenance(check.id);
         is_checked = is_checked || check.type != REGISTRY_CHECK_NONE;
         TRY(set_check_owner_and_status(c, &check));
-        TRY(registry_entry_add(&check, &c->entry));
+        TRY(registry_entry_append_check(&check, &c->entry));
     }
     if (!is_checked) {
         TRY(add_dead_node_check(c, instance));
@@ -275,15 +275,15 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
  * ERR_NOT_FOUND if its source does not have the instance. */
 
 static enum err copy_and_open_entry(struct catalog *c, struct bytes entry,
-                                    struct registry_instance_entry *ret_entry)
+                                    struct registry_instance_with_checks *ret_entry)
 {
     buf_clear(&c->source);
     TRY(buf_append(&c->source, entry));
-    return registry_entry_open(buf_bytes(&c->source), ret_entry);
+    return registry_entry_decode(buf_bytes(&c->source), ret_entry);
 }
 
 static enum err open_znode_entry(struct catalog *c, struct bytes id,
-                                 struct registry_instance_entry *ret_entry)
+                                 struct registry_instance_with_checks *ret_entry)
 {
     uint8_t key[1 + REGISTRY_ID_MAX];
     struct bytes entry;
@@ -294,7 +294,7 @@ static enum err open_znode_entry(struct catalog *c, struct bytes id,
 /* Opens the entry in an AP store record. Records come from other nodes, so a malformed or
  * inconsistent record is treated as missing. */
 static enum err open_ap_entry(struct catalog *c, const struct catalog_about *record_id,
-                              struct bytes row, struct registry_instance_entry *ret_entry,
+                              struct bytes row, struct registry_instance_with_checks *ret_entry,
                               enum catalog_lease_state *ret_lease)
 {
     if (row.len == 0) {
@@ -313,12 +313,12 @@ static enum err open_ap_entry(struct catalog *c, const struct catalog_about *rec
 }
 
 static enum err open_cp_entry(struct catalog *c, struct catalog_about record_id,
-                              struct registry_instance_entry *ret_entry,
+                              struct registry_instance_with_checks *ret_entry,
                               enum catalog_lease_state *ret_lease)
 {
     struct ap_record_row lease = {.lapsed = false};
-    TRY(registry_entry_get(c->replicated, record_id.node, record_id.id, &c->source));
-    TRY(registry_entry_open(buf_bytes(&c->source), ret_entry));
+    TRY(registry_entry_encode_from_table(c->replicated, record_id.node, record_id.id, &c->source));
+    TRY(registry_entry_decode(buf_bytes(&c->source), ret_entry));
     ret_entry->instance.modify_index =
         table_index_told(c->replicated, ret_entry->instance.modify_index);
     enum err err = ERR_OK;
@@ -337,7 +337,7 @@ static enum err open_cp_entry(struct catalog *c, struct catalog_about record_id,
  * the replicated state and the AP store may have the instance; the copy that matches the mode is
  * used. */
 static enum err open_source_entry(struct catalog *c, uint32_t node, struct bytes id,
-                                  struct bytes row, struct registry_instance_entry *ret_entry,
+                                  struct bytes row, struct registry_instance_with_checks *ret_entry,
                                   struct catalog_where *ret_where)
 {
     const struct catalog_about record_id = {
@@ -383,12 +383,12 @@ static bool test_and_mark_rebuilt(struct catalog *c, uint32_t node, struct bytes
 /* Reports a change for each instance that loses a check to this entry. That happens because check
  * ids are unique per node. */
 static enum err report_instances_losing_checks(struct catalog *c,
-                                               struct registry_instance_entry entry)
+                                               struct registry_instance_with_checks entry)
 {
     struct registry_check check;
     struct registry_check old;
     enum err err = ERR_OK;
-    while (err == ERR_OK && registry_entry_next(&entry, &check)) {
+    while (err == ERR_OK && registry_entry_next_check(&entry, &check)) {
         err = registry_check_get(c->a.txn, check.node, check.id, &old);
         if (err == ERR_OK && !bytes_eq(old.instance_id, check.instance_id)) {
             err = catalog_notify_instance_changed(c, old.node, old.instance_id);
@@ -409,7 +409,7 @@ static enum err remove_instance(struct catalog *c, uint32_t node, struct bytes i
 static enum err rebuild_from_sources(struct catalog *c, uint32_t node, struct bytes id,
                                      struct bytes row)
 {
-    struct registry_instance_entry source;
+    struct registry_instance_with_checks source;
     struct catalog_where where;
     enum err err = open_source_entry(c, node, id, row, &source, &where);
     if (err == ERR_NOT_FOUND) {

@@ -71,9 +71,9 @@ static enum err encode_znode_instance(struct catalog *c, const struct registry_i
     registry_maintenance_check(&check, instance->id,
                                BYTES_LITERAL("The instance's znode marks it as out of service."),
                                id);
-    TRY(registry_entry_begin(instance, &c->entry));
+    TRY(registry_entry_encode_instance(instance, &c->entry));
     if (out_of_service) {
-        return registry_entry_add(&check, &c->entry);
+        return registry_entry_append_check(&check, &c->entry);
     }
     return ERR_OK;
 }
@@ -86,7 +86,7 @@ static enum err store_znode_instance(struct catalog *c, struct registry_instance
     uint8_t buffer[1 + REGISTRY_ID_MAX];
     const char *reason = registry_name_length_fault(instance->service.len, c->level);
     struct bytes row = no_value;
-    struct registry_instance_entry old = {.instance = {.create_index = c->a.index}};
+    struct registry_instance_with_checks old = {.instance = {.create_index = c->a.index}};
     instance->node = CATALOG_ZOOKEEPER_NODE;
     instance->weight_passing = 1;
     instance->weight_warning = 1;
@@ -100,7 +100,7 @@ static enum err store_znode_instance(struct catalog *c, struct registry_instance
     const struct bytes key = catalog_znode_entry_key(instance->id, buffer);
     enum err err = table_get(c->a.txn, TABLE_SOURCES, key, &row);
     if (err == ERR_OK) {
-        err = registry_entry_open(row, &old);
+        err = registry_entry_decode(row, &old);
     } else if (err == ERR_NOT_FOUND) {
         err = ERR_OK;
     }

@@ -384,8 +384,8 @@ static void make_random_ap_change(struct catalog_fixture *fixture,
     struct buf entry;
     struct registry_check shown;
     buf_init(&entry, CATALOG_ENTRY_MAX);
-    assert_int_equal(registry_entry_begin(instance, &entry), ERR_OK);
-    assert_true(below(fixture, 2) == 0 || registry_entry_add(&check, &entry) == ERR_OK);
+    assert_int_equal(registry_entry_encode_instance(instance, &entry), ERR_OK);
+    assert_true(below(fixture, 2) == 0 || registry_entry_append_check(&check, &entry) == ERR_OK);
     assert_int_equal(
         catalog_instance_record_encode(
             &(struct catalog_ap_instance_value){.entry = buf_bytes(&entry)}, &fixture->scratch),
@@ -494,12 +494,12 @@ static void assert_every_record_of_eureka_is_shown(struct catalog_fixture *fixtu
     for (size_t i = 0; i < fixture->record_count; i++) {
         const struct kept_record *kept = &fixture->records[i];
         struct catalog_about about;
-        struct registry_instance_entry entry;
+        struct registry_instance_with_checks entry;
         struct registry_instance shown;
         assert_true(catalog_key_parse(buf_bytes(&kept->key), &about));
         if (about.kind == CATALOG_RECORD_INSTANCE && about.service.len > 0 &&
-            registry_entry_open(catalog_instance_record_parse(buf_bytes(&kept->value)).entry,
-                                &entry) == ERR_OK &&
+            registry_entry_decode(catalog_instance_record_parse(buf_bytes(&kept->value)).entry,
+                                  &entry) == ERR_OK &&
             bytes_eq(entry.instance.service, about.service) &&
             bytes_eq(entry.instance.id, about.id)) {
             assert_int_equal(
