@@ -248,7 +248,7 @@ enum err changes_read(struct node *node, const struct changes_filter *filter, st
     return c == NULL ? ERR_OK : changes_store_read(&c->store, filter, to, ret_has_evicted);
 }
 
-struct service_summary *changes_service_summary(struct node *node)
+struct service_summary_table *changes_service_summary(struct node *node)
 {
     return node_changes(node_duties(node))->service_summary;
 }

@@ -68,10 +68,10 @@ struct changes_filter {
 ERR_CHECKED enum err changes_read(struct node *node, const struct changes_filter *filter,
                                   struct buf *to, bool *ret_has_evicted);
 
-struct service_summary;
+struct service_summary_table;
 
 /* Returns the summary of each service's state at the last scan. May be called from any thread. The
  * change history must be open, and the result is valid until it is closed. */
-struct service_summary *changes_service_summary(struct node *node);
+struct service_summary_table *changes_service_summary(struct node *node);
 
 #endif

@@ -185,7 +185,7 @@ struct changes_tracked_instance {
     uint8_t origin;         /* enum registry_origin */
     uint8_t flags;
     bool is_ap; /* the instance is in the AP store */
-    struct service_summary_instance counted;
+    struct service_summary_instance_class counted;
     size_t len;
     uint8_t id[];
 };
@@ -229,7 +229,7 @@ struct changes {
     clk_ms opened_ms;
     /* The cluster state known from earlier scans. */
     struct hash_seed seed;
-    struct service_summary *service_summary;
+    struct service_summary_table *service_summary;
     struct map known_services;
     struct map known_instances;
     struct map deployments; /* see changes_deployments.c */

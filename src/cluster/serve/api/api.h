@@ -11,7 +11,7 @@
 
 #include "web/web_route.h"
 
-struct service_summary;
+struct service_summary_table;
 
 enum {
     API_ROUTES_MAX = 96
@@ -28,7 +28,7 @@ struct api {
     /* Set by app: responds with the changes of `service`, or with all changes if it is empty. */
     void (*answer_changes)(const struct web_ask *request, struct bytes service, uint64_t since_ms);
     /* Set by app: returns the summary of all services, which the change history maintains. */
-    struct service_summary *(*summary)(struct node *node);
+    struct service_summary_table *(*summary)(struct node *node);
 
     /* The remaining fields are private. */
     struct web_route routes[API_ROUTES_MAX];

@@ -10,21 +10,21 @@ enum {
     INITIAL_CAPACITY = 64
 };
 
-struct service_summary {
+struct service_summary_table {
     pthread_mutex_t lock;
     struct service_summary_row **rows;
     size_t count;
     size_t capacity;
 };
 
-struct service_summary *service_summary_new(void)
+struct service_summary_table *service_summary_new(void)
 {
-    struct service_summary *service_summary = mem_alloc(sizeof(*service_summary));
+    struct service_summary_table *service_summary = mem_alloc(sizeof(*service_summary));
     CHECK(pthread_mutex_init(&service_summary->lock, NULL) == 0);
     return service_summary;
 }
 
-void service_summary_free(struct service_summary *service_summary)
+void service_summary_free(struct service_summary_table *service_summary)
 {
     for (size_t i = 0; i < service_summary->count; i++) {
         mem_free(service_summary->rows[i]);
@@ -37,7 +37,7 @@ void service_summary_free(struct service_summary *service_summary)
 /* ---- writing --------------------------------------------------------------------------------- */
 
 static void add_to_counts(struct service_summary_counts *counts,
-                          const struct service_summary_instance *instance, int by)
+                          const struct service_summary_instance_class *instance, int by)
 {
     CHECK(instance->status <= REGISTRY_CRITICAL && instance->origin <= REGISTRY_ORIGIN_FLEET);
     counts->status[instance->status] += (uint32_t)by;
@@ -47,18 +47,18 @@ static void add_to_counts(struct service_summary_counts *counts,
 }
 
 void service_summary_count_instance(struct service_summary_counts *counts,
-                                    const struct service_summary_instance *instance)
+                                    const struct service_summary_instance_class *instance)
 {
     add_to_counts(counts, instance, 1);
 }
 
 void service_summary_uncount_instance(struct service_summary_counts *counts,
-                                      const struct service_summary_instance *instance)
+                                      const struct service_summary_instance_class *instance)
 {
     add_to_counts(counts, instance, -1);
 }
 
-static enum service_summary_state
+static enum service_summary_health
 health_state_from_counts(const struct service_summary_counts *counts)
 {
     const uint32_t *of = counts->status;
@@ -73,7 +73,7 @@ static struct bytes service_row_key(const struct service_summary_row *row)
 }
 
 /* Returns the index of the first row whose key is not less than `key`. */
-static size_t find_service_row_position(const struct service_summary *service_summary,
+static size_t find_service_row_position(const struct service_summary_table *service_summary,
                                         struct bytes key)
 {
     size_t from = 0;
@@ -89,7 +89,8 @@ static size_t find_service_row_position(const struct service_summary *service_su
     return from;
 }
 
-static void insert_service_row(struct service_summary *service_summary, size_t at, struct bytes key)
+static void insert_service_row(struct service_summary_table *service_summary, size_t at,
+                               struct bytes key)
 {
     const size_t each = sizeof(struct service_summary_row *);
     if (service_summary->count == service_summary->capacity) {
@@ -106,14 +107,14 @@ static void insert_service_row(struct service_summary *service_summary, size_t a
     service_summary->rows[at] = row;
 }
 
-static void remove_service_row(struct service_summary *service_summary, size_t at)
+static void remove_service_row(struct service_summary_table *service_summary, size_t at)
 {
     mem_free(service_summary->rows[at]);
     memmove(&service_summary->rows[at], &service_summary->rows[at + 1],
             (--service_summary->count - at) * sizeof(struct service_summary_row *));
 }
 
-bool service_summary_put(struct service_summary *service_summary, struct bytes key,
+bool service_summary_put(struct service_summary_table *service_summary, struct bytes key,
                          const struct service_summary_counts *counts, clk_ms time_ms)
 {
     CHECK(key.len <= REGISTRY_NAME_MAX);
@@ -131,7 +132,7 @@ bool service_summary_put(struct service_summary *service_summary, struct bytes k
             insert_service_row(service_summary, at, key);
         }
         struct service_summary_row *row = service_summary->rows[at];
-        const enum service_summary_state state = health_state_from_counts(counts);
+        const enum service_summary_health state = health_state_from_counts(counts);
         row->since_ms = state != row->state ? time_ms : row->since_ms;
         row->state = state;
         row->counts = *counts;
@@ -144,7 +145,7 @@ bool service_summary_put(struct service_summary *service_summary, struct bytes k
 
 /* Adds the matching services to the page's totals, and stores each row's state in `states`. A row
  * that does not match gets SERVICE_SUMMARY_STATES. */
-static void filter_and_total_rows(const struct service_summary *service_summary,
+static void filter_and_total_rows(const struct service_summary_table *service_summary,
                                   const struct service_summary_query *query, uint8_t *states,
                                   struct service_summary_page *page)
 {
@@ -168,7 +169,7 @@ static void filter_and_total_rows(const struct service_summary *service_summary,
     }
 }
 
-struct service_summary_page service_summary_read(struct service_summary *service_summary,
+struct service_summary_page service_summary_read(struct service_summary_table *service_summary,
                                                  const struct service_summary_query *query,
                                                  struct service_summary_row *rows)
 {
