@@ -7,7 +7,7 @@
 
 static void add_cp_consistency_header(struct web_op *op)
 {
-    web_set_mode_header(op->frontend, op->request, REGISTRY_CP);
+    web_set_consistency_header(op->frontend, op->request, REGISTRY_CP);
 }
 
 static enum err check_instance_znode_access(struct table_txn *txn, const struct access_holder *who,

@@ -1,8 +1,8 @@
 /* Submits registry commands for HTTP requests, and adds the consistency header to responses. */
 #include "web_registry/web_registry.h"
 
-void web_set_mode_header(struct web_frontend *frontend, struct http_request *request,
-                         enum registry_mode mode)
+void web_set_consistency_header(struct web_frontend *frontend, struct http_request *request,
+                                enum registry_mode mode)
 {
     char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
     if (text != NULL) {
@@ -23,11 +23,11 @@ void web_tell_consistency(const struct web_ask *request, const struct node_snaps
     }
 }
 
-static void on_registered(struct discovery_pending_write *pending, enum err err,
-                          const struct node_result *result)
+static void on_registry_write_done(struct discovery_pending_write *pending, enum err err,
+                                   const struct node_result *result)
 {
     struct web_write *write = &CONTAINER_OF(pending, struct web_registration, pending)->write;
-    web_set_mode_header(write->op.frontend, write->op.request, pending->mode);
+    web_set_consistency_header(write->op.frontend, write->op.request, pending->mode);
     if (err != ERR_NO_LEADER) {
         web_write_end(write, err, result);
         return;
@@ -55,10 +55,10 @@ void web_registration_start(struct web_registration *registration, enum err err,
     write->op.cancel = cancel_registration;
     web_op_begin(&write->op);
     write->call = web_registrar(write->op.request);
-    registration->pending.done = on_registered;
+    registration->pending.done = on_registry_write_done;
     err = discovery_submit_write(write->op.frontend->web->edge, &write->call, kind, body,
                                  &registration->pending);
     if (err != ERR_OK) {
-        on_registered(&registration->pending, err, NULL);
+        on_registry_write_done(&registration->pending, err, NULL);
     }
 }

@@ -9,10 +9,10 @@
 #include "web/web_write.h"
 
 /* These functions add the X-Flotilla-Consistency header to whatever response the request gets.
- * web_set_mode_header describes a write in the given mode. web_tell_consistency describes a catalog
- * snapshot, for one service or, if `service` is empty, for all. */
-void web_set_mode_header(struct web_frontend *frontend, struct http_request *request,
-                         enum registry_mode mode);
+ * web_set_consistency_header describes a write in the given mode. web_tell_consistency describes a
+ * catalog snapshot, for one service or, if `service` is empty, for all. */
+void web_set_consistency_header(struct web_frontend *frontend, struct http_request *request,
+                                enum registry_mode mode);
 void web_tell_consistency(const struct web_ask *request, const struct node_snapshot *snapshot,
                           struct bytes service);
 

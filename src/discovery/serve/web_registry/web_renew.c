@@ -29,12 +29,12 @@ static void end_renewal(struct web_renew *renew, enum err err)
 {
     web_op_end(&renew->op);
     /* health status is always AP */
-    web_set_mode_header(renew->op.frontend, renew->op.request, REGISTRY_AP);
+    web_set_consistency_header(renew->op.frontend, renew->op.request, REGISTRY_AP);
     renew->done(renew, err);
 }
 
-static void on_caught_up(struct node_reading *reading, enum err err,
-                         const struct node_snapshot *snapshot)
+static void retry_renewal_after_catch_up(struct node_reading *reading, enum err err,
+                                         const struct node_snapshot *snapshot)
 {
     (void)snapshot;
     struct web_renew *renew = CONTAINER_OF(reading, struct web_renew, reading);
@@ -53,7 +53,7 @@ static void catch_up_with_leader(struct web_renew *renew)
 {
     struct web *web = web_of_renew(renew);
     renew->step = WEB_RENEW_READING;
-    renew->reading.done = on_caught_up;
+    renew->reading.done = retry_renewal_after_catch_up;
     enum err err = node_read(web->edge, &renew->call, NODE_CONSISTENT, &renew->reading);
     if (err != ERR_OK) {
         end_renewal(renew, err);
