@@ -220,8 +220,8 @@ static enum err apply_merge_key(struct yaml_tree_builder *builder, struct doc *m
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
-static enum err open_container(struct yaml_tree_builder *builder, const yaml_event_t *event,
-                               enum doc_node_kind kind, const yaml_char_t *anchor)
+static enum err begin_list_or_mapping(struct yaml_tree_builder *builder, const yaml_event_t *event,
+                                      enum doc_node_kind kind, const yaml_char_t *anchor)
 {
     struct doc *node = node_new(builder, event, kind);
     if (node == NULL) {
@@ -238,7 +238,7 @@ static enum err open_container(struct yaml_tree_builder *builder, const yaml_eve
     return set_anchor(builder, anchor, node);
 }
 
-static enum err close_container(struct yaml_tree_builder *builder)
+static enum err end_list_or_mapping(struct yaml_tree_builder *builder)
 {
     builder->depth--;
     struct doc *merged = builder->merged[builder->depth];
@@ -323,12 +323,12 @@ static enum err handle_yaml_event(struct yaml_tree_builder *builder, const yaml_
     case YAML_SCALAR_EVENT:
         return add_scalar(builder, event);
     case YAML_SEQUENCE_START_EVENT:
-        return open_container(builder, event, DOC_LIST, event->data.sequence_start.anchor);
+        return begin_list_or_mapping(builder, event, DOC_LIST, event->data.sequence_start.anchor);
     case YAML_MAPPING_START_EVENT:
-        return open_container(builder, event, DOC_MAP, event->data.mapping_start.anchor);
+        return begin_list_or_mapping(builder, event, DOC_MAP, event->data.mapping_start.anchor);
     case YAML_SEQUENCE_END_EVENT:
     case YAML_MAPPING_END_EVENT:
-        return close_container(builder);
+        return end_list_or_mapping(builder);
     case YAML_ALIAS_EVENT:
         return add_alias(builder, event);
     default:
@@ -426,7 +426,7 @@ static enum err read_events(struct yaml_tree_builder *builder, struct bytes text
     return err;
 }
 
-static enum err parse_utf8(struct yaml_tree_builder *builder, struct bytes text)
+static enum err parse_utf8_yaml_text(struct yaml_tree_builder *builder, struct bytes text)
 {
     if (yaml_parser_initialize(&builder->parser) == 0) {
         return err_note_set(builder->note, ERR_FULL, "not enough memory to parse the document");
@@ -448,7 +448,7 @@ static enum err parse_file(struct bytes file, struct arena *arena, struct doc **
     buf_init(&scratch, file.len * 2 + 1); /* three bytes for two at most */
     enum err err = doc_utf8(file, &scratch, &text, note);
     if (err == ERR_OK && text.len > 0) { /* the library wants an address */
-        err = parse_utf8(&builder, text);
+        err = parse_utf8_yaml_text(&builder, text);
         err = err == ERR_TOO_LARGE ? doc_refuse_size(arena, note) : err;
     }
     buf_done(&scratch);
