@@ -328,7 +328,8 @@ static enum err validate_auth_method(struct consul_auth_method *method, struct e
     } else {
         fault = method->is_jwt ? jwt_config_fault(method) : kubernetes_config_fault(method);
     }
-    if (fault == NULL && method->authorities.len > 0 && !jwt_is_certificate(method->authorities)) {
+    if (fault == NULL && method->authorities.len > 0 &&
+        !jwt_is_pem_certificate(method->authorities)) {
         fault = "the CA certificate is not a valid PEM certificate";
     }
     return fault == NULL ? ERR_OK

@@ -48,7 +48,7 @@ bool jwt_supports_algorithm(struct bytes name);
  * P-256, P-384, P-521 or Ed25519. */
 bool jwt_is_supported_key(struct bytes pem);
 /* True if the first block of `pem` is a PEM certificate. */
-bool jwt_is_certificate(struct bytes pem);
+bool jwt_is_pem_certificate(struct bytes pem);
 /* True if one of `keys` verifies the token's signature. `keys` is a JSON array of PEM strings or
  * JSON Web Keys. Adds the number of keys tried to `*tried`. */
 bool jwt_verify_signature(const struct jwt *jwt, const json_t *keys, uint32_t *tried);

@@ -115,7 +115,7 @@ bool jwt_is_supported_key(struct bytes pem)
     return serves;
 }
 
-bool jwt_is_certificate(struct bytes pem)
+bool jwt_is_pem_certificate(struct bytes pem)
 {
     EVP_PKEY *key = parse_pem_public_key(pem, true);
     bool is_one = key != NULL;
