@@ -34,7 +34,7 @@ enum {
 
 struct regex_go {
     struct bytes pattern; /* copy of the pattern, owned by this struct */
-    enum regex_go_mode mode;
+    enum regex_go_match_mode mode;
     struct regex_required_literals literals;
     pcre2_general_context *memory;
     pcre2_match_context *context;
@@ -127,8 +127,8 @@ static enum err compile_go_pattern(struct regex_go *regex, bool is_automaton, st
     return err;
 }
 
-enum err regex_go_new(struct bytes pattern, enum regex_go_mode mode, struct regex_go **ret_regex,
-                      struct err_note *note)
+enum err regex_go_new(struct bytes pattern, enum regex_go_match_mode mode,
+                      struct regex_go **ret_regex, struct err_note *note)
 {
     if (pattern.len > REGEX_GO_PATTERN_MAX) {
         return err_note_set(note, ERR_BAD_INPUT,
@@ -386,7 +386,8 @@ static struct bytes group_by_name_or_number(const struct regex_go *regex, struct
     return regex_go_group(regex, group);
 }
 
-struct bytes regex_go_expand(const struct regex_go *regex, struct bytes *replacement)
+struct bytes regex_go_next_replacement_piece(const struct regex_go *regex,
+                                             struct bytes *replacement)
 {
     struct bytes text = *replacement;
     size_t dollar = bytes_find(text, '$');
@@ -408,7 +409,7 @@ struct bytes regex_go_expand(const struct regex_go *regex, struct bytes *replace
     return group_by_name_or_number(regex, bytes_of(text.data + start, end - start));
 }
 
-struct bytes regex_go_skipped_text(const struct regex_go *regex)
+struct bytes regex_go_text_before_match(const struct regex_go *regex)
 {
     return regex->skipped;
 }

@@ -21,7 +21,7 @@ enum {
     REGEX_GO_LITERALS_MAX = 4
 };
 
-enum regex_go_mode {
+enum regex_go_match_mode {
     REGEX_GO_PLAIN,
     REGEX_GO_ANYWHERE, /* match anywhere; a dot also matches a newline */
     REGEX_GO_WHOLE     /* match the whole text; a dot also matches a newline */
@@ -31,7 +31,7 @@ struct regex_go;
 
 /* Compiles `pattern`. If it is invalid, returns ERR_BAD_INPUT with a note that explains the
  * error. */
-ERR_CHECKED enum err regex_go_new(struct bytes pattern, enum regex_go_mode mode,
+ERR_CHECKED enum err regex_go_new(struct bytes pattern, enum regex_go_match_mode mode,
                                   struct regex_go **ret_regex, struct err_note *note);
 /* Frees the expression. Accepts NULL. */
 void regex_go_free(struct regex_go *regex);
@@ -57,15 +57,16 @@ ERR_CHECKED enum err regex_go_find_first(struct regex_go *regex, struct bytes te
 ERR_CHECKED enum err regex_go_find_next(struct regex_go *regex, bool *ret_found,
                                         struct err_note *note);
 /* Returns the text that a group captured in the current match; group 0 is the whole match. Returns
- * an empty slice if there is no such group. The result, like that of regex_go_expand, is valid
- * until another text is searched. */
+ * an empty slice if there is no such group. The result, like that of
+ * regex_go_next_replacement_piece, is valid until another text is searched. */
 struct bytes regex_go_group(const struct regex_go *regex, size_t group);
 /* Removes the next piece from the non-empty template `*replacement`, and returns its expansion for
  * the current match. $1, ${1}, $name and ${name} expand to capture groups, and $$ to a dollar
  * sign. */
-struct bytes regex_go_expand(const struct regex_go *regex, struct bytes *replacement);
+struct bytes regex_go_next_replacement_piece(const struct regex_go *regex,
+                                             struct bytes *replacement);
 /* Returns the text that the last search skipped before its match, or all remaining text if it found
  * no match. */
-struct bytes regex_go_skipped_text(const struct regex_go *regex);
+struct bytes regex_go_text_before_match(const struct regex_go *regex);
 
 #endif

@@ -44,7 +44,7 @@ uint16_t plan_declare_field(struct pipeline_compile_context *plan, struct bytes 
 /* Compiles a regular expression owned by the plan. Returns NULL if this or an earlier preparation
  * step failed. */
 struct regex_go *plan_compile_regex(struct pipeline_compile_context *plan, struct bytes pattern,
-                                    enum regex_go_mode mode);
+                                    enum regex_go_match_mode mode);
 /* Records, as a scan hint, that every passing line contains `needle` at this point of the pipeline.
  * Ignored if an earlier stage modifies the text. */
 void plan_add_substring_hint(struct pipeline_compile_context *plan, struct bytes needle);

@@ -36,7 +36,7 @@ uint16_t plan_declare_field(struct pipeline_compile_context *plan, struct bytes 
 }
 
 struct regex_go *plan_compile_regex(struct pipeline_compile_context *plan, struct bytes pattern,
-                                    enum regex_go_mode mode)
+                                    enum regex_go_match_mode mode)
 {
     struct regex_go *regex = NULL;
     if (plan->regex_count == PLAN_REGEXES_MAX) {

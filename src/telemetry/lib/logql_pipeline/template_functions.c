@@ -278,14 +278,14 @@ static struct template_value call_regex(struct template_call *call)
     for (bool found = true; found && fields->err == ERR_OK; count += found) {
         fields->err = count == 0 ? regex_go_find_first(call->regex, text, &found, fields->note)
                                  : regex_go_find_next(call->regex, &found, fields->note);
-        text_builder_add(&out, regex_go_skipped_text(call->regex));
+        text_builder_add(&out, regex_go_text_before_match(call->regex));
         if ((uint64_t)count * new.len > FIELDS_ARENA_MAX) {
             /* references to empty groups cost time but produce no output, so they need this
              * separate limit */
             fields_abort_over_limit(fields);
         } else if (found && call->variant == '$') {
             for (struct bytes rest = new; rest.len > 0;) {
-                text_builder_add(&out, regex_go_expand(call->regex, &rest));
+                text_builder_add(&out, regex_go_next_replacement_piece(call->regex, &rest));
             }
         } else if (found) {
             text_builder_add(&out, new);

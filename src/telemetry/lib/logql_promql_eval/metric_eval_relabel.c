@@ -50,7 +50,7 @@ static bool write_replaced_label(struct metric_evaluation *evaluation, const str
                          &(struct interned_labels){.labels = labels});
     }
     for (struct bytes rest = replacement->text; fits && rest.len > 0;) {
-        write_raw(to, regex_go_expand(regex, &rest));
+        write_raw(to, regex_go_next_replacement_piece(regex, &rest));
     }
     return fits;
 }
