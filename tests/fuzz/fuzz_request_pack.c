@@ -11,13 +11,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void read_pack(const struct request_pack *pack, uint8_t *buffer)
 {
     uint8_t *copy = mem_alloc(pack->whole.len);
-    struct request_packer packer = request_packer_at(copy);
+    struct access_log_pack_writer packer = request_packer_at(copy);
     struct request_cursor cursor;
     request_cursor_init(&cursor, pack);
     for (uint32_t i = 0; request_cursor_next(&cursor); i++) {
         const size_t len = request_line_render(&cursor.entry, buffer).len;
         CHECK(len <= REQUEST_LINE_BYTES_MAX && len == request_line_json_size(&cursor.entry));
-        CHECK(i < pack->count && request_line_optional_fields(&cursor.entry) < REQUEST_SHAPES);
+        CHECK(i < pack->count && request_line_optional_field_mask(&cursor.entry) < REQUEST_SHAPES);
         if ((i + pack->time_ms) % 2 == 0) {
             request_packer_add(&packer, &cursor.entry);
         }

@@ -152,7 +152,7 @@ size_t request_line_json_size(const struct request_entry *entry)
     return size + (texts[REQUEST_BREAKER].len > 0 ? LEN(",\"breaker\":\"\"") : 0);
 }
 
-unsigned request_line_optional_fields(const struct request_entry *entry)
+unsigned request_line_optional_field_mask(const struct request_entry *entry)
 {
     return (entry->flags & (REQUEST_HAS_PARENT | REQUEST_IS_SAMPLED | REQUEST_HAS_GRPC_STATUS)) |
            (entry->texts[REQUEST_SUBJECT].len > 0 ? 1 : 0) |

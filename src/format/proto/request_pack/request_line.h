@@ -73,6 +73,6 @@ struct bytes request_line_render(const struct request_entry *entry,
 size_t request_line_json_size(const struct request_entry *entry);
 /* Returns a number below REQUEST_SHAPES. Lines with the same number differ only in the values of
  * their strings and numbers. */
-unsigned request_line_optional_fields(const struct request_entry *entry);
+unsigned request_line_optional_field_mask(const struct request_entry *entry);
 
 #endif

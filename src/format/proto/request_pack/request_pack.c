@@ -42,7 +42,7 @@ static inline bool is_same_text(struct bytes a, struct bytes b)
 }
 
 /* Counts one more entry in the last pack, or starts a pack if that is not possible. */
-static void count_entry_in_pack(struct request_packer *packer, uint64_t time_ms)
+static void count_entry_in_pack(struct access_log_pack_writer *packer, uint64_t time_ms)
 {
     uint8_t *pack = packer->pack;
     if (pack != NULL && get_u64(pack + AT_TIME) == time_ms &&
@@ -53,10 +53,10 @@ static void count_entry_in_pack(struct request_packer *packer, uint64_t time_ms)
     pack = packer->end;
     memset(pack, 0, HEAD_BYTES);
     put_u64(pack + AT_TIME, time_ms);
-    *packer = (struct request_packer){.pack = pack, .end = pack + HEAD_BYTES};
+    *packer = (struct access_log_pack_writer){.pack = pack, .end = pack + HEAD_BYTES};
 }
 
-void request_packer_add(struct request_packer *packer, const struct request_entry *entry)
+void request_packer_add(struct access_log_pack_writer *packer, const struct request_entry *entry)
 {
     count_entry_in_pack(packer, entry->time_ms);
     uint8_t *at = packer->end + sizeof(uint16_t);

@@ -20,20 +20,20 @@ enum {
 };
 
 /* Writes a sequence of packs. The bytes up to `end` are complete packs at all times. */
-struct request_packer {
+struct access_log_pack_writer {
     uint8_t *end;
     /* The fields below are private. */
     uint8_t *pack;                     /* the last pack, or NULL */
     struct bytes texts[REQUEST_TEXTS]; /* the texts of the last entry, inside `pack` */
 };
 
-static inline struct request_packer request_packer_at(uint8_t *start)
+static inline struct access_log_pack_writer request_packer_at(uint8_t *start)
 {
-    return (struct request_packer){.end = start};
+    return (struct access_log_pack_writer){.end = start};
 }
 
 /* Appends the entry to the last pack, or starts a new pack. The caller provides the memory. */
-void request_packer_add(struct request_packer *packer, const struct request_entry *entry);
+void request_packer_add(struct access_log_pack_writer *packer, const struct request_entry *entry);
 
 struct request_pack {
     struct bytes whole; /* the encoded pack */

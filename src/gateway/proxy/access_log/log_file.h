@@ -24,7 +24,7 @@ enum {
 
 struct gw_page {
     struct list link;
-    struct request_packer packer; /* writes to `bytes` */
+    struct access_log_pack_writer packer; /* writes to `bytes` */
     uint32_t lines;
     uint8_t bytes[GW_PAGE_BYTES];
 };

@@ -122,7 +122,8 @@ void part_pack_index_ids_and_templates(const struct log_entry *line,
     CHECK(part_parse_pack(line, &pack));
     request_cursor_init(&cursor, &pack);
     while (request_cursor_next(&cursor)) {
-        struct part_stream_stats **counts = &of_shape[request_line_optional_fields(&cursor.entry)];
+        struct part_stream_stats **counts =
+            &of_shape[request_line_optional_field_mask(&cursor.entry)];
         struct log_entry entry = {.time = line->time};
         if (*counts == NULL) {
             entry.text = request_line_render(&cursor.entry, scratch);

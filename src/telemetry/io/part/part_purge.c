@@ -130,7 +130,7 @@ static enum err remove_deleted_from_access_log_pack(struct segment_rebuild *self
                                                     struct bytes *text)
 {
     uint8_t scratch[REQUEST_LINE_BYTES_MAX];
-    struct request_packer packer = request_packer_at(self->pack);
+    struct access_log_pack_writer packer = request_packer_at(self->pack);
     struct log_entry entry = line->line;
     struct request_pack pack;
     struct request_cursor cursor;

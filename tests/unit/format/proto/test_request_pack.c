@@ -79,7 +79,7 @@ static void packs_give_back_the_lines_of_their_entries(void **state)
     (void)state;
     static uint8_t expected[REQUEST_LINE_BYTES_MAX];
     uint8_t *stored = mem_alloc_array(ENTRIES, 512);
-    struct request_packer packer = request_packer_at(stored);
+    struct access_log_pack_writer packer = request_packer_at(stored);
     struct rnd rnd;
     rnd_init(&rnd, 1);
     for (size_t i = 0; i < ENTRIES; i++) {
@@ -113,7 +113,7 @@ static void a_repeated_text_is_stored_once_and_a_truncated_pack_is_rejected(void
     uint8_t stored[256];
     const struct request_entry entry = {.texts[REQUEST_PATH] = BYTES_LITERAL("/orders"),
                                         .flags = REQUEST_HAS_TRACE};
-    struct request_packer packer = request_packer_at(stored);
+    struct access_log_pack_writer packer = request_packer_at(stored);
     request_packer_add(&packer, &entry);
     const uint8_t *second = packer.end;
     request_packer_add(&packer, &entry);

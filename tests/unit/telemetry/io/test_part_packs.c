@@ -134,7 +134,7 @@ static int files_up(void **state)
     buf_init(&files->segments[AS_TEXT], SEGMENT_BYTES_MAX);
     buf_init(&files->segments[AS_PACKS], SEGMENT_BYTES_MAX);
     for (size_t batch = 0; batch < BATCHES; batch++) {
-        struct request_packer packer = request_packer_at(packs);
+        struct access_log_pack_writer packer = request_packer_at(packs);
         for (size_t i = batch * BATCH_ENTRIES; i < (batch + 1) * BATCH_ENTRIES; i++) {
             const struct request_entry entry = entry_of(&rnd, i);
             request_packer_add(&packer, &entry);
@@ -283,7 +283,7 @@ static void every_piece_of_a_line_finds_that_line(void **state)
                                         .trace_id = {0xab, 0xcd, 0xef},
                                         .flags = REQUEST_HAS_TRACE | REQUEST_HAS_PARENT |
                                                  REQUEST_HAS_GRPC_STATUS | REQUEST_IS_SAMPLED};
-    struct request_packer packer = request_packer_at(scratch);
+    struct access_log_pack_writer packer = request_packer_at(scratch);
     request_packer_add(&packer, &entry);
     buf_clear(&files->segments[AS_PACKS]);
     add_record(&files->segments[AS_PACKS], AS_PACKS,
@@ -344,7 +344,7 @@ static void a_malformed_pack_is_reported_and_costs_only_itself(void **state)
 {
     struct files *files = *state;
     uint8_t pack[64];
-    struct request_packer packer = request_packer_at(pack);
+    struct access_log_pack_writer packer = request_packer_at(pack);
     request_packer_add(&packer, &(struct request_entry){.time_ms = T0_MS});
     packer.end[-1] = 0x80; /* the last number does not end */
     add_record(&files->segments[AS_PACKS], AS_PACKS, bytes_of(pack, (size_t)(packer.end - pack)),
