@@ -57,8 +57,8 @@ static struct timezone_period period_before_transition(const struct tzif_block *
 }
 
 /* Appends the periods up to the last one that the TZ string `rule` does not describe. */
-static enum err write_irregular_periods(const struct tzif_block *block, struct bytes rule,
-                                        struct buf *to)
+static enum err write_periods_not_covered_by_rule(const struct tzif_block *block, struct bytes rule,
+                                                  struct buf *to)
 {
     size_t needed = to->len;
     int64_t start_s = EXACT_SINCE_S;
@@ -93,7 +93,7 @@ enum err timezone_rules_of_file(struct bytes file, struct buf *to)
     if (!has_footer || rule.len == footer.len) {
         return ERR_BAD_INPUT;
     }
-    TRY(write_irregular_periods(&block, rule, to));
+    TRY(write_periods_not_covered_by_rule(&block, rule, to));
     TRY(buf_append(to, rule));
     return timezone_validation_error(bytes_from(buf_bytes(to), start)) == NULL ? ERR_OK
                                                                                : ERR_BAD_INPUT;
