@@ -336,7 +336,7 @@ enum err orders_encrypt_key(struct certificate_keys *keys, struct bytes name,
 {
     struct buf pem;
     buf_init(&pem, ACME_KEY_PEM_MAX);
-    enum err err = acme_key_write(key, &pem);
+    enum err err = acme_key_write_pem(key, &pem);
     if (err == ERR_OK) {
         err = certificate_keys_encrypt(keys, name, buf_bytes(&pem), to);
     }

@@ -49,7 +49,7 @@ static enum err decrypt_row_key(struct due_certificate_scan *scan, const struct 
     buf_init(&pem, CERTIFICATE_KEY_MAX);
     enum err err = certificate_keys_decrypt(scan->keys, row, &pem);
     if (err == ERR_OK && ret_key != NULL) {
-        err = acme_key_read(buf_bytes(&pem), ret_key);
+        err = acme_key_parse_pem(buf_bytes(&pem), ret_key);
     }
     secret_box_wipe(&pem);
     return err;

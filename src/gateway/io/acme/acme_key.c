@@ -119,7 +119,7 @@ enum err acme_key_new(struct acme_key **ret_key)
 /* Without a password, OpenSSL would prompt on the terminal when PEM text claims to be encrypted. */
 #define NO_PASSWORD ((char[]){""})
 
-enum err acme_key_read(struct bytes pem, struct acme_key **ret_key)
+enum err acme_key_parse_pem(struct bytes pem, struct acme_key **ret_key)
 {
     BIO *text = BIO_new_mem_buf(pem.data, (int)pem.len);
     EVP_PKEY *pair = text != NULL ? PEM_read_bio_PrivateKey(text, NULL, NULL, NO_PASSWORD) : NULL;
@@ -143,7 +143,7 @@ void acme_key_free(struct acme_key *key)
     }
 }
 
-enum err acme_key_write(const struct acme_key *key, struct buf *to)
+enum err acme_key_write_pem(const struct acme_key *key, struct buf *to)
 {
     BIO *text = BIO_new(BIO_s_secmem());
     check_allocated(text != NULL);
@@ -175,8 +175,8 @@ static enum err sign_es256(EVP_PKEY *pair, struct bytes text, uint8_t dest[2 * N
     return openssl_result(ok);
 }
 
-static enum err write_jws_header(const struct acme_key *key, const struct acme_message *message,
-                                 struct buf *to)
+static enum err write_jws_header(const struct acme_key *key,
+                                 const struct acme_request_to_sign *message, struct buf *to)
 {
     struct json_out out;
     json_out_init(&out, to, false);
@@ -222,7 +222,7 @@ static enum err write_jws(EVP_PKEY *pair, struct bytes mac_key, struct bytes hea
     return w.err;
 }
 
-enum err acme_key_sign(const struct acme_key *key, const struct acme_message *message,
+enum err acme_key_sign(const struct acme_key *key, const struct acme_request_to_sign *message,
                        struct buf *to)
 {
     struct buf header;
@@ -235,9 +235,9 @@ enum err acme_key_sign(const struct acme_key *key, const struct acme_message *me
     return err;
 }
 
-enum err acme_key_write_binding(const struct acme_key *key,
-                                const struct acme_external_binding *binding, const char *url,
-                                struct buf *to)
+enum err acme_key_write_eab_jws(const struct acme_key *key,
+                                const struct acme_external_account_binding *binding,
+                                const char *url, struct buf *to)
 {
     struct buf header;
     struct json_out out;
@@ -256,8 +256,8 @@ enum err acme_key_write_binding(const struct acme_key *key,
     return err;
 }
 
-enum err acme_key_dns_value(const struct acme_key *key, struct bytes token,
-                            char dest[ACME_THUMBPRINT_LEN + 1])
+enum err acme_key_dns01_txt_value(const struct acme_key *key, struct bytes token,
+                                  char dest[ACME_THUMBPRINT_LEN + 1])
 {
     uint8_t digest[NUMBER_BYTES] = {0};
     struct buf text;

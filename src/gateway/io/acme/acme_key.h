@@ -21,18 +21,18 @@ struct acme_key;
 
 /* Generates a private key, which the caller owns. */
 ERR_CHECKED enum err acme_key_new(struct acme_key **ret_key);
-/* Reads the output of acme_key_write. Returns ERR_BAD_INPUT for anything but a P-256 key. */
-ERR_CHECKED enum err acme_key_read(struct bytes pem, struct acme_key **ret_key);
+/* Reads the output of acme_key_write_pem. Returns ERR_BAD_INPUT for anything but a P-256 key. */
+ERR_CHECKED enum err acme_key_parse_pem(struct bytes pem, struct acme_key **ret_key);
 /* Returns a copy that the caller owns, or NULL if `key` is NULL or OpenSSL fails. */
 struct acme_key *acme_key_copy(const struct acme_key *key);
 /* Frees the key. Accepts NULL. */
 void acme_key_free(struct acme_key *key);
 /* Appends the private key as PEM (PKCS #8). The caller must erase the text after use. */
-ERR_CHECKED enum err acme_key_write(const struct acme_key *key, struct buf *to);
+ERR_CHECKED enum err acme_key_write_pem(const struct acme_key *key, struct buf *to);
 /* Returns the key's JWK thumbprint in base64url, borrowed from the key. */
 struct bytes acme_key_thumbprint(const struct acme_key *key);
 
-struct acme_message {
+struct acme_request_to_sign {
     const char *url;
     const char *nonce;
     const char *account;  /* the account's URL; if empty, the public key is sent instead */
@@ -40,23 +40,23 @@ struct acme_message {
 };
 
 /* Appends the message as a flattened JWS, signed with ES256. */
-ERR_CHECKED enum err acme_key_sign(const struct acme_key *key, const struct acme_message *message,
-                                   struct buf *to);
+ERR_CHECKED enum err acme_key_sign(const struct acme_key *key,
+                                   const struct acme_request_to_sign *message, struct buf *to);
 
 /* The credentials of an account that exists outside ACME. `key_id` is empty if there are none. */
-struct acme_external_binding {
+struct acme_external_account_binding {
     struct bytes key_id;
     struct bytes mac_key; /* decoded */
 };
 
 /* Appends the JWS that binds this key to the external account, for a newAccount request to
  * `url`. */
-ERR_CHECKED enum err acme_key_write_binding(const struct acme_key *key,
-                                            const struct acme_external_binding *binding,
+ERR_CHECKED enum err acme_key_write_eab_jws(const struct acme_key *key,
+                                            const struct acme_external_account_binding *binding,
                                             const char *url, struct buf *to);
 /* Writes the zero-terminated value of the TXT record for a DNS-01 challenge with this token. */
-ERR_CHECKED enum err acme_key_dns_value(const struct acme_key *key, struct bytes token,
-                                        char dest[ACME_THUMBPRINT_LEN + 1]);
+ERR_CHECKED enum err acme_key_dns01_txt_value(const struct acme_key *key, struct bytes token,
+                                              char dest[ACME_THUMBPRINT_LEN + 1]);
 /* Appends a certificate signing request for `host` and this key, in base64url. */
 ERR_CHECKED enum err acme_key_write_csr(const struct acme_key *key, const char *host,
                                         struct buf *to);

@@ -296,8 +296,9 @@ static void begin_challenge(struct acme_order *order, const json_t *challenge)
 {
     const struct bytes token = bytes_of_str(json_string_member(challenge, "token"));
     order->challenged = true;
-    if (order->cfg.by_dns && (token.len == 0 || acme_key_dns_value(order->cfg.account_key, token,
-                                                                   order->dns_value) != ERR_OK)) {
+    if (order->cfg.by_dns &&
+        (token.len == 0 ||
+         acme_key_dns01_txt_value(order->cfg.account_key, token, order->dns_value) != ERR_OK)) {
         fail_bad_response(order, "has no usable token");
     } else {
         go_to_step(order, ACME_CHALLENGE, json_string_member(challenge, "url"));
@@ -447,7 +448,7 @@ static enum err write_account_payload(const struct acme_order *order, struct buf
     }
     if (order->cfg.binding.key_id.len > 0) {
         TRY(buf_printf(to, ",\"externalAccountBinding\":"));
-        TRY(acme_key_write_binding(order->cfg.account_key, &order->cfg.binding, order->url, to));
+        TRY(acme_key_write_eab_jws(order->cfg.account_key, &order->cfg.binding, order->url, to));
     }
     return buf_printf(to, "}");
 }
@@ -490,8 +491,8 @@ const char *acme_order_next_request(struct acme_order *order, struct buf *body)
     struct buf payload;
     buf_init(&payload, PAYLOAD_MAX);
     enum err err = write_payload(order, &payload);
-    const struct acme_message message = {order->url, order->nonce, order->session.account,
-                                         buf_bytes(&payload)};
+    const struct acme_request_to_sign message = {order->url, order->nonce, order->session.account,
+                                                 buf_bytes(&payload)};
     if (err == ERR_OK) {
         err = acme_key_sign(order->cfg.account_key, &message, body);
     }

@@ -53,7 +53,7 @@ struct acme_order_cfg {
     const struct acme_key *key; /* the key to certify */
     size_t chain_max;           /* in bytes */
     bool by_dns;
-    struct acme_external_binding binding;
+    struct acme_external_account_binding binding;
     const char *resume_url; /* NULL, or the `order_url` of a resumable order for the same key */
 };
 

@@ -88,7 +88,7 @@ static void add_certificate(struct rig *rig, const struct acme_key *key, const c
     struct buf pem;
     char *data = NULL;
     buf_init(&pem, ACME_KEY_PEM_MAX);
-    assert_int_equal(acme_key_write(key, &pem), ERR_OK);
+    assert_int_equal(acme_key_write_pem(key, &pem), ERR_OK);
     BIO *text = BIO_new(BIO_s_mem());
     assert_true(BIO_write(text, pem.data, (int)pem.len) > 0);
     EVP_PKEY *pair = PEM_read_bio_PrivateKey(text, NULL, NULL, NULL);
