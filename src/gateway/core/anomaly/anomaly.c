@@ -15,7 +15,8 @@ enum {
 /* The share of affected requests, in percent, at which an anomaly begins. */
 static const uint64_t BEGIN_PERCENT[ANOMALY_KINDS] = {[ANOMALY_ERRORS] = 5, [ANOMALY_LATENCY] = 25};
 
-static uint64_t count_from_bucket(const struct anomaly_sample *sample, size_t first_bucket)
+static uint64_t count_requests_at_or_above_bucket(const struct anomaly_sample *sample,
+                                                  size_t first_bucket)
 {
     uint64_t count = 0;
     for (size_t i = first_bucket; i < ANOMALY_BUCKETS; i++) {
@@ -77,9 +78,10 @@ static struct window_totals sum_window(const struct anomaly_detector *detector,
     for (uint32_t age = 0; age < ANOMALY_WINDOW_S && age < detector->seconds; age++) {
         const struct anomaly_sample *sample =
             &detector->window[(detector->seconds - 1 - age) % ANOMALY_WINDOW_S];
-        const uint64_t requests = count_from_bucket(sample, 0);
-        const uint64_t affected =
-            kind == ANOMALY_ERRORS ? sample->errors : count_from_bucket(sample, slow_from);
+        const uint64_t requests = count_requests_at_or_above_bucket(sample, 0);
+        const uint64_t affected = kind == ANOMALY_ERRORS
+                                      ? sample->errors
+                                      : count_requests_at_or_above_bucket(sample, slow_from);
         totals.requests += requests;
         totals.affected += affected;
         if (affected > 0 && affected * 100 >= requests * BEGIN_PERCENT[kind]) {
@@ -118,7 +120,7 @@ void anomaly_add_sample(struct anomaly_detector *detector, const struct anomaly_
     struct anomaly_sample *slot = &detector->window[detector->seconds++ % ANOMALY_WINDOW_S];
     add_to_baseline(detector, slot);
     *slot = *sample;
-    detector->idle_s = count_from_bucket(sample, 0) > 0 ? 0 : detector->idle_s + 1;
+    detector->idle_s = count_requests_at_or_above_bucket(sample, 0) > 0 ? 0 : detector->idle_s + 1;
     if (detector->is_active[ANOMALY_LATENCY] &&
         detector->reports[ANOMALY_LATENCY].duration_s >= NEW_NORMAL_S) {
         memset(detector->baseline, 0, sizeof(detector->baseline));
