@@ -239,7 +239,7 @@ static struct gw_identity *authenticate(struct gw_auth_request *request,
         return awaited;
     }
     if (policy->kind == AUTH_CERTIFICATE) {
-        return gw_certificate_verify(request);
+        return gw_client_certificate_verify(request);
     }
     if (request->is_optional) {
         return new_anonymous_identity(policy);
@@ -288,44 +288,44 @@ void gw_auth_follow(struct gateway_edge *edge)
         http_client_init(&edge->auth->client, edge->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     }
     if (edge->auth != NULL) {
-        gw_certificates_reload(edge->auth);
+        gw_client_cert_policies_reload(edge->auth);
         gw_issuers_reload(edge->auth);
     }
 }
 
 static void on_fetcher_closed(void *self)
 {
-    struct gw_auth *auth = self;
+    struct gw_auth_thread_state *auth = self;
     struct gateway_edge *edge = auth->edge;
     mem_free(auth);
     edge->auth = NULL;
     gw_edge_check_end(edge);
 }
 
-static void on_client_closed(struct http_client *client)
+static void on_forward_auth_client_closed(struct http_client *client)
 {
-    struct gw_auth *auth = CONTAINER_OF(client, struct gw_auth, client);
+    struct gw_auth_thread_state *auth = CONTAINER_OF(client, struct gw_auth_thread_state, client);
     url_fetcher_close(auth->fetcher, on_fetcher_closed, auth);
 }
 
-void gw_auth_continue_close(struct gw_auth *auth)
+void gw_auth_close_client_if_idle(struct gw_auth_thread_state *auth)
 {
     if (auth->closing && auth->calls == 0) {
-        http_client_close(&auth->client, on_client_closed);
+        http_client_close(&auth->client, on_forward_auth_client_closed);
     }
 }
 
 void gw_auth_close(struct gateway_edge *edge)
 {
-    struct gw_auth *auth = edge->auth;
+    struct gw_auth_thread_state *auth = edge->auth;
     if (auth == NULL || auth->closing) {
         return;
     }
     auth->closing = true;
-    gw_certificates_reload(auth);
+    gw_client_cert_policies_reload(auth);
     gw_issuers_reload(auth);
     map_done(&auth->issuers_by_source);
     gw_bcrypt_queue_free(auth->passwords);
     gw_auth_cache_clear(&auth->cache);
-    gw_auth_continue_close(auth);
+    gw_auth_close_client_if_idle(auth);
 }

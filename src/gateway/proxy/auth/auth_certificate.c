@@ -11,7 +11,7 @@
 
 /* ---- following the configuration ------------------------------------------------------------- */
 
-void gw_certificates_reload(struct gw_auth *auth)
+void gw_client_cert_policies_reload(struct gw_auth_thread_state *auth)
 {
     for (size_t i = 0; i < auth->authority_count; i++) {
         tls_ca_list_free(auth->authorities[i]);
@@ -38,7 +38,7 @@ void gw_certificates_reload(struct gw_auth *auth)
 }
 
 /* `policy` is one of the newest table. Returns NULL if its CAs are malformed. */
-static const struct tls_ca_list *get_policy_cas(struct gw_auth *auth,
+static const struct tls_ca_list *get_policy_cas(struct gw_auth_thread_state *auth,
                                                 const struct auth_policy *policy)
 {
     const size_t index = (size_t)(policy - auth->edge->auth_set->policies);
@@ -77,7 +77,7 @@ static bool server_name_matches(struct bytes name, struct bytes host)
 
 void gw_auth_on_hello(void *self, struct tls *tls, struct bytes name)
 {
-    struct gw_auth *auth = ((struct gateway_edge *)self)->auth;
+    struct gw_auth_thread_state *auth = ((struct gateway_edge *)self)->auth;
     uint64_t requested[AUTH_POLICIES_MAX / 64] = {0};
     name = without_final_dot(name);
     for (size_t i = 0; auth != NULL && i < auth->certificate_rule_count; i++) {
@@ -100,7 +100,7 @@ void gw_auth_on_hello(void *self, struct tls *tls, struct bytes name)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* True if a handshake with the server name `name` asks for a certificate. */
-static bool needs_client_certificate(const struct gw_auth *auth, struct bytes name)
+static bool needs_client_certificate(const struct gw_auth_thread_state *auth, struct bytes name)
 {
     for (size_t i = 0; i < auth->certificate_rule_count; i++) {
         const struct traffic_rule *rule = auth->certificate_rules[i];
@@ -114,7 +114,7 @@ static bool needs_client_certificate(const struct gw_auth *auth, struct bytes na
 }
 
 /* The path has inherited its policy from another host, so no new connection would help. */
-static void reject_on_other_host(const struct gw_auth_request *request)
+static void reject_host_without_client_certs(const struct gw_auth_request *request)
 {
     struct err_note note;
     (void)err_note_set(&note, ERR_DENIED,
@@ -136,7 +136,7 @@ static void reject_or_misdirect(const struct gw_auth_request *request, enum gate
     const bool is_misdirected =
         !tls_peer_was_requested(session) || (name.len > 0 && !bytes_eq_nocase(name, host));
     if (is_misdirected && !needs_client_certificate(request->ex->edge->auth, host)) {
-        reject_on_other_host(request);
+        reject_host_without_client_certs(request);
         return;
     }
     if (is_misdirected && !request->is_optional) {
@@ -185,7 +185,7 @@ static struct gw_identity *verify_chain(const struct gw_auth_request *request,
     return identity;
 }
 
-struct gw_identity *gw_certificate_verify(const struct gw_auth_request *request)
+struct gw_identity *gw_client_certificate_verify(const struct gw_auth_request *request)
 {
     const struct tls *session = request->ex->downstream->peer->session;
     const struct tls_ca_list *authorities =

@@ -20,7 +20,7 @@ enum {
 /* A request to the service. It outlives a client that disconnects. */
 struct gw_forward_auth_call {
     struct http_fetch fetch;
-    struct gw_auth *auth;
+    struct gw_auth_thread_state *auth;
     struct gw_auth_waiter *wait; /* NULL once canceled */
     uint32_t attempts;
     struct http_field fields[HTTP1_OWN_COUNT_MAX + OWN_FIELDS];
@@ -132,7 +132,7 @@ static void start_auth_call(struct gw_auth_waiter *wait, uint32_t attempts);
 static void on_auth_response(struct http_fetch *fetch, enum err err)
 {
     struct gw_forward_auth_call *call = CONTAINER_OF(fetch, struct gw_forward_auth_call, fetch);
-    struct gw_auth *auth = call->auth;
+    struct gw_auth_thread_state *auth = call->auth;
     if (call->wait != NULL && err == ERR_REFUSED && call->attempts < ATTEMPTS_MAX) {
         start_auth_call(call->wait, call->attempts);
     } else if (call->wait != NULL) {
@@ -140,7 +140,7 @@ static void on_auth_response(struct http_fetch *fetch, enum err err)
     }
     mem_free(call);
     auth->calls--;
-    gw_auth_continue_close(auth);
+    gw_auth_close_client_if_idle(auth);
 }
 
 void gw_forward_auth_cancel(struct gw_forward_auth_call *call)
@@ -152,7 +152,7 @@ void gw_forward_auth_cancel(struct gw_forward_auth_call *call)
 /* True for a header that describes the body, or from which the service might take the URL, the
  * method or the client's address. The names are prefixes. A WSGI or PHP service would read a name
  * with other punctuation than hyphens as another header. */
-static bool is_withheld_header(struct bytes name)
+static bool is_header_hidden_from_auth_service(struct bytes name)
 {
     static const char *const prefixes[] = {"Content-",    "Expect",    "Accept-Encoding",
                                            "If-",         "Range",     "X-Forwarded-",
@@ -190,7 +190,7 @@ static void add_call_headers(struct gw_forward_auth_call *call, struct pen *pen,
     gw_identity_drop(ex, head, request->data, &drop);
     for (size_t i = 0; i < head->field_count; i++) {
         const struct bytes name = http1_span_bytes(head->fields[i].name, request->data);
-        if (!http1_field_set_has(&drop, i) && !is_withheld_header(name)) {
+        if (!http1_field_set_has(&drop, i) && !is_header_hidden_from_auth_service(name)) {
             add_call_header(call, pen, name,
                             http1_span_bytes(head->fields[i].value, request->data));
         }

@@ -28,7 +28,7 @@ enum {
 struct gw_token_issuer {
     struct list link;
     struct map_node by_source;
-    struct gw_auth *auth;
+    struct gw_auth_thread_state *auth;
     struct list waiting; /* struct gw_auth_waiter */
     struct url_fetch fetch;
     struct loop_timer timer;
@@ -177,7 +177,8 @@ static void on_refresh_timer(struct loop_timer *timer)
 
 /* ---- following the configuration ------------------------------------------------------------- */
 
-static uint64_t hash_issuer(const struct gw_auth *auth, const struct auth_issuer *source)
+static uint64_t hash_issuer(const struct gw_auth_thread_state *auth,
+                            const struct auth_issuer *source)
 {
     return hash_bytes(auth->edge->seed, source->name);
 }
@@ -191,14 +192,16 @@ static bool issuer_matches(const struct map_node *node, const void *key)
            bytes_eq(issuer->authorities, source->authorities);
 }
 
-static struct gw_token_issuer *find_issuer(struct gw_auth *auth, const struct auth_issuer *source)
+static struct gw_token_issuer *find_issuer(struct gw_auth_thread_state *auth,
+                                           const struct auth_issuer *source)
 {
     struct map_node *node =
         map_find(&auth->issuers_by_source, hash_issuer(auth, source), issuer_matches, source);
     return node != NULL ? CONTAINER_OF(node, struct gw_token_issuer, by_source) : NULL;
 }
 
-static struct gw_token_issuer *add_issuer(struct gw_auth *auth, const struct auth_policy *policy,
+static struct gw_token_issuer *add_issuer(struct gw_auth_thread_state *auth,
+                                          const struct auth_policy *policy,
                                           const struct auth_issuer *source)
 {
     size_t len = policy->name.len + source->name.len + source->jwks.len + source->authorities.len;
@@ -234,7 +237,7 @@ static void remove_issuer(struct gw_token_issuer *issuer)
     mem_free(issuer);
 }
 
-void gw_issuers_reload(struct gw_auth *auth)
+void gw_issuers_reload(struct gw_auth_thread_state *auth)
 {
     const struct auth_set *set = auth->edge->auth_set;
     for (uint32_t i = 0; i < set->count && !auth->closing; i++) {

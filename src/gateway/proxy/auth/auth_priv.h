@@ -19,7 +19,7 @@ struct gw_auth_cache {
 };
 
 /* Exists once the configuration has had a policy. */
-struct gw_auth {
+struct gw_auth_thread_state {
     struct gateway_edge *edge;
     struct gw_auth_cache cache;
     struct list issuers;
@@ -70,7 +70,7 @@ bool gw_auth_constant_time_eq(struct bytes a, struct bytes b);
 /* True if `text` can be a header value as it is. */
 bool gw_auth_is_header_value(struct bytes text);
 /* Continues gw_auth_close, if it has begun and no forward auth request is in progress. */
-void gw_auth_continue_close(struct gw_auth *auth);
+void gw_auth_close_client_if_idle(struct gw_auth_thread_state *auth);
 /* Creates the identity of a verified client. `lines` has the policy's headers, and is extended by
  * the subject's. Returns NULL with the cause in `note` if a value cannot be a header, or is too
  * long. */
@@ -99,7 +99,7 @@ void gw_auth_cache_clear(struct gw_auth_cache *cache);
 struct gw_identity *gw_token_verify(const struct gw_auth_request *request);
 struct gw_identity *gw_api_key_verify(const struct gw_auth_request *request);
 struct gw_identity *gw_password_verify(const struct gw_auth_request *request);
-struct gw_identity *gw_certificate_verify(const struct gw_auth_request *request);
+struct gw_identity *gw_client_certificate_verify(const struct gw_auth_request *request);
 /* Asks the forward auth service. The request is rejected or waits. */
 void gw_forward_auth_start(const struct gw_auth_request *request);
 
@@ -108,7 +108,7 @@ void gw_forward_auth_cancel(struct gw_forward_auth_call *call);
 void gw_bcrypt_queue_free(struct gw_bcrypt_queue *passwords);
 
 /* Finds the routes of the newest table that need certificates, or none if `auth` is closing. */
-void gw_certificates_reload(struct gw_auth *auth);
+void gw_client_cert_policies_reload(struct gw_auth_thread_state *auth);
 
 /* ---- auth_cookie.c --------------------------------------------------------------------------- */
 
@@ -130,6 +130,6 @@ const struct json_t *gw_issuer_keys(const struct gw_auth_request *request,
 void gw_issuer_on_unknown_key(const struct gw_auth_request *request,
                               const struct auth_issuer *source);
 /* Makes the issuers match the policies of the newest table, or removes all if `auth` is closing. */
-void gw_issuers_reload(struct gw_auth *auth);
+void gw_issuers_reload(struct gw_auth_thread_state *auth);
 
 #endif

@@ -29,7 +29,7 @@
 struct gateway_ports;
 struct auth_set;
 struct gateway_series;
-struct gw_auth;
+struct gw_auth_thread_state;
 struct gw_page;
 struct gw_rate_ear;
 struct gw_http2_request_head;
@@ -88,10 +88,10 @@ struct gateway_edge {
     struct http1_head head; /* scratch space for heads that arrive in one piece, as most do */
     uint8_t path[HTTP1_START_LINE_MAX]; /* scratch space for normalizing a request's path */
     struct gw_table *table;
-    const struct auth_set *auth_set; /* the authentication policies of `table` */
-    bool has_guards;                 /* a route of `table` is protected */
-    struct gw_auth *auth;            /* NULL until there is a policy */
-    clk_ns keepalive_timeout;        /* idle timeout of a client that has sent no request yet */
+    const struct auth_set *auth_set;   /* the authentication policies of `table` */
+    bool has_guards;                   /* a route of `table` is protected */
+    struct gw_auth_thread_state *auth; /* NULL until there is a policy */
+    clk_ns keepalive_timeout;          /* idle timeout of a client that has sent no request yet */
     clk_ns header_timeout;
     uint32_t hsts_s; /* max-age of Strict-Transport-Security; 0 for no such header */
     struct map services;
