@@ -88,7 +88,7 @@ static const char *validate_header_name(struct bytes name)
                : "a header name must be 1 to 128 letters, digits and hyphens";
 }
 
-bool auth_header_is_managed(struct bytes name)
+bool auth_header_is_gateway_managed(struct bytes name)
 {
     /* clang-format off */
     static const char *const managed[] = {
@@ -107,8 +107,9 @@ bool auth_header_is_managed(struct bytes name)
 
 static const char *validate_settable_header(struct bytes name)
 {
-    return auth_header_is_managed(name) ? "the gateway manages this header: choose another name"
-                                        : validate_header_name(name);
+    return auth_header_is_gateway_managed(name)
+               ? "the gateway manages this header: choose another name"
+               : validate_header_name(name);
 }
 
 /* RFC 6265 section 4.1.1. */
@@ -260,7 +261,7 @@ const char *auth_kind_name(enum auth_kind kind)
     return names[kind];
 }
 
-const struct shape_list *auth_policy_headers(const struct auth_policy *policy)
+const struct shape_list *auth_policy_identity_headers(const struct auth_policy *policy)
 {
     return policy->kind == AUTH_JWT ? &policy->jwt.headers : &policy->forward.headers;
 }

@@ -50,7 +50,7 @@ enum auth_kind {
     AUTH_CERTIFICATE
 };
 
-enum auth_satisfy_mode {
+enum auth_ip_and_credential_mode {
     AUTH_SATISFY_ALL, /* a client needs both an allowed address and credentials */
     AUTH_SATISFY_ANY
 };
@@ -115,7 +115,7 @@ struct auth_policy {
     struct shape_list deny;
     struct ip_set allowed; /* `allow`, compiled */
     struct ip_set denied;  /* `deny`, compiled */
-    uint8_t satisfy;       /* enum auth_satisfy_mode */
+    uint8_t satisfy;       /* enum auth_ip_and_credential_mode */
     /* The members below are set by auth_set.h. */
     struct bytes hmac_key; /* the value of `jwt.secret`; empty if it cannot be read */
     uint64_t digest;       /* changes with the settings and with the values of the secrets */
@@ -130,11 +130,11 @@ ERR_CHECKED enum err auth_policy_load(struct bytes fields, struct arena *arena,
 /* Returns the key that selects the kind in files, or "allow" for AUTH_NONE. */
 const char *auth_kind_name(enum auth_kind kind);
 /* Returns the headers that the policy sets, besides the subject's. */
-const struct shape_list *auth_policy_headers(const struct auth_policy *policy);
+const struct shape_list *auth_policy_identity_headers(const struct auth_policy *policy);
 /* True if the policy verifies tokens with a secret that is unreadable or too short. */
 bool auth_policy_secret_missing(const struct auth_policy *policy);
 /* True if the gateway itself reads or writes the header `name`, so that a policy cannot set it. */
-bool auth_header_is_managed(struct bytes name);
+bool auth_header_is_gateway_managed(struct bytes name);
 /* True if `text` is a bcrypt hash with a cost of 4 to 14. */
 bool auth_is_bcrypt(struct bytes text);
 

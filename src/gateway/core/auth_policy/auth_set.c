@@ -38,7 +38,7 @@ bool auth_names_match(struct bytes a, struct bytes b)
 
 /* Returns the slot that has `name`, or the empty slot for it. Only operators add names, so the hash
  * need not resist collisions. */
-static struct bytes *find_reserved_slot(const struct auth_set *set, struct bytes name)
+static struct bytes *find_reserved_header_slot(const struct auth_set *set, struct bytes name)
 {
     size_t slot = 0;
     for (size_t i = 0; i < name.len; i++) {
@@ -52,9 +52,9 @@ static struct bytes *find_reserved_slot(const struct auth_set *set, struct bytes
     }
 }
 
-bool auth_set_lookup_reserved(const struct auth_set *set, struct bytes name)
+bool auth_set_is_reserved_header_name(const struct auth_set *set, struct bytes name)
 {
-    return find_reserved_slot(set, name)->len > 0;
+    return find_reserved_header_slot(set, name)->len > 0;
 }
 
 bool auth_header_is_forwarding(struct bytes name)
@@ -83,7 +83,7 @@ static void reserve_header(struct auth_set *set, struct bytes name)
         bytes_eq_nocase(name, BYTES_LITERAL("Cookie"))) {
         return;
     }
-    *find_reserved_slot(set, name) = name;
+    *find_reserved_header_slot(set, name) = name;
     for (size_t i = 0; i < COUNT_OF(set->reserved_filter); i++) {
         if (i == name.data[0] % 32 || name.data[0] == '-') {
             set->reserved_filter[i] |= UINT64_C(1) << (name.len % 64);
@@ -95,7 +95,7 @@ static enum err reserve_policy_headers(struct auth_set *set, struct arena *arena
 {
     size_t names = COUNT_OF(BUILT_IN);
     for (uint32_t i = 0; i < set->count; i++) {
-        names += auth_policy_headers(&set->policies[i])->count + 1;
+        names += auth_policy_identity_headers(&set->policies[i])->count + 1;
     }
     set->reserved_slots = 1;
     while (set->reserved_slots < 2 * names) {
@@ -110,12 +110,12 @@ static enum err reserve_policy_headers(struct auth_set *set, struct arena *arena
         reserve_header(set, bytes_of_str(BUILT_IN[i]));
     }
     for (uint32_t i = 0; i < set->count; i++) {
-        const struct shape_list *headers = auth_policy_headers(&set->policies[i]);
+        const struct shape_list *headers = auth_policy_identity_headers(&set->policies[i]);
         const struct bytes subject = set->policies[i].forward.subject;
         for (uint32_t k = 0; k < headers->count; k++) {
             reserve_header(set, headers->at[k].name);
         }
-        if (subject.len > 0 && !auth_header_is_managed(subject)) {
+        if (subject.len > 0 && !auth_header_is_gateway_managed(subject)) {
             reserve_header(set, subject);
         }
     }

@@ -39,13 +39,13 @@ void auth_set_wipe(struct auth_set *set);
  * matches a hyphen, because CGI and PHP give such names the same variable. */
 bool auth_names_match(struct bytes a, struct bytes b);
 /* The slow path of auth_set_reserves. */
-bool auth_set_lookup_reserved(const struct auth_set *set, struct bytes name);
+bool auth_set_is_reserved_header_name(const struct auth_set *set, struct bytes name);
 
 /* True if a client must not send the header `name`, which is not empty, in any spelling. */
 static inline bool auth_set_reserves(const struct auth_set *set, struct bytes name)
 {
     return (set->reserved_filter[name.data[0] % 32] >> (name.len % 64) & 1) != 0 &&
-           auth_set_lookup_reserved(set, name);
+           auth_set_is_reserved_header_name(set, name);
 }
 
 /* True if `name` is reserved, and is not one of the forwarding headers that a proxy may set. */

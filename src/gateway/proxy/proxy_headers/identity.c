@@ -103,7 +103,7 @@ static void drop_credential_headers(const struct gw_exchange *ex, const struct h
 {
     const struct auth_policy *policy = ex->guard->auth;
     const struct gw_identity *identity = ex->identity;
-    const struct shape_list *headers = auth_policy_headers(policy);
+    const struct shape_list *headers = auth_policy_identity_headers(policy);
     for (size_t i = 0; i < head->field_count && policy->kind == AUTH_KEY; i++) {
         if (auth_names_match(http1_span_bytes(head->fields[i].name, data), policy->key.header)) {
             http1_field_set_add(drop, i);
