@@ -35,7 +35,7 @@ static enum err find_certificate_problems(void *context, const struct certificat
         problem.since_ms = row->not_after_ms;
     } else if (state == CERTIFICATE_EXPIRING) {
         problem.code = PROBLEM_CERTIFICATE_EXPIRING;
-        problem.since_ms = certificate_expiring_ms(row);
+        problem.since_ms = certificate_expiry_warning_time_ms(row);
         problem.params[1] =
             (struct problem_param)PROBLEM_NUMBER("left_ms", row->not_after_ms - scan->now_ms);
     } else if (error.len > 0) {

@@ -122,7 +122,7 @@ static enum err rekey_row(void *context, const struct certificate *row)
     if (certificate_keys_decrypt(keys, row, &pem) == ERR_OK) {
         err = certificate_keys_encrypt(keys, row->name, buf_bytes(&pem), &boxes);
         if (err == ERR_OK) {
-            err = certificate_rekey_encode(row, buf_bytes(&boxes), &keys->command);
+            err = certificate_reencrypt_key_encode(row, buf_bytes(&boxes), &keys->command);
         }
     }
     secret_box_wipe(&pem);

@@ -192,7 +192,8 @@ static void commit_failure(struct orders_attempt *attempt, const char *reason, s
     log_event(LOG_CERTIFICATE_FAILED, "host=%s reason=%s retry_in=%s error=%.*s", attempt->host,
               reason, delay, BYTES_PRINT(error));
     buf_clear(&attempt->command);
-    CHECK_OK(certificate_try_encode(&row, attempt->next_try_ms, attempt->level, &attempt->command));
+    CHECK_OK(certificate_order_attempt_encode(&row, attempt->next_try_ms, attempt->level,
+                                              &attempt->command));
     attempt->result_kind = CERTIFICATE_CMD_TRY;
     commit_result(&attempt->timer);
 }
@@ -470,6 +471,7 @@ void orders_attempt_begin(struct certificate_orders *orders, const struct certif
     CHECK_OK(bytes_to_cstr(row->name, attempt->host, sizeof(attempt->host)));
     CHECK_OK(bytes_to_cstr(settings->directory, attempt->directory, sizeof(attempt->directory)));
     CHECK_OK(bytes_to_cstr(settings->email, attempt->email, sizeof(attempt->email)));
-    CHECK_OK(certificate_try_encode(&claim, row->next_try_ms, attempt->level, &attempt->command));
+    CHECK_OK(certificate_order_attempt_encode(&claim, row->next_try_ms, attempt->level,
+                                              &attempt->command));
     propose_attempt_command(attempt, CERTIFICATE_CMD_TRY, on_claim_committed);
 }

@@ -226,8 +226,8 @@ static enum err check_row_obsolete(void *context, const struct certificate *row)
     const struct routed_host *host = find_host(pass, row->name);
     pass->rows++;
     if (certificate_state(row, now.wall_ms) == CERTIFICATE_VALID) { /* it covers hosts until then */
-        scan->next_ms =
-            min_u64(scan->next_ms, now.cluster_ms + certificate_expiring_ms(row) - now.wall_ms);
+        scan->next_ms = min_u64(
+            scan->next_ms, now.cluster_ms + certificate_expiry_warning_time_ms(row) - now.wall_ms);
     }
     if (row->origin == CERTIFICATE_MANUAL || (host != NULL && host->method != RENEWAL_NONE)) {
         return ERR_OK;

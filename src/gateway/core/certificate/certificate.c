@@ -26,12 +26,12 @@ enum {
     CERTIFICATE_KEY_PREFIX_BYTES = 32
 };
 
-struct certificate_limits certificate_limits_at_level(uint32_t level)
+struct certificate_size_limits certificate_limits_at_level(uint32_t level)
 {
-    static const struct certificate_limits first = {2048, 32768, 8192, 16640, 512};
-    static const struct certificate_limits fourth = {CERTIFICATE_ROWS_MAX, CERTIFICATE_CHAIN_MAX,
-                                                     CERTIFICATE_KEY_MAX, CERTIFICATE_BOXES_MAX,
-                                                     CERTIFICATE_ERROR_MAX};
+    static const struct certificate_size_limits first = {2048, 32768, 8192, 16640, 512};
+    static const struct certificate_size_limits fourth = {
+        CERTIFICATE_ROWS_MAX, CERTIFICATE_CHAIN_MAX, CERTIFICATE_KEY_MAX, CERTIFICATE_BOXES_MAX,
+        CERTIFICATE_ERROR_MAX};
     return level >= LEVEL_FOURTH ? fourth : first;
 }
 
@@ -65,7 +65,7 @@ struct bytes certificate_wildcard_of(struct bytes host, uint8_t dest[CERTIFICATE
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-clk_ms certificate_expiring_ms(const struct certificate *row)
+clk_ms certificate_expiry_warning_time_ms(const struct certificate *row)
 {
     const clk_ms lifetime_ms = row->not_after_ms - min_u64(row->not_before_ms, row->not_after_ms);
     return row->not_after_ms - min_u64(lifetime_ms / 4, CERTIFICATE_WARNING_MS);
@@ -79,7 +79,8 @@ enum certificate_state certificate_state(const struct certificate *row, clk_ms n
     if (now_ms >= row->not_after_ms) {
         return CERTIFICATE_EXPIRED;
     }
-    return now_ms >= certificate_expiring_ms(row) ? CERTIFICATE_EXPIRING : CERTIFICATE_VALID;
+    return now_ms >= certificate_expiry_warning_time_ms(row) ? CERTIFICATE_EXPIRING
+                                                             : CERTIFICATE_VALID;
 }
 
 static struct bytes truncate_bytes(struct bytes text, size_t len)
@@ -259,8 +260,8 @@ static enum err apply_certificate_put(struct apply *a, struct reader *r, uint8_t
     return store_certificate(a, &row, exists, version);
 }
 
-enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms, uint32_t level,
-                                struct buf *to)
+enum err certificate_order_attempt_encode(const struct certificate *row, clk_ms expected_ms,
+                                          uint32_t level, struct buf *to)
 {
     struct writer w = begin_named_command(row->name, level, to);
     write_renewal_state(&w, row, level);
@@ -271,7 +272,7 @@ enum err certificate_try_encode(const struct certificate *row, clk_ms expected_m
     return w.err;
 }
 
-static enum err apply_certificate_try(struct apply *a, struct reader *r, uint8_t version)
+static enum err apply_certificate_order_attempt(struct apply *a, struct reader *r, uint8_t version)
 {
     struct certificate row;
     bool exists = false;
@@ -322,7 +323,8 @@ static enum err apply_certificate_remove(struct apply *a, struct reader *r)
     return apply_delete(a, TABLE_CERTIFICATES, name);
 }
 
-enum err certificate_rekey_encode(const struct certificate *read, struct bytes key, struct buf *to)
+enum err certificate_reencrypt_key_encode(const struct certificate *read, struct bytes key,
+                                          struct buf *to)
 {
     struct writer w = to->len == 0 ? apply_body_begin(to) : writer_of(to);
     write_blob(&w, read->name);
@@ -334,13 +336,14 @@ enum err certificate_rekey_encode(const struct certificate *read, struct bytes k
     return w.err;
 }
 
-struct certificate_rekey_item {
+struct certificate_reencrypted_key {
     struct bytes name;
     struct bytes old_key_prefix;
     struct bytes key;
 };
 
-static bool read_rekey_item(struct reader *r, uint8_t version, struct certificate_rekey_item *item)
+static bool read_reencrypted_key(struct reader *r, uint8_t version,
+                                 struct certificate_reencrypted_key *item)
 {
     item->name = read_blob(r, CERTIFICATE_NAME_MAX);
     item->old_key_prefix = read_blob(r, CERTIFICATE_KEY_PREFIX_BYTES);
@@ -348,16 +351,16 @@ static bool read_rekey_item(struct reader *r, uint8_t version, struct certificat
     return reader_ok(r) && item->name.len > 0 && item->old_key_prefix.len > 0 && item->key.len > 0;
 }
 
-static enum err apply_certificate_rekey(struct apply *a, struct reader *r, uint8_t version)
+static enum err apply_certificate_key_reencrypt(struct apply *a, struct reader *r, uint8_t version)
 {
-    struct certificate_rekey_item item;
+    struct certificate_reencrypted_key item;
     struct reader ahead = *r;
     do {
-        if (!read_rekey_item(&ahead, version, &item)) {
+        if (!read_reencrypted_key(&ahead, version, &item)) {
             return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
         }
     } while (reader_left(&ahead) > 0);
-    while (read_rekey_item(r, version, &item)) {
+    while (read_reencrypted_key(r, version, &item)) {
         struct certificate row;
         bool exists = false;
         TRY(get_row_or_empty(a->txn, item.name, &row, &exists));
@@ -373,7 +376,7 @@ enum err certificate_restore_encode(struct bytes name, struct bytes value, struc
 {
     struct certificate row;
     TRY(decode_certificate(name, value, &row));
-    const struct certificate_limits old = certificate_limits_at_level(LEVEL_THIRD);
+    const struct certificate_size_limits old = certificate_limits_at_level(LEVEL_THIRD);
     const bool fits_old =
         row.chain.len <= old.chain && row.key.len <= old.boxes && row.error.len <= old.error;
     struct writer w = begin_named_command(name, fits_old ? LEVEL_THIRD : LEVEL_FOURTH, to);
@@ -405,11 +408,11 @@ enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body)
     case CERTIFICATE_CMD_PUT:
         return apply_certificate_put(a, &r, version);
     case CERTIFICATE_CMD_TRY:
-        return apply_certificate_try(a, &r, version);
+        return apply_certificate_order_attempt(a, &r, version);
     case CERTIFICATE_CMD_REMOVE:
         return apply_certificate_remove(a, &r);
     case CERTIFICATE_CMD_REKEY:
-        return apply_certificate_rekey(a, &r, version);
+        return apply_certificate_key_reencrypt(a, &r, version);
     case CERTIFICATE_CMD_AGAIN:
         return apply_certificate_restore(a, &r, version);
     default:

@@ -48,7 +48,7 @@ enum {
 };
 
 /* The limits that depend on the cluster's feature level. */
-struct certificate_limits {
+struct certificate_size_limits {
     size_t rows; /* not counting the account */
     size_t chain;
     size_t key;
@@ -56,7 +56,7 @@ struct certificate_limits {
     size_t error;
 };
 
-struct certificate_limits certificate_limits_at_level(uint32_t level);
+struct certificate_size_limits certificate_limits_at_level(uint32_t level);
 
 /* The name of the row that holds the ACME account. Its `chain` is the thumbprint of its key. */
 #define CERTIFICATE_ACCOUNT BYTES_LITERAL("#account")
@@ -96,7 +96,7 @@ enum certificate_state {
 
 enum certificate_state certificate_state(const struct certificate *row, clk_ms now_ms);
 /* Returns the wall time from which a row that has a chain is no longer CERTIFICATE_VALID. */
-clk_ms certificate_expiring_ms(const struct certificate *row);
+clk_ms certificate_expiry_warning_time_ms(const struct certificate *row);
 
 /* Returns the number of failures to report. `failures` also counts an order that is in progress. */
 static inline uint32_t certificate_failures(const struct certificate *row)
@@ -146,16 +146,17 @@ ERR_CHECKED enum err certificate_put_encode(const struct certificate *row, struc
  * rejected with ERR_CONFLICT if the stored `next_try_ms` is not `expected_ms` (0 if there is no
  * row), or with ERR_FULL or ERR_BAD_INPUT. For a manual row, it is also rejected with ERR_CONFLICT
  * unless `level` is at least 4 and the stored `not_after_ms` is that of `row`. */
-ERR_CHECKED enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms,
-                                            uint32_t level, struct buf *to);
+ERR_CHECKED enum err certificate_order_attempt_encode(const struct certificate *row,
+                                                      clk_ms expected_ms, uint32_t level,
+                                                      struct buf *to);
 /* Encodes a REMOVE on behalf of `by`. It is rejected with ERR_NOT_FOUND, or with ERR_CONFLICT if
  * `by` is CERTIFICATE_ACME and the row is manual. */
 ERR_CHECKED enum err certificate_remove_encode(struct bytes name, enum certificate_origin by,
                                                struct buf *to);
 /* Adds one row to a REKEY, or starts that command if the buffer is empty. The command replaces the
  * row's encrypted key with `key`, provided that the stored key is still the one in `read`. */
-ERR_CHECKED enum err certificate_rekey_encode(const struct certificate *read, struct bytes key,
-                                              struct buf *to);
+ERR_CHECKED enum err certificate_reencrypt_key_encode(const struct certificate *read,
+                                                      struct bytes key, struct buf *to);
 /* Encodes the command that recreates a row when a backup is restored. Returns ERR_CORRUPT if no
  * command could have written the row. */
 ERR_CHECKED enum err certificate_restore_encode(struct bytes name, struct bytes value,

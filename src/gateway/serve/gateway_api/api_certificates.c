@@ -142,7 +142,7 @@ static enum err encode_certificate_put(const struct web_ask *request, struct byt
     struct buf pem;
     struct buf boxes;
     const uint32_t level = node_level(request->frontend->web->node);
-    const struct certificate_limits limits = certificate_limits_at_level(level);
+    const struct certificate_size_limits limits = certificate_limits_at_level(level);
     buf_init(&chain, limits.chain);
     buf_init(&pem, limits.key);
     buf_init(&boxes, CERTIFICATE_BOXES_MAX);

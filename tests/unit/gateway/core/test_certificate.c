@@ -23,7 +23,8 @@ static enum err fail_order(struct world *w, clk_ms expected_ms, clk_ms next_ms)
 {
     const struct certificate row = {SHOP, .next_try_ms = next_ms, .failures = 1,
                                     .reason = BYTES_LITERAL("down")};
-    assert_int_equal(certificate_try_encode(&row, expected_ms, LEVEL_THIRD, &w->body), ERR_OK);
+    assert_int_equal(certificate_order_attempt_encode(&row, expected_ms, LEVEL_THIRD, &w->body),
+                     ERR_OK);
     return world_run(w, CERTIFICATE_CMD_TRY);
 }
 
@@ -72,7 +73,7 @@ static enum err put_at_level(struct world *w, uint32_t level, const struct certi
 
 static enum err claim_at_level(struct world *w, uint32_t level, const struct certificate *row)
 {
-    assert_int_equal(certificate_try_encode(row, 0, level, &w->body), ERR_OK);
+    assert_int_equal(certificate_order_attempt_encode(row, 0, level, &w->body), ERR_OK);
     return world_run(w, CERTIFICATE_CMD_TRY);
 }
 
@@ -162,7 +163,8 @@ static void a_late_re_encryption_leaves_a_renewed_key_alone(void **state)
     for (int is_late = 0; is_late < 2; is_late++) {
         assert_int_equal(put_certificate(w, SHOP, CERTIFICATE_ACME, is_late ? "renewed" : "first"),
                          ERR_OK);
-        assert_int_equal(certificate_rekey_encode(&read, BYTES_LITERAL("again"), &w->body), ERR_OK);
+        assert_int_equal(certificate_reencrypt_key_encode(&read, BYTES_LITERAL("again"), &w->body),
+                         ERR_OK);
         assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
         assert_true(bytes_eq_str(get_shop_certificate(w).key, is_late ? "renewed" : "again"));
     }
@@ -175,13 +177,14 @@ static void a_large_key_needs_version_4_and_can_be_re_encrypted_and_restored(voi
     struct bytes value;
     struct certificate row = {SHOP, CERTIFICATE_MANUAL, SHOP, .key = {key, 16640}};
     assert_int_equal(put_at_level(w, LEVEL_THIRD, &row), ERR_OK);
-    assert_int_equal(certificate_rekey_encode(&row, row.key, &w->body), ERR_OK);
+    assert_int_equal(certificate_reencrypt_key_encode(&row, row.key, &w->body), ERR_OK);
     assert_int_equal(w->body.data[0], APPLY_BODY_VERSION);
     assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
     row.key.len++;
     assert_int_equal(put_at_level(w, LEVEL_THIRD, &row), ERR_BAD_INPUT);
     assert_int_equal(put_at_level(w, LEVEL_FOURTH, &row), ERR_OK);
-    assert_int_equal(certificate_rekey_encode(&row, bytes_of(key, sizeof(key)), &w->body), ERR_OK);
+    assert_int_equal(certificate_reencrypt_key_encode(&row, bytes_of(key, sizeof(key)), &w->body),
+                     ERR_OK);
     assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
     assert_int_equal(table_get(&w->txn, TABLE_CERTIFICATES, SHOP, &value), ERR_OK);
     assert_int_equal(certificate_restore_encode(SHOP, value, &w->body), ERR_OK);
