@@ -9,8 +9,8 @@ struct problem_sources;
 
 /* The components that the sources read. They are borrowed until the sources have stopped. */
 struct problem_sources_env {
-    struct logstore_controller *logs;          /* NULL if the node stores no logs */
-    struct certificate_keys *certificate_keys; /* NULL if the node has none */
+    struct logstore_controller *logs;                   /* NULL if the node stores no logs */
+    struct certificate_key_encryptor *certificate_keys; /* NULL if the node has none */
 };
 
 /* The change history and the broadcast hub must be open while the sources run. */

@@ -15,8 +15,8 @@ static struct bytes certificate_issuance_error(const struct certificate *row)
 static enum err find_certificate_problems(void *context, const struct certificate *row)
 {
     const struct problem_scan *scan = context;
-    struct certificate_keys *keys = scan->sources->env.certificate_keys;
-    const char *fault = keys != NULL ? certificate_keys_fault(keys, row) : NULL;
+    struct certificate_key_encryptor *keys = scan->sources->env.certificate_keys;
+    const char *fault = keys != NULL ? certificate_keys_reencrypt_reason(keys, row) : NULL;
     const enum certificate_state state = certificate_state(row, scan->now_ms);
     const struct bytes error = certificate_issuance_error(row);
     if (fault != NULL) {

@@ -28,7 +28,7 @@ enum {
  *   idle --change--> timer set --> reading the rows --> proposing REKEY --> idle
  *
  * A change during a pass sets `is_wanted`, which starts another pass afterwards. */
-struct certificate_keys {
+struct certificate_key_encryptor {
     struct controller controller;
     pthread_mutex_t lock; /* guards `keys` */
     struct secret_box_keys keys;
@@ -51,7 +51,7 @@ static struct secret_box_name secret_box_name_of(struct bytes name)
     return (struct secret_box_name){name, 0};
 }
 
-enum err certificate_keys_encrypt(struct certificate_keys *keys, struct bytes name,
+enum err certificate_keys_encrypt(struct certificate_key_encryptor *keys, struct bytes name,
                                   struct bytes pem, struct buf *to)
 {
     mutex_lock(&keys->lock);
@@ -60,8 +60,8 @@ enum err certificate_keys_encrypt(struct certificate_keys *keys, struct bytes na
     return err;
 }
 
-enum err certificate_keys_decrypt(struct certificate_keys *keys, const struct certificate *row,
-                                  struct buf *to)
+enum err certificate_keys_decrypt(struct certificate_key_encryptor *keys,
+                                  const struct certificate *row, struct buf *to)
 {
     mutex_lock(&keys->lock);
     const enum err err =
@@ -70,7 +70,8 @@ enum err certificate_keys_decrypt(struct certificate_keys *keys, const struct ce
     return err;
 }
 
-const char *certificate_keys_fault(struct certificate_keys *keys, const struct certificate *row)
+const char *certificate_keys_reencrypt_reason(struct certificate_key_encryptor *keys,
+                                              const struct certificate *row)
 {
     mutex_lock(&keys->lock);
     const enum secret_box_key_status fit = secret_box_check_keys(&keys->keys, row->key);
@@ -88,7 +89,7 @@ const char *certificate_keys_fault(struct certificate_keys *keys, const struct c
 
 static void begin_rekey(struct loop_timer *timer);
 
-static void schedule_rekey(struct certificate_keys *keys, clk_ns delay)
+static void schedule_rekey(struct certificate_key_encryptor *keys, clk_ns delay)
 {
     keys->is_wanted = true;
     if (!keys->is_reading && !keys->controller.is_proposing && !loop_timer_is_set(&keys->timer)) {
@@ -101,7 +102,7 @@ static void schedule_rekey_soon(void *self)
     schedule_rekey(self, REKEY_DELAY);
 }
 
-static void end_rekey(struct certificate_keys *keys, enum err err)
+static void end_rekey(struct certificate_key_encryptor *keys, enum err err)
 {
     if (err != ERR_OK || keys->is_wanted) {
         schedule_rekey(keys, err != ERR_OK ? REKEY_RETRY_DELAY : REKEY_DELAY);
@@ -110,10 +111,10 @@ static void end_rekey(struct certificate_keys *keys, enum err err)
 
 static enum err rekey_row(void *context, const struct certificate *row)
 {
-    struct certificate_keys *keys = context;
+    struct certificate_key_encryptor *keys = context;
     struct buf pem;
     struct buf boxes;
-    if (keys->command.len >= REKEY_BYTES || certificate_keys_fault(keys, row) == NULL) {
+    if (keys->command.len >= REKEY_BYTES || certificate_keys_reencrypt_reason(keys, row) == NULL) {
         return ERR_OK;
     }
     buf_init(&pem, CERTIFICATE_KEY_MAX);
@@ -130,7 +131,7 @@ static enum err rekey_row(void *context, const struct certificate *row)
     return err;
 }
 
-static enum err rekey_rows(struct certificate_keys *keys, struct table_txn *txn)
+static enum err rekey_rows(struct certificate_key_encryptor *keys, struct table_txn *txn)
 {
     struct certificate account = {0};
     TRY(err_ignore(certificate_get(txn, CERTIFICATE_ACCOUNT, &account), ERR_NOT_FOUND));
@@ -142,13 +143,14 @@ static void on_rekeyed(struct controller *controller, enum err err,
                        const struct node_result *result)
 {
     (void)result;
-    end_rekey(CONTAINER_OF(controller, struct certificate_keys, controller), err);
+    end_rekey(CONTAINER_OF(controller, struct certificate_key_encryptor, controller), err);
 }
 
 static void on_certificates_read(struct node_reading *reading, enum err err,
                                  const struct node_snapshot *snapshot)
 {
-    struct certificate_keys *keys = CONTAINER_OF(reading, struct certificate_keys, reading);
+    struct certificate_key_encryptor *keys =
+        CONTAINER_OF(reading, struct certificate_key_encryptor, reading);
     keys->is_reading = false;
     if (err == ERR_OK) {
         err = rekey_rows(keys, snapshot->txn);
@@ -166,7 +168,8 @@ static void on_certificates_read(struct node_reading *reading, enum err err,
 /* The read must be consistent, because a new leader may not have applied all entries yet. */
 static void begin_rekey(struct loop_timer *timer)
 {
-    struct certificate_keys *keys = CONTAINER_OF(timer, struct certificate_keys, timer);
+    struct certificate_key_encryptor *keys =
+        CONTAINER_OF(timer, struct certificate_key_encryptor, timer);
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(keys->controller.edge, status);
     const bool leads = status->meta.leader == status->self;
@@ -180,7 +183,8 @@ static void begin_rekey(struct loop_timer *timer)
     }
 }
 
-void certificate_keys_set_ring(struct certificate_keys *keys, const struct secret_ring *ring)
+void certificate_keys_set_cluster_secrets(struct certificate_key_encryptor *keys,
+                                          const struct secret_ring *ring)
 {
     mutex_lock(&keys->lock);
     secret_box_derive_keys(&keys->keys, ring);
@@ -193,24 +197,25 @@ void certificate_keys_set_ring(struct certificate_keys *keys, const struct secre
 static void on_certificate_change(struct controller *controller, const struct apply_change *change)
 {
     (void)change;
-    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_keys, controller));
+    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_key_encryptor, controller));
 }
 
 static void on_keys_resync(struct controller *controller, enum node_event event)
 {
     (void)event;
-    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_keys, controller));
+    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_key_encryptor, controller));
 }
 
 static void open_keys_controller(struct controller *controller)
 {
     controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_certificate_change);
-    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_keys, controller));
+    schedule_rekey_soon(CONTAINER_OF(controller, struct certificate_key_encryptor, controller));
 }
 
 static void close_keys_controller(struct controller *controller)
 {
-    struct certificate_keys *keys = CONTAINER_OF(controller, struct certificate_keys, controller);
+    struct certificate_key_encryptor *keys =
+        CONTAINER_OF(controller, struct certificate_key_encryptor, controller);
     loop_timer_cancel(controller->loop, &keys->timer);
     if (keys->is_reading) {
         node_read_cancel(controller->edge, &keys->reading);
@@ -220,13 +225,13 @@ static void close_keys_controller(struct controller *controller)
 }
 
 enum err certificate_keys_start(struct node *node, const struct secret_ring *ring,
-                                struct certificate_keys **ret_keys)
+                                struct certificate_key_encryptor **ret_keys)
 {
     static const struct controller_kind kind = {open_keys_controller, on_keys_resync,
                                                 close_keys_controller};
-    struct certificate_keys *keys = mem_alloc(sizeof(*keys));
-    *keys = (struct certificate_keys){.lock = PTHREAD_MUTEX_INITIALIZER,
-                                      .reading.done = on_certificates_read};
+    struct certificate_key_encryptor *keys = mem_alloc(sizeof(*keys));
+    *keys = (struct certificate_key_encryptor){.lock = PTHREAD_MUTEX_INITIALIZER,
+                                               .reading.done = on_certificates_read};
     secret_box_derive_keys(&keys->keys, ring);
     buf_init(&keys->command, REKEY_BYTES + CERTIFICATE_COMMAND_MAX);
     const enum err err = controller_start(&keys->controller, node, &kind);
@@ -234,7 +239,7 @@ enum err certificate_keys_start(struct node *node, const struct secret_ring *rin
     return err;
 }
 
-void certificate_keys_stop(struct certificate_keys *keys, void (*on_stopped)(void *self),
+void certificate_keys_stop(struct certificate_key_encryptor *keys, void (*on_stopped)(void *self),
                            void *self)
 {
     controller_stop(&keys->controller, on_stopped, self);

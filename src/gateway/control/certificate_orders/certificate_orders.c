@@ -245,7 +245,7 @@ static void close_orders_controller(struct controller *controller)
     orders_dns_close(&orders->dns, on_dns_closed, orders);
 }
 
-enum err certificate_orders_start(struct node *node, struct certificate_keys *keys,
+enum err certificate_orders_start(struct node *node, struct certificate_key_encryptor *keys,
                                   const struct secret_source *secrets,
                                   const struct certificate_dns_cfg *dns,
                                   struct certificate_orders **ret_orders)

@@ -26,7 +26,8 @@ struct certificate_dns_cfg {
 };
 
 /* Starts the controller. The arguments are borrowed until it has stopped. May return ERR_FULL. */
-ERR_CHECKED enum err certificate_orders_start(struct node *node, struct certificate_keys *keys,
+ERR_CHECKED enum err certificate_orders_start(struct node *node,
+                                              struct certificate_key_encryptor *keys,
                                               const struct secret_source *secrets,
                                               const struct certificate_dns_cfg *dns,
                                               struct certificate_orders **ret_orders);

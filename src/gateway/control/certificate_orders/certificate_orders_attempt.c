@@ -332,7 +332,7 @@ static void on_acme_response(struct url_fetch *fetch, enum err err, struct bytes
                    advance_order);
 }
 
-enum err orders_encrypt_key(struct certificate_keys *keys, struct bytes name,
+enum err orders_encrypt_key(struct certificate_key_encryptor *keys, struct bytes name,
                             const struct acme_key *key, struct buf *to)
 {
     struct buf pem;

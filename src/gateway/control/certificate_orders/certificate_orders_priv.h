@@ -30,7 +30,7 @@ struct orders_settings {
 /* One scan of the routes and certificates. It belongs to a worker thread while the scan runs. */
 struct due_certificate_scan {
     struct node_look read_job;
-    struct certificate_keys *keys;
+    struct certificate_key_encryptor *keys;
     const struct secret_source *secrets;
     /* Kept from one scan to the next. */
     uint64_t settings_hash;
@@ -115,7 +115,7 @@ void orders_dns_close(struct dns_challenge_state *dns, void (*done)(void *self, 
 /* certificate_orders_attempt.c */
 /* Encrypts `key` for the row `name`, and appends it. Errors are those of
  * certificate_keys_encrypt. */
-ERR_CHECKED enum err orders_encrypt_key(struct certificate_keys *keys, struct bytes name,
+ERR_CHECKED enum err orders_encrypt_key(struct certificate_key_encryptor *keys, struct bytes name,
                                         const struct acme_key *key, struct buf *to);
 /* Begins an attempt for a row of the finished scan, unless its host has one or no slot is free. */
 void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row,

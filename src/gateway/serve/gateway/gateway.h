@@ -14,7 +14,7 @@
 #include "proxy_state/edge.h"
 #include "proxy_state/ports.h"
 
-struct certificate_keys;
+struct certificate_key_encryptor;
 struct gateway;
 struct node;
 struct web;
@@ -29,7 +29,7 @@ struct gateway_cfg {
     /* TLS contexts for `secure`, indexed by edge thread number. Borrowed until gateway_free. */
     struct tls_context *const *tls;
     /* Decrypts the keys of stored certificates. Used until gateway_let_go or `on_stopped`. */
-    struct certificate_keys *keys;
+    struct certificate_key_encryptor *keys;
     /* TLS contexts for connections to services, indexed and borrowed like `tls`; NULL if no service
      * uses TLS. */
     struct tls_context *const *trust;

@@ -29,8 +29,9 @@ struct hosts_builder {
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static enum err load_tls_identity(struct certificate_keys *keys, const struct certificate *row,
-                                  struct tls_identity **ret_identity, struct err_note *note)
+static enum err load_tls_identity(struct certificate_key_encryptor *keys,
+                                  const struct certificate *row, struct tls_identity **ret_identity,
+                                  struct err_note *note)
 {
     struct buf pem;
     buf_init(&pem, CERTIFICATE_KEY_MAX);
@@ -38,7 +39,7 @@ static enum err load_tls_identity(struct certificate_keys *keys, const struct ce
     if (err == ERR_OK) {
         err = tls_identity_parse(row->chain, buf_bytes(&pem), ret_identity, note);
     } else {
-        const char *fault = certificate_keys_fault(keys, row);
+        const char *fault = certificate_keys_reencrypt_reason(keys, row);
         (void)err_note_set(note, err, "%s", fault != NULL ? fault : "its private key is corrupt");
     }
     secret_box_wipe(&pem);
@@ -198,8 +199,8 @@ static enum err print_certificate_metrics(struct metrics_source *source, struct 
     return err;
 }
 
-void gateway_certificates_init(struct gateway_certificates *all, struct certificate_keys *keys,
-                               uint16_t https_port)
+void gateway_certificates_init(struct gateway_certificates *all,
+                               struct certificate_key_encryptor *keys, uint16_t https_port)
 {
     *all = (struct gateway_certificates){.keys = keys,
                                          .https_port = https_port,

@@ -9,11 +9,11 @@
 
 #include <pthread.h>
 
-struct certificate_keys;
+struct certificate_key_encryptor;
 struct gateway_tls_hosts;
 
 struct gateway_certificates {
-    struct certificate_keys *keys;
+    struct certificate_key_encryptor *keys;
     uint16_t https_port; /* 0 if the node has no TLS listener */
     struct metrics_source source;
     pthread_mutex_t lock; /* guards `newest` against the threads that print metrics */
@@ -23,8 +23,8 @@ struct gateway_certificates {
     clk_ns again_in;
 };
 
-void gateway_certificates_init(struct gateway_certificates *all, struct certificate_keys *keys,
-                               uint16_t https_port);
+void gateway_certificates_init(struct gateway_certificates *all,
+                               struct certificate_key_encryptor *keys, uint16_t https_port);
 /* Builds the hosts that belong to `traffic`, or gives NULL if there are none. Runs on any thread,
  * but not at the same time as another build or gateway_certificates_keep. A certificate that cannot
  * be loaded is logged and left out. Errors: ERR_CORRUPT, ERR_IO. */

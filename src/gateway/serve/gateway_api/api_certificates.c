@@ -23,7 +23,7 @@ static const char *const STATE_NAMES[] = {[CERTIFICATE_PENDING] = "pending",
 /* ---- listing --------------------------------------------------------------------------------- */
 
 struct certificate_listing {
-    struct certificate_keys *keys;
+    struct certificate_key_encryptor *keys;
     struct json_out *out;
 };
 
@@ -40,7 +40,7 @@ static enum err list_certificate(void *context, const struct certificate *row)
 {
     const struct certificate_listing *listing = context;
     struct json_out *out = listing->out;
-    const char *fault = certificate_keys_fault(listing->keys, row);
+    const char *fault = certificate_keys_reencrypt_reason(listing->keys, row);
     fault = fault != NULL ? fault : certificate_overdue_message(row, clk_cluster_ms());
     json_out_object(out);
     json_out_field_bytes(out, "name", row->name);

@@ -14,7 +14,7 @@ static const struct web_route ROUTES[] = {
      api_change_certificate},
 };
 
-void gateway_api_mount(struct web *web, struct certificate_keys *keys)
+void gateway_api_mount(struct web *web, struct certificate_key_encryptor *keys)
 {
     api_add(web, ROUTES, COUNT_OF(ROUTES), keys);
 }

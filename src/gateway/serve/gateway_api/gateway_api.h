@@ -8,10 +8,10 @@
 
 struct traffic_plan;
 
-struct certificate_keys;
+struct certificate_key_encryptor;
 
 /* Adds the routes to the API on `web`. */
-void gateway_api_mount(struct web *web, struct certificate_keys *keys);
+void gateway_api_mount(struct web *web, struct certificate_key_encryptor *keys);
 
 /* The handlers of the routes. */
 void api_routes(const struct web_ask *ask);

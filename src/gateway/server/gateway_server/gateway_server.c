@@ -118,7 +118,7 @@ static enum err check_acme_settings(const void *settings, void *plan, struct pla
 
 static void on_secret_rotated(void *self, const struct secret_ring *ring)
 {
-    certificate_keys_set_ring(((struct gateway_server *)self)->certificate_keys, ring);
+    certificate_keys_set_cluster_secrets(((struct gateway_server *)self)->certificate_keys, ring);
 }
 
 static enum err start_certificate_keys(void *state, struct err_note *note)

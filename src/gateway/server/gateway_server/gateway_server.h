@@ -34,7 +34,7 @@ struct gateway_server {
     struct cluster_server *cluster;
     struct gateway_cfg cfg; /* the plan's, with the access log's destinations */
 
-    struct certificate_keys *certificate_keys;
+    struct certificate_key_encryptor *certificate_keys;
     struct certificate_orders *certificate_orders;
     struct gateway *gateway;
     char naming_path[24]; /* "/.KEY/", the path prefix for addressing services by name */
